@@ -278,6 +278,70 @@ def a_refused_producer_is_shown(visitor: Visitor) -> None:
     expect(visitor.main.locator("[data-cause=topic-missing]")).to_contain_text("Did you mean scans?")
 
 
+def charts_are_filled_at_once(visitor: Visitor) -> None:
+    """Without the browser there is no refresh, and so no second sample."""
+    for path, query, charts in [
+        ("", {}, ["Records per second", "Bytes per second"]),
+        ("topic", {"name": "orders"}, ["Records per second", "Bytes per second"]),
+        ("group", {"name": "billing"}, ["Progress in records per second"]),
+    ]:
+        page = visitor.fetch(path, 200, **query)
+        assert "The brokers know this since" in page, page
+        for chart in charts:
+            first_line = re.findall(f'aria-label="{chart}".*?<polyline points="(.*?)"', page)[0]
+            assert any(not point.endswith(",100.00") for point in first_line.split()), (path, chart, first_line)
+
+
+def clients_are_listed_with_their_charts_and_errors(visitor: Visitor) -> None:
+    visitor.create_topic("meters")
+    for client, records, producers in [("meter-bulk", 40, 1), ("meter-single", 1, 3)]:
+        for _ in range(producers):
+            producer = Producer({"bootstrap.servers": BROKER, "client.id": client, "enable.idempotence": True})
+            for _ in range(records):
+                producer.produce("meters", b"1")
+            assert producer.flush(WAIT_S) == 0
+    rows = visitor.main.locator("tbody tr")
+    visitor.open("clients", q="meter-", window="1h")
+    expect(rows).to_contain_text(["meter-bulk", "meter-single"])
+    visitor.follow("Producer ids")
+    expect(rows).to_contain_text(["meter-single", "meter-bulk"])
+    expect(rows.first.locator("td").nth(5)).to_have_text("1")
+    expect(rows.first.locator("td").nth(7)).to_have_text("3")
+    visitor.follow("meter-single")
+    expect(visitor.main.get_by_role("img", name="Records per second")).to_be_visible()
+
+    visitor.open("clients", q="injected", window="1h")
+    visitor.follow(SCRIPT)
+    expect(visitor.page.locator(".injected")).to_have_count(0)
+    visitor.follow("Show its errors")
+    expect(visitor.main.locator("[data-error=MESSAGE_TOO_LARGE]")).to_be_visible()
+
+
+def names_cannot_reverse_a_page(visitor: Visitor) -> None:
+    name, spelled = "evil\u202egnp.\u05d0", "evil\\u{202e}gnp.\u05d0"
+    visitor.create_topic("mirrors")
+    producer = Producer({"bootstrap.servers": BROKER, "client.id": name})
+    producer.produce("mirrors", key=name, value=name, headers=[(name, name)])
+    assert producer.flush(WAIT_S) == 0
+    for path in ["clients?window=1h&q=evil", "topic/why?name=mirrors", "records?topic=mirrors"]:
+        page = visitor.fetch(path)
+        assert spelled in text_of(page) and "\u202e" not in page, page
+    visitor.open("record", topic="mirrors", partition="0", offset="0")
+    assert "\u202e" not in visitor.page.content()
+    assert json.loads(visitor.main.locator("#line").inner_text())["key"] == name
+    visitor.follow("Edit a copy")
+    visitor.submit("Send record")
+    lines = visitor.fetch("records/export", topic="mirrors", format="jsonl").splitlines()
+    assert [(record["key"], record["value"]) for record in map(json.loads, lines)] == [(name, name)] * 2
+
+    commit(name, 1)
+    visitor.open("groups")
+    visitor.follow(spelled)
+    assert "\u202e" not in visitor.page.title() + visitor.main.inner_text()
+    visitor.submit("Delete group")
+    expect(visitor.main.get_by_role("status")).to_contain_text([f"The group {spelled} is deleted."])
+
+
 def transactions_are_paged_with_the_open_one_first(visitor: Visitor) -> None:
     producers = [Producer({"bootstrap.servers": BROKER, "transactional.id": f"sink-{one:02}"}) for one in range(52)]
     with ThreadPoolExecutor(len(producers)) as pool:
@@ -529,7 +593,6 @@ def every_page_opens(visitor: Visitor) -> None:
         expect(visitor.page.locator("h1")).to_be_visible()
         expect(visitor.page.locator(".failure")).to_have_count(0)
     expect(visitor.main).to_contain_text("Healthy")
-    # Only a page that refreshes itself gets a second sample.
     expect(visitor.main.get_by_role("img", name="Records per second")).to_be_visible()
 
 
@@ -672,6 +735,8 @@ def a_user_has_only_their_rights(visitor: Visitor) -> None:
     rights = visitor.fetch("rights")
     assert "CLUSTER_AUTHORIZATION_FAILED" in rights and "User:alice" not in text_of(rights), rights
     assert "salaries" not in visitor.fetch("schemas")
+    clients = visitor.fetch("clients", window="1h")
+    assert "clients of other users are missing" in clients and "as admin" not in clients, clients
     assert "city" not in visitor.fetch("subject", 403, name="salaries-key")
     assert "TOPIC_AUTHORIZATION_FAILED" in visitor.post("topics/new", 403, name="mine", partitions="1")
     assert "AUTHORIZATION_FAILED" in visitor.post("records/send", 403, topic="news", value="a rumour")
@@ -735,6 +800,9 @@ VISITS = [
             other_sites_are_refused,
             transactions_are_paged_with_the_open_one_first,
             a_refused_producer_is_shown,
+            charts_are_filled_at_once,
+            clients_are_listed_with_their_charts_and_errors,
+            names_cannot_reverse_a_page,
             a_compressed_record_is_sent_again,
             records_are_shown_copied_and_exported,
             an_export_that_is_cut_says_so,

@@ -17,6 +17,15 @@ function textOf(error) {
 }
 
 /**
+ * What a page of the console says has failed. Its right-to-left words stay isolated, by characters instead of elements.
+ * @param {Document} page
+ */
+function failureOf(page) {
+  for (const word of page.querySelectorAll(".failure bdi")) word.textContent = `\u2068${word.textContent}\u2069`;
+  return page.querySelector(".failure")?.textContent;
+}
+
+/**
  * Fetches HTML of the console. It is parsed into an inert document, in which nothing runs or loads.
  * @param {string} address
  * @returns {Promise<Document>}
@@ -27,7 +36,7 @@ async function load(address) {
   });
   if (response.redirected) throw new Error("The session has ended: load the page again.");
   const loaded = new DOMParser().parseFromString(await response.text(), "text/html");
-  if (!response.ok) throw new Error(loaded.querySelector(".failure")?.textContent ?? response.statusText);
+  if (!response.ok) throw new Error(failureOf(loaded) ?? response.statusText);
   // Otherwise whatever has a time would differ from what is shown.
   localize(loaded);
   return loaded;

@@ -19,7 +19,7 @@ async function exportRecords(address, status) {
     if (response.redirected) throw new Error("The session has ended: load the page again.");
     if (!response.ok) {
       const page = new DOMParser().parseFromString(await response.text(), "text/html");
-      throw new Error(page.querySelector(".failure")?.textContent ?? response.statusText);
+      throw new Error(failureOf(page) ?? response.statusText);
     }
     const file = document.createElement("a");
     file.download = /filename="(.*)"/.exec(response.headers.get("Content-Disposition") ?? "")?.[1] ?? "records";

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use ottla_admin::units::{bytes_text, compact_text, duration_text};
 
-use crate::format;
+use crate::{format, page};
 
 /// As many as the stylesheet has colours.
 const SERIES_MAX: usize = 6;
@@ -14,6 +14,13 @@ pub(crate) struct Series {
     pub name: String,
     /// Milliseconds since 1970 and the value, oldest first.
     pub points: Vec<(i64, f64)>,
+}
+
+impl Series {
+    pub fn times(mut self, factor: f64) -> Series {
+        self.points.iter_mut().for_each(|(_, value)| *value *= factor);
+        self
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +53,11 @@ impl Unit {
     }
 }
 
-pub(crate) fn lines(label: &str, unit: Unit, series: &[Series]) -> Markup {
+pub(crate) fn card(title: &str, unit: Unit, series: &[Series]) -> Markup {
+    page::card(title, lines(title, unit, series))
+}
+
+fn lines(label: &str, unit: Unit, series: &[Series]) -> Markup {
     let series = &series[..series.len().min(SERIES_MAX)];
     let points = || series.iter().flat_map(|series| &series.points);
     let first = points().map(|point| point.0).min().unwrap_or(0);

@@ -29,7 +29,7 @@ async fn list(visit: Visit) -> Page {
             "",
             page::empty(
                 "This cluster does not remember errors",
-                "Kafka and older releases of Ottla only log some.",
+                "Only Ottla has this. Kafka and older releases of Ottla only log some.",
             ),
         ),
         Err(error) => html! { div.stack #errors data-live { (page::error(&error)) } },

@@ -1,12 +1,28 @@
-//! How pages show what is unknown, and times. Amounts are written by `ottla_admin::units`.
+//! How pages show what is unknown, rates and times. Amounts are written by `ottla_admin::units`.
 //!
 //! Only the browser knows the visitor's zone. So times are written and read in UTC here, and `time.js` converts them.
 
 use maud::{Markup, html};
 use ottla_admin::times::time_text;
+use ottla_admin::units::{bytes_text, compact_text};
 
 /// Stands for a value that is not known, which is not the same as 0.
 pub(crate) const UNKNOWN: &str = "–";
+
+/// `1.5k/s`.
+pub(crate) fn records_rate(per_second: f64) -> Markup {
+    rate(per_second, &if per_second < 0.1 { "< 0.1".to_owned() } else { compact_text(per_second) })
+}
+
+/// `1.5 KiB/s`.
+pub(crate) fn bytes_rate(per_second: f64) -> Markup {
+    rate(per_second, &bytes_text(per_second.ceil() as i64))
+}
+
+/// Only a rate that is 0 looks so.
+fn rate(per_second: f64, amount: &str) -> Markup {
+    html! { @if per_second > 0.0 { (amount) "/s" } @else { span.muted { "0" } } }
+}
 
 /// `2026-12-26 10:57:17.123 UTC`.
 pub(crate) fn time(ms: i64) -> Markup {

@@ -1,5 +1,5 @@
 //! The one way of every request: where it comes from, whose it is, whether it may change something, its limits; then the page, and the
-//! layout around it. Pages check none of this.
+//! layout around it; last, users' text is made legible. Pages do none of this.
 //!
 //! No link, redirect or cookie names the console's own path, which a proxy may have changed without saying so.
 
@@ -22,7 +22,7 @@ use crate::layout::{self, Frame};
 use crate::page::{Failure, Page};
 use crate::sessions::{Session, Sessions, is_same_secret, lock};
 use crate::visit::{Fields, Visit};
-use crate::{Admission, Console, login, refusal};
+use crate::{Admission, Console, legible, login, refusal};
 
 /// Room for a record of 1 MiB of which every byte is escaped.
 pub(crate) const BODY_BYTES_MAX: usize = 4 << 20;
@@ -86,6 +86,15 @@ pub(crate) async fn answer(
         let message = session.filter(|_| !is_of_script).and_then(|session| lock(&session.message).take());
         let frame = Frame { console: &gate.console, base: &base, session, message };
         response = (response.status(), layout::around(&page, &frame)).into_response();
+    }
+    if response
+        .headers()
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"))
+    {
+        let (head, body) = response.into_parts();
+        let html = to_bytes(body, usize::MAX).await.expect("pages are in memory");
+        response = Response::from_parts(head, legible::html(&String::from_utf8_lossy(&html)).into());
     }
     if let Some(cookie) = progress.cookie.and_then(|cookie| HeaderValue::try_from(cookie).ok()) {
         response.headers_mut().insert(header::SET_COOKIE, cookie);

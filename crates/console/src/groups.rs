@@ -1,8 +1,10 @@
 //! The list of groups of every type, and deleting one.
 
+mod charts;
 mod detail;
 mod progress;
 mod reset;
+mod stuck;
 
 use axum::Router;
 use axum::response::Response;
@@ -13,9 +15,10 @@ use ottla_admin::lookups::{Lookups, PATIENCE};
 use ottla_admin::units::count_text;
 use ottla_client_sdk::GroupType;
 
+pub(crate) use self::stuck::Stuck;
 use crate::format;
 use crate::listing::Listing;
-use crate::page::{self, Failure, Page, Section, Tone};
+use crate::page::{Failure, Page, Section};
 use crate::table::Table;
 use crate::visit::Visit;
 
@@ -32,12 +35,12 @@ pub(crate) fn routes() -> Router {
 
 async fn list(visit: Visit) -> Result<Page, Failure> {
     let admin = visit.admin();
-    let groups = admin.list_groups().await?;
+    let (groups, stuck) = tokio::join!(admin.list_groups(), Stuck::ask(&admin));
+    let groups = groups?;
     let table = Table::new(&visit, ["Group", "State", "Type", "Topics", "#Members", "#Lag"])
         .minor(&["Type", "Topics"]);
-    let mut listing = Listing::new(table, groups.iter().collect(), |group| {
-        format!("{} {}", group.id, group.state.as_deref().unwrap_or_default())
-    });
+    let mut listing =
+        Listing::new(table, groups.iter().collect(), |group| format!("{} {}", group.id, stuck.words(group)));
     let mut lookups = Lookups::partial(&admin, PATIENCE);
     let of_all = match listing.needs(&["Topics", "#Members", "#Lag"], LOOKED_UP_MAX) {
         Some(groups) => Some(lag::of_groups(&mut lookups, groups).await?),
@@ -47,7 +50,7 @@ async fn list(visit: Visit) -> Result<Page, Failure> {
         let known = of_all.as_ref().and_then(|listed| listed.get(&group.id));
         [
             group.id.as_str().into(),
-            group.state.as_deref().into(),
+            stuck.key(group),
             type_name(group.group_type, &group.protocol_type).into(),
             known.and_then(|known| Some(known.partitions.first()?.place.topic.as_str())).into(),
             known.map(|known| known.members).into(),
@@ -64,7 +67,7 @@ async fn list(visit: Visit) -> Result<Page, Failure> {
             @let partitions = known.map_or(&[][..], |known| &known.partitions[..]);
             tr {
                 td { (visit.group_link(&group.id)) }
-                td { (state_badge(group.state.as_deref().unwrap_or("unknown"))) }
+                (stuck.cell(group))
                 td.minor { (type_name(group.group_type, &group.protocol_type)) }
                 td.minor { (topic_links(&visit, partitions)) }
                 td.num { @if let Some(known) = known { (known.members) } @else { (format::UNKNOWN) } }
@@ -76,6 +79,7 @@ async fn list(visit: Visit) -> Result<Page, Failure> {
     let hint = "A group appears when a consumer joins it. If yours does not, search for its name.";
     let body = html! {
         (listing.render("groups", hint, rows))
+        (stuck.gap())
         p.muted #missing data-filtered {
             @if !search.is_empty() && groups.iter().all(|group| group.id != search) {
                 "A consumer that fails early leaves no group. "
@@ -90,16 +94,6 @@ async fn delete(visit: Visit) -> Result<Response, Failure> {
     let name = visit.form.required("name")?;
     visit.admin().delete_group(name).await?;
     Ok(visit.done(&format!("The group {name} is deleted."), &visit.link("/groups", &[])))
-}
-
-pub(crate) fn state_badge(state: &str) -> Markup {
-    let tone = match state {
-        "Stable" => Tone::Ok,
-        "Empty" | "unknown" => Tone::Neutral,
-        "Dead" => Tone::Bad,
-        _ => Tone::Warn,
-    };
-    page::badge(tone, state)
 }
 
 /// Classic groups also serve other programs than consumers, such as Kafka Connect.

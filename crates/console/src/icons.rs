@@ -7,6 +7,7 @@ pub(crate) enum Icon {
     Alert,
     Brokers,
     Check,
+    Clients,
     Empty,
     Groups,
     Info,
@@ -31,6 +32,7 @@ impl Render for Icon {
             Icon::Alert => "M8 2l6.5 11.5h-13zM8 6.5v3M8 11.5v.01",
             Icon::Brokers => "M2.25 2.5h11.5v4.5h-11.5zM2.25 9h11.5v4.5h-11.5zM4.75 4.75v.01M4.75 11.25v.01",
             Icon::Check => "M8 1.75a6.25 6.25 0 1 0 .01 0M5.3 8.2l1.9 1.9 3.5-4",
+            Icon::Clients => "M3 3.25h10v7h-10zM1.5 12.75h13",
             Icon::Empty => "M1.75 9l2-6h8.5l2 6v4h-12.5zM1.75 9h3.5l1 1.75h3.5l1-1.75h3.5",
             Icon::Groups => {
                 "M6 2.75a2.25 2.25 0 1 0 .01 0M1.75 13.5a4.25 4 0 0 1 8.5 0M10.5 3a2.2 2.2 0 0 1 0 4.1M12 9.9a4 4 0 0 1 2.25 3.6"

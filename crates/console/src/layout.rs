@@ -29,12 +29,13 @@ static ASSETS_HASH: LazyLock<u64> = LazyLock::new(|| {
     hasher.finish()
 });
 
-const NAVIGATION: [(Section, &str, &str, Icon); 10] = [
+const NAVIGATION: [(Section, &str, &str, Icon); 11] = [
     (Section::Overview, "Overview", "/", Icon::Overview),
     (Section::Brokers, "Brokers", "/brokers", Icon::Brokers),
     (Section::Topics, "Topics", "/topics", Icon::Topics),
     (Section::Schemas, "Schemas", "/schemas", Icon::Schemas),
     (Section::Groups, "Groups", "/groups", Icon::Groups),
+    (Section::Clients, "Clients", "/clients", Icon::Clients),
     (Section::Transactions, "Transactions", "/transactions", Icon::Transactions),
     (Section::Errors, "Errors", "/errors", Icon::Alert),
     (Section::Users, "Users", "/users", Icon::User),

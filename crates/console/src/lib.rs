@@ -6,20 +6,23 @@
 mod access;
 mod brokers;
 mod chart;
+mod clients;
+mod curves;
 mod errors;
 mod format;
 mod gate;
 mod groups;
 pub mod guard;
-mod history;
 mod icons;
 mod layout;
+mod legible;
 mod listing;
 mod login;
 mod overview;
 mod page;
 mod records;
 mod refusal;
+mod samples;
 mod schemas;
 mod sessions;
 mod settings;
@@ -90,6 +93,7 @@ impl Console {
             .merge(records::routes())
             .merge(schemas::routes())
             .merge(groups::routes())
+            .merge(clients::routes())
             .merge(transactions::routes())
             .merge(errors::routes())
             .merge(access::routes());

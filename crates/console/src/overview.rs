@@ -1,9 +1,9 @@
-//! The first page: health, throughput, brokers, and the partitions that need attention.
+//! The first page: health, throughput, brokers, and the groups and partitions that need attention.
 
 mod attention;
 mod throughput;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use axum::routing::get;
 use maud::{Markup, html};
 use ottla_admin::brokers::loads;
 use ottla_admin::health::Health;
+use ottla_admin::history::{History, Kind, Query, Subject};
 use ottla_admin::lookups::{Leaders, Lookups, PATIENCE};
 use ottla_admin::times;
 use ottla_admin::units::{bytes_text, count_text};
@@ -20,7 +21,9 @@ use ottla_client_sdk::{Error, Isolation, LogDirectory, Position, Topic, TopicPar
 
 use crate::brokers::{self, Brokers};
 use crate::chart::{self, Unit};
+use crate::curves::{self, Curves};
 use crate::format;
+use crate::groups::Stuck;
 use crate::page::{self, Failure, Page, Section, Tone};
 use crate::sessions::lock;
 use crate::visit::Visit;
@@ -66,27 +69,52 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
     let sampled = Sampled::of(&topics);
     let at_ms = times::now_ms();
     let mut lookups = Lookups::partial(&admin, PATIENCE);
-    let (ends, directories, health) = tokio::join!(
+    let query = Query { kinds: &[Kind::Topic], ..Query::default() };
+    let (ends, directories, health, history, stuck) = tokio::join!(
         lookups.offsets(&sampled.leaders, Position::End, Isolation::Uncommitted),
         brokers::directories(&admin),
         Health::of(&admin, &cluster, &topics, PATIENCE),
+        curves::ask(&admin, query, topics.len()),
+        Stuck::ask(&admin),
     );
     let (ends, controller) = (ends?, health.controller);
     let known_directories = directories.as_deref().unwrap_or_default();
 
     let is_silent = ends.len() < sampled.keys.len();
-    let records: Counters =
-        ends.iter().filter_map(|(place, end)| Some((sampled.keys.get(place)?.0, end.offset))).collect();
-    let bytes = sampled.sizes(known_directories);
-    let (records, bytes) = visit.remember(|memory: &mut Memory| {
-        if !(is_silent && records.is_empty()) {
-            memory.records.add(at_ms, records);
+    let mut is_first_sample = false;
+    let charts = if let Ok(Some(history)) = &history {
+        remembered(history, &topics)
+    } else {
+        let records: Counters =
+            ends.iter().filter_map(|(place, end)| Some((sampled.keys.get(place)?.0, end.offset))).collect();
+        let (records, bytes) = visit.remember(|memory: &mut Memory| {
+            if !(is_silent && records.is_empty()) {
+                memory.records.add(at_ms, records);
+            }
+            if directories.is_ok() {
+                memory.bytes.add(at_ms, sampled.sizes(known_directories));
+            }
+            (memory.records.samples.clone(), memory.bytes.samples.clone())
+        });
+        is_first_sample = records.is_empty() && !is_silent;
+        html! {
+            @if let Err(error) = &history { (page::error(error)) }
+            div.grid {
+                (chart::card("Records per second", Unit::Count, &[records.series("Written")]))
+                @match &directories {
+                    Ok(_) => (chart::card("Bytes per second", Unit::Bytes, &[bytes.series("Written, as stored")])),
+                    Err(notice) => (page::card("Bytes per second", notice.clone())),
+                }
+            }
+            p.muted.small {
+                "Throughput is measured while this page is open"
+                @if sampled.keys.len() == SAMPLED_PARTITIONS_MAX {
+                    ", in up to " (count_text(SAMPLED_PARTITIONS_MAX as i64)) " partitions"
+                }
+                "."
+            }
         }
-        if directories.is_ok() {
-            memory.bytes.add(at_ms, bytes);
-        }
-        (memory.records.history.clone(), memory.bytes.history.clone())
-    });
+    };
 
     let complaints = health.complaints(known_directories, is_silent);
     let (tone, word) = match complaints.iter().map(|(is_grave, _)| *is_grave).max() {
@@ -109,6 +137,7 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
         @if let Some(standby) = &health.standby {
             (page::notice(Tone::Info, html! { strong { "Standby" } ": " (standby.summary()) "." }))
         }
+        (stuck.notice(visit))
         div.stats {
             (page::stat("Brokers online", &brokers.online.len().to_string()))
             (page::stat("Controller", &controller.map_or("none".to_owned(), |id| format!("node {id}"))))
@@ -116,33 +145,34 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
             (page::stat("Partitions", &count_text(of_users().map(|topic| i64::from(topic.partitions_count())).sum())))
             (page::stat("Size of all replicas", &size.map_or(format::UNKNOWN.to_owned(), bytes_text)))
         }
-        div.grid {
-            (page::card("Records per second", chart::lines("Records per second", Unit::Count, &records.series("Written"))))
-            (page::card("Bytes per second", match &directories {
-                Ok(_) => chart::lines("Bytes per second", Unit::Bytes, &bytes.series("Written, as stored")),
-                Err(notice) => notice.clone(),
-            }))
-        }
+        (charts)
         (page::card("Brokers", brokers.table(visit)))
         (attention::card(visit, &health.troubled))
         p.muted.small {
             @if let Some(id) = &cluster.id { "Cluster " span.mono { (id) } ", as of " } @else { "As of " }
-            (format::time(at_ms)) ", for the topics that you may describe. Throughput is measured while this page is open"
-            @if sampled.keys.len() == SAMPLED_PARTITIONS_MAX {
-                ", in up to " (count_text(SAMPLED_PARTITIONS_MAX as i64)) " partitions"
-            }
-            "."
+            (format::time(at_ms)) ", for the topics that you may describe."
         }
     };
     // The second sample completes the first chart, and does not wait.
-    let is_first = records.is_empty() && !is_silent;
-    let rest = REST_PER_PARTITION.saturating_mul(if is_first { 0 } else { partitions as u32 }).min(REST_MAX);
+    let rest =
+        REST_PER_PARTITION.saturating_mul(if is_first_sample { 0 } else { partitions as u32 }).min(REST_MAX);
     let shown = (Instant::now() + rest, visit.link_with(&[]), body.clone());
     visit.remember(|memory: &mut Memory| memory.shown = Some(shown));
     Ok(body)
 }
 
-/// The partitions whose throughput is measured.
+/// The traffic of users' topics, as the brokers remember it.
+fn remembered(history: &History, topics: &[Topic]) -> Markup {
+    let internal: HashSet<&str> =
+        topics.iter().filter(|topic| topic.is_internal).map(|topic| topic.name.as_str()).collect();
+    let curves = Curves::of(
+        history,
+        |subject| matches!(subject, Subject::Topic(name) if !internal.contains(name.as_str())),
+    );
+    html! { div.grid { (curves.traffic()) } (curves.note_of_cluster()) }
+}
+
+/// The partitions whose leaders are asked whether they answer, and whose throughput is measured if the brokers remember none.
 #[derive(Default)]
 struct Sampled {
     leaders: Leaders,

@@ -25,6 +25,7 @@ pub(crate) enum Section {
     Topics,
     Schemas,
     Groups,
+    Clients,
     Transactions,
     Errors,
     Users,

@@ -28,6 +28,13 @@ impl From<i32> for Key {
     }
 }
 
+/// Rates and shares, which are not negative.
+impl From<f64> for Key {
+    fn from(number: f64) -> Key {
+        Key::Number((number * 1000.0) as i64)
+    }
+}
+
 impl From<usize> for Key {
     fn from(count: usize) -> Key {
         Key::Number(count.try_into().unwrap_or(i64::MAX))

@@ -82,7 +82,8 @@ impl Browser {
         };
         let pages =
             Router::new().route("/", get(show)).route("/change", post(change)).route("/hang", get(hang));
-        let pages = pages.merge(pages::routes()).merge(crate::schemas::routes());
+        let pages =
+            pages.merge(pages::routes()).merge(crate::schemas::routes()).merge(crate::clients::routes());
         let name = Some("<b>shop".to_owned());
         let hosts = vec!["kafka.example".to_owned()];
         let is_trusted = Box::new(|peer| peer == IpAddr::from(TRUSTED));

@@ -9,6 +9,7 @@ mod purge;
 mod safeguards;
 mod settings;
 mod tiers;
+mod traffic;
 mod why;
 
 use axum::Router;

@@ -5,16 +5,13 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use ottla_admin::lag::{self, ConsumedPartition, Lag, TIMED_PARTITIONS_MAX};
 use ottla_admin::lookups::{Lookups, PATIENCE, briefly};
-use ottla_admin::times;
 use ottla_admin::units::{count_text, duration_text};
 use ottla_admin::why::group::{self, Surroundings};
 use ottla_admin::why::progress::Why;
 use ottla_client_sdk::{DescribedGroup, Error, ErrorCode, GroupMember, GroupType, TopicPartition};
 
-use super::{held_back, progress, type_name};
-use crate::chart::{self, Unit};
+use super::{charts, held_back, progress, type_name};
 use crate::format;
-use crate::history::History;
 use crate::icons::Icon;
 use crate::page::{self, Failure, Page, Paging, Section, Tone};
 use crate::table::{Key, Table};
@@ -22,34 +19,16 @@ use crate::visit::Visit;
 use crate::why;
 
 const REFRESH_SECONDS: u32 = 4;
-/// The most groups whose lag a session keeps for charts.
-const REMEMBERED_GROUPS_MAX: usize = 8;
 const MEMBERS_MAX: usize = 200;
-
-/// The lags of groups in records and in time; the group that was last looked at comes last.
-#[derive(Default)]
-struct Memory(Vec<(String, [History; 2])>);
-
-impl Memory {
-    fn add(&mut self, id: &str, at_ms: i64, totals: [Lag; 2]) -> [History; 2] {
-        let index = self.0.iter().position(|(known, _)| known == id);
-        let mut histories = index.map(|index| self.0.remove(index).1).unwrap_or_default();
-        for (history, total) in histories.iter_mut().zip(totals) {
-            history.add(at_ms, total.least().map(|value| value as f64));
-        }
-        if self.0.len() == REMEMBERED_GROUPS_MAX {
-            self.0.remove(0);
-        }
-        self.0.push((id.to_owned(), histories.clone()));
-        histories
-    }
-}
 
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let name = visit.query.required("name")?;
     let admin = visit.admin();
     let mut lookups = Lookups::partial(&admin, PATIENCE);
-    let (findings, described) = tokio::join!(group::findings(&admin, name), Why::ask(&mut lookups, name));
+    let (mut findings, described) = tokio::join!(group::findings(&admin, name), Why::ask(&mut lookups, name));
+    if let (Ok(findings), Ok(described)) = (&mut findings, &described) {
+        described.revise(findings);
+    }
     let (around, details) = tokio::join!(
         Surroundings::of(
             &visit.client,
@@ -104,18 +83,7 @@ async fn details(visit: &Visit, id: &str, described: Result<&Why, &Error>) -> Ma
     let mut partitions: Vec<_> = why.partitions.iter().map(|partition| partition.consumed.clone()).collect();
     lag::measure_time(&visit.client, &mut partitions).await;
     let (records, time) = (Lag::in_records(&partitions), Lag::in_time(&partitions));
-    let histories =
-        visit.remember(|memory: &mut Memory| memory.add(&group.id, times::now_ms(), [records, time]));
-    let chart = |title: &str, unit, total: Lag, history: &History, name: &str, why: &str| {
-        let content = match total {
-            Lag::Unknown => page::empty("Unknown", why),
-            Lag::AtLeast(_) => {
-                chart::lines(title, unit, &history.series(&format!("{name}, as far as known")))
-            }
-            Lag::Exactly(_) => chart::lines(title, unit, &history.series(name)),
-        };
-        page::card(title, content)
-    };
+    let charts = charts::cards(visit, &group.id, &partitions).await;
     html! {
         div.stats {
             (page::stat("State", &group.state))
@@ -126,12 +94,7 @@ async fn details(visit: &Visit, id: &str, described: Result<&Why, &Error>) -> Ma
             }
             (page::stat("Lag in time", &time.text(duration_text)))
         }
-        div.grid {
-            (chart("Lag in records", Unit::Count, records, &histories[0], "All partitions",
-                "It takes a committed offset within the log, and a leader that answers."))
-            (chart("Lag in time", Unit::Millis, time, &histories[1], "Oldest unread record",
-                "It takes a committed offset within the log, and the right to read the topic."))
-        }
+        (charts)
         (members(visit, group))
         (partitions_card(visit, why, &partitions))
         @if let Some(explanation) = &why.explanation { (progress::events(visit, &explanation.events)) }
@@ -291,19 +254,5 @@ mod tests {
     #[test]
     fn partitions_are_shown_as_ranges() {
         assert_eq!(ranges(vec![7, 1, 0, 2, 9, 10]), "0–2, 7, 9–10");
-    }
-
-    #[test]
-    fn a_session_forgets_the_group_that_was_looked_at_longest_ago() {
-        let mut memory = Memory::default();
-        let totals = [Lag::Exactly(1), Lag::Unknown];
-        for at_ms in 0..20 {
-            memory.add(&at_ms.to_string(), at_ms, totals);
-            memory.add("watched", at_ms, totals);
-        }
-        assert_eq!(memory.0.len(), REMEMBERED_GROUPS_MAX);
-        let [records, time] = memory.add("watched", 20, totals);
-        assert_eq!(records.series("")[0].points.len(), 21);
-        assert!(time.is_empty());
     }
 }

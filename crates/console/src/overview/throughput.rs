@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use crate::history::History;
+use crate::samples::Samples;
 
 /// Over a shorter time, rates would mostly show how long the answers took.
 const INTERVAL_MS_MIN: i64 = 500;
@@ -16,7 +16,7 @@ pub(super) type Counters = HashMap<u64, i64>;
 #[derive(Default)]
 pub(super) struct Rate {
     last: Option<(i64, Counters)>,
-    pub history: History,
+    pub samples: Samples,
 }
 
 impl Rate {
@@ -34,11 +34,11 @@ impl Rate {
             let rate = growth
                 .filter(|_| (0..=INTERVAL_MS_MAX).contains(&interval_ms))
                 .map(|growth| growth * 1000.0 / interval_ms as f64);
-            if self.history.is_empty() {
+            if self.samples.is_empty() {
                 // The rate holds for the whole interval, so that two samples make a line.
-                self.history.add(*last_ms, rate);
+                self.samples.add(*last_ms, rate);
             }
-            self.history.add(at_ms, rate);
+            self.samples.add(at_ms, rate);
         }
         self.last = Some((at_ms, counters));
     }
@@ -53,8 +53,7 @@ mod tests {
         for (at_ms, counters) in samples {
             rate.add(*at_ms, counters.iter().copied().collect());
         }
-        let [series] = rate.history.series("");
-        series.points
+        rate.samples.series("").points
     }
 
     #[test]

@@ -260,12 +260,12 @@ fn rows(visit: &Visit, topic: &Topic, rows: &[Row<Preview>]) -> Markup {
                 td.num.record-offset { a href=(link) aria-label={ "Offset " (offset) " of partition " (partition) } { (offset) } }
                 td.num.record-partition { (partition) }
                 td.muted.record-time { (format::short_time(*timestamp_ms)) }
-                td.mono.record-key { @if let Some(tag) = &content.tags[0] { (tag) " " } (content.key) }
+                td.mono.record-key { @if let Some(tag) = &content.tags[0] { (tag) " " } bdi dir="ltr" { (content.key) } }
                 td.mono.record-value {
                     @if let Some(standing) = standing { (standing.badge()) " " }
                     @if let Some(tag) = &content.tags[1] { (tag) " " }
-                    a href=(link) tabindex="-1" { (content.value) }
-                    @if let Some(header) = &content.header { div { span.payload-tag { "header" } " " (header) } }
+                    a href=(link) tabindex="-1" { bdi dir="ltr" { (content.value) } }
+                    @if let Some(header) = &content.header { div { span.payload-tag { "header" } " " bdi dir="ltr" { (header) } } }
                 }
                 td.num.muted.record-size {
                     @if content.headers_count > 0 { span.payload-tag { (counted(content.headers_count, "header", "headers")) } " " }

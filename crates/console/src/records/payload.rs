@@ -6,6 +6,7 @@ use std::ops::Range;
 use maud::{Markup, PreEscaped, Render as _, html};
 
 use super::view::{Shown, View, hex};
+use crate::legible;
 use crate::table::Key;
 
 /// How much of a key or value a list shows.
@@ -93,7 +94,7 @@ pub(crate) fn highlighted(text: &str) -> Markup {
 }
 
 pub(crate) fn plain_text(text: &str) -> Markup {
-    full(&Shown::Text(text.into()), usize::MAX).1
+    html! { bdi dir="ltr" { (full(&Shown::Text(text.into()), usize::MAX).1) } }
 }
 
 /// Null or empty, in a way that no text looks like.
@@ -169,19 +170,13 @@ fn token_bytes(text: &str) -> usize {
 
 /// Escapes for HTML, and spells out the characters that would be invisible or reorder what follows them.
 fn push_text(out: &mut String, text: &str, style: Style) {
-    let is_hidden = |c: char| match c {
-        '\n' | '\t' => !style.has_lines,
-        '\u{ad}' | '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}' => true,
-        '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' => true,
-        _ => c.is_control(),
-    };
     let mut start = 0;
-    for (at, hidden) in text.match_indices(is_hidden) {
-        text[start..at].render_to(out);
-        out.push_str(if style.has_colours { "<span class=\"escape\">" } else { "" });
-        out.extend(hidden.escape_default());
-        out.push_str(if style.has_colours { "</span>" } else { "" });
-        start = at + hidden.len();
+    for (at, character, is_hidden) in legible::characters(text) {
+        if is_hidden && !(style.has_lines && matches!(character, '\n' | '\t')) {
+            text[start..at].render_to(out);
+            legible::push_escape(out, character, style.has_colours);
+            start = at + character.len_utf8();
+        }
     }
     text[start..].render_to(out);
 }

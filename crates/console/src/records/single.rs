@@ -15,6 +15,7 @@ use super::view::{View, Views};
 use super::{chosen_partition, payload, standing, with_views};
 use crate::format;
 use crate::icons::Icon;
+use crate::legible;
 use crate::page::{self, Failure, Page, Section, Tone};
 use crate::visit::{Fields, Visit};
 use crate::why::with_code;
@@ -93,7 +94,9 @@ async fn details(visit: &Visit) -> Result<Markup, Failure> {
         }
     };
     let header = |bytes: Option<&[u8]>| match bytes {
-        Some(bytes @ [_, ..]) => payload::full(&View::Auto.show(bytes).0, HEADER_BYTES_MAX).1,
+        Some(bytes @ [_, ..]) => {
+            html! { bdi dir="ltr" { (payload::full(&View::Auto.show(bytes).0, HEADER_BYTES_MAX).1) } }
+        }
         _ => payload::absent(bytes),
     };
     let headers_count = record.headers().len();
@@ -118,7 +121,7 @@ async fn details(visit: &Visit) -> Result<Markup, Failure> {
                     span.spacer {}
                     button.small type="button" data-copy="line" { "Copy record" }
                 }
-                pre.record-line id="line" tabindex="0" { (json_line(&row)) }
+                pre.record-line id="line" tabindex="0" { (legible::json(&json_line(&row))) }
             }))
         }
         @if !visit.read_only { (page::card("Send again", again(visit))) }

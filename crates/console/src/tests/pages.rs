@@ -10,6 +10,7 @@ pub(super) fn routes() -> Router {
     Router::new()
         .route("/list", get(list))
         .route("/forms", get(forms))
+        .route("/part", get(async |visit: Visit| html! { template { (visit.query.text("name")) } }))
         .route("/forms/first", post(refuse))
         .route("/forms/second", post(refuse))
 }
@@ -94,6 +95,28 @@ async fn a_refusal_is_told_also_without_its_form() {
         assert!(answer.body.contains("&lt;i&gt;No."), "{from}");
     }
     assert_eq!(browser.entered(), 0);
+}
+
+#[tokio::test]
+async fn users_text_cannot_reverse_a_page_or_a_part_that_a_script_fetches() {
+    let mut browser = Browser::of(Admission::Open, false).await;
+    let (name, shown) = ("a%E2%80%AEb", "a<span class=\"escape\">\\u{202e}</span>b");
+    for path in ["/forms", "/part"] {
+        let page = browser.get(&format!("{path}?name={name}")).await.body;
+        assert!(page.contains(shown) && !page.contains('\u{202e}'), "{page}");
+    }
+    let sent = format!("{}&from_page=/forms?name=n&text={name}", browser.form().await);
+    let again = browser.send("POST", "/forms/first", &[], &sent).await.body;
+    assert!(again.contains("name=\"text\" value=\"a\u{202e}b\""), "{again}");
+}
+
+#[tokio::test]
+async fn a_cluster_without_a_history_has_no_clients() {
+    let mut browser = Browser::of(Admission::Open, false).await;
+    for path in ["/clients", "/client?id=a"] {
+        let page = browser.get(path).await.body;
+        assert!(page.contains("Only Ottla has this"), "{page}");
+    }
 }
 
 #[tokio::test]

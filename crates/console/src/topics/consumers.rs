@@ -9,7 +9,7 @@ use ottla_admin::units::count_text;
 use ottla_client_sdk::GroupListing;
 
 use super::{Tab, frame};
-use crate::groups::{LOOKED_UP_MAX, lag_cell, state_badge, type_name};
+use crate::groups::{LOOKED_UP_MAX, Stuck, lag_cell, type_name};
 use crate::listing::{self, Listing};
 use crate::page::{self, Failure, Page, Tone};
 use crate::table::{Key, Table};
@@ -22,10 +22,6 @@ struct Consumer<'a> {
 }
 
 impl Consumer<'_> {
-    fn state(&self) -> &str {
-        self.group.state.as_deref().unwrap_or("unknown")
-    }
-
     /// Those that have partitions of the topic.
     fn members(&self) -> usize {
         let ids = self.partitions.iter().filter_map(|partition| Some(&partition.member.as_ref()?.id));
@@ -37,7 +33,8 @@ impl Consumer<'_> {
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let (admin, name) = (visit.admin(), visit.query.required("name")?);
     let topic = admin.describe_topic(name).await?;
-    let all = admin.list_groups().await?;
+    let (all, stuck) = tokio::join!(admin.list_groups(), Stuck::ask(&admin));
+    let all = all?;
     let mut groups: Vec<_> = all.iter().filter(|group| listing::is_found(&visit, &group.id)).collect();
     let is_cut = groups.len() > LOOKED_UP_MAX;
     groups.truncate(LOOKED_UP_MAX);
@@ -57,7 +54,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     listing.sort(|one| {
         [
             one.group.id.as_str().into(),
-            one.state().into(),
+            stuck.key(one.group),
             type_name(one.group.group_type, &one.group.protocol_type).into(),
             one.members().into(),
             one.partitions.len().into(),
@@ -69,7 +66,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
         @for one in listing.shown() {
             tr {
                 td { (visit.group_link(&one.group.id)) }
-                td { (state_badge(one.state())) }
+                (stuck.cell(one.group))
                 td.minor { (type_name(one.group.group_type, &one.group.protocol_type)) }
                 td.num { (one.members()) }
                 td.num.minor { (one.partitions.len()) " of " (topic.partitions.len()) }
@@ -91,6 +88,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
                 (page::notice(Tone::Warn, html! { "Only the first " (count_text(LOOKED_UP_MAX as i64)) " groups were asked. Search for the others." }))
             }
             @for (what, why) in &lookups.gaps { (page::notice(Tone::Warn, html! { "Some " (what) " are left out: " (why) })) }
+            (stuck.gap())
             p.muted.small { "Members and lag are those in this topic. Consumers that neither join a group nor commit offsets are not listed." }
         }
     };

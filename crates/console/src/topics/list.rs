@@ -2,10 +2,12 @@
 
 use maud::html;
 use ottla_admin::copies;
+use ottla_admin::history::Measure;
 use ottla_admin::units::count_text;
 use ottla_client_sdk::Topic;
 
 use super::figures::Figures;
+use super::traffic::Rates;
 use super::{health, health_rank, replication_factor};
 use crate::icons::Icon;
 use crate::listing::{self, Listing};
@@ -20,9 +22,12 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let internal_count =
         all.iter().filter(|topic| topic.is_internal && listing::is_found(&visit, &topic.name)).count();
     let topics: Vec<&Topic> = all.iter().filter(|topic| shows_internal || !topic.is_internal).collect();
-    let closed = copies::closed(&admin).await;
-    let table = Table::new(&visit, ["Name", "State", "#Partitions", "#Replicas", "#Records", "#Size"])
-        .minor(&["#Partitions", "#Replicas"]);
+    let (closed, rates) = tokio::join!(copies::closed(&admin), Rates::ask(&admin));
+    let table = Table::new(
+        &visit,
+        ["Name", "State", "#Partitions", "#Replicas", "#Written", "#Read", "#Records", "#Size"],
+    )
+    .minor(&["#Partitions", "#Replicas", "#Written", "#Read"]);
     let mut listing = Listing::new(table, topics, |topic| topic.name.to_string());
     // The figures have a limit of their own.
     let of_all = match listing.needs(&["#Records", "#Size"], usize::MAX) {
@@ -37,6 +42,8 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
                 .into(),
             topic.partitions_count().into(),
             replication_factor(topic).into(),
+            rates.of(topic, Measure::RecordsIn).into(),
+            rates.of(topic, Measure::RecordsOut).into(),
             of_all.as_ref().and_then(|figures| figures.records(topic, &topic.partitions)).into(),
             of_all.as_ref().and_then(|figures| figures.size(topic, &topic.partitions)).into(),
         ]
@@ -59,10 +66,12 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
                     }
                     (health(&topic.partitions))
                 }
-                td.num.minor { a href=(visit.link("/topic", &[("name", &topic.name)])) title="Show the partitions" {
+                td.num.minor { a href=(visit.link("/topic", &[("name", &topic.name)])) title="Show its traffic and partitions" {
                     (count_text(topic.partitions_count().into()))
                 } }
                 td.num.minor { (replication_factor(topic)) }
+                td.num.minor { (rates.text(topic, Measure::RecordsIn)) }
+                td.num.minor { (rates.text(topic, Measure::RecordsOut)) }
                 td.num { (figures.records_text(topic, &topic.partitions)) }
                 td.num { (figures.size_text(topic, &topic.partitions)) }
             }
@@ -80,7 +89,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
             }
         }
         (listing.results("topics", "There are none yet, or none that you may describe.", rows))
-        div #footnote data-filtered { @if !listing.shown().is_empty() { (figures.footnote()) } }
+        div #footnote data-filtered { @if !listing.shown().is_empty() { (rates.footnote()) (figures.footnote()) } }
     };
     let create = html! {
         @if !visit.read_only { a.button.primary href=(visit.link("/topics/new", &[])) { (Icon::Plus) "Create topic" } }

@@ -1,4 +1,4 @@
-//! A topic's partitions, and adding some.
+//! A topic's traffic and partitions, and adding some.
 
 use std::slice;
 use std::time::Duration;
@@ -10,7 +10,9 @@ use ottla_client_sdk::{Partition, Topic};
 use tokio::time::{sleep, timeout};
 
 use super::figures::{Figures, or_unknown};
-use super::{Tab, form_card, frame, health, health_rank, positive, question, replication_factor, tiers};
+use super::{
+    Tab, form_card, frame, health, health_rank, positive, question, replication_factor, tiers, traffic,
+};
 use crate::format;
 use crate::page::{self, Failure, Page, Paging, Tone};
 use crate::table::Table;
@@ -19,6 +21,7 @@ use crate::visit::{Fields, Visit};
 /// How long, and how often, brokers are asked whether they know of new partitions.
 const METADATA_WAIT_MAX: Duration = Duration::from_secs(10);
 const METADATA_PAUSE: Duration = Duration::from_millis(50);
+const REFRESH_SECONDS: u32 = 10;
 const HEADERS: [&str; 9] = [
     "Partition",
     "State",
@@ -34,7 +37,8 @@ const HEADERS: [&str; 9] = [
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let admin = visit.admin();
     let topic = admin.describe_topic(visit.query.required("name")?).await?;
-    let figures = Figures::of(&admin, &[&topic]).await;
+    let topics = [&topic];
+    let (figures, charts) = tokio::join!(Figures::of(&admin, &topics), traffic::charts(&admin, &topic));
     let tiered = ottla_admin::tiers::of(&admin, &topic, &figures.remote_sizes).await;
     let table = Table::new(&visit, HEADERS);
     let mut partitions: Vec<&Partition> = topic.partitions.iter().collect();
@@ -71,20 +75,22 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
         }
     };
     let body = html! {
-        div.stats {
+        div.stats #figures data-live {
             (page::stat("Partitions", &count_text(topic.partitions_count().into())))
             (page::stat("Replicas", &replication_factor(&topic).to_string()))
             (page::stat("Records", &figures.records_text(&topic, &topic.partitions)))
             (page::stat("Size", &figures.size_text(&topic, &topic.partitions)))
             (tiers::stat(&tiered))
         }
-        (page::card("", table.render(rows)))
+        @if let Some(charts) = &charts { div.stack #traffic data-live { (charts) } }
+        div #partitions data-live { (page::card("", table.render(rows))) }
         (tiers::card(&tiered, paging.of(&partitions)))
         (paging.links(&visit))
         (figures.footnote())
         @if !visit.read_only { (page::card("More partitions", count_form(&visit, &topic))) }
     };
-    Ok(frame(&visit, &topic, Tab::Partitions, body).await)
+    let page = frame(&visit, &topic, Tab::Partitions, body).await;
+    Ok(if charts.is_some() { page.refresh(REFRESH_SECONDS) } else { page })
 }
 
 /// Leads to the question, and changes nothing.
