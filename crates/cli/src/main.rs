@@ -35,6 +35,7 @@ mod security;
 mod session;
 mod settings;
 mod tier;
+mod top;
 mod topic;
 mod transaction;
 mod user;
@@ -129,6 +130,7 @@ async fn against_cluster(command: Command, session: &mut Session) -> Result<Exit
         Command::Group(args) => group::run(args.command, session).await,
         Command::Transaction(args) => transaction::run(args.command, session).await,
         Command::Tier(args) => tier::run(args.command, session).await,
+        Command::Top(args) => top::run(args, session).await,
         Command::Errors(args) => errors::run(args, session).await,
         Command::Config(args) => config::run(args.command, session).await,
         Command::Cluster(args) => cluster::run(args.command, session).await,

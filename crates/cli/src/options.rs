@@ -28,6 +28,7 @@ use crate::registry::RegistryArgs;
 use crate::schema::SchemaArgs;
 use crate::security::CheckArgs;
 use crate::tier::TierArgs;
+use crate::top::TopArgs;
 use crate::topic::TopicArgs;
 use crate::transaction::TransactionArgs;
 use crate::user::UserArgs;
@@ -131,6 +132,8 @@ pub enum Command {
     Tier(TierArgs),
     /// Lists, shows, registers, checks and deletes schemas
     Schema(SchemaArgs),
+    /// Shows topics, groups and clients by rate and lag: live in a terminal, or once
+    Top(TopArgs),
     /// Lists the errors that brokers have answered: to which client, how often, and why
     Errors(ErrorsArgs),
     /// Shows and changes settings of topics and brokers

@@ -1,5 +1,6 @@
 //! Output for people and programs: tables, JSON lines, colours. Owns standard output; knows nothing about clusters.
 
+mod fit;
 mod prose;
 
 use std::io::{self, BufWriter, ErrorKind, IsTerminal, Write};
@@ -11,6 +12,7 @@ use ottla_protocol::text::{escaped, is_unprintable, printable};
 use serde::Serialize;
 use serde_json::Value;
 
+pub use self::fit::cut;
 use crate::options::{Color, OutputFormat};
 use crate::platform;
 
@@ -46,6 +48,7 @@ pub struct Column {
     is_duration: bool,
     /// The values are member ids, which are long.
     is_brief: bool,
+    written: fn(&Value, &str) -> Option<String>,
 }
 
 impl Column {
@@ -58,6 +61,7 @@ impl Column {
             is_time: false,
             is_duration: false,
             is_brief: false,
+            written: |_row, _key| None,
         }
     }
 
@@ -76,6 +80,12 @@ impl Column {
     /// Shortens the UUIDs at the end of member ids, and lets a table with sentences cut the values.
     pub const fn brief(mut self) -> Column {
         self.is_brief = true;
+        self
+    }
+
+    /// Makes the text for people from the row and the column's key. With `None` the value is shown as it is.
+    pub const fn written(mut self, written: fn(&Value, &str) -> Option<String>) -> Column {
+        self.written = written;
         self
     }
 
@@ -174,7 +184,8 @@ impl OutputWriter {
                 let value = row.get(column.key).unwrap_or(&Value::Null);
                 let time = value.as_i64().filter(|_| column.is_time).and_then(time_text);
                 let duration = value.as_u64().filter(|_| column.is_duration).map(duration_text);
-                let text = time.or(duration).unwrap_or_else(|| shown(value));
+                let written = (column.written)(row, column.key).map(|text| printable(&text).into_owned());
+                let text = written.or(time).or(duration).unwrap_or_else(|| shown(value));
                 let cell = Cell::new(if column.is_brief { shortened(text) } else { text });
                 match (column.highlight)(value) {
                     Highlight::Plain => cell,

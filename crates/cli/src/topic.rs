@@ -9,12 +9,14 @@ use std::process::ExitCode;
 
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand};
+use ottla_admin::activity::{self, LastUse};
 use ottla_admin::copies::{self, Closure};
 use ottla_admin::health::Trouble;
 use ottla_admin::offset_spec::{OFFSET_SPEC_FORMS, OffsetSpec, parse_offset_spec};
 use ottla_admin::placement::place_new_partitions;
 use ottla_admin::purge::{PROTECTION, is_protected};
 use ottla_admin::tiers::{self, RemoteSizes};
+use ottla_admin::times::{ago, now_ms, time_text};
 use ottla_client_sdk::{
     Admin, ConfigChange, EligibleReplicas, Error, ErrorCode, Isolation, NewPartitions, NewTopic, Position,
     Resource, Topic, TopicPartition,
@@ -56,6 +58,9 @@ pub enum TopicCommand {
         /// Includes the cluster's internal topics
         #[arg(long)]
         internal: bool,
+        /// Shows when each topic was last written and read
+        #[arg(long)]
+        last_used: bool,
     },
     /// Shows a topic's partitions: leader, replicas, offsets, size
     Describe {
@@ -188,7 +193,9 @@ pub struct PurgeArgs {
 pub async fn run(command: TopicCommand, session: &mut Session) -> Result<ExitCode> {
     match command {
         TopicCommand::Create(args) => create(args, session).await?,
-        TopicCommand::List { topics, regex, internal } => list(&topics, regex, internal, session).await?,
+        TopicCommand::List { topics, regex, internal, last_used } => {
+            list(&topics, regex, internal, last_used, session).await?
+        }
         TopicCommand::Describe { topics, regex } => describe_each(topics, regex, session).await?,
         TopicCommand::Why { topic } => why::run(&topic, session).await?,
         TopicCommand::Alter(args) => alter(args, session).await?,
@@ -241,6 +248,8 @@ struct TopicRow<'a> {
     is_internal: bool,
     /// By a copy.
     is_closed: bool,
+    #[serde(flatten)]
+    last_use: Option<LastUse>,
 }
 
 /// Highlights every number except zero.
@@ -252,7 +261,22 @@ fn doubtful_if_any(value: &Value) -> Highlight {
     if value.as_u64().is_some_and(|count| count > 0) { Highlight::Doubtful } else { Highlight::Plain }
 }
 
-async fn list(names: &[String], is_regex: bool, internal: bool, session: &mut Session) -> Result<()> {
+/// A producer may have chosen a timestamp in the future.
+fn last_write_text(row: &Value, key: &str) -> Option<String> {
+    let ms = row[key].as_i64()?;
+    if row["is_record_timestamp"] != true {
+        return Some(ago(ms));
+    }
+    Some(format!("{} (timestamp)", if ms > now_ms() { time_text(ms)? } else { ago(ms) }))
+}
+
+async fn list(
+    names: &[String],
+    is_regex: bool,
+    internal: bool,
+    with_last_use: bool,
+    session: &mut Session,
+) -> Result<()> {
     let patterns = is_regex.then(|| Patterns::parse(names)).transpose()?;
     let is_wanted = |topic: &&Topic| match &patterns {
         Some(patterns) => patterns.matches(&topic.name) && (internal || !patterns::is_internal(topic)),
@@ -262,10 +286,13 @@ async fn list(names: &[String], is_regex: bool, internal: bool, session: &mut Se
     let admin = session.admin();
     let (topics, closed) = tokio::join!(admin.list_topics(), copies::closed(&admin));
     let topics = topics?;
+    let topics: Vec<&Topic> = topics.iter().filter(is_wanted).collect();
+    let last_uses = if with_last_use { Some(activity::last_uses(&admin, &topics).await?) } else { None };
+    last_uses.iter().flat_map(|uses| &uses.coverage.gaps).for_each(|gap| remark(&format!("ottla: {gap}")));
     let rows: Vec<TopicRow> = topics
         .iter()
-        .filter(is_wanted)
-        .map(|topic| {
+        .enumerate()
+        .map(|(index, topic)| {
             let count =
                 |trouble| topic.partitions.iter().filter(|it| Trouble::of(it) == Some(trouble)).count();
             let (under_replicated, offline) = (count(Trouble::UnderReplicated), count(Trouble::NoLeader));
@@ -282,6 +309,7 @@ async fn list(names: &[String], is_regex: bool, internal: bool, session: &mut Se
                 offline,
                 is_internal: topic.is_internal,
                 is_closed: closed.contains_key(topic.name.as_str()),
+                last_use: last_uses.as_ref().map(|uses| uses.rows[index]),
             }
         })
         .collect();
@@ -297,6 +325,11 @@ async fn list(names: &[String], is_regex: bool, internal: bool, session: &mut Se
             Value::Bool(true) => Highlight::Doubtful,
             _ => Highlight::Plain,
         }));
+    }
+    if with_last_use {
+        columns.push(Column::new("last_write_ms", "LAST WRITE").written(last_write_text));
+        let read_text = |row: &Value, key: &str| Some(row[key].as_i64().map_or("unknown".to_owned(), ago));
+        columns.push(Column::new("last_read_ms", "LAST READ").written(read_text));
     }
     let none = match names {
         [] => "no topics yet; `ottla topic create NAME` makes one",

@@ -11,6 +11,7 @@ mod restore;
 mod schemas;
 mod standby;
 mod tiers;
+mod top;
 mod transactions;
 
 use std::io::{BufRead, BufReader, Write};

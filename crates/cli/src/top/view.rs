@@ -1,0 +1,368 @@
+//! The three tables: their rows, columns and orders.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::ValueEnum;
+use ottla_admin::activity::{self, Activity, Coverage, GroupActivity, Samples};
+use ottla_admin::times::ago;
+use ottla_admin::units::{bytes_text, compact_text, duration_text};
+use ottla_admin::why::stuck::stuck_groups;
+use ottla_client_sdk::Admin;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::failure::shell_word;
+use crate::output::{Column, Highlight};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum View {
+    Topics,
+    Groups,
+    Clients,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Sort {
+    /// Bytes in and out together; for groups, how fast their offsets advance
+    Rate,
+    /// Bytes written
+    In,
+    /// Bytes read
+    Out,
+    /// Records in and out together
+    Records,
+    /// The lag of groups
+    Lag,
+    /// New connections of clients
+    Connections,
+    /// New producer ids of clients
+    Producers,
+    /// How long clients are throttled
+    Throttled,
+    /// The name, ascending
+    Name,
+}
+
+impl Sort {
+    pub fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
+    /// The fields whose sum is compared. A row has only some of them.
+    fn fields(self) -> &'static [&'static str] {
+        match self {
+            Sort::Rate => &["bytes_in_per_second", "bytes_out_per_second", "offsets_per_second"],
+            Sort::In => &["bytes_in_per_second"],
+            Sort::Out => &["bytes_out_per_second"],
+            Sort::Records => &["records_in_per_second", "records_out_per_second"],
+            Sort::Lag => &["lag_min"],
+            Sort::Connections => &["new_connections"],
+            Sort::Producers => &["new_producer_ids"],
+            Sort::Throttled => &["throttled_share"],
+            Sort::Name => &[],
+        }
+    }
+
+    /// The greatest first. The rows come in the order of their names, which equal ones keep.
+    fn apply(self, rows: &mut [Value]) {
+        if self == Sort::Name {
+            return;
+        }
+        let sum =
+            |row: &Value, fields: &[&str]| -> f64 { fields.iter().filter_map(|it| row[it].as_f64()).sum() };
+        let keys = [self.fields(), Sort::Rate.fields(), Sort::Records.fields(), &["last_write_ms"]];
+        rows.sort_by(|a, b| {
+            let orders = keys.iter().filter_map(|fields| sum(b, fields).partial_cmp(&sum(a, fields)));
+            orders.fold(Ordering::Equal, Ordering::then)
+        });
+    }
+}
+
+/// What the options select.
+pub struct Selection {
+    /// A table that has no such order keeps its own.
+    pub sort: Option<Sort>,
+    pub limit: usize,
+    pub window: Duration,
+    pub has_internal: bool,
+}
+
+/// One table at one time.
+pub struct Look {
+    /// As in JSON, sorted.
+    pub rows: Vec<Value>,
+    pub sort: Sort,
+    pub coverage: Coverage,
+    /// A sentence for each group that is stuck.
+    pub stuck: Vec<String>,
+}
+
+impl Look {
+    /// The line above a table of the first `shown` rows.
+    pub fn title(&self, view: View, shown: usize) -> String {
+        let (kind, count) = (view.kind(), self.rows.len());
+        let window = duration_text((self.coverage.window_ms + 500) / 1000 * 1000);
+        let rates = match (self.coverage.is_sampled, self.coverage.window_ms) {
+            _ if count == 0 => return format!("no {kind}s"),
+            (true, 0) => "rates come with the next sample".to_owned(),
+            (true, _) => format!("sampled over {window}"),
+            (false, _) => format!("over the last {window}"),
+        };
+        let part = if shown < count { format!(", {shown} of {count}") } else { String::new() };
+        format!("{kind}s by {}{part}, {rates}", self.sort.name())
+    }
+}
+
+/// What all rows have beside their own fields.
+#[derive(Serialize)]
+struct Row<'a, T> {
+    #[serde(flatten)]
+    row: &'a T,
+    window_ms: i64,
+    known_since_ms: i64,
+    is_sampled: bool,
+    is_complete: bool,
+}
+
+#[derive(Serialize)]
+struct GroupRow {
+    #[serde(flatten)]
+    row: GroupActivity,
+    /// `None` if the cluster does not tell.
+    is_stuck: Option<bool>,
+    stuck_reason: Option<String>,
+}
+
+impl View {
+    pub const ALL: [View; 3] = [View::Topics, View::Groups, View::Clients];
+
+    /// What one row is.
+    pub fn kind(self) -> &'static str {
+        match self {
+            View::Topics => "topic",
+            View::Groups => "group",
+            View::Clients => "client",
+        }
+    }
+
+    /// The first is the default.
+    pub fn sorts(self) -> &'static [Sort] {
+        use Sort::{Connections, In, Lag, Name, Out, Producers, Rate, Records, Throttled};
+        match self {
+            View::Topics => &[Rate, In, Out, Records, Name],
+            View::Groups => &[Lag, Rate, Name],
+            View::Clients => &[Rate, In, Out, Records, Connections, Producers, Throttled, Name],
+        }
+    }
+
+    /// `None` for the clients of a cluster without a history.
+    pub async fn look(
+        self,
+        admin: &Admin,
+        selection: &Selection,
+        samples: &mut Samples,
+    ) -> Result<Option<Look>> {
+        let sort = selection.sort.filter(|sort| self.sorts().contains(sort)).unwrap_or(self.sorts()[0]);
+        match self {
+            View::Topics => {
+                let mut topics = activity::topics(admin, selection.window, samples).await?;
+                topics.rows.retain(|row| selection.has_internal || !row.is_internal);
+                sorted(topics, sort).map(Some)
+            }
+            View::Groups => {
+                let (groups, stuck) =
+                    tokio::join!(activity::groups(admin, selection.window, samples), stuck_groups(admin));
+                marked(groups?, stuck.map_err(|error| error.to_string()), sort).map(Some)
+            }
+            View::Clients => {
+                activity::clients(admin, selection.window).await?.map(|it| sorted(it, sort)).transpose()
+            }
+        }
+    }
+
+    /// The name comes first, and those that a narrow terminal can do without come last.
+    pub fn columns(self, is_sampled: bool) -> Vec<Column> {
+        let count =
+            |key, title| Column::new(key, title).written(|row, key| Some(rate_text(row[key].as_f64()?)));
+        let bytes = |key, title| {
+            Column::new(key, title).written(|row, key| Some(bytes_text(row[key].as_f64()?.ceil() as i64)))
+        };
+        let time = |key, title| Column::new(key, title).written(|row, key| row[key].as_i64().map(ago));
+        match self {
+            View::Topics => {
+                let mut columns = vec![
+                    Column::new("topic", "TOPIC"),
+                    count("records_in_per_second", "REC IN/S"),
+                    bytes("bytes_in_per_second", "IN/S"),
+                ];
+                if !is_sampled {
+                    columns.extend([
+                        count("records_out_per_second", "REC OUT/S"),
+                        bytes("bytes_out_per_second", "OUT/S"),
+                        time("last_write_ms", "LAST WRITE"),
+                        time("last_read_ms", "LAST READ"),
+                    ]);
+                }
+                columns
+            }
+            View::Groups => vec![
+                Column::new("group", "GROUP"),
+                Column::new("is_stuck", "STATE").written(state_text).highlight(|is_stuck| match is_stuck {
+                    Value::Bool(true) => Highlight::Bad,
+                    _ => Highlight::Plain,
+                }),
+                Column::new("lag_min", "LAG").written(|row, key| {
+                    Some(format!("{}{}", row[key].as_i64()?, if row["lag"].is_null() { "+" } else { "" }))
+                }),
+                Column::new("lag_trend", "TREND").written(trend_text).highlight(|trend| {
+                    match trend.as_str() {
+                        Some("rising") => Highlight::Doubtful,
+                        _ => Highlight::Plain,
+                    }
+                }),
+                count("offsets_per_second", "OFFSETS/S"),
+                Column::new("members", "MEMBERS"),
+                Column::new("group_type", "GROUP-TYPE"),
+            ],
+            View::Clients => vec![
+                Column::new("client_id", "CLIENT"),
+                bytes("bytes_in_per_second", "IN/S"),
+                bytes("bytes_out_per_second", "OUT/S"),
+                count("records_per_batch", "REC/BATCH"),
+                Column::new("new_connections", "CONNECTS"),
+                Column::new("new_producer_ids", "PRODUCERS"),
+                Column::new("throttled_share", "THROTTLED")
+                    .written(|row, key| Some(format!("{}%", (row[key].as_f64()? * 100.0).round())))
+                    .highlight(|share| match share.as_f64() > Some(0.0) {
+                        true => Highlight::Doubtful,
+                        false => Highlight::Plain,
+                    }),
+                Column::new("user", "USER"),
+                Column::new("host", "HOST"),
+            ],
+        }
+    }
+}
+
+fn sorted<T: Serialize>(Activity { rows, coverage }: Activity<T>, sort: Sort) -> Result<Look> {
+    let rows = rows.iter().map(|row| Row {
+        row,
+        window_ms: coverage.window_ms,
+        known_since_ms: coverage.since_ms,
+        is_sampled: coverage.is_sampled,
+        is_complete: coverage.gaps.is_empty(),
+    });
+    let mut rows = rows.map(serde_json::to_value).collect::<Result<Vec<Value>, _>>()?;
+    sort.apply(&mut rows);
+    Ok(Look { rows, sort, coverage, stuck: Vec::new() })
+}
+
+fn marked(
+    Activity { rows, mut coverage }: Activity<GroupActivity>,
+    stuck: Result<BTreeMap<String, String>, String>,
+    sort: Sort,
+) -> Result<Look> {
+    coverage.gaps.extend(stuck.as_ref().err().map(|why| format!("which groups are stuck is unknown: {why}")));
+    let stuck = stuck.ok().filter(|_| !coverage.is_sampled);
+    let rows = rows.into_iter().map(|row| GroupRow {
+        is_stuck: stuck.as_ref().map(|stuck| stuck.contains_key(&row.group)),
+        stuck_reason: stuck.as_ref().and_then(|stuck| stuck.get(&row.group).cloned()),
+        row,
+    });
+    let look = sorted(Activity { rows: rows.collect(), coverage }, sort)?;
+    let sentences = stuck.iter().flatten().map(|(group, reason)| {
+        format!("group {group} is stuck: {reason}; `ottla group why {}` says more", shell_word(group))
+    });
+    Ok(Look { stuck: sentences.collect(), ..look })
+}
+
+/// What is seldom does not look like nothing.
+fn rate_text(rate: f64) -> String {
+    if rate > 0.0 && rate < 0.1 { "<0.1".to_owned() } else { compact_text(rate) }
+}
+
+fn state_text(row: &Value, key: &str) -> Option<String> {
+    Some(if row[key] == true { "STUCK" } else { row["state"].as_str().unwrap_or("-") }.to_owned())
+}
+
+fn trend_text(row: &Value, key: &str) -> Option<String> {
+    let trend = row[key].as_str().filter(|trend| *trend != "steady")?;
+    Some(format!("{trend} {}/s", rate_text(row["lag_change_per_second"].as_f64()?.abs())))
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_admin::activity::{TopicActivity, Trend};
+
+    use super::*;
+    use crate::options::{Color, OutputFormat};
+    use crate::output::OutputWriter;
+
+    #[test]
+    fn the_greatest_come_first_and_equal_ones_keep_the_order_of_their_names() {
+        let topic = |name: &str, records, bytes_in, bytes_out| TopicActivity {
+            topic: name.to_owned(),
+            records_in_per_second: records,
+            bytes_in_per_second: bytes_in,
+            bytes_out_per_second: bytes_out,
+            ..TopicActivity::default()
+        };
+        let rows = vec![
+            topic("a", None, None, None),
+            topic("b", Some(0.0), Some(0.0), Some(0.0)),
+            topic("c", Some(9.0), None, None),
+            topic("d", Some(1.0), Some(50.0), Some(0.0)),
+            topic("e", Some(2.0), Some(20.0), Some(40.0)),
+        ];
+        let order = |sort| {
+            let look = sorted(Activity { rows: rows.clone(), coverage: Coverage::default() }, sort).unwrap();
+            look.rows.iter().filter_map(|row| row["topic"].as_str()).collect::<String>()
+        };
+        assert_eq!(
+            [Sort::Rate, Sort::In, Sort::Records, Sort::Name].map(order),
+            ["edcab", "decab", "cedab", "abcde"]
+        );
+    }
+
+    #[test]
+    fn a_stuck_group_is_marked_where_the_cluster_tells() {
+        let behind = GroupActivity {
+            group: "my app".to_owned(),
+            group_type: "classic",
+            state: Some("Stable".to_owned()),
+            members: Some(1),
+            offsets_per_second: Some(0.0),
+            lag: None,
+            lag_min: Some(95),
+            lag_change_per_second: Some(1.5),
+            lag_trend: Some(Trend::Rising),
+        };
+        let look = |is_sampled, stuck| {
+            let coverage = Coverage { is_sampled, ..Coverage::default() };
+            marked(Activity { rows: vec![behind.clone()], coverage }, stuck, Sort::Lag).unwrap()
+        };
+        let stuck = look(false, Ok([("my app".to_owned(), "at offset 5".to_owned())].into()));
+        assert_eq!(
+            OutputWriter::new(OutputFormat::Text, Color::Never).fitted(
+                &View::Groups.columns(false),
+                &stuck.rows,
+                80
+            ),
+            [
+                "GROUP   STATE  LAG  TREND         OFFSETS/S  MEMBERS  GROUP-TYPE",
+                "my app  STUCK  95+  rising 1.5/s          0        1  classic"
+            ]
+        );
+        assert_eq!(stuck.stuck, ["group my app is stuck: at offset 5; `ottla group why 'my app'` says more"]);
+        assert_eq!(look(false, Ok(BTreeMap::new())).rows[0]["is_stuck"], false);
+        assert_eq!(look(true, Ok(BTreeMap::new())).rows[0]["is_stuck"], Value::Null);
+        let failed = look(false, Err("no answer".to_owned()));
+        assert_eq!(
+            (&failed.rows[0]["is_stuck"], &failed.rows[0]["is_complete"]),
+            (&Value::Null, &false.into())
+        );
+    }
+}
