@@ -119,6 +119,8 @@ pub(crate) struct BrokerConfig {
     pub log_flush_offset_checkpoint_interval: Duration,
     /// `producer.id.expiration.check.interval.ms`.
     pub producer_id_expiration_check_interval: Duration,
+    /// `ottla.history.bytes.max`.
+    pub history_bytes_max: usize,
     /// `ottla.scrub.interval.ms`; zero for never.
     pub scrub_interval: Duration,
     /// `log.cleaner.enable`.
@@ -233,6 +235,7 @@ impl BrokerConfig {
             log_retention_check_interval: r.millis("log.retention.check.interval.ms"),
             log_flush_offset_checkpoint_interval: r.millis("log.flush.offset.checkpoint.interval.ms"),
             producer_id_expiration_check_interval: r.millis("producer.id.expiration.check.interval.ms"),
+            history_bytes_max: r.number("ottla.history.bytes.max"),
             scrub_interval: r.millis("ottla.scrub.interval.ms"),
             log_cleaner_enable: r.boolean("log.cleaner.enable"),
             replication: replication::read(&r),

@@ -401,6 +401,15 @@ pub(crate) const FETCH_SAMPLES_EAGER: Duration = Duration::from_secs(2);
 /// Clients that one ExplainClients may ask about.
 pub(crate) const EXPLAINED_CLIENTS_MAX: usize = 1000;
 
+/// Connections, groups and groups' partitions that may become active between two sweeps of the history. A quarter causes an early sweep.
+pub(crate) const HISTORY_TALLIES_MAX: usize = 65_536;
+/// Topics for which a connection counts as a new writer.
+pub(crate) const HISTORY_CONNECTION_TOPICS_MAX: usize = 256;
+/// In a full history, a user's topics may hold so many times what their groups or client ids may, whose names are free to invent.
+pub(crate) const HISTORY_TOPICS_WEIGHT: usize = 16;
+/// Idle partitions and groups that one request for the history may get. More do not fit into a response with the finest intervals.
+pub(crate) const HISTORY_IDLE_SERIES_MAX: usize = 100_000;
+
 /// How long errors and the writers of topics are remembered after they were last seen.
 pub(crate) const REMEMBERED_MS_MAX: i64 = 24 * 3_600_000;
 /// Remembered errors. With the longest names and reason, each takes 2 KiB.

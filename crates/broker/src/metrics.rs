@@ -79,6 +79,15 @@ pub(crate) struct LogSize {
     pub size_bytes: u64,
 }
 
+/// What clients have written to a topic on this broker, and read from it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct TopicTraffic {
+    /// Empty for all topics beyond `METRICS_SERIES_MAX`.
+    pub topic: Arc<str>,
+    /// Records in, bytes in, records out, bytes out.
+    pub counts: [u64; 4],
+}
+
 /// High watermark of a partition that this broker leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LedPartition {
@@ -198,6 +207,7 @@ pub(crate) struct Metrics {
     network: View<NetworkView>,
     cluster: View<Option<ClusterView>>,
     logs: View<LogsView>,
+    traffic: View<Vec<TopicTraffic>>,
     groups: View<GroupsView>,
     transactions_view: View<TransactionsView>,
     share_shards: View<share::ShardsView>,
@@ -245,6 +255,7 @@ impl Metrics {
             network: Mutex::new(None),
             cluster: Mutex::new(None),
             logs: Mutex::new(None),
+            traffic: Mutex::new(None),
             groups: Mutex::new(None),
             transactions_view: Mutex::new(None),
             share_shards: Mutex::new(None),
@@ -307,6 +318,11 @@ impl Metrics {
     /// Sets the source of quorum metrics, if this process is a node of the metadata quorum.
     pub(crate) fn set_quorum(&self, view: impl Fn() -> Option<QuorumStatus> + Send + Sync + 'static) {
         *self.quorum.lock().expect("no panic while it is held") = Some(Arc::new(view));
+    }
+
+    /// Sets the source of the traffic by topic.
+    pub(crate) fn set_traffic(&self, view: impl Fn() -> Vec<TopicTraffic> + Send + Sync + 'static) {
+        *self.traffic.lock().expect("no panic while it is held") = Some(Arc::new(view));
     }
 
     /// Sets the source of log metrics.

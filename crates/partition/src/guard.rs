@@ -1,8 +1,10 @@
 //! The guard of a partition's lock, and what can be read without it.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, LockResult, Mutex, MutexGuard, TryLockError};
+
+use ottla_protocol::ids::Offset;
 
 use crate::invariants::{ARE_CHECKED, Before};
 use crate::observers::SyncObserver;
@@ -15,9 +17,27 @@ pub(crate) struct Published {
     /// Whether damage was found that is not cut yet.
     has_damage: AtomicBool,
     is_stale_leader: AtomicBool,
+    is_leader: AtomicBool,
+    led_since_ms: AtomicI64,
+    is_open: AtomicBool,
+    log_start: AtomicI64,
+    high_watermark: AtomicI64,
 }
 
 impl Published {
+    pub(crate) fn set_led_since(&self, now_ms: i64) {
+        self.led_since_ms.store(now_ms, Ordering::Relaxed);
+    }
+
+    fn update(&self, inner: &mut Inner) {
+        self.is_stale_leader.store(inner.replica.is_stale_leader(), Ordering::Release);
+        let log_start = inner.slot.log().map(|log| log.log_start_offset().0);
+        self.log_start.store(log_start.unwrap_or(0), Ordering::Relaxed);
+        self.high_watermark.store(inner.replica.high_watermark().0, Ordering::Relaxed);
+        self.is_open.store(log_start.is_some(), Ordering::Release);
+        self.is_leader.store(inner.replica.leadership().is_some(), Ordering::Release);
+    }
+
     pub(crate) fn has_failed(&self) -> bool {
         self.has_failed.load(Ordering::Acquire)
     }
@@ -39,7 +59,7 @@ impl Published {
     }
 }
 
-/// Access to what the lock guards. When it is dropped, it publishes whether another replica seems to lead, and wakes the waiters
+/// Access to what the lock guards. When it is dropped, it publishes who leads and the log's bounds, and wakes the waiters
 /// that a change has released.
 pub(crate) struct PartitionGuard<'a, S = ()> {
     inner: Option<MutexGuard<'a, Inner>>,
@@ -56,6 +76,21 @@ pub(crate) type SyncingGuard<'a> = PartitionGuard<'a, WantedSync<'a>>;
 pub(crate) struct WantedSync<'a>(&'a Arc<Partition>, Option<SyncUrgency>, &'a dyn SyncObserver);
 
 impl Partition {
+    /// Since when this replica leads, by the wall clock; `None` if it does not. Never blocks.
+    #[must_use]
+    pub fn led_since_ms(&self) -> Option<i64> {
+        let Published { is_leader, led_since_ms, .. } = &self.published;
+        is_leader.load(Ordering::Acquire).then(|| led_since_ms.load(Ordering::Relaxed))
+    }
+
+    /// The log start offset and the high watermark, for statistics; `None` unless the log is open. Never blocks.
+    #[must_use]
+    pub fn published_bounds(&self) -> Option<[Offset; 2]> {
+        let Published { is_open, log_start, high_watermark, .. } = &self.published;
+        let bounds = || [log_start, high_watermark].map(|bound| Offset(bound.load(Ordering::Relaxed)));
+        is_open.load(Ordering::Acquire).then(bounds)
+    }
+
     pub(crate) fn lock(&self) -> PartitionGuard<'_> {
         self.lock_with(self.observers.syncs(), ())
     }
@@ -126,7 +161,7 @@ impl<S> Drop for PartitionGuard<'_, S> {
         if ARE_CHECKED && !std::thread::panicking() {
             self.partition.assert_invariants(&mut inner, self.before);
         }
-        self.partition.published.is_stale_leader.store(inner.replica.is_stale_leader(), Ordering::Release);
+        self.partition.published.update(&mut inner);
         let released = inner.waiters.take_released();
         drop(inner);
         released.wake(|followers| self.syncs.wake_followers(followers));

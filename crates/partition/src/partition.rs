@@ -368,6 +368,9 @@ impl Partition {
         let old = inner.replica.leadership().filter(|old| old.epoch == epoch);
         let renewed = old.is_some();
         let has_new_outsider = old.is_some_and(|old| leadership.has_new_outsider(old));
+        if inner.replica.leadership().is_none() {
+            self.published.set_led_since(now_ms);
+        }
         inner.replica.handle_lead(leadership);
         if inner.replica.leadership().is_none_or(|now| now.epoch != epoch) {
             // This leadership is older than the known one.

@@ -473,6 +473,15 @@ impl Segment {
         boundary.filter(|&boundary| boundary > from).unwrap_or(limit)
     }
 
+    /// The end of the last batch before `position` that is known without a walk.
+    pub(crate) fn offset_before(&self, position: u64) -> Option<Offset> {
+        if let Some(index) = self.tail.partition_point(|batch| batch.position < position).checked_sub(1) {
+            return Some(self.tail[index].next_offset());
+        }
+        let near = self.indexes.offsets.neighbours(|entry| u64::from(entry.position) < position);
+        near.ok()?.before.map(|entry| self.last_of(&entry).plus(1))
+    }
+
     /// The end of a batch that begins at `position` or soon behind it, if the offset index has one. It may be wrong.
     pub(crate) fn offset_behind(&self, position: u64) -> Option<Offset> {
         if position >= self.size_bytes {

@@ -10,6 +10,7 @@ mod cold;
 mod failover;
 mod groups;
 mod headlines;
+mod history;
 mod kept;
 mod latency;
 mod load;
@@ -55,7 +56,7 @@ use crate::report::Report;
 type Part = (&'static str, usize, fn(&Options, &mut Report));
 
 /// The parts that have rows in the page.
-const PAGE_PARTS: [Part; 23] = [
+const PAGE_PARTS: [Part; 24] = [
     ("produce", 1, produce::figures),
     ("sustained", 1, produce::sustained),
     ("partitions", 1, partitions::figures),
@@ -72,6 +73,7 @@ const PAGE_PARTS: [Part; 23] = [
     ("recovery", 0, recovery::figures),
     ("slow-disk", 0, slow_disk::figures),
     ("shared", 0, shared::figures),
+    ("history", 0, history::figures),
     ("standby", 0, standby::figures),
     ("tiering", 0, tiering::figures),
     ("registry-lookups", 0, registry::lookups),

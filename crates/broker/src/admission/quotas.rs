@@ -2,7 +2,7 @@
 //! until the debt of that moment is paid (KIP-219). So the connections that share a quota take turns, and together keep its rate.
 //! Those pauses add up, which consumers need not suffer: theirs are short, and records are withheld from them instead.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 
@@ -36,6 +36,8 @@ pub(crate) struct Meter {
     client_id: Str,
     /// The first quota that has muted the connection during this request.
     muted_by: OnceLock<QuotaKind>,
+    /// By how many microseconds this request has prolonged the connection's mute.
+    muted_us: AtomicU64,
 }
 
 impl Quotas {
@@ -79,7 +81,14 @@ impl Quotas {
             .or_else(|| current.resolve(QuotaKind::Request, user, client_id))?;
         let (user, client_id) = (user.into(), client_id.into());
         let (quotas, connection) = (self.clone(), connection.clone());
-        Some(Arc::new(Meter { quotas, connection, user, client_id, muted_by: OnceLock::new() }))
+        Some(Arc::new(Meter {
+            quotas,
+            connection,
+            user,
+            client_id,
+            muted_by: OnceLock::new(),
+            muted_us: AtomicU64::new(0),
+        }))
     }
 
     /// Forgets idle clients.
@@ -119,6 +128,8 @@ impl Meter {
         let pause_max = if kind == QuotaKind::Fetch { FETCH_QUOTA_PAUSE_MAX } else { Duration::MAX };
         let pause = self.take(&current, kind, amount).min(pause_max);
         if !pause.is_zero() {
+            let added_us = pause.saturating_sub(self.connection.muted_for()).as_micros();
+            self.muted_us.fetch_add(added_us.try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
             self.connection.mute(pause);
             self.muted_by.get_or_init(|| kind);
             self.quotas.metrics.throttles.count(kind, pause);
@@ -128,6 +139,11 @@ impl Meter {
     /// The throttle time for a response that is sent now: what is left of the mute.
     pub(crate) fn throttle_time_ms(&self) -> i32 {
         i32::try_from(self.connection.muted_for().as_micros().div_ceil(1000)).unwrap_or(i32::MAX)
+    }
+
+    /// By how much this request has prolonged the mute since the last call.
+    pub(crate) fn take_muted(&self) -> Duration {
+        Duration::from_micros(self.muted_us.swap(0, Ordering::Relaxed))
     }
 
     /// The connection and the quota, if this request has had it muted.

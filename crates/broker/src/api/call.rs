@@ -172,6 +172,9 @@ impl Call {
     /// Counts the request as finished, with its duration.
     pub(crate) fn finish(&self) {
         self.state.metrics.api(self.key.code()).observe(self.received.elapsed());
+        if let Some(meter) = &self.meter {
+            self.state.tallies().throttled(self.connection.id(), meter.take_muted());
+        }
     }
 
     /// Counts an error of a reply that has no message type.

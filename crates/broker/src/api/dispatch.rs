@@ -166,6 +166,7 @@ impl Dispatch {
 impl Service for Dispatch {
     fn opened(&self, connection: &Arc<ConnectionInfo>) {
         self.state.authentication.opened(connection);
+        self.state.tallies().opened(connection);
     }
 
     fn identified(&self, connection: &Arc<ConnectionInfo>) -> Result<(), String> {

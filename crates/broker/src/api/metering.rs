@@ -18,6 +18,7 @@ use ottla_transport::server::{ConnectionInfo, Reply};
 
 use crate::admission::quotas::Meter;
 use crate::api::state::State;
+use crate::observations::recent::is_id_of_broker;
 
 /// The meter of a request; `None` if no quota applies to it.
 pub(super) fn meter(
@@ -40,12 +41,6 @@ pub(super) fn is_from_broker(
     client_id: Option<&str>,
 ) -> bool {
     client_id.is_some_and(is_id_of_broker) && state.authorization.is_broker(connection, key, || state.image())
-}
-
-/// Brokers call themselves `broker-ID-PURPOSE`.
-pub(super) fn is_id_of_broker(client_id: &str) -> bool {
-    let parts = client_id.strip_prefix("broker-").and_then(|rest| rest.split_once('-'));
-    parts.is_some_and(|(id, _purpose)| id.parse::<u32>().is_ok())
 }
 
 /// Serves a request of `frame_bytes` and charges it. The mute is decided first, so that no request behind it is read while this one waits

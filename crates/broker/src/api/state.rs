@@ -17,6 +17,7 @@ use crate::membership::producer_ids::ProducerIds;
 use crate::metrics::Metrics;
 use crate::observations::Observations;
 use crate::observations::errors::Errors;
+use crate::observations::history::Tallies;
 use crate::observations::writers::Writers;
 use crate::partitions::Partitions;
 use crate::partitions::replication::leader::Followers;
@@ -132,6 +133,11 @@ impl State {
     #[must_use]
     pub(crate) fn image(&self) -> Arc<MetadataImage> {
         self.partitions.image()
+    }
+
+    /// Where requests are counted for the history.
+    pub(crate) fn tallies(&self) -> &Tallies {
+        &self.partitions.history.tallies
     }
 
     /// Brokers that are not fenced, at the address of `listener`.

@@ -216,7 +216,7 @@ const TABLE: &[Api] = &[
     row(ApiKey::ExplainGroups, &[(Group, Describe), (Topic, Describe)], Always, |raw| raw.via_group(groups::explain_groups::handle)),
     row(ApiKey::ExplainClients, &[(Group, Describe), (Topic, Describe), (Cluster, Describe)],
         Always, |raw| raw.now(groups::explain_clients::handle)),
-    row(ApiKey::ExplainBroker, &[(Cluster, Describe), (Topic, Describe)], Always, cluster::explain_broker::serve),
+    row(ApiKey::ExplainBroker, &[(Cluster, Describe), (Topic, Describe), (Group, Describe)], Always, cluster::explain_broker::serve),
     // Even a check needs Alter, since it reads the whole bucket at its owner's cost. Its requests poll independent operations.
     row(ApiKey::ManageTiers, &[(Cluster, Alter)], Always, |raw| raw.later(cluster::manage_tiers::handle)).overlaps(SameApi),
     // What takes long in it takes turns in the registry.

@@ -27,6 +27,7 @@ impl BrokerConfig {
                 ottla.groups.bytes.max = fitted.groups.bytes_max,
                 ottla.transactions.bytes.max = fitted.transactions.bytes_max,
                 ottla.registry.bytes.max = fitted.registry.limits.bytes,
+                ottla.history.bytes.max = fitted.history_bytes_max,
                 queued.max.request.bytes = fitted.queued_max_request_bytes,
                 "the budgets that are not set shrink to fit the cgroup's memory limit"
             );
@@ -62,6 +63,7 @@ impl BrokerConfig {
             ("ottla.groups.bytes.max", &mut config.groups.bytes_max),
             ("ottla.transactions.bytes.max", &mut config.transactions.bytes_max),
             ("ottla.registry.bytes.max", &mut config.registry.limits.bytes),
+            ("ottla.history.bytes.max", &mut config.history_bytes_max),
         ] {
             if !r.is_set(key) {
                 *bytes = *bytes * percent / 100;
@@ -83,6 +85,7 @@ impl BrokerConfig {
             self.share_state_bytes_max(),
             self.transactions.bytes_max,
             self.registry.limits.bytes,
+            self.history_bytes_max,
             self.registry.address.map_or(0, |_| self.budget(REGISTRY_BODIES_BYTES_MAX)),
             // Waiting fetches have as much as the sessions.
             self.budget(2 * FETCH_SESSIONS_BYTES_MAX),
@@ -122,14 +125,14 @@ mod tests {
     #[test]
     fn default_budgets_shrink_to_the_limit_but_not_below_their_floors() {
         assert_eq!(fitted("", u64::MAX >> 21), [1024, 1024, 512, 256, 256, 128]);
-        assert_eq!(fitted("", 4096), [798, 798, 399, 199, 199, 99]);
-        assert_eq!(fitted("ottla.registry.listener=127.0.0.1:0", 4096), [696, 696, 348, 174, 174, 87]);
+        assert_eq!(fitted("", 4096), [778, 778, 389, 194, 194, 97]);
+        assert_eq!(fitted("ottla.registry.listener=127.0.0.1:0", 4096), [686, 686, 343, 171, 171, 85]);
         assert_eq!(fitted("queued.max.request.bytes=-1", 64), [133, 133, 66, 33, 100, 16]);
     }
 
     #[test]
     fn budgets_that_are_set_stay_and_leave_less_for_the_others() {
-        assert_eq!(fitted("ottla.groups.bytes.max=1073741824", 4096), [1024, 1024, 261, 130, 130, 65]);
+        assert_eq!(fitted("ottla.groups.bytes.max=1073741824", 4096), [1024, 1024, 250, 125, 125, 62]);
         assert_eq!(fitted("queued.max.request.bytes=536870912", 64), [133, 512, 66, 33, 512, 256]);
         assert_eq!(fitted("ottla.groups.bytes.max=9223372036854775807", 4096)[2], 66);
     }

@@ -61,6 +61,7 @@ impl Limit {
     pub(crate) const PRODUCERS: Self = Self::forgetting("idempotent_producers", None);
     pub(crate) const OBSERVED_OPEN: Self = Self::forgetting("observed_open_connections", BY_MEMORY);
     pub(crate) const OBSERVED_CLOSED: Self = Self::forgetting("observed_closed_connections", BY_MEMORY);
+    pub(crate) const HISTORY: Self = Self::forgetting("history", Some("ottla.history.bytes.max"));
     pub(crate) const REMEMBERED_ERRORS: Self = Self::forgetting("remembered_errors", None);
     pub(crate) const REMEMBERED_WRITERS: Self = Self::forgetting("remembered_writers", None);
 

@@ -43,6 +43,8 @@ does, otherwise in Prometheus' classic text format. `deploy/monitoring` has [ale
 * A group's lag is `ottla_partition_high_watermark` minus `ottla_group_committed_offset`, which different brokers may report. `alerts.yaml`
   computes it as `ottla:group_lag_records`.
 * These two and `ottla_group_members` have at most {METRICS_SERIES_MAX} series each; the rest is left out.
+* The counters `ottla_topic_*_total` begin with a topic's first traffic on a broker, and end when the topic is deleted. Beyond {METRICS_SERIES_MAX}
+  topics, further ones are counted together with an empty `topic`.
 * Control characters in the label `group` are escaped, as in `\u001b`.
 {tables}"
     )

@@ -49,6 +49,7 @@ impl Collector for BrokerCollector {
         let help = "Times that a rule of `ottla fault` has hit a request to this broker";
         counter(e, "fault_hits", help, self.0.fault_hits.get())?;
         logs(e, &self.0)?;
+        traffic(e, &self.0)?;
         cleaner(e, &self.0.cleaner)?;
         log_sizes(e, &self.0)?;
         groups(e, &self.0)?;
@@ -134,6 +135,29 @@ fn logs(e: &mut DescriptorEncoder, m: &Metrics) -> Result<(), Error> {
     counter(e, "fetched_bytes", "Bytes of records sent to consumers", m.fetched_bytes.get())?;
     histogram(e, "append_duration", "Time of one append to the page cache", &m.append)?;
     histogram(e, "fdatasync_duration", "Time of one fdatasync of a log or a journal", &m.fdatasync)
+}
+
+fn traffic(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> {
+    let topics = look(&metrics.traffic);
+    let families = [
+        ("topic_appended_records", "Records from producers, by `topic`"),
+        ("topic_appended_bytes", "Bytes of batches from producers, by `topic`"),
+        (
+            "topic_fetched_records",
+            "Offsets sent to consumers, including transaction markers and gaps left by compaction, by `topic`",
+        ),
+        ("topic_fetched_bytes", "Bytes of records sent to consumers, by `topic`"),
+    ];
+    for (index, (name, help)) in families.into_iter().enumerate() {
+        let mut family = e.encode_descriptor(name, help, None, MetricType::Counter)?;
+        for traffic in &topics {
+            let labels = [("topic", &*traffic.topic)];
+            family
+                .encode_family(&labels)?
+                .encode_counter::<NoLabelSet, _, f64>(&traffic.counts[index], None)?;
+        }
+    }
+    Ok(())
 }
 
 fn cleaner(e: &mut DescriptorEncoder, m: &CleanerMetrics) -> Result<(), Error> {

@@ -4,10 +4,11 @@
 //! It is kept by connection, since unrelated programs often share a client id and a host. Produce never comes here unless it is throttled.
 //! A fetch costs one lookup, and its positions are sampled.
 //!
-//! `errors` and `writers` remember all clients, by name and for longer. ExplainBroker returns those.
+//! `errors` and `writers` remember all clients, by name and for longer, and `history` the last hour. ExplainBroker returns those.
 
 mod connection;
 pub(crate) mod errors;
+pub(crate) mod history;
 pub(crate) mod recent;
 #[cfg(test)]
 mod tests;

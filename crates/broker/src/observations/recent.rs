@@ -17,7 +17,7 @@ use crate::metrics::budgets::Level;
 const ANONYMOUS: &str = "User:ANONYMOUS";
 
 /// Who has sent a request, or has opened a connection.
-#[derive(Clone, Copy, Debug, Hash)]
+#[derive(Clone, Copy, Debug, Hash, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Sender<T> {
     pub client_id: T,
     /// `None` before a login.
@@ -35,11 +35,11 @@ impl<'a> Sender<&'a str> {
     }
 
     /// Those who share a `ClientKey` have the same.
-    fn client(&self) -> impl Hash {
+    pub(super) fn client(&self) -> impl Hash {
         self.user.filter(|user| self.is_proven && *user != ANONYMOUS).ok_or(network(self.host))
     }
 
-    fn owned(&self) -> Sender<Box<str>> {
+    pub(super) fn owned(&self) -> Sender<Box<str>> {
         let Self { client_id, user, is_proven, host } = *self;
         Sender { client_id: client_id.into(), user: user.map(Into::into), is_proven, host }
     }
@@ -49,6 +49,12 @@ impl Sender<Box<str>> {
     pub(crate) fn is(&self, user: &str) -> bool {
         self.is_proven && self.user.as_deref() == Some(user)
     }
+}
+
+/// Brokers call themselves `broker-ID-PURPOSE`.
+pub(crate) fn is_id_of_broker(client_id: &str) -> bool {
+    let parts = client_id.strip_prefix("broker-").and_then(|rest| rest.split_once('-'));
+    parts.is_some_and(|(id, _purpose)| id.parse::<u32>().is_ok())
 }
 
 /// What is remembered of a name.

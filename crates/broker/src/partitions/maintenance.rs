@@ -95,10 +95,12 @@ pub(crate) fn retain(partitions: &Partitions) {
             if partitions.logs.directory_of(partition.key()).is_none() {
                 continue;
             }
+            let before = partition.published_bounds();
             match partition.maintain(now_ms()) {
                 Ok(done) => {
                     start_moved |= done.start_moved;
                     if done.start_moved {
+                        partitions.history.tallies.start_moved(partition, before);
                         tell_start(partitions, partition);
                     }
                     if done.removed_segments > 0 {

@@ -27,6 +27,7 @@ use crate::config::BrokerConfig;
 use crate::disks::logs::Logs;
 use crate::disks::observer::LogObserver;
 use crate::metrics::Metrics;
+use crate::observations::history::History;
 use replication::Replication;
 use tiering::Remote;
 use topics::{ServedTopic, Topics};
@@ -35,6 +36,7 @@ use topics::{ServedTopic, Topics};
 pub(crate) struct Partitions {
     pub config: Arc<BrokerConfig>,
     pub metrics: Arc<Metrics>,
+    pub history: Arc<History>,
     pub topics: Arc<Topics>,
     pub logs: Arc<Logs>,
     pub observer: Arc<LogObserver>,

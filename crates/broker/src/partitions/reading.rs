@@ -184,7 +184,8 @@ impl LogReader<'_> {
             match pass.tiered.read(self.partition, &Asked { from, until, local_start, limits }) {
                 Found::Served(served) => {
                     read.has_more = served.next < until;
-                    read.slice = Some(LogSlice::of_bytes(served.batches, read.has_more));
+                    read.slice =
+                        Some(LogSlice::of_bytes(served.batches, read.has_more).with_next_offset(served.next));
                     read.aborted = if self.is_read_committed { served.aborted } else { Vec::new() };
                 }
                 Found::NoRoom => read.has_more = true,

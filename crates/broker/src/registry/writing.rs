@@ -17,6 +17,7 @@ use super::{Parsed, Request, SchemaRegistry, Unavailable, parse};
 use crate::clock::now_ms;
 use crate::disks::slow::write_turn;
 use crate::limits::{REGISTRY_PAUSE, REGISTRY_RETRIES_MAX, REGISTRY_WRITE_MAX};
+use crate::observations::history::Traffic;
 
 /// An outcome, with the state from which it was decided.
 type Decision = (Position, Outcome);
@@ -181,6 +182,11 @@ impl SchemaRegistry {
             Err(error) => return Err(error.code().into()),
         };
         self.partitions.metrics.appended(bytes.len(), batch.header().records_count, began.elapsed());
+        self.partitions.history.tallies.appended(
+            &partition,
+            Traffic::written(batch.header()),
+            appended.base_offset,
+        );
         partition.committed(&appended).or_too_few_replicas().await.map_err(|_| Unavailable::Unconfirmed)?;
         let read = self.latest().await.map_err(|_| Unavailable::Unconfirmed)?.position;
         let is_read = read.topic_id == position.topic_id && read.next >= appended.next_offset;

@@ -36,12 +36,14 @@ use crate::metrics::Metrics;
 use crate::metrics::budgets::{Level, Limit};
 use crate::metrics::groups::GroupsView;
 use crate::metrics::refusals::BudgetKind;
+use crate::observations::history::History;
 
 pub(crate) type Groups = Shards<GroupHost>;
 
 /// State that the groups of all shards share.
 pub(crate) struct GroupHost {
     config: GroupsConfig,
+    history: Arc<History>,
     images: watch::Receiver<Arc<MetadataImage>>,
     metrics: Arc<Metrics>,
     memory: Arc<SharedMemory>,
@@ -58,6 +60,9 @@ impl Host for GroupHost {
     fn machine(&self, _epoch: LeaderEpoch) -> GroupShard {
         let mut machine = GroupShard::new(self.config.machine.clone());
         machine.set_image(self.images.borrow().clone());
+        if self.history.tallies.is_on() {
+            machine.watch();
+        }
         machine
     }
 
@@ -81,7 +86,10 @@ impl Host for GroupHost {
         to.delete_topics(from.deleted_topics());
     }
 
-    fn tell(&self, event: &Event, client: Option<&Client>) {
+    fn tell(&self, partition: &Arc<Partition>, event: &Event, client: Option<&Client>) {
+        if let Event::Active(activity) = event {
+            return self.history.tallies.group(partition, activity, client.map(key_of));
+        }
         let Self { metrics, rebalance_lines, failure_lines, .. } = self;
         if matches!(event, Event::NoRoom { .. } | Event::Refused { .. }) {
             let client = client.map(key_of);
@@ -122,6 +130,7 @@ impl Groups {
     /// See [`Shards::of`].
     pub(crate) fn new(
         config: GroupsConfig,
+        history: Arc<History>,
         images: watch::Receiver<Arc<MetadataImage>>,
         logs: Arc<Logs>,
         metrics: Arc<Metrics>,
@@ -130,8 +139,15 @@ impl Groups {
         let GroupsConfig { compression, load_buffer_bytes, .. } = config;
         let memory = SharedMemory::new(&metrics.budgets, Limit::GROUPS, config.bytes_max);
         let gate = || Mutex::new(LogGate::new(GROUP_LINES_MAX));
-        let host =
-            GroupHost { config, images, metrics, memory, rebalance_lines: gate(), failure_lines: gate() };
+        let host = GroupHost {
+            config,
+            history,
+            images,
+            metrics,
+            memory,
+            rebalance_lines: gate(),
+            failure_lines: gate(),
+        };
         Self::of(host, compression, load_buffer_bytes, logs, lifecycle)
     }
 

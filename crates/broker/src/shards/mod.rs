@@ -49,8 +49,13 @@ pub(crate) trait Host: Send + Sync + 'static {
     fn delete_topics(_machine: &mut Self::Machine, _deleted: &DeletedTopics) {}
     /// A loaded machine replaces an empty one, or the reverse: passes on work that is not in the log.
     fn hand_over(_from: &Self::Machine, _to: &mut Self::Machine) {}
-    /// `client` may have caused the event.
-    fn tell(&self, event: &<Self::Machine as Machine>::Event, client: Option<&Client>);
+    /// `client` may have caused the event in the shard of `partition`.
+    fn tell(
+        &self,
+        partition: &Arc<Partition>,
+        event: &<Self::Machine as Machine>::Event,
+        client: Option<&Client>,
+    );
     fn loaded(&self, partition: &Partition, machine: &Self::Machine, records: u64, took: Duration);
     /// The log cannot be loaded, and the shard gives up.
     fn not_loaded(&self, partition: &Partition, error: &dyn Error);

@@ -90,7 +90,7 @@ impl<H: Host> driver::Host<H::Machine, Asker<H>> for &Shard<H> {
     }
 
     fn tell(&mut self, event: <H::Machine as Machine>::Event, client: Option<&Client>) {
-        self.host().tell(&event, client);
+        self.host().tell(&self.partition, &event, client);
     }
 
     fn reply(&mut self, to: Asker<H>, reply: Result<Reply<H>, ErrorCode>) {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ottla_cluster::controller::SHARE_STATE_TOPIC;
 use ottla_cluster::features::{GROUP_TYPES_LEVEL, OTTLA_FEATURE};
+use ottla_cluster::groups::OffsetMove;
 use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_cluster::machine::{Client, DeletedTopics, Machine};
 use ottla_cluster::share::SharePartitionKey;
@@ -28,11 +29,13 @@ use crate::limits::SHARE_STATE_STORE_WAIT_MAX;
 use crate::membership::lifecycle::Lifecycle;
 use crate::metrics::budgets::{Budgets, Limit};
 use crate::metrics::share::ShardsView;
+use crate::observations::history::{History, Progress};
 
 pub(crate) type ShareStates = Shards<ShareStateHost>;
 
 pub(crate) struct ShareStateHost {
     memory: Arc<SharedMemory>,
+    history: Arc<History>,
 }
 
 impl Host for ShareStateHost {
@@ -57,7 +60,7 @@ impl Host for ShareStateHost {
         machine.delete_topics(deleted.iter().map(|(_, id)| *id));
     }
 
-    fn tell(&self, event: &Infallible, _: Option<&Client>) {
+    fn tell(&self, _: &Arc<Partition>, event: &Infallible, _: Option<&Client>) {
         match *event {}
     }
 
@@ -79,12 +82,14 @@ impl ShareStates {
     /// See [`Shards::of`].
     pub(crate) fn new(
         config: &BrokerConfig,
+        history: Arc<History>,
         logs: Arc<Logs>,
         budgets: &Budgets,
         lifecycle: Arc<Lifecycle>,
     ) -> Self {
         let bytes_max = config.share_state_bytes_max();
-        let host = ShareStateHost { memory: SharedMemory::new(budgets, Limit::SHARE_STATE, bytes_max) };
+        let host =
+            ShareStateHost { memory: SharedMemory::new(budgets, Limit::SHARE_STATE, bytes_max), history };
         Self::of(host, Compression::None, config.share_state_load_buffer_bytes, logs, lifecycle)
     }
 
@@ -115,8 +120,20 @@ impl ShareStates {
         if operation != Operation::Delete && image.partition(key.topic_id, key.partition).is_none() {
             return refused(ErrorCode::UnknownTopicOrPartition);
         }
-        answered_within(SHARE_STATE_STORE_WAIT_MAX, shard.ask(&Client::default(), (key, operation)))
-            .map(Result::flatten)
+        let tallies = &self.context.host.history.tallies;
+        let is_watched =
+            tallies.is_on() && !matches!(operation, Operation::Read { .. } | Operation::Summarize);
+        let look = || is_watched.then(|| shard.read(|machine| position(machine, &key)).ok()).flatten();
+        // The machine changes at once, and a share partition has one write at a time.
+        let before = look();
+        let reply = shard.ask(&Client::default(), (key.clone(), operation));
+        if let Some((before, after)) = before.zip(look()).filter(|(before, after)| before != after) {
+            let [from, to] = [before, after].map(|position| position.map(|(start, _)| start));
+            let moved = OffsetMove { topic_id: key.topic_id, partition: key.partition, from, to };
+            let advanced = before.zip(after).map_or(0, |((_, before), (_, after))| after - before);
+            tallies.share_partition(shard.partition(), &key.group_id, Progress { moved, advanced });
+        }
+        answered_within(SHARE_STATE_STORE_WAIT_MAX, reply).map(Result::flatten)
     }
 
     /// Removes the state of topics that were deleted while their shard was not loaded. `image` returns the latest metadata.
@@ -133,6 +150,13 @@ impl ShareStates {
             }
         }
     }
+}
+
+/// A share partition's start offset, and that plus the records behind it that are settled.
+fn position(machine: &ShareStateShard, key: &SharePartitionKey) -> Option<(i64, i64)> {
+    let (_, state) =
+        machine.states_from(key).next().filter(|(found, it)| *found == key && it.start_offset >= 0)?;
+    Some((state.start_offset, state.start_offset.saturating_add(state.delivery_complete_count.max(0).into())))
 }
 
 /// Whether the cluster has finalized the level from which share groups are served.

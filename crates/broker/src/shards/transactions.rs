@@ -61,7 +61,7 @@ impl Host for TransactionHost {
         TransactionShard::new(self.config.machine.clone(), epoch.0).within(self.memory.clone())
     }
 
-    fn tell(&self, event: &Event, _: Option<&Client>) {
+    fn tell(&self, _: &Arc<Partition>, event: &Event, _: Option<&Client>) {
         let counted = &self.metrics.transactions;
         let open = |gate: &Mutex<LogGate>| {
             let open = gate.lock().expect("no code panics while it holds the gate").open(Instant::now());

@@ -33,6 +33,7 @@ use crate::limits::{
     DEAD_LETTER_ATTEMPTS_MAX, DEAD_LETTER_BATCH_BYTES_MAX, DEAD_LETTER_READERS_MAX, PEER_ANSWER_MAX,
 };
 use crate::membership::controller_client::ControllerClient;
+use crate::observations::history::Traffic;
 use crate::partitions::Partitions;
 use crate::peers::{Item, Peers, Queues};
 use batch::Letters;
@@ -218,6 +219,11 @@ impl DeadLetterWriter {
             valid.header.size_bytes(),
             valid.header.records_count,
             started.elapsed(),
+        );
+        self.partitions.history.tallies.appended(
+            partition,
+            Traffic::written(&valid.header),
+            appended.base_offset,
         );
         let committed = timeout(PEER_ANSWER_MAX, partition.committed(&appended)).await;
         Ok(committed.map_err(|_| ErrorCode::RequestTimedOut)?.map_err(|error| error.code())?)

@@ -41,6 +41,7 @@ use crate::membership::reachable;
 use crate::metrics::Metrics;
 use crate::observations::Observations;
 use crate::observations::errors::Errors;
+use crate::observations::history::History;
 use crate::observations::writers::Writers;
 use crate::partitions::Partitions;
 use crate::partitions::directory_assignments::DirectoryAssignments;
@@ -243,6 +244,7 @@ impl Broker {
         ));
         tasks.push(maintenance::every(OBSERVATION_SWEEP_PERIOD, &state.errors, &stop, Errors::sweep));
         tasks.push(maintenance::every(OBSERVATION_SWEEP_PERIOD, &state.writers, &stop, Writers::sweep));
+        tasks.push(tokio::spawn(state.partitions.history.clone().run(stop.clone())));
         tasks.push(maintenance::every(AUDIT_PERIOD, &state.authorization.audit, &stop, Audit::end_period));
         tasks.push(tokio::spawn(listeners.follow(server.clone(), stop.clone())));
         tasks.extend(disk_monitor::start(&state.partitions, &assignments, &shell, &stop));
@@ -434,8 +436,10 @@ pub(crate) fn assemble(
         metrics.clone(),
     );
     replication.set_broker_epoch(lifecycle.epoch());
+    let history = History::new(config.history_bytes_max, controller.images(), &metrics.budgets);
     let groups = Arc::new(Groups::new(
         config.groups.clone(),
+        history.clone(),
         controller.images(),
         logs.clone(),
         metrics.clone(),
@@ -444,7 +448,13 @@ pub(crate) fn assemble(
     let (transactions, attempts) =
         Transactions::new(config.transactions.clone(), logs.clone(), metrics.clone(), lifecycle.clone());
     let transactions = Arc::new(transactions);
-    let share_states = Arc::new(ShareStates::new(config, logs.clone(), &metrics.budgets, lifecycle.clone()));
+    let share_states = Arc::new(ShareStates::new(
+        config,
+        history.clone(),
+        logs.clone(),
+        &metrics.budgets,
+        lifecycle.clone(),
+    ));
     let topics = Arc::new(Topics::default());
     let reconciler = Reconciler::new(
         config.clone(),
@@ -464,6 +474,7 @@ pub(crate) fn assemble(
     let partitions = Arc::new(Partitions {
         config: config.clone(),
         metrics: metrics.clone(),
+        history,
         topics,
         logs,
         observer,

@@ -34,6 +34,8 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
     // Weak references, since the state holds the metrics.
     let groups = Arc::downgrade(&state.groups);
     shell.metrics.set_groups(move || groups.upgrade().map(|groups| groups.view()).unwrap_or_default());
+    let history = Arc::downgrade(&state.partitions.history);
+    shell.metrics.set_traffic(move || history.upgrade().map(|it| it.totals()).unwrap_or_default());
     let transactions = Arc::downgrade(&state.transactions);
     shell.metrics.set_transactions(move || transactions.upgrade().map(|all| all.view()).unwrap_or_default());
     let share_states = Arc::downgrade(&state.share_states);

@@ -1,13 +1,15 @@
 //! What a group uses while it handles an event: the time, the settings, the shard's timers, writes and transactions, and a list of actions.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use ottla_protocol::wire::Str;
 
+use super::offsets::{OffsetKey, Offsets};
 use super::pending_stores::{PendingStores, Write};
 use super::timers::{Timer, Timers};
 use super::transactions::Transactions;
-use super::{Action, Event, GroupConfig, Now, Refusal, Reply, RequestId, StateRecord, StoreId};
+use super::{Action, Activity, Event, GroupConfig, Now, Refusal, Reply, RequestId, StateRecord, StoreId};
 use crate::image::MetadataImage;
 
 pub(super) struct Context<'a> {
@@ -22,9 +24,20 @@ pub(super) struct Context<'a> {
     pub stores: &'a mut PendingStores,
     pub transactions: &'a mut Transactions,
     pub actions: &'a mut Vec<Action>,
+    /// `None` unless the shard is watched.
+    pub activity: Option<Activity>,
+    /// How many members have entered the group.
+    pub joins: Cell<usize>,
 }
 
 impl Context<'_> {
+    /// A committed offset is about to be replaced, or deleted.
+    pub fn note_move(&mut self, offsets: &Offsets, key: &OffsetKey, to: Option<i64>) {
+        if let Some(activity) = &mut self.activity {
+            activity.moves.extend(offsets.move_to(self.image, key, to));
+        }
+    }
+
     pub fn reply(&mut self, request_id: RequestId, reply: Reply) {
         self.actions.push(Action::Reply { request_id, reply });
     }

@@ -4,11 +4,14 @@ use std::fmt;
 
 use ottla_protocol::wire::Str;
 
+use super::Activity;
 use super::explain::shown;
 
 /// An event for operators. Its text is lowercase, has no trailing dot, and shortens long names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
+    /// Members or offsets have changed. It is for the history, not for the log.
+    Active(Box<Activity>),
     /// A generation has its assignment.
     Rebalanced {
         /// The group.
@@ -94,6 +97,7 @@ pub enum Event {
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Active(activity) => write!(f, "group {:?} is active", shown(&activity.group_id)),
             Self::Rebalanced { group_id, generation, members, protocol, moved, idle, reasons } => write!(
                 f,
                 "group {} is stable at generation {generation} with {members} members by {}: {moved} partitions moved, \

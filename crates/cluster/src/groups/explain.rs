@@ -241,6 +241,7 @@ impl History {
         client_id: Option<Str>,
         cause: &Cause,
     ) {
+        cx.joins.set(cx.joins.get() + usize::from(matches!(cause, Cause::Joined(_) | Cause::Replaced(_))));
         let event = about_group(cx.now.wall_ms, generation, cause.kind(), cause.text(member_id));
         self.push(GroupEvent {
             member_id: member_id.into(),

@@ -1,6 +1,7 @@
 //! Groups of all types and committed offsets: events in, actions out. One [`GroupShard`] holds the groups of one
 //! partition of `__consumer_offsets`. It has no clock, log or network; offsets become visible only once they are stored.
 
+mod activity;
 mod api;
 pub mod assignors;
 mod classic;
@@ -42,6 +43,7 @@ pub use crate::machine::{
     Client, DeletedTopics, Machine, Now, Replayed, RequestId, StateRecord, StoreError, StoreId,
 };
 pub use crate::state_record::ReplayError;
+pub use activity::{Activity, OffsetMove};
 pub use api::{Action, Event, GroupConfig, Reply, Request};
 pub use consumer::Owners;
 pub use consumer_group::RegexMatch;

@@ -54,7 +54,7 @@ impl CommittedOffset {
     }
 
     /// Whether it belongs to that topic, and not to an earlier one of the same name. Zeros match any topic.
-    fn is_of(&self, topic_id: Uuid) -> bool {
+    pub fn is_of(&self, topic_id: Uuid) -> bool {
         topic_id.is_zero() || self.topic_id.is_zero() || self.topic_id == topic_id
     }
 }
@@ -181,12 +181,16 @@ impl Offsets {
     }
 
     /// The producer's transaction has ended. Of committed records the last in the log counts, whichever was committed first: compaction
-    /// keeps no other.
-    pub fn end_pending(&mut self, key: OffsetKey, producer: ProducerId, is_commit: bool) {
-        let Some(offset) = self.pending.remove(&key.0, (key.1, producer)) else { return };
-        if is_commit && self.get(&key.0, key.1).is_none_or(|committed| committed.order < offset.order) {
-            self.insert(key, offset);
-        }
+    /// keeps no other. Returns the offset that has to be inserted.
+    pub fn end_pending(
+        &mut self,
+        key: &OffsetKey,
+        producer: ProducerId,
+        is_commit: bool,
+    ) -> Option<CommittedOffset> {
+        let offset = self.pending.remove(&key.0, (key.1, producer))?;
+        let is_last = self.get(&key.0, key.1).is_none_or(|committed| committed.order < offset.order);
+        (is_commit && is_last).then_some(offset)
     }
 
     /// A tombstone is in the log. It also removes pending offsets, since it is later than their records.
@@ -452,6 +456,9 @@ impl Core {
             self.offsets.end_writing(&key, &offset);
             if outcome.is_ok() {
                 offset.order = order;
+                if producer.is_none() {
+                    cx.note_move(&self.offsets, &key, Some(offset.offset));
+                }
                 self.apply_offset(cx.transactions, producer, key, offset);
             }
         }

@@ -14,6 +14,7 @@ use super::kind::match_kind;
 use super::modern::check_fetch;
 use super::offsets::nothing_fetched;
 use super::{GroupExplanation, GroupShard};
+use crate::image::MetadataImage;
 
 /// From this version on DescribeGroups distinguishes a group that does not exist from a dead one.
 const DESCRIBE_NOT_FOUND_SINCE: i16 = 6;
@@ -56,6 +57,14 @@ impl<'a> GroupSummary<'a> {
     /// Every committed offset: topic, partition, offset.
     pub fn committed(self) -> impl Iterator<Item = (&'a Str, i32, i64)> {
         self.0.core.offsets.iter().map(|(topic, index, committed)| (topic, index, committed.offset))
+    }
+
+    /// The committed offsets in the topics that exist: topic id, partition, offset.
+    pub fn committed_in(self, image: &MetadataImage) -> impl Iterator<Item = (Uuid, i32, i64)> {
+        self.0.core.offsets.iter().filter_map(|(topic, index, committed)| {
+            let id = image.topic_by_name(topic)?.id;
+            committed.is_of(id).then_some((id, index, committed.offset))
+        })
     }
 
     /// Its entry in ListGroups.
@@ -139,6 +148,12 @@ impl GroupShard {
     /// The groups after an id, or all, sorted by id.
     pub fn summaries(&self, behind: Option<&str>) -> impl Iterator<Item = GroupSummary<'_>> {
         self.groups_behind(behind).map(|(_, group)| GroupSummary(group))
+    }
+
+    /// `None` when the group does not exist.
+    #[must_use]
+    pub fn summary(&self, group_id: &str) -> Option<GroupSummary<'_>> {
+        self.groups.get(group_id).map(GroupSummary)
     }
 
     /// The recent events of a group and their reasons; `None` when the group does not exist.

@@ -152,6 +152,7 @@ impl Group {
     ) {
         if outcome.is_ok() {
             for key in keys {
+                cx.note_move(&self.core.offsets, key, None);
                 self.core.offsets.remove(key);
             }
         }
@@ -169,6 +170,9 @@ impl Group {
                     Ok(()) => {
                         self.reset_classic();
                         self.core.history = History::default();
+                        if let Some(activity) = &mut cx.activity {
+                            activity.is_deleted = true;
+                        }
                         ErrorCode::None
                     }
                     Err(error) => {

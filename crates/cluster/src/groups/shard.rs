@@ -1,6 +1,7 @@
 //! The groups of one partition of `__consumer_offsets`: passes each event to its group.
 
-use std::collections::BTreeMap;
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_protocol::generated::ErrorCode;
@@ -25,8 +26,8 @@ use super::sync::sync_error;
 use super::timers::{Timer, Timers};
 use super::transactions::Transactions;
 use super::{
-    Action, Client, Event, GroupConfig, Machine, Now, Refusal, ReplayError, Replayed, Reply, Request,
-    RequestId, StoreError, StoreId, copied, leave,
+    Action, Activity, Client, Event, GroupConfig, Machine, Now, Refusal, ReplayError, Replayed, Reply,
+    Request, RequestId, StoreError, StoreId, copied, leave,
 };
 use crate::image::MetadataImage;
 
@@ -60,6 +61,8 @@ pub struct GroupShard {
     /// What the groups hold.
     held_bytes: usize,
     bytes_max: usize,
+    pub(super) is_watched: bool,
+    pub(super) populated: BTreeSet<Str>,
 }
 
 impl GroupShard {
@@ -81,6 +84,8 @@ impl GroupShard {
             order: 0,
             held_bytes: 0,
             bytes_max: usize::MAX,
+            is_watched: false,
+            populated: BTreeSet::new(),
         }
     }
 
@@ -239,11 +244,23 @@ impl GroupShard {
             stores,
             transactions,
             actions,
+            activity: self.is_watched.then(Activity::default),
+            joins: Cell::new(0),
         };
         change_counted(groups, held_bytes, group_id, |group| {
+            let members_before = group.kind.members_count();
             f(group, &mut cx);
             group.flush(&mut cx);
+            if let Some(activity) = &mut cx.activity {
+                activity.group_id = group.core.id.clone();
+                (activity.members, activity.joins) =
+                    ([members_before, group.kind.members_count()], cx.joins.get());
+            }
         });
+        if let Some(activity) = cx.activity.filter(|activity| !activity.is_empty()) {
+            self.note_members(&activity.group_id, activity.members[1]);
+            actions.push(activity.told());
+        }
     }
 
     /// Applies a record of the log to its group, which need not exist.
@@ -305,6 +322,7 @@ impl Machine for GroupShard {
         let mut actions = Vec::new();
         self.held_bytes = self.groups.values().map(Group::held_bytes).sum();
         for group_id in self.groups.keys().cloned().collect::<Vec<_>>() {
+            self.note_members(&group_id, self.groups.get(&group_id).map_or(0, |it| it.kind.members_count()));
             self.with_group(now, &group_id, &mut actions, Group::begin);
         }
         actions
@@ -406,7 +424,7 @@ impl Machine for GroupShard {
             });
         } else if let Some((request_id, marker)) = self.stores.take_marker(id) {
             if outcome.is_ok() {
-                self.apply_marker(marker.producer.id, marker.is_commit);
+                actions = self.apply_marker(marker.producer.id, marker.is_commit);
             }
             let reply = Reply::EndTransaction(outcome.map_err(StoreError::code));
             actions.push(Action::Reply { request_id, reply });

@@ -9,7 +9,7 @@ use ottla_protocol::wire::Str;
 use super::group::Core;
 use super::limits::{OFFSET_BYTES, TRANSACTION_BYTES};
 use super::offsets::{CommittedOffset, OffsetKey};
-use super::{Client, GroupShard};
+use super::{Action, Activity, Client, GroupShard};
 use crate::planted::{Bug, planted};
 
 /// Where the producers of a shard have pending offsets, so that a marker need not look through all groups.
@@ -77,11 +77,25 @@ impl Core {
 
 impl GroupShard {
     /// A marker of the producer is in the log.
-    pub(super) fn apply_marker(&mut self, producer: ProducerId, is_commit: bool) {
+    pub(super) fn apply_marker(&mut self, producer: ProducerId, is_commit: bool) -> Vec<Action> {
         let is_commit = is_commit || planted(Bug::AbortedOffsetsKept);
+        let image = self.is_watched.then(|| self.image.clone());
+        let mut activities: BTreeMap<Str, Activity> = BTreeMap::new();
         for (group_id, key) in self.transactions.take(producer) {
-            self.change_group(&group_id, |group, _| group.core.offsets.end_pending(key, producer, is_commit));
+            self.change_group(&group_id, |group, _| {
+                let offsets = &mut group.core.offsets;
+                let Some(offset) = offsets.end_pending(&key, producer, is_commit) else { return };
+                if let Some(moved) =
+                    image.as_ref().and_then(|it| offsets.move_to(it, &key, Some(offset.offset)))
+                {
+                    let members = [group.kind.members_count(); 2];
+                    let new = || Activity { group_id: group_id.clone(), members, ..Activity::default() };
+                    activities.entry(group_id.clone()).or_insert_with(new).moves.push(moved);
+                }
+                offsets.insert(key, offset);
+            });
         }
+        activities.into_values().map(Activity::told).collect()
     }
 
     /// Principal and host of the client that has committed the producer's pending offsets: their marker frees memory that it has taken.

@@ -32,6 +32,7 @@ pub struct LogSlice {
     len_bytes: usize,
     has_more: bool,
     begins_empty: bool,
+    next_offset: Option<Offset>,
 }
 
 impl LogSlice {
@@ -54,6 +55,19 @@ impl LogSlice {
         self.has_more
     }
 
+    /// The offset behind its batches, for statistics. If a size limit has cut it far from the log's end, that is the one behind its last
+    /// indexed batch.
+    #[must_use]
+    pub fn next_offset(&self) -> Option<Offset> {
+        self.next_offset
+    }
+
+    /// See [`LogSlice::next_offset`].
+    #[must_use]
+    pub fn with_next_offset(self, next_offset: Offset) -> Self {
+        Self { next_offset: Some(next_offset), ..self }
+    }
+
     /// The part of the slice at these positions, which are between batches.
     #[must_use]
     pub fn narrowed(self, bytes: std::ops::Range<usize>) -> Self {
@@ -61,7 +75,7 @@ impl LogSlice {
         let (position, len_bytes) = (self.position + bytes.start as u64, bytes.len());
         // A part of the copy would keep all of it in memory.
         let copy = self.copy.as_ref().map(|copy| Bytes::copy_from_slice(&copy[bytes]));
-        Self { copy, position, len_bytes, ..self }
+        Self { copy, position, len_bytes, next_offset: None, ..self }
     }
 
     /// The slice of a reader that could have had more.
@@ -438,7 +452,12 @@ impl Log {
         let has_more = end < readable_end || segment.next_offset < upper;
         // A batch that is only a header has no records.
         let begins_empty = first.size_bytes <= HEADER_BYTES as u64;
-        Ok(LogSlice { file, copy, position, len_bytes, has_more, begins_empty })
+        let next_offset = if end < readable_end {
+            segment.offset_before(end).max(Some(first.next_offset()))
+        } else {
+            Some(upper.min(segment.next_offset))
+        };
+        Ok(LogSlice { file, copy, position, len_bytes, has_more, begins_empty, next_offset })
     }
 
     /// The first record at or above [`Log::start_offset`] with at least this timestamp. Reads whole batches: owners whose lock

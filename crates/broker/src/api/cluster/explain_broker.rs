@@ -1,5 +1,7 @@
-//! ExplainBroker, an API of Ottla's own: returns the errors and writers that this broker remembers, its budgets, closed topics, its bucket,
+//! ExplainBroker, an API of Ottla's own: returns the errors, writers and history that this broker remembers, its budgets, closed topics, its bucket,
 //! and what is wrong with its storage.
+
+mod history;
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
@@ -40,9 +42,11 @@ impl View {
     }
 
     fn sees_topic(&self, name: &str) -> bool {
-        self.access
-            .as_ref()
-            .is_none_or(|access| access.sees(Operation::Describe, ResourceType::Topic, Some(name)))
+        self.may_describe(ResourceType::Topic, name)
+    }
+
+    fn may_describe(&self, kind: ResourceType, name: &str) -> bool {
+        self.access.as_ref().is_none_or(|access| access.sees(Operation::Describe, kind, Some(name)))
     }
 }
 
@@ -136,6 +140,9 @@ fn handle(
         let count = found.len();
         response.writers = fitting(&mut budget, found, |it, writer| it.write(writer, version));
         response.incomplete |= has_lost || response.writers.len() < count;
+    }
+    if let Some(wanted) = request.history.as_ref().filter(|_| state.tallies().is_on()) {
+        response.history = Some(history::explain(state, image, view, wanted, (&mut budget, version)));
     }
     if request.include_budgets {
         response.budgets = state.metrics.budgets.list().into_iter().map(explained_budget).collect();

@@ -11,12 +11,13 @@ use ottla_protocol::wire::{Reader, Str};
 use ottla_transport::server::ConnectionInfo;
 
 use crate::api::dispatch::key_and_version;
-use crate::api::metering::{is_from_broker, is_id_of_broker};
+use crate::api::metering::is_from_broker;
 use crate::api::records::fetch_sessions::TopicRef;
 use crate::api::request::decode;
 use crate::api::state::State;
 use crate::faults::rule::{Action, Rule};
 use crate::limits::DECODED_BYTES_MAX;
+use crate::observations::recent::is_id_of_broker;
 
 /// The client id of whoever manages faults (`Fault::CLIENT_ID` in the client crate).
 const MANAGING_CLIENT_ID: &str = "ottla-faults";

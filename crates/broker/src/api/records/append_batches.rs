@@ -30,6 +30,7 @@ use crate::api::state::State;
 use crate::api::topics::alter_copies::own_records_text;
 use crate::clock::now_ms;
 use crate::disks::slow::{ReadTurn, blocking, write_turn};
+use crate::observations::history::Traffic;
 
 /// A code for the client, and its text.
 struct Refusal(ErrorCode, Option<String>);
@@ -95,7 +96,7 @@ fn find_partition(
 }
 
 fn answer(call: Call, partition: Arc<Partition>, request: &AppendBatchesRequest) -> Reply {
-    match append(&call.state, partition, request) {
+    match append(&call.state, call.connection.id(), partition, request) {
         Ok(pending) => Reply::acknowledgement(async move {
             let response = pending.finish(&call.state).await;
             call.frame(&response.unwrap_or_else(Refusal::into_response))
@@ -106,6 +107,7 @@ fn answer(call: Call, partition: Arc<Partition>, request: &AppendBatchesRequest)
 
 fn append(
     state: &State,
+    connection_id: u64,
     partition: Arc<Partition>,
     request: &AppendBatchesRequest,
 ) -> Result<PendingCopy, Refusal> {
@@ -124,7 +126,13 @@ fn append(
     if new.peek().is_some() {
         state.metrics.append.observe(took);
     }
-    new.for_each(|header| state.metrics.count_appended(header.size_bytes(), header.records_count));
+    let mut written = Traffic::default();
+    for header in new {
+        state.metrics.count_appended(header.size_bytes(), header.records_count);
+        written = written.plus(Traffic::written(&header));
+    }
+    state.tallies().appended(&partition, written, appended.base_offset);
+    state.tallies().client(connection_id, written);
     let deadline = started + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     Ok(PendingCopy { partition, appended, copy_epoch, log_start: Offset(request.log_start_offset), deadline })
 }

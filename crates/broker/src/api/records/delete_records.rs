@@ -82,13 +82,16 @@ fn delete(state: &State, request: &DeleteRecordsRequest) -> (Vec<Deleted>, Vec<(
             return Err(ErrorCode::PolicyViolation);
         }
         let offset = Offset(asked.offset);
-        let start = match partition.check_deletion(offset, now_ms).map_err(|error| error.code())? {
+        let checked = partition.check_deletion(offset, now_ms).map_err(|error| error.code())?;
+        let before = partition.published_bounds();
+        let start = match checked {
             Some(raise @ TierRequest { change: TierChange::RaiseStart(start), .. }) => {
                 tiered.push((place, raise));
                 start
             }
             Some(_) | None => partition.delete_records(offset, now_ms).map_err(|error| error.code())?,
         };
+        state.tallies().start_moved(&partition, before);
         Ok((partition, start))
     };
     (asked.enumerate().map(delete).collect(), tiered)

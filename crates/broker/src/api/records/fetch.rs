@@ -37,6 +37,7 @@ use crate::api::state::State;
 use crate::clock::now_ms;
 use crate::limits::{FETCH_SAMPLE_PERIOD, FETCH_SYNC_WAIT_MAX, RESPONSE_ERRORS_MAX};
 use crate::observations::FetchSample;
+use crate::observations::history::{Tallies, Traffic};
 use crate::partitions::reading::{Awaited, LogReader, ReadPass};
 use crate::partitions::replication::leader;
 use crate::partitions::topics::ServedTopic;
@@ -611,7 +612,24 @@ impl Fetch {
         waiter
     }
 
+    /// Counts the records of the response for the history.
+    fn count(&self, tallies: &Tallies, round: &ReadRound) {
+        let mut total = Traffic::default();
+        for ((wanted, found), part) in self.wanted.iter().zip(&self.found).zip(&round.parts) {
+            if let (Ok(partition), Ok(Read { slice: Some(slice), .. })) = (found, part) {
+                let offsets = slice.next_offset().map_or(0, |next| next.0 - wanted.offset.0);
+                let traffic = Traffic::read(offsets, slice.len_bytes());
+                tallies.partition(partition, traffic);
+                total = total.plus(traffic);
+            }
+        }
+        tallies.client(self.connection.id(), total);
+    }
+
     fn finish(&self, call: &Call, round: ReadRound) -> Fetched {
+        if round.bytes > 0 {
+            self.count(call.state.tallies(), &round);
+        }
         call.state.metrics.fetched_bytes.add(round.bytes as u64);
         if let Some(meter) = &call.meter {
             if round.is_withheld && round.has_more {

@@ -3,6 +3,7 @@
 use ottla_cluster::transactions::{Producer, Request};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
+use ottla_protocol::history::Measure;
 use ottla_protocol::ids::ProducerId;
 use ottla_protocol::wire::Str;
 use ottla_transport::server::{ClientKey, Reply};
@@ -11,13 +12,18 @@ use crate::api::request::{Context, RawRequest};
 use crate::api::transactions::codes::CodesSince;
 use crate::api::transactions::next_producer;
 use crate::handler_response::HandlerResponse;
+use crate::observations::history::Traffic;
 
 const CODES: CodesSince = CodesSince { fenced: 4, abortable: 5 };
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let (client, version) = (raw.connection.client(), raw.call.version);
+    let (history, connection_id) = (raw.state.partitions.history.clone(), raw.connection.id());
     raw.respond(|context, request| {
         producer(context, &client, &request).map(move |producer| {
+            if producer.is_ok_and(|it| it.epoch == 0) {
+                history.tallies.client(connection_id, Traffic::of(Measure::ProducerIds, 1));
+            }
             let (producer_id, producer_epoch) = producer.map_or((-1, -1), |it| (it.id.0, it.epoch));
             let error_code = producer.err().map_or(0, |code| CODES.for_client(code, version).code());
             InitProducerIdResponse { error_code, producer_id, producer_epoch, ..Default::default() }

@@ -1,5 +1,6 @@
 //! Handles Produce: validates batches before any lock, appends on the connection's own task, and responds according to acks.
 
+use std::cell::Cell;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -42,6 +43,7 @@ use crate::limits::{
     BATCH_SCHEMAS_TIME_MAX, COMPRESSED_INLINE_BYTES_MAX, DECOMPRESSED_INLINE_BYTES, IDEMPOTENT_COMMIT_WAIT,
     INLINE_EXPANSION, RECORD_FAULTS_MAX, REQUEST_INLINE_BYTES_MAX,
 };
+use crate::observations::history::Traffic;
 use crate::partitions::produce_rules::ProduceRules;
 use crate::partitions::topics::ServedTopic;
 
@@ -105,6 +107,9 @@ struct AwaitedPartition {
 
 /// A request that is handled in part.
 struct ProduceProgress {
+    connection_id: u64,
+    /// What was appended so far.
+    written: Cell<Traffic>,
     image: Arc<MetadataImage>,
     request: ProduceRequest,
     version: i16,
@@ -152,7 +157,7 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
             return Ok(ProduceReply::refused(&request, response).answer(call, connection));
         }
     };
-    Ok(match handle(state, image, request, call.version, rest) {
+    Ok(match handle(state, connection.id(), image, request, call.version, rest) {
         Ok(produced) => produced.answer(call, connection),
         Err(deferred) => {
             let (client, connection) = (connection.client(), connection.clone());
@@ -168,6 +173,7 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
 /// The remaining part of the request. Its future must hold back the connection's next requests.
 pub(crate) fn handle(
     state: &Arc<State>,
+    connection_id: u64,
     image: Arc<MetadataImage>,
     request: ProduceRequest,
     version: i16,
@@ -183,6 +189,8 @@ pub(crate) fn handle(
         }
     };
     let mut progress = ProduceProgress {
+        connection_id,
+        written: Cell::default(),
         image,
         wait_max: Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)),
         request,
@@ -413,6 +421,9 @@ impl ProduceProgress {
         let appended = appended.map_err(|error| Box::new(refused(&error)))?;
         if appended.duplicate_of.is_none() {
             state.metrics.appended(header.size_bytes(), header.records_count, started.elapsed());
+            let traffic =
+                state.tallies().produced(self.connection_id, partition, header, appended.base_offset);
+            self.written.set(self.written.get().plus(traffic));
         }
         let appended_ms = appended.duplicate_of.unwrap_or(header.max_timestamp);
         let log_append_time_ms = if rules.is_log_append_time() { appended_ms } else { -1 };
@@ -428,6 +439,7 @@ impl ProduceProgress {
     }
 
     fn finish(self, state: &State) -> ProduceReply {
+        state.tallies().client(self.connection_id, self.written.get());
         let Self { request, response, commits, wait_max, rest, .. } = self;
         let produced = if request.acks == 0 {
             ProduceReply::NoAnswer(response)
@@ -569,6 +581,7 @@ fn note_writer(call: &Call, response: &ProduceResponse) {
             && writers.is_sample_due(call.connection.id(), topic.topic_id, call.received)
         {
             writers.note(call.sender(), topic.topic_id, call.subject().transactional_id, now_ms());
+            call.state.tallies().writes_to(call.connection.id(), topic.topic_id, None);
         }
     }
 }

@@ -29,6 +29,7 @@ use crate::api::records::share_acknowledge::{
 use crate::api::request::{RawRequest, decode};
 use crate::limits::SHARE_READ_BYTES_MAX;
 use crate::metrics::refusals::BudgetKind;
+use crate::observations::history::Traffic;
 use crate::partitions::reading::ReadPass;
 use crate::share::deliveries::{Acquired, Deliveries, Wanted};
 use crate::share::sessions::{OPENING_EPOCH, PartitionId, Round, SessionRequest};
@@ -329,8 +330,13 @@ impl ShareFetch {
         for one @ (id, _) in found {
             let part = self.open(one).and_then(|deliveries| deliveries.acquire(wanted));
             if let Ok(Some(Acquired { deliveries, slice })) = &part {
-                wanted.records_max -=
-                    deliveries.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
+                let records = deliveries.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
+                if let (_, Ok(partition)) = one {
+                    let traffic = Traffic::read(records, slice.len_bytes());
+                    state.tallies().partition(partition, traffic);
+                    state.tallies().client(self.requester.connection.id(), traffic);
+                }
+                wanted.records_max -= records;
                 bytes_left = bytes_left.saturating_sub(slice.len_bytes());
                 slices_left = slices_left.saturating_sub(1);
                 wanted.limits =

@@ -21,6 +21,7 @@ mod gates;
 mod group_keys;
 mod group_requests;
 mod groups;
+pub mod history;
 mod journal;
 mod logins;
 mod observations;

@@ -37,6 +37,8 @@ const NOT_THERE: &str = "absent";
 
 /// Where a row names several rights, those for want of which nothing here is refused.
 const SPARE: &[(ApiKey, Right)] = &[
+    // The history leaves out what may not be seen.
+    (ApiKey::ExplainBroker, (Group, Describe)),
     // Another right of the row is enough.
     (ApiKey::CreateTopics, (Cluster, Create)),
     (ApiKey::CreateTopics, (Topic, Create)),

@@ -82,7 +82,7 @@ async fn ask<R: Message>(broker: &TestBroker, client_id: &str, request: &impl Me
 }
 
 /// One batch of about 2 KB.
-fn produce(acks: i16) -> ProduceRequest {
+pub fn produce(acks: i16) -> ProduceRequest {
     let data = PartitionProduceData { records: Records::Bytes(batch(100).into()), ..Default::default() };
     let topic = TopicProduceData { name: "t".into(), partition_data: vec![data], ..Default::default() };
     ProduceRequest { acks, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() }

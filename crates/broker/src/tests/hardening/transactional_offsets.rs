@@ -97,7 +97,7 @@ async fn end(broker: &TestBroker, producer: &mut TestProducer, is_commit: bool, 
     *producer = producer.end(&broker.client, is_commit).await;
 }
 
-async fn commit(
+pub(super) async fn commit(
     broker: &TestBroker,
     producer: &TestProducer,
     partition: i32,

@@ -42,7 +42,7 @@ async fn of_many_compressed_batches_few_are_checked_on_the_connections_thread() 
     let cluster = Cluster::start(1).await;
     cluster.create("t", &[]).await;
     let state = &cluster.nodes[&1].state;
-    let handle = |count| produce::handle(state, state.image(), batches(Uuid::ZERO, count), 12, None);
+    let handle = |count| produce::handle(state, 0, state.image(), batches(Uuid::ZERO, count), 12, None);
     let few = usize::try_from(REQUEST_INLINE_BYTES_MAX / DECOMPRESSED_INLINE_BYTES.start()).unwrap();
     assert!(matches!(handle(few), Ok(ProduceReply::Now(_))));
     let Err(deferred) = handle(few + 1) else { panic!("the last one is no less work than the others") };
@@ -134,7 +134,7 @@ async fn topics_are_looked_up_where_rights_were_judged() {
     until("the topic", || with.image().topic_by_name("t").is_some()).await;
     let topic_id = with.image().topic_by_name("t").unwrap().id;
 
-    let produced = produce::handle(with, without.image(), batches(topic_id, 1), 13, None);
+    let produced = produce::handle(with, 0, without.image(), batches(topic_id, 1), 13, None);
     let Ok(ProduceReply::Now(response)) = produced else { panic!("acks=1 waits for nobody") };
     let answer = &response.responses[0].partition_responses[0];
     assert_eq!(answer.error_code, ErrorCode::UnknownTopicId.code(), "nobody has judged a right to it");

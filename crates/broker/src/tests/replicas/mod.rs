@@ -10,6 +10,7 @@ mod faults;
 mod group_types;
 mod groups;
 mod handlers;
+mod history;
 mod journal;
 mod leaders;
 mod lifecycle;

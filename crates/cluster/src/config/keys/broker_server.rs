@@ -145,6 +145,7 @@ pub(super) const BROKER_SERVER: &[Key] = &[
     )
     .sensitive(),
     Key::new("ottla.groups.bytes.max", Long, Some("1073741824"), ReadOnly, AtLeast(0), Honoured("Maximum memory in bytes that a broker uses for consumer groups: metadata and assignments of their members, committed offsets, the state of share groups, and the history of their rebalances. Requests that need more get the error COORDINATOR_NOT_AVAILABLE, after which clients retry. If unset, it shrinks to fit the memory limit of the broker's cgroup.")),
+    Key::new("ottla.history.bytes.max", Long, Some("67108864"), ReadOnly, AtLeast(0), Honoured("Maximum memory in bytes that a broker uses for the last hour of its partitions, groups and clients, which `ottla top`, `ottla group why` and the console show. A partition that is written and read all the time takes about 2.5 KiB. Beyond the limit, the least active ones are forgotten. 0 turns off the history and the metrics of traffic by topic. If unset, it shrinks to fit the memory limit of the broker's cgroup.")),
     Key::new(
         "ottla.http.listener",
         Text,

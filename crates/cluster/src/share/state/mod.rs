@@ -124,6 +124,14 @@ impl ShareStateShard {
         self.entries.keys().map(|key| key.topic_id).collect()
     }
 
+    /// The states of the share partitions from `first` on, in the order of their keys. It includes writes that are not committed yet.
+    pub fn states_from(
+        &self,
+        first: &SharePartitionKey,
+    ) -> impl Iterator<Item = (&SharePartitionKey, &ShareState)> + use<'_> {
+        self.entries.range(first..).map(|(key, entry)| (key, &entry.state))
+    }
+
     /// Has the next ticks remove the share partitions of these topics.
     pub fn delete_topics(&mut self, ids: impl IntoIterator<Item = Uuid>) {
         for id in ids {

@@ -1,0 +1,96 @@
+//! What the history of the last hour costs, against the same broker without one.
+
+use std::time::{Duration, Instant};
+
+use ottla_integration_tests::wait::let_pass;
+use ottla_integration_tests::wire::Connection;
+use ottla_integration_tests::{Broker, BrokerOptions, process};
+
+use crate::Options;
+use crate::batches::Flood;
+use crate::process::mib;
+use crate::report::{Report, count, number};
+use crate::sample::Sample;
+use crate::scale::{PATIENCE, round};
+use crate::turns::sync_disk;
+
+const VALUE: [u8; 100] = [b'x'; 100];
+const TOPIC_PARTITIONS: i32 = 1_000;
+/// The difference is smaller than that between two turns, so it takes many short ones.
+const TURNS_FACTOR: usize = 5;
+/// Of the history.
+const INTERVAL: Duration = Duration::from_secs(5);
+
+pub fn figures(options: &Options, report: &mut Report) {
+    cpu(options, report);
+    memory(options, report);
+}
+
+/// With the history, and without.
+fn brokers() -> [Broker; 2] {
+    let with = || BrokerOptions::default().ready_max(PATIENCE);
+    [with().start(), with().set("ottla.history.bytes.max", 0).start()]
+}
+
+fn cpu(options: &Options, report: &mut Report) {
+    let brokers = brokers();
+    for (topic, partitions, what) in
+        [("one", 1, "1 partition"), ("many", TOPIC_PARTITIONS, "1,000 partitions")]
+    {
+        let flood = Flood { topic, partitions, request_partitions: 1_000, batch_records: 1, value: &VALUE };
+        let seconds_per_byte = |broker: &Broker| {
+            let before = process::cpu_s(broker.pid());
+            let [bytes, _] = flood.run(Connection::open(broker.address()), options.time(1_000));
+            (process::cpu_s(broker.pid()) - before) / bytes
+        };
+        for broker in &brokers {
+            Connection::open(broker.address()).create_topic(topic, partitions, &[]);
+            seconds_per_byte(broker);
+        }
+        let turn = |turn: usize| {
+            let mut costs = [0.0; 2];
+            for side in [turn % 2, 1 - turn % 2] {
+                sync_disk();
+                costs[side] = seconds_per_byte(&brokers[side]);
+            }
+            100.0 * costs[0] / costs[1]
+        };
+        let percent: Sample = (0..options.turns() * TURNS_FACTOR).map(turn).collect();
+        let name = format!("batches of 1 record to {what}: broker CPU with the history, % of that without");
+        report.row(&name, &percent, "aim: below 102");
+    }
+}
+
+fn memory(options: &Options, report: &mut Report) {
+    let (brokers, topic_count) = (brokers(), options.scaled(10));
+    let topics = brokers.each_ref().map(|broker| {
+        let mut connection = Connection::open(broker.address());
+        let create =
+            |index| (connection.create_topic(&format!("t{index}"), TOPIC_PARTITIONS, &[]), TOPIC_PARTITIONS);
+        (0..topic_count).map(create).collect::<Vec<_>>()
+    });
+    for _ in 0..options.scaled(12) {
+        let began = Instant::now();
+        for (broker, topics) in brokers.iter().zip(&topics) {
+            round(broker, topics);
+        }
+        let_pass(INTERVAL.saturating_sub(began.elapsed()));
+    }
+    let [with, without] = brokers.each_ref().map(|broker| mib(process::rss_bytes(broker.pid())));
+    let metrics = brokers[0].metrics();
+    let used = metrics.lines().find_map(|line| line.strip_prefix("ottla_budget_used{budget=\"history\"} "));
+    let used = mib(used.expect("the history has a budget").parse().expect("a number"));
+    let name =
+        format!("{} active partitions", count(topic_count * u64::from(TOPIC_PARTITIONS.unsigned_abs())));
+    report.row(
+        &format!("{name}: the history after a minute, MiB"),
+        &Sample::once(used),
+        "aim for an hour: 32",
+    );
+    let without = format!("without the history: {}", number(without));
+    report.row(&format!("{name}: memory (RSS), MiB"), &Sample::once(with), &without);
+    for mut broker in brokers {
+        broker.kill();
+        options.kept.remove_last(broker);
+    }
+}
