@@ -53,7 +53,10 @@ impl Course {
         standing.retain(|(track, _)| {
             !is_hindered(&track.place.topic) && (track.offset.is_some() || !has(Cause::NotCommitting))
         });
-        let mut found = Vec::from_iter(self.restarts_without_offsets().filter(|_| standing.is_empty()));
+        let is_expelled =
+            findings.iter().any(|it| it.cause == Cause::EndlessRebalances.name() && !it.is_hint);
+        let mut found =
+            Vec::from_iter(self.restarts_without_offsets().filter(|_| standing.is_empty() && !is_expelled));
         for tracks in self.topics() {
             let topic = &tracks[0].place.topic;
             let own: Vec<_> = standing.iter().filter(|(it, _)| it.place.topic == *topic).copied().collect();
@@ -123,7 +126,7 @@ impl Course {
         };
         let commands = match (track.offset, track.start.last()) {
             (Some(offset), _) => format!(
-                " It fails at the first uncommitted record, or at a later one if it commits in batches. {}",
+                " If a record is to blame, it is this one, a later one if the program commits in batches, or with auto commit the one before. {}",
                 self.show_and_skip(track, offset)
             ),
             (None, Some(start)) => format!(

@@ -150,7 +150,7 @@ impl Traffic {
                 "client {} at {} was told to pause for {} in {}, and writes {} a second",
                 name.client_id,
                 name.host,
-                span(paused_ms),
+                span(paused_ms.min(ms)),
                 span(ms),
                 bytes_text(rate(Measure::BytesIn) as i64)
             );
