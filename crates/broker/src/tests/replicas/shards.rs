@@ -44,7 +44,7 @@ impl Host for Keys {
     fn machine(&self, _epoch: LeaderEpoch) -> Self {
         Self(Vec::new())
     }
-    fn tell(&self, (): &(), _: Option<&Client>) {}
+    fn tell(&self, _: &std::sync::Arc<Partition>, (): &(), _: Option<&Client>) {}
     fn loaded(&self, _: &Partition, _: &Self, _: u64, _: Duration) {}
     fn not_loaded(&self, _: &Partition, _: &dyn std::error::Error) {}
 }
