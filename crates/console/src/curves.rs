@@ -132,7 +132,9 @@ pub(crate) fn gaps(history: &History) -> Markup {
 
 /// What stands in the place of something for which there is no history.
 pub(crate) fn only_ottla(what: &str) -> Markup {
-    let hint = format!("Kafka and Ottla 0.1.0 do not remember {what}.");
+    let hint = format!(
+        "Kafka does not remember {what}. Nor do Ottla 0.1.0 and brokers whose history is turned off."
+    );
     page::card("", page::empty("Only Ottla has this", &hint))
 }
 
