@@ -24,6 +24,8 @@ pub const NO_CLIENTS: &str = "this cluster does not tell what its clients do: on
 
 /// Consumers commit every 5 s by default, and the lag goes up and down by what they read in between.
 const COMMIT_PAUSE_MS: i64 = 6000;
+/// The hour of a topic takes some kilobytes. Of more topics only the window is asked for, which is too short to tell every last use.
+const WHOLE_HOUR_TOPICS_MAX: usize = 500;
 
 /// Rows in the order of their names.
 #[derive(Clone, Debug)]
@@ -145,9 +147,10 @@ pub async fn topics(
     window: Duration,
     samples: &mut Samples,
 ) -> Result<Activity<TopicActivity>, Error> {
-    let query = Query { kinds: &[Kind::Topic], age_max: HOUR, ..Query::default() };
-    let (topics, history) = tokio::try_join!(admin.list_topics(), History::ask(admin, &query))?;
-    let mut activity = match history {
+    let topics = admin.list_topics().await?;
+    let age_max = if topics.len() <= WHOLE_HOUR_TOPICS_MAX { HOUR } else { window };
+    let query = Query { kinds: &[Kind::Topic], age_max, ..Query::default() };
+    let mut activity = match History::ask(admin, &query).await? {
         Some(history) => remembered_topics(&topics, &history, window),
         None => sampled_topics(admin, &topics, window, samples).await?,
     };
@@ -300,7 +303,7 @@ fn remembered_progress(
     let lag_change = listed.map(|listed| {
         let measured = listed.partitions.iter().filter(|partition| partition.lag().is_some());
         let written: i64 = measured.map(|partition| log_growth(history, &partition.place, window)).sum();
-        written + rewound - advanced
+        written.saturating_add(rewound).saturating_sub(advanced)
     });
     Progress { advanced: Some(advanced), lag_change }
 }

@@ -29,6 +29,8 @@ const ATTEMPTS_APART_MS_MAX: i64 = 360_000;
 const FAILING_MS: i64 = 60_000;
 /// A reader has a backlog if it commits records that have waited this long.
 const BACKLOG_MS: i64 = 15_000;
+/// So many offsets at the end of a log may all be markers, such as one for each producer of a parallel sink.
+const MARKERS_MAX: i64 = 32;
 /// Trends are looked for in these windows; a group that commits rarely shows only in a long one.
 const WINDOWS_MS: [i64; 3] = [LASTING_MS, 300_000, 900_000];
 
@@ -36,6 +38,8 @@ const WINDOWS_MS: [i64; 3] = [LASTING_MS, 300_000, 900_000];
 pub(super) struct Course {
     id: String,
     is_share: bool,
+    /// Not so the groups of Kafka Connect's workers and of schema registries, which never commit.
+    reads_topics: bool,
     has_members: bool,
     /// How long a healthy reader of its kind may go without a commit.
     patience_ms: i64,
@@ -212,6 +216,7 @@ impl Course {
         Course {
             id: group.id.clone(),
             is_share: group.group_type == GroupType::Share,
+            reads_topics: matches!(group.protocol_type.as_str(), "" | "consumer" | "share" | "streams"),
             has_members: !group.members.is_empty(),
             patience_ms: commit_patience_ms(&group.id, Some(group)),
             now_ms: of_group.now_ms(),
@@ -263,15 +268,15 @@ impl Course {
         let next = track.offset.or_else(|| track.end.around(attended_ms?))?;
         let count = Some(track.stable - next).filter(|count| *count > 0)?;
         let moved_ms = track.moved_ms(self.now_ms);
-        let (arrived_ms, markers) = match track.arrival(next) {
-            Some((arrived_ms, markers)) => (Some(arrived_ms), markers),
-            // One offset alone may be a marker.
-            None if count == 1 => return None,
-            None => (None, 0),
-        };
+        let (arrived_ms, markers) =
+            track.arrival(next).map_or((None, 0), |(ms, markers)| (Some(ms), markers));
         let known_ms = moved_ms.max(arrived_ms);
         let stands_ms = known_ms.unwrap_or(track.since_ms).max(track.since_ms);
-        let restarts = self.restarts(stands_ms);
+        let restarts = self.restarts(stands_ms).filter(|_| !self.has_abandoned(track));
+        // Of what came before the history, it is unknown whether it is records.
+        if arrived_ms.is_none() && count <= if restarts.is_some() { 1 } else { MARKERS_MAX } {
+            return None;
+        }
         let recommits_ms = self.repeats_since_ms(&track.commits, stands_ms);
         let tried_ms = [attended_ms, restarts.map(|(ms, _)| ms), recommits_ms].into_iter().flatten().min()?;
         Some(Wait {
@@ -281,6 +286,15 @@ impl Course {
             restarts: restarts.map_or(0, |(_, count)| count),
             recommits: recommits_ms.map_or(0, |_| track.commits.total(stands_ms)),
         })
+    }
+
+    /// Whether the group has an old offset in this topic, and has gone on to others.
+    fn has_abandoned(&self, track: &Track) -> bool {
+        let is_read = |it: &Track| it.member_id.is_some() || it.commits.total(0) > 0;
+        let is_own = |it: &&Track| it.place.topic == track.place.topic;
+        track.member_id.is_none()
+            && !self.tracks.iter().filter(is_own).any(is_read)
+            && self.tracks.iter().any(|it| !is_own(&it) && is_read(it))
     }
 
     /// How long records may wait in a partition: as long as for all groups of its kind, or twice as long as they usually do.
@@ -313,7 +327,10 @@ impl Course {
     /// Whether it has not read what was there half a minute ago.
     fn is_behind(&self, track: &Track) -> bool {
         let age_ms = |offset| self.now_ms - track.end.passing(offset).map_or(track.since_ms, |it| it.end_ms);
-        track.offset.is_some_and(|offset| offset + 1 < track.stable && age_ms(offset) >= 2 * BACKLOG_MS)
+        let markers = |offset| track.arrival(offset).map_or(MARKERS_MAX, |(_, markers)| markers.max(1));
+        track
+            .offset
+            .is_some_and(|offset| track.stable - offset > markers(offset) && age_ms(offset) >= 2 * BACKLOG_MS)
     }
 
     /// How the lag of some partitions together changes, if they have a backlog. It is taken when an offset has advanced, so that the time
@@ -441,7 +458,7 @@ impl Track {
     fn delay_ms(&self) -> i64 {
         let delay_ms = self.committed.rises().next_back().and_then(|(_, step)| {
             // The offset after it may be a marker.
-            Some(step.begin_ms - self.end.passing(step.value + 1)?.end_ms)
+            Some(step.begin_ms - self.end.passing(step.value.saturating_add(1))?.end_ms)
         });
         delay_ms.unwrap_or(0)
     }
@@ -456,7 +473,12 @@ impl Track {
         let lacking = |ms: i64, end: i64| to - from.max(end) - self.sent.sum(ms, by_ms + 1000).ceil() as i64;
         let known = self.end.0.iter().filter(|step| step.end_ms < by_ms);
         // A consumer may still have records that it fetched before the history begins.
-        let is_all_known = self.arrival(from).is_some() || by_ms - self.since_ms > ATTEMPTS_APART_MS_MAX;
+        let is_usual = self
+            .committed
+            .rises()
+            .any(|(other, step)| other != from && step.value - other >= (to - from) / 10);
+        let is_all_known =
+            self.arrival(from).is_some() || by_ms - self.since_ms > ATTEMPTS_APART_MS_MAX && !is_usual;
         let whole = is_all_known.then(|| lacking(0, from));
         let is_in_log = self.end.last() >= Some(to);
         known

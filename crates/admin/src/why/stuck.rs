@@ -45,6 +45,7 @@ pub async fn stuck_groups(admin: &Admin) -> Result<BTreeMap<String, String>, Err
         let found = looked_up.get(&listed.id)?;
         let mut group = DescribedGroup::default();
         (group.id, group.group_type) = (listed.id.clone(), listed.group_type);
+        group.protocol_type.clone_from(&listed.protocol_type);
         group.members = vec![GroupMember::default(); found.members];
         // A share group's start offset may stay while all else is acknowledged.
         let is_done =

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use ottla_admin::lookups::PATIENCE;
 use ottla_admin::why::stuck::stuck_groups;
-use ottla_client_sdk::{Admin, Error, GroupListing};
+use ottla_client_sdk::{Admin, GroupListing};
 
 use crate::page::{self, Tone};
 use crate::table::Key;
@@ -15,11 +16,15 @@ use crate::why::with_code;
 const NAMED_MAX: usize = 10;
 
 /// Their ids, each with the reason.
-pub(crate) struct Stuck(Result<BTreeMap<String, String>, Error>);
+pub(crate) struct Stuck(Result<BTreeMap<String, String>, String>);
 
 impl Stuck {
+    /// Only all brokers together list the groups, and one that has just died must not hold up a page.
     pub async fn ask(admin: &Admin) -> Stuck {
-        Stuck(stuck_groups(admin).await)
+        Stuck(match tokio::time::timeout(2 * PATIENCE, stuck_groups(admin)).await {
+            Ok(found) => found.map_err(|error| error.to_string()),
+            Err(_late) => Err("a broker does not answer in time".to_owned()),
+        })
     }
 
     fn reason(&self, group: &GroupListing) -> Option<&String> {

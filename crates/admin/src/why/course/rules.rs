@@ -83,6 +83,8 @@ impl Course {
     pub fn stuck_reason(&self) -> Option<String> {
         match self.standstills().first() {
             Some((track, wait)) => Some(track.standing(wait)),
+            // Without partitions it may be a job that starts, finds nothing to read, and ends.
+            None if self.tracks.is_empty() => None,
             None => {
                 self.failed_starts().map(|(ms, count)| format!("{count} restarts in {}, no commit", span(ms)))
             }
@@ -102,9 +104,9 @@ impl Course {
         let options =
             format!("--partitions {} --from {offset} --count 1 --output json", track.place.partition);
         format!(
-            "{} shows the record. To skip it, stop all members, since a reset needs an empty group, and run {}.",
+            "{} shows the record. To skip it, stop all members, since a reset needs an empty group, and run {}. If the record that is shown has a higher offset, reset to the one after that.",
             command("consume", &track.place.topic, &options),
-            self.reset(track, offset + 1)
+            self.reset(track, offset.saturating_add(1))
         )
     }
 
@@ -143,7 +145,7 @@ impl Course {
     /// For how long and how often members have come and gone, in a group that has never committed.
     fn failed_starts(&self) -> Option<(i64, i64)> {
         let is_empty = !self.tracks.is_empty() && self.tracks.iter().all(|it| it.stable == 0);
-        if is_empty || self.tracks.iter().any(|it| it.offset.is_some()) {
+        if is_empty || !self.reads_topics || self.tracks.iter().any(|it| it.offset.is_some()) {
             return None;
         }
         let (first_ms, count) = self.restarts(0)?;

@@ -134,7 +134,7 @@ fn one_partition_stands_unless_it_waits_for_its_turn() {
     let scene = |other: At| Scene::of(120).partition(STEADY, AT_5).partition(|s| 9000 + s, other);
     scene(|s| 9000 + s).check(&["stands-still"], &["advanced in 1 other partitions"]);
     scene(|s| 50 * s).check(&[], &[]);
-    Scene::of(120).partition(|_| 9, |_| 5).check(&["stands-still"], &["for at least 115 s"]);
+    Scene::of(120).partition(|_| 90, |_| 5).check(&["stands-still"], &["for at least 115 s"]);
     Scene::of(60).partition(STEADY, AT_5).check(&[], &[]);
 }
 
@@ -249,4 +249,31 @@ fn nobody_is_missed_while_a_program_without_members_keeps_its_rhythm() {
     };
     check(&flink(700).course(None), vec![finding(Cause::NobodyReads)], &[], &[]);
     check(&flink(1000).course(None), vec![finding(Cause::NobodyReads)], &["nobody-reads"], &[]);
+}
+
+#[test]
+fn restarts_of_workers_and_old_offsets_of_other_topics_are_no_findings() {
+    let restarting =
+        |scene: Scene| scene.group(Measure::Joins, |s| s / 40).group(Measure::Leaves, |s| s / 40);
+    let mut workers = restarting(Scene::of(200));
+    workers.check(&["restarts-without-commit"], &[]);
+    assert_eq!(workers.course(None).stuck_reason(), None);
+    workers.group.protocol_type = "connect".to_owned();
+    workers.check(&[], &[]);
+
+    let mut scene = restarting(Scene::of(200)).partition(STEADY, |_| 0).partition(STEADY, STEADY);
+    scene.consumed[0].member = None;
+    assert!(scene.course(None).stuck_reason().is_some(), "it is a partition of the topic that is read");
+    let mut course = scene.course(None);
+    course.tracks[0].place = TopicPartition::new("old", 0);
+    assert_eq!(course.stuck_reason(), None);
+}
+
+#[test]
+fn a_few_offsets_from_before_the_history_may_be_markers() {
+    let quiet = |end: At| {
+        let scene = Scene::of(400).partition(end, |_| 5).with(Measure::RecordsIn, |_| 0);
+        scene.with(Measure::Commits, |s| s / 10).course(None).stuck_reason()
+    };
+    assert!(quiet(|_| 9).is_none() && quiet(|_| 500).is_some());
 }
