@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use ottla_client_sdk::Client;
+use ottla_client_sdk::{Client, Quota};
 use ottla_protocol::generated::alter_copies::WantedCopy;
 use ottla_protocol::ids::{Offset, ProducerId};
 use ottla_protocol::records::{Builder, Compression};
@@ -119,7 +119,7 @@ pub async fn promote(client: &Client, selection: &Selection, is_dry_run: bool) -
 
     let acts = !is_dry_run && !was_done;
     if acts {
-        claim(&target, &mut topics).await?;
+        target.take(Action::Claim, topics.iter_mut().collect()).await?;
     }
     let known: Vec<_> = topics.iter().map(Described::known).collect();
     let bounds =
@@ -130,11 +130,7 @@ pub async fn promote(client: &Client, selection: &Selection, is_dry_run: bool) -
     let (topics, transactions): (Vec<_>, Vec<_>) = found.into_iter().unzip();
     describe(&mut promotion, &topics, transactions);
     if acts {
-        open(&target, &topics, async || {
-            promotion.notes.extend(access::add_quotas(client, &quotas).await?);
-            Ok(())
-        })
-        .await?;
+        promotion.notes.extend(open(&target, &topics, &quotas).await?);
         let wanted = sealed.iter().map(|it| {
             let copy = WantedCopy {
                 topic_id: it.copy.topic_id,
@@ -146,25 +142,6 @@ pub async fn promote(client: &Client, selection: &Selection, is_dry_run: bool) -
         target.alter(Action::Release, wanted.collect()).await?;
     }
     Ok(promotion)
-}
-
-async fn claim(target: &Target, topics: &mut [Described]) -> Result<(), Error> {
-    let wanted = topics.iter().map(|it| {
-        let copy =
-            WantedCopy { topic_id: it.copy.topic_id, origin: it.copy.origin.clone(), ..Default::default() };
-        (it.name.as_str(), copy)
-    });
-    let claimed = target.alter(Action::Claim, wanted.collect()).await?;
-    // The mirror may have added partitions until now.
-    let listed = target.client().admin().list_topics().await.map_err(Error::Target)?;
-    for (topic, copy) in topics.iter_mut().zip(claimed) {
-        target.hold(&topic.name, &copy);
-        topic.copy = copy;
-        if let Ok(at) = listed.binary_search_by(|it| it.name.as_str().cmp(&topic.name)) {
-            topic.partitions = topic.partitions.max(listed[at].partitions_count());
-        }
-    }
-    Ok(())
 }
 
 /// Also returns, for each partition, the transactions that were committed after the last complete round.
@@ -283,12 +260,8 @@ fn describe(promotion: &mut Promotion, topics: &[Forked], committed: Vec<Vec<Vec
     promotion.transactions.sort();
 }
 
-/// Steps 2 to 4. `before_opening` is called when nothing is left to append.
-async fn open(
-    target: &Target,
-    topics: &[Forked],
-    before_opening: impl AsyncFnOnce() -> Result<(), Error>,
-) -> Result<(), Error> {
+/// Steps 2 to 4. Returns the notes on the quotas.
+async fn open(target: &Target, topics: &[Forked], quotas: &[Quota]) -> Result<Vec<Note>, Error> {
     let noted = |forked: &Forked| {
         Ok::<_, Error>(WantedCopy { note: forked.opening.note(), ..target.wanted(&forked.topic.name)? })
     };
@@ -298,14 +271,14 @@ async fn open(
     let logs = topics.iter().flat_map(|forked| forked.forks().zip(&forked.bounds));
     let ends = stream::iter(logs).map(|((log, fork), bounds)| append(target, log, fork, bounds));
     let ends: Vec<i64> = ends.buffered(SETTLING_MAX).try_collect().await?;
-    before_opening().await?;
+    let notes = access::add_quotas(target.client(), quotas).await?;
 
     let mut ends = ends.into_iter();
     let wanted = topics.iter().map(|forked| {
         let end_offsets = ends.by_ref().take(forked.bounds.len()).collect();
         Ok((forked.topic.known(), WantedCopy { end_offsets, ..noted(forked)? }))
     });
-    target.open(wanted.collect::<Result<_, Error>>()?).await
+    target.open(wanted.collect::<Result<_, Error>>()?).await.map(|()| notes)
 }
 
 /// Appends what belongs behind the fork, and returns the log's end.

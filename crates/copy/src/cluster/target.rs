@@ -147,6 +147,24 @@ impl Target {
         Err(copies::explain(self.client(), error).await)
     }
 
+    /// Claims or seals these topics, and updates what is known of them. Partitions may have been added until then.
+    pub(super) async fn take(&self, action: Action, topics: Vec<&mut Described>) -> Result<(), Error> {
+        let wanted = topics.iter().map(|it| {
+            let (topic_id, origin) = (it.copy.topic_id, it.copy.origin.clone());
+            (it.name.as_str(), WantedCopy { topic_id, origin, ..WantedCopy::default() })
+        });
+        let taken = self.alter(action, wanted.collect()).await?;
+        let listed = self.client().admin().list_topics().await.map_err(Error::Target)?;
+        for (topic, copy) in topics.into_iter().zip(taken) {
+            self.hold(&topic.name, &copy);
+            topic.copy = copy;
+            if let Ok(at) = listed.binary_search_by(|it| it.name.as_str().cmp(&topic.name)) {
+                topic.partitions = topic.partitions.max(listed[at].partitions_count());
+            }
+        }
+        Ok(())
+    }
+
     /// The topics with such names, ordered by name. Fails if the cluster takes no copies.
     pub(super) async fn describe(&self, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Described>, Error> {
         let mut attempts = Attempts::new("topics", self.brokers.limits.call_max);

@@ -4,14 +4,23 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use ottla_client_sdk::Record;
+use ottla_client_sdk::Uuid;
 use ottla_integration_tests::broker::{free_port, programs};
 use ottla_integration_tests::cli::{
     Mirror, TIMEOUT, end_of, finish, rows, run, run_with, said, said_with, text,
 };
 use ottla_integration_tests::clients::root;
+use ottla_integration_tests::requests::{Topic, records};
+use ottla_integration_tests::wire::Connection;
 use ottla_integration_tests::{Broker, BrokerOptions, sdk, wait_until, work_directory};
+use ottla_protocol::generated::alter_copies::WantedCopy;
+use ottla_protocol::generated::append_batches::{AppendBatchesRequest, AppendBatchesResponse};
+use ottla_protocol::records::Batches;
+use ottla_protocol::wire::Records;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+
+use super::standby::{CLAIM, NOTE, OPEN, SEAL, alter};
 
 fn broker() -> Broker {
     BrokerOptions::default()
@@ -259,4 +268,126 @@ fn nothing_gives_way_to_a_cluster_that_was_never_promoted() {
         format!("migrate --from {} --failback {} --follow --yes", other.bootstrap(), saved.path().display());
     assert_fails(&primary, &line, 5, "has to name the promoted standby");
     produce(&primary, "t", "still open\n");
+}
+
+fn topic_id(broker: &Broker) -> Uuid {
+    Uuid::parse(ottla(broker, "topic describe t")[0]["topic_id"].as_str().expect("text")).expect("an id")
+}
+
+/// The origin of a copy of topic `t`.
+fn origin(source: &Broker) -> String {
+    let cluster_id = Connection::open(source.address()).metadata("t").cluster_id.expect("an id");
+    format!("{cluster_id}/{}", topic_id(source))
+}
+
+/// Makes `t` a closed copy that has the source's batches with these base offsets.
+fn copy_batches(source: &Broker, target: &Broker, offsets: &[i64]) -> WantedCopy {
+    let topic = Topic { name: "t".to_owned(), id: topic_id(source) };
+    let all = records(&Connection::open(source.address()).fetch(&topic, 0, 12));
+    let kept = Batches::new(&all).flatten().filter(|batch| offsets.contains(&batch.header().base_offset.0));
+    let bytes: Vec<u8> =
+        kept.flat_map(|batch| [&batch.header().encode()[..], batch.payload()].concat()).collect();
+    let mut connection = Connection::open(target.address());
+    let topic_id = connection.create_topic("t", 1, &[]).id;
+    let copy = WantedCopy { topic_id, origin: origin(source).into(), copy_epoch: 1, ..Default::default() };
+    alter(target, CLAIM, std::slice::from_ref(&copy), &[]);
+    let records = Records::Bytes(bytes.into());
+    let request =
+        AppendBatchesRequest { topic_id, copy_epoch: 1, timeout_ms: 20_000, records, ..Default::default() };
+    assert_eq!(connection.ask::<_, AppendBatchesResponse>(&request, 0).error_code, 0);
+    copy
+}
+
+fn saved_values(done: &[Value]) -> Value {
+    let lines = std::fs::read_to_string(done[0]["file"].as_str().expect("a path")).expect("text");
+    lines.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON")["value"].take()).collect()
+}
+
+#[test]
+fn a_promotion_and_a_failback_are_repeated_after_a_crash() {
+    let (old, new, saved) = (broker(), broker(), directory());
+    produce(&old, "t", "both\n");
+    said_with(&old, &["produce", "t", "--transaction"], b"aborted there\n");
+    await_column(&old, "consume t", "value", &json!(["both", "aborted there"]));
+    // The promotion has stored its note, and has not appended the marker.
+    let copy = copy_batches(&old, &new, &[0, 1]);
+    let open = &of_kind(&ottla(&new, "migrate --promote --dry-run"), "transaction")[0];
+    let aborted = json!([{"producer_id": open["producer_id"], "producer_epoch": open["producer_epoch"], "first_offset": 1}]);
+    let fork = json!({"cut": {"start": 0, "end": 2, "tail": {}}, "end": 2, "aborted": aborted});
+    let note = json!({"time_ms": 1, "is_promotion": true, "forks": {"0": fork}}).to_string().into();
+    alter(&new, NOTE, &[WantedCopy { note, ..copy }], &[]);
+    assert_eq!(end_of(&mut Mirror::start(&old, &new, &[]).0), Some(0));
+    ottla(&new, "migrate --promote --yes");
+    produce(&new, "t", "new\n");
+    assert_eq!(column(&ottla(&new, "consume t"), "offset"), json!([0, 3]));
+
+    // The failback has sealed the topic. It can be undone, and it can go on.
+    let seal = || alter(&old, SEAL, &[WantedCopy { topic_id: topic_id(&old), ..Default::default() }], &[]);
+    seal();
+    assert_fails(&old, &format!("migrate --from {} --finish", new.bootstrap()), 5, "a failback has begun");
+    ottla(&old, "migrate --promote --yes");
+    produce(&old, "t", "stray\n");
+    seal();
+    assert_eq!(saved_values(&fail_back(&new, &old, saved.path(), "")), json!(["aborted there", "stray"]));
+    assert_eq!(values(&old, "t"), json!(["both", "new"]));
+}
+
+#[test]
+fn a_failback_saves_the_gaps_in_the_tail_of_a_copy_that_has_no_note() {
+    let (old, new, saved) = (broker(), broker(), directory());
+    produce(&old, "t", "both\n");
+    produce(&old, "t", "skipped\n");
+    said_with(&old, &["produce", "t", "--transaction"], b"tail\n");
+    await_column(&old, "consume t", "value", &json!(["both", "skipped", "tail"]));
+    let copy = copy_batches(&old, &new, &[0, 2, 3]);
+    alter(&new, OPEN, &[WantedCopy { end_offsets: vec![4], ..copy }], &[]);
+    assert_eq!(saved_values(&fail_back(&new, &old, saved.path(), "")), json!(["skipped", "tail"]));
+}
+
+#[test]
+fn a_failback_aborts_no_transaction_whose_id_is_hidden_from_it() {
+    let old = BrokerOptions::default()
+        .set("transaction.state.log.num.partitions", 1)
+        .set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .set("allow.everyone.if.no.acl.found", true)
+        .start();
+    let (new, saved) = (broker(), directory());
+    produce(&old, "t", "both\n");
+    ottla(&new, &format!("migrate --from {}", old.bootstrap()));
+    sdk::run(async {
+        let client = sdk::client(&old.bootstrap()).await;
+        let mut producer = client.producer().transactional("hidden").start().await.expect("a producer");
+        let transaction = producer.begin();
+        transaction.send(Record::to("t").value("late")).await.expect("queued").await.expect("written");
+        ottla(&old, "acl add other --allow describe --transactional-id hidden");
+        let line = format!(
+            "migrate --from {} --failback {} --finish --yes --wait 0s",
+            new.bootstrap(),
+            saved.path().display()
+        );
+        assert_fails(&old, &line, 5, "names the transaction");
+        ottla(&old, "acl remove other --transactional-id hidden --yes");
+        transaction.commit().await.expect("committed");
+    });
+    assert_eq!(saved_values(&fail_back(&new, &old, saved.path(), "")), json!(["late"]));
+}
+
+#[test]
+fn a_compacted_topic_is_replaced_if_the_new_primary_may_have_dropped_tombstones() {
+    let (old, new, saved) = (broker(), broker(), directory());
+    let keyed = br#"{"key": "k", "value": "v"}"#;
+    for (topic, retention) in [("brief", "1"), ("long", "86400000")] {
+        ottla(
+            &old,
+            &format!(
+                "topic create {topic} --config cleanup.policy=compact --config delete.retention.ms={retention}"
+            ),
+        );
+        said_with(&old, &["produce", topic, "--json"], keyed);
+    }
+    ottla(&new, &format!("migrate --from {}", old.bootstrap()));
+    for topic in ["brief", "long"] {
+        said_with(&new, &["produce", topic, "--json"], keyed);
+    }
+    assert_eq!(column(&fail_back(&new, &old, saved.path(), ""), "result"), json!(["replaced", "continued"]));
 }

@@ -8,11 +8,13 @@ use ottla_protocol::generated::alter_copies::{
 };
 use serde_json::{Value, json};
 
-const CLAIM: i8 = 1;
+pub(super) const CLAIM: i8 = 1;
+pub(super) const NOTE: i8 = 2;
+pub(super) const OPEN: i8 = 3;
 const ROUND: i8 = 5;
-const SEAL: i8 = 6;
+pub(super) const SEAL: i8 = 6;
 
-fn alter(broker: &Broker, action: i8, topics: &[WantedCopy], shared_notes: &[WantedNote]) {
+pub(super) fn alter(broker: &Broker, action: i8, topics: &[WantedCopy], shared_notes: &[WantedNote]) {
     let (topics, shared_notes) = (topics.to_vec(), shared_notes.to_vec());
     let request = AlterCopiesRequest { action, topics, shared_notes, ..Default::default() };
     let reply: AlterCopiesResponse = Connection::open(broker.address()).ask(&request, 0);

@@ -102,7 +102,7 @@ pub async fn fail_back(
         false => standing::acls(&Target::new(new), &old_id).await.map_err(Error::of_source)?,
     };
     let bounds = if archive.is_some() {
-        seal(&target, &mut pairs).await?;
+        target.take(Action::Seal, pairs.iter_mut().map(|pair| &mut pair.old).collect()).await?;
         let known: Vec<_> = pairs.iter().map(|pair| pair.old.known()).collect();
         end_transactions(&target, &known, grace, &mut failback.notes).await?
     } else {
@@ -132,22 +132,6 @@ pub async fn fail_back(
     }
     await_copies(&target, &pairs).await?;
     Ok(failback)
-}
-
-async fn seal(target: &Target, pairs: &mut [Pair]) -> Result<(), Error> {
-    let wanted = pairs.iter().map(|it| {
-        (it.old.name.as_str(), WantedCopy { topic_id: it.old.copy.topic_id, ..Default::default() })
-    });
-    let sealed = target.alter(Action::Seal, wanted.collect()).await?;
-    // Partitions that were added until now may have records.
-    let listed = target.client().admin().list_topics().await.map_err(Error::Target)?;
-    for (Pair { old, .. }, copy) in pairs.iter_mut().zip(sealed) {
-        target.hold(&old.name, &copy);
-        if let Ok(at) = listed.binary_search_by(|it| it.name.as_str().cmp(&old.name)) {
-            old.partitions = old.partitions.max(listed[at].partitions_count());
-        }
-    }
-    Ok(())
 }
 
 /// Returns the bounds of the sealed topics once no transaction is open in them. One that is committed meanwhile is saved like any other.
