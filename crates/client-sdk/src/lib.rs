@@ -56,6 +56,8 @@ mod retry;
 mod share;
 mod throttle;
 mod tls;
+#[cfg(feature = "json")]
+pub mod typed;
 
 pub use admin::{
     Acl, AclFilter, ActiveProducer, Admin, BudgetUsage, Cause, ClosedTopic, ClusterInfo, ConfigChange,
