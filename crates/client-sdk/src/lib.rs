@@ -83,7 +83,7 @@ pub use ottla_protocol::records::{Compression, TimestampType};
 pub use ottla_protocol::sasl::{SaslLogin, SaslMechanism, ScramMechanism};
 pub use ottla_protocol::wire::Str;
 pub use ottla_transport::client::ClientError;
-pub use partitioner::partition_of_key;
+pub use partitioner::{Partitioner, partition_of_key};
 pub use probe::Probe;
 pub use producer::{
     Acks, Delivery, Producer, ProducerOptions, Receipt, Spread, Transaction, TransactionalOptions,

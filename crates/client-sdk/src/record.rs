@@ -5,7 +5,8 @@ use ottla_protocol::records::RecordHeader;
 /// A record to send. It borrows its contents, which are copied once, into the batch.
 ///
 /// Without a partition, the key selects one: the same partition that Java's client selects for it. Without either,
-/// records are distributed over the partitions as [`Spread`](crate::Spread) says.
+/// records are distributed over the partitions as [`Spread`](crate::Spread) says. A producer may have another
+/// [`Partitioner`](crate::Partitioner).
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Record<'a> {

@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex};
 use std::task::Waker;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::wire::Str;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::task::JoinHandle;
@@ -101,7 +102,7 @@ impl Producer {
     /// # Errors
     /// [`Error::Topic`] for a topic that does not exist, [`Error::NoSuchPartition`], [`Error::RecordTooLarge`],
     /// [`Error::Closed`].
-    pub async fn send(&self, record: Record<'_>) -> Result<Delivery, Error> {
+    pub async fn send(&self, mut record: Record<'_>) -> Result<Delivery, Error> {
         let shared = &self.owner.shared;
         let bytes = record.bytes_max();
         if bytes > shared.options.buffer_bytes {
@@ -110,6 +111,12 @@ impl Producer {
                 bytes,
                 bytes_max: shared.options.buffer_bytes,
             });
+        }
+        if let Some(custom) =
+            shared.options.custom_partitioner.as_ref().filter(|_| record.partition.is_none())
+        {
+            let count = shared.partitions_count(record.topic).await?;
+            record.partition = custom.partition(&record, count)?;
         }
         let charged = shared.charge(bytes).await?;
         let delivery = self.enqueue(&record, bytes).await?;
@@ -137,14 +144,7 @@ impl Producer {
                     }
                     return Ok(delivery);
                 }
-                Ok(Enqueued::UnknownTopic) => {
-                    let topic = shared.options.client.find_topic(record.topic, true).await?;
-                    if topic.partitions.is_empty() {
-                        let code = ottla_protocol::generated::ErrorCode::LeaderNotAvailable;
-                        return Err(Error::topic(record.topic, code));
-                    }
-                    shared.update_topic(&topic);
-                }
+                Ok(Enqueued::UnknownTopic) => shared.find_topic(record.topic).await?,
             }
         }
     }
@@ -261,6 +261,25 @@ impl Shared {
         }
         self.release(&ended);
         waiting.into_iter().for_each(Waker::wake);
+    }
+
+    async fn partitions_count(&self, topic: &str) -> Result<i32, Error> {
+        loop {
+            if let Some(count) = self.queue().partitions_count(topic)? {
+                return Ok(count);
+            }
+            self.find_topic(topic).await?;
+        }
+    }
+
+    /// Makes a topic known to the queue.
+    async fn find_topic(&self, name: &str) -> Result<(), Error> {
+        let topic = self.options.client.find_topic(name, true).await?;
+        if topic.partitions.is_empty() {
+            return Err(Error::topic(name, ErrorCode::LeaderNotAvailable));
+        }
+        self.update_topic(&topic);
+        Ok(())
     }
 
     fn update_topic(&self, topic: &Topic) {

@@ -1,5 +1,6 @@
 //! Options of a producer.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::records::Compression;
@@ -7,6 +8,7 @@ use ottla_protocol::records::Compression;
 use super::{Producer, TransactionalOptions, supervisor};
 use crate::client::Client;
 use crate::error::Error;
+use crate::partitioner::{CustomPartitioner, Partitioner};
 use crate::retry::TIMEOUT_MAX;
 
 /// Which replicas must have a record before the leader acknowledges it.
@@ -56,6 +58,8 @@ pub struct ProducerOptions {
     pub(super) in_flight_max: usize,
     pub(super) delivery_max: Duration,
     pub(super) spread: Spread,
+    pub(super) partitioner: Partitioner,
+    pub(super) custom_partitioner: Option<CustomPartitioner>,
 }
 
 /// Brokers remember this many batches of an idempotent producer per partition.
@@ -74,6 +78,8 @@ impl ProducerOptions {
             in_flight_max: IDEMPOTENT_IN_FLIGHT_MAX,
             delivery_max: Duration::from_secs(120),
             spread: Spread::BatchByBatch,
+            partitioner: Partitioner::default(),
+            custom_partitioner: None,
         }
     }
 
@@ -130,6 +136,37 @@ impl ProducerOptions {
     /// How records without partition and key are distributed; [`Spread::BatchByBatch`] by default.
     pub fn spread(mut self, spread: Spread) -> Self {
         self.spread = spread;
+        self
+    }
+
+    /// How keys select partitions; [`Partitioner::Murmur2Random`] by default, as in Java's client.
+    pub fn partitioner(mut self, partitioner: Partitioner) -> Self {
+        self.partitioner = partitioner;
+        self
+    }
+
+    /// Selects partitions with a function of topic, key, value and the topic's number of partitions. Where it returns
+    /// `None`, the [`partitioner`](ProducerOptions::partitioner) decides.
+    ///
+    /// `send` calls it once for each record that names no partition, and fails with [`Error::NoSuchPartition`] if the
+    /// result is out of range. A panic reaches the caller of `send`; the record is not sent, and the producer goes on.
+    ///
+    /// ```no_run
+    /// # async fn example(client: ottla_client_sdk::Client) -> Result<(), ottla_client_sdk::Error> {
+    /// // Keys such as `acme/17` and `acme/18` share a partition.
+    /// let options = client.producer().partition_by(|_topic, key, _value, count| {
+    ///     let tenant = key?.split(|byte| *byte == b'/').next()?;
+    ///     Some(ottla_client_sdk::partition_of_key(tenant, count))
+    /// });
+    /// let producer = options.start().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn partition_by(
+        mut self,
+        choose: impl Fn(&str, Option<&[u8]>, Option<&[u8]>, i32) -> Option<i32> + Send + Sync + 'static,
+    ) -> Self {
+        self.custom_partitioner = Some(CustomPartitioner(Arc::new(choose)));
         self
     }
 

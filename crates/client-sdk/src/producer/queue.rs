@@ -185,6 +185,19 @@ impl Queue {
         self.topics.names()
     }
 
+    /// `None` while the topic's metadata is not known.
+    ///
+    /// # Errors
+    /// `Closed`; the failure of the transaction.
+    pub fn partitions_count(&mut self, topic: &str) -> Result<Option<i32>, Error> {
+        self.check_open()?;
+        Ok(self.topics.find(topic).map(|topic| topic.count()))
+    }
+
+    fn check_open(&self) -> Result<(), Error> {
+        if self.closed { Err(Error::Closed("producer")) } else { self.check_transaction() }
+    }
+
     /// Removes topics, except those with batches that wait or are in flight.
     pub fn forget(&mut self, names: &[Str]) {
         // Without a further epoch the topics have to stay.
@@ -222,17 +235,14 @@ impl Queue {
         charge: usize,
         options: &ProducerOptions,
     ) -> Result<Enqueued, Error> {
-        if self.closed {
-            return Err(Error::Closed("producer"));
-        }
-        self.check_transaction()?;
+        self.check_open()?;
         let Some(topic) = self.topics.find(record.topic) else { return Ok(Enqueued::UnknownTopic) };
         let bytes = record.bytes_max();
-        let mut slot = topic.choose(record, options.spread, &self.partitions)?;
-        let is_spread = record.partition.is_none() && record.key.is_none();
+        let partition = record.partition.or_else(|| options.partitioner.partition(record.key, topic.count()));
+        let mut slot = topic.choose(partition, options.spread, &self.partitions)?;
         let is_stuck =
             |slot: usize| self.partitions[slot].leader.is_none() && topic.has_leader(&self.partitions);
-        if is_spread
+        if partition.is_none()
             && options.spread == Spread::BatchByBatch
             && (!self.partitions[slot].has_room_for(bytes, options) || is_stuck(slot))
         {
@@ -240,7 +250,7 @@ impl Queue {
             self.partitions[slot].seal();
             wake(&self.senders, &self.partitions[slot]);
             topic.advance(&self.partitions);
-            slot = topic.choose(record, options.spread, &self.partitions)?;
+            slot = topic.choose(None, options.spread, &self.partitions)?;
         }
         let place = &mut self.partitions[slot];
         let fresh = !place.has_room_for(bytes, options);

@@ -3,6 +3,7 @@
 mod admin;
 mod cluster;
 mod consumer_protocol;
+mod partitioners;
 mod rebalances;
 mod share;
 mod transactions;

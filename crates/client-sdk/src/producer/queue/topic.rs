@@ -10,8 +10,6 @@ use super::super::options::Spread;
 use super::PartitionQueue;
 use crate::error::Error;
 use crate::metadata::Topic;
-use crate::partitioner::partition_of_key;
-use crate::record::Record;
 
 /// The topics by name.
 #[derive(Default)]
@@ -90,18 +88,21 @@ impl TopicPartitions {
         self.by_index[..self.count].iter().any(|slot| partitions[*slot].leader.is_some())
     }
 
+    pub fn count(&self) -> i32 {
+        i32::try_from(self.count).expect("a count of the wire")
+    }
+
+    /// The queue index of a partition, or of the one whose turn it is.
     pub fn choose(
         &mut self,
-        record: &Record<'_>,
+        partition: Option<i32>,
         spread: Spread,
         partitions: &[PartitionQueue],
     ) -> Result<usize, Error> {
         let count = self.count;
-        let wire_count = i32::try_from(count).expect("a count of the wire");
-        let index = match (record.partition, record.key) {
-            (Some(index), _) => index,
-            (None, Some(key)) => partition_of_key(key, wire_count),
-            (None, None) => {
+        let index = match partition {
+            Some(index) => index,
+            None => {
                 if spread == Spread::RecordByRecord {
                     self.advance(partitions);
                 }
@@ -110,9 +111,9 @@ impl TopicPartitions {
         };
         let slot = usize::try_from(index).ok().and_then(|index| self.by_index[..count].get(index));
         slot.copied().ok_or_else(|| Error::NoSuchPartition {
-            topic: record.topic.to_owned(),
+            topic: self.name.to_string(),
             partition: index,
-            count: wire_count,
+            count: self.count(),
         })
     }
 
