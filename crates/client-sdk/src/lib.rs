@@ -45,6 +45,7 @@ mod heartbeats;
 #[doc(hidden)]
 pub mod internals;
 mod metadata;
+mod meter;
 mod oauth;
 mod offsets;
 mod partitioner;
@@ -54,6 +55,7 @@ mod properties;
 mod record;
 mod retry;
 mod share;
+mod statistics;
 mod throttle;
 mod tls;
 #[cfg(feature = "json")]
@@ -91,6 +93,9 @@ pub use producer::{
 };
 pub use record::Record;
 pub use share::{ShareConsumer, ShareOptions, ShareRecord};
+pub use statistics::{
+    ConsumerStatistics, Latency, PartitionStatistics, ProducerStatistics, Rate, ShareStatistics,
+};
 pub use tls::Tls;
 
 // Makes doc tests compile the README's code.

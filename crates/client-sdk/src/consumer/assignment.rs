@@ -3,6 +3,7 @@
 
 mod failures;
 mod followers;
+mod lag;
 mod partition_state;
 mod uncommitted;
 
@@ -29,6 +30,7 @@ use super::progress::{Progress, Start};
 use crate::committed::OffsetAndEpoch;
 use crate::error::{Error, code_of};
 use crate::metadata::Topic;
+use crate::meter::FetchMeters;
 use crate::offsets::{FoundOffset, Position, TopicPartition};
 
 pub(super) struct Assignment {
@@ -49,6 +51,7 @@ pub(super) struct Assignment {
     /// all committed.
     pub has_lost_uncommitted: bool,
     removed: Removed,
+    pub meters: FetchMeters,
 }
 
 /// A partition to fetch.
@@ -122,6 +125,7 @@ impl Assignment {
             retries_denied: false,
             has_lost_uncommitted: false,
             removed: Removed::default(),
+            meters: FetchMeters::default(),
         }
     }
 
@@ -368,6 +372,7 @@ impl Assignment {
                 }
                 state.ready_bytes += batches.charged_bytes;
                 self.ready_bytes += batches.charged_bytes;
+                self.meters.bytes.add(batches.charged_bytes as u64);
                 self.ready.push_back(batches);
             }
             _ if state.has_newer_leader(target) => {}

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::fetch::{FetchRequest, FetchResponse};
 use tokio::sync::Notify;
-use tokio::time::{sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Shared;
 use super::assignment::{FetchPlan, FetchTarget, end_of};
@@ -129,7 +129,10 @@ async fn fetch(
     };
     session.fill(&mut request, targets, version, size(options.partition_bytes));
     let limit = options.client.request_max() + Duration::from_millis(u64::from(wait_ms.unsigned_abs()));
-    connection.call_within(&request, version, limit).await
+    let begun = Instant::now();
+    let response = connection.call_within(&request, version, limit).await?;
+    shared.assignment().meters.latency.add(begun.elapsed());
+    Ok(response)
 }
 
 fn accept(shared: &Shared, session: &mut Session, targets: &[FetchTarget], response: FetchResponse) {

@@ -8,6 +8,7 @@ mod options;
 mod progress;
 mod record;
 mod session;
+mod statistics;
 mod supervisor;
 mod truncation;
 
@@ -34,6 +35,7 @@ use tokio::task::coop::poll_proceed;
 use crate::committed::{self, Committer, OffsetAndEpoch};
 use crate::error::Error;
 use crate::offsets::{Position, TopicPartition};
+use crate::statistics::ConsumerStatistics;
 use assignment::{Assignment, NextItem};
 use progress::Progress;
 
@@ -96,6 +98,10 @@ pub(crate) struct Shared {
     finished: Notify,
     /// How often the program has asked for a record. Only one task writes it, so that no atomic increment is needed.
     polls: AtomicU64,
+    /// How many records the program has got.
+    returned: AtomicU64,
+    /// Whether the program has ever taken statistics. Without that, no request is made for them.
+    is_watched: AtomicBool,
     /// Whether the program is waiting for a record.
     is_waiting: AtomicBool,
     /// Set when a broker does not answer: the supervisor then looks up the leaders again.
@@ -218,6 +224,8 @@ impl Consumer {
             wake_supervisor: Notify::new(),
             finished: Notify::new(),
             polls: AtomicU64::new(0),
+            returned: AtomicU64::new(0),
+            is_watched: AtomicBool::new(false),
             is_waiting: AtomicBool::new(false),
             refresh_leaders: AtomicBool::new(false),
             is_held: AtomicBool::new(false),
@@ -305,6 +313,12 @@ impl Consumer {
         self.shared.assignment().end(partition)
     }
 
+    /// A snapshot of lag, rates, retries, latencies and buffered bytes. Taking it resets nothing and waits for no broker.
+    #[must_use]
+    pub fn statistics(&self) -> ConsumerStatistics {
+        self.shared.statistics()
+    }
+
     /// Commits the positions of all partitions for a group without members. Records that were returned count as
     /// processed. To continue there later, look the offsets up with
     /// [`Admin::committed_offsets`](crate::Admin::committed_offsets).
@@ -346,6 +360,7 @@ impl Consumer {
             let more = self.records.len().min(limit - count);
             records.extend(self.records.drain(..more));
             count += more;
+            self.shared.count_returned(more);
             self.note_shown(records.last().expect("just put there"));
             if count == limit || !self.open_further_batch() {
                 return Ok(count);
@@ -390,6 +405,7 @@ impl Consumer {
             self.drop_stale();
             if let Some(record) = self.records.pop_front() {
                 self.note_shown(&record);
+                self.shared.count_returned(1);
                 return Poll::Ready(Ok(record));
             }
             if let Some(result) = self.open_batch() {
@@ -471,7 +487,9 @@ impl Consumer {
                     partition: current.batches.partition,
                 };
                 self.current = None;
-                self.shared.assignment().fail(&place);
+                let mut assignment = self.shared.assignment();
+                assignment.fail(&place);
+                assignment.meters.errors += 1;
                 Some(Err(error))
             }
         }

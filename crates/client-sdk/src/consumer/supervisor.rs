@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use super::assignment::PendingLookups;
-use super::{Shared, fetcher, truncation};
+use super::{Shared, fetcher, statistics, truncation};
 use crate::error::Error;
 use crate::offsets;
 use crate::retry::{Backoff, TIMEOUT_MAX};
@@ -21,6 +21,7 @@ pub(super) async fn run(shared: Arc<Shared>, stop: Arc<Notify>) {
     let mut fetchers = JoinSet::new();
     tokio::select! {
         () = supervise(&shared, &mut fetchers) => {}
+        () = statistics::keep_current(&shared) => {}
         () = stop.notified() => {}
     }
     fetchers.shutdown().await;

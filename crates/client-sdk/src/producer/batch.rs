@@ -103,6 +103,14 @@ impl Batch {
         }
     }
 
+    /// Bytes as they were sent; 0 before that.
+    pub fn encoded_bytes(&self) -> usize {
+        match &self.content {
+            Content::Encoded { bytes, .. } => bytes.len(),
+            Content::Records(_) | Content::Failed => 0,
+        }
+    }
+
     /// The encoded batch. It is encoded once; after that only the header is rewritten when the stamp has changed.
     pub fn encode(&mut self) -> Result<Bytes, Error> {
         let bytes = match std::mem::replace(&mut self.content, Content::Failed) {

@@ -2,6 +2,7 @@
 
 mod batch;
 mod delivery;
+mod meters;
 mod options;
 mod queue;
 mod sender;
@@ -14,7 +15,7 @@ pub use transactional::{Transaction, TransactionalOptions, TransactionalProducer
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -26,6 +27,7 @@ use tokio::task::JoinHandle;
 use crate::error::Error;
 use crate::metadata::Topic;
 use crate::record::Record;
+use crate::statistics::ProducerStatistics;
 use batch::{Batch, ProducerIdentity};
 use delivery::ProduceOutcome;
 use queue::{DueBatches, Enqueued, PendingLookups, Queue};
@@ -155,6 +157,12 @@ impl Producer {
         self.owner.shared.flush().await;
     }
 
+    /// A snapshot of rates, retries, latencies and buffered bytes. Taking it resets nothing and waits for no broker.
+    #[must_use]
+    pub fn statistics(&self) -> ProducerStatistics {
+        self.owner.shared.queue().meters.read()
+    }
+
     /// Sends all pending records, then stops the producer. This closes its clones, too.
     ///
     /// # Errors
@@ -192,7 +200,7 @@ impl Drop for Owner {
 }
 
 impl Shared {
-    fn queue(&self) -> std::sync::MutexGuard<'_, Queue> {
+    fn queue(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().expect("no panic under this lock")
     }
 
@@ -216,19 +224,24 @@ impl Shared {
 
     /// Makes the transaction fail, and returns its first failure.
     fn fail_transaction(&self, cause: Option<Error>) -> Error {
-        let (failure, discarded) = self.queue().fail_transaction(cause);
-        self.release(&discarded);
+        let mut queue = self.queue();
+        let (failure, discarded) = queue.fail_transaction(cause);
+        self.release(queue, &discarded);
         failure
     }
 
     fn take(&self, broker: i32) -> DueBatches {
         let is_memory_full = self.memory_waiters.load(Ordering::Relaxed) > 0;
-        let (taken, expired) = self.queue().take(broker, is_memory_full, &self.options);
-        self.release(&expired);
+        let mut queue = self.queue();
+        let (taken, expired) = queue.take(broker, is_memory_full, &self.options);
+        self.release(queue, &expired);
         taken
     }
 
-    fn release(&self, ended: &[Batch]) {
+    /// Counts batches under the lock that has ended them, and frees their memory.
+    fn release(&self, mut queue: MutexGuard<'_, Queue>, ended: &[Batch]) {
+        ended.iter().for_each(|batch| queue.meters.ended(batch));
+        drop(queue);
         self.memory.add_permits(ended.iter().map(|batch| batch.charged_bytes).sum());
     }
 
@@ -237,29 +250,30 @@ impl Shared {
         let mut ended = Vec::new();
         let mut waiting = Vec::new();
         let mut again = false;
-        {
-            let mut queue = self.queue();
-            for (batch, outcome) in outcomes {
-                let place = batch.slot;
-                if let ProduceOutcome::NewLeader(leader, _) = &outcome {
-                    self.request_senders([*leader]);
-                }
-                match queue.complete(batch, outcome) {
-                    // Under the lock: a flush from now on does not see this batch, and relies on its being complete.
-                    Some((batch, result)) => {
-                        waiting.extend(batch.completion.complete_without_waking(result));
-                        ended.push(batch);
-                    }
-                    None => again = true,
-                }
-                again |= queue.resume(place);
+        let mut queue = self.queue();
+        for (batch, outcome) in outcomes {
+            let place = batch.slot;
+            if let ProduceOutcome::NewLeader(leader, _) = &outcome {
+                self.request_senders([*leader]);
             }
-            queue.spread_failure(&mut ended);
+            match queue.complete(batch, outcome) {
+                // Under the lock: a flush from now on does not see this batch, and relies on its being complete.
+                Some((batch, result)) => {
+                    waiting.extend(batch.completion.complete_without_waking(result));
+                    ended.push(batch);
+                }
+                None => {
+                    queue.meters.retries += 1;
+                    again = true;
+                }
+            }
+            again |= queue.resume(place);
         }
+        queue.spread_failure(&mut ended);
+        self.release(queue, &ended);
         if again {
             self.wake_supervisor.notify_one();
         }
-        self.release(&ended);
         waiting.into_iter().for_each(Waker::wake);
     }
 
@@ -301,9 +315,9 @@ impl Shared {
     }
 
     fn pending_lookups(&self) -> PendingLookups {
-        let (lookups, expired) =
-            self.queue().pending_lookups(self.options.idempotence, self.options.delivery_max);
-        self.release(&expired);
+        let mut queue = self.queue();
+        let (lookups, expired) = queue.pending_lookups(self.options.idempotence, self.options.delivery_max);
+        self.release(queue, &expired);
         lookups
     }
 

@@ -22,6 +22,7 @@ use tokio::time::Instant;
 
 use super::batch::{Batch, BatchNumber, ProducerIdentity, SequenceStamp, new_builder, sequence_after};
 use super::delivery::{BatchCompletion, Delivery, ProduceOutcome};
+use super::meters::Meters;
 use super::options::{ProducerOptions, Spread};
 use crate::error::Error;
 use crate::metadata::Topic;
@@ -48,6 +49,7 @@ pub(super) struct Queue {
     /// The current or last transaction; `None` before the first one, and without transactions.
     transaction: Option<TransactionState>,
     closed: bool,
+    pub meters: Meters,
 }
 
 struct PartitionQueue {
@@ -126,6 +128,7 @@ impl Queue {
             identity,
             transaction: None,
             closed: false,
+            meters: Meters::default(),
         }
     }
 
@@ -259,6 +262,7 @@ impl Queue {
             place.open_batch(slot, options, self.transaction.is_some());
         }
         let delivery = place.append(record, timestamp_ms, charge, options)?;
+        self.meters.buffered_bytes += charge;
         if fresh {
             wake(&self.senders, place);
         }

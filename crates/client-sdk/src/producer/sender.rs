@@ -44,6 +44,7 @@ struct CompletedRequest {
     batches: Vec<Batch>,
     connection: Arc<Connection>,
     response: Result<ProduceResponse, Error>,
+    latency: Duration,
 }
 
 /// Detects that a silent broker has been replaced as leader.
@@ -196,6 +197,7 @@ async fn send_request(
     }
     let answered = shared.options.acks != Acks::None;
     let delivery_max = shared.options.delivery_max;
+    let begun = Instant::now();
     let sent = connection.send_spliced(&request, version, &records, answered);
     let pending =
         timeout(delivery_max, sent).await.map_err(|_elapsed| overdue(&connection, delivery_max))??;
@@ -213,7 +215,7 @@ async fn send_request(
             Ok(Err(error)) => Err(error),
             Err(_elapsed) => Err(overdue(&connection, delivery_max)),
         };
-        CompletedRequest { batches, connection, response }
+        CompletedRequest { batches, connection, response, latency: begun.elapsed() }
     }))
 }
 
@@ -260,6 +262,9 @@ fn build(shared: &Shared, batches: &mut Vec<Batch>) -> (ProduceRequest, Vec<Byte
 
 fn complete_request(shared: &Shared, completed: CompletedRequest) {
     let (response, client) = (completed.response, &shared.options.client);
+    if response.is_ok() {
+        shared.queue().meters.request_latency.add(completed.latency);
+    }
     for node in response.iter().flat_map(|response| &response.node_endpoints) {
         client.update_address(node.node_id, &node.host, node.port);
     }

@@ -27,6 +27,7 @@ use tokio::task::coop::poll_proceed;
 use crate::error::Error;
 use crate::heartbeats::new_member_id;
 use crate::offsets::TopicPartition;
+use crate::statistics::ShareStatistics;
 use state::State;
 
 /// A member of a share group: a [`Stream`] of records, each of which is locked for this member until it is acknowledged.
@@ -150,6 +151,12 @@ impl ShareConsumer {
     #[must_use]
     pub fn lock_duration(&self) -> Option<Duration> {
         self.shared.state().lock_duration
+    }
+
+    /// A snapshot of rates, retries, latencies and buffered bytes. Taking it resets nothing and waits for no broker.
+    #[must_use]
+    pub fn statistics(&self) -> ShareStatistics {
+        self.shared.state().statistics()
     }
 
     /// Sends the last acknowledgements, releases all other records, and leaves the group.

@@ -81,6 +81,7 @@ pub(super) async fn run(shared: Arc<Shared>, broker: i32) {
                 fetch_at = Instant::now() + backoff.next();
             }
             let shared = &session.shared;
+            shared.state().meters.retries += 1;
             let is_transient = error.is_retriable() || error.is_misdirected();
             if is_transient {
                 shared.misdirected.notify_one();
@@ -125,10 +126,13 @@ impl Session {
                 let Some(place) = wanted.get(&partition) else { continue };
                 result = result.and(check(data.error_code, |code| refusal(place, code, data.error_message)));
                 let bytes = data.records.as_bytes().cloned().unwrap_or_default();
+                let fetched_bytes = bytes.len();
                 let decoded =
                     decode(place, bytes, &data.acquired_records, self.shared.options.consumer.check_crcs);
                 *count += decoded.records.len();
                 let mut state = self.shared.state();
+                state.meters.records.add(decoded.records.len() as u64);
+                state.meters.bytes.add(fetched_bytes as u64);
                 state.lock_duration = lock_duration.or(state.lock_duration);
                 let leader = state.leader(self.broker);
                 for (offsets, what) in decoded.others {
@@ -183,7 +187,9 @@ impl Session {
             ..ShareFetchRequest::default()
         };
         let limit = consumer.client.request_max() + consumer.wait_max;
+        let begun = Instant::now();
         let response: ShareFetchResponse = connection.call_within(&request, version, limit).await?;
+        self.shared.state().meters.latency.add(begun.elapsed());
         self.advance(response.error_code, response.error_message.as_ref())?;
         self.partitions = wanted.keys().copied().collect();
         Ok(response)

@@ -15,7 +15,9 @@ use super::turns::Turns;
 use crate::consumer::ConsumerRecord;
 use crate::error::Error;
 use crate::heartbeats::PartitionId;
+use crate::meter::FetchMeters;
 use crate::offsets::TopicPartition;
+use crate::statistics::ShareStatistics;
 
 /// Errors that wait for the program; further ones are only logged.
 const ERRORS_MAX: usize = 16;
@@ -62,11 +64,27 @@ pub(super) struct State {
     pub failure: Option<Error>,
     pub lock_duration: Option<Duration>,
     pub is_closing: bool,
+    pub meters: FetchMeters,
+    redeliveries: u64,
 }
 
 impl State {
     pub fn leader(&mut self, broker: i32) -> &mut Leader {
         self.leaders.entry(broker).or_default()
+    }
+
+    pub fn statistics(&mut self) -> ShareStatistics {
+        let buffered =
+            self.ready.iter().flat_map(|acquired| [acquired.record.key(), acquired.record.value()]);
+        ShareStatistics {
+            records: self.meters.records.read(),
+            bytes: self.meters.bytes.read(),
+            redeliveries: self.redeliveries,
+            retries: self.meters.retries,
+            errors: self.meters.errors,
+            fetch_latency: self.meters.latency.read(),
+            buffered_bytes: buffered.flatten().map(<[u8]>::len).sum(),
+        }
     }
 
     pub fn wants_records(&self) -> bool {
@@ -118,11 +136,13 @@ impl State {
     }
 
     pub fn deliver(&mut self, acquired: Acquired) {
+        self.redeliveries += u64::from(acquired.delivery_count > 1);
         self.ready.push_back(acquired);
         self.wake_program();
     }
 
     pub fn raise(&mut self, error: Error) {
+        self.meters.errors += 1;
         match self.errors.len() < ERRORS_MAX {
             true => self.errors.push_back(error),
             false => {
@@ -158,6 +178,7 @@ impl State {
 
     /// Notes that acknowledgements have failed.
     pub fn fail(&mut self, error: Error) {
+        self.meters.errors += 1;
         if self.failure.is_none() {
             tracing::warn!(%error, "cannot acknowledge records: they may be delivered again");
             self.failure = Some(error);

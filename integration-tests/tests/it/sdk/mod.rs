@@ -6,4 +6,5 @@ mod consumer_protocol;
 mod partitioners;
 mod rebalances;
 mod share;
+mod statistics;
 mod transactions;

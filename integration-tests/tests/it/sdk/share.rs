@@ -11,7 +11,7 @@ use ottla_integration_tests::{Broker, Cluster};
 use super::consumer_protocol::{create, write};
 
 /// A topic, and a group of the same name that reads it from the beginning.
-async fn queue(client: &Client, name: &str, partitions: i32) -> ShareOptions {
+pub(super) async fn queue(client: &Client, name: &str, partitions: i32) -> ShareOptions {
     create(client, name, partitions).await;
     from_beginning(client, name).await
 }

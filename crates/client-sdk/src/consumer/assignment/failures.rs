@@ -49,6 +49,7 @@ impl Assignment {
     }
 
     pub(super) fn queue_error(&mut self, error: Error) {
+        self.meters.errors += 1;
         if self.errors.len() < ERRORS_MAX {
             self.errors.push_back(error);
         }
@@ -67,6 +68,7 @@ impl Assignment {
             return;
         }
         if let Some(follower) = target.follower {
+            self.meters.retries += 1;
             return state.follower_failed(follower, &error);
         }
         let moved = error.is_misdirected();
@@ -84,6 +86,7 @@ impl Assignment {
                 return self.queue_error(error);
             }
         };
+        self.meters.retries += 1;
         state.retry_at = Some(Instant::now() + pause);
         if state.failures.is_news_after(report_after) {
             if is_refused && !self.retries_denied {
@@ -107,6 +110,7 @@ impl Assignment {
         for (_, state) in self.places.iter_mut().filter(|(place, _)| place.topic.as_str() == topic) {
             if state.leader.is_none() && !state.failed {
                 state.retry_at = Some(Instant::now() + pause);
+                self.meters.retries += 1;
                 is_news |= state.failures.is_news_after(limit);
             }
         }

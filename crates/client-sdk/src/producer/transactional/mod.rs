@@ -18,6 +18,7 @@ use super::{Delivery, Producer};
 use crate::error::Error;
 use crate::group::GroupHandle;
 use crate::record::Record;
+use crate::statistics::ProducerStatistics;
 use driver::{Command, Responder};
 
 /// Writes records in transactions, one at a time; [`TransactionalOptions::start`] creates it. Consumers with
@@ -72,6 +73,12 @@ impl TransactionalProducer {
         let (begun, has_begun) = watch::channel(false);
         self.tell(Command::Begin(begun));
         Transaction { owner: self, has_begun, has_ended: false }
+    }
+
+    /// A snapshot of rates, retries, latencies and buffered bytes. Taking it resets nothing and waits for no broker.
+    #[must_use]
+    pub fn statistics(&self) -> ProducerStatistics {
+        self.producer.statistics()
     }
 
     /// Waits for the abort of a transaction that was dropped and for a commit that was cancelled, then stops the

@@ -1,0 +1,50 @@
+//! How far the assigned partitions are from their ends.
+
+use std::collections::BTreeMap;
+
+use super::{Assignment, PartitionState};
+use crate::consumer::ConsumerOptions;
+use crate::offsets::TopicPartition;
+use crate::statistics::{ConsumerStatistics, PartitionStatistics};
+
+impl Assignment {
+    pub fn statistics(&mut self) -> ConsumerStatistics {
+        let partitions: BTreeMap<_, _> =
+            self.places.iter().map(|(place, state)| (place.clone(), state.statistics())).collect();
+        ConsumerStatistics {
+            lag: partitions.values().try_fold(0u64, |sum, one| Some(sum.saturating_add(one.lag?))),
+            partitions,
+            records: self.meters.records.read(),
+            bytes: self.meters.bytes.read(),
+            retries: self.meters.retries,
+            errors: self.meters.errors,
+            fetch_latency: self.meters.latency.read(),
+            buffered_bytes: self.ready_bytes,
+        }
+    }
+
+    /// The partitions that are not fetched until the program does something, with their versions.
+    pub fn unfetched(&self, options: &ConsumerOptions) -> BTreeMap<TopicPartition, u64> {
+        let is_full = self.ready_bytes >= options.prefetch_bytes;
+        let unfetched = self.places.iter().filter(|(_, state)| {
+            is_full || state.paused || state.failed || state.ready_bytes > options.partition_bytes
+        });
+        unfetched.map(|(place, state)| (place.clone(), state.version)).collect()
+    }
+
+    /// Sets an end that was looked up, unless a fetch has reported a later one meanwhile.
+    pub fn raise_end(&mut self, place: &TopicPartition, version: u64, end: i64) {
+        if let Some(state) = self.places.get_mut(place).filter(|state| state.version == version) {
+            state.end = state.end.max(Some(end));
+        }
+    }
+}
+
+impl PartitionState {
+    fn statistics(&self) -> PartitionStatistics {
+        let position = self.progress.offset_and_epoch(&self.progress.position).map(|at| at.offset);
+        // A follower may report an end that is before the position.
+        let lag = position.zip(self.end).map(|(position, end)| end.max(position).abs_diff(position));
+        PartitionStatistics { position, end: self.end, lag, is_paused: self.paused }
+    }
+}

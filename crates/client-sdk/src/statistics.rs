@@ -1,0 +1,117 @@
+//! Snapshots of what producers and consumers have done. Taking one resets nothing.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::offsets::TopicPartition;
+
+/// A count, and how fast it grows.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Rate {
+    /// Since the producer or consumer has started.
+    pub total: u64,
+    /// The average of the last 30 to 60 seconds, or since the start if that is shorter.
+    pub per_second: f64,
+}
+
+/// The durations measured in the last 30 to 60 seconds; all zero if there were none. Percentiles are up to 7 % too high.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Latency {
+    /// How many durations were measured in that time.
+    pub count: u64,
+    /// The median.
+    pub p50: Duration,
+    /// The 95th percentile.
+    pub p95: Duration,
+    /// The 99th percentile.
+    pub p99: Duration,
+    /// The longest.
+    pub max: Duration,
+}
+
+/// A snapshot of a producer; [`Producer::statistics`](crate::Producer::statistics) takes it.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct ProducerStatistics {
+    /// Records that were written, also in transactions that were aborted later.
+    pub records: Rate,
+    /// The bytes of their batches, after compression.
+    pub bytes: Rate,
+    /// Their batches.
+    pub batches: Rate,
+    /// How often a batch had to be sent again.
+    pub retries: u64,
+    /// Records whose [`Delivery`](crate::Delivery) has failed. Those that `send` has refused do not count.
+    pub errors: u64,
+    /// For each written batch, from its first record to its acknowledgement, with linger and retries.
+    pub delivery_latency: Latency,
+    /// From a request to its answer. There are none with [`Acks::None`](crate::Acks::None).
+    pub request_latency: Latency,
+    /// What unacknowledged records use of [`buffer_bytes`](crate::ProducerOptions::buffer_bytes).
+    pub buffered_bytes: usize,
+}
+
+/// A snapshot of a consumer; [`Consumer::statistics`](crate::Consumer::statistics) takes it.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct ConsumerStatistics {
+    /// The sum of the lags of all assigned partitions; `None` while one of them is not known.
+    pub lag: Option<u64>,
+    /// The assigned partitions.
+    pub partitions: BTreeMap<TopicPartition, PartitionStatistics>,
+    /// Records that were returned to the program.
+    pub records: Rate,
+    /// The bytes of fetched batches, as transmitted.
+    pub bytes: Rate,
+    /// How often reading a partition has failed and had to be tried again.
+    pub retries: u64,
+    /// Errors that were reported in place of a record.
+    pub errors: u64,
+    /// From a fetch to its answer. An idle broker waits for [`wait_max`](crate::ConsumerOptions::wait_max).
+    pub fetch_latency: Latency,
+    /// What is used of [`prefetch_bytes`](crate::ConsumerOptions::prefetch_bytes): fetched data that the program has not
+    /// begun to read.
+    pub buffered_bytes: usize,
+}
+
+/// How far a consumer has read a partition.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct PartitionStatistics {
+    /// The offset of the next record to be returned; `None` while it is being looked up.
+    pub position: Option<i64>,
+    /// The end of the readable part, as last reported by a broker. With
+    /// [`Isolation::Committed`](crate::Isolation::Committed) that is where the first open transaction begins.
+    ///
+    /// Each fetch updates it. From the consumer's first snapshot on, it is also looked up every second while the
+    /// partition is not fetched: when it is paused, has failed, or the buffer is full.
+    pub end: Option<i64>,
+    /// The number of offsets from `position` to `end`, if both are known. Transaction markers, aborted and compacted
+    /// records count until the consumer has skipped them, which it does when the program asks for a record.
+    pub lag: Option<u64>,
+    /// Whether the partition is paused.
+    pub is_paused: bool,
+}
+
+/// A snapshot of a member of a share group; [`ShareConsumer::statistics`](crate::ShareConsumer::statistics) takes it.
+/// Only the group as a whole has a lag: see [`ShareOffset`](crate::ShareOffset).
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct ShareStatistics {
+    /// Records that were fetched and locked for this member.
+    pub records: Rate,
+    /// The bytes of fetched batches, as transmitted.
+    pub bytes: Rate,
+    /// How many of the records the group had delivered before.
+    pub redeliveries: u64,
+    /// How often a fetch has failed and had to be tried again.
+    pub retries: u64,
+    /// Errors that were reported in place of a record, and failures to acknowledge.
+    pub errors: u64,
+    /// From a fetch to its answer. An idle broker waits for [`wait_max`](crate::ConsumerOptions::wait_max).
+    pub fetch_latency: Latency,
+    /// The keys and values of fetched records that were not returned yet.
+    pub buffered_bytes: usize,
+}
