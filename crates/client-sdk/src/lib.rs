@@ -58,6 +58,8 @@ mod share;
 mod statistics;
 mod throttle;
 mod tls;
+#[cfg(feature = "opentelemetry")]
+mod trace_context;
 #[cfg(feature = "json")]
 pub mod typed;
 

@@ -115,6 +115,40 @@ impl ConsumerRecord {
         headers.iter().map(|(name, value)| (self.slice(*name).unwrap_or_default(), self.slice(*value)))
     }
 
+    /// A new span in which to process the record. It has the level `INFO` and OpenTelemetry's attributes for messaging,
+    /// without key and value. With the feature `opentelemetry` it continues the trace that the W3C headers
+    /// `traceparent` and `tracestate` name. If they are missing or malformed, its parent is the current span.
+    ///
+    /// ```no_run
+    /// # async fn example(record: ottla_client_sdk::ConsumerRecord) {
+    /// use tracing::Instrument as _;
+    ///
+    /// async { tracing::info!("an order has arrived") }.instrument(record.span()).await;
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn span(&self) -> tracing::Span {
+        self.span_in_group(None)
+    }
+
+    pub(crate) fn span_in_group(&self, group: Option<&str>) -> tracing::Span {
+        let span = tracing::info_span!(
+            "process",
+            otel.name = format!("process {}", self.topic()),
+            otel.kind = "consumer",
+            messaging.system = "kafka",
+            messaging.operation.name = "process",
+            "messaging.operation.type" = "process",
+            messaging.destination.name = self.topic(),
+            messaging.destination.partition.id = %self.partition(),
+            messaging.kafka.offset = self.offset,
+            messaging.consumer.group.name = group,
+        );
+        #[cfg(feature = "opentelemetry")]
+        crate::trace_context::continue_trace(&span, self);
+        span
+    }
+
     /// A copy with memory of its own, which does not keep that of the batch in use.
     #[must_use]
     pub fn detached(&self) -> ConsumerRecord {

@@ -7,6 +7,8 @@ mod options;
 mod queue;
 mod sender;
 mod supervisor;
+#[cfg(feature = "opentelemetry")]
+mod traced;
 mod transactional;
 
 pub use delivery::{Delivery, Receipt};
@@ -104,7 +106,16 @@ impl Producer {
     /// # Errors
     /// [`Error::Topic`] for a topic that does not exist, [`Error::NoSuchPartition`], [`Error::RecordTooLarge`],
     /// [`Error::Closed`].
-    pub async fn send(&self, mut record: Record<'_>) -> Result<Delivery, Error> {
+    pub async fn send(&self, record: Record<'_>) -> Result<Delivery, Error> {
+        #[cfg(feature = "opentelemetry")]
+        if self.owner.shared.options.trace_context {
+            // Boxed, so that the future is no larger for producers without it.
+            return Box::pin(traced::send(self, record)).await;
+        }
+        self.send_untraced(record).await
+    }
+
+    async fn send_untraced(&self, mut record: Record<'_>) -> Result<Delivery, Error> {
         let shared = &self.owner.shared;
         let bytes = record.bytes_max();
         if bytes > shared.options.buffer_bytes {

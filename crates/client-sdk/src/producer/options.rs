@@ -60,6 +60,8 @@ pub struct ProducerOptions {
     pub(super) spread: Spread,
     pub(super) partitioner: Partitioner,
     pub(super) custom_partitioner: Option<CustomPartitioner>,
+    #[cfg(feature = "opentelemetry")]
+    pub(super) trace_context: bool,
 }
 
 /// Brokers remember this many batches of an idempotent producer per partition.
@@ -80,6 +82,8 @@ impl ProducerOptions {
             spread: Spread::BatchByBatch,
             partitioner: Partitioner::default(),
             custom_partitioner: None,
+            #[cfg(feature = "opentelemetry")]
+            trace_context: false,
         }
     }
 
@@ -167,6 +171,18 @@ impl ProducerOptions {
         choose: impl Fn(&str, Option<&[u8]>, Option<&[u8]>, i32) -> Option<i32> + Send + Sync + 'static,
     ) -> Self {
         self.custom_partitioner = Some(CustomPartitioner(Arc::new(choose)));
+        self
+    }
+
+    /// Whether `send` makes a span of the kind `producer`, and names it in the W3C headers `traceparent` and
+    /// `tracestate`; off by default. [`ConsumerRecord::span`](crate::ConsumerRecord::span) continues the trace. It needs
+    /// the feature `opentelemetry` and a subscriber with the layer of `tracing-opentelemetry` 0.34, but no propagator.
+    ///
+    /// The span has the level `INFO` and ends when `send` returns, before the record is acknowledged. A record that has a
+    /// `traceparent` already keeps its headers, and the span links to that one.
+    #[cfg(feature = "opentelemetry")]
+    pub fn trace_context(mut self, on: bool) -> Self {
+        self.trace_context = on;
         self
     }
 

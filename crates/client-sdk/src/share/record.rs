@@ -34,6 +34,12 @@ impl ShareRecord {
         self.acquired.delivery_count
     }
 
+    /// Like [`ConsumerRecord::span`], with the name of the group.
+    #[must_use]
+    pub fn span(&self) -> tracing::Span {
+        self.span_in_group(Some(&self.shared.options.group))
+    }
+
     /// The record has been processed, and is not delivered again.
     pub fn accept(mut self) {
         self.outcome = Acknowledgement::Accept;

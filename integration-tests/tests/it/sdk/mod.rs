@@ -6,5 +6,6 @@ mod consumer_protocol;
 mod partitioners;
 mod rebalances;
 mod share;
+mod spans;
 mod statistics;
 mod transactions;
