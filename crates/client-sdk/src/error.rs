@@ -13,7 +13,7 @@ use crate::coordinator::Key;
 /// The APIs from this key on are not Kafka's.
 const OWN_API_KEY_MIN: i16 = 1000;
 
-/// Why a batch could not be encoded or decoded.
+/// Why a batch could not be encoded or decoded, or why a handler has failed.
 type Reason = Arc<dyn std::error::Error + Send + Sync>;
 
 /// Why a call failed. Transient failures have already been retried until the call's deadline.
@@ -236,6 +236,42 @@ pub enum Error {
         /// The error of the last attempt.
         last: Box<Error>,
     },
+    /// The handler of a [`ConcurrentConsumer`](crate::ConcurrentConsumer) has failed for good. The record is not
+    /// committed, so the group reads it again.
+    #[error(
+        "{topic}-{partition}: the handler has failed at offset {offset}, in attempt {attempts}: {source}: remove the cause, or set dead_letter_topic"
+    )]
+    #[non_exhaustive]
+    Handler {
+        /// The topic's name.
+        topic: String,
+        /// The partition's index.
+        partition: i32,
+        /// The record's offset.
+        offset: i64,
+        /// How often the handler was called for it.
+        attempts: u32,
+        /// The handler's last error.
+        source: Reason,
+    },
+    /// A record whose handler has failed for good could not be written to the dead-letter topic. It is not committed, so
+    /// the group reads it again.
+    #[error(
+        "{topic}-{partition}: the handler has failed at offset {offset} ({source}), and the dead letter cannot be written: {last}"
+    )]
+    #[non_exhaustive]
+    DeadLetter {
+        /// The name of the record's own topic.
+        topic: String,
+        /// The partition's index.
+        partition: i32,
+        /// The record's offset.
+        offset: i64,
+        /// The handler's last error.
+        source: Reason,
+        /// Why the dead letter was not written.
+        last: Box<Error>,
+    },
 }
 
 impl Error {
@@ -265,6 +301,7 @@ impl Error {
             | Error::Refused { code, .. } => Some(*code),
             Error::TimedOut { last, .. }
             | Error::Bootstrap { last, .. }
+            | Error::DeadLetter { last, .. }
             | Error::CommitUnknown { last, .. } => last.code(),
             Error::Aborted { cause, .. } => cause.as_ref()?.code(),
             _ => None,
@@ -281,7 +318,7 @@ impl Error {
                     ClientError::Connect { .. } | ClientError::Timeout(_) | ClientError::Closed(_)
                 )
             }
-            Error::Bootstrap { last, .. } => last.is_retriable(),
+            Error::Bootstrap { last, .. } | Error::DeadLetter { last, .. } => last.is_retriable(),
             Error::Token { is_retriable, .. } => *is_retriable,
             Error::TimedOut { .. } => true,
             Error::Aborted { cause, .. } => {

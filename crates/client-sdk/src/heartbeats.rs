@@ -46,7 +46,7 @@ pub(crate) const LEAVE_MAX: Duration = Duration::from_secs(5);
 pub(crate) type PartitionId = (Uuid, i32);
 
 /// The type of the group, and what the member asks of it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Subscription {
     Consumer {
         topics: Vec<Str>,
@@ -83,11 +83,11 @@ struct State {
 
 struct Sender {
     client: Client,
-    subscription: Subscription,
+    subscription: watch::Sender<Subscription>,
     me: Arc<Mutex<Committer>>,
     state: watch::Sender<State>,
     /// Asks for a heartbeat before its time.
-    released: Notify,
+    due: Notify,
 }
 
 /// The partitions that the coordinator has assigned.
@@ -123,7 +123,8 @@ impl Heartbeats {
         report: impl Fn(Error) + Send + 'static,
     ) -> Heartbeats {
         let (state, receiver) = watch::channel(State::default());
-        let sender = Arc::new(Sender { client, subscription, me, state, released: Notify::new() });
+        let subscription = watch::Sender::new(subscription);
+        let sender = Arc::new(Sender { client, subscription, me, state, due: Notify::new() });
         let task = tokio::spawn(sender.clone().run(report));
         Heartbeats { sender, state: receiver, task }
     }
@@ -168,10 +169,18 @@ impl Heartbeats {
             let owned = kept.ids.iter().chain(state.assigned.iter().flatten()).copied().collect();
             if state.owned != owned {
                 state.owned = owned;
-                self.sender.released.notify_one();
+                self.sender.due.notify_one();
             }
             false
         });
+    }
+
+    /// Tells the coordinator of the subscription, if it has changed.
+    pub fn resubscribe(&self, subscription: Subscription) {
+        if *self.sender.subscription.borrow() != subscription {
+            self.sender.subscription.send_replace(subscription);
+            self.sender.due.notify_one();
+        }
     }
 
     /// Leaves the group, if the coordinator answers within `LEAVE_MAX`.
@@ -211,7 +220,11 @@ impl Sender {
         // What the coordinator knows to be owned. After a failure all is sent again, and then the answer is complete too.
         let mut told: Option<BTreeSet<PartitionId>> = None;
         let mut pause = PAUSE_MIN;
+        let mut subscription = self.subscription.subscribe();
         loop {
+            if subscription.borrow_and_update().has_changed() {
+                (told, pause) = (None, PAUSE_MIN);
+            }
             let owned = self.state.borrow().owned.clone();
             let news = (told.as_ref() != Some(&owned)).then_some(&owned);
             match self.send(&mut coordinator, epoch, told.is_none(), news).await {
@@ -225,7 +238,7 @@ impl Sender {
                     let is_idle = self.state.borrow().owned.is_empty();
                     pause = if is_idle { interval.min(pause * 2) } else { interval }.max(PAUSE_MIN);
                     // Either is a reason for the next heartbeat.
-                    let _elapsed = timeout(pause, self.released.notified()).await;
+                    let _elapsed = timeout(pause, self.due.notified()).await;
                 }
                 Err(error) if error.is_retriable() || coordinator::is_coordinator_error(&error) => {
                     (coordinator, told) = (None, None);
@@ -262,7 +275,8 @@ impl Sender {
                 None => Error::group(&me.group, code),
             })
         };
-        match &self.subscription {
+        let subscription = self.subscription.borrow().clone();
+        match &subscription {
             Subscription::Consumer { topics, pattern, assignor, rebalance_ms, rack } => {
                 let owned = owned.map(|owned| {
                     let topics = by_topic(owned.iter().map(|id| (*id, id.1))).into_iter();

@@ -1,7 +1,8 @@
 //! A client for Ottla, Apache Kafka and other brokers that speak the Kafka protocol.
 //!
 //! Start with a [`Client`]. It creates [`Producer`]s, [`TransactionalProducer`]s, [`Consumer`]s, members of consumer
-//! groups ([`GroupConsumer`]) and of share groups ([`ShareConsumer`]), and an [`Admin`].
+//! groups ([`GroupConsumer`], or [`ConcurrentConsumer`] for many records at once) and of share groups
+//! ([`ShareConsumer`]), and an [`Admin`].
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), ottla_client_sdk::Error> {
@@ -36,6 +37,7 @@
 mod admin;
 mod client;
 mod committed;
+mod concurrent;
 mod connection;
 mod consumer;
 mod coordinator;
@@ -74,6 +76,7 @@ pub use admin::{
 };
 pub use client::{Client, ClientOptions};
 pub use committed::CommittedOffset;
+pub use concurrent::{ConcurrentConsumer, ConcurrentOptions, HandlerError, Order};
 pub use consumer::{Consumer, ConsumerOptions, ConsumerRecord, Isolation, StartAt};
 pub use error::Error;
 pub use group::{Assignor, GroupConsumer, GroupHandle, GroupOptions, GroupProtocol, RebalanceListener};

@@ -22,8 +22,7 @@ pub(crate) const DENIED_PAUSE: Duration = Duration::from_secs(10);
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// The pause before the next attempt. It doubles from 20 ms to 1 s, and is shortened at random by up to a quarter, so
-/// that clients do not retry in lockstep.
+/// The pause before the next attempt. It doubles from 20 ms to 1 s.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Backoff(Duration);
 
@@ -38,9 +37,14 @@ impl Backoff {
     pub fn next(&mut self) -> Duration {
         let full = self.0;
         self.0 = (full * 2).min(BACKOFF_MAX);
-        let jitter = u32::try_from(RandomState::new().hash_one(0u8) % 256).expect("below 256");
-        full - full * jitter / 1024
+        with_jitter(full)
     }
+}
+
+/// Shortens a pause at random by up to a quarter, so that clients do not retry in lockstep.
+pub(crate) fn with_jitter(pause: Duration) -> Duration {
+    let jitter = u32::try_from(RandomState::new().hash_one(0u8) % 256).expect("below 256");
+    pause - pause * jitter / 1024
 }
 
 /// Repeated failures of a background task, reported to the program once when they persist.

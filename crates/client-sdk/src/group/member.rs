@@ -3,11 +3,12 @@
 //!
 //! Java's members rebalance when their program polls; this one does so in the background, while the program processes a record. If
 //! partitions were revoked immediately, that record would not be committed, and another member would read it again. So they are revoked
-//! when the program requests the next record.
+//! when the program requests the next record, or when the handlers of a concurrent consumer have finished.
 
 mod leader;
 mod reconcile;
 mod start_positions;
+mod topics;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -17,12 +18,13 @@ use std::time::Duration;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::join_group::JoinGroupResponse;
 use ottla_protocol::wire::Str;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::assignor::Assignments;
 use super::membership::{self, Subscription};
 use super::options::{GroupOptions, GroupProtocol};
+use super::subscription::Subscribed;
 use super::{GroupHandle, calls};
 use crate::connection::Connection;
 use crate::coordinator;
@@ -50,6 +52,10 @@ pub(super) async fn run(options: GroupOptions, handle: GroupHandle, stop: Arc<No
 struct Member {
     options: GroupOptions,
     handle: GroupHandle,
+    subscribed: watch::Receiver<Subscribed>,
+    /// The topics that it names to the group.
+    topics: Vec<Str>,
+    has_had_pattern: bool,
     coordinator: Option<i32>,
     /// For JoinGroup and SyncGroup, which wait in the broker.
     connection: Option<Connection>,
@@ -78,6 +84,9 @@ struct Member {
 impl Member {
     fn new(options: GroupOptions, handle: GroupHandle) -> Member {
         Member {
+            subscribed: handle.subscribed.subscribe(),
+            topics: Vec::new(),
+            has_had_pattern: false,
             options,
             handle,
             coordinator: None,
@@ -117,6 +126,10 @@ impl Member {
         if !self.options.is_cooperative() {
             self.revoke(|_| true).await;
         }
+        self.update_subscription().await?;
+        // Given up before joining, so that others get them in this round.
+        let topics = self.topics.clone();
+        self.revoke(|place| !topics.contains(&place.topic)).await;
         let joined = self.join().await?;
         let assigned = self.sync(&joined).await?;
         let more = self.apply_assignment(assigned).await?;
@@ -137,16 +150,6 @@ impl Member {
         Ok(broker)
     }
 
-    async fn count_subscribed(&mut self) -> Result<(), Error> {
-        match self.with_heartbeats(self.handle.client.ensure_topics(&self.options.topics)).await {
-            // The other topics are read all the same.
-            Err(error @ Error::Topic { .. }) => self.report_missing(Duration::ZERO, error),
-            seen => seen?,
-        }
-        self.counts = self.counted(&self.options.topics);
-        Ok(())
-    }
-
     async fn join(&mut self) -> Result<JoinGroupResponse, Error> {
         self.count_subscribed().await?;
         let broker = self.find_coordinator().await?;
@@ -157,7 +160,7 @@ impl Member {
         loop {
             let me = self.handle.committer().clone();
             let subscription = Subscription {
-                topics: self.options.topics.clone(),
+                topics: self.topics.clone(),
                 owned: self.owned.clone(),
                 generation: me.generation,
                 rack: self.options.consumer.rack.clone(),
@@ -238,14 +241,9 @@ impl Member {
         // The rebalance began up to a heartbeat ago, and removes members that do not join in time.
         let time_left = self.options.rebalance_max.saturating_sub(self.options.heartbeat_every * 2);
         let until = Instant::now() + time_left;
-        let worked = match (self.working, self.handle.consumer.work()) {
-            (Some((before, since)), Some(work)) if work == before => since.elapsed(),
-            _ => Duration::ZERO,
-        };
-        let time_left = time_left.min(self.options.work_max.saturating_sub(worked));
-        let finished = tokio::time::timeout(time_left, self.handle.consumer.finish(&leaving));
-        if self.with_heartbeats(finished).await.is_err() {
-            tracing::warn!(group = %self.options.group, "the program takes too long to process a record: the group will read it again");
+        match &self.handle.work {
+            Some(work) => self.with_heartbeats(work.drain(&leaving, time_left)).await,
+            None => self.finish_record(&leaving, time_left).await,
         }
         if let Some(listener) = &self.options.listener {
             // Leaves time for a commit, even if the program has used up the rest.
@@ -258,6 +256,18 @@ impl Member {
         self.commit_done(|place| gone(place)).await;
         self.remove_partitions(|place| gone(place));
         self.owned.retain(|place| !gone(place));
+    }
+
+    async fn finish_record(&self, leaving: &[TopicPartition], time_left: Duration) {
+        let worked = match (self.working, self.handle.consumer.work()) {
+            (Some((before, since)), Some(work)) if work == before => since.elapsed(),
+            _ => Duration::ZERO,
+        };
+        let time_left = time_left.min(self.options.work_max.saturating_sub(worked));
+        let finished = tokio::time::timeout(time_left, self.handle.consumer.finish(leaving));
+        if self.with_heartbeats(finished).await.is_err() {
+            tracing::warn!(group = %self.options.group, "the program takes too long to process a record: the group will read it again");
+        }
     }
 
     /// Gives up partitions that others have already got.
@@ -273,7 +283,7 @@ impl Member {
     }
 
     fn remove_partitions(&self, gone: impl Fn(&TopicPartition) -> bool) {
-        self.handle.consumer.remove(gone);
+        self.handle.remove(gone);
         self.handle.committer().revocations += 1;
         if self.options.commit_every.is_none() && self.handle.consumer.has_lost_uncommitted() {
             tracing::warn!(
@@ -290,8 +300,7 @@ impl Member {
             return;
         }
         let me = self.handle.committer().clone();
-        let done: Vec<_> =
-            self.handle.consumer.done().into_iter().filter(|(place, _)| which(place)).collect();
+        let done: Vec<_> = self.handle.finished().into_iter().filter(|(place, _)| which(place)).collect();
         let committed = self.with_heartbeats(self.handle.commit_positions(&me, &done)).await;
         let Err(error) = committed else {
             self.has_failed_commit = false;
@@ -361,6 +370,10 @@ impl Member {
             tokio::select! {
                 () = sleep_until(wake_at) => {}
                 () = reconcile::reassigned(self.heartbeats.as_ref()) => return Ok(()),
+                Ok(()) = self.subscribed.changed() => {
+                    self.reason = "its subscription has changed";
+                    return Ok(());
+                }
                 () = self.handle.consumer.positions_lost() => {
                     self.lose_partitions();
                     self.reason = "the outcome of its transaction is unknown";
@@ -369,6 +382,8 @@ impl Member {
             }
             let now = Instant::now();
             self.working = match (self.handle.consumer.work(), self.working) {
+                // A concurrent consumer asks for nothing while its buffer is full, and times each handler instead.
+                _ if self.handle.work.is_some() => None,
                 (Some(work), Some((before, since))) if work == before => {
                     if now - since > self.options.work_max {
                         self.leave_while_busy(work).await;
@@ -383,13 +398,13 @@ impl Member {
                 commit_at = commit_every.map(|pause| Instant::now() + pause);
             }
             if count_at <= now {
-                match self.count_partitions(self.counts.keys().cloned()).await {
-                    Ok(counts) if counts == self.counts => {
+                match self.change_of_topics().await {
+                    Ok(None) => {
                         self.report_missing_topics();
                         count_at = now + self.count_again_after(&mut backoff);
                     }
-                    Ok(_) => {
-                        self.reason = "a topic has more partitions";
+                    Ok(Some(reason)) => {
+                        self.reason = reason;
                         return Ok(());
                     }
                     Err(error) if error.is_retriable() => count_at = now + self.options.heartbeat_every,
@@ -471,55 +486,6 @@ impl Member {
         self.reason = "its program asks for records again";
     }
 
-    /// Requests the partition counts of topics.
-    async fn count_partitions(
-        &self,
-        topics: impl IntoIterator<Item = Str>,
-    ) -> Result<BTreeMap<Str, i32>, Error> {
-        let topics: Vec<Str> = topics.into_iter().collect();
-        match self.with_heartbeats(self.handle.client.ensure_topics(&topics)).await {
-            // The other topics are read all the same.
-            Ok(()) | Err(Error::Topic { .. }) => Ok(self.counted(&topics)),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// The cached partition counts of topics; 0 for those that do not exist yet.
-    fn counted<'a>(&self, topics: impl IntoIterator<Item = &'a Str>) -> BTreeMap<Str, i32> {
-        let cluster = self.handle.client.cluster();
-        let count =
-            |topic: &Str| cluster.topic(topic, Duration::MAX).map_or(0, |known| known.partitions_count());
-        topics.into_iter().map(|topic| (topic.clone(), count(topic))).collect()
-    }
-
-    /// Reports each missing topic to the program once.
-    fn report_missing_topics(&mut self) {
-        for topic in self.options.topics.clone() {
-            if self.counts.get(&topic).is_none_or(|count| *count == 0) {
-                let error = Error::topic(&topic, ErrorCode::UnknownTopicOrPartition);
-                self.report_missing(self.handle.client.unknown_topic_max(), error);
-            } else if self.unauthorized.iter().all(|place| place.topic != topic) {
-                self.missing_topics.remove(&topic);
-            }
-        }
-    }
-
-    /// Reports a topic that cannot be read to the program, once and after that has lasted for `limit`.
-    fn report_missing(&mut self, limit: Duration, error: Error) {
-        let (Error::Topic { topic, .. } | Error::Partition { topic, .. }) = &error else { return };
-        if self.missing_topics.entry(Str::from(topic)).or_default().is_news_after(limit) {
-            self.handle.consumer.raise(error);
-        }
-    }
-
-    /// When to count again: soon while a topic is missing, since brokers learn of new topics at different times.
-    fn count_again_after(&self, backoff: &mut Backoff) -> Duration {
-        match self.counts.values().any(|count| *count == 0) {
-            true => backoff.next(),
-            false => self.handle.client.metadata_age_max(),
-        }
-    }
-
     /// Discards what the next attempt must not use after this error.
     async fn handle_error(&mut self, error: Error) {
         self.reason = "it tries again after an error";
@@ -557,6 +523,9 @@ impl Member {
     }
 
     async fn end(&mut self) -> Result<(), Error> {
+        if let Some(work) = &self.handle.work {
+            self.with_heartbeats(work.drain(&self.owned, Duration::MAX)).await;
+        }
         if let Some(listener) = &self.options.listener
             && !self.owned.is_empty()
         {
@@ -574,7 +543,7 @@ impl Member {
             }
             None => Ok(()),
         };
-        self.handle.consumer.remove(|_| true);
+        self.handle.remove(|_| true);
         if let Some(heartbeats) = self.heartbeats.take() {
             heartbeats.leave().await;
         } else if self.options.protocol == GroupProtocol::Classic
@@ -592,21 +561,18 @@ impl Member {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
-
     use super::*;
     use crate::client::Client;
-    use crate::committed::{Committer, OffsetAndEpoch};
+    use crate::committed::OffsetAndEpoch;
 
     #[tokio::test]
     async fn a_member_tells_once_that_its_coordinator_is_gone() {
         let client = Client::options("127.0.0.1:1").call_max(Duration::ZERO).unconnected();
         let consumer = client.consumer().start().unwrap();
         let member = || {
-            let committer = Arc::new(Mutex::new(Committer::without_membership("g")));
-            let handle =
-                GroupHandle { client: client.clone(), consumer: consumer.shared().clone(), committer };
-            Member::new(client.consumer().group("g").subscribe(["t"]), handle)
+            let options = client.consumer().group("g").subscribe(["t"]);
+            let handle = GroupHandle::new(&options, consumer.shared().clone(), None);
+            Member::new(options, handle)
         };
         let mut beating = member();
         assert!(beating.heartbeat().await.unwrap(), "it stays");

@@ -8,7 +8,9 @@ use std::time::Duration;
 use ottla_protocol::wire::Str;
 
 use super::assignor::Assignor;
+use super::subscription::Subscribed;
 use super::{GroupConsumer, GroupHandle};
+use crate::concurrent::{ConcurrentOptions, Work};
 use crate::consumer::ConsumerOptions;
 use crate::error::Error;
 use crate::offsets::{Position, TopicPartition};
@@ -71,10 +73,9 @@ pub enum GroupProtocol {
 #[derive(Clone)]
 #[must_use]
 pub struct GroupOptions {
-    pub(super) consumer: ConsumerOptions,
-    pub(super) group: Str,
-    pub(super) topics: Vec<Str>,
-    pub(super) pattern: Option<Str>,
+    pub(crate) consumer: ConsumerOptions,
+    pub(crate) group: Str,
+    pub(crate) subscribed: Subscribed,
     pub(super) protocol: GroupProtocol,
     pub(super) server_assignor: Option<Str>,
     pub(super) assignors: Vec<Assignor>,
@@ -83,7 +84,7 @@ pub struct GroupOptions {
     pub(super) rebalance_max: Duration,
     pub(super) heartbeat_every: Duration,
     pub(super) commit_every: Option<Duration>,
-    pub(super) work_max: Duration,
+    pub(crate) work_max: Duration,
     pub(super) listener: Option<Arc<dyn RebalanceListener>>,
 }
 
@@ -92,8 +93,7 @@ impl GroupOptions {
         GroupOptions {
             consumer,
             group: Str::from(group),
-            topics: Vec::new(),
-            pattern: None,
+            subscribed: Subscribed::default(),
             protocol: GroupProtocol::Classic,
             server_assignor: None,
             assignors: vec![Assignor::Range, Assignor::CooperativeSticky],
@@ -107,16 +107,20 @@ impl GroupOptions {
         }
     }
 
-    /// The topics to read.
+    /// The topics to read. [`GroupHandle::subscribe`] changes them later.
     pub fn subscribe(mut self, topics: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
-        self.topics = topics.into_iter().map(|topic| Str::from(topic.as_ref())).collect();
+        self.subscribed.names = topics.into_iter().map(|topic| Str::from(topic.as_ref())).collect();
         self
     }
 
     /// Also reads all topics, present and future, whose whole name matches a regular expression in the syntax of RE2,
-    /// and which the client may describe. Needs [`GroupProtocol::Consumer`].
+    /// and which the client may describe.
+    ///
+    /// With [`GroupProtocol::Classic`] this needs the crate's feature `regex`. The member then leaves out internal topics,
+    /// and looks for new ones every [`metadata_age_max`](crate::ClientOptions::metadata_age_max). Use
+    /// [`StartAt::Beginning`](crate::StartAt::Beginning) to get what was written to a topic before it was found.
     pub fn subscribe_pattern(mut self, pattern: &str) -> Self {
-        self.pattern = Some(Str::from(pattern)).filter(|pattern| !pattern.is_empty());
+        self.subscribed.pattern = Some(Str::from(pattern)).filter(|pattern| !pattern.is_empty());
         self
     }
 
@@ -177,6 +181,8 @@ impl GroupOptions {
     /// How long the program may process a record before it asks for the next one; 5 minutes by default, to the
     /// precision of `heartbeat_every`. A member that takes longer leaves the group, so that others get its partitions,
     /// and joins again when it asks for a record. Other clients call this `max.poll.interval.ms`.
+    ///
+    /// With [`GroupOptions::concurrent`], a handler that takes longer is cancelled instead, and its attempt has failed.
     pub fn work_max(mut self, limit: Duration) -> Self {
         self.work_max = limit.min(TIMEOUT_MAX);
         self
@@ -188,25 +194,35 @@ impl GroupOptions {
         self
     }
 
+    /// Options of a member that runs a handler for up to `limit` records at once, and commits only finished work.
+    pub fn concurrent(self, limit: usize) -> ConcurrentOptions {
+        ConcurrentOptions::new(self, limit)
+    }
+
     /// Starts the member, which joins the group in the background.
     ///
     /// # Errors
     /// [`Error::Options`]. Must be called within a tokio runtime.
     pub fn start(self) -> Result<GroupConsumer, Error> {
+        self.start_with(None)
+    }
+
+    pub(crate) fn start_with(self, work: Option<Arc<Work>>) -> Result<GroupConsumer, Error> {
         self.consumer.check()?;
+        self.subscribed.check(self.protocol)?;
         let refuse = |text: &str| Err(Error::Options(text.to_owned()));
         let is_classic = self.protocol == GroupProtocol::Classic;
-        if is_classic && (self.pattern.is_some() || self.server_assignor.is_some()) {
-            return refuse("subscribe_pattern and server_assignor need protocol(GroupProtocol::Consumer)");
+        if is_classic && self.server_assignor.is_some() {
+            return refuse("server_assignor needs protocol(GroupProtocol::Consumer)");
         }
-        let has_topics = !self.topics.is_empty() || self.pattern.is_some();
+        let has_topics = self.subscribed != Subscribed::default();
         if self.group.is_empty() || !has_topics || (is_classic && self.assignors.is_empty()) {
             return refuse("a member of a group needs a group id, a topic and an assignor");
         }
         if self.heartbeat_every.is_zero() || self.heartbeat_every >= self.session_max {
             return refuse("heartbeat_every must be greater than 0 and less than session_max");
         }
-        Ok(GroupConsumer::start(self))
+        Ok(GroupConsumer::start(self, work))
     }
 
     /// Whether the member keeps reading during a rebalance.

@@ -85,7 +85,6 @@ fn a_pattern_finds_topics_that_the_client_has_never_named() {
             write(&writer, topic, [0]).await;
         }
         let options = reader.consumer().start_at(StartAt::Beginning).group("pattern");
-        assert!(options.clone().subscribe_pattern("o.*").start().is_err(), "not with the classic protocol");
         let options = options.protocol(GroupProtocol::Consumer);
         let error = options.clone().subscribe_pattern("(").start().unwrap().recv().await.unwrap_err();
         assert_eq!(error.code(), Some(ErrorCode::InvalidRegularExpression), "{error}");

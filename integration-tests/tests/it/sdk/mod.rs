@@ -2,6 +2,7 @@
 
 mod admin;
 mod cluster;
+mod concurrent;
 mod consumer_protocol;
 mod partitioners;
 mod rebalances;

@@ -10,10 +10,12 @@ use crate::offsets::TopicPartition;
 impl Member {
     /// Runs from one assignment to the next.
     pub(super) async fn run_assignment(&mut self) -> Result<(), Error> {
+        self.update_subscription().await?;
         self.count_subscribed().await?;
         self.note_first_counts(self.counts.clone());
-        if self.heartbeats.is_none() {
-            self.heartbeats = Some(self.start_heartbeats());
+        match &self.heartbeats {
+            Some(heartbeats) => heartbeats.resubscribe(self.subscription()),
+            None => self.heartbeats = Some(self.start_heartbeats()),
         }
         let assigned = self.heartbeats.as_mut().expect("just started").assigned().await?;
         let places: Vec<TopicPartition> =
@@ -33,22 +35,31 @@ impl Member {
         }
     }
 
+    fn subscription(&self) -> Subscription {
+        Subscription::Consumer {
+            topics: self.topics.clone(),
+            // Only an empty pattern removes an earlier one.
+            pattern: self
+                .has_had_pattern
+                .then(|| self.options.subscribed.pattern.clone().unwrap_or_default()),
+            assignor: self.options.server_assignor.clone(),
+            rebalance_ms: millis(self.options.rebalance_max),
+            rack: self.options.consumer.rack.clone(),
+        }
+    }
+
     fn start_heartbeats(&self) -> Heartbeats {
         let mut me = self.handle.committer();
         if me.member.is_empty() {
             me.member = new_member_id();
         }
-        let subscription = Subscription::Consumer {
-            topics: self.options.topics.clone(),
-            pattern: self.options.pattern.clone(),
-            assignor: self.options.server_assignor.clone(),
-            rebalance_ms: millis(self.options.rebalance_max),
-            rack: self.options.consumer.rack.clone(),
-        };
         let (handle, consumer) = (&self.handle, self.handle.consumer.clone());
-        Heartbeats::start(handle.client.clone(), subscription, handle.committer.clone(), move |error| {
-            consumer.raise(error)
-        })
+        Heartbeats::start(
+            handle.client.clone(),
+            self.subscription(),
+            handle.committer.clone(),
+            move |error| consumer.raise(error),
+        )
     }
 }
 

@@ -1,0 +1,240 @@
+//! The records that were taken from the consumer and are not finished. Decides which may run; must not know tasks or
+//! clocks.
+
+use std::collections::{BTreeMap, HashMap};
+use std::hash::{BuildHasher, RandomState};
+
+use futures_util::future::{AbortHandle, AbortRegistration};
+use tokio::time::Instant;
+
+use super::Order;
+use crate::committed::OffsetAndEpoch;
+use crate::consumer::ConsumerRecord;
+use crate::offsets::TopicPartition;
+
+/// About what a record takes here besides its contents.
+const RECORD_OVERHEAD_BYTES: usize = 512;
+const HEADER_OVERHEAD_BYTES: usize = 24;
+
+/// Numbers the records in the order of their arrival. Offsets cannot, since they repeat after a truncation, in a topic
+/// that is created again, and in the next assignment.
+type Sequence = u64;
+
+/// Records of a partition with the same lane run one after the other. It is a hash: keys that collide only wait longer.
+type Lane = u64;
+
+pub(super) struct Backlog {
+    order: Order,
+    hasher: RandomState,
+    partitions: HashMap<TopicPartition, Partition>,
+    /// Records that wait for nothing but a free handler. The oldest runs first, since it holds back the commit.
+    ready: BTreeMap<Sequence, TopicPartition>,
+    /// Records that pause after a failure.
+    delayed: BTreeMap<(Instant, Sequence), TopicPartition>,
+    next: Sequence,
+    pub records: usize,
+    records_max: usize,
+    pub bytes: usize,
+    bytes_max: usize,
+}
+
+#[derive(Default)]
+struct Partition {
+    unfinished: BTreeMap<Sequence, Unfinished>,
+    last_of_lane: HashMap<Lane, Sequence>,
+    running: HashMap<Sequence, AbortHandle>,
+    /// No record from here on has ever run.
+    begun_end: Sequence,
+    /// Set when the partition drains: no record from here on is started. They stay, to hold back the commit.
+    drain_end: Option<Sequence>,
+}
+
+struct Unfinished {
+    record: ConsumerRecord,
+    lane: Option<Lane>,
+    next_of_lane: Option<Sequence>,
+    attempts: u32,
+}
+
+/// Names a running record.
+#[derive(Debug)]
+pub(super) struct Ticket {
+    place: TopicPartition,
+    sequence: Sequence,
+}
+
+/// A call of the handler that is due.
+pub(super) struct Attempt {
+    pub ticket: Ticket,
+    pub record: ConsumerRecord,
+    /// From 1 on.
+    pub number: u32,
+    pub cancel: AbortRegistration,
+}
+
+impl Backlog {
+    pub fn new(order: Order, records_max: usize, bytes_max: usize) -> Backlog {
+        Backlog {
+            order,
+            hasher: RandomState::new(),
+            partitions: HashMap::new(),
+            ready: BTreeMap::new(),
+            delayed: BTreeMap::new(),
+            next: 0,
+            records: 0,
+            records_max,
+            bytes: 0,
+            bytes_max,
+        }
+    }
+
+    pub fn has_room(&self) -> bool {
+        self.records < self.records_max && self.bytes < self.bytes_max
+    }
+
+    pub fn push(&mut self, record: &ConsumerRecord) {
+        let sequence = self.next;
+        self.next += 1;
+        self.records += 1;
+        self.bytes += charged_bytes(record);
+        let lane = match self.order {
+            Order::Key => record.key().map(|key| self.hasher.hash_one(key)),
+            Order::Partition => Some(0),
+            Order::None => None,
+        };
+        let place = TopicPartition { topic: record.topic_name().clone(), partition: record.partition() };
+        let partition = self.partitions.entry(place.clone()).or_default();
+        if let Some(before) = lane.and_then(|lane| partition.last_of_lane.insert(lane, sequence)) {
+            let before = partition.unfinished.get_mut(&before).expect("a lane ends with its last record");
+            before.next_of_lane = Some(sequence);
+        } else {
+            self.ready.insert(sequence, place);
+        }
+        // A copy, since each record of a slow key would otherwise keep a whole fetch in memory.
+        let record = record.detached();
+        partition.unfinished.insert(sequence, Unfinished { record, lane, next_of_lane: None, attempts: 0 });
+    }
+
+    /// Ends the pauses that are over, and returns when the next one is.
+    pub fn end_pauses(&mut self, now: Instant) -> Option<Instant> {
+        loop {
+            let first = self.delayed.first_entry()?;
+            let (until, sequence) = *first.key();
+            if until > now {
+                return Some(until);
+            }
+            self.ready.insert(sequence, first.remove());
+        }
+    }
+
+    /// The next attempt. Its ticket comes back by `finish`, `retry_at` or `give_up`.
+    pub fn start(&mut self) -> Option<Attempt> {
+        loop {
+            let (sequence, place) = self.ready.pop_first()?;
+            let partition = self.partitions.get_mut(&place).expect("removed with its ready records");
+            if partition.drain_end.is_some_and(|end| sequence >= end) {
+                continue;
+            }
+            let (handle, cancel) = AbortHandle::new_pair();
+            partition.running.insert(sequence, handle);
+            partition.begun_end = partition.begun_end.max(sequence + 1);
+            let unfinished = partition.unfinished.get_mut(&sequence).expect("it is ready");
+            unfinished.attempts += 1;
+            let (record, number) = (unfinished.record.clone(), unfinished.attempts);
+            return Some(Attempt { ticket: Ticket { place, sequence }, record, number, cancel });
+        }
+    }
+
+    /// `None` if the attempt has been cancelled: whatever it says comes too late.
+    fn end_attempt(&mut self, ticket: &Ticket) -> Option<&mut Partition> {
+        let partition = self.partitions.get_mut(&ticket.place)?;
+        partition.running.remove(&ticket.sequence).map(|_handle| partition)
+    }
+
+    pub fn finish(&mut self, ticket: Ticket) {
+        let Some(partition) = self.end_attempt(&ticket) else { return };
+        let finished = partition.unfinished.remove(&ticket.sequence).expect("it was running");
+        if let Some(next) = finished.next_of_lane {
+            self.ready.insert(next, ticket.place);
+        } else if let Some(lane) = finished.lane {
+            partition.last_of_lane.remove(&lane);
+        }
+        self.records -= 1;
+        self.bytes -= charged_bytes(&finished.record);
+    }
+
+    pub fn retry_at(&mut self, ticket: Ticket, until: Instant) {
+        if self.end_attempt(&ticket).is_some() {
+            self.delayed.insert((until, ticket.sequence), ticket.place);
+        }
+    }
+
+    /// The record stays unfinished. Later ones could not be committed, and are not started.
+    pub fn give_up(&mut self, ticket: &Ticket) {
+        if let Some(partition) = self.end_attempt(ticket) {
+            partition.drain_to(ticket.sequence);
+        }
+    }
+
+    /// From now on, only the gaps below the last record that has begun are filled.
+    pub fn drain(&mut self, place: &TopicPartition) {
+        let partition = self.partitions.entry(place.clone()).or_default();
+        partition.drain_to(partition.begun_end);
+    }
+
+    pub fn is_drained(&self, place: &TopicPartition) -> bool {
+        self.partitions.get(place).is_none_or(|partition| {
+            let has_no_gaps = |end| partition.unfinished.range(..end).next().is_none();
+            partition.running.is_empty() && partition.drain_end.is_some_and(has_no_gaps)
+        })
+    }
+
+    /// Cancels what runs, and starts nothing more. The records stay unfinished.
+    pub fn cancel(&mut self, place: &TopicPartition) {
+        if let Some(partition) = self.partitions.get_mut(place) {
+            partition.cancel();
+        }
+    }
+
+    /// Cancels and forgets partitions that are no longer assigned.
+    pub fn remove(&mut self, gone: impl Fn(&TopicPartition) -> bool) {
+        for (_, mut partition) in self.partitions.extract_if(|place, _| gone(place)) {
+            partition.cancel();
+            self.records -= partition.unfinished.len();
+            self.bytes -= partition.unfinished.values().map(|it| charged_bytes(&it.record)).sum::<usize>();
+        }
+        self.ready.retain(|_, place| !gone(place));
+        self.delayed.retain(|_, place| !gone(place));
+    }
+
+    /// What may be committed, if the consumer has returned all records below `position`.
+    pub fn finished_up_to(&self, place: &TopicPartition, position: OffsetAndEpoch) -> OffsetAndEpoch {
+        let unfinished = self.partitions.get(place).into_iter().flat_map(|it| it.unfinished.values());
+        match unfinished.map(|it| &it.record).min_by_key(|record| record.offset()) {
+            Some(first) if first.offset() < position.offset => {
+                OffsetAndEpoch { offset: first.offset(), leader_epoch: first.leader_epoch() }
+            }
+            _ => position,
+        }
+    }
+}
+
+impl Partition {
+    fn drain_to(&mut self, end: Sequence) {
+        self.drain_end = Some(self.drain_end.map_or(end, |before| before.min(end)));
+    }
+
+    fn cancel(&mut self) {
+        self.drain_to(0);
+        self.running.drain().for_each(|(_, attempt)| attempt.abort());
+    }
+}
+
+fn charged_bytes(record: &ConsumerRecord) -> usize {
+    let size = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
+    let headers = record.headers().map(|(name, value)| HEADER_OVERHEAD_BYTES + name.len() + size(value));
+    RECORD_OVERHEAD_BYTES + size(record.key()) + size(record.value()) + headers.sum::<usize>()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,84 @@
+use std::time::Duration;
+
+use super::*;
+
+fn place() -> TopicPartition {
+    TopicPartition::new("t", 0)
+}
+
+fn backlog(order: Order, offsets: impl IntoIterator<Item = i64>) -> Backlog {
+    let mut backlog = Backlog::new(order, usize::MAX, 3 * RECORD_OVERHEAD_BYTES);
+    offsets.into_iter().for_each(|offset| backlog.push(&ConsumerRecord::at("t", 0, offset)));
+    backlog
+}
+
+fn commit(backlog: &Backlog, position: i64) -> i64 {
+    backlog.finished_up_to(&place(), OffsetAndEpoch::at(position)).offset
+}
+
+fn start<const COUNT: usize>(backlog: &mut Backlog) -> [Attempt; COUNT] {
+    std::array::from_fn(|_| backlog.start().unwrap())
+}
+
+#[test]
+fn the_commit_stays_at_the_first_unfinished_record_and_passes_gaps() {
+    let mut backlog = backlog(Order::Key, [2, 5, 6]);
+    let [first, second, third] = start(&mut backlog);
+    assert!(!backlog.has_room());
+    backlog.finish(third.ticket);
+    assert_eq!((commit(&backlog, 8), backlog.has_room()), (2, true));
+    backlog.finish(first.ticket);
+    assert_eq!(commit(&backlog, 8), 5);
+    backlog.finish(second.ticket);
+    assert_eq!((commit(&backlog, 8), backlog.records, backlog.bytes), (8, 0, 0));
+}
+
+#[test]
+fn records_from_before_a_truncation_do_not_move_the_commit_past_new_ones() {
+    assert_eq!(commit(&backlog(Order::None, [7, 8]), 3), 3);
+    assert_eq!(commit(&backlog(Order::None, [7, 8, 3]), 4), 3);
+}
+
+#[test]
+fn a_record_that_pauses_holds_up_its_lane_only() {
+    let (mut backlog, now) = (backlog(Order::Partition, [0, 1]), Instant::now());
+    backlog.push(&ConsumerRecord::at("t", 1, 0));
+    let ([first, other], until) = (start(&mut backlog), now + Duration::from_secs(1));
+    assert_eq!(other.record.partition(), 1);
+    backlog.retry_at(first.ticket, until);
+    assert_eq!(backlog.end_pauses(now), Some(until));
+    assert!(backlog.start().is_none());
+    assert_eq!(backlog.end_pauses(until), None);
+    for expected in [(0, 2), (1, 1)] {
+        let [next] = start(&mut backlog);
+        assert_eq!((next.record.offset(), next.number), expected);
+        backlog.finish(next.ticket);
+    }
+    assert!(backlog.partitions[&place()].last_of_lane.is_empty());
+}
+
+#[test]
+fn draining_fills_the_gaps_and_starts_nothing_behind_them() {
+    let (mut backlog, now) = (backlog(Order::None, 0..4), Instant::now());
+    let [first, second] = start(&mut backlog);
+    backlog.retry_at(first.ticket, now);
+    backlog.finish(second.ticket);
+    backlog.drain(&place());
+    assert!(backlog.start().is_none() && !backlog.is_drained(&place()));
+    backlog.end_pauses(now);
+    let [again] = start(&mut backlog);
+    backlog.finish(again.ticket);
+    assert_eq!((backlog.is_drained(&place()), commit(&backlog, 4)), (true, 2));
+}
+
+#[test]
+fn an_attempt_of_an_earlier_assignment_finishes_nothing() {
+    let mut backlog = backlog(Order::None, [0, 1]);
+    let [stale] = start(&mut backlog);
+    backlog.remove(|_| true);
+    assert!(stale.cancel.handle().is_aborted());
+    backlog.push(&ConsumerRecord::at("t", 0, 0));
+    let [_running] = start(&mut backlog);
+    backlog.finish(stale.ticket);
+    assert_eq!((commit(&backlog, 1), backlog.records, backlog.bytes), (0, 1, RECORD_OVERHEAD_BYTES));
+}

@@ -1,0 +1,51 @@
+//! Writes records that have failed for good to a topic, with the headers of a share group's dead letters (KIP-1191).
+
+use ottla_protocol::wire::Str;
+use tokio::sync::OnceCell;
+
+use crate::client::Client;
+use crate::consumer::ConsumerRecord;
+use crate::error::Error;
+use crate::producer::Producer;
+use crate::record::Record;
+
+/// An error may quote its whole record, and the dead letter has to fit into a topic.
+const MESSAGE_BYTES_MAX: usize = 1024;
+
+pub(super) struct DeadLetters {
+    client: Client,
+    group: Str,
+    topic: String,
+    /// Started for the first dead letter.
+    producer: OnceCell<Producer>,
+}
+
+impl DeadLetters {
+    pub fn new(client: Client, group: Str, topic: String) -> DeadLetters {
+        DeadLetters { client, group, topic, producer: OnceCell::new() }
+    }
+
+    /// Returns when all in-sync replicas have the dead letter.
+    pub async fn write(&self, record: &ConsumerRecord, attempts: u32, message: &str) -> Result<(), Error> {
+        if record.topic() == self.topic {
+            let advice =
+                "the subscription includes the dead-letter topic, where the record would fail without end";
+            return Err(Error::Options(advice.to_owned()));
+        }
+        let added = [
+            ("__dlq.errors.topic", record.topic().to_owned()),
+            ("__dlq.errors.partition", record.partition().to_string()),
+            ("__dlq.errors.offset", record.offset().to_string()),
+            ("__dlq.errors.group", self.group.to_string()),
+            ("__dlq.errors.delivery.count", attempts.to_string()),
+            ("__dlq.errors.message", message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned()),
+        ];
+        let added = added.each_ref().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())));
+        let kept = record.headers().filter(|(name, _)| added.iter().all(|(added, _)| added != name));
+        // It gets a new timestamp: with the record's, retention might delete it at once.
+        let letter = Record { key: record.key(), value: record.value(), ..Record::to(&self.topic) };
+        let letter = kept.chain(added).fold(letter, |letter, (name, value)| letter.header(name, value));
+        let producer = self.producer.get_or_try_init(|| self.client.producer().start()).await?;
+        producer.send(letter).await?.await.map(drop)
+    }
+}

@@ -1,0 +1,143 @@
+//! The task that moves records from the consumer into the backlog, and from there into the tasks of handlers.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures_util::StreamExt as _;
+use futures_util::future::{Abortable, Aborted};
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, Sleep, sleep_until};
+
+use super::Work;
+use super::backlog::{Attempt, Ticket};
+use super::handler::{Handler, Outcome};
+use crate::error::Error;
+use crate::group::GroupConsumer;
+
+/// Runs until `stop` or a failure, and then closes the consumer.
+pub(super) async fn run(
+    mut consumer: GroupConsumer,
+    work: Arc<Work>,
+    handler: Handler,
+    limit: usize,
+    stop: Arc<Notify>,
+) -> Result<(), Error> {
+    let mut dispatcher = Dispatcher {
+        work,
+        handler: Arc::new(handler),
+        limit,
+        attempts: JoinSet::new(),
+        next_retry: Box::pin(sleep_until(Instant::now())),
+        failure: None,
+    };
+    let failed = poll_fn(|context| {
+        dispatcher.poll(Some(&mut consumer), context);
+        if dispatcher.failure.is_some() { Poll::Ready(()) } else { Poll::Pending }
+    });
+    // The dispatcher comes last, since it may use up tokio's cooperative budget. It keeps no state in its future.
+    tokio::select! {
+        biased;
+        () = stop.notified() => {}
+        () = failed => {}
+    }
+    // The member drains its partitions before its last commit.
+    let draining = poll_fn(|context| {
+        dispatcher.poll(None, context);
+        Poll::Pending
+    });
+    let closed = tokio::select! {
+        biased;
+        closed = consumer.close() => closed,
+        never = draining => never,
+    };
+    dispatcher.failure.map_or(closed, Err)
+}
+
+struct Dispatcher {
+    work: Arc<Work>,
+    handler: Arc<Handler>,
+    limit: usize,
+    attempts: JoinSet<Result<(Ticket, Outcome), Aborted>>,
+    next_retry: Pin<Box<Sleep>>,
+    /// The first reason to stop.
+    failure: Option<Error>,
+}
+
+impl Dispatcher {
+    /// Does all that can be done now, and arranges to be woken for more.
+    fn poll(&mut self, consumer: Option<&mut GroupConsumer>, context: &mut Context<'_>) {
+        self.work.dispatcher.register(context.waker());
+        self.end_attempts(context);
+        if let Some(consumer) = consumer {
+            self.take_records(consumer, context);
+        }
+        self.start_attempts(context);
+    }
+
+    fn end_attempts(&mut self, context: &mut Context<'_>) {
+        while let Poll::Ready(Some(ended)) = self.attempts.poll_join_next(context) {
+            match ended {
+                Ok(Ok((ticket, Outcome::Finished))) => self.work.backlog().finish(ticket),
+                Ok(Ok((ticket, Outcome::RetryAt(until)))) => self.work.backlog().retry_at(ticket, until),
+                Ok(Ok((ticket, Outcome::Stop(error)))) => {
+                    self.work.backlog().give_up(&ticket);
+                    self.stop(error);
+                }
+                Ok(Err(Aborted)) => {}
+                // The runtime shuts down, or a destructor has panicked. The record stays unfinished.
+                Err(_lost) => self.stop(Error::Closed("consumer")),
+            }
+            self.work.attempt_ended.notify_one();
+        }
+    }
+
+    fn take_records(&mut self, consumer: &mut GroupConsumer, context: &mut Context<'_>) {
+        while self.failure.is_none() {
+            let mut backlog = self.work.backlog();
+            if !backlog.has_room() {
+                return;
+            }
+            let Poll::Ready(Some(next)) = consumer.poll_next_unpin(context) else { return };
+            let taken = next.map(|record| backlog.push(&record));
+            drop(backlog);
+            match taken {
+                Ok(()) => {}
+                // A rebalance follows when a topic is created again with fewer partitions.
+                Err(error) if error.is_retriable() || matches!(error, Error::NoSuchPartition { .. }) => {
+                    tracing::warn!(%error, "the concurrent consumer keeps trying");
+                }
+                Err(error) => self.stop(error),
+            }
+        }
+    }
+
+    fn start_attempts(&mut self, context: &mut Context<'_>) {
+        let mut has_more_to_do = false;
+        if let Some(until) = self.work.backlog().end_pauses(Instant::now()) {
+            self.next_retry.as_mut().reset(until);
+            has_more_to_do = self.next_retry.as_mut().poll(context).is_ready();
+        }
+        while self.attempts.len() < self.limit {
+            let Some(Attempt { ticket, record, number, cancel }) = self.work.backlog().start() else { break };
+            let handler = self.handler.clone();
+            let attempt = async move { (ticket, handler.attempt(record, number).await) };
+            self.attempts.spawn(Abortable::new(attempt, cancel));
+            // The set has to be polled, so that it wakes this task.
+            has_more_to_do = true;
+        }
+        if has_more_to_do {
+            context.waker().wake_by_ref();
+        }
+    }
+
+    /// Logs the error, since the program may not be waiting for it.
+    fn stop(&mut self, error: Error) {
+        if self.failure.is_none() {
+            tracing::error!(%error, "the concurrent consumer stops");
+            self.failure = Some(error);
+        }
+    }
+}

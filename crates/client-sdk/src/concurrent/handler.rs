@@ -1,0 +1,136 @@
+//! One attempt at one record, and what follows from its failure.
+
+use std::any::Any;
+use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use tokio::time::{Instant, timeout};
+
+use super::dead_letters::DeadLetters;
+use crate::consumer::ConsumerRecord;
+use crate::error::Error;
+use crate::retry::with_jitter;
+
+type Cause = Box<dyn std::error::Error + Send + Sync>;
+
+/// Why a handler has failed. `?` and `into` make one of any error or text, and its record is then retried.
+#[derive(Debug)]
+pub struct HandlerError {
+    cause: Cause,
+    is_permanent: bool,
+}
+
+impl HandlerError {
+    /// A failure that no retry can fix, such as a record that cannot be decoded. The record goes to the dead-letter topic
+    /// or stops the consumer at once.
+    pub fn permanent(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> HandlerError {
+        HandlerError { cause: cause.into(), is_permanent: true }
+    }
+}
+
+impl<E: Into<Box<dyn std::error::Error + Send + Sync>>> From<E> for HandlerError {
+    fn from(cause: E) -> HandlerError {
+        HandlerError { cause: cause.into(), is_permanent: false }
+    }
+}
+
+impl fmt::Display for HandlerError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.cause.fmt(f)
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RetryPolicy {
+    pub attempts_max: u32,
+    pub backoff: Duration,
+    pub backoff_max: Duration,
+}
+
+impl RetryPolicy {
+    /// `None` after the last attempt.
+    fn pause_after(self, attempts: u32) -> Option<Duration> {
+        let pause = self.backoff.saturating_mul(2u32.saturating_pow(attempts - 1));
+        (attempts < self.attempts_max).then_some(pause.min(self.backoff_max))
+    }
+}
+
+pub(super) enum Outcome {
+    /// The handler has succeeded, or the dead letter is acknowledged.
+    Finished,
+    RetryAt(Instant),
+    Stop(Error),
+}
+
+type Call = dyn Fn(ConsumerRecord) -> BoxFuture<'static, Result<(), HandlerError>> + Send + Sync;
+
+pub(super) struct Handler {
+    pub call: Box<Call>,
+    pub work_max: Duration,
+    pub retry: RetryPolicy,
+    pub dead_letters: Option<DeadLetters>,
+}
+
+impl Handler {
+    pub async fn attempt(&self, record: ConsumerRecord, number: u32) -> Outcome {
+        let call = AssertUnwindSafe(async { (self.call)(record.clone()).await }).catch_unwind();
+        let failure = match timeout(self.work_max, call).await {
+            Ok(Ok(Ok(()))) => return Outcome::Finished,
+            Ok(Ok(Err(failure))) => failure,
+            Ok(Err(panic)) => format!("it panicked: {}", panic_text(&*panic)).into(),
+            Err(_elapsed) => format!("it took longer than work_max, {:?}", self.work_max).into(),
+        };
+        // Boxed, since every task would otherwise have the size of a producer's start.
+        Box::pin(self.handle_failure(&record, number, failure)).await
+    }
+
+    async fn handle_failure(&self, record: &ConsumerRecord, attempts: u32, failure: HandlerError) -> Outcome {
+        let (topic, partition, offset) = (record.topic().to_owned(), record.partition(), record.offset());
+        let error = failure.to_string();
+        if let Some(pause) = self.retry.pause_after(attempts).filter(|_| !failure.is_permanent) {
+            tracing::warn!(topic, partition, offset, attempts, error, "the handler has failed; retrying");
+            return Outcome::RetryAt(Instant::now() + with_jitter(pause));
+        }
+        let source = failure.cause.into();
+        let Some(dead_letters) = &self.dead_letters else {
+            return Outcome::Stop(Error::Handler { topic, partition, offset, attempts, source });
+        };
+        match dead_letters.write(record, attempts, &error).await {
+            Ok(()) => {
+                tracing::warn!(
+                    topic,
+                    partition,
+                    offset,
+                    attempts,
+                    error,
+                    "the record is in the dead-letter topic"
+                );
+                Outcome::Finished
+            }
+            Err(last) => {
+                Outcome::Stop(Error::DeadLetter { topic, partition, offset, source, last: Box::new(last) })
+            }
+        }
+    }
+}
+
+fn panic_text(panic: &(dyn Any + Send)) -> &str {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    formatted.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_double_up_to_their_maximum() {
+        let seconds = Duration::from_secs;
+        let policy = RetryPolicy { attempts_max: 100, backoff: seconds(1), backoff_max: seconds(5) };
+        let pauses = [1, 2, 3, 4, 99, 100].map(|attempts| Some(policy.pause_after(attempts)?.as_secs()));
+        assert_eq!(pauses, [Some(1), Some(2), Some(4), Some(5), Some(5), None]);
+    }
+}
