@@ -99,7 +99,8 @@ pub use producer::{
 pub use record::Record;
 pub use share::{ShareConsumer, ShareOptions, ShareRecord};
 pub use statistics::{
-    ConsumerStatistics, Latency, PartitionStatistics, ProducerStatistics, Rate, ShareStatistics,
+    ConsumerStatistics, HandlerStatistics, Latency, PartitionStatistics, ProducerStatistics, Rate,
+    ShareStatistics,
 };
 pub use tls::Tls;
 

@@ -74,13 +74,36 @@ pub struct ConsumerStatistics {
     /// What is used of [`prefetch_bytes`](crate::ConsumerOptions::prefetch_bytes): fetched data that the program has not
     /// begun to read.
     pub buffered_bytes: usize,
+    /// Only for a [`ConcurrentConsumer`](crate::ConcurrentConsumer).
+    pub handlers: Option<HandlerStatistics>,
+}
+
+/// What the handlers of a [`ConcurrentConsumer`](crate::ConcurrentConsumer) do.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct HandlerStatistics {
+    /// Records whose handler has succeeded.
+    pub records: Rate,
+    /// Failed attempts after which the record was to be tried again.
+    pub retries: u64,
+    /// Records that were written to the dead-letter topic.
+    pub dead_letters: u64,
+    /// How long attempts have taken.
+    pub latency: Latency,
+    /// Handlers that run now.
+    pub running: usize,
+    /// Unfinished records, whether they run or wait.
+    pub buffered_records: usize,
+    /// What they use of [`buffer_bytes`](crate::ConcurrentOptions::buffer_bytes).
+    pub buffered_bytes: usize,
 }
 
 /// How far a consumer has read a partition.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct PartitionStatistics {
-    /// The offset of the next record to be returned; `None` while it is being looked up.
+    /// The offset of the next record to be returned; `None` while it is being looked up. For a concurrent consumer it is
+    /// that of the first unfinished record, so that a record that is stuck shows as lag.
     pub position: Option<i64>,
     /// The end of the readable part, as last reported by a broker. With
     /// [`Isolation::Committed`](crate::Isolation::Committed) that is where the first open transaction begins.

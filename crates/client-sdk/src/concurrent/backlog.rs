@@ -92,6 +92,10 @@ impl Backlog {
         self.records < self.records_max && self.bytes < self.bytes_max
     }
 
+    pub fn running(&self) -> usize {
+        self.partitions.values().map(|partition| partition.running.len()).sum()
+    }
+
     pub fn push(&mut self, record: &ConsumerRecord) {
         let sequence = self.next;
         self.next += 1;

@@ -4,12 +4,14 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::future::{Abortable, Aborted};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep, sleep_until};
+use tracing::Instrument as _;
 
 use super::Work;
 use super::backlog::{Attempt, Ticket};
@@ -60,7 +62,7 @@ struct Dispatcher {
     work: Arc<Work>,
     handler: Arc<Handler>,
     limit: usize,
-    attempts: JoinSet<Result<(Ticket, Outcome), Aborted>>,
+    attempts: JoinSet<Result<(Ticket, Outcome, Duration), Aborted>>,
     next_retry: Pin<Box<Sleep>>,
     /// The first reason to stop.
     failure: Option<Error>,
@@ -80,17 +82,26 @@ impl Dispatcher {
     fn end_attempts(&mut self, context: &mut Context<'_>) {
         while let Poll::Ready(Some(ended)) = self.attempts.poll_join_next(context) {
             match ended {
-                Ok(Ok((ticket, Outcome::Finished))) => self.work.backlog().finish(ticket),
-                Ok(Ok((ticket, Outcome::RetryAt(until)))) => self.work.backlog().retry_at(ticket, until),
-                Ok(Ok((ticket, Outcome::Stop(error)))) => {
-                    self.work.backlog().give_up(&ticket);
-                    self.stop(error);
+                Ok(Ok((ticket, outcome, took))) => {
+                    self.work.count(&outcome, took);
+                    self.apply(ticket, outcome);
                 }
                 Ok(Err(Aborted)) => {}
                 // The runtime shuts down, or a destructor has panicked. The record stays unfinished.
                 Err(_lost) => self.stop(Error::Closed("consumer")),
             }
             self.work.attempt_ended.notify_one();
+        }
+    }
+
+    fn apply(&mut self, ticket: Ticket, outcome: Outcome) {
+        match outcome {
+            Outcome::Handled | Outcome::DeadLetter => self.work.backlog().finish(ticket),
+            Outcome::RetryAt(until) => self.work.backlog().retry_at(ticket, until),
+            Outcome::Stop(error) => {
+                self.work.backlog().give_up(&ticket);
+                self.stop(error);
+            }
         }
     }
 
@@ -123,7 +134,10 @@ impl Dispatcher {
         while self.attempts.len() < self.limit {
             let Some(Attempt { ticket, record, number, cancel }) = self.work.backlog().start() else { break };
             let handler = self.handler.clone();
-            let attempt = async move { (ticket, handler.attempt(record, number).await) };
+            let attempt = async move {
+                let (began, span) = (Instant::now(), record.span());
+                (ticket, handler.attempt(record, number).instrument(span).await, began.elapsed())
+            };
             self.attempts.spawn(Abortable::new(attempt, cancel));
             // The set has to be polled, so that it wakes this task.
             has_more_to_do = true;

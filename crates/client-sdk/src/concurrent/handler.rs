@@ -59,8 +59,9 @@ impl RetryPolicy {
 }
 
 pub(super) enum Outcome {
-    /// The handler has succeeded, or the dead letter is acknowledged.
-    Finished,
+    Handled,
+    /// It is acknowledged.
+    DeadLetter,
     RetryAt(Instant),
     Stop(Error),
 }
@@ -78,7 +79,7 @@ impl Handler {
     pub async fn attempt(&self, record: ConsumerRecord, number: u32) -> Outcome {
         let call = AssertUnwindSafe(async { (self.call)(record.clone()).await }).catch_unwind();
         let failure = match timeout(self.work_max, call).await {
-            Ok(Ok(Ok(()))) => return Outcome::Finished,
+            Ok(Ok(Ok(()))) => return Outcome::Handled,
             Ok(Ok(Err(failure))) => failure,
             Ok(Err(panic)) => format!("it panicked: {}", panic_text(&*panic)).into(),
             Err(_elapsed) => format!("it took longer than work_max, {:?}", self.work_max).into(),
@@ -108,7 +109,7 @@ impl Handler {
                     error,
                     "the record is in the dead-letter topic"
                 );
-                Outcome::Finished
+                Outcome::DeadLetter
             }
             Err(last) => {
                 Outcome::Stop(Error::DeadLetter { topic, partition, offset, source, last: Box::new(last) })

@@ -21,6 +21,7 @@ use tokio::task::JoinHandle;
 
 use crate::error::Error;
 use crate::group::GroupHandle;
+use crate::statistics::ConsumerStatistics;
 
 /// A member of a consumer group that handles many records at once; created by
 /// [`GroupOptions::concurrent`](crate::GroupOptions::concurrent).
@@ -55,6 +56,12 @@ impl ConcurrentConsumer {
     #[must_use]
     pub fn handle(&self) -> &GroupHandle {
         &self.handle
+    }
+
+    /// A snapshot of lag, rates, retries, latencies and buffered bytes.
+    #[must_use]
+    pub fn statistics(&self) -> ConsumerStatistics {
+        self.handle.statistics()
     }
 
     /// Waits until `shutdown` is ready, and then [closes](ConcurrentConsumer::close) the consumer. Returns earlier if a

@@ -114,8 +114,9 @@ impl ConcurrentOptions {
         self
     }
 
-    /// Starts the member, which calls `handler` for each record in a task of its own. An attempt fails if the handler
-    /// returns an error, panics, or takes longer than [`GroupOptions::work_max`].
+    /// Starts the member, which calls `handler` for each record in a task of its own, within the record's
+    /// [`span`](ConsumerRecord::span). An attempt fails if the handler returns an error, panics, or takes longer than
+    /// [`GroupOptions::work_max`].
     ///
     /// # Errors
     /// [`Error::Options`]. Must be called within a tokio runtime.

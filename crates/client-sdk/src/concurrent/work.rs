@@ -7,28 +7,74 @@ use futures_util::task::AtomicWaker;
 use tokio::sync::Notify;
 
 use super::backlog::Backlog;
+use super::handler::Outcome;
 use crate::committed::OffsetAndEpoch;
 use crate::consumer::Shared as ConsumerShared;
+use crate::meter::{LatencyMeter, RateMeter};
 use crate::offsets::TopicPartition;
+use crate::statistics::{ConsumerStatistics, HandlerStatistics};
 
 pub(crate) struct Work {
     /// Also held while the consumer returns records, tells its positions or loses partitions. So each record below a
-    /// position is either finished or in the backlog. It comes before the consumer's lock.
+    /// position is either finished or in the backlog. It comes before the consumer's lock and the meters.
     backlog: Mutex<Backlog>,
     drain_max: Duration,
     /// Wakes the task that waits in [`Work::drain`].
     pub(super) attempt_ended: Notify,
     pub(super) dispatcher: AtomicWaker,
+    meters: Mutex<Meters>,
+}
+
+#[derive(Default)]
+struct Meters {
+    records: RateMeter,
+    retries: u64,
+    dead_letters: u64,
+    latency: LatencyMeter,
 }
 
 impl Work {
     pub(super) fn new(backlog: Backlog, drain_max: Duration) -> Work {
-        let (attempt_ended, dispatcher) = Default::default();
-        Work { backlog: Mutex::new(backlog), drain_max, attempt_ended, dispatcher }
+        let (attempt_ended, dispatcher, meters) = Default::default();
+        Work { backlog: Mutex::new(backlog), drain_max, attempt_ended, dispatcher, meters }
     }
 
     pub(super) fn backlog(&self) -> MutexGuard<'_, Backlog> {
         self.backlog.lock().expect("no panic under this lock")
+    }
+
+    pub(super) fn count(&self, outcome: &Outcome, took: Duration) {
+        let mut meters = self.meters.lock().expect("no panic under this lock");
+        meters.latency.add(took);
+        match outcome {
+            Outcome::Handled => meters.records.add(1),
+            Outcome::DeadLetter => meters.dead_letters += 1,
+            Outcome::RetryAt(_) => meters.retries += 1,
+            Outcome::Stop(_) => {}
+        }
+    }
+
+    pub fn statistics(&self, consumer: &ConsumerShared) -> ConsumerStatistics {
+        let backlog = self.backlog();
+        let mut statistics = consumer.statistics();
+        for (place, partition) in &mut statistics.partitions {
+            let Some(taken) = partition.position else { continue };
+            let finished = backlog.finished_up_to(place, OffsetAndEpoch::at(taken)).offset;
+            partition.position = Some(finished);
+            partition.lag = partition.lag.map(|lag| lag + taken.abs_diff(finished));
+        }
+        statistics.lag = statistics.partitions.values().map(|partition| partition.lag).sum();
+        let mut meters = self.meters.lock().expect("no panic under this lock");
+        statistics.handlers = Some(HandlerStatistics {
+            records: meters.records.read(),
+            retries: meters.retries,
+            dead_letters: meters.dead_letters,
+            latency: meters.latency.read(),
+            running: backlog.running(),
+            buffered_records: backlog.records,
+            buffered_bytes: backlog.bytes,
+        });
+        statistics
     }
 
     /// For each partition, the offset below which all records are finished.

@@ -18,6 +18,7 @@ use crate::consumer::{ConsumerRecord, Hold, Shared as ConsumerShared, not_assign
 use crate::error::Error;
 use crate::offsets::TopicPartition;
 use crate::retry::Backoff;
+use crate::statistics::ConsumerStatistics;
 
 /// Commits offsets for a member of a group and changes its subscription, from any task. For a
 /// [`ConcurrentConsumer`](crate::ConcurrentConsumer), every commit stops at a partition's first unfinished record.
@@ -193,6 +194,15 @@ impl GroupHandle {
     #[must_use]
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.consumer.partitions()
+    }
+
+    /// A snapshot of lag, rates, retries, latencies and buffered bytes.
+    #[must_use]
+    pub fn statistics(&self) -> ConsumerStatistics {
+        match &self.work {
+            Some(work) => work.statistics(&self.consumer),
+            None => self.consumer.statistics(),
+        }
     }
 
     /// The member id, once the member has one.

@@ -25,6 +25,7 @@ use tokio::task::JoinHandle;
 use crate::concurrent::Work;
 use crate::consumer::{Consumer, ConsumerRecord};
 use crate::error::Error;
+use crate::statistics::ConsumerStatistics;
 
 /// A member of a consumer group: a [`Stream`] of the records of the partitions that the group assigns to it.
 ///
@@ -95,6 +96,12 @@ impl GroupConsumer {
     #[must_use]
     pub fn handle(&self) -> &GroupHandle {
         &self.handle
+    }
+
+    /// A snapshot of lag, rates, retries, latencies and buffered bytes.
+    #[must_use]
+    pub fn statistics(&self) -> ConsumerStatistics {
+        self.handle.statistics()
     }
 
     /// The underlying consumer, for `pause`, `resume`, `seek` and `position` of assigned partitions.

@@ -97,7 +97,12 @@ fn a_slow_key_holds_up_others_only_when_it_fills_the_buffer() {
         succeed(other);
         calls.answer(3, Ok(())).await;
         calls.answer(4, Ok(())).await;
+        until(async || consumer.statistics().records.total >= 6).await;
         calls.expect([]).await;
+        let statistics = consumer.statistics();
+        assert_eq!(statistics.lag, Some(7));
+        let handlers = statistics.handlers.unwrap();
+        assert_eq!((handlers.records.total, handlers.running, handlers.buffered_records), (3, 1, 3));
         consumer.handle().commit_offsets(&[(TopicPartition::new("t", 0), 5)]).await.unwrap();
         assert_eq!(committed(client).await, 0);
         succeed(slow);

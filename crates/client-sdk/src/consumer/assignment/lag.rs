@@ -20,6 +20,7 @@ impl Assignment {
             errors: self.meters.errors,
             fetch_latency: self.meters.latency.read(),
             buffered_bytes: self.ready_bytes,
+            handlers: None,
         }
     }
 
