@@ -441,7 +441,7 @@ pub(crate) const ERROR_LINE_PERIOD_MS: i64 = 3_600_000;
 pub(crate) const SHARE_SESSIONS_BYTES_MAX: usize = 32 << 20;
 /// Memory for the deliveries to all share groups. Without more, records that were never delivered have to wait.
 pub(crate) const SHARE_PARTITIONS_BYTES_MAX: usize = 256 << 20;
-/// The deliveries of a partition to a share group are dropped from memory after this time without locks and requests.
+/// The deliveries of a partition to a share group are dropped from memory after this time without locks, delays and requests.
 pub(crate) const SHARE_PARTITION_IDLE_MS: i64 = 60_000;
 /// How often share partitions are checked for locks that have expired.
 pub(crate) const SHARE_SWEEP_PERIOD: Duration = Duration::from_millis(500);

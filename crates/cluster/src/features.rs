@@ -52,6 +52,8 @@ pub const WRITE_BEHIND_LEVEL: i16 = 10;
 /// From this level on copies have rounds and shared notes, and topics can be sealed. A node that does not know the records cannot apply
 /// the log, and would take the producers of a sealed topic for those of another cluster.
 pub const STANDBY_LEVEL: i16 = 10;
+/// From this level on a share group can have a backoff. A leader that does not know its keys would use up a record's deliveries at once.
+pub const SHARE_BACKOFF_LEVEL: i16 = 10;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized, and brokers of earlier releases do
 /// not list it.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";

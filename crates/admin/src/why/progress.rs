@@ -406,7 +406,7 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
     if is_shared {
         let why = match consumed.committed.zip(consumed.lag()) {
             Some((start, lag)) => format!(
-                "{lag} records from offset {start} on are not acknowledged: its members hang, are busy, or release them"
+                "{lag} records from offset {start} on are not acknowledged: its members hang, are busy, or have released them, after which they wait for the group's backoff if it has one"
             ),
             None => "no member has fetched from it yet".to_owned(),
         };

@@ -3,7 +3,7 @@
 
 mod storing;
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use ottla_cluster::share::SharePartitionKey;
@@ -71,6 +71,8 @@ pub(crate) struct Wanted<'a> {
     pub waiter: &'a Arc<Waiter>,
     /// It is set if records are on their way from the bucket.
     pub awaits_bucket: &'a AtomicBool,
+    /// It is lowered to the time until the next delay of a record ends. Nothing wakes the waiter then.
+    pub due_in_ms: &'a AtomicU64,
 }
 
 /// Records that were locked for a member, and the batches that hold them.
@@ -170,6 +172,9 @@ impl Deliveries {
             return Ok(None);
         }
         self.used(inner, settings);
+        if let Some(due_in_ms) = inner.end_delays(inner.used_at_ms) {
+            wanted.due_in_ms.fetch_min(due_in_ms, Ordering::Relaxed);
+        }
         let is_ready = self.is_ready(inner).inspect_err(|_| inner.add_waiter(waiter))?;
         let machine = inner.machine.as_ref().filter(|_| is_ready && !member.is_gone());
         let Some(from) = machine.and_then(|machine| machine.next_offset(settings, inner.may_grow)) else {
@@ -240,7 +245,7 @@ impl Deliveries {
         self.settle(&mut inner);
         let locked = inner.machine.as_ref().map_or(0, SharePartition::locked);
         let is_unused = now_ms - inner.used_at_ms > SHARE_PARTITION_IDLE_MS && !inner.has_waiters();
-        if is_unused && locked == 0 && inner.storing.is_idle() {
+        if is_unused && locked == 0 && inner.storing.is_idle() && inner.end_delays(now_ms).is_none() {
             inner.retire();
         }
         (!inner.is_retired).then_some(locked)
@@ -280,15 +285,25 @@ impl Deliveries {
 }
 
 impl Inner {
-    /// Changes the machine, if there is one, and wakes the fetches if they would find something else than before.
+    /// Changes the machine, if there is one, and wakes the fetches if they would find something else than before, or at another time.
     fn change<T>(&mut self, change: impl FnOnce(&mut SharePartition, &ShareSettings) -> T) -> Option<T> {
         let machine = self.machine.as_mut()?;
-        let before = machine.next_offset(&self.settings, self.may_grow);
+        let outlook = |machine: &SharePartition| {
+            (machine.next_offset(&self.settings, self.may_grow), machine.next_due_ms(&self.settings))
+        };
+        let before = outlook(machine);
         let result = change(machine, &self.settings);
-        if machine.next_offset(&self.settings, self.may_grow) != before || !self.may_grow {
+        if outlook(machine) != before || !self.may_grow {
             self.wake();
         }
         Some(result)
+    }
+
+    /// Returns the milliseconds until the next of the remaining delays ends.
+    fn end_delays(&mut self, now_ms: i64) -> Option<u64> {
+        let machine = self.machine.as_mut()?;
+        machine.end_delays(&self.settings, now_ms);
+        machine.next_due_ms(&self.settings).map(|due_ms| due_ms.abs_diff(now_ms))
     }
 
     fn add_waiter(&mut self, waiter: &Arc<Waiter>) {

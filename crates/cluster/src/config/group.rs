@@ -8,6 +8,9 @@ use super::{ConfigError, ConfigMap, Key, Layers, Type, group_key, group_keys};
 /// The types of groups whose members get their session timeout from the coordinator.
 const TYPES: [&str; 3] = ["consumer", "share", "streams"];
 
+const BACKOFF: &str = "ottla.share.retry.backoff.ms";
+const BACKOFF_MAX: &str = "ottla.share.retry.backoff.max.ms";
+
 impl Layers<'_> {
     /// The effective value of a numeric group key. It is kept within this broker's bounds, which may be others than those with which it
     /// was accepted.
@@ -36,6 +39,12 @@ impl Layers<'_> {
             if is_changed(&session_timeout(kind)) || is_changed(&heartbeat_interval(kind)) {
                 self.check_heartbeats(kind, "")?;
             }
+        }
+        let [backoff_ms, max_ms] = [BACKOFF, BACKOFF_MAX].map(|name| self.group_number(name));
+        if backoff_ms > max_ms {
+            return Err(ConfigError(format!(
+                "{BACKOFF} ({backoff_ms}) must not exceed {BACKOFF_MAX} ({max_ms})"
+            )));
         }
         Ok(())
     }
@@ -130,6 +139,11 @@ mod tests {
             judged(SESSION, "5000", &[]).ends_with("must be greater than consumer.heartbeat.interval.ms")
         );
         assert!(judged("streams.num.standby.replicas", "3", &[]).ends_with("less than or equal to 2"));
+        assert_eq!(judged(BACKOFF, "60000", &[]), "");
+        assert_eq!(
+            judged(BACKOFF, "60001", &[]),
+            format!("{BACKOFF} (60001) must not exceed {BACKOFF_MAX} (60000)")
+        );
     }
 
     #[test]

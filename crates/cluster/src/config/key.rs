@@ -164,7 +164,7 @@ pub struct Key {
     pub is_read_at_start: bool,
     /// Whether it is a throttle, which Kafka's tools set as part of other operations.
     pub is_throttle: bool,
-    /// For a topic key: the level of `ottla.version` from which all nodes honour it.
+    /// For a topic or group key: the level of `ottla.version` from which all nodes honour it.
     pub level: i16,
     /// For a topic or group key: the broker keys that provide its default. The first one that is set counts.
     pub synonyms: &'static [Synonym],

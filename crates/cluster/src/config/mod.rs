@@ -22,6 +22,8 @@ pub use throttled_replicas::ThrottledReplicas;
 pub use topic::{CleanupPolicy, CompressionType, TopicConfig};
 pub use value::{Check, ConfigError, parse_host_counts};
 
+use crate::features::OTTLA_FEATURE;
+
 /// The topic key that keeps a topic from being deleted or purged.
 pub const DELETION_PROTECTION: &str = "ottla.deletion.protection";
 
@@ -37,6 +39,25 @@ pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 /// Whether the key is among the values, as `true`.
 pub(crate) fn is_set(set: &ConfigMap, key: &str) -> bool {
     set.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+}
+
+/// Refuses values for those `keys` that some node may not know at this `level` of `ottla.version`. Their defaults, which tools send back
+/// with every change, are left out: an older controller would refuse to alter a topic that has them.
+pub(crate) fn known_at_level(
+    mut set: ConfigMap,
+    keys: impl Iterator<Item = &'static Key>,
+    level: i16,
+) -> Result<ConfigMap, ConfigError> {
+    for key in keys.filter(|key| key.level > level) {
+        let is_default = |value: &str| key.default.is_some_and(|it| it.eq_ignore_ascii_case(value));
+        if set.remove(key.name).is_some_and(|value| !is_default(&value)) {
+            return Err(ConfigError(format!(
+                "{} needs {OTTLA_FEATURE} {}: upgrade all nodes, then run `ottla cluster upgrade`.",
+                key.name, key.level
+            )));
+        }
+    }
+    Ok(set)
 }
 
 /// The topic key of that name.

@@ -29,7 +29,7 @@ fn tables_are_sorted_and_their_defaults_valid() {
 #[test]
 fn every_key_of_kafka_is_there_once() {
     assert_eq!(topic_keys().count(), 45, "37 of Kafka, five of Confluent and three of Ottla");
-    assert_eq!(group_keys().count(), 27);
+    assert_eq!(group_keys().count(), 29, "27 of Kafka and two of Ottla");
     let names: std::collections::BTreeSet<_> = broker_keys().iter().map(|key| key.name).collect();
     assert_eq!(names.len(), broker_keys().len());
     assert_eq!(names.len(), BROKER_COUNT);

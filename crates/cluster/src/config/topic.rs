@@ -4,8 +4,7 @@ use super::key::Key;
 use super::resolve::{ConfigMap, Layers};
 use super::schema_validation::SchemaValidation;
 use super::value::{ConfigError, parse_list};
-use super::{REMOTE_STORAGE_ENABLE, is_set, topic_key, topic_keys};
-use crate::features::OTTLA_FEATURE;
+use super::{REMOTE_STORAGE_ENABLE, is_set, known_at_level, topic_key, topic_keys};
 use crate::replica::Durability;
 use crate::tiering::TierSettings;
 
@@ -186,20 +185,10 @@ impl TopicConfig {
         Ok(())
     }
 
-    /// The valid values to store in a cluster at this `level` of `ottla.version`. Keys that some node may not know are refused. Their
-    /// defaults, which tools send back with every change, are left out: an older controller would refuse to alter a topic that has them.
-    pub(crate) fn storable(mut set: ConfigMap, level: i16) -> Result<ConfigMap, ConfigError> {
+    /// The valid values to store in a cluster at this `level` of `ottla.version`.
+    pub(crate) fn storable(set: ConfigMap, level: i16) -> Result<ConfigMap, ConfigError> {
         Self::validate(&set)?;
-        for key in topic_keys().filter(|key| key.level > level) {
-            let is_default = |value: &str| key.default.is_some_and(|it| it.eq_ignore_ascii_case(value));
-            if set.remove(key.name).is_some_and(|value| !is_default(&value)) {
-                return Err(ConfigError(format!(
-                    "{} needs {OTTLA_FEATURE} {}: upgrade all nodes, then run `ottla cluster upgrade`.",
-                    key.name, key.level
-                )));
-            }
-        }
-        Ok(set)
+        known_at_level(set, topic_keys(), level)
     }
 
     /// Checks the values that a client wants to set on a topic, first each key, then their combination.

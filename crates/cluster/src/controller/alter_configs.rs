@@ -16,7 +16,7 @@ use super::quota::{RequestBudget, settings_growth};
 use super::{Controller, Outcome, Refusal, code_and_message, named_twice};
 use crate::config::{
     ConfigMap, DELETION_PROTECTION, EMPTY_CONFIG, Key, Layers, SEALED, Scope, TopicConfig, Type, broker_key,
-    concerns_listeners, group_key, is_protected, listener_key, topic_key,
+    concerns_listeners, group_key, group_keys, is_protected, known_at_level, listener_key, topic_key,
 };
 use crate::features::OTTLA_FEATURE;
 use crate::image::{HAD_USERS, MetadataRecord, Resource};
@@ -171,6 +171,8 @@ impl Controller<'_> {
             self.check_default_policy(&resource, before, &after)?;
         }
         if let Resource::Group(_) = &resource {
+            after = known_at_level(after, group_keys(), self.image.feature(OTTLA_FEATURE))
+                .map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
             self.topic_layers(&after)
                 .validate_group(before)
                 .map_err(|error| (ErrorCode::InvalidConfig, error.0))?;

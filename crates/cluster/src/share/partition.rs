@@ -1,8 +1,8 @@
 //! The deliveries of one partition to one share group (KIP-932): which records are locked by whom, and how often each was delivered.
 //! Knows nothing of sessions, or of how records are read and state is stored.
 //!
-//! Changes take effect at once, and whoever tells a client of them stores [`SharePartition::state`] first. Locks are never stored: a new
-//! leader delivers those records again.
+//! Changes take effect at once, and whoever tells a client of them stores [`SharePartition::state`] first. Locks and delays are never
+//! stored: a new leader delivers those records again at once.
 
 use std::ops::Range;
 
@@ -27,7 +27,14 @@ struct Span {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Phase {
     Available,
-    Acquired { member: Str, until_ms: i64 },
+    Acquired {
+        member: Str,
+        until_ms: i64,
+    },
+    /// Released by a member. The end is not kept, so that a change of the backoff also applies to records that wait.
+    Delayed {
+        since_ms: i64,
+    },
     Acknowledged,
     Archiving(Cause),
     Archived,
@@ -281,6 +288,9 @@ impl SharePartition {
                     AcknowledgeType::Release => {
                         counts.released += records;
                         span.unlock(settings, &mut counts);
+                        if span.phase == Phase::Available && settings.backoff_ms > 0 {
+                            span.phase = Phase::Delayed { since_ms: now_ms };
+                        }
                     }
                     AcknowledgeType::Reject => {
                         counts.rejected += records;
@@ -299,7 +309,7 @@ impl SharePartition {
         Ok(())
     }
 
-    /// Ends the locks of a member that has gone.
+    /// Ends the locks of a member that has gone. Its records get no delay, since it may only have fetched them ahead.
     pub fn release(&mut self, member: &Str, settings: &ShareSettings) {
         self.counts.released += self.unlock(|span| span.is_locked_by(member), settings);
     }
@@ -309,6 +319,25 @@ impl SharePartition {
         let is_over =
             |span: &Span| matches!(span.phase, Phase::Acquired { until_ms, .. } if until_ms <= now_ms);
         self.counts.expired += self.unlock(is_over, settings);
+    }
+
+    /// Makes the records available whose delay is over. That changes nothing that is stored.
+    pub fn end_delays(&mut self, settings: &ShareSettings, now_ms: i64) {
+        let mut has_changed = false;
+        for span in &mut self.spans {
+            if span.due_ms(settings).is_some_and(|due_ms| due_ms <= now_ms) {
+                (span.phase, has_changed) = (Phase::Available, true);
+            }
+        }
+        if has_changed {
+            self.tidy();
+        }
+    }
+
+    /// When the next delay ends; `None` if no record is delayed.
+    #[must_use]
+    pub fn next_due_ms(&self, settings: &ShareSettings) -> Option<i64> {
+        self.spans.iter().filter_map(|span| span.due_ms(settings)).min()
     }
 
     fn unlock(&mut self, is_chosen: impl Fn(&Span) -> bool, settings: &ShareSettings) -> u64 {
@@ -335,8 +364,10 @@ impl SharePartition {
             return;
         }
         self.extend_to(offsets.end);
-        for span in self.isolate(&offsets).iter_mut().filter(|span| span.phase == Phase::Available) {
-            span.phase = Phase::Archived;
+        for span in self.isolate(&offsets) {
+            if matches!(span.phase, Phase::Available | Phase::Delayed { .. }) {
+                span.phase = Phase::Archived;
+            }
         }
         self.is_dirty = true;
         // So that what is skipped at the start does not count against the limit of locks.
@@ -380,7 +411,7 @@ impl SharePartition {
         let (mut batches, mut complete) = (Vec::<StateBatch>::new(), 0);
         for span in &self.spans {
             let (state, delivery_count) = match span.phase {
-                Phase::Available => (DeliveryState::Available, span.delivery_count),
+                Phase::Available | Phase::Delayed { .. } => (DeliveryState::Available, span.delivery_count),
                 Phase::Acquired { .. } => (DeliveryState::Available, span.delivery_count - 1),
                 Phase::Acknowledged => (DeliveryState::Acknowledged, span.delivery_count),
                 Phase::Archiving(_) => (DeliveryState::Archiving, span.delivery_count),
@@ -498,6 +529,11 @@ impl Span {
 
     fn is_locked_by(&self, asked: &Str) -> bool {
         matches!(&self.phase, Phase::Acquired { member, .. } if member == asked)
+    }
+
+    fn due_ms(&self, settings: &ShareSettings) -> Option<i64> {
+        let Phase::Delayed { since_ms } = self.phase else { return None };
+        Some(since_ms + settings.delay_ms(self.delivery_count))
     }
 
     fn unlock(&mut self, settings: &ShareSettings, counts: &mut Counts) {

@@ -56,6 +56,9 @@ fn duration_ms(text: &str) -> Option<i64> {
 pub struct ShareSettings {
     pub lock_duration_ms: i64,
     pub delivery_count_limit: i16,
+    /// The delay of a record that is released after its first delivery; 0 for none.
+    pub backoff_ms: i64,
+    pub backoff_ms_max: i64,
     /// How far deliveries may be ahead of the first record that is not done with.
     pub locks_max: i64,
     pub is_renewal_enabled: bool,
@@ -78,6 +81,8 @@ impl ShareSettings {
             lock_duration_ms: layers.group_number("share.record.lock.duration.ms").into(),
             delivery_count_limit: i16::try_from(layers.group_number("share.delivery.count.limit"))
                 .unwrap_or(i16::MAX),
+            backoff_ms: layers.group_number("ottla.share.retry.backoff.ms").into(),
+            backoff_ms_max: layers.group_number("ottla.share.retry.backoff.max.ms").into(),
             locks_max: layers.group_number("share.partition.max.record.locks").into(),
             is_renewal_enabled: text("share.renew.acknowledge.enable").eq_ignore_ascii_case("true"),
             is_read_committed: text("share.isolation.level") == "read_committed",
@@ -87,11 +92,27 @@ impl ShareSettings {
             copies_records: text("errors.deadletterqueue.copy.record.enable").eq_ignore_ascii_case("true"),
         }
     }
+
+    /// The delay of a record that is released after this many deliveries.
+    pub(super) fn delay_ms(&self, delivery_count: i16) -> i64 {
+        let doublings = u32::try_from(delivery_count - 1).unwrap_or(0);
+        self.backoff_ms.saturating_mul(2_i64.saturating_pow(doublings)).min(self.backoff_ms_max)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn delays_double_up_to_their_maximum_without_overflow() {
+        let delays = |backoff_ms| {
+            let settings = ShareSettings { backoff_ms, ..ShareSettings::resolve(&Layers::default()) };
+            [1, 2, 6, 7, 64, i16::MAX].map(|count| settings.delay_ms(count))
+        };
+        assert_eq!(delays(1000), [1000, 2000, 32_000, 60_000, 60_000, 60_000]);
+        assert_eq!(delays(0), [0; 6]);
+    }
 
     #[test]
     fn durations_are_those_of_iso_8601() {

@@ -24,6 +24,8 @@ use crate::message::{ClientAnswer, ClientRequest, Correlation, Failure, Message,
 static SETTINGS: ShareSettings = ShareSettings {
     lock_duration_ms: 1500,
     delivery_count_limit: 5,
+    backoff_ms: 0,
+    backoff_ms_max: 0,
     locks_max: 200,
     is_renewal_enabled: false,
     is_read_committed: false,

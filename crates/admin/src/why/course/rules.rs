@@ -122,7 +122,9 @@ impl Course {
         }
         let guess = match (wait.restarts, wait.recommits) {
             (1.., _) => "Its members start, get no further, and go: their logs say what they fail at.",
-            _ if self.is_share => "Its members hold that record, release it, or have stopped to fetch.",
+            _ if self.is_share => {
+                "Its members hold that record, release it, or have stopped to fetch. With `ottla.share.retry.backoff.ms`, a released record may be waiting for its next delivery."
+            }
             (_, 1..) => "Its program runs, and tries a record again and again, or has paused the partition.",
             _ => "Its program hangs or is busy at a record, has paused the partition, or does not commit.",
         };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use ottla_cluster::share::settings::ShareSettings;
@@ -17,7 +17,7 @@ use ottla_protocol::generated::share_fetch::{
 use ottla_protocol::wire::{Message as _, Records, Str};
 use ottla_storage::log::LogSlice;
 use ottla_transport::server::Reply;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use crate::admission::quotas::Meter;
 use crate::api::leaders::CurrentLeaders;
@@ -54,6 +54,8 @@ struct ShareFetch {
     deadline: Instant,
     /// Whether the latest pass has found records missing that are in the bucket.
     awaits_bucket: AtomicBool,
+    /// The time from the latest pass until a delayed record is due; `u64::MAX` if there is none.
+    due_in_ms: AtomicU64,
 }
 
 /// A partition of the session, and this broker's replica of it.
@@ -162,6 +164,7 @@ fn handle(
         max_bytes,
         deadline,
         awaits_bucket: AtomicBool::new(false),
+        due_in_ms: AtomicU64::new(u64::MAX),
     };
     Ok((fetch, acknowledged))
 }
@@ -224,8 +227,10 @@ impl ShareFetch {
                 }
             }
             drop(parts);
+            let due_in = Duration::from_millis(self.due_in_ms.swap(u64::MAX, Ordering::Relaxed));
+            let wait = deadline.saturating_duration_since(Instant::now()).min(due_in);
             // At the deadline there is one more attempt.
-            timeout_at(deadline, waiter.woken()).await.ok();
+            timeout(wait, waiter.woken()).await.ok();
             // A long run of aborted records wakes it at once, again and again.
             tokio::task::coop::consume_budget().await;
         }
@@ -275,6 +280,7 @@ impl ShareFetch {
             limits: ReadLimits { max_bytes: max_bytes.min(SHARE_READ_BYTES_MAX), at_least_one_batch: true },
             waiter,
             awaits_bucket: &self.awaits_bucket,
+            due_in_ms: &self.due_in_ms,
         }
     }
 

@@ -1,5 +1,7 @@
 //! Share consumers at one broker: locks, sessions, restarts, transactions, dead letters and rights.
 
+use std::time::Duration;
+
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::delete_share_group_state::{
@@ -175,6 +177,33 @@ async fn locks_expire() {
     assert_eq!(slow.fetch(10).await, [(0..2, 1)]);
     assert_eq!(other.fetch(10).await, [(0..2, 2)]);
     assert_eq!(slow.acknowledge(0..2, &[RENEW]).await, ErrorCode::InvalidRecordState);
+    queue.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_released_record_waits_for_the_groups_present_backoff_and_then_wakes_a_fetch() {
+    const BACKOFF: &str = "ottla.share.retry.backoff.ms";
+    let queue = Queue::start(0, &[("ottla.share.retry.backoff.max.ms", "3600000")]).await;
+    let (mut first, mut second) = (queue.consumer("first").await, queue.consumer("second").await);
+    queue.produce(batch(1)).await;
+    assert_eq!(first.fetch(10).await, [(0..1, 1)]);
+    queue.broker.configure_resource(32, GROUP, BACKOFF, "3600000").await;
+    assert_eq!(first.acknowledge(0..1, &[RELEASE]).await, ErrorCode::None);
+    queue.produce(batch(1)).await;
+    assert_eq!(second.fetch(10).await, [(1..2, 1)]);
+    assert_eq!(second.acknowledge(1..2, &[ACCEPT]).await, ErrorCode::None);
+    queue.broker.configure_resource(32, GROUP, BACKOFF, "50").await;
+    assert_eq!(first.fetch(10).await, [(0..1, 2)]);
+
+    // This fetch waits from before the release, and never reaches its deadline.
+    let request = second.request(10, i32::MAX);
+    let release = async {
+        first.gets_nothing().await;
+        assert_eq!(first.acknowledge(0..1, &[RELEASE]).await, ErrorCode::None);
+    };
+    let fetched = tokio::time::timeout(Duration::from_secs(20), second.send(&request));
+    let data = tokio::join!(fetched, release).0.expect("the fetch is woken").unwrap();
+    assert_eq!(acquired(&data), [(0..1, 3)]);
     queue.broker.stop().await;
 }
 

@@ -7,6 +7,7 @@ use super::super::Type::{Boolean, Int, List, Long, Text};
 use super::reasons::{NO_OFFLOAD, NO_WARMUP, ONE_TASK_ASSIGNOR};
 use super::same;
 use crate::config::Key;
+use crate::features::SHARE_BACKOFF_LEVEL;
 
 /// The keys, sorted by name.
 pub(super) const GROUP: &[Key] = &[
@@ -55,6 +56,24 @@ pub(super) const GROUP: &[Key] = &[
         DeadLetterTopic,
         Honoured("The topic that gets a dead letter for each record that a share group rejects or gives up. Empty for none."),
     ),
+    Key::new(
+        "ottla.share.retry.backoff.max.ms",
+        Int,
+        Some("60000"),
+        Group,
+        AtLeast(0),
+        Honoured("The longest delay of a record that a share consumer has released. It must be at least ottla.share.retry.backoff.ms."),
+    )
+    .since(SHARE_BACKOFF_LEVEL),
+    Key::new(
+        "ottla.share.retry.backoff.ms",
+        Int,
+        Some("0"),
+        Group,
+        AtLeast(0),
+        Honoured("How long a record that a share consumer has released waits for its second delivery. The delay doubles with each further delivery. 0 for none."),
+    )
+    .since(SHARE_BACKOFF_LEVEL),
     Key::new("share.assignment.interval.ms", Int, Some("1000"), Group, AtLeast(0), Honoured("Minimum time between two target assignments."))
         .synonyms(&[same("group.share.assignment.interval.ms")]),
     Key::new("share.assignor.offload.enable", Boolean, Some("true"), Group, Any, NO_OFFLOAD).synonyms(&[same("group.share.assignor.offload.enable")]),

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::config::DELETION_PROTECTION;
-use crate::features::SCHEMAS_LEVEL;
+use crate::features::{SCHEMAS_LEVEL, SHARE_BACKOFF_LEVEL};
 
 fn at_level(feature_level: i16) -> Script {
     let mut script = Script::with_brokers(1, &[]);
@@ -55,6 +55,20 @@ fn while_a_node_may_not_know_a_key_it_is_refused_and_its_default_not_stored() {
         b [0: 1 of 1 isr 1 epoch 0]
         Topic("b") {{"segment.ms": "5"}}"#
     ));
+}
+
+#[test]
+fn a_share_group_gets_a_backoff_only_when_all_leaders_know_it() {
+    let set = |level, ms| {
+        let mut s = at_level(level);
+        s.alter(32, "g", &[("ottla.share.retry.backoff.ms", 0, Some(ms))]);
+        s
+    };
+    set(SHARE_BACKOFF_LEVEL, "1000").check("32 'g' NONE");
+    set(SHARE_BACKOFF_LEVEL - 1, "0").check("32 'g' NONE");
+    set(SHARE_BACKOFF_LEVEL - 1, "1000").check(
+        "32 'g' INVALID_CONFIG: ottla.share.retry.backoff.ms needs ottla.version 10: upgrade all nodes, then run `ottla cluster upgrade`.",
+    );
 }
 
 fn check_policy_refused(s: &mut Script, count: usize) {

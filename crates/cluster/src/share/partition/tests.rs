@@ -8,6 +8,10 @@ fn settings() -> ShareSettings {
     ShareSettings { locks_max: 20, lock_duration_ms: 100, ..ShareSettings::resolve(&Layers::default()) }
 }
 
+fn with_backoff() -> ShareSettings {
+    ShareSettings { backoff_ms: 10, backoff_ms_max: 30, ..settings() }
+}
+
 fn fresh() -> ShareState {
     ShareState { state_epoch: 1, start_offset: 0, delivery_complete_count: 0, batches: Vec::new() }
 }
@@ -24,6 +28,7 @@ fn fetch(
     settings: &ShareSettings,
     now_ms: i64,
 ) -> Vec<Delivery> {
+    partition.end_delays(settings, now_ms);
     let Some(from) = partition.next_offset(settings, true) else { return Vec::new() };
     let batches = log.iter().filter(|batch| batch.offsets.end > from).cloned();
     partition.acquire(demand, from, batches, settings, now_ms)
@@ -70,6 +75,7 @@ fn check(log: &str, settings: &ShareSettings, script: &str) {
                 now_ms = words.subject.parse().unwrap();
                 partition.expire(settings, now_ms);
             }
+            "due" => lines.extend(partition.next_due_ms(settings).map(|ms| ms.to_string())),
             "log-start" => partition.skip_to(words.subject.parse().unwrap()),
             "reload" => partition = SharePartition::new(&partition.state(), settings),
             "archive" => {
@@ -237,12 +243,92 @@ fn the_start_waits_for_dead_letters_also_with_a_new_leader() {
     check("0..4", &ShareSettings { dead_letter_topic, delivery_count_limit: 2, ..settings() }, script);
 }
 
+#[test]
+fn a_released_record_waits_longer_each_time_but_not_after_its_last_delivery() {
+    let script = "
+        > fetch a
+        0..1 #1
+        > ack a release=0..1
+        > ack a accept=0..1
+        NotLocked(0)
+        > at 9
+        > fetch a
+        > at 10
+        > fetch a
+        0..1 #2
+        > at 15
+        > ack a release=0..1
+        > due
+        35
+        > at 35
+        > fetch b
+        0..1 #3
+        > ack b release=0..1
+        > due
+        65
+        > at 65
+        > fetch a
+        0..1 #4
+        > ack a release=0..1
+        > due
+        > archive
+        0..1 #4 DeliveryLimit";
+    let dead_letter_topic = Some("dlq.t".to_owned());
+    check("0..1", &ShareSettings { dead_letter_topic, delivery_count_limit: 4, ..with_backoff() }, script);
+}
+
+#[test]
+fn other_records_pass_a_delayed_one_up_to_the_limit_of_locks() {
+    let script = "
+        > fetch a max=1
+        0..5 #1
+        > ack a release=0..1 accept=1..5
+        > fetch a
+        5..20 #1
+        > at 5
+        > ack a release=5..6 accept=6..20
+        > fetch a
+        > due
+        10
+        > at 10
+        > fetch a
+        0..1 #2
+        > ack a accept=0..1
+        > fetch a
+        20..25 #1
+        > log-start 6
+        > due
+        > fetch a
+        25..30 #1";
+    check("0..5 5..20 20..25 25..30", &with_backoff(), script);
+}
+
+#[test]
+fn there_is_no_delay_after_an_expired_lock_a_closed_session_or_a_change_of_leader() {
+    let script = "
+        > fetch a
+        0..1 #1
+        > at 100
+        > fetch b
+        0..1 #2
+        > leave b
+        > fetch a
+        0..1 #3
+        > ack a release=0..1
+        > leave a
+        > fetch b
+        > reload
+        > fetch b
+        0..1 #4";
+    check("0..1", &with_backoff(), script);
+}
+
 /// Members fetch, acknowledge, stall and leave, while writes are lost and leaders change.
-fn run_schedule(seed: u64) {
+fn run_schedule(seed: u64, settings: ShareSettings) {
     let mut rng = Rng::new(seed);
     let mut below = |end: i64| rng.below(end.unsigned_abs()) as i64;
     let settings =
-        ShareSettings { delivery_count_limit: 4, dead_letter_topic: Some("dlq.t".to_owned()), ..settings() };
+        ShareSettings { delivery_count_limit: 4, dead_letter_topic: Some("dlq.t".to_owned()), ..settings };
     let (mut log, mut end) = (Vec::new(), 0);
     for _ in 0..40 {
         let start = end + if below(6) == 0 { below(30) } else { 0 };
@@ -257,6 +343,8 @@ fn run_schedule(seed: u64) {
     // What members believe: who has which record until when, what they have finished, and of what they were told that it is stored.
     let mut locks = BTreeMap::<i64, (&Str, i64)>::new();
     let (mut unconfirmed, mut confirmed, mut handled) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    // Under this leader: how often each record was delivered, and when those that were released are due.
+    let (mut counts, mut due_ms) = (BTreeMap::new(), BTreeMap::new());
     const FAULTY_STEPS: i32 = 600;
     for step in 0..FAULTY_STEPS + 2000 {
         let (member, is_faulty) = (&members[below(3) as usize], step < FAULTY_STEPS);
@@ -270,6 +358,11 @@ fn run_schedule(seed: u64) {
                     deliveries.iter().all(|it| it.delivery_count <= settings.delivery_count_limit),
                     "seed {seed}"
                 );
+                for it in &deliveries {
+                    counts.extend(it.offsets.clone().map(|offset| (offset, it.delivery_count)));
+                }
+                let is_any_due = due_ms.values().any(|ms| *ms <= now_ms);
+                assert!(!is_any_due || !deliveries.is_empty(), "seed {seed}: a record is late");
                 let offsets: Vec<i64> = deliveries.into_iter().flat_map(|it| it.offsets).collect();
                 assert!(!demand.is_strict || offsets.len() as i64 <= demand.records_max, "seed {seed}");
                 for offset in offsets {
@@ -278,6 +371,7 @@ fn run_schedule(seed: u64) {
                         !confirmed.contains(&offset) && !unconfirmed.contains(&offset),
                         "seed {seed}: {offset} again"
                     );
+                    assert!(due_ms.remove(&offset) <= Some(now_ms), "seed {seed}: {offset} is early");
                     let other = locks.insert(offset, (member, now_ms + settings.lock_duration_ms));
                     assert_eq!(other, None, "seed {seed}: {offset} has two owners");
                 }
@@ -291,6 +385,9 @@ fn run_schedule(seed: u64) {
                     let kinds = [Accept, Accept, Reject, Release, Release, Renew];
                     let Some(&kind) = kinds.get(below(8) as usize) else { continue };
                     all.push(Acknowledgement { offsets: offset..offset + 1, kind });
+                    if kind == Release && counts[&offset] < settings.delivery_count_limit {
+                        due_ms.insert(offset, now_ms + settings.delay_ms(counts[&offset]));
+                    }
                     locks.remove(&offset);
                     locks.extend(
                         (kind == Renew).then_some((offset, (member, now_ms + settings.lock_duration_ms))),
@@ -324,6 +421,7 @@ fn run_schedule(seed: u64) {
                 }
                 partition = SharePartition::new(&stored, &settings);
                 locks.clear();
+                due_ms.clear();
                 unconfirmed.clear();
             }
         }
@@ -334,7 +432,12 @@ fn run_schedule(seed: u64) {
 
 #[test]
 fn no_record_has_two_owners_comes_again_after_its_acknowledgement_or_is_lost() {
-    (0..300).for_each(run_schedule);
+    (0..300).for_each(|seed| run_schedule(seed, settings()));
+}
+
+#[test]
+fn no_delayed_record_is_early_late_or_lost() {
+    (0..100).for_each(|seed| run_schedule(seed, with_backoff()));
 }
 
 #[test]
