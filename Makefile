@@ -145,11 +145,12 @@ gen: tools ## write generated code and reference from protocol-spec, the copies 
 	page=$$(cargo run --locked --quiet -p ottla-broker -- print-metrics-docs); printf '%s\n' "$$page" > docs/metrics.md
 	scripts/manifests
 
-# Of the load program, only what its loops use is optimized.
+# Of the load program, only what its loops use is optimized. The clients' generic code is compiled with the program itself.
 bench: tools ## measure the programs of `make dist` beside Kafka and the limits of this machine, for docs/benchmarks.md and README.md
 	$(SETUP) librdkafka openssl python java franz seaweedfs
 	programs=$${OTTLA_BIN:-$$(scripts/static)}; OTTLA_BIN=$$programs cargo bench --locked --profile quick \
-		--config=profile.quick.package.ottla-integration-tests.opt-level=1 --config=profile.quick.package.ottla-{cluster,storage,process}.opt-level=0 \
+		--config=profile.quick.package.{ottla-{integration-tests,client-sdk},rdkafka{,-sys},futures-{core,util},tracing{,-core}}.opt-level=2 \
+		--config=profile.quick.package.ottla-{cluster,storage,process}.opt-level=0 \
 		-p ottla-integration-tests --features clients --bench figures -- $(ARGS)
 
 fuzz: tools ## fuzz every decoder and parser for FUZZ_SECONDS each (default 60; needs a nightly compiler)

@@ -44,6 +44,47 @@ impl ProducerContext for Failures {
     }
 }
 
+/// An idempotent producer of librdkafka for one topic.
+pub struct Writer<'a> {
+    producer: BaseProducer<Failures>,
+    topic: &'a str,
+}
+
+impl<'a> Writer<'a> {
+    pub fn connect(bootstrap: &str, topic: &'a str, settings: &[(&str, &str)]) -> Self {
+        let mut config = ClientConfig::new();
+        config.set("bootstrap.servers", bootstrap).set("enable.idempotence", "true");
+        // This saves a callback for each record.
+        config.set("delivery.report.only.error", "true");
+        for (key, value) in settings {
+            config.set(*key, *value);
+        }
+        let producer: BaseProducer<Failures> =
+            config.create_with_context(Failures::default()).expect("a producer");
+        producer.client().fetch_metadata(Some(topic), PATIENCE).expect("metadata");
+        Writer { producer, topic }
+    }
+
+    /// Waits while the queue is full.
+    pub fn send(&self, partition: Option<i32>, value: &[u8]) {
+        let record = || BaseRecord { partition, ..BaseRecord::<(), [u8]>::to(self.topic).payload(value) };
+        while let Err((error, _)) = self.producer.send(record()) {
+            assert_eq!(error, KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull));
+            self.producer.poll(Duration::ZERO);
+            let_pass(Duration::from_millis(5));
+        }
+    }
+
+    /// Waits until all records are acknowledged. The crate's own flush looks only every 100 ms.
+    pub fn flush(&self) {
+        repeat_until(PATIENCE, "all acknowledgements", || {
+            self.producer.poll(Duration::ZERO);
+            (self.producer.in_flight_count() == 0).then_some(())
+        });
+        assert_eq!(self.producer.context().0.load(Ordering::Relaxed), 0, "no record failed");
+    }
+}
+
 /// Produces as fast as possible for this long, idempotent. Returns the bytes, and the seconds until all were
 /// acknowledged.
 pub fn flood(side: &Side, topic: &str, length: Duration) -> [f64; 2] {
@@ -74,44 +115,20 @@ fn produce(
     settings: &[(&str, &str)],
     bytes_per_s: f64,
 ) -> [f64; 2] {
-    let topic: &str = &side.topic(topic);
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", side.address.to_string()).set("enable.idempotence", "true");
-    // This leaves the work for each record to librdkafka, which is optimized in every profile.
-    config.set("delivery.report.only.error", "true");
-    for (key, value) in settings {
-        config.set(*key, *value);
-    }
-    let producer: BaseProducer<Failures> =
-        config.create_with_context(Failures::default()).expect("a producer");
-    let send = || {
-        while let Err((error, _)) = producer.send(BaseRecord::<(), [u8]>::to(topic).payload(value)) {
-            assert_eq!(error, KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull));
-            producer.poll(Duration::ZERO);
-            let_pass(Duration::from_millis(5));
-        }
-    };
-    // The crate's flush looks only every 100 ms.
-    let flush = || {
-        repeat_until(PATIENCE, "all acknowledgements", || {
-            producer.poll(Duration::ZERO);
-            (producer.in_flight_count() == 0).then_some(())
-        });
-    };
+    let topic = side.topic(topic);
+    let writer = Writer::connect(&side.address.to_string(), &topic, settings);
     // The first record waits for the connection and the producer id.
-    producer.client().fetch_metadata(Some(topic), PATIENCE).expect("metadata");
-    send();
-    flush();
+    writer.send(None, value);
+    writer.flush();
     let (began, mut count) = (Instant::now(), 0);
     while began.elapsed() < length {
-        (0..STEP).for_each(|_| send());
+        (0..STEP).for_each(|_| writer.send(None, value));
         count += STEP;
         let due = Duration::from_secs_f64((count * value.len()) as f64 / bytes_per_s);
         if let Some(ahead) = due.checked_sub(began.elapsed()) {
             let_pass(ahead);
         }
     }
-    flush();
-    assert_eq!(producer.context().0.load(Ordering::Relaxed), 0, "no record failed");
+    writer.flush();
     [(count * value.len()) as f64, began.elapsed().as_secs_f64()]
 }

@@ -55,8 +55,10 @@ use crate::report::Report;
 /// Its name, the nodes of the Kafka that it shares with its neighbours, and what measures it.
 type Part = (&'static str, usize, fn(&Options, &mut Report));
 
+/// It has a table of its own, which it also writes when it runs alone.
+const CLIENTS_PART: &str = "sdk";
 /// The parts that have rows in the page.
-const PAGE_PARTS: [Part; 24] = [
+const PAGE_PARTS: [Part; 25] = [
     ("produce", 1, produce::figures),
     ("sustained", 1, produce::sustained),
     ("partitions", 1, partitions::figures),
@@ -79,12 +81,12 @@ const PAGE_PARTS: [Part; 24] = [
     ("registry-lookups", 0, registry::lookups),
     ("registry-load", 0, registry::loading),
     ("registry-validation", 0, registry::validation),
+    (CLIENTS_PART, 0, sdk::figures),
     ("metadata", 0, metadata::figures),
     ("scale", 0, scale::figures),
 ];
 /// These only run when they are named, and only print.
-const OTHER_PARTS: [Part; 3] =
-    [("cluster-failover", 0, failover::figures), ("sdk", 0, sdk::figures), ("proxy", 0, proxy::figures)];
+const OTHER_PARTS: [Part; 2] = [("cluster-failover", 0, failover::figures), ("proxy", 0, proxy::figures)];
 /// What `--tune` runs unless parts are named.
 const TUNED_PARTS: [&str; 7] =
     ["produce", "partitions", "cluster-cost", "cluster-steady", "process", "recovery", "scale"];
@@ -153,11 +155,11 @@ impl Options {
         if let Some(program) = baseline.as_ref().map(|directory| directory.join("ottla-broker")) {
             ensure!(program.exists(), "--baseline: {} is missing", program.display());
         }
-        let is_whole = parts.is_empty() && !quick && !tune;
+        let fills_tables = (parts.is_empty() || is_only_clients(&parts)) && !quick && !tune;
         if parts.is_empty() {
             parts.extend(PAGE_PARTS.into_iter().filter(|part| !tune || TUNED_PARTS.contains(&part.0)));
         }
-        if page.is_none() && is_whole {
+        if page.is_none() && fills_tables {
             page = Some(clients::root().join("docs/benchmarks.md"));
             readme.get_or_insert_with(|| clients::root().join("README.md"));
         }
@@ -178,7 +180,8 @@ impl Options {
 
     /// Where the figures for this page are saved. A run with other sizes has another file.
     fn saved_run(&self) -> Option<PathBuf> {
-        let run = format!("{:?}", (self.page.as_ref()?, self.quick, self.tune, self.partitions));
+        let page = self.page.as_ref().filter(|_| !is_only_clients(&self.parts))?;
+        let run = format!("{:?}", (page, self.quick, self.tune, self.partitions));
         Some(
             work_directory()
                 .with_file_name(format!("bench-{:08x}.json", crc_fast::crc32_iscsi(run.as_bytes()))),
@@ -188,6 +191,10 @@ impl Options {
     /// The files to write, with their new text.
     fn outputs(&self, report: &Report) -> Result<Vec<(PathBuf, String)>> {
         let Some(path) = &self.page else { return Ok(Vec::new()) };
+        if is_only_clients(&self.parts) {
+            let file = (path.clone(), page::clients(path, report)?);
+            return Ok(if report.has_finished(CLIENTS_PART) { vec![file] } else { Vec::new() });
+        }
         let mut files = vec![
             (path.clone(), page::page(path, report, &PAGE_PARTS.map(|part| part.0))?),
             (path.with_extension("svg"), page::chart(report)),
@@ -207,6 +214,10 @@ impl Options {
     fn time(&self, ms: u64) -> Duration {
         Duration::from_millis(self.scaled(if self.tune { ms / 2 } else { ms }))
     }
+}
+
+fn is_only_clients(parts: &[Part]) -> bool {
+    matches!(parts, [(CLIENTS_PART, ..)])
 }
 
 fn median(mut values: Vec<f64>) -> f64 {

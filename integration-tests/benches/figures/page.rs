@@ -11,6 +11,7 @@ use crate::{chart, headlines};
 /// The ends of the tables' first lines, by which they are found.
 const COMPARED: &str = "| Ottla | Kafka | ratio | part |";
 const OTHERS: &str = "| Ottla | compared with | part |";
+const CLIENTS: &str = "| `ottla-client-sdk` | rust-rdkafka | franz-go |";
 const HEADLINES: &str = "| Ottla | Kafka 4.4 | ratio |";
 
 /// The page with the figures of this run, which should have had these parts.
@@ -24,10 +25,8 @@ pub fn page(path: &Path, report: &Report, parts: &[&str]) -> Result<String> {
     if !report.resumed.is_empty() {
         run.push(format!("The run was resumed with the same broker for `{}`.", report.resumed.join("`, `")));
     }
-    for (key, value) in [("Machine: ", format!("{}.", report.machine)), ("Last run: ", run.join(" "))] {
-        let line = lines.iter_mut().find(|line| line.starts_with(key));
-        *line.with_context(|| format!("no line of the page begins with '{key}'"))? = format!("{key}{value}");
-    }
+    replace_line(&mut lines, "Machine: ", &format!("{}.", report.machine))?;
+    replace_line(&mut lines, "Last run: ", &run.join(" "))?;
     let compared = report.compared.iter().map(|row| {
         format!(
             "| {} | {} | {} | {} | `{}` |",
@@ -44,6 +43,14 @@ pub fn page(path: &Path, report: &Report, parts: &[&str]) -> Result<String> {
         .iter()
         .map(|[name, own, other, part]| format!("| {name} | {own} | {other} | `{part}` |"));
     replace_table(&mut lines, "measurement", OTHERS, others)?;
+    replace_clients(&mut lines, report)?;
+    Ok(lines.join("\n") + "\n")
+}
+
+/// The page with this run's table of clients, and all else as it is.
+pub fn clients(path: &Path, report: &Report) -> Result<String> {
+    let mut lines = read(path)?;
+    replace_clients(&mut lines, report)?;
     Ok(lines.join("\n") + "\n")
 }
 
@@ -65,6 +72,18 @@ pub fn readme(path: &Path, report: &Report) -> Result<String> {
 fn read(path: &Path) -> Result<Vec<String>> {
     let text = fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
     Ok(text.lines().map(str::to_owned).collect())
+}
+
+fn replace_clients(lines: &mut Vec<String>, report: &Report) -> Result<()> {
+    replace_line(lines, "Last run of the clients: ", &format!("{}, on {}.", report.date, report.machine))?;
+    let rows = report.clients.iter().map(|[cells @ .., _part]| format!("| {} |", cells.join(" | ")));
+    replace_table(lines, "load", CLIENTS, rows)
+}
+
+fn replace_line(lines: &mut [String], key: &str, value: &str) -> Result<()> {
+    let line = lines.iter_mut().find(|line| line.starts_with(key));
+    *line.with_context(|| format!("no line of the page begins with '{key}'"))? = format!("{key}{value}");
+    Ok(())
 }
 
 fn replace_table(

@@ -75,6 +75,8 @@ pub struct Report {
     pub compared: Vec<Compared>,
     /// Name, Ottla, what it is compared with, and part.
     pub others: Vec<[String; 4]>,
+    /// Name, the client crate, rust-rdkafka, franz-go, and part.
+    pub clients: Vec<[String; 5]>,
     /// The parts that have ended without a failure.
     pub finished: Vec<String>,
     /// The parts that `--resume` has run.
@@ -103,6 +105,7 @@ impl Report {
             self.program,
             compared,
             self.others,
+            self.clients,
             self.finished,
             self.resumed
         ]);
@@ -112,8 +115,8 @@ impl Report {
     /// Fails unless the saved run is of this machine and this broker.
     pub fn load(path: &Path) -> Result<Report> {
         let text = fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
-        let (machine, date, program, compared, others, finished, resumed): (_, _, _, Vec<_>, _, _, _) =
-            serde_json::from_str(&text)?;
+        let (machine, date, program, compared, others, clients, finished, resumed) =
+            serde_json::from_str::<(_, _, _, Vec<_>, _, _, _, _)>(&text)?;
         let row = |(part, name, ottla, kafka, ratio, waiting)| Compared {
             part,
             name,
@@ -123,8 +126,17 @@ impl Report {
             waiting,
         };
         let compared = compared.into_iter().map(row).collect();
-        let saved =
-            Report { machine, date, program, compared, others, finished, resumed, part: String::new() };
+        let saved = Report {
+            machine,
+            date,
+            program,
+            compared,
+            others,
+            clients,
+            finished,
+            resumed,
+            part: String::new(),
+        };
         let now = Report::new()?;
         ensure!(saved.machine == now.machine, "the last run was on another machine");
         ensure!(saved.program == now.program, "the last run measured another ottla-broker");
@@ -140,6 +152,7 @@ impl Report {
         println!("{part}");
         self.compared.retain(|row| row.part != part);
         self.others.retain(|[.., of]| of != part);
+        self.clients.retain(|[.., of]| of != part);
         part.clone_into(&mut self.part);
     }
 
@@ -187,6 +200,14 @@ impl Report {
         if let [own, baseline] = builds {
             print_baseline(name, own, baseline, Better::Lower);
         }
+    }
+
+    /// Adds a row to the table of clients, with a sample for each of its first columns.
+    pub fn beside_clients(&mut self, name: &str, clients: &[Sample]) {
+        let [own, rdkafka, franz] =
+            [0, 1, 2].map(|column| clients.get(column).map_or("-".to_owned(), Sample::to_string));
+        println!("  {name}: {own} | rust-rdkafka {rdkafka} | franz-go {franz}");
+        self.clients.push([name.to_owned(), own, rdkafka, franz, self.part.clone()]);
     }
 
     pub fn find(&self, name: &str) -> Option<&Compared> {

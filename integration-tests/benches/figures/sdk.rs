@@ -1,182 +1,91 @@
-//! Compares the client crate with librdkafka on the same release broker: throughput, and the client's CPU time per GB.
-//! Each round measures both, in alternating order. The median over the rounds is reported.
+//! The client crate beside rust-rdkafka and franz-go, on one broker and with equal settings: records a second, and the client's CPU.
+//!
+//! Each client handles one record before it is timed, so that connecting does not count.
 
-use std::time::{Duration, Instant};
+mod franz;
+mod librdkafka;
+mod own;
+mod work;
 
-use ottla_client_sdk::{Client, Compression, Position, Record};
-use ottla_integration_tests::Broker;
-use rdkafka::config::ClientConfig;
-use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::message::Message;
-use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
-use rdkafka::{Offset, TopicPartitionList};
+use ottla_client_sdk::{Isolation, NewTopic, Position, TopicPartition};
+use ottla_integration_tests::{Broker, sdk};
 
+use self::work::{Cost, Work};
+use crate::Options;
 use crate::report::Report;
-use crate::{Options, median};
+use crate::sample::Sample;
+use crate::turns::sync_disk;
 
-const MEGABYTES: u64 = 200;
-const ROUNDS: usize = 3;
+/// The name of a size of values, its bytes, and the records of a turn.
+const SIZES: [(&str, usize, u64); 2] = [("100 B", 100, 1_500_000), ("1 KiB", 1024, 250_000)];
 
-/// Wall-clock and CPU seconds of this process.
-struct Cost {
-    wall: f64,
-    cpu: f64,
-}
+/// One for each client, in the order of the table's columns.
+type Clients = [fn(Work<'_>) -> Cost; 3];
 
-fn cpu_seconds() -> f64 {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
-    time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
-}
+const PRODUCERS: Clients = [own::produce, librdkafka::produce, franz::produce];
+const CONSUMERS: Clients = [own::consume, librdkafka::consume, franz::consume];
+/// All consumers read the batches of this producer.
+const READ_PRODUCER: usize = 1;
 
-fn measured(work: impl FnOnce()) -> Cost {
-    let (began, cpu) = (Instant::now(), cpu_seconds());
-    work();
-    Cost { wall: began.elapsed().as_secs_f64(), cpu: cpu_seconds() - cpu }
-}
-
-#[derive(Clone, Copy)]
-struct Load {
-    record_bytes: usize,
-    lz4: bool,
-    records: usize,
-}
-
-/// Text-like values that can be compressed to about half.
-fn pool() -> Vec<u8> {
-    let mut state = 0x2545_f491_4f6c_dd1d_u64;
-    let words = ["broker", "offset", "partition", "leader", "epoch", "record", "batch", "topic"];
-    let mut text = Vec::new();
-    while text.len() < 4 << 20 {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        text.extend_from_slice(words[(state % 8) as usize].as_bytes());
-        text.extend_from_slice(format!("={:x} ", state >> 40).as_bytes());
-    }
-    text
-}
-
-fn value(pool: &[u8], load: Load, index: usize) -> &[u8] {
-    let from = index * 61 % (pool.len() - load.record_bytes);
-    &pool[from..from + load.record_bytes]
-}
-
-fn sdk_produce(client: &Client, runtime: &tokio::runtime::Runtime, topic: &str, load: Load, pool: &[u8]) {
-    runtime.block_on(async {
-        let compression = if load.lz4 { Compression::Lz4 } else { Compression::None };
-        let producer = client.producer().compression(compression).start().await.expect("a producer");
-        let mut last = None;
-        for index in 0..load.records {
-            let record = Record::to(topic).partition(0).value(value(pool, load, index));
-            last = Some(producer.send(record).await.expect("queued"));
-        }
-        producer.flush().await;
-        let receipt = last.expect("some were sent").await.expect("written");
-        assert_eq!(receipt.offset, i64::try_from(load.records).ok().map(|count| count - 1));
-        producer.close().await.expect("closed");
-    });
-}
-
-fn rd_produce(broker: &Broker, topic: &str, load: Load, pool: &[u8]) {
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", broker.bootstrap()).set("enable.idempotence", "true");
-    config.set("compression.type", if load.lz4 { "lz4" } else { "none" });
-    let producer: ThreadedProducer<DefaultProducerContext> = config.create().expect("settings");
-    for index in 0..load.records {
-        let mut record = BaseRecord::<(), [u8]>::to(topic).partition(0).payload(value(pool, load, index));
-        while let Err((error, back)) = producer.send(record) {
-            assert!(matches!(error, KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull)), "{error}");
-            // librdkafka's own thread handles the acknowledgements. This one has to wait.
-            ottla_integration_tests::wait::let_pass(Duration::from_millis(1));
-            record = back;
-        }
-    }
-    producer.flush(Duration::from_secs(300)).expect("written");
-}
-
-fn sdk_consume(client: &Client, runtime: &tokio::runtime::Runtime, topic: &str, load: Load) {
-    runtime.block_on(async {
-        let mut consumer = client.consumer().start().expect("a consumer");
-        consumer.assign_topic(topic, Position::Beginning).await.expect("the topic");
-        let mut bytes = 0;
-        for _ in 0..load.records {
-            bytes += consumer.recv().await.expect("a record").value().map_or(0, <[u8]>::len);
-        }
-        assert_eq!(bytes, load.records * load.record_bytes);
-        consumer.close().await;
-    });
-}
-
-fn rd_consume(broker: &Broker, topic: &str, load: Load) {
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", broker.bootstrap()).set("group.id", "unused");
-    config.set("enable.auto.commit", "false").set("check.crcs", "true");
-    let consumer: BaseConsumer = config.create().expect("settings");
-    let mut assignment = TopicPartitionList::new();
-    assignment.add_partition_offset(topic, 0, Offset::Offset(0)).expect("valid");
-    consumer.assign(&assignment).expect("assigned");
-    let (mut bytes, mut count) = (0, 0);
-    while count < load.records {
-        if let Some(message) = consumer.poll(Duration::from_secs(1)) {
-            bytes += message.expect("a record").payload().map_or(0, <[u8]>::len);
-            count += 1;
-        }
-    }
-    assert_eq!(bytes, load.records * load.record_bytes);
-}
-
-/// The costs in each round, the client crate first.
-type Rounds = [Vec<Cost>; 2];
-
-/// Measures the client crate.
-pub fn figures(options: &Options, _: &mut Report) {
-    let broker = Broker::start_default();
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let client = runtime.block_on(Client::connect(&broker.bootstrap())).expect("a broker");
-    let pool = pool();
-    let megabytes = usize::try_from(options.scaled(MEGABYTES)).expect("it is small");
-    for (record_bytes, lz4) in [(100, false), (1024, false), (100, true), (1024, true)] {
-        let load = Load { record_bytes, lz4, records: megabytes * 1_000_000 / record_bytes };
-        let (produced, consumed) = measure(&broker, &runtime, &client, load, &pool);
-        let gigabytes = (load.records * record_bytes) as f64 / 1e9;
-        for (name, costs) in [("produce", produced), ("consume", consumed)] {
-            let rates =
-                [0, 1].map(|who| gigabytes * 1e3 / median(costs[who].iter().map(|cost| cost.wall).collect()));
-            let cpu = [0, 1].map(|who| median(costs[who].iter().map(|cost| cost.cpu).collect()) / gigabytes);
-            let codec = if lz4 { "lz4" } else { "none" };
-            println!(
-                "  {name}, {record_bytes} B, {codec}: {:.0} MB/s and {:.2} CPU s/GB; librdkafka {:.0} and {:.2}",
-                rates[0], cpu[0], rates[1], cpu[1]
-            );
+pub fn figures(options: &Options, report: &mut Report) {
+    let broker = Broker::start_with(&[
+        ("group.initial.rebalance.delay.ms", "0"),
+        ("log.segment.delete.delay.ms", "0"),
+    ]);
+    let (bootstrap, text) = (&broker.bootstrap(), &work::text());
+    for codec in ["none", "lz4"] {
+        for (size, value_bytes, records) in SIZES {
+            let (topic, records) = (&format!("{codec}-{value_bytes}"), options.scaled(records) as usize);
+            let work = Work { bootstrap, topic, codec, records, value_bytes, text };
+            let (produced, consumed): (Vec<_>, Vec<_>) =
+                (0..options.turns()).map(|turn| take_turns(work, turn)).unzip();
+            let load = if codec == "none" { size.to_owned() } else { format!("{size} with {codec}") };
+            add_rows(report, &format!("producing {load}"), records, &produced);
+            add_rows(report, &format!("consuming {load}"), records, &consumed);
         }
     }
 }
 
-fn measure(
-    broker: &Broker,
-    runtime: &tokio::runtime::Runtime,
-    client: &Client,
-    load: Load,
-    pool: &[u8],
-) -> (Rounds, Rounds) {
-    let (mut produced, mut consumed) = (Rounds::default(), Rounds::default());
-    for round in 0..ROUNDS {
-        for turn in 0..2 {
-            let who = (round + turn) % 2;
-            let topic = format!("cost-{}-{}-{round}-{who}", load.record_bytes, load.lz4);
-            let new = ottla_client_sdk::NewTopic::new(&topic).partitions(1);
-            runtime.block_on(client.admin().create_topic(&new)).expect("created");
-            produced[who].push(measured(|| match who {
-                0 => sdk_produce(client, runtime, &topic, load, pool),
-                _ => rd_produce(broker, &topic, load, pool),
-            }));
-            consumed[who].push(measured(|| match who {
-                0 => sdk_consume(client, runtime, &topic, load),
-                _ => rd_consume(broker, &topic, load),
-            }));
-            runtime.block_on(client.admin().delete_topic(&topic)).expect("deleted");
-        }
+/// What producing and consuming cost each client. Another client begins in each turn.
+fn take_turns(work: Work<'_>, turn: usize) -> ([Cost; 3], [Cost; 3]) {
+    let order = [0, 1, 2].map(|index| (turn + index) % 3);
+    let topics = [0, 1, 2].map(|client| format!("{}-{turn}-{client}", work.topic));
+    let [mut produced, mut consumed] = [[Cost::default(); 3]; 2];
+    for client in order {
+        let topic = &topics[client];
+        create_topic(work.bootstrap, topic);
+        sync_disk();
+        produced[client] = PRODUCERS[client](Work { topic, ..work });
+        assert_eq!(end_offset(work.bootstrap, topic), work.records as i64 + 1, "the records in {topic}");
+    }
+    for client in order {
+        consumed[client] = CONSUMERS[client](Work { topic: &topics[READ_PRODUCER], ..work });
+    }
+    for topic in &topics {
+        sdk::run(async { sdk::client(work.bootstrap).await.admin().delete_topic(topic).await })
+            .expect("the topic is deleted");
     }
     (produced, consumed)
+}
+
+fn add_rows(report: &mut Report, load: &str, records: usize, turns: &[[Cost; 3]]) {
+    let mut add = |unit: &str, figure: &dyn Fn(Cost) -> f64| {
+        let figures: Vec<_> = turns.iter().map(|costs| costs.map(figure)).collect();
+        report.beside_clients(&format!("{load}, {unit}"), &Sample::columns(&figures));
+    };
+    add("1,000 records/s", &|cost| records as f64 / 1e3 / cost.seconds);
+    add("CPU, ns/record", &|cost| cost.cpu_seconds * 1e9 / records as f64);
+}
+
+fn create_topic(bootstrap: &str, topic: &str) {
+    let new = NewTopic::new(topic).partitions(1);
+    sdk::run(async { sdk::client(bootstrap).await.admin().create_topic(&new).await }).expect("a new topic");
+}
+
+fn end_offset(bootstrap: &str, topic: &str) -> i64 {
+    let wanted = [(TopicPartition::new(topic, 0), Position::End)];
+    let found = sdk::run(async {
+        sdk::client(bootstrap).await.admin().find_offsets(&wanted, Isolation::Uncommitted).await
+    });
+    found.expect("the end offset")[&wanted[0].0].offset
 }
