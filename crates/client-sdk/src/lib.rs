@@ -55,6 +55,9 @@ mod probe;
 mod producer;
 mod properties;
 mod record;
+#[cfg(feature = "registry")]
+#[doc(hidden)]
+pub mod registry;
 mod retry;
 mod share;
 mod statistics;

@@ -168,7 +168,7 @@ const TABLE: &[Row] = &[
     },
     Row {
         package: "ottla-admin",
-        imports: &["ottla-client-sdk", "ottla-protocol", "ottla-schema", "ottla-transport"],
+        imports: &["ottla-client-sdk", "ottla-protocol", "ottla-schema"],
         never: &["anyhow", "clap", "indicatif", "maud", "rustix", "socket2"],
         words: &["std::fs::", "std::io::", "ExitCode"],
     },
@@ -180,7 +180,7 @@ const TABLE: &[Row] = &[
     },
     Row {
         package: "ottla-client-sdk",
-        imports: &["ottla-protocol", "ottla-transport"],
+        imports: &["ottla-pattern", "ottla-protocol", "ottla-schema", "ottla-transport"],
         never: &["rustix", "socket2"],
         words: &["std::fs::"],
     },

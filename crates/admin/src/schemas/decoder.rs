@@ -5,9 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use ottla_client_sdk::ConsumerRecord;
-use ottla_schema::{Schema, wire};
+use ottla_client_sdk::registry::{is_likely, named, references};
+use ottla_schema::Schema;
 
-use super::{Registry, RegistryError, SchemaId, SchemaType, references};
+use super::{Part, Registry, RegistryError, SchemaId, SchemaType};
 
 /// Of schemas, and again of misses.
 const ENTRIES_MAX: usize = 4096;
@@ -16,56 +17,9 @@ const BYTES_MAX: usize = 16 << 20;
 const MISS_AGE_MAX: Duration = Duration::from_secs(30);
 /// How long a registry that has failed is left alone.
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(5);
-/// One in 128 random values seems to name a schema, each time another one. After so many misses in a topic's keys or values, only numbers
-/// up to [`LIKELY_ID_MAX`] are asked for, until the misses are forgotten.
+/// One in 128 random values seems to name a schema, each time another one. After so many misses in a topic's keys or values, only
+/// [likely](is_likely) ids are asked for, until the misses are forgotten.
 const UNLIKELY_MISSES_MAX: usize = 20;
-const LIKELY_ID_MAX: i32 = 1 << 24;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Part {
-    Key,
-    Value,
-}
-
-impl Part {
-    pub fn name(self) -> &'static str {
-        match self {
-            Part::Key => "key",
-            Part::Value => "value",
-        }
-    }
-
-    /// The header that may name its schema.
-    pub fn header(self) -> &'static str {
-        match self {
-            Part::Key => wire::KEY_HEADER,
-            Part::Value => wire::VALUE_HEADER,
-        }
-    }
-
-    /// The subject that serializers use by default.
-    pub fn subject(self, topic: &str) -> String {
-        format!("{topic}-{}", self.name())
-    }
-
-    pub fn of(self, record: &ConsumerRecord) -> Option<&[u8]> {
-        match self {
-            Part::Key => record.key(),
-            Part::Value => record.value(),
-        }
-    }
-
-    /// Whether it looks as if a serializer had written it. No registry is asked.
-    pub fn seems_encoded(self, record: &ConsumerRecord) -> bool {
-        let header = self.header_of(record);
-        let named = self.of(record).and_then(|payload| named(header, payload));
-        named.is_some_and(|(id, _)| header.is_some() || is_likely(id))
-    }
-
-    pub fn header_of(self, record: &ConsumerRecord) -> Option<&[u8]> {
-        record.headers().filter(|(name, _)| *name == self.header().as_bytes()).last()?.1
-    }
-}
 
 #[derive(Clone, Debug)]
 pub enum Decoded {
@@ -185,11 +139,7 @@ impl Decoder {
 
     async fn fetch(&self, (id, subject): &Key) -> Result<(Arc<Schema>, usize), RegistryError> {
         let source = self.registry.source(*id, Some(subject)).await?;
-        let context = match source.references.is_empty() {
-            true => String::new(),
-            false => self.registry.context_of(*id, subject).await?,
-        };
-        let (schema, bytes) = references::parse_sized(&self.registry, &source, &context).await?;
+        let (schema, bytes) = references::parse_found(&self.registry, &source, *id, subject).await?;
         Ok((Arc::new(schema), bytes))
     }
 
@@ -255,21 +205,12 @@ impl Cache {
     }
 }
 
-/// Ids count from 1. Small numbers in eight bytes, which are common keys, would name schema 0.
-fn named<'a>(header: Option<&[u8]>, payload: &'a [u8]) -> Option<(SchemaId, std::borrow::Cow<'a, [u8]>)> {
-    wire::split(header, payload).filter(|(id, _)| !matches!(id, SchemaId::Id(..=0)))
-}
-
 /// A Protobuf body that we have written, without the varints that count and list its message indexes.
 fn without_indexes(body: &[u8]) -> &[u8] {
     let mut ends = body.iter().enumerate().filter(|(_, byte)| **byte < 0x80).map(|(at, _)| at + 1).peekable();
     let count = &body[..ends.peek().copied().unwrap_or(0)];
     let count = count.iter().rev().fold(0, |sum, byte| sum << 7 | usize::from(byte & 0x7f)) / 2;
     ends.nth(count).map_or(&[], |end| &body[end..])
-}
-
-fn is_likely(id: SchemaId) -> bool {
-    matches!(id, SchemaId::Id(..=LIKELY_ID_MAX))
 }
 
 #[cfg(test)]

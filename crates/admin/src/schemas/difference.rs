@@ -10,7 +10,7 @@ pub enum Line<'a> {
     Added(&'a str),
 }
 
-/// All lines of two [layouts](super::Source::layout). A comma at the end of a line is no change: the last field gets one when another follows.
+/// All lines of two [layouts](super::layout()). A comma at the end of a line is no change: the last field gets one when another follows.
 pub fn difference<'a>(old: &'a str, new: &'a str) -> Vec<Line<'a>> {
     let (old, new): (Vec<_>, Vec<_>) = (old.lines().collect(), new.lines().collect());
     let head = old.iter().zip(&new).take_while(|(old, new)| is_same(old, new)).count();

@@ -1,8 +1,9 @@
 //! Writes JSON as records of one version of a subject.
 
+use ottla_client_sdk::registry::references;
 use ottla_schema::Schema;
 
-use super::{Registry, RegistryError, SchemaId, SchemaType, references};
+use super::{Registry, RegistryError, SchemaId, SchemaType};
 
 #[derive(Debug)]
 pub struct Encoder {

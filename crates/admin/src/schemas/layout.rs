@@ -9,13 +9,11 @@ const INLINE_BYTES_MAX: usize = 80;
 /// Deeper levels are not indented further, so that the text grows only in proportion.
 const INDENTS_MAX: usize = 30;
 
-impl Source {
-    /// Indented, with about one field on each line.
-    pub fn layout(&self) -> String {
-        let is_json =
-            self.kind != SchemaType::Protobuf && serde_json::from_str::<IgnoredAny>(&self.text).is_ok();
-        if is_json { indented(&tokens(&self.text)) } else { self.text.trim_end().to_owned() }
-    }
+/// Indented, with about one field on each line.
+pub fn layout(source: &Source) -> String {
+    let is_json =
+        source.kind != SchemaType::Protobuf && serde_json::from_str::<IgnoredAny>(&source.text).is_ok();
+    if is_json { indented(&tokens(&source.text)) } else { source.text.trim_end().to_owned() }
 }
 
 /// Those of valid JSON.
@@ -92,7 +90,7 @@ mod tests {
     use super::*;
 
     fn layout(text: &str) -> String {
-        Source { kind: SchemaType::Avro, text: text.to_owned(), references: Vec::new() }.layout()
+        super::layout(&Source { kind: SchemaType::Avro, text: text.to_owned(), references: Vec::new() })
     }
 
     #[test]

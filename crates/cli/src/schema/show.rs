@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result};
 use clap::Args;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use ottla_admin::schemas::{Line, Reference, Registry, RegistryError, SchemaId, Source, Version, difference};
+use ottla_admin::schemas::{
+    Line, Reference, Registry, RegistryError, SchemaId, Source, Version, difference, layout,
+};
 use serde::Serialize;
 use serde_json::json;
 
@@ -132,7 +134,7 @@ pub async fn schema(args: GetArgs, registry: &Registry, out: &mut OutputWriter) 
     let Some(since) = args.diff else { return print(Row::of(&found), &found.source, out) };
     let (old, new) = (registry.version(&subject, Some(since), args.deleted).await?.source, &found.source);
     let [old, new] = [&old, new].map(|source| {
-        source.references.iter().fold(source.layout(), |text, it| format!("{text}\n{}", as_option(it)))
+        source.references.iter().fold(layout(source), |text, it| format!("{text}\n{}", as_option(it)))
     });
     let marked = difference(&old, &new).into_iter().map(|line| match line {
         Line::Same(text) => format!("  {text}"),
@@ -154,7 +156,7 @@ fn print<'a>(row: Row<'a>, source: &'a Source, out: &mut OutputWriter) -> Result
     for reference in &source.references {
         remark(&format!("it was registered with {}", as_option(reference)));
     }
-    Ok(out.data(format!("{}\n", source.layout()).as_bytes())?)
+    Ok(out.data(format!("{}\n", layout(source)).as_bytes())?)
 }
 
 fn as_option(Reference { name, subject, version }: &Reference) -> String {

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use maud::{Markup, html};
-use ottla_admin::schemas::{Line, Source, difference};
+use ottla_admin::schemas::{Line, Source, difference, layout};
 
 use super::{below_list, version_in, version_link};
 use crate::page::{self, Failure, Page};
@@ -48,7 +48,7 @@ pub(super) fn form(visit: &Visit, subject: &str, versions: &[i32], from: i32, to
 
 /// Two versions may differ in their references alone.
 fn compared_text(source: &Source) -> String {
-    let mut text = source.layout().trim_end().to_owned();
+    let mut text = layout(source).trim_end().to_owned();
     for one in &source.references {
         write!(text, "\n// {} is {}, version {}", one.name, one.subject, one.version)
             .expect("a string takes everything");

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use ottla_admin::lookups::{PATIENCE, briefly};
-use ottla_admin::schemas::{SchemaId, Source, context};
+use ottla_admin::schemas::{SchemaId, Source, context, layout};
 
 use super::{below_list, difference, schema_link, topic_of, type_label, version_in, version_link};
 use crate::format::UNKNOWN;
@@ -119,7 +119,7 @@ fn source(visit: &Visit, about: Markup, source: &Source, subject: &str) -> Marku
                 } }
             }
         }
-        pre.code #schema tabindex="0" { (highlighted(&source.layout())) }
+        pre.code #schema tabindex="0" { (highlighted(&layout(source))) }
         button.small type="button" data-copy="schema" { "Copy schema" }
     }
 }

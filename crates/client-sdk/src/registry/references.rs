@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use ottla_schema::{Import, Schema, limits};
 
-use super::{Reference, Registry, RegistryError, Source};
+use super::{Reference, Registry, RegistryError, SchemaId, SchemaType, Source};
 
 /// The context with which a subject begins, such as `:.eu:`; empty for the default one.
 pub fn context(subject: &str) -> &str {
@@ -13,20 +13,51 @@ pub fn context(subject: &str) -> &str {
 }
 
 /// `context` is that of references whose subject names none.
-pub(super) async fn parse(
-    registry: &Registry,
-    source: &Source,
-    context: &str,
-) -> Result<Schema, RegistryError> {
+pub async fn parse(registry: &Registry, source: &Source, context: &str) -> Result<Schema, RegistryError> {
     Ok(parse_sized(registry, source, context).await?.0)
 }
 
-/// With the size of all texts.
-pub(super) async fn parse_sized(
+/// Parses what [`Registry::source`] has found for `id` and `subject`. Also returns the size of all texts.
+pub async fn parse_found(
+    registry: &Registry,
+    source: &Source,
+    id: SchemaId,
+    subject: &str,
+) -> Result<(Schema, usize), RegistryError> {
+    let context = match source.references.is_empty() {
+        true => String::new(),
+        false => registry.context_of(id, subject).await?,
+    };
+    parse_sized(registry, source, &context).await
+}
+
+async fn parse_sized(
     registry: &Registry,
     source: &Source,
     context: &str,
 ) -> Result<(Schema, usize), RegistryError> {
+    let texts = fetch(registry, &source.references, context, source.text.len()).await?;
+    let bytes = source.text.len() + texts.iter().map(|(_, text)| text.len()).sum::<usize>();
+    Ok((parse_with(source.kind, &source.text, &texts)?, bytes))
+}
+
+/// `texts` are as [`fetch`] returns them.
+pub(crate) fn parse_with(
+    kind: SchemaType,
+    text: &str,
+    texts: &[(String, String)],
+) -> Result<Schema, RegistryError> {
+    let imports: Vec<_> = texts.iter().map(|(name, text)| Import { name, text }).collect();
+    Schema::parse(kind, text, &imports).map_err(invalid)
+}
+
+/// The names and texts of these references and of theirs, each after those that it refers to. `bytes` count towards the limit already.
+pub(crate) async fn fetch(
+    registry: &Registry,
+    references: &[Reference],
+    context: &str,
+    mut bytes: usize,
+) -> Result<Vec<(String, String)>, RegistryError> {
     enum Step {
         Fetch(Reference),
         /// A name and its text, once all that it refers to is there.
@@ -39,8 +70,8 @@ pub(super) async fn parse_sized(
         };
         references.iter().rev().map(qualified).map(Step::Fetch).collect()
     };
-    let (mut steps, mut seen) = (fetches(&source.references, context), BTreeSet::new());
-    let (mut texts, mut bytes) = (Vec::new(), source.text.len());
+    let (mut steps, mut seen) = (fetches(references, context), BTreeSet::new());
+    let mut texts = Vec::new();
     while let Some(step) = steps.pop() {
         let Reference { name, subject, version } = match step {
             Step::Fetch(reference) if seen.insert(reference.name.clone()) => reference,
@@ -64,8 +95,7 @@ pub(super) async fn parse_sized(
         steps.push(Step::Add(name, found.text));
         steps.extend(fetches(&found.references, self::context(&subject)));
     }
-    let imports: Vec<_> = texts.iter().map(|(name, text)| Import { name, text }).collect();
-    Ok((Schema::parse(source.kind, &source.text, &imports).map_err(invalid)?, bytes))
+    Ok(texts)
 }
 
 /// References that wait to be looked at. Many schemas may name the same ones.

@@ -16,7 +16,7 @@ pub enum RegistryError {
     #[error("{0}")]
     Unusable(String),
     #[error("{0}")]
-    Client(Arc<ottla_client_sdk::Error>),
+    Client(Arc<crate::Error>),
 }
 
 impl RegistryError {
@@ -46,8 +46,8 @@ impl RegistryError {
     }
 }
 
-impl From<ottla_client_sdk::Error> for RegistryError {
-    fn from(error: ottla_client_sdk::Error) -> Self {
+impl From<crate::Error> for RegistryError {
+    fn from(error: crate::Error) -> Self {
         Self::Client(Arc::new(error))
     }
 }

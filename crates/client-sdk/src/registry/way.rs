@@ -1,15 +1,19 @@
 //! How a request reaches the registry, and what its answer means.
 
-use ottla_client_sdk::internals::DedicatedConnection;
-use ottla_client_sdk::{Client, Error};
+use std::time::Duration;
+
 use ottla_protocol::generated::call_registry::{CallRegistryRequest, CallRegistryResponse};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::time::timeout;
 
 use super::{RegistryError, Remote};
-use crate::lookups::{PATIENCE, briefly};
+use crate::internals::DedicatedConnection;
+use crate::{Client, Error};
 
+/// For each broker, when all are asked in turn.
+const CONNECT_MAX: Duration = Duration::from_secs(3);
 /// What a broker answers whose registry is off.
 const OFF: u16 = 501;
 const UNSUPPORTED: &str = "this cluster has no schema registry of its own, being Kafka or an older Ottla: name one with --registry URL";
@@ -81,7 +85,8 @@ async fn call_cluster(
         ..Default::default()
     };
     for broker in admin.describe_cluster().await?.brokers {
-        let Some(connection) = briefly(PATIENCE, DedicatedConnection::open(client, broker.id)).await else {
+        let Ok(Ok(connection)) = timeout(CONNECT_MAX, DedicatedConnection::open(client, broker.id)).await
+        else {
             continue;
         };
         let Ok(version) = connection.version::<CallRegistryRequest>((0, 0)) else { continue };
