@@ -207,6 +207,36 @@ impl Schema {
         }
     }
 
+    /// What a body begins with if it is the Protobuf message of this name.
+    pub fn message_indexes(&self, message: &str) -> Result<Vec<u8>, Error> {
+        self.protobuf()?.message_indexes(message)
+    }
+
+    /// The full name of a body's Protobuf message, and what follows its indexes.
+    pub fn split_message<'a>(&self, body: &'a [u8]) -> Result<(String, &'a [u8]), Error> {
+        self.protobuf()?.split_message(body)
+    }
+
+    fn protobuf(&self) -> Result<&protobuf::Schema, Error> {
+        match &self.0 {
+            Format::Protobuf(schema) => Ok(schema),
+            Format::Avro(_) | Format::Json(_) => Err(Error::Invalid("only Protobuf has messages".to_owned())),
+        }
+    }
+
+    /// Whether the whole schema is Avro's `bytes`, whose body lacks the length that Avro itself writes.
+    pub fn is_bare_bytes(&self) -> bool {
+        matches!(&self.0, Format::Avro(schema) if schema.is_bare_bytes())
+    }
+
+    /// Validates an Avro record of `writer`, and rewrites it as one of this schema. Logical types are not converted.
+    pub fn resolve(&self, writer: &Self, body: &[u8]) -> Result<Vec<u8>, Error> {
+        match (&self.0, &writer.0) {
+            (Format::Avro(reader), Format::Avro(writer)) => reader.resolve(writer, body),
+            _ => Err(Error::Invalid("only Avro has schema resolution".to_owned())),
+        }
+    }
+
     /// Whether all of `body` is one record of this schema.
     pub fn validate(&self, body: &[u8]) -> Result<(), Error> {
         match &self.0 {

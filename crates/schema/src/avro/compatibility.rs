@@ -81,12 +81,11 @@ impl<'a> Check<'a> {
         if has_tried { Ok(false) } else { self.mismatch(reader, writer) }
     }
 
-    /// Namespaces count only in aliases.
     fn names_match(&mut self, reader: &Node, writer: &Node) -> Result<bool, Error> {
         let (Some(reader), Some(writer)) = (&reader.named, &writer.named) else { return Ok(true) };
         let bytes = writer.name.short().len() + reader.aliases.len() * (writer.name.full().len() + 16);
         self.steps.take(steps_for(bytes) - 1)?;
-        Ok(reader.name.short() == writer.name.short() || reader.aliases.contains(&writer.name))
+        Ok(reader.reads(writer))
     }
 
     fn named_reads(&mut self, reader: Id, writer: Id, depth: usize) -> Result<bool, Error> {
@@ -184,7 +183,7 @@ impl<'a> Check<'a> {
 }
 
 /// Whether the two are of one kind, or the writer's is promoted to the reader's.
-fn is_promotable(reader: &Kind, writer: &Kind) -> bool {
+pub(super) fn is_promotable(reader: &Kind, writer: &Kind) -> bool {
     std::mem::discriminant(reader) == std::mem::discriminant(writer)
         || matches!(
             (reader, writer),

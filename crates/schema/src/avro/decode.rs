@@ -41,6 +41,20 @@ pub(super) fn read<const PRINTS: bool>(schema: &Schema, body: &[u8]) -> Result<S
     }
 }
 
+/// The bytes of the next value of a record that has been validated.
+pub(super) fn take_value<'a>(nodes: &[Node], id: Id, input: &mut Input<'a>) -> Result<&'a [u8], Fault> {
+    let mut reader = Reader::<false> {
+        nodes,
+        input: *input,
+        empty_values_left: usize::MAX,
+        json: String::new(),
+        json_bytes_max: 0,
+        branches_seen: 0,
+    };
+    reader.value(id, 0)?;
+    input.take(input.0.len() - reader.input.0.len())
+}
+
 struct Reader<'a, const PRINTS: bool> {
     nodes: &'a [Node],
     input: Input<'a>,
@@ -216,7 +230,7 @@ impl<const PRINTS: bool> Reader<'_, PRINTS> {
 
 /// The bytes that are not read yet.
 #[derive(Clone, Copy)]
-struct Input<'a>(&'a [u8]);
+pub(super) struct Input<'a>(pub(super) &'a [u8]);
 
 impl<'a> Input<'a> {
     #[inline]
@@ -225,14 +239,14 @@ impl<'a> Input<'a> {
     }
 
     #[inline]
-    fn array<const SIZE: usize>(&mut self) -> Result<[u8; SIZE], Fault> {
+    pub(super) fn array<const SIZE: usize>(&mut self) -> Result<[u8; SIZE], Fault> {
         let (bytes, rest) = self.0.split_first_chunk().ok_or_else(cut_off)?;
         self.0 = rest;
         Ok(*bytes)
     }
 
     #[inline]
-    fn long(&mut self) -> Result<i64, Fault> {
+    pub(super) fn long(&mut self) -> Result<i64, Fault> {
         let (mut zigzag, mut shift) = (0_u64, 0);
         loop {
             let [byte] = self.array()?;
@@ -254,20 +268,25 @@ impl<'a> Input<'a> {
     }
 
     #[inline]
-    fn string(&mut self) -> Result<&'a str, Fault> {
+    pub(super) fn string(&mut self) -> Result<&'a str, Fault> {
         let size = self.size()?;
         str::from_utf8(self.take(size)?).map_err(|_| Fault::invalid("a string is not UTF-8"))
     }
 
     #[inline]
-    fn choice<'c, T>(&mut self, choices: &'c [T], whole: &str, part: &str) -> Result<&'c T, Fault> {
+    pub(super) fn choice<'c, T>(
+        &mut self,
+        choices: &'c [T],
+        whole: &str,
+        part: &str,
+    ) -> Result<&'c T, Fault> {
         let index = self.long()?;
         let choice = usize::try_from(index).ok().and_then(|index| choices.get(index));
         choice.ok_or_else(|| Fault::invalid(format_args!("the {whole} has no {part} with the index {index}")))
     }
 
     /// The number of items in the next block of an array or a map, and their size if it is stated.
-    fn block(&mut self) -> Result<Option<(u64, Option<usize>)>, Fault> {
+    pub(super) fn block(&mut self) -> Result<Option<(u64, Option<usize>)>, Fault> {
         let count = self.long()?;
         let size = if count < 0 { Some(self.size()?) } else { None };
         Ok((count != 0).then_some((count.unsigned_abs(), size)))

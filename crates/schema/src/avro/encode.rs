@@ -23,8 +23,7 @@ const DOUBLE_DIGITS: usize = 17;
 
 pub(super) fn write(schema: &Schema, json: &str) -> Result<Vec<u8>, Error> {
     let value = Json::parse(json)?;
-    let steps_left = STEPS as usize + STEPS_PER_BYTE * json.len();
-    let mut writer = Writer { nodes: &schema.nodes, body: Vec::new(), steps_left };
+    let mut writer = Writer::new(&schema.nodes, json.len());
     let place = Place { depth: 0, is_default: false, rounding: Rounding::Fractions };
     if schema.is_bare_bytes() {
         return Ok(writer.bytes(schema.root, &value, place)?);
@@ -47,13 +46,23 @@ impl Place {
     }
 }
 
-struct Writer<'a> {
+pub(super) struct Writer<'a> {
     nodes: &'a [Node],
-    body: Vec<u8>,
+    pub(super) body: Vec<u8>,
     steps_left: usize,
 }
 
-impl Writer<'_> {
+impl<'a> Writer<'a> {
+    pub(super) fn new(nodes: &'a [Node], input_bytes: usize) -> Self {
+        Self { nodes, body: Vec::new(), steps_left: STEPS as usize + STEPS_PER_BYTE * input_bytes }
+    }
+
+    pub(super) fn default_of(&mut self, field: &Field, depth: usize) -> Result<(), Fault> {
+        let default =
+            field.default.as_ref().ok_or_else(|| Fault::invalid("it is missing, and has no default"))?;
+        self.value(field.node, default, Place { depth, is_default: true, rounding: Rounding::Always })
+    }
+
     fn value(&mut self, id: Id, value: &Json, place: Place) -> Result<(), Fault> {
         self.spend(if let Json::Number(text) | Json::String(text) = value {
             steps_for(text.len())
@@ -168,14 +177,9 @@ impl Writer<'_> {
             }
         }
         for (field, value) in fields.iter().zip(values) {
-            let written = match (value, &field.default) {
-                (Some(value), _) => self.value(field.node, value, place),
-                (None, Some(default)) => self.value(
-                    field.node,
-                    default,
-                    Place { is_default: true, rounding: Rounding::Always, ..place },
-                ),
-                (None, None) => Err(Fault::invalid("it is missing, and has no default")),
+            let written = match value {
+                Some(value) => self.value(field.node, value, place),
+                None => self.default_of(field, place.depth),
             };
             written.map_err(|fault| fault.in_field(&field.name))?;
         }
@@ -244,12 +248,12 @@ impl Writer<'_> {
         if count > 0 { self.long(count as i64) } else { Ok(()) }
     }
 
-    fn sized(&mut self, bytes: &[u8]) -> Result<(), Fault> {
+    pub(super) fn sized(&mut self, bytes: &[u8]) -> Result<(), Fault> {
         self.long(bytes.len() as i64)?;
         self.put(bytes)
     }
 
-    fn long(&mut self, number: i64) -> Result<(), Fault> {
+    pub(super) fn long(&mut self, number: i64) -> Result<(), Fault> {
         let mut zigzag = ((number << 1) ^ (number >> 63)).cast_unsigned();
         while zigzag >= 0x80 {
             self.body.push(zigzag as u8 | 0x80);
@@ -258,7 +262,7 @@ impl Writer<'_> {
         self.put(&[zigzag as u8])
     }
 
-    fn put(&mut self, bytes: &[u8]) -> Result<(), Fault> {
+    pub(super) fn put(&mut self, bytes: &[u8]) -> Result<(), Fault> {
         self.check_room(bytes.len())?;
         self.body.extend_from_slice(bytes);
         self.spend(steps_for(bytes.len()) - 1)

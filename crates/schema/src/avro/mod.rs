@@ -9,6 +9,7 @@ mod java_json;
 mod model;
 mod parse;
 mod print;
+mod resolve;
 mod unions;
 
 use crate::limits::{self, Steps};
@@ -94,8 +95,12 @@ impl Schema {
         encode::write(self, json)
     }
 
+    pub(crate) fn resolve(&self, writer: &Self, body: &[u8]) -> Result<Vec<u8>, Error> {
+        resolve::resolve(self, writer, body)
+    }
+
     /// Confluent's serializers write a record whose whole schema is `bytes` as it is, without its length.
-    fn is_bare_bytes(&self) -> bool {
+    pub(crate) fn is_bare_bytes(&self) -> bool {
         matches!(self.nodes[self.root].kind, Kind::Bytes)
     }
 }

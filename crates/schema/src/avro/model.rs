@@ -88,6 +88,13 @@ impl Name {
     }
 }
 
+impl Named {
+    /// Whether a reader's type of this name is meant for the writer's. Namespaces count only in aliases.
+    pub(super) fn reads(&self, writer: &Self) -> bool {
+        self.name.short() == writer.name.short() || self.aliases.contains(&writer.name)
+    }
+}
+
 impl Kind {
     pub(super) fn keyword(&self) -> &'static str {
         match self {

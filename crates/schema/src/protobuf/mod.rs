@@ -122,6 +122,14 @@ impl Schema {
         Ok(indexes::read(&self.of_records, body)?.0)
     }
 
+    pub(crate) fn message_indexes(&self, message: &str) -> Result<Vec<u8>, Error> {
+        indexes::write(&self.of_records, Some(message))
+    }
+
+    pub(crate) fn split_message<'a>(&self, body: &'a [u8]) -> Result<(String, &'a [u8]), Error> {
+        indexes::read(&self.of_records, body)
+    }
+
     pub(crate) fn validate(&self, body: &[u8]) -> Result<(), Error> {
         let (name, bytes) = indexes::read(&self.of_records, body)?;
         records::validate(self.pool(WellKnown::Special)?, &name, bytes)

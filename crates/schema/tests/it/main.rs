@@ -6,4 +6,5 @@ mod avro;
 mod corpus;
 mod evolutions;
 mod protoc;
+mod resolution;
 mod values;
