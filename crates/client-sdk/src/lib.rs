@@ -65,7 +65,7 @@ mod throttle;
 mod tls;
 #[cfg(feature = "opentelemetry")]
 mod trace_context;
-#[cfg(feature = "json")]
+#[cfg(any(feature = "json", feature = "registry"))]
 pub mod typed;
 
 pub use admin::{

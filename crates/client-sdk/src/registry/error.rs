@@ -37,6 +37,16 @@ impl RegistryError {
         }
     }
 
+    /// Whether the same request may succeed later.
+    pub(crate) fn is_retriable(&self) -> bool {
+        match self {
+            Self::Unreachable(_) => true,
+            Self::Refused { status, .. } => matches!(status, 408 | 429 | 500 | 502..),
+            Self::Client(error) => error.is_retriable(),
+            Self::Absent(_) | Self::Unusable(_) => false,
+        }
+    }
+
     /// The same kind of error, which first says what it is about.
     pub(super) fn about(mut self, what: &str) -> Self {
         if let Self::Refused { message, .. } | Self::Unusable(message) = &mut self {

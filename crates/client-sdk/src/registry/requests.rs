@@ -8,7 +8,7 @@ use serde::de::{DeserializeOwned, Error as _, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
-use super::way::Way;
+use super::way::{Way, Ways};
 use super::{RegistryError, Remote, SchemaId, SchemaType, references};
 use crate::Client;
 
@@ -75,16 +75,21 @@ pub enum Verdict {
 }
 
 #[derive(Clone)]
-pub struct Registry(Way);
+pub struct Registry(Ways);
 
 impl Registry {
     /// Without `remote` it is the cluster's own, which the client's user asks.
     pub fn new(client: &Client, remote: Option<&Remote>) -> Registry {
-        remote.map_or_else(|| Registry(Way::Cluster(client.clone())), Registry::remote)
+        remote.map_or_else(|| Registry(Ways::once(Way::Cluster(client.clone()))), Registry::remote)
     }
 
     pub fn remote(remote: &Remote) -> Registry {
-        Registry(Way::Http(remote.clone().into()))
+        Registry(Ways::once(Way::Http(remote.clone().into())))
+    }
+
+    /// Asks these servers of one registry in turn, and repeats a request that may succeed later. There has to be at least one.
+    pub(crate) fn retrying(remotes: impl Iterator<Item = Remote>) -> Registry {
+        Registry(Ways::retrying(remotes.map(|remote| Way::Http(remote.into())).collect()))
     }
 
     /// Fails if there is no registry, or it does not accept the login.
@@ -244,26 +249,30 @@ impl Registry {
         found(self.0.ask::<IgnoredAny>("DELETE", &config_path(Some(subject))?, None).await).map(drop)
     }
 
+    /// The version of the subject that has this schema.
+    pub(crate) async fn look_up(&self, subject: &str, source: &Source, normalize: bool) -> Result<Version> {
+        let path = format!("/subjects/{}?normalize={normalize}", segment(subject)?);
+        self.0.ask("POST", &path, Some(&source.body())).await
+    }
+
     pub async fn register(&self, subject: &str, source: &Source, normalize: bool) -> Result<Registered> {
         #[derive(Deserialize)]
         struct Answer {
             id: i32,
             version: Option<i32>,
         }
-        let (subject, body) = (segment(subject)?, source.body());
-        let lookup = format!("/subjects/{subject}?normalize={normalize}");
-        let before = match self.0.ask::<Version>("POST", &lookup, Some(&body)).await {
+        let path = format!("/subjects/{}/versions?normalize={normalize}", segment(subject)?);
+        let before = match self.look_up(subject, source, normalize).await {
             Err(error) if error.is_general() => return Err(error),
             // Registering says better what is wrong.
             before => before.ok(),
         };
-        let path = format!("/subjects/{subject}/versions?normalize={normalize}");
-        let Answer { id, version } = self.0.ask("POST", &path, Some(&body)).await?;
+        let Answer { id, version } = self.0.ask("POST", &path, Some(&source.body())).await?;
         let before = before.filter(|before| before.id == id).map(|before| before.version);
         let version = match version.or(before) {
             Some(version) => version,
             None => {
-                let after = self.0.ask::<Version>("POST", &lookup, Some(&body)).await;
+                let after = self.look_up(subject, source, normalize).await;
                 after
                     .map_err(|error| {
                         error.about(&format!("it is registered with id {id}, but its version is unknown"))

@@ -1,12 +1,13 @@
 //! How a request reaches the registry, and what its answer means.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::generated::call_registry::{CallRegistryRequest, CallRegistryResponse};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{RegistryError, Remote};
 use crate::internals::DedicatedConnection;
@@ -20,7 +21,45 @@ const UNSUPPORTED: &str = "this cluster has no schema registry of its own, being
 const NOWHERE: &str = "this cluster's schema registry is off: set ottla.registry.listener=HOST:PORT on its brokers, \
     or name another registry with --registry URL";
 
+/// Before the second and the third round over a registry's servers.
+const PAUSES: &[Duration] = &[Duration::from_millis(100), Duration::from_millis(400)];
+
+/// The ways to one registry, which are tried in turn.
 #[derive(Clone)]
+pub(super) struct Ways {
+    all: Arc<[Way]>,
+    pauses: &'static [Duration],
+}
+
+impl Ways {
+    pub(super) fn once(way: Way) -> Ways {
+        Ways { all: [way].into(), pauses: &[] }
+    }
+
+    pub(super) fn retrying(all: Arc<[Way]>) -> Ways {
+        Ways { all, pauses: PAUSES }
+    }
+
+    pub(super) async fn ask<T: DeserializeOwned>(
+        &self,
+        method: &'static str,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<T, RegistryError> {
+        let (mut index, mut pauses) = (0, self.pauses.iter());
+        loop {
+            let error = match self.all[index].ask(method, path, body).await {
+                Err(error) if error.is_retriable() => error,
+                answer => return answer,
+            };
+            index = (index + 1) % self.all.len();
+            if index == 0 {
+                sleep(*pauses.next().ok_or(error)?).await;
+            }
+        }
+    }
+}
+
 pub(super) enum Way {
     Cluster(Client),
     Http(Box<Remote>),
@@ -33,7 +72,7 @@ struct Refusal {
 }
 
 impl Way {
-    pub(super) async fn ask<T: DeserializeOwned>(
+    async fn ask<T: DeserializeOwned>(
         &self,
         method: &'static str,
         path: &str,

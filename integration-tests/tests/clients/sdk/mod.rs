@@ -4,6 +4,7 @@
 mod kafka;
 mod members;
 mod mock;
+mod typed;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

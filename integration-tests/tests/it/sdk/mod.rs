@@ -10,3 +10,4 @@ mod share;
 mod spans;
 mod statistics;
 mod transactions;
+mod typed;
