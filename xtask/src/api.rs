@@ -2,7 +2,8 @@
 //! and the next version can be chosen accordingly. Changes that break programs are refused until the version rises
 //! (`semver`). This reads the source, so it needs no particular compiler version. Types that are re-exported from other
 //! crates of the workspace are included. That is why cargo-semver-checks and cargo-public-api cannot do this: they read
-//! rustdoc's JSON, which is unstable and has only the name of a type from another crate, not its members.
+//! rustdoc's JSON, which is unstable and has only the name of a type from another crate, not its members. Items are listed whatever
+//! feature they need. A public module is a directory whose `mod.rs` exports its own items by `pub use`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -61,10 +62,16 @@ struct Page {
 
 /// The names that a crate exports, each with the crate that defines it.
 fn exports(root: &Path, of: &str) -> Result<BTreeMap<String, String>> {
-    let lib = root.join("crates").join(of).join("src/lib.rs");
+    exports_among(root, of, items(&root.join("crates").join(of).join("src/lib.rs"))?)
+}
+
+fn items(file: &Path) -> Result<Vec<Item>> {
+    Ok(syn::parse_file(&fs::read_to_string(file).with_context(|| file.display().to_string())?)?.items)
+}
+
+fn exports_among(root: &Path, of: &str, items: Vec<Item>) -> Result<BTreeMap<String, String>> {
     let mut paths = Vec::new();
-    for item in syn::parse_file(&fs::read_to_string(&lib).with_context(|| lib.display().to_string())?)?.items
-    {
+    for item in items {
         if let Item::Use(item) = item
             && is_public(&item.vis)
         {
@@ -86,12 +93,43 @@ fn exports(root: &Path, of: &str) -> Result<BTreeMap<String, String>> {
     Ok(homes)
 }
 
+/// The entries of a crate's public modules, with the module before each name.
+fn module_entries(root: &Path, of: &str) -> Result<BTreeMap<String, Entry>> {
+    let (source, mut entries) = (root.join("crates").join(of).join("src"), BTreeMap::new());
+    for item in items(&source.join("lib.rs"))? {
+        let module = match item {
+            Item::Mod(item) if is_public(&item.vis) && !item.attrs.iter().any(is_hidden) => {
+                item.ident.to_string()
+            }
+            _ => continue,
+        };
+        let directory = source.join(&module);
+        let exported = exports_among(root, of, items(&directory.join("mod.rs"))?)?.into_keys().collect();
+        let mut page = Page { exported, entries: BTreeMap::new() };
+        page.add_all(&directory)?;
+        for (name, mut entry) in page.entries {
+            let path = format!("{module}::{name}");
+            let (marks, title) = entry.title.split_at(entry.title.rfind("] ").unwrap_or(0));
+            entry.title = marks.to_owned() + &title.replacen(&format!(" {name}"), &format!(" {path}"), 1);
+            entries.insert(path, entry);
+        }
+    }
+    Ok(entries)
+}
+
+fn is_hidden(attribute: &Attribute) -> bool {
+    attribute
+        .meta
+        .require_list()
+        .is_ok_and(|list| list.path.is_ident("doc") && list.tokens.to_string() == "hidden")
+}
+
 fn page(root: &Path, name: &str) -> Result<String> {
     let mut by_home: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for (export, home) in exports(root, name)? {
         by_home.entry(home).or_default().insert(export);
     }
-    let mut entries = BTreeMap::new();
+    let mut entries = module_entries(root, name)?;
     for (home, exported) in by_home {
         let mut page = Page { exported, entries: BTreeMap::new() };
         page.add_all(&root.join("crates").join(home).join("src"))?;
@@ -321,6 +359,15 @@ fn fields(fields: &Fields, text: &str, all: bool) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn public_modules_are_listed_unless_they_are_hidden() {
+        let entries =
+            module_entries(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), "client-sdk").unwrap();
+        assert_eq!(entries["typed::Encoder"].title, "#[must_use] struct typed::Encoder<T>");
+        assert!(entries["typed::Encoder"].lines.iter().any(|line| line.starts_with("fn avro(")));
+        assert!(!entries.contains_key("registry::Registry"));
+    }
 
     #[test]
     fn a_macro_makes_what_its_calls_say() {
