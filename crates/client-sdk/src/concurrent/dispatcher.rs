@@ -135,7 +135,7 @@ impl Dispatcher {
             let Some(Attempt { ticket, record, number, cancel }) = self.work.backlog().start() else { break };
             let handler = self.handler.clone();
             let attempt = async move {
-                let (began, span) = (Instant::now(), record.span());
+                let (began, span) = (Instant::now(), record.span_in_group(Some(&handler.group)));
                 (ticket, handler.attempt(record, number).instrument(span).await, began.elapsed())
             };
             self.attempts.spawn(Abortable::new(attempt, cancel));

@@ -70,6 +70,7 @@ type Call = dyn Fn(ConsumerRecord) -> BoxFuture<'static, Result<(), HandlerError
 
 pub(super) struct Handler {
     pub call: Box<Call>,
+    pub group: String,
     pub work_max: Duration,
     pub retry: RetryPolicy,
     pub dead_letters: Option<DeadLetters>,

@@ -129,6 +129,7 @@ impl ConcurrentOptions {
         let GroupOptions { consumer, group, work_max, .. } = &self.group;
         let handler = Handler {
             call: Box::new(move |record| Box::pin(handler(record))),
+            group: group.to_string(),
             work_max: *work_max,
             retry: self.retry,
             dead_letters: self

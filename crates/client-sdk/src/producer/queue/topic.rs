@@ -27,7 +27,7 @@ impl Topics {
     }
 
     pub fn find(&mut self, name: &str) -> Option<&mut TopicPartitions> {
-        if self.list.get(self.last).is_none_or(|last| last.name.as_str() != name) {
+        if self.list.get(self.last).is_none_or(|last| last.name.as_bytes() != name.as_bytes()) {
             self.last = *self.by_name.get(name)?;
         }
         Some(&mut self.list[self.last])
