@@ -25,7 +25,7 @@ impl Source {
         self.path.ends_with(".rs")
     }
 
-    /// A manifest of the workspace; `fuzz`, `quick-start` and the examples are workspaces of their own.
+    /// A manifest of the product; those of `fuzz`, `quick-start` and the examples are written as users write theirs.
     fn is_manifest(&self) -> bool {
         let is_outside =
             ["fuzz/", "quick-start/", "examples/"].iter().any(|folder| self.path.starts_with(folder));
