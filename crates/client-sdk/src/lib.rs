@@ -108,6 +108,6 @@ pub use statistics::{
 pub use tls::Tls;
 
 // Makes doc tests compile the README's code.
-#[cfg(doctest)]
+#[cfg(all(doctest, feature = "avro"))]
 #[doc = include_str!("../README.md")]
 mod readme {}
