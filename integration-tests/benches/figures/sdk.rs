@@ -2,6 +2,7 @@
 //!
 //! Each client handles one record before it is timed, so that connecting does not count.
 
+mod concurrent;
 mod franz;
 mod librdkafka;
 mod own;
@@ -44,6 +45,7 @@ pub fn figures(options: &Options, report: &mut Report) {
             add_rows(report, &format!("consuming {load}"), records, &consumed);
         }
     }
+    concurrent::figures(options, report, bootstrap);
 }
 
 /// What producing and consuming cost each client. Another client begins in each turn.
