@@ -128,7 +128,7 @@ check: lints ## formatting, lints, types, generated files, house rules, licences
 lints: tools
 	$(SETUP) librdkafka
 	$(TIMED) "lints" 10 cargo clippy --locked --workspace --all-targets --all-features --quiet -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(TIMED) "documentation of the client crate" 2 cargo doc --locked --quiet --no-deps -p ottla-client-sdk
+	RUSTDOCFLAGS="-D warnings" $(TIMED) "documentation of the client crate" 2 cargo doc --locked --quiet --no-deps --all-features -p ottla-client-sdk
 
 fix: tools ## format, and apply the fixes that lints suggest
 	$(SETUP) librdkafka

@@ -239,7 +239,7 @@ pub enum Error {
     /// The handler of a [`ConcurrentConsumer`](crate::ConcurrentConsumer) has failed for good. The record is not
     /// committed, so the group reads it again.
     #[error(
-        "{topic}-{partition}: the handler has failed at offset {offset}, in attempt {attempts}: {source}: remove the cause, or set dead_letter_topic"
+        "{topic}-{partition}: the handler has failed at offset {offset}, in attempt {attempts}: {source}: remove the cause, since the group continues with this record"
     )]
     #[non_exhaustive]
     Handler {

@@ -1,7 +1,9 @@
 //! Maps keys to partitions, like Java's client and librdkafka.
 
 use std::fmt;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
+
+use crc_fast::crc32_iso_hdlc as crc32;
 
 use crate::error::Error;
 use crate::record::Record;
@@ -96,16 +98,6 @@ fn murmur2(data: &[u8]) -> u32 {
     hash ^= hash >> 13;
     hash = hash.wrapping_mul(MIX);
     hash ^ (hash >> 15)
-}
-
-/// The CRC-32 of zlib, not the CRC-32C of batches.
-fn crc32(data: &[u8]) -> u32 {
-    const POLYNOMIAL: u32 = 0xedb8_8320;
-    static TABLE: LazyLock<[u32; 256]> = LazyLock::new(|| {
-        std::array::from_fn(|byte| (0..8).fold(byte as u32, |crc, _| (crc >> 1) ^ ((crc & 1) * POLYNOMIAL)))
-    });
-    let table = &*TABLE;
-    !data.iter().fold(u32::MAX, |crc, byte| (crc >> 8) ^ table[usize::from(crc as u8 ^ byte)])
 }
 
 /// 32-bit FNV-1a. Like librdkafka, it reads the hash as signed and takes the absolute value.

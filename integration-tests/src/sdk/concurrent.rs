@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use ottla_client_sdk::{
-    Client, ConcurrentConsumer, ConsumerRecord, GroupOptions, HandlerError, NewTopic, RebalanceListener,
-    Record, TopicPartition,
+    Client, ConcurrentConsumer, ConsumerRecord, ErrorCode, GroupOptions, HandlerError, NewTopic,
+    RebalanceListener, Record, TopicPartition,
 };
 
 use super::{Rebalancing, delivered, until};
@@ -120,9 +120,10 @@ pub async fn kills_and_rebalances_lose_nothing(client: &Client, rebalancing: Reb
         match step {
             "kill" => drop(members.remove(0)),
             "close" => {
-                // The last commit is refused if the group is between two generations.
-                let closed = members.remove(0).close().await;
-                assert!(matches!(closed, Ok(()) | Err(ottla_client_sdk::Error::Group { .. })), "{closed:?}");
+                // On a busy machine its short session may have ended.
+                if let Err(error) = members.remove(0).close().await {
+                    assert_eq!(error.code(), Some(ErrorCode::UnknownMemberId), "{error}");
+                }
             }
             _ => {}
         }

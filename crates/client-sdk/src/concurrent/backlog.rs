@@ -47,6 +47,7 @@ struct Partition {
     begun_end: Sequence,
     /// Set when the partition drains: no record from here on is started. They stay, to hold back the commit.
     drain_end: Option<Sequence>,
+    drain_deadline: Option<Instant>,
 }
 
 struct Unfinished {
@@ -168,7 +169,8 @@ impl Backlog {
     }
 
     pub fn retry_at(&mut self, ticket: Ticket, until: Instant) {
-        if self.end_attempt(&ticket).is_some() {
+        if let Some(partition) = self.end_attempt(&ticket) {
+            partition.give_up_if_too_late(ticket.sequence, until);
             self.delayed.insert((until, ticket.sequence), ticket.place);
         }
     }
@@ -180,10 +182,20 @@ impl Backlog {
         }
     }
 
-    /// From now on, only the gaps below the last record that has begun are filled.
-    pub fn drain(&mut self, place: &TopicPartition) {
-        let partition = self.partitions.entry(place.clone()).or_default();
-        partition.drain_to(partition.begun_end);
+    /// From now on, only the gaps below the last record that has begun are filled. Returns each partition's deadline: one
+    /// that drains already keeps its first.
+    pub fn drain(&mut self, places: &[TopicPartition], deadline: Instant) -> Vec<(Instant, TopicPartition)> {
+        let begin = |place: &TopicPartition| {
+            let partition = self.partitions.entry(place.clone()).or_default();
+            partition.drain_to(partition.begun_end);
+            (*partition.drain_deadline.get_or_insert(deadline), place.clone())
+        };
+        let deadlines = places.iter().map(begin).collect();
+        for ((until, sequence), place) in &self.delayed {
+            let partition = self.partitions.get_mut(place).expect("removed with its delayed records");
+            partition.give_up_if_too_late(*sequence, *until);
+        }
+        deadlines
     }
 
     pub fn is_drained(&self, place: &TopicPartition) -> bool {
@@ -228,6 +240,13 @@ impl Partition {
         self.drain_end = Some(self.drain_end.map_or(end, |before| before.min(end)));
     }
 
+    /// Draining does not wait for a retry that is due after its deadline.
+    fn give_up_if_too_late(&mut self, sequence: Sequence, retry_at: Instant) {
+        if self.drain_deadline.is_some_and(|deadline| deadline <= retry_at) {
+            self.drain_to(sequence);
+        }
+    }
+
     fn cancel(&mut self) {
         self.drain_to(0);
         self.running.drain().for_each(|(_, attempt)| attempt.abort());
@@ -235,9 +254,7 @@ impl Partition {
 }
 
 fn charged_bytes(record: &ConsumerRecord) -> usize {
-    let size = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
-    let headers = record.headers().map(|(name, value)| HEADER_OVERHEAD_BYTES + name.len() + size(value));
-    RECORD_OVERHEAD_BYTES + size(record.key()) + size(record.value()) + headers.sum::<usize>()
+    RECORD_OVERHEAD_BYTES + record.headers().len() * HEADER_OVERHEAD_BYTES + record.content_bytes()
 }
 
 #[cfg(test)]

@@ -1,5 +1,8 @@
 //! Writes records that have failed for good to a topic, with the headers of a share group's dead letters (KIP-1191).
 
+use std::sync::Once;
+
+use ottla_protocol::records::CompressionType;
 use ottla_protocol::wire::Str;
 use tokio::sync::OnceCell;
 
@@ -18,20 +21,27 @@ pub(super) struct DeadLetters {
     topic: String,
     /// Started for the first dead letter.
     producer: OnceCell<Producer>,
+    warned: Once,
 }
 
 impl DeadLetters {
     pub fn new(client: Client, group: Str, topic: String) -> DeadLetters {
-        DeadLetters { client, group, topic, producer: OnceCell::new() }
+        DeadLetters { client, group, topic, producer: OnceCell::new(), warned: Once::new() }
+    }
+
+    /// Whether the record is from the dead-letter topic itself, which is logged the first time.
+    pub fn skips(&self, record: &ConsumerRecord) -> bool {
+        let is_dead_letter = record.topic() == self.topic;
+        if is_dead_letter {
+            self.warned.call_once(|| {
+                tracing::warn!(topic = self.topic, "skipping the subscribed dead-letter topic");
+            });
+        }
+        is_dead_letter
     }
 
     /// Returns when all in-sync replicas have the dead letter.
     pub async fn write(&self, record: &ConsumerRecord, attempts: u32, message: &str) -> Result<(), Error> {
-        if record.topic() == self.topic {
-            let advice =
-                "the subscription includes the dead-letter topic, where the record would fail without end";
-            return Err(Error::Options(advice.to_owned()));
-        }
         let added = [
             ("__dlq.errors.topic", record.topic().to_owned()),
             ("__dlq.errors.partition", record.partition().to_string()),
@@ -45,7 +55,9 @@ impl DeadLetters {
         // It gets a new timestamp: with the record's, retention might delete it at once.
         let letter = Record { key: record.key(), value: record.value(), ..Record::to(&self.topic) };
         let letter = kept.chain(added).fold(letter, |letter, (name, value)| letter.header(name, value));
-        let producer = self.producer.get_or_try_init(|| self.client.producer().start()).await?;
+        // The record may have fitted into its own topic only because it was compressed. Every consumer reads gzip.
+        let start = || self.client.producer().compression(CompressionType::Gzip.into()).start();
+        let producer = self.producer.get_or_try_init(start).await?;
         producer.send(letter).await?.await.map(drop)
     }
 }

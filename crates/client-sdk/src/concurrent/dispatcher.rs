@@ -112,12 +112,15 @@ impl Dispatcher {
                 return;
             }
             let Poll::Ready(Some(next)) = consumer.poll_next_unpin(context) else { return };
-            let taken = next.map(|record| backlog.push(&record));
+            let taken = next.map(|record| {
+                if !self.handler.dead_letters.as_ref().is_some_and(|it| it.skips(&record)) {
+                    backlog.push(&record);
+                }
+            });
             drop(backlog);
             match taken {
                 Ok(()) => {}
-                // A rebalance follows when a topic is created again with fewer partitions.
-                Err(error) if error.is_retriable() || matches!(error, Error::NoSuchPartition { .. }) => {
+                Err(error) if may_pass(&error) => {
                     tracing::warn!(%error, "the concurrent consumer keeps trying");
                 }
                 Err(error) => self.stop(error),
@@ -154,4 +157,12 @@ impl Dispatcher {
             self.failure = Some(error);
         }
     }
+}
+
+/// Whether the member keeps trying after this error. Brokers learn of new credentials at different times, and a rebalance
+/// follows when a topic is created again with fewer partitions.
+fn may_pass(error: &Error) -> bool {
+    error.is_retriable()
+        || error.is_unforeseen()
+        || matches!(error, Error::Login { .. } | Error::Token { .. } | Error::NoSuchPartition { .. })
 }

@@ -20,20 +20,33 @@ type Cause = Box<dyn std::error::Error + Send + Sync>;
 #[derive(Debug)]
 pub struct HandlerError {
     cause: Cause,
-    is_permanent: bool,
+    severity: Severity,
+}
+
+#[derive(Debug, PartialEq)]
+enum Severity {
+    Retriable,
+    Permanent,
+    Fatal,
 }
 
 impl HandlerError {
     /// A failure that no retry can fix, such as a record that cannot be decoded. The record goes to the dead-letter topic
     /// or stops the consumer at once.
     pub fn permanent(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> HandlerError {
-        HandlerError { cause: cause.into(), is_permanent: true }
+        HandlerError { cause: cause.into(), severity: Severity::Permanent }
+    }
+
+    /// A failure that is not the record's fault, such as a wrong password for a database. The consumer stops at once, and
+    /// writes no dead letter.
+    pub fn fatal(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> HandlerError {
+        HandlerError { cause: cause.into(), severity: Severity::Fatal }
     }
 }
 
 impl<E: Into<Box<dyn std::error::Error + Send + Sync>>> From<E> for HandlerError {
     fn from(cause: E) -> HandlerError {
-        HandlerError { cause: cause.into(), is_permanent: false }
+        HandlerError { cause: cause.into(), severity: Severity::Retriable }
     }
 }
 
@@ -92,12 +105,15 @@ impl Handler {
     async fn handle_failure(&self, record: &ConsumerRecord, attempts: u32, failure: HandlerError) -> Outcome {
         let (topic, partition, offset) = (record.topic().to_owned(), record.partition(), record.offset());
         let error = failure.to_string();
-        if let Some(pause) = self.retry.pause_after(attempts).filter(|_| !failure.is_permanent) {
+        if let Some(pause) =
+            self.retry.pause_after(attempts).filter(|_| failure.severity == Severity::Retriable)
+        {
             tracing::warn!(topic, partition, offset, attempts, error, "the handler has failed; retrying");
             return Outcome::RetryAt(Instant::now() + with_jitter(pause));
         }
         let source = failure.cause.into();
-        let Some(dead_letters) = &self.dead_letters else {
+        let Some(dead_letters) = self.dead_letters.as_ref().filter(|_| failure.severity != Severity::Fatal)
+        else {
             return Outcome::Stop(Error::Handler { topic, partition, offset, attempts, source });
         };
         match dead_letters.write(record, attempts, &error).await {

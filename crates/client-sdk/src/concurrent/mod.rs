@@ -88,7 +88,7 @@ impl ConcurrentConsumer {
     /// # Errors
     /// The failure that has stopped the consumer: [`Error::Handler`], [`Error::DeadLetter`], or an error of reading that a
     /// retry cannot fix, such as a missing permission. Otherwise the error of the last commit. Brokers that cannot be
-    /// reached and topics that do not exist yet are logged, and do not stop the consumer.
+    /// reached, failed authentication and missing topics are logged, and do not stop the consumer.
     pub async fn close(self) -> Result<(), Error> {
         self.run_until(std::future::ready(())).await
     }

@@ -92,6 +92,9 @@ impl ConcurrentOptions {
 
     /// How often the handler is called for a record that fails, the first call included; 10 by default, which takes about
     /// 45 s. The count starts anew when the partition is assigned again.
+    ///
+    /// In a longer outage, good records use up their attempts too. With `u32::MAX` the consumer waits for the outage to end,
+    /// and only [`HandlerError::permanent`] sends a record to the dead-letter topic.
     pub fn attempts_max(mut self, count: u32) -> Self {
         self.retry.attempts_max = count;
         self
@@ -108,7 +111,10 @@ impl ConcurrentOptions {
     /// [`Error::Handler`] instead. If the dead letter is not acknowledged, it stops with [`Error::DeadLetter`].
     ///
     /// A dead letter has the record's key, value and headers, and the headers that share groups use (KIP-1191):
-    /// `__dlq.errors.topic`, `.partition`, `.offset`, `.group`, `.delivery.count` and `.message`.
+    /// `__dlq.errors.topic`, `.partition`, `.offset`, `.group`, `.delivery.count` and `.message`. It is compressed with gzip,
+    /// and the topic's `max.message.bytes` needs 2 KiB of room for these headers.
+    ///
+    /// If a pattern or a later subscription includes this topic, its records are skipped: they would fail without end.
     pub fn dead_letter_topic(mut self, topic: &str) -> Self {
         self.dead_letter_topic = Some(topic.to_owned());
         self
@@ -148,6 +154,11 @@ impl ConcurrentOptions {
         let refuse = |text: &str| Err(Error::Options(text.to_owned()));
         if [self.limit, self.buffer_records, self.buffer_bytes].contains(&0) || self.retry.attempts_max == 0 {
             return refuse("concurrent, buffer_records, buffer_bytes and attempts_max must be at least 1");
+        }
+        if self.group.commit_every.is_none() {
+            return refuse(
+                "a concurrent consumer commits finished records by itself: remove commit_every(None)",
+            );
         }
         if self.retry.backoff > self.retry.backoff_max {
             return refuse("the first pause of retry_backoff must not be longer than its maximum");

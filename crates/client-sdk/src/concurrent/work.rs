@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
 use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 
 use super::backlog::Backlog;
 use super::handler::Outcome;
@@ -89,22 +90,26 @@ impl Work {
 
     /// Ends the work on these partitions, within `drain_max` and `limit`. Only one task may wait at a time.
     pub async fn drain(&self, places: &[TopicPartition], limit: Duration) {
-        places.iter().for_each(|place| self.backlog().drain(place));
-        let drained = async {
-            for place in places {
-                while !self.backlog().is_drained(place) {
-                    self.attempt_ended.notified().await;
+        let mut deadlines = self.backlog().drain(places, Instant::now() + limit.min(self.drain_max));
+        deadlines.sort();
+        for (deadline, place) in deadlines {
+            while !self.backlog().is_drained(&place) {
+                if Instant::now() >= deadline {
+                    self.backlog().cancel(&place);
+                    tracing::warn!(%place, "handlers have not finished in time and are cancelled: the group will read their records again");
+                    break;
                 }
+                // The next round looks at the clock.
+                let _elapsed = timeout_at(deadline, self.attempt_ended.notified()).await;
             }
-        };
-        let limit = limit.min(self.drain_max);
-        if tokio::time::timeout(limit, drained).await.is_ok() {
-            return;
         }
-        for place in places.iter().filter(|place| !self.backlog().is_drained(place)) {
-            self.backlog().cancel(place);
-            tracing::warn!(%place, ?limit, "handlers have not finished in time and are cancelled: the group will read their records again");
-        }
+    }
+
+    /// Begins to drain without waiting, and returns the deadline.
+    pub fn begin_drain(&self, places: &[TopicPartition]) -> Instant {
+        let deadline = Instant::now() + self.drain_max;
+        self.backlog().drain(places, deadline);
+        deadline
     }
 
     /// Takes partitions from the consumer and from the backlog.

@@ -152,7 +152,7 @@ impl ConsumerRecord {
     /// A copy with memory of its own, which does not keep that of the batch in use.
     #[must_use]
     pub fn detached(&self) -> ConsumerRecord {
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::with_capacity(self.content_bytes());
         let mut own = |range: ByteRange| self.slice(range).map(|part| copy(&mut bytes, part));
         let (key, value) = (own(self.key), own(self.value));
         let headers = self.headers.as_deref();
@@ -161,6 +161,12 @@ impl ConsumerRecord {
         let context =
             BatchContext { topic: self.context.topic.detached(), bytes: bytes.into(), ..*self.context };
         ConsumerRecord { context: Arc::new(context), key, value, headers, ..*self }
+    }
+
+    /// The size of key, value and headers.
+    pub(crate) fn content_bytes(&self) -> usize {
+        let headers = self.headers().flat_map(|(name, value)| [Some(name), value]);
+        headers.chain([self.key(), self.value()]).flatten().map(<[u8]>::len).sum()
     }
 
     /// A record without contents.
@@ -216,5 +222,6 @@ mod tests {
             (place, record.transaction_producer_id(), record.key_bytes(), record.value_bytes(), headers)
         };
         assert_eq!(seen(&detached), seen(&record));
+        assert_eq!(Vec::from(Arc::into_inner(detached.context).unwrap().bytes).capacity(), 12);
     }
 }

@@ -41,10 +41,19 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// # Errors
 /// The error of the last commit.
 pub(super) async fn run(options: GroupOptions, handle: GroupHandle, stop: Arc<Notify>) -> Result<(), Error> {
-    let mut member = Member::new(options, handle);
+    let mut member = Member::new(options, handle.clone());
+    let mut is_rejoining = member.is_rejoining.subscribe();
+    let stopped = async {
+        stop.notified().await;
+        if let Some(work) = &handle.work {
+            // The group may begin its next generation while the handlers finish, and the last commit has to name that one.
+            let deadline = work.begin_drain(&handle.assignment());
+            let _elapsed = tokio::time::timeout_at(deadline, is_rejoining.wait_for(|it| !it)).await;
+        }
+    };
     tokio::select! {
         () = member.run() => {}
-        () = stop.notified() => {}
+        () = stopped => {}
     }
     member.end().await
 }
@@ -55,7 +64,11 @@ struct Member {
     subscribed: watch::Receiver<Subscribed>,
     /// The topics that it names to the group.
     topics: Vec<Str>,
+    /// When its pattern was last matched against all topics.
+    matched_at: Instant,
     has_had_pattern: bool,
+    /// Whether it waits for JoinGroup or SyncGroup while it owns partitions.
+    is_rejoining: watch::Sender<bool>,
     coordinator: Option<i32>,
     /// For JoinGroup and SyncGroup, which wait in the broker.
     connection: Option<Connection>,
@@ -86,7 +99,9 @@ impl Member {
         Member {
             subscribed: handle.subscribed.subscribe(),
             topics: Vec::new(),
+            matched_at: Instant::now(),
             has_had_pattern: false,
+            is_rejoining: watch::Sender::new(false),
             options,
             handle,
             coordinator: None,
@@ -130,9 +145,13 @@ impl Member {
         // Given up before joining, so that others get them in this round.
         let topics = self.topics.clone();
         self.revoke(|place| !topics.contains(&place.topic)).await;
-        let joined = self.join().await?;
-        let assigned = self.sync(&joined).await?;
-        let more = self.apply_assignment(assigned).await?;
+        self.is_rejoining.send_replace(!self.owned.is_empty());
+        let assigned = match self.join().await {
+            Ok(joined) => self.sync(&joined).await,
+            Err(error) => Err(error),
+        };
+        self.is_rejoining.send_replace(false);
+        let more = self.apply_assignment(assigned?).await?;
         if more {
             self.reason = "it has let go of partitions";
             // Other members get these partitions in the next round.
@@ -398,7 +417,7 @@ impl Member {
                 commit_at = commit_every.map(|pause| Instant::now() + pause);
             }
             if count_at <= now {
-                match self.change_of_topics().await {
+                match self.change_of_topics(now).await {
                     Ok(None) => {
                         self.report_missing_topics();
                         count_at = now + self.count_again_after(&mut backoff);

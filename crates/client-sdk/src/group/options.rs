@@ -83,7 +83,7 @@ pub struct GroupOptions {
     pub(super) session_max: Duration,
     pub(super) rebalance_max: Duration,
     pub(super) heartbeat_every: Duration,
-    pub(super) commit_every: Option<Duration>,
+    pub(crate) commit_every: Option<Duration>,
     pub(crate) work_max: Duration,
     pub(super) listener: Option<Arc<dyn RebalanceListener>>,
 }

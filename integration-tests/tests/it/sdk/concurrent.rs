@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use ottla_client_sdk::{
-    Client, ConcurrentConsumer, ConcurrentOptions, Error, FaultEvent, GroupOptions, HandlerError, Order,
-    Position, Record, TopicPartition,
+    Client, Compression, ConcurrentConsumer, ConcurrentOptions, Error, ErrorCode, Fault, FaultEvent,
+    GroupOptions, HandlerError, Order, Position, Record, TopicPartition,
 };
 use ottla_integration_tests::Broker;
 use ottla_integration_tests::sdk::{
@@ -180,7 +180,13 @@ fn a_handler_that_hangs_has_failed_after_work_max() {
 #[test]
 fn a_record_is_passed_only_when_its_dead_letter_is_written() {
     with_keys("ab", async |client, group| {
+        assert!(group.clone().commit_every(None).concurrent(1).start(|_| pending()).is_err());
         let options = group.concurrent(5).order(Order::Partition).attempts_max(2);
+        let (consumer, mut calls) = Calls::start(options.clone().dead_letter_topic("dead"));
+        calls.answer(0, Err(HandlerError::fatal("wrong password"))).await;
+        let error = consumer.run_until(pending::<()>()).await.unwrap_err();
+        assert!(matches!(error, Error::Handler { offset: 0, attempts: 1, .. }), "{error}");
+
         assert!(options.clone().dead_letter_topic("t").start(|_| pending()).is_err());
         let (consumer, mut calls) = Calls::start(options.clone().dead_letter_topic("not a name"));
         calls.answer(0, Err(HandlerError::permanent("garbled"))).await;
@@ -205,5 +211,51 @@ fn a_record_is_passed_only_when_its_dead_letter_is_written() {
             headers.collect::<Vec<_>>().join(" ").replace("__dlq.errors", ""),
             "own=h .topic=t .partition=0 .offset=0 .group=g .delivery.count=2 .message=second"
         );
+    });
+}
+
+#[test]
+fn a_large_record_becomes_a_dead_letter_that_a_pattern_does_not_bring_back() {
+    with_keys("", async |client, group| {
+        let producer = client.producer().compression(Compression::Lz4).start().await.unwrap();
+        producer.send(Record::to("t").value(&vec![0; 2 << 20])).await.unwrap().await.unwrap();
+        let (consumer, mut calls) = Calls::start(group.concurrent(1).dead_letter_topic("t.dlq"));
+        calls.answer(0, Err(HandlerError::permanent("garbled"))).await;
+        until(async || consumer.statistics().handlers.unwrap().dead_letters == 1).await;
+        consumer.handle().subscribe_pattern("t.*").unwrap();
+        until(async || consumer.statistics().records.total == 2).await;
+        calls.expect([]).await;
+        consumer.close().await.unwrap();
+    });
+}
+
+#[test]
+fn an_unknown_error_of_the_broker_does_not_stop_the_consumer() {
+    with_keys("a", async |client, group| {
+        let fault = Fault::error(ErrorCode::UnknownServerError).api("JoinGroup").times(1);
+        client.admin().add_fault(&fault).await.unwrap();
+        let (consumer, mut calls) = Calls::start(group.concurrent(1));
+        calls.answer(0, Ok(())).await;
+        assert_eq!(consumer.statistics().errors, 1);
+        consumer.close().await.unwrap();
+    });
+}
+
+#[test]
+fn a_cooperative_member_that_is_closed_while_it_joins_commits_its_work() {
+    with_keys("a", async |client, _| {
+        let group = Rebalancing::Cooperative.member(client, "g").subscribe(["t"]);
+        let (consumer, mut calls) = Calls::start(group.concurrent(1));
+        let [call] = calls.expect([0]).await;
+        let admin = client.admin();
+        admin.add_fault(&Fault::delay(10 * HEARTBEAT).api("JoinGroup").times(2)).await.unwrap();
+        admin.start_fault_event(&FaultEvent::Rebalance { group: "g".into() }).await.unwrap();
+        until(async || admin.list_faults().await.unwrap()[0].hits > 0).await;
+        let finish = async {
+            until(async || admin.describe_group("g").await.unwrap().state != "PreparingRebalance").await;
+            succeed(call);
+        };
+        tokio::join!(consumer.close(), finish).0.unwrap();
+        assert_eq!(committed(client).await, 1);
     });
 }

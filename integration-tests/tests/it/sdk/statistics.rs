@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ottla_client_sdk::{Consumer, ConsumerStatistics, ErrorCode, Fault, Position, Record, TopicPartition};
-use ottla_integration_tests::sdk::{HEARTBEAT, client, run, take};
+use ottla_integration_tests::sdk::{client, run, take, until};
 use ottla_integration_tests::{Broker, BrokerOptions};
 
 use super::consumer_protocol::{create, write};
@@ -15,14 +15,8 @@ fn broker() -> Broker {
 
 /// Waits for a snapshot with this lag.
 async fn at_lag(consumer: &Consumer, lag: u64) -> ConsumerStatistics {
-    let mut looks = tokio::time::interval(HEARTBEAT);
-    loop {
-        looks.tick().await;
-        let statistics = consumer.statistics();
-        if statistics.lag == Some(lag) {
-            return statistics;
-        }
-    }
+    until(async || consumer.statistics().lag == Some(lag)).await;
+    consumer.statistics()
 }
 
 #[test]

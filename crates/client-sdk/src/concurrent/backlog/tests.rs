@@ -63,12 +63,25 @@ fn draining_fills_the_gaps_and_starts_nothing_behind_them() {
     let [first, second] = start(&mut backlog);
     backlog.retry_at(first.ticket, now);
     backlog.finish(second.ticket);
-    backlog.drain(&place());
+    backlog.drain(&[place()], now + Duration::from_secs(1));
     assert!(backlog.start().is_none() && !backlog.is_drained(&place()));
     backlog.end_pauses(now);
     let [again] = start(&mut backlog);
     backlog.finish(again.ticket);
     assert_eq!((backlog.is_drained(&place()), commit(&backlog, 4)), (true, 2));
+}
+
+#[test]
+fn draining_keeps_its_first_deadline_and_waits_for_no_retry_after_it() {
+    let (mut backlog, deadline) = (backlog(Order::None, 0..3), Instant::now());
+    let ([first, second, third], later) = (start(&mut backlog), deadline + Duration::from_secs(1));
+    backlog.retry_at(third.ticket, later);
+    backlog.drain(&[place()], deadline);
+    assert_eq!(backlog.partitions[&place()].drain_end, Some(2));
+    assert_eq!(backlog.drain(&[place()], later), [(deadline, place())]);
+    backlog.retry_at(second.ticket, later);
+    backlog.finish(first.ticket);
+    assert_eq!((backlog.is_drained(&place()), commit(&backlog, 3)), (true, 1));
 }
 
 #[test]

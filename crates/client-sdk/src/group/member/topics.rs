@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::wire::Str;
+use tokio::time::Instant;
 
 use super::Member;
 use crate::error::Error;
@@ -24,9 +25,13 @@ impl Member {
     }
 
     /// The reason to join again, if the topics have changed.
-    pub(super) async fn change_of_topics(&self) -> Result<Option<&'static str>, Error> {
-        if self.subscribed_topics().await? != self.topics {
-            return Ok(Some("its pattern matches other topics"));
+    pub(super) async fn change_of_topics(&mut self, now: Instant) -> Result<Option<&'static str>, Error> {
+        // This is called every second while a topic is missing, which is too often to list all topics.
+        if now - self.matched_at >= self.handle.client.metadata_age_max() {
+            if self.subscribed_topics().await? != self.topics {
+                return Ok(Some("its pattern matches other topics"));
+            }
+            self.matched_at = now;
         }
         let counts = self.count_partitions(self.counts.keys().cloned()).await?;
         Ok((counts != self.counts).then_some("a topic has more partitions"))
