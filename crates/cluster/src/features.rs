@@ -37,6 +37,9 @@ pub const QUOTAS_LEVEL: i16 = 7;
 pub const DIRECTORY_MOVES_LEVEL: i16 = 7;
 /// From this level on other logs can be copied into topics. A node that does not know the records of copies cannot apply the log.
 pub const COPIES_LEVEL: i16 = 8;
+/// From this level on topics are compacted while they are closed for a copy. The command of earlier releases would take what is removed
+/// for a difference from the source.
+pub const CLOSED_COMPACTION_LEVEL: i16 = 10;
 /// From this level on topics can be protected from deletion, and validate records against schemas. A node that does not know these settings
 /// would delete the topic, or append anything.
 pub const SCHEMAS_LEVEL: i16 = 9;

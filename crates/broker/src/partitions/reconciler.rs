@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use ottla_cluster::config::TopicConfig;
-use ottla_cluster::features::{JOURNAL_LEVEL, OTTLA_FEATURE, WRITE_BEHIND_LEVEL};
+use ottla_cluster::features::{CLOSED_COMPACTION_LEVEL, JOURNAL_LEVEL, OTTLA_FEATURE, WRITE_BEHIND_LEVEL};
 use ottla_cluster::image::{MetadataDelta, MetadataImage, PartitionImage, Resource, TopicImage};
 use ottla_cluster::machine::DeletedTopics;
 use ottla_cluster::replica::{Following, Leadership};
@@ -102,7 +102,8 @@ impl Reconciler {
         self.applied_index.store(image.index(), Ordering::Relaxed);
     }
 
-    /// New and changed partitions by topic, and all partitions of topics whose configuration has changed.
+    /// New and changed partitions by topic, and all partitions of topics whose configuration has changed, which for closed ones
+    /// includes the level.
     fn affected(&self, image: &MetadataImage, delta: &MetadataDelta) -> BTreeMap<Uuid, BTreeSet<i32>> {
         let mut affected: BTreeMap<Uuid, BTreeSet<i32>> = BTreeMap::new();
         for (id, index) in &delta.partitions_changed {
@@ -111,6 +112,9 @@ impl Reconciler {
         let mut add_all = |topic: &Arc<TopicImage>| {
             affected.insert(topic.id, topic.partitions().map(|(index, _)| index).collect());
         };
+        if delta.features_changed.contains(OTTLA_FEATURE) {
+            image.topics().filter(|topic| topic.is_closed()).for_each(&mut add_all);
+        }
         for resource in &delta.configs_changed {
             match resource {
                 Resource::Topic(name) => image.topic_by_name(name).into_iter().for_each(&mut add_all),
@@ -130,7 +134,7 @@ impl Reconciler {
         rates: ReplicationRates,
     ) {
         let config = effective::topic(&self.config, image, &topic.name);
-        let settings = Arc::new(settings(topic, &config));
+        let settings = Arc::new(settings(image, &config));
         let throttles = TopicThrottles::resolve(&self.config, image, rates, &topic.name);
         let before = self.topics.get(topic.id);
         let me = BrokerId(self.config.node_id);
@@ -311,9 +315,10 @@ fn copy_state(topic: &TopicImage, index: i32) -> CopyState {
     }
 }
 
-fn settings(topic: &TopicImage, config: &TopicConfig) -> TopicSettings {
+fn settings(image: &MetadataImage, config: &TopicConfig) -> TopicSettings {
+    let compacts_while_closed = image.feature(OTTLA_FEATURE) >= CLOSED_COMPACTION_LEVEL;
     TopicSettings {
-        log: LogConfig { compacts_while_closed: topic.is_mirrored(), ..effective::log_config(config) },
+        log: LogConfig { compacts_while_closed, ..effective::log_config(config) },
         durability: config.durability,
         flush_messages: config.flush_messages.unwrap_or(i64::MAX),
         flush_ms: config.flush_ms.unwrap_or(i64::MAX),
@@ -325,7 +330,7 @@ mod tests {
     use ottla_cluster::image::MetadataRecord;
     use ottla_partition::append::Acks;
     use ottla_protocol::generated::records::{
-        CopyRoundRecord, PartitionRecord, TopicCopyRecord, TopicRecord, metadata::TopicRound,
+        FeatureLevelRecord, PartitionRecord, TopicCopyRecord, TopicRecord,
     };
     use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
     use ottla_storage::files::faulty::FaultyFiles;
@@ -378,16 +383,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_closed_topic_is_compacted_only_after_a_mirrors_round() {
+    async fn a_closed_topic_is_compacted_as_soon_as_the_level_allows_it() {
         let (reconciler, mut image) = (reconciler(), image(1, Some(1)));
         let copy = TopicCopyRecord { topic_id: TOPIC, closed: true, ..TopicCopyRecord::default() };
         let mut delta = MetadataDelta::everything(&image);
         image.apply(&copy.into(), &mut delta).unwrap();
-        for (time_ms, expected) in [(-1, false), (7, true)] {
-            let topics = vec![TopicRound { topic_id: TOPIC, ..TopicRound::default() }];
-            image
-                .apply(&CopyRoundRecord { time_ms, topics, ..Default::default() }.into(), &mut delta)
-                .unwrap();
+        for (feature_level, expected) in
+            [(CLOSED_COMPACTION_LEVEL - 1, false), (CLOSED_COMPACTION_LEVEL, true)]
+        {
+            let level =
+                FeatureLevelRecord { name: OTTLA_FEATURE.into(), feature_level, ..Default::default() };
+            image.apply(&level.into(), &mut delta).unwrap();
             reconciler.apply(&image, &std::mem::take(&mut delta));
             let partition = reconciler.topics.get(TOPIC).unwrap().partition(0).unwrap().clone();
             partition.open_now(0).unwrap();

@@ -64,7 +64,7 @@ impl MetadataImage {
                 delta.client_quotas_changed = true;
             }
             MetadataRecord::TopicCopy(record) => self.set_copy(record, delta)?,
-            MetadataRecord::CopyRound(record) => self.set_rounds(record, delta)?,
+            MetadataRecord::CopyRound(record) => self.set_rounds(record)?,
             MetadataRecord::SharedNote(record) => self.set_shared_note(record),
             MetadataRecord::TopicTier(record) => self.set_topic_tier(record, delta)?,
             MetadataRecord::PartitionTier(record) => self.set_partition_tier(record, delta)?,

@@ -104,13 +104,6 @@ impl TopicImage {
         self.copy.as_ref().is_some_and(|copy| copy.sealed)
     }
 
-    /// Whether a mirror has completed a round. Only then is a closed topic compacted: the command of 0.1.0, which stores no rounds, would
-    /// take the removed records for a difference from the source.
-    #[must_use]
-    pub fn is_mirrored(&self) -> bool {
-        self.round.time_ms.is_some()
-    }
-
     /// The round of the copy that is under way. An open or sealed topic may have been written to since its last one.
     #[must_use]
     pub fn current_round(&self) -> Option<&CopyRound> {
@@ -148,19 +141,9 @@ impl MetadataImage {
         }
     }
 
-    pub(super) fn set_rounds(
-        &mut self,
-        record: &CopyRoundRecord,
-        delta: &mut MetadataDelta,
-    ) -> Result<(), ApplyError> {
+    pub(super) fn set_rounds(&mut self, record: &CopyRoundRecord) -> Result<(), ApplyError> {
         for change in &record.topics {
-            let topic = self.topic_mut(change.topic_id)?;
-            if topic.is_mirrored() != (record.time_ms >= 0) {
-                delta
-                    .partitions_changed
-                    .extend(topic.partitions().map(|(number, _)| (change.topic_id, number)));
-            }
-            let round = &mut topic.round;
+            let round = &mut self.topic_mut(change.topic_id)?.round;
             round.time_ms = (record.time_ms >= 0).then_some(record.time_ms);
             round.may_lack_tombstones = change.may_lack_tombstones;
             if let Some(end_offsets) = &change.end_offsets {

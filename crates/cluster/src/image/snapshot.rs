@@ -87,8 +87,7 @@ impl MetadataDelta {
         }
         // A change of the copy concerns all partitions, and so does tiering that was switched on and off again.
         let old = old
-            .filter(|old| old.copy == new.copy && old.is_mirrored() == new.is_mirrored())
-            .filter(|old| old.last_tier_generation() == new.last_tier_generation());
+            .filter(|old| old.copy == new.copy && old.last_tier_generation() == new.last_tier_generation());
         let is_as_before = |number, partition: &Arc<PartitionImage>| {
             old.is_some_and(|old| {
                 old.partition(number) == Some(partition) && old.tier(number) == new.tier(number)

@@ -259,7 +259,7 @@ async fn a_copied_marker_wakes_consumers_that_wait_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn retention_waits_for_the_opening_and_compaction_for_a_mirrors_round() {
+async fn retention_waits_until_the_topic_is_opened_and_compaction_does_not() {
     let broker = started(&FaultyFiles::new()).await;
     // Each is in a segment of its own.
     let batches: Vec<_> = (0..4).map(|offset| dated(offset, LONG_AGO_MS + 60_000 * offset, b"v")).collect();
@@ -274,8 +274,7 @@ async fn retention_waits_for_the_opening_and_compaction_for_a_mirrors_round() {
     let broker = broker.restarted(End::Stop).await;
     let has_first = async |topic: &str| offsets_of(&broker.fetch(topic, 0).await).first() == Some(&0);
     // This opens the logs, which the cleaner needs.
-    assert!(has_first("second").await && has_first("compacted").await);
-    broker.store_round(copies[2].1, 1, false).await;
+    assert!(has_first("second").await);
     until("compaction", async || !has_first("compacted").await).await;
     for (topic, copy) in copies {
         assert_eq!(broker.bounds(topic).await, (0, 4), "{topic}");

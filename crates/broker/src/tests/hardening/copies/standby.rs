@@ -21,7 +21,7 @@ impl TestBroker {
         self.alter_copy(TestCopy { topic_id, epoch: 0 }, CopyAction::Seal, &[]).await
     }
 
-    pub(super) async fn store_round(&self, copy: TestCopy, time_ms: i64, may_lack_tombstones: bool) {
+    async fn store_round(&self, copy: TestCopy, time_ms: i64, may_lack_tombstones: bool) {
         let mut request = copy.alter_request(CopyAction::Round, &[7]);
         request.topics[0].round_time_ms = time_ms;
         request.topics[0].may_lack_tombstones = may_lack_tombstones;
