@@ -90,11 +90,13 @@ pub(super) struct SliceSource<'a> {
 }
 
 impl<'a> SliceSource<'a> {
+    #[inline]
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, at: 0 }
     }
 
     /// The next `count` bytes.
+    #[inline]
     pub fn take(&mut self, count: usize) -> Result<&'a [u8], Fault> {
         let bytes = self.rest().get(..count).ok_or(ENDS_EARLY)?;
         self.at += count;
@@ -102,6 +104,7 @@ impl<'a> SliceSource<'a> {
     }
 
     /// The bytes that were not read yet.
+    #[inline]
     pub fn rest(&self) -> &'a [u8] {
         &self.bytes[self.at..]
     }
