@@ -40,7 +40,6 @@ pub(super) fn builder(bucket: &str, variables: &Variables) -> Result<AmazonS3Bui
     check(variables)?;
     let plain = ENDPOINTS.iter().filter_map(|name| variables.get(name)).find(|url| is_plain(url));
     let mut builder = AmazonS3Builder::new()
-        .with_bucket_name(bucket)
         .with_client_options(variables.options(plain))
         .with_retry(no_retries())
         .with_http_connector(variables.connector());
@@ -51,6 +50,8 @@ pub(super) fn builder(bucket: &str, variables: &Variables) -> Result<AmazonS3Bui
     for (key, _, value) in variables.known() {
         builder = builder.with_config(key, value);
     }
+    // After the variables, since the library also knows AWS_BUCKET, which other programs set for their own bucket.
+    builder = builder.with_bucket_name(bucket);
     if variables.get("AWS_ACCESS_KEY_ID").is_none() {
         let credentials = temporary_credentials(variables, builder.clone())?;
         builder = builder.with_credentials(Arc::new(credentials));
@@ -142,6 +143,15 @@ mod tests {
             );
         }
         assert_eq!(chosen("AWS_ENDPOINT_URL_S3=https://s3.test"), None);
+    }
+
+    #[test]
+    fn no_variable_replaces_the_bucket_of_the_address() {
+        for name in ["AWS_BUCKET", "AWS_BUCKET_NAME"] {
+            let variables = Variables::new(Service::S3, environment(&format!("{KEYS} {name}=pictures")));
+            let bucket = builder("backups", &variables).unwrap().get_config_value(&AmazonS3ConfigKey::Bucket);
+            assert_eq!(bucket.as_deref(), Some("backups"), "{name}");
+        }
     }
 
     #[test]
