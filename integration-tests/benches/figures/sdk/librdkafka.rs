@@ -10,6 +10,10 @@ use crate::load::{PATIENCE, Writer};
 
 pub fn produce(work: Work<'_>) -> Cost {
     let settings = [
+        // With idempotence it has one large batch of a partition in flight, and spins until that is acknowledged.
+        ("enable.idempotence", "false"),
+        ("acks", "all"),
+        ("max.in.flight", "5"),
         ("compression.type", work.codec),
         ("linger.ms", &LINGER.as_millis().to_string()),
         ("batch.size", &BATCH_BYTES.to_string()),
