@@ -41,18 +41,28 @@ fn batches(topic_id: Uuid, count: usize) -> ProduceRequest {
 async fn of_many_compressed_batches_few_are_checked_on_the_connections_thread() {
     let cluster = Cluster::start(1).await;
     cluster.create("t", &[]).await;
+    cluster.create("keyed", &[("cleanup.policy", "compact")]).await;
     let state = &cluster.nodes[&1].state;
-    let handle = |count| produce::handle(state, 0, state.image(), batches(Uuid::ZERO, count), 12, None);
+    let handle = |topic: &'static str, count| {
+        let mut request = batches(Uuid::ZERO, count);
+        request.topic_data[0].name = topic.into();
+        produce::handle(state, 0, state.image(), request, 12, None)
+    };
     let few = usize::try_from(REQUEST_INLINE_BYTES_MAX / DECOMPRESSED_INLINE_BYTES.start()).unwrap();
-    assert!(matches!(handle(few), Ok(ProduceReply::Now(_))));
-    let Err(deferred) = handle(few + 1) else { panic!("the last one is no less work than the others") };
+    // These are decompressed, and refused for lack of a key. Appends would also be deferred if a busy machine makes the disk look slow.
+    let Ok(ProduceReply::Now(refused)) = handle("keyed", few) else { panic!("they need no turn") };
+    let codes = refused.responses[0].partition_responses.iter().map(|answer| answer.error_code);
+    assert_eq!(codes.collect::<Vec<_>>(), vec![ErrorCode::InvalidRecord.code(); few]);
+    assert!(handle("keyed", few + 1).is_err(), "the last one is no less work than the others");
+
+    let Err(deferred) = handle("t", few + 1) else { panic!("the last one needs a turn") };
     let client = ClientKey::Network([10, 0, 0, 1].into());
     let ProduceReply::Now(response) = deferred.finish(client).await else {
         panic!("acks=1 waits for nobody")
     };
     let answers = response.responses[0].partition_responses.iter();
     let offsets: Vec<_> = answers.map(|answer| usize::try_from(answer.base_offset).unwrap()).collect();
-    assert_eq!(offsets, (few..=2 * few).collect::<Vec<_>>());
+    assert_eq!(offsets, (0..=few).collect::<Vec<_>>());
     cluster.stop().await;
 }
 
