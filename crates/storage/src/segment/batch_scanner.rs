@@ -12,6 +12,8 @@ use crate::segment::{FILLER, RELATIVE_MAX};
 const SCAN_BYTES: usize = 1 << 20;
 /// The unit that reaches a disk completely or not at all.
 const SECTOR_BYTES: u64 = 512;
+/// Position in a batch of its magic byte, which is never zero.
+const MAGIC_AT: usize = 16;
 /// Position in a batch from which on its checksum covers it.
 const CRC_FROM: usize = 21;
 /// If a sector's part of a batch is nothing but [`FILLER`], the sector was not written. The part has to have this many bytes: fewer
@@ -103,15 +105,17 @@ impl<'a> BatchScanner<'a> {
         Ok(parts.any(|part| part.len() >= FILLER_BYTES_MIN && part.iter().all(|&b| b == FILLER)))
     }
 
-    /// Whether nothing was written where a header should be. This is judged by the part in the header's first sector, or by the
-    /// rest if that part is so short that it may be zeros.
+    /// Whether nothing was written where a header should be. A header may lie in two sectors, and either may be missing. Zeros show that only
+    /// in a part that holds the length or the magic byte.
     fn is_blank(&mut self, position: u64) -> io::Result<bool> {
         let before = (SECTOR_BYTES - position % SECTOR_BYTES) as usize;
         let bytes = self.bytes_at(position, HEADER_BYTES)?;
         let Some(header) = bytes.get(..HEADER_BYTES) else { return Ok(false) };
         let (first, second) = header.split_at(before.min(HEADER_BYTES));
-        let part = if before < LENGTH_PREFIX_BYTES { second } else { first };
-        Ok(first.iter().all(|&b| b == FILLER) || part.iter().all(|&b| b == 0))
+        let is_all = |part: &[u8], byte| part.iter().all(|&b| b == byte);
+        Ok(is_all(first, FILLER)
+            || (before >= LENGTH_PREFIX_BYTES && is_all(first, 0))
+            || (before <= MAGIC_AT && is_all(second, 0)))
     }
 
     /// Where the filler or the zeros at the end of the file begin, at `position` or behind it.

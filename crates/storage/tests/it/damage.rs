@@ -61,6 +61,27 @@ fn a_log_that_was_closed_in_order_and_lacks_its_end_is_damaged() {
     assert!(matches!(refused, Err(LogError::Damaged(_))), "{refused:?}");
 }
 
+#[test]
+fn a_missing_sector_that_begins_within_a_header_is_the_end_of_the_log() {
+    const SECTOR_BYTES: u64 = 512;
+    for written_bytes in 1..=MAGIC_AT {
+        let files = FaultyFiles::new();
+        let mut log = open(&files, OpenFrom::default(), OnDamage::Refuse).unwrap().0;
+        let mut sizes = (0..500).map(|size| batch(Offset(0), 0, 1, size, None));
+        let first = sizes.find(|it| it.bytes().len() as u64 == SECTOR_BYTES - written_bytes).unwrap();
+        for one in [first, batch(Offset(1), 0, 1, 1000, None), batch(Offset(2), 0, 1, 100, None)] {
+            log.append(&one.header, &one.payload, now_ms()).unwrap();
+        }
+        drop(log);
+        let file = files.open(&dir().join(LOG), Open::ReadWrite).unwrap();
+        file.write_all_at(&mut [IoSlice::new(&[0; SECTOR_BYTES as usize])], SECTOR_BYTES).unwrap();
+        let synced = OpenFrom { recovery_point: Offset(3), ..OpenFrom::default() };
+        assert!(matches!(open(&files, synced, OnDamage::Refuse), Err(LogError::Damaged(_))));
+        let opened = open(&files, OpenFrom::default(), OnDamage::Refuse).map(|(log, _)| log.end_offset());
+        assert!(matches!(opened, Ok(Offset(1))), "{written_bytes} bytes of the header: {opened:?}");
+    }
+}
+
 /// What was on disk long ago is not read when a log is opened, unless something beside it is missing.
 #[test]
 fn damage_in_an_old_segment_is_cut_where_that_is_asked_for() {
