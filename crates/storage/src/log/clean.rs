@@ -180,7 +180,7 @@ impl Log {
         let mut found =
             Cleanable { first_dirty, end: first_dirty, clean_bytes: 0, dirty_bytes: 0, is_overdue: false };
         let is_clean = self.segments.back().is_none_or(|active| active.base_offset <= first_dirty);
-        if is_clean || !self.may_be_compacted() {
+        if is_clean || !self.may_be_compacted() || self.has_uncommitted_mark(upper) {
             return Ok(found);
         }
         let limit = self.cleaning_limit(upper);

@@ -76,6 +76,12 @@ impl Log {
         self.end_offset() > Offset(0) && self.end_offset() == self.config.copy.mark()
     }
 
+    /// Whether the log has reached its mark with batches that are not committed. A former leader's may differ from those with which the
+    /// copy has ended, and lack the markers by which a promotion has aborted its transactions. At the mark, these would count as committed.
+    pub(super) fn has_uncommitted_mark(&self, high_watermark: Offset) -> bool {
+        !self.is_below_mark() && high_watermark < self.config.copy.mark()
+    }
+
     /// Whether the state of the copy lets the log be compacted.
     pub(super) fn may_be_compacted(&self) -> bool {
         let takes_copies = matches!(self.config.copy, CopyState::Closed { .. });

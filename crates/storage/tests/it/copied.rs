@@ -182,6 +182,27 @@ fn an_open_copied_transaction_displaces_no_value() {
 }
 
 #[test]
+fn a_former_leader_is_not_compacted_while_its_uncommitted_batches_reach_the_mark() {
+    let files = FaultyFiles::new();
+    let mut log = open(&files, closed(compacted()));
+    append(&mut log, &[record(None, "k", Some("kept")), record(Some(1), "k", None)]);
+    log.roll().unwrap();
+    let committed = log.end_offset();
+    // Only this replica has these. The others are promoted, and abort the transaction at offset 2.
+    append(&mut log, &[record(None, "lost", Some("v")), record(None, "lost", Some("v"))]);
+    log.close().unwrap();
+    let mut log = open(&files, LogConfig { copy: CopyState::Opened { mark: Offset(3) }, ..compacted() });
+    log.recall_uncommitted(committed, 0).unwrap();
+    assert!(log.plan_cleaning(committed, 0).unwrap().is_none(), "the tombstone would count as committed");
+
+    log.truncate_to(committed, 0).unwrap();
+    append(&mut log, &[marker(1, true), record(None, "own", Some("v"))]);
+    clean(&mut log, 0);
+    assert_eq!(offsets(&log), [0, 2, 3]);
+    assert_eq!(table(&log), table_of(&[("k", "kept"), ("own", "v")]));
+}
+
+#[test]
 fn an_idle_copy_is_compacted_between_its_lags_and_keeps_its_last_batch() {
     let lags = LogConfig { min_compaction_lag_ms: 100, max_compaction_lag_ms: 200, ..compacted() };
     let mut log = open(&FaultyFiles::new(), closed(lags));
