@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use ottla_cluster::replica::{Durability, Leadership, Progress, Replica};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
 use ottla_storage::directory::LogDirectory;
+use ottla_storage::files::is_passing;
 use ottla_storage::log::{Acknowledged, Log, LogConfig, LogError, OnDamage, RecoveryReport};
 use ottla_storage::names::TopicPartition;
 
@@ -327,10 +328,15 @@ impl Partition {
         let may_cut = inner.replica.following().is_some() && !inner.is_eligible;
         let on_damage = if may_cut { OnDamage::Cut } else { OnDamage::Refuse };
         let mut opened = self.opener.open_log(&self.key, &inner.log_config(), on_damage, now_ms)?;
+        let lower = || opened.directory.lower_recovery_point(&self.name(), opened.log.end_offset());
         if opened.report.damage.is_some() {
             // Otherwise the next opening would take what was cut here for lost.
-            let lowered = opened.directory.lower_recovery_point(&self.name(), opened.log.end_offset());
-            lowered.map_err(|error| LogError::io("cannot write the recovery point", error))?;
+            lower().map_err(|error| LogError::io("cannot write the recovery point", error))?;
+        } else if opened.high_watermark > opened.log.end_offset() {
+            // A power loss has taken records that were committed in memory. The next opening must not take those that replace them for
+            // committed. A full disk still serves reads, and gets the lower offset with its next checkpoint.
+            let lowered = lower().or_else(|error| if is_passing(&error) { Ok(()) } else { Err(error) });
+            lowered.map_err(|error| LogError::io("cannot write the high watermark", error))?;
         }
         let log = &mut opened.log;
         log.set_journal(Arc::clone(opened.directory.journal()));

@@ -67,6 +67,19 @@ fn a_follower_cuts_what_is_damaged_and_fetches_it_again() {
 }
 
 #[test]
+fn a_checkpointed_high_watermark_does_not_outlive_the_records_that_a_power_loss_takes() {
+    let ((leader, _), name) = (filled(), TopicPartition::new("t", 0));
+    leader.append(2);
+    // As with `ottla.durability=replicated`, the last records are committed without a sync.
+    let known = leader.partition.with_open_log(|log| CheckpointOffsets::of(log, Offset(10))).unwrap();
+    leader.owner.directory.write_checkpoints([(name.clone(), known)]).unwrap();
+    let again = leader.crashed();
+    again.partition.open_now(NOW).unwrap();
+    assert_eq!(again.bounds(), (0, 8));
+    assert_eq!(again.crashed().owner.directory.high_watermark(&name), Offset(8));
+}
+
+#[test]
 fn without_a_leader_what_is_damaged_waits_for_one() {
     let (leader, follower) = filled();
     let again = damaged(&follower);
