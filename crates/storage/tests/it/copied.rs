@@ -190,7 +190,9 @@ fn a_former_leader_is_not_compacted_while_its_uncommitted_batches_reach_the_mark
     let committed = log.end_offset();
     // Only this replica has these. The others are promoted, and abort the transaction at offset 2.
     append(&mut log, &[record(None, "lost", Some("v")), record(None, "lost", Some("v"))]);
-    log.close().unwrap();
+    log.sync().unwrap();
+    // After a crash the batches are read again, and their producers forgotten at the mark.
+    drop(log);
     let mut log = open(&files, LogConfig { copy: CopyState::Opened { mark: Offset(3) }, ..compacted() });
     log.recall_uncommitted(committed, 0).unwrap();
     assert!(log.plan_cleaning(committed, 0).unwrap().is_none(), "the tombstone would count as committed");
