@@ -55,6 +55,10 @@ fn follow(options: &Options) -> [f64; 4] {
 /// For ends of the source that are read during this time, how long the standby takes to reach them.
 async fn delays_ms([source, standby]: [&Broker; 2], topic: &str, length: Duration) -> Sample {
     let (source, standby) = (sdk::client(&source.bootstrap()).await, sdk::client(&standby.bootstrap()).await);
+    // Only leaders that a client knows already are asked for their ends.
+    for client in [&source, &standby] {
+        client.topic(topic).await.expect("the topic");
+    }
     let wanted: Vec<_> =
         (0..PARTITIONS).map(|index| (TopicPartition::new(topic, index), Position::End)).collect();
     let ends = async |client: &Client| {
