@@ -76,8 +76,8 @@ impl Log {
         self.end_offset() > Offset(0) && self.end_offset() == self.config.copy.mark()
     }
 
-    /// Whether the log has reached its mark with batches that are not committed. A former leader's may differ from those with which the
-    /// copy has ended, and lack the markers by which a promotion has aborted its transactions. At the mark, these would count as committed.
+    /// Whether the log end offset has reached the mark, but the high watermark has not. The log may then be that of a former leader, which
+    /// has yet to truncate and lacks the abort markers of a promotion. Compaction would take its open transactions for committed.
     pub(super) fn has_uncommitted_mark(&self, high_watermark: Offset) -> bool {
         !self.is_below_mark() && high_watermark < self.config.copy.mark()
     }

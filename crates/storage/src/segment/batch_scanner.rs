@@ -105,8 +105,8 @@ impl<'a> BatchScanner<'a> {
         Ok(parts.any(|part| part.len() >= FILLER_BYTES_MIN && part.iter().all(|&b| b == FILLER)))
     }
 
-    /// Whether nothing was written where a header should be. A header may lie in two sectors, and either may be missing. Zeros show that only
-    /// in a part that holds the length or the magic byte.
+    /// Whether nothing was written where a header should be. A header may lie in two sectors, and either may be missing. A part
+    /// that is all zeros proves a missing sector only if it holds the batch's length or magic byte, since other fields may be zero.
     fn is_blank(&mut self, position: u64) -> io::Result<bool> {
         let before = (SECTOR_BYTES - position % SECTOR_BYTES) as usize;
         let bytes = self.bytes_at(position, HEADER_BYTES)?;
