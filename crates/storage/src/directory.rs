@@ -3,7 +3,7 @@
 //!
 //! Files: `.lock`, `meta.properties`, `.kafka_cleanshutdown` (only between a clean shutdown and the next time a log is opened),
 //! `recovery-point-offset-checkpoint`, `log-start-offset-checkpoint`, `cleaner-offset-checkpoint`, `replication-offset-checkpoint`,
-//! `.ottla-reserve`, `.ottla-journal-N`, `.ottla-directory-id` (only as long as there is no `meta.properties`).
+//! `.ottla-reserve`, `.ottla-journal-N` with `journal-in-use`, `.ottla-directory-id` (only as long as there is no `meta.properties`).
 
 mod checkpoints;
 mod deletion;

@@ -17,6 +17,7 @@ mod cost;
 mod file;
 mod format;
 mod limits;
+mod marker;
 mod replay;
 mod resume;
 mod retirement;
@@ -115,6 +116,8 @@ struct Writer {
     spare: Option<JournalFile>,
     /// The generation of the next file while there is no current one.
     next_generation: u64,
+    /// Whether the [`marker`] was created for these files.
+    is_marked: bool,
 }
 
 /// Facts of the [`Writer`], for those who must not wait for a sync.
@@ -371,7 +374,10 @@ impl Journal {
             Some(current) => current,
             none => none.insert(self.make_file(writer.next_generation)?),
         };
-        let written = current.write(frame, self.salt, &self.limits());
+        let needs_marker = current.format == JournalFormat::Recycled && !writer.is_marked;
+        let marked = if needs_marker { marker::create(&*self.files, &self.dir) } else { Ok(()) };
+        writer.is_marked |= needs_marker && marked.is_ok();
+        let written = marked.and_then(|()| current.write(frame, self.salt, &self.limits()));
         if written.is_ok() && !planted(Bug::AckBeforeJournalSync) {
             current.file.sync_data().map_err(|error| self.fail("cannot sync the journal", &error))?;
             self.syncs.fetch_add(1, Ordering::Relaxed);

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::{Offset, Uuid};
 
-use super::JournalLimits;
 use super::buffers::SPARED_BYTES;
 use super::format::{self, FramePosition, JournalEntry, JournalFormat, Redo};
 use super::segments::Segments;
+use super::{JournalLimits, marker};
 use crate::files::{Entry, File, Files, Open, is_no_space, read_exact_at, read_into};
 use crate::meta::{MetaError, MetaProperties, PartitionMetadata};
 use crate::names::{base_offset_of, segment_path};
@@ -63,17 +63,17 @@ enum Redone {
 /// The entries of a log that no void entry cancels, in their order.
 type LogEntries<'a> = (&'a str, Vec<Redo<'a>>);
 
-/// Whether a log directory with these entries has a journal: it is in use, or was not shut down cleanly.
+/// Whether a log directory with these entries has a journal, or should have one: it is in use, or was not shut down cleanly.
 #[must_use]
 pub fn exists(entries: &[Entry]) -> bool {
-    entries.iter().any(|entry| format::number_of(&entry.name).is_some())
+    entries.iter().any(|entry| format::number_of(&entry.name).is_some() || entry.name == marker::FILE_NAME)
 }
 
 /// Replays the journal of the log directory `dir`, syncs what it has written, and removes the journal. The caller holds the
 /// directory's lock. Returns warnings for an operator.
 ///
 /// # Errors
-/// The file system's, and the journal stays. `InvalidData` if it is damaged: nothing was changed then.
+/// The file system's, and the journal stays. `InvalidData` if it is damaged or missing: nothing was changed then.
 pub fn replay(files: &dyn Files, dir: &Path) -> io::Result<Vec<String>> {
     run(files, dir, false).map(|(warnings, _)| warnings)
 }
@@ -90,6 +90,9 @@ fn run(files: &dyn Files, dir: &Path, may_resume: bool) -> io::Result<(Vec<Strin
     let mut generations: Vec<u64> =
         files.list(dir)?.iter().filter_map(|entry| format::number_of(&entry.name)).collect();
     generations.sort_unstable();
+    if generations.is_empty() {
+        marker::check_absent(files, dir)?;
+    }
     let meta = MetaProperties::read(files, dir).map_err(io::Error::other)?;
     let salt = format::salt(meta.map(|meta| meta.directory_id).unwrap_or_default());
     let contents =
@@ -140,6 +143,8 @@ fn run(files: &dyn Files, dir: &Path, may_resume: bool) -> io::Result<(Vec<Strin
         if deferred == Deferred::Ends {
             warnings.push(format!("{dir} is nearly full: its journal keeps the last records of {count} partitions until there is room"));
         }
+    } else {
+        marker::remove(files, dir)?;
     }
     // The oldest first: a void entry must not go before the entries that it cancels.
     for generation in generations {
@@ -205,8 +210,9 @@ fn live_entries<'a>(
 fn damaged(path: &Path, why: &str) -> io::Error {
     let message = format!(
         "{}: {why}; acknowledged records may be missing from the logs. If other replicas have them, empty the log directory; \
-         otherwise accept their loss by removing its files .ottla-journal-*",
-        path.display()
+         otherwise accept their loss by removing its files .ottla-journal-* and {}",
+        path.display(),
+        marker::FILE_NAME
     );
     io::Error::new(io::ErrorKind::InvalidData, message)
 }

@@ -7,7 +7,7 @@ use ottla_protocol::ids::Offset;
 
 use super::format::{self, Frame, FramePosition, JournalFormat};
 use super::segments::Segments;
-use super::{Journal, JournalFile, Live, Writer, lock};
+use super::{Journal, JournalFile, Live, Writer, lock, marker};
 use crate::files::{is_no_space, is_passing, remove_if_there};
 use crate::planted::{Bug, planted};
 
@@ -83,6 +83,9 @@ impl Journal {
         }
         writer.spare = None;
         self.remove_file(current + 1)?;
+        writer.is_marked = false;
+        let unmarked = marker::remove(&*self.files, &self.dir);
+        unmarked.map_err(|error| self.fail("cannot remove a file of the journal", &error))?;
         self.sync_dir()?;
         self.remove_file(current)?;
         // The entries stay known until they cannot come back. A new file is made only with a sync of the directory.

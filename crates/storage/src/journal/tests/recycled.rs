@@ -106,6 +106,32 @@ fn a_bad_frame_before_a_whole_one_is_damage() {
 }
 
 #[test]
+fn a_directory_that_has_lost_its_journal_is_refused_until_that_is_back_or_the_loss_is_accepted() {
+    let (files, directory, mut log) = in_use(JournalLimits::default());
+    // An idle journal is removed, and the next one is guarded as well.
+    directory.journal().drain().unwrap();
+    // The first record reaches its segment too, the second only the journal.
+    (0..2).for_each(|_| assert!(write(directory.journal(), &mut log)));
+    let (journal, elsewhere) = (Path::new("/data/.ottla-journal-2"), Path::new("/data/elsewhere"));
+    let refused = || {
+        let image = after_kill(&files);
+        image.rename(journal, elsewhere).unwrap();
+        let error = open(&image).unwrap_err().to_string();
+        assert!(error.contains("are missing") && error.contains("/data/journal-in-use"), "{error}");
+        image
+    };
+
+    let restored = refused();
+    restored.rename(elsewhere, journal).unwrap();
+    assert_eq!(read(&open_log(&open(&restored).unwrap()), 0), [0, 1, 2]);
+    assert!(!exists(&restored.list(Path::new("/data")).unwrap()), "a replay removes the marker");
+
+    let accepted = refused();
+    accepted.remove_file(Path::new("/data/journal-in-use")).unwrap();
+    assert_eq!(read(&open_log(&open(&accepted).unwrap()), 0), [0, 1]);
+}
+
+#[test]
 fn a_disk_that_fills_behind_the_journal_loses_nothing_and_can_be_freed() {
     let (mut files, mut directory, mut first) = in_use(JournalLimits::default());
     first.roll().unwrap();
