@@ -102,7 +102,8 @@ impl Partition {
     /// number of bytes that were read and written, and may block (see [`Partition::wait_unless_retired`]); it returns false to stop.
     ///
     /// # Errors
-    /// See [`CleaningError`]; `Stale` and `Stopped` mean no fault of the log.
+    /// See [`CleaningError`]; after `Stale` and `Stopped` the log can be cleaned again. `Stale` also means that it had a damaged
+    /// batch, and [is being repaired](Partition::repair_if_replicated).
     pub fn clean(
         &self,
         options: &CleaningOptions,
@@ -137,15 +138,33 @@ impl Partition {
             Err(_) if self.lock().slot.log().is_some_and(|log| log.is_cut_since(stamp)) => {
                 Err(CleaningError::Stale)
             }
+            // Without a repair, this replica would keep deleted values while the others remove their tombstones.
+            Err(CleaningError::Log(LogError::Damaged(damage)))
+                if self.repair_first_damage(damage.from, options.io_buffer_bytes) =>
+            {
+                Err(CleaningError::Stale)
+            }
             Err(error) => Err(error),
         }
     }
 
     /// Says whether a replica is outside of the ISR. Meanwhile compaction removes no marker, on followers either, since they may lead when
     /// it returns: without the marker it would take the producer's next one for the end of a transaction of which it has a part.
-    /// Copied tombstones stay as well.
+    /// Tombstones stay as well, since it may have the values that they delete.
     pub fn set_lacks_replicas(&self, lacks_replicas: bool) {
         self.lock().lacks_replicas = lacks_replicas;
+    }
+
+    /// Looks for a damaged batch from this offset on, since a cleaning only knows its segment. Returns whether a repair has begun.
+    fn repair_first_damage(&self, mut from: Offset, read_bytes: usize) -> bool {
+        while !self.cleaning.is_closed() {
+            match self.verify_batches(from, read_bytes) {
+                Ok(Some(verified)) => from = verified.next,
+                Ok(None) => break,
+                Err(corrupt) => return self.repair_if_replicated(corrupt.offset),
+            }
+        }
+        false
     }
 
     fn clean_groups(

@@ -115,6 +115,18 @@ impl Partition {
         why.is_some()
     }
 
+    /// Like [`Partition::confirm_damage`], but only if there are other replicas, and all are in sync. Another one then leads, and this one
+    /// cuts its log and fetches again. Otherwise that could cost the last intact copy, or the only possible leader: damage that no
+    /// client has met can wait.
+    pub fn repair_if_replicated(&self, offset: Offset) -> bool {
+        let has_spare = {
+            let inner = self.lock();
+            let leads_others = inner.replica.leadership().is_some_and(|led| led.isr.len() > 1);
+            !inner.lacks_replicas && (leads_others || inner.replica.following().is_some())
+        };
+        has_spare && self.confirm_damage(offset)
+    }
+
     /// Reads batches that are on disk, from the one that holds `from` on and about `bytes_max`, and verifies their checksums, while
     /// others use the log. `None` at the end, or if the log is not open.
     ///
@@ -270,13 +282,13 @@ impl Partition {
     }
 
     /// Cuts the log before the damage. If a header is damaged, it is unknown where its batch begins: then the whole segment is cut,
-    /// or the whole log. A compacted log with copied batches is always cut whole.
+    /// or the whole log. A compacted log is always cut whole.
     fn cut_damage(&self, inner: &mut Inner, from: Offset, now_ms: i64) -> Result<(), PartitionError> {
         let log = self.log(inner, now_ms)?;
         let (segment_start, start) = (log.segment_start(from), log.start_offset());
         // The tombstones and markers behind the cut may be gone from the leader, while damage has kept compaction from applying them here.
-        let is_compacted_copy = log.config().compact_enabled && start < log.config().copy.mark();
-        for to in [from, segment_start].into_iter().filter(|_| !is_compacted_copy) {
+        let is_compacted = log.config().compact_enabled;
+        for to in [from, segment_start].into_iter().filter(|_| !is_compacted) {
             let point = match self.log(inner, now_ms)?.truncation_point(to) {
                 Ok(point) => point,
                 // A lack of file descriptors is no damage.

@@ -47,7 +47,7 @@ async fn read_all(partitions: &Arc<Partitions>, interval: Duration) {
         let mut from = Offset(0);
         // Records that are appended meanwhile are left to the next round.
         while left_bytes > 0
-            && let Some(VerifiedBatches { next, size_bytes }) = read_on(partitions, &partition, from).await
+            && let Some(VerifiedBatches { next, size_bytes }) = read_on(&partition, from).await
         {
             from = next;
             let seen_bytes = left_bytes.min(size_bytes as u64);
@@ -80,34 +80,25 @@ fn logs(partitions: &Partitions) -> Vec<(Weak<Partition>, u64)> {
 }
 
 /// Verifies the next batches. Returns `None` at the end of the log, or if it is damaged.
-async fn read_on(
-    partitions: &Arc<Partitions>,
-    partition: &Weak<Partition>,
-    from: Offset,
-) -> Option<VerifiedBatches> {
-    let (partitions, partition) = (partitions.clone(), partition.upgrade()?);
+async fn read_on(partition: &Weak<Partition>, from: Offset) -> Option<VerifiedBatches> {
+    let partition = partition.upgrade()?;
     let read = spawn_blocking(move || {
         let read = partition.verify_batches(from, READ_BYTES);
         read.unwrap_or_else(|corrupt| {
-            handle(&partitions, &partition, &corrupt);
+            handle(&partition, &corrupt);
             None
         })
     });
     read.await.ok()?
 }
 
-/// Handles a corrupt batch. If all replicas are in sync, another one leads, and this one cuts its log there and fetches again. Otherwise
-/// that could cost the last intact copy, or the only possible leader: damage that no client has met can wait.
-fn handle(partitions: &Partitions, partition: &Partition, corrupt: &CorruptBatch) {
-    let (image, key) = (partitions.image(), partition.key());
-    let known = image.partition(key.topic_id, key.index);
-    let has_spare =
-        known.is_some_and(|known| known.replicas.len() > 1 && known.isr.len() == known.replicas.len());
-    if has_spare && partition.confirm_damage(corrupt.offset) {
+/// Has a corrupt batch repaired from another replica, or else logs it.
+fn handle(partition: &Partition, corrupt: &CorruptBatch) {
+    if partition.repair_if_replicated(corrupt.offset) {
         return;
     }
     // If the log was cut while it was read, it is intact by now.
     if partition.verify_batches(corrupt.offset, 1).is_err() {
-        tracing::error!(partition = %key, spoilt = %corrupt, "old records are damaged, or cannot be read; the log was not changed");
+        tracing::error!(partition = %partition.key(), spoilt = %corrupt, "old records are damaged, or cannot be read; the log was not changed");
     }
 }

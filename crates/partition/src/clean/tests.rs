@@ -21,19 +21,29 @@ fn closed(id: i32) -> Node {
     node
 }
 
-/// Copies a record to the end of the log, and cleans the log with it.
-fn copy_and_clean(leader: &Node, key: &str, value: Option<&str>) {
+/// Copies a record to the end of the log.
+fn copy(leader: &Node, key: &str, value: Option<&str>) {
     let end = leader.partition.high_watermark();
     let mut builder = Builder::new(Compression::None).base_offset(end);
     builder.append(1, Some(key.as_bytes()), value.map(str::as_bytes), &[]).unwrap();
     let batch = builder.finish().unwrap();
     leader.partition.append_copied(1, end, &CopiedBatches::verify(&batch).unwrap(), NOW).unwrap();
-    leader.partition.with_open_log(|log| log.roll().unwrap());
     leader.partition.flush_now();
+}
+
+fn copy_and_clean(leader: &Node, key: &str, value: Option<&str>) {
+    copy(leader, key, value);
+    clean(leader).unwrap().unwrap();
+}
+
+/// Cleans the whole log.
+fn clean(node: &Node) -> Result<Option<Cleaned>, CleaningError> {
+    node.partition.with_open_log(|log| log.roll().unwrap());
+    node.partition.flush_now();
     let (hash, now_ms) = (KeyHash::random(), NOW);
     let options =
         CleaningOptions { dedupe_buffer_bytes: 0, load_factor: 0.9, io_buffer_bytes: 1 << 10, hash, now_ms };
-    leader.partition.clean(&options, &mut |_| true).unwrap().unwrap();
+    node.partition.clean(&options, &mut |_| true)
 }
 
 /// The offsets that have records in the first segment.
@@ -68,6 +78,44 @@ fn a_copied_tombstone_waits_for_a_replica_that_is_away() {
 }
 
 #[test]
+fn a_tombstone_that_was_not_copied_waits_as_well() {
+    let leader = closed(1);
+    leader.lead(0, 0, &[1], 1);
+    copy(&leader, "deleted", None);
+    // The mark is below the tombstone, as in a topic that was never copied into.
+    leader.partition.set_copy(CopyState::Opened { mark: Offset(0) });
+    let kept = [true, true, true, false].map(|lacks_replicas| {
+        leader.partition.set_lacks_replicas(lacks_replicas);
+        leader.append(1);
+        clean(&leader).unwrap().unwrap();
+        offsets(&leader) == [0]
+    });
+    assert_eq!(kept, [true, true, true, false]);
+}
+
+#[test]
+fn damage_that_a_cleaning_meets_is_repaired_if_all_replicas_are_in_sync() {
+    let (leader, follower) = (closed(1), closed(2));
+    leader.lead(0, 0, &[1], 1);
+    follower.follow(1, 0);
+    (0..3).for_each(|_| copy(&leader, "key", Some("v")));
+    leader.catch_up(&follower);
+    follower.partition.flush_now();
+    let last_byte = follower.file().len() as u64 - 1;
+    for node in [&leader, &follower] {
+        node.files.flip("/data/t-0/00000000000000000000.log".as_ref(), last_byte, 1).unwrap();
+    }
+    for (node, lacks_replicas, is_repaired) in
+        [(&leader, false, false), (&follower, true, false), (&follower, false, true)]
+    {
+        node.partition.set_lacks_replicas(lacks_replicas);
+        let error = clean(node).unwrap_err();
+        assert_eq!(matches!(error, CleaningError::Log(LogError::Damaged(_))), !is_repaired, "{error}");
+        assert_eq!(node.partition.is_damaged(), is_repaired);
+    }
+}
+
+#[test]
 fn a_replica_that_repairs_damage_keeps_no_value_whose_tombstone_is_gone() {
     let (leader, follower) = (closed(1), closed(2));
     leader.lead(0, 0, &[1], 1);
@@ -82,6 +130,8 @@ fn a_replica_that_repairs_damage_keeps_no_value_whose_tombstone_is_gone() {
     let file = "/data/t-0/00000000000000000000.log";
     follower.files.flip(file.as_ref(), (second + HEADER_BYTES) as u64, 1).unwrap();
     assert!(follower.partition.confirm_damage(Offset(1)));
+    // The same holds for a topic that was never copied into.
+    follower.partition.set_copy(CopyState::Opened { mark: Offset(0) });
 
     leader.lead(1, 1, &[1], 1);
     let following = Following { leader: BrokerId(1), epoch: LeaderEpoch(1) };

@@ -130,8 +130,7 @@ impl Filter {
         let last = self.map.get(key);
         let is_last =
             last.is_none_or(|last| if planted(Bug::CleanerForgets) { offset < last } else { offset >= last });
-        let is_awaited = self.keeps_markers && header.base_offset < self.mark;
-        is_last && (record.value.is_some() || is_awaited || !self.is_past_horizon(header))
+        is_last && (record.value.is_some() || self.keeps_markers || !self.is_past_horizon(header))
     }
 
     fn is_past_horizon(&self, header: &BatchHeader) -> bool {

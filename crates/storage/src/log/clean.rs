@@ -133,7 +133,7 @@ impl CleaningPlan {
         PlanStamp { truncations: self.truncations, first }
     }
 
-    /// Has the cleaning remove no marker and no copied tombstone. A replica that is behind may have batches of the marker's transaction,
+    /// Has the cleaning remove no marker and no tombstone. A replica that is behind may have batches of the marker's transaction,
     /// and would never learn how that has ended; or it may have a value of the tombstone's key.
     pub fn keep_markers(&mut self) {
         self.keeps_markers = true;
