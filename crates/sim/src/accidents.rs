@@ -6,11 +6,15 @@
 //! Invariants: until it has claimed the bucket, the copy changes nothing there, deletes no segment, and reports a problem. The original is not
 //! disturbed. After a claim the copy's log is whole again, and the files of the original remain.
 
+use std::path::Path;
+
 use ottla_drivers::tiering::Standing;
 use ottla_protocol::ids::Offset;
+use ottla_storage::files::Files;
 use ottla_storage::files::faulty::Survival;
+use ottla_storage::names::TopicPartition;
 
-use crate::broker::Cleanup;
+use crate::broker::{Broker, Cleanup, DIRECTORIES};
 use crate::random::Random;
 use crate::world::{END_US, World};
 
@@ -79,9 +83,19 @@ fn local_starts(world: &World) -> Vec<Offset> {
             .filter_map(|broker| broker.process.as_ref())
             .flat_map(|it| it.partitions.values());
         let tiered = replicas.filter(|replica| replica.tier().is_some() && replica.key().index == index);
-        tiered.filter_map(|replica| replica.with_open_log(|log| log.start_offset())).max().unwrap_or_default()
+        let open = tiered.filter_map(|replica| replica.with_open_log(|log| log.start_offset()));
+        // A broker that waits for its registration has not opened its logs.
+        let stored = world.brokers.values().filter_map(|broker| first_segment(broker, index));
+        open.chain(stored).max().unwrap_or_default()
     };
     (0..crate::PARTITIONS).map(highest).collect()
+}
+
+/// The base offset of the first segment that a broker has of this partition of the topic under test.
+fn first_segment(broker: &Broker, index: i32) -> Option<Offset> {
+    let name = TopicPartition::new(crate::TOPIC, index).dir_name();
+    let entries = DIRECTORIES.iter().flat_map(|dir| broker.disk.files.list(&Path::new(dir).join(&name)));
+    entries.flatten().filter_map(|entry| entry.name.strip_suffix(".log")?.parse().ok()).min().map(Offset)
 }
 
 fn check_restraint(copy: &mut World, on_disks: Option<&Vec<Offset>>) {
