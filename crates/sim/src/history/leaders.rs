@@ -33,15 +33,29 @@ impl History {
             None => {}
         }
         self.leaders.insert((tp, epoch), broker);
+        self.inherited.insert((tp, epoch), self.end_of(tp));
         self.download_forgotten(broker, tp);
         env.trace.count("elections");
         env.trace.tell(|| format!("broker {broker} leads {} in epoch {epoch}", tp.1));
         if self.counts(env, broker, tp, epoch, partition) {
-            self.check_log(env, broker, tp, partition);
+            self.check_log(env, broker, (tp, epoch), partition);
         }
     }
 
-    fn check_log(&mut self, env: &Env, broker: Address, tp: Tp, partition: &Arc<Partition>) {
+    /// Where the batches end that the leader of this epoch must have. If it learns of its election only after a successor has begun to
+    /// lead, it may lack what was committed since.
+    fn owed_end(&self, tp: Tp, epoch: LeaderEpoch) -> Offset {
+        let successors = self.inherited.range((tp, epoch)..=(tp, LeaderEpoch(i32::MAX))).skip(1);
+        successors.map(|(_, end)| *end).min().unwrap_or_else(|| self.end_of(tp))
+    }
+
+    fn check_log(
+        &mut self,
+        env: &Env,
+        broker: Address,
+        (tp, epoch): (Tp, LeaderEpoch),
+        partition: &Arc<Partition>,
+    ) {
         let Some(end) = partition.with_open_log(|log| log.end_offset()) else { return };
         let batches = batches_of(partition, Offset(0), end);
         let start = partition.with_open_log(|log| log.start_offset()).unwrap_or_default();
@@ -58,7 +72,9 @@ impl History {
             self.violate(env, format!("leader {broker} of {} has {foreign:?}, which never was", tp.1));
             return;
         }
-        let lacks = committed.iter().zip(batches.iter().map(Some).chain(std::iter::repeat(None)));
+        let owed_end = self.owed_end(tp, epoch);
+        let owed = committed.iter().take_while(|batch| batch.next <= owed_end);
+        let lacks = owed.zip(batches.iter().map(Some).chain(std::iter::repeat(None)));
         let lacks =
             lacks.filter(|(committed, found)| Some(*committed) != *found).map(|(c, f)| (*c, f.copied()));
         if let Some((committed, found)) = lacks.into_iter().next() {

@@ -134,6 +134,8 @@ pub(crate) struct History {
     /// The offset below which a replica, or the last object in the bucket, may not know the batches of producers.
     forgotten: SmallMap<(Address, Tp), Offset>,
     leaders: BTreeMap<(Tp, LeaderEpoch), Address>,
+    /// Where the committed batches ended when each of those began to lead.
+    inherited: BTreeMap<(Tp, LeaderEpoch), Offset>,
     acknowledged: Vec<(Tp, LeaderEpoch, Offset, u32)>,
     cleanup: Cleanup,
     compacts: bool,
@@ -178,6 +180,7 @@ impl History {
             producer_batches: SmallMap::default(),
             forgotten: SmallMap::default(),
             leaders: BTreeMap::new(),
+            inherited: BTreeMap::new(),
             acknowledged: Vec::new(),
             cleanup: config.cleanup,
             compacts: config.compacts,
