@@ -423,7 +423,8 @@ fn clients_that_only_promise_requests() {
 #[test]
 fn clients_that_finish_no_request_without_end() {
     raise_descriptor_limit();
-    let broker = Broker::start_default();
+    // glibc would keep freed buffers for each thread, so that the peak would depend on which threads have read the requests.
+    let broker = BrokerOptions::default().environment("MALLOC_MMAP_THRESHOLD_", "131072").start();
     let healthy = HealthyClient::start(broker.address());
     for _ in 0..5 {
         let clients = floods::unfinished(broker.address(), 2_000, 512 * 1024);
@@ -432,6 +433,6 @@ fn clients_that_finish_no_request_without_end() {
         drop(clients);
     }
     let held = process::rss_peak_bytes(broker.pid());
-    assert!(held < 512 * MIB, "2,000 connections cost {held} bytes");
+    assert!(held < 384 * MIB, "2,000 connections cost {held} bytes, with a budget of 256 MiB");
     healthy.finish();
 }
