@@ -102,8 +102,8 @@ impl Partition {
     /// number of bytes that were read and written, and may block (see [`Partition::wait_unless_retired`]); it returns false to stop.
     ///
     /// # Errors
-    /// See [`CleaningError`]; after `Stale` and `Stopped` the log can be cleaned again. `Stale` also means that it had a damaged
-    /// batch, and [is being repaired](Partition::repair_if_replicated).
+    /// See [`CleaningError`]; after `Stale` and `Stopped` the log can be cleaned again. A damaged batch gives `Stale` if
+    /// [its repair](Partition::repair_if_replicated) has begun, since that truncates the log.
     pub fn clean(
         &self,
         options: &CleaningOptions,
@@ -150,12 +150,12 @@ impl Partition {
 
     /// Says whether a replica is outside of the ISR. Meanwhile compaction removes no marker, on followers either, since they may lead when
     /// it returns: without the marker it would take the producer's next one for the end of a transaction of which it has a part.
-    /// Tombstones stay as well, since it may have the values that they delete.
+    /// Tombstones stay as well, since the absent replica may have the values that they delete.
     pub fn set_lacks_replicas(&self, lacks_replicas: bool) {
         self.lock().lacks_replicas = lacks_replicas;
     }
 
-    /// Looks for a damaged batch from this offset on, since a cleaning only knows its segment. Returns whether a repair has begun.
+    /// Finds the first damaged batch from this offset on, and returns whether its repair has begun. A cleaning reports only the segment.
     fn repair_first_damage(&self, mut from: Offset, read_bytes: usize) -> bool {
         while !self.cleaning.is_closed() {
             match self.verify_batches(from, read_bytes) {
