@@ -55,7 +55,7 @@ def kafka_python():
 
     features = admin.describe_features()
     ottla = features["ottla.version"]
-    assert ottla["supported"] == (1, 10) and ottla["finalized"] == (10, 10), features
+    assert ottla["supported"] == (1, 11) and ottla["finalized"] == (11, 11), features
 
     def update(feature, level, kind=UpdateFeatureType.UPGRADE, **options):
         try:
@@ -68,7 +68,7 @@ def kafka_python():
         for refused in [update("ottla.version", 11, **options), update("nonsense", 1, **options),
                         update("ottla.version", 0, UpdateFeatureType.UNSAFE_DOWNGRADE, **options)]:
             assert "OK" not in str(refused) and ("InvalidUpdateVersion" in str(refused) or "nvalid" in str(refused)), refused
-    assert admin.describe_features()["ottla.version"]["finalized"] == (10, 10)
+    assert admin.describe_features()["ottla.version"]["finalized"] == (11, 11)
 
     listed = admin.list_config_resources()
     assert TOPIC in listed["topic"] and listed["broker"] == ["1"], listed

@@ -16,7 +16,7 @@ pub const OTTLA_FEATURE: &str = "ottla.version";
 /// The lowest level that this program can work with.
 pub const OTTLA_FEATURE_LEVEL_MIN: i16 = 1;
 /// The level that a new cluster begins with, and the highest that this program knows.
-pub const OTTLA_FEATURE_LEVEL: i16 = 10;
+pub const OTTLA_FEATURE_LEVEL: i16 = 11;
 /// From this level on the controller maintains eligible leader replicas (KIP-966). A controller that does not know them would leave them
 /// unchanged while it decides, and its successor would rely on replicas that lack records.
 pub const ELIGIBLE_LEADERS_LEVEL: i16 = 2;
@@ -57,6 +57,9 @@ pub const WRITE_BEHIND_LEVEL: i16 = 10;
 pub const STANDBY_LEVEL: i16 = 10;
 /// From this level on a share group can have a backoff. A leader that does not know its keys would use up a record's deliveries at once.
 pub const SHARE_BACKOFF_LEVEL: i16 = 10;
+/// From this level on nodes write the files, records and fields by which a damaged or stale disk is recognized and repaired. A node that
+/// does not know them would leave them outdated, and a later start would take an intact disk for a damaged one.
+pub const DISK_CHECKS_LEVEL: i16 = 11;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized, and brokers of earlier releases do
 /// not list it.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";
