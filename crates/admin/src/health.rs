@@ -130,6 +130,12 @@ pub async fn storage_problems(admin: &Admin) -> Vec<StorageProblem> {
         .unwrap_or_default()
 }
 
+/// What the brokers warn of although their storage works, such as committed records that were set aside.
+pub async fn storage_warnings(admin: &Admin) -> Vec<StorageProblem> {
+    let report = briefly(2 * PATIENCE, admin.list_storage_warnings()).await;
+    report.map(|report| report.entries).unwrap_or_default()
+}
+
 /// One text for each problem, however many brokers have it.
 pub fn problem_texts(problems: &[StorageProblem]) -> Vec<String> {
     let mut brokers: BTreeMap<&str, Vec<String>> = BTreeMap::new();
@@ -174,6 +180,7 @@ pub struct Health<'a> {
     pub troubled: Vec<Troubled<'a>>,
     pub nearly_full_budgets: Vec<BudgetUsage>,
     pub storage_problems: Vec<StorageProblem>,
+    pub storage_warnings: Vec<StorageProblem>,
     pub standby: Option<Standby>,
 }
 
@@ -185,12 +192,21 @@ impl<'a> Health<'a> {
         topics: &'a [Topic],
         patience: Duration,
     ) -> Health<'a> {
-        let (controller, offline_brokers, troubled, nearly_full_budgets, storage_problems, closed) = tokio::join!(
+        let (
+            controller,
+            offline_brokers,
+            troubled,
+            nearly_full_budgets,
+            storage_problems,
+            storage_warnings,
+            closed,
+        ) = tokio::join!(
             brokers::controller(admin, cluster, patience),
             briefly(patience, brokers::offline(admin, cluster)),
             troubled(admin, topics, patience),
             nearly_full_budgets(admin),
             storage_problems(admin),
+            storage_warnings(admin),
             copies::list(admin),
         );
         Health {
@@ -199,6 +215,7 @@ impl<'a> Health<'a> {
             troubled,
             nearly_full_budgets,
             storage_problems,
+            storage_warnings,
             standby: Standby::of(&closed, now_ms()),
         }
     }
@@ -209,7 +226,8 @@ impl<'a> Health<'a> {
     }
 
     /// Whether there is a controller, every partition has a leader and its replicas in sync, and no broker has a problem with its storage.
-    /// A broker that is offline and has no replicas is only a complaint, and so are a budget that is nearly full and a stale copy.
+    /// A broker that is offline and has no replicas is only a complaint, and so are a budget that is nearly full, a storage warning
+    /// and a stale copy.
     pub fn is_healthy(&self) -> bool {
         self.controller.is_some()
             && self.storage_problems.is_empty()
@@ -245,6 +263,7 @@ impl<'a> Health<'a> {
         for LogDirectory { broker, path, .. } in offline_directories(directories) {
             complaints.push((false, format!("the log directory {path} of broker {broker} is offline")));
         }
+        complaints.extend(problem_texts(&self.storage_warnings).into_iter().map(|text| (false, text)));
         complaints.extend(budget_warnings(&self.nearly_full_budgets).into_iter().map(|text| (false, text)));
         complaints.extend(self.standby.iter().flat_map(Standby::warnings).map(|text| (false, text)));
         complaints
@@ -271,6 +290,7 @@ mod tests {
         troubled.iter_mut().for_each(|one| one.set_min_isr(min_isr));
         let health = Health {
             storage_problems: Vec::new(),
+            storage_warnings: Vec::new(),
             standby: None,
             controller: Some(1),
             offline_brokers: Vec::new(),
@@ -300,6 +320,7 @@ mod tests {
         let nearly_full_budgets = nearly_full(all.map(budget).into());
         let health = Health {
             storage_problems: Vec::new(),
+            storage_warnings: Vec::new(),
             standby: None,
             controller: Some(1),
             offline_brokers: Vec::new(),

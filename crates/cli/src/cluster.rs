@@ -14,7 +14,7 @@ use ottla_admin::error::is_unreachable;
 use ottla_admin::health::{self, Health, Trouble, Troubled};
 use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::reach::{Reach, UnreachableBroker};
-use ottla_client_sdk::{BudgetUsage, Error, ErrorCode, LogDirectory, QuorumNode, Uuid};
+use ottla_client_sdk::{BudgetUsage, Error, ErrorCode, LogDirectory, QuorumNode, StorageProblem, Uuid};
 use serde::Serialize;
 use serde_json::json;
 
@@ -394,13 +394,15 @@ async fn health(session: &mut Session) -> Result<ExitCode> {
         return Ok(code(false));
     }
     // The partitions are worth showing without: the user may not be authorized, or a broker may hang.
-    let (directories, budgets, problems) = tokio::join!(
+    let (directories, budgets, problems, warnings) = tokio::join!(
         briefly(PATIENCE, admin.describe_log_directories()),
         health::nearly_full_budgets(&admin),
-        health::storage_problems(&admin)
+        health::storage_problems(&admin),
+        health::storage_warnings(&admin)
     );
     let offline = remark_on_offline(&directories.unwrap_or_default());
     warn_of_budgets(&budgets);
+    warn_of_storage(&warnings);
     health::problem_texts(&problems).iter().for_each(|text| remark(text));
     Ok(code(rows.is_empty() && offline == 0 && problems.is_empty()))
 }
@@ -409,6 +411,10 @@ fn warn_of_budgets(budgets: &[BudgetUsage]) {
     for warning in health::budget_warnings(budgets) {
         remark(&format!("warning: {warning}"));
     }
+}
+
+fn warn_of_storage(warnings: &[StorageProblem]) {
+    health::problem_texts(warnings).iter().for_each(|text| remark(&format!("warning: {text}")));
 }
 
 /// Names the directories that are offline, and returns their number.
@@ -437,10 +443,7 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
     let budgets = health.nearly_full_budgets.iter().map(|BudgetUsage { broker, name, setting, used, limit, fullness, .. }| {
         json!({"broker": broker, "budget": name, "setting": setting, "used": used, "limit": limit, "fullness": fullness})
     });
-    let problems = health
-        .storage_problems
-        .iter()
-        .map(|it| json!({"broker": it.broker, "kind": it.kind, "text": it.text}));
+    let as_json = |it: &StorageProblem| json!({"broker": it.broker, "kind": it.kind, "text": it.text});
     let row = json!({
         "is_healthy": is_healthy,
         "brokers": brokers,
@@ -453,17 +456,20 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
         "being_moved": health.count(Trouble::BeingMoved),
         "offline_brokers": health.offline_brokers.iter().map(|broker| broker.id).collect::<Vec<_>>(),
         "nearly_full_budgets": budgets.collect::<Vec<_>>(),
-        "storage_problems": problems.collect::<Vec<_>>(),
+        "storage_problems": health.storage_problems.iter().map(as_json).collect::<Vec<_>>(),
+        "storage_warnings": health.storage_warnings.iter().map(as_json).collect::<Vec<_>>(),
         "standby": health.standby,
     });
     let names: BTreeSet<&str> =
         health.nearly_full_budgets.iter().map(|budget| budget.name.as_str()).collect();
     let kinds: BTreeSet<&str> = health.storage_problems.iter().map(|it| it.kind.as_str()).collect();
+    let warned: BTreeSet<&str> = health.storage_warnings.iter().map(|it| it.kind.as_str()).collect();
     let more: Vec<String> = unreachable
         .iter()
         .map(|one| format!(", broker {} unreachable at {}", one.broker, one.address))
         .chain(names.iter().map(|name| format!(", budget {name} nearly full")))
         .chain(kinds.iter().map(|kind| format!(", storage problem {kind}")))
+        .chain(warned.iter().map(|kind| format!(", storage warning {kind}")))
         .chain(health.standby.iter().map(|standby| format!(", standby of {}", standby.summary())))
         .collect();
     session.out.done(
@@ -478,6 +484,7 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
     session.out.flush()?;
     remark_on_unreachable(&unreachable);
     warn_of_budgets(&health.nearly_full_budgets);
+    warn_of_storage(&health.storage_warnings);
     health::problem_texts(&health.storage_problems).iter().for_each(|text| remark(text));
     for warning in health.standby.iter().flat_map(|standby| standby.warnings()) {
         remark(&format!("warning: {warning}"));

@@ -46,6 +46,10 @@ impl Contents {
         // A relative path may lack the directory.
         let whole = std::path::absolute(segment).unwrap_or_else(|_| segment.to_owned());
         let directory = whole.parent().and_then(Path::file_name).and_then(|name| name.to_str());
+        let directory = directory.map(|name| match name.rsplit_once('.') {
+            Some((partition, suffix)) if suffix.ends_with("-stray") => partition,
+            Some(_) | None => name,
+        });
         match directory.and_then(|name| name.rsplit_once('-')).map(|(topic, _)| topic) {
             Some("__cluster_metadata") => Self::Metadata,
             topic => topic.and_then(Self::of_coordinator).unwrap_or_default(),

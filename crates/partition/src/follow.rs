@@ -366,6 +366,12 @@ impl Partition {
         step: FollowerAction,
         now_ms: i64,
     ) -> Result<FetchEffect, PartitionError> {
+        let step = match step {
+            FollowerAction::Truncate(to) => {
+                FollowerAction::Truncate(self.set_aside_committed(inner, to, now_ms)?)
+            }
+            step => step,
+        };
         let log = self.log(inner, now_ms)?;
         let cut = match step {
             FollowerAction::Drop | FollowerAction::Append => return Ok(FetchEffect::Dropped),

@@ -6,6 +6,7 @@
 extern crate self as ottla_partition;
 
 pub mod append;
+mod aside;
 pub mod clean;
 pub mod commit;
 pub mod copied;

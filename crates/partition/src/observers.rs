@@ -1,5 +1,7 @@
 //! The partition's callbacks to its owner, by job. They may be called with the partition's lock held, and must be short.
 
+use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,6 +54,8 @@ pub trait HealthObserver {
     fn damaged(&self, _key: &PartitionKey, _why: &str) {}
     /// The damage was cut, with everything from `end` on, which the leader has.
     fn mended(&self, _key: &PartitionKey, _end: Offset) {}
+    /// The records at `offsets` were saved in `dir`, because committed records are about to be truncated.
+    fn set_aside(&self, _key: &PartitionKey, _offsets: Range<Offset>, _dir: &Path) {}
     /// The partition is offline here.
     fn failed(&self, key: &PartitionKey, fault: Fault, reason: &str);
     /// An append of `size_bytes` found no room in `directory`, which accepts no more appends until there is some.

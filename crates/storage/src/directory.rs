@@ -15,6 +15,7 @@ mod space;
 mod strays;
 #[cfg(test)]
 mod tests;
+mod truncated;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -40,6 +41,7 @@ pub use moves::MoveMarks;
 pub use pace::{SLOW_WRITE, WritePace};
 pub use space::{RESERVE_BYTES, RESERVE_FILE};
 pub use strays::Strays;
+pub use truncated::RecordsAside;
 
 /// A broker that uses the directory holds a lock on this file.
 pub const LOCK_FILE: &str = ".lock";
@@ -260,6 +262,7 @@ impl LogDirectory {
                 .warnings
                 .push(format!("cannot reserve space for deletions in {}: {error}", directory.path.display()));
         }
+        found.warnings.extend(directory.truncation_warning());
         Ok((directory, found))
     }
 

@@ -14,6 +14,8 @@ pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 const DELETED_SUFFIX: &str = "-delete";
 /// Suffix of a directory that was set aside because its partition is unknown.
 const STRAY_SUFFIX: &str = "-stray";
+/// Suffix of a stray directory with committed records that were truncated.
+const TRUNCATED_SUFFIX: &str = "-truncated-stray";
 /// Suffix of the copy of a log that is being moved into this log directory.
 const FUTURE_SUFFIX: &str = "-future";
 
@@ -73,6 +75,11 @@ impl TopicPartition {
         self.suffixed_dir_name(unique, STRAY_SUFFIX)
     }
 
+    /// The name of a directory with committed records that were truncated: the same, but ending in `-truncated-stray`.
+    pub(crate) fn truncated_dir_name(&self, unique: u128) -> String {
+        self.suffixed_dir_name(unique, TRUNCATED_SUFFIX)
+    }
+
     /// The name of the copy of a log that is being moved: the same, but ending in `-future`.
     #[must_use]
     pub fn future_dir_name(&self, unique: u128) -> String {
@@ -127,6 +134,11 @@ pub fn dir_kind(name: &str) -> DirKind {
         return copied.map_or(DirKind::Other, |copied| DirKind::Future(copied.partition));
     }
     TopicPartition::parse_dir_name(name).map_or(DirKind::Other, DirKind::Partition)
+}
+
+/// Whether a stray directory holds committed records that were truncated.
+pub(crate) fn is_truncated_dir(name: &str) -> bool {
+    name.ends_with(TRUNCATED_SUFFIX)
 }
 
 /// What precedes ".<32 hex digits>".

@@ -1,5 +1,7 @@
 //! Passes what partitions report and request on to the part of the broker that deals with it.
 
+use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -126,6 +128,16 @@ impl HealthObserver for Logs {
         tracing::warn!(partition = %key, end = end.0, "truncated a damaged log; the missing records are fetched from the leader");
         lock(&self.mended).push((key.topic_id, key.index));
         self.trouble.notify_one();
+    }
+
+    fn set_aside(&self, key: &PartitionKey, offsets: Range<Offset>, dir: &Path) {
+        tracing::warn!(
+            partition = %key,
+            from = offsets.start.0,
+            until = offsets.end.0,
+            directory = %dir.display(),
+            "set aside records before truncating committed ones; read them with `ottla dump file`, and remove the directory to free the space"
+        );
     }
 
     fn failed(&self, key: &PartitionKey, fault: Fault, reason: &str) {

@@ -251,6 +251,9 @@ fn log_sizes(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> 
     let help = "Disk space that partitions set aside in `path` use until an operator removes them";
     let sizes = now.strays.iter().map(|(path, strays)| (path, signed(strays.size_bytes)));
     gauges(e, "log_dir_stray_bytes", help, "path", sizes)?;
+    let help = "Stray directories in `path` with committed records that a replica had to truncate";
+    let counts = now.strays.iter().map(|(path, strays)| (path, signed(strays.truncated)));
+    gauges(e, "log_dir_stray_truncations", help, "path", counts)?;
     let sizes = now.topics.iter().map(|logs| (&logs.topic, signed(logs.size_bytes)));
     gauges(e, "log_size_bytes", "Size of the logs on this broker, by `topic`", "topic", sizes)?;
     let counts = now.topics.iter().map(|logs| (&logs.topic, signed(logs.partitions)));
@@ -351,7 +354,7 @@ mod tests {
             journal_syncs: 5,
             write_buffer_bytes: 60,
             log_dirs: vec![DirectorySpace { path: "/d".into(), total_bytes: 100, usable_bytes: 60 }],
-            strays: vec![("/d".into(), Strays { partitions: 2, size_bytes: 30 })],
+            strays: vec![("/d".into(), Strays { partitions: 2, size_bytes: 30, truncated: 1 })],
             led: vec![LedPartition { topic: "t".into(), index: 7, high_watermark: 50 }],
             follower_lag: [(2, 8)].into(),
             oldest_transaction_ms: 7500,
@@ -382,6 +385,7 @@ mod tests {
             "ottla_journal_syncs_total 5",
             "ottla_log_dir_usable_bytes{path=\"/d\"} 60",
             "ottla_log_dir_stray_bytes{path=\"/d\"} 30",
+            "ottla_log_dir_stray_truncations{path=\"/d\"} 1",
             "ottla_append_duration_seconds_bucket{le=\"0.000025\"} 1",
             "ottla_fdatasync_duration_seconds_bucket{le=\"30.0\"} 0",
             "ottla_fdatasync_duration_seconds_bucket{le=\"+Inf\"} 1",

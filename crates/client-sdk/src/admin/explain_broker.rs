@@ -172,10 +172,16 @@ pub struct RemoteStorage {
 pub struct StorageProblem {
     /// The broker that has it.
     pub broker: i32,
-    /// `disk-full`, `bucket` or `tiered-records`; later releases may add others.
+    /// `disk-full`, `bucket` or `tiered-records`, or `records-set-aside` for a warning; later releases may add others.
     pub kind: String,
     /// What is wrong and what to do, for people.
     pub text: String,
+}
+
+impl StorageProblem {
+    fn new(broker: i32, kind: &str, text: &str) -> Self {
+        Self { broker, kind: kind.to_owned(), text: text.to_owned() }
+    }
 }
 
 /// The history of each broker, with its id; `None` from one of 0.1.0.
@@ -273,11 +279,20 @@ impl Admin {
     pub async fn list_storage_problems(&self) -> Result<Report<StorageProblem>, Error> {
         let request = ExplainBrokerRequest { include_problems: true, ..Default::default() };
         let entries = |broker, said: ExplainBrokerResponse| {
-            said.problems.into_iter().map(move |said| StorageProblem {
-                broker,
-                kind: said.kind.to_string(),
-                text: said.text.to_string(),
-            })
+            said.problems.into_iter().map(move |it| StorageProblem::new(broker, &it.kind, &it.text))
+        };
+        self.report(&request, entries).await
+    }
+
+    /// What operators should know about storage that works: committed records that a replica has set aside. Brokers before 0.1.2
+    /// report none.
+    ///
+    /// # Errors
+    /// As for [`Admin::list_budgets`].
+    pub async fn list_storage_warnings(&self) -> Result<Report<StorageProblem>, Error> {
+        let request = ExplainBrokerRequest { include_problems: true, ..Default::default() };
+        let entries = |broker, said: ExplainBrokerResponse| {
+            said.warnings.into_iter().map(move |it| StorageProblem::new(broker, &it.kind, &it.text))
         };
         self.report(&request, entries).await
     }

@@ -247,6 +247,8 @@ pub struct ExplainBrokerResponse {
     pub problems: Vec<ExplainedProblem>,
     /// Null if none was asked for. (versions 0+, tag 4, nullable in 0+)
     pub history: Option<ExplainedHistory>,
+    /// With IncludeProblems: what an operator should know about the broker's storage, although it works. (versions 0+, tag 5)
+    pub warnings: Vec<ExplainedWarning>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -274,6 +276,7 @@ impl ExplainBrokerResponse {
                 2 => out.remote_storage_warning = r.nullable_str(),
                 3 => out.problems = r.array(3, |r| ExplainedProblem::read(r, version)),
                 4 => out.history = r.nullable_struct(|r| ExplainedHistory::read(r, version)),
+                5 => out.warnings = r.array(3, |r| ExplainedWarning::read(r, version)),
                 _ => return false,
             }
             true
@@ -320,6 +323,11 @@ impl ExplainBrokerResponse {
             if self.history.is_some() {
                 w.tag(4, |w| {
                     w.nullable_struct(&self.history, |w, x| x.write(w, version));
+                });
+            }
+            if !self.warnings.is_empty() {
+                w.tag(5, |w| {
+                    w.array(&self.warnings, |w, x| x.write(w, version));
                 });
             }
         });
@@ -795,6 +803,35 @@ impl ExplainedHistory {
         w.bool(self.incomplete);
         w.bool(self.own_only);
         w.array(&self.series, |w, x| x.write(w, version));
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `ExplainBrokerResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct ExplainedWarning {
+    /// `records-set-aside`. (versions 0+)
+    pub kind: Str,
+    /// (versions 0+)
+    pub text: Str,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl ExplainedWarning {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        let mut out = Self::default();
+        out.kind = r.str();
+        out.text = r.str();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.str(&self.kind);
+        w.str(&self.text);
         w.unknown_tags(&self.unknown_tags);
     }
 }

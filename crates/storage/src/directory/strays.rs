@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::{LogDirectory, lock};
-use crate::names::{DirKind, dir_kind};
+use crate::names::{DirKind, dir_kind, is_truncated_dir};
 
 /// What was set aside in a log directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -13,13 +13,15 @@ pub struct Strays {
     pub partitions: u64,
     /// Bytes of the files in them.
     pub size_bytes: u64,
+    /// How many of the directories hold committed records that were truncated.
+    pub truncated: u64,
 }
 
 /// The names of such directories, and the size of each once it has been read.
 pub(super) type StraySizes = BTreeMap<String, Option<u64>>;
 
 impl LogDirectory {
-    /// What was set aside here. Reads each directory once, since nothing is written there any more.
+    /// What was set aside here. Reads each directory once, and again after records were added to it.
     #[must_use]
     pub fn strays(&self) -> Strays {
         let unread = |(name, size): (&String, &Option<u64>)| size.is_none().then(|| name.clone());
@@ -34,7 +36,11 @@ impl LogDirectory {
             }
         }
         let strays = lock(&self.strays);
-        Strays { partitions: strays.len() as u64, size_bytes: strays.values().flatten().sum() }
+        Strays {
+            partitions: strays.len() as u64,
+            size_bytes: strays.values().flatten().sum(),
+            truncated: strays.keys().filter(|name| is_truncated_dir(name)).count() as u64,
+        }
     }
 
     /// Forgets the directories that an operator has removed.
@@ -48,7 +54,7 @@ impl LogDirectory {
         }
     }
 
-    /// Adds a directory that was renamed to `path`, if its name is that of one set aside.
+    /// Adds the directory at `path`, or has its size read again, if its name is that of one set aside.
     pub(super) fn note_if_stray(&self, path: &Path) {
         let name = path.file_name().and_then(|name| name.to_str());
         if let Some(name) = name.filter(|name| dir_kind(name) == DirKind::Stray) {
@@ -82,8 +88,8 @@ mod tests {
             error: std::io::ErrorKind::PermissionDenied,
             written_bytes: 0,
         });
-        assert_eq!(directory.strays(), Strays { partitions: 1, size_bytes: 0 });
+        assert_eq!(directory.strays(), Strays { partitions: 1, size_bytes: 0, truncated: 0 });
         files.heal();
-        assert_eq!(directory.strays(), Strays { partitions: 1, size_bytes: 300 });
+        assert_eq!(directory.strays(), Strays { partitions: 1, size_bytes: 300, truncated: 0 });
     }
 }

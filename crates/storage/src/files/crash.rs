@@ -1,7 +1,7 @@
 //! What a power loss leaves after a history of operations. Used by [`super::faulty`].
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
@@ -167,7 +167,8 @@ impl Image {
 
     fn forget_unnamed(&mut self) {
         let mut named = vec![Contents::default(); self.inodes.len()];
-        for inode in self.tree.values().flatten() {
+        // A file may have several names.
+        for inode in self.tree.values().flatten().collect::<BTreeSet<_>>() {
             named[*inode] = std::mem::take(&mut self.inodes[*inode]);
         }
         self.inodes = named;

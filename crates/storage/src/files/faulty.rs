@@ -477,6 +477,24 @@ impl Files for FaultyFiles {
         Ok(())
     }
 
+    fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let mut state = self.lock();
+        state.check(Operation::Create, to)?;
+        let inode = state.inode(from)?;
+        if state.tree.contains_key(to) {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
+        if !to.parent().is_some_and(|dir| state.has_dir(dir)) {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        if state.mounts.iter().any(|mount| from.starts_with(mount) != to.starts_with(mount)) {
+            return Err(io::ErrorKind::CrossesDevices.into());
+        }
+        state.tree.insert(to.to_owned(), Some(inode));
+        state.history.push(Change::Create { path: to.to_owned(), inode });
+        Ok(())
+    }
+
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         let mut state = self.lock();
         state.check(Operation::Remove, path)?;

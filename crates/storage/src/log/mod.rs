@@ -6,6 +6,7 @@
 
 mod abort_indexes;
 mod append;
+mod aside;
 mod clean;
 mod committed;
 mod config;

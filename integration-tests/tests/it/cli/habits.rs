@@ -176,3 +176,25 @@ fn health_warns_of_a_budget_before_it_refuses_and_still_succeeds() {
     }
     said(&broker, &words("topic create c --partitions 1"));
 }
+
+#[test]
+fn health_warns_of_records_that_were_set_aside_and_still_succeeds() {
+    let mut broker = Broker::start_default();
+    assert_eq!(fields(&broker, "health", "storage_warnings"), json!([[[]]]));
+    broker.stop();
+    let name = format!("orders-0.{:032x}-truncated-stray", 7);
+    std::fs::create_dir(broker.directory().join(&name)).unwrap();
+    broker.start();
+    for line in ["health", "cluster health"] {
+        let health = run(&broker, &words(line));
+        let warning = text(&health.stderr);
+        assert!(health.status.success() && warning.contains(&name), "{warning}");
+    }
+    let health = &rows(&broker, &["health"])[0];
+    assert_eq!(health["storage_warnings"][0]["kind"], "records-set-aside");
+    assert_eq!((&health["is_healthy"], &health["storage_problems"]), (&json!(true), &json!([])));
+    assert!(broker.log_text().contains(&name));
+    let is_counted =
+        |line: &str| line.starts_with("ottla_log_dir_stray_truncations{") && line.ends_with(" 1");
+    assert!(broker.metrics().lines().any(is_counted));
+}

@@ -12,7 +12,7 @@ use ottla_cluster::features::{BUCKET_OWNER_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::MetadataImage;
 use ottla_protocol::generated::explain_broker::{
     ClosedTopic, ExplainBrokerRequest, ExplainBrokerResponse, ExplainedBudget, ExplainedError,
-    ExplainedProblem, ExplainedWriter, WantedErrors,
+    ExplainedProblem, ExplainedWarning, ExplainedWriter, WantedErrors,
 };
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::wire::{Str, Writer};
@@ -115,6 +115,15 @@ fn problems(partitions: &Partitions) -> Vec<ExplainedProblem> {
     problems.into_iter().map(explained).collect()
 }
 
+/// These are separate from the problems, each of which makes `ottla health` of any release fail.
+fn warnings(partitions: &Partitions) -> Vec<ExplainedWarning> {
+    let texts = partitions.logs.online().filter_map(|directory| directory.truncation_warning());
+    let kind = Str::from_static("records-set-aside");
+    texts
+        .map(|text| ExplainedWarning { kind: kind.clone(), text: text.into(), ..Default::default() })
+        .collect()
+}
+
 fn handle(
     state: &State,
     image: &MetadataImage,
@@ -149,6 +158,7 @@ fn handle(
     }
     if request.include_problems {
         response.problems = problems(&state.partitions);
+        response.warnings = warnings(&state.partitions);
     }
     if request.include_closed_topics {
         let closed = image.topics().filter(|topic| topic.is_closed() && view.sees_topic(&topic.name));

@@ -147,6 +147,10 @@ impl Files for GatedFiles {
         self.files.rename(from, to)
     }
 
+    fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.files.hard_link(from, to)
+    }
+
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         self.closed.pass(Gate::Remove, path);
         self.files.remove_file(path)

@@ -1,5 +1,6 @@
 //! Two replicas of one partition, and between them only what a test hands over: what is copied, counted, cut and refused when.
 
+mod aside;
 mod damage;
 mod deleted;
 mod node;

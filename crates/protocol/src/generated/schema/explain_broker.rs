@@ -186,6 +186,14 @@ FieldSchema::new("Series", Type::Struct(&EXPLAINED_SERIES), 0, i16::MAX).array()
 ],
 };
 
+static EXPLAINED_WARNING: StructSchema = StructSchema {
+    name: "ExplainedWarning",
+    fields: &[
+        FieldSchema::new("Kind", Type::Str, 0, i16::MAX).about("`records-set-aside`."),
+        FieldSchema::new("Text", Type::Str, 0, i16::MAX),
+    ],
+};
+
 pub(super) static EXPLAIN_BROKER_RESPONSE: Schema = Schema {
 name: "ExplainBrokerResponse",
 kind: Kind::Response,
@@ -210,6 +218,7 @@ FieldSchema::new("RemoteStorageProblem", Type::Str, 0, i16::MAX).nullable(0, i16
 FieldSchema::new("RemoteStorageWarning", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).tag(2, 0, i16::MAX).default("null").about("What the bucket is not protected from; null without CheckRemoteStorage."),
 FieldSchema::new("Problems", Type::Struct(&EXPLAINED_PROBLEM), 0, i16::MAX).array().tag(3, 0, i16::MAX).about("What the broker knows to be wrong with its storage."),
 FieldSchema::new("History", Type::Struct(&EXPLAINED_HISTORY), 0, i16::MAX).nullable(0, i16::MAX).tag(4, 0, i16::MAX).default("null").about("Null if none was asked for."),
+FieldSchema::new("Warnings", Type::Struct(&EXPLAINED_WARNING), 0, i16::MAX).array().tag(5, 0, i16::MAX).about("With IncludeProblems: what an operator should know about the broker's storage, although it works."),
 ],
 recode: recode::<crate::generated::explain_broker::ExplainBrokerResponse>,
 decode: decode::<crate::generated::explain_broker::ExplainBrokerResponse>,
