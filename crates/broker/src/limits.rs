@@ -92,9 +92,6 @@ pub(crate) const DISK_HANG_MAX: Duration = Duration::from_secs(10);
 /// being synced.
 pub(crate) const DISK_BYTES_PER_SECOND_MIN: u64 = 16 * 1024 * 1024;
 
-/// Upper bound for `index.interval.bytes`: a fetch scans the batches between two index entries under the partition's lock.
-pub(crate) const INDEX_INTERVAL_BYTES_MAX: u64 = 1024 * 1024;
-
 /// Memory for the fetch sessions of all consumers together: enough for over a million partitions. Beyond it, consumers are served without a
 /// session. Grows with `queued.max.request.bytes`.
 pub(crate) const FETCH_SESSIONS_BYTES_MAX: usize = 128 * 1024 * 1024;

@@ -148,13 +148,6 @@ impl Partition {
         }
     }
 
-    /// Says whether a replica is outside of the ISR. Meanwhile compaction removes no marker, on followers either, since they may lead when
-    /// it returns: without the marker it would take the producer's next one for the end of a transaction of which it has a part.
-    /// Tombstones stay as well, since the absent replica may have the values that they delete.
-    pub fn set_lacks_replicas(&self, lacks_replicas: bool) {
-        self.lock().lacks_replicas = lacks_replicas;
-    }
-
     /// Finds the first damaged batch from this offset on, and returns whether its repair has begun. A cleaning reports only the segment.
     fn repair_first_damage(&self, mut from: Offset, read_bytes: usize) -> bool {
         while !self.cleaning.is_closed() {

@@ -102,6 +102,10 @@ impl CopyStatus {
         true
     }
 
+    pub(crate) fn state(&self) -> CopyState {
+        self.state
+    }
+
     pub(crate) fn is_closed(&self) -> bool {
         self.state.is_closed()
     }
@@ -145,6 +149,20 @@ impl CopyStatus {
 }
 
 impl Inner {
+    /// Sets the partition's part in a copy. A leader that gets a mark takes writes from its next epoch on: followers of this one may not
+    /// know the mark, and would keep the producers of the copy.
+    pub(crate) fn set_copy(&mut self, copy: CopyState) {
+        let led = self.replica.leadership().map(|led| led.epoch);
+        let followed = self.replica.following().map(|following| following.epoch);
+        if !self.copy.set(copy, led, followed) {
+            return;
+        }
+        let config = self.log_config();
+        if let Some(log) = self.slot.log() {
+            log.set_config(config);
+        }
+    }
+
     /// The topic's settings for the log, with this partition's part in a copy, and its start in the bucket.
     pub(crate) fn log_config(&self) -> LogConfig {
         let tiered_start = self.tier().filter(|tier| tier.uploaded.is_some()).map(|tier| tier.log_start);
@@ -153,22 +171,6 @@ impl Inner {
 }
 
 impl Partition {
-    /// Sets the partition's part in a copy: before its log is opened, since recovery needs the mark, and before [`Partition::lead`] or
-    /// [`Partition::follow`] of the same metadata. A leader that gets a mark takes writes from its next epoch on: followers of this one
-    /// may not know the mark, and would keep the producers of the copy.
-    pub fn set_copy(&self, copy: CopyState) {
-        let mut inner = self.lock();
-        let led = inner.replica.leadership().map(|led| led.epoch);
-        let followed = inner.replica.following().map(|following| following.epoch);
-        if !inner.copy.set(copy, led, followed) {
-            return;
-        }
-        let config = inner.log_config();
-        if let Some(log) = inner.slot.log() {
-            log.set_config(config);
-        }
-    }
-
     /// Whether the partition is known to have records from before it was closed. Only a replica that has seen the closing knows.
     ///
     /// # Errors

@@ -214,12 +214,6 @@ impl Partition {
         }
     }
 
-    /// Sets whether the metadata says that this replica is eligible. It may then become the leader because of what is in its log,
-    /// so it must not cut damage before the controller knows. To be called before [`Partition::follow`].
-    pub fn set_eligible(&self, is_eligible: bool) {
-        self.lock().is_eligible = is_eligible;
-    }
-
     /// Whether another replica has to lead because something in this log is damaged. Does not wait for a log that is being opened.
     #[must_use]
     pub fn is_damaged(&self) -> bool {
@@ -241,7 +235,7 @@ impl Partition {
         self.is_damaged() && !(is_told && self.lock().is_damage_late())
     }
 
-    /// Like [`Partition::follow`], when the controller has removed this replica from the ISR because of its damage: in the new
+    /// Follows a leader, when the controller has removed this replica from the ISR because of its damage: in the new
     /// leadership, the log is cut where it is known to be damaged, and fetched again from there. Returns the log's end then, or
     /// `None` if nothing was damaged. A new leader epoch is needed first, since within one epoch a leader never accepts that a follower has
     /// less than before.

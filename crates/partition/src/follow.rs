@@ -74,7 +74,7 @@ pub enum FetchEffect {
 
 impl Partition {
     /// This replica follows another broker's leadership from now on. Those that wait for its own leadership are released.
-    pub fn follow(&self, following: Following) {
+    pub(crate) fn follow(&self, following: Following) {
         self.follow_locked(&mut self.lock(), following);
     }
 

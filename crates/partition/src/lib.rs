@@ -30,6 +30,7 @@ pub mod removal;
 pub mod replicate;
 pub mod sessions;
 mod slot;
+pub mod spec;
 pub mod tiered;
 pub mod transactions;
 mod unsynced;

@@ -133,9 +133,9 @@ pub(crate) struct Inner {
     pub(crate) markers: RecentMarkers,
     pub(crate) ticks: Ticks,
     pub(crate) damage: Damage,
-    /// See [`Partition::set_eligible`].
+    /// See [`ReplicaSpec::is_eligible`](crate::spec::ReplicaSpec::is_eligible).
     pub(crate) is_eligible: bool,
-    /// See [`Partition::set_lacks_replicas`].
+    /// See [`ReplicaSpec::lacks_replicas`](crate::spec::ReplicaSpec::lacks_replicas).
     pub(crate) lacks_replicas: bool,
     pub(crate) throttling: Throttling,
     /// `None` unless the topic is tiered.
@@ -368,7 +368,7 @@ impl Partition {
     }
 
     /// This broker leads the partition from now on, or the ISR or configuration of its leadership has changed.
-    pub fn lead(self: &Arc<Self>, leadership: Leadership, now_ms: i64) {
+    pub(crate) fn lead(self: &Arc<Self>, leadership: Leadership, now_ms: i64) {
         let mut inner = self.lock_syncing();
         let epoch = leadership.epoch;
         let old = inner.replica.leadership().filter(|old| old.epoch == epoch);
@@ -418,7 +418,7 @@ impl Partition {
     }
 
     /// Nobody leads the partition, as far as is known. Releases all waiters.
-    pub fn unlead(&self) {
+    pub(crate) fn unlead(&self) {
         let mut inner = self.lock();
         if inner.replica.leadership().is_some() || inner.replica.following().is_some() {
             inner.replica.handle_unlead();
@@ -439,8 +439,7 @@ impl Partition {
     }
 
     /// Applies a changed topic configuration. If the topic becomes durable, what was acknowledged from memory has to be synced.
-    pub fn configure(self: &Arc<Self>, settings: Arc<TopicSettings>) {
-        let mut inner = self.lock();
+    pub(crate) fn configure(self: &Arc<Self>, inner: &mut Inner, settings: Arc<TopicSettings>) {
         let before = inner.replica.durability();
         if before == Durability::Replicated && settings.durability == Durability::Durable {
             self.observers.syncs().wants_flush(self, SyncUrgency::Later);

@@ -151,16 +151,6 @@ impl Partition {
         })
     }
 
-    /// Sets the throttles that apply to this replica, and returns those that did before.
-    pub fn set_throttling(&self, throttling: Throttling) -> Throttling {
-        let mut inner = self.lock();
-        let before = std::mem::replace(&mut inner.throttling, throttling);
-        if before.as_leader && !throttling.as_leader {
-            inner.waiters.release_followers();
-        }
-        before
-    }
-
     /// A follower reports that it no longer fetches from the leadership of `epoch`. If no follower is left, waiters and clients learn
     /// immediately that another replica leads: the metadata may take long to say so if only the connection to the coordinators is cut.
     /// Without this report, clients that ask this broker for metadata would be sent to it again. While all coordinators are down nobody
@@ -413,6 +403,15 @@ impl Partition {
 }
 
 impl Inner {
+    /// Sets the throttles that apply to this replica, and returns those that did before.
+    pub(crate) fn set_throttling(&mut self, throttling: Throttling) -> Throttling {
+        let before = std::mem::replace(&mut self.throttling, throttling);
+        if before.as_leader && !throttling.as_leader {
+            self.waiters.release_followers();
+        }
+        before
+    }
+
     /// Whether a follower lacks committed records, and nobody waits for it.
     fn is_catching_up(&self, fetch: &FollowerFetch) -> bool {
         fetch.offset < self.replica.high_watermark() && !self.replica.waits_for(fetch.id)

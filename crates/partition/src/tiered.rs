@@ -153,10 +153,8 @@ impl Inner {
 }
 
 impl Partition {
-    /// Sets what the metadata says of the bucket; `None` if the topic is not tiered. To be called before the log is opened, and before
-    /// [`Partition::lead`] or [`Partition::follow`] of the same metadata.
-    pub fn set_tier(self: &Arc<Self>, tier: Option<PartitionTier>, now_ms: i64) {
-        let inner = &mut *self.lock();
+    /// Sets what the metadata says of the bucket; `None` if the topic is not tiered.
+    pub(crate) fn set_tier(self: &Arc<Self>, inner: &mut Inner, tier: Option<PartitionTier>, now_ms: i64) {
         let before = inner.tier();
         if before == tier {
             return;

@@ -4,19 +4,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_cluster::config::{
-    CleanupPolicy, Layers, TopicConfig, broker_key, listener_key, parse_host_counts,
-};
-use ottla_cluster::controller::INTERNAL_TOPICS;
+use ottla_cluster::config::{Layers, TopicConfig, broker_key, listener_key, parse_host_counts};
 use ottla_cluster::image::{MetadataImage, Resource};
-use ottla_cluster::replica::Durability;
+use ottla_drivers::reconcile::{BrokerView, topic_config};
 use ottla_process::config::reader::scoped;
 use ottla_protocol::ids::BrokerId;
-use ottla_storage::log::{CopyState, LogConfig};
 use ottla_transport::server::ListenerLimits;
 
 use super::{BrokerConfig, ConnectionLimits};
-use crate::limits::{CLEANER_BUFFER_BYTES_MAX, INDEX_INTERVAL_BYTES_MAX};
+use crate::limits::CLEANER_BUFFER_BYTES_MAX;
 
 /// Broker settings that can be changed at run time, without the defaults of topic settings.
 #[derive(Clone, Debug, PartialEq)]
@@ -72,25 +68,6 @@ impl DynamicConfig {
                 io_buffer_bytes: number("log.cleaner.io.buffer.size").min(CLEANER_BUFFER_BYTES_MAX),
                 bytes_per_second: real(layers, "log.cleaner.io.max.bytes.per.second"),
             },
-        }
-    }
-}
-
-/// `leader.replication.throttled.rate` and `follower.replication.throttled.rate`, in bytes per second; `None` is no limit.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ReplicationRates {
-    pub leader: Option<u64>,
-    pub follower: Option<u64>,
-}
-
-impl ReplicationRates {
-    /// The effective values on this broker.
-    pub(crate) fn resolve(config: &BrokerConfig, image: &MetadataImage) -> Self {
-        let layers = &layers(config, image, &Resource::Broker(BrokerId(config.node_id)));
-        let rate = |name| Some(number(layers, name)).filter(|rate| *rate < i64::MAX).map(i64::unsigned_abs);
-        Self {
-            leader: rate("leader.replication.throttled.rate"),
-            follower: rate("follower.replication.throttled.rate"),
         }
     }
 }
@@ -163,43 +140,14 @@ pub(crate) fn upload_rate(config: &BrokerConfig, image: &MetadataImage) -> f64 {
     number(&layers, "remote.log.manager.copy.max.bytes.per.second") as f64
 }
 
-/// The configuration of a topic on this broker.
-pub(crate) fn topic(config: &BrokerConfig, image: &MetadataImage, topic: &str) -> TopicConfig {
-    let resolved = TopicConfig::resolve(&image.topic_layers(topic, BrokerId(config.node_id), &config.fixed));
-    if !INTERNAL_TOPICS.contains(&topic) {
-        return resolved;
-    }
-    // These two are fixed, whoever created the topic: acknowledged data of groups and transactions must not be lost, neither by a crash nor
-    // by retention.
-    let cleanup_policy = CleanupPolicy { compact: true, delete: false };
-    TopicConfig { durability: Durability::Durable, cleanup_policy, ..resolved }
+/// The metadata as this broker sees it.
+pub(crate) fn view<'a>(config: &'a BrokerConfig, image: &'a MetadataImage) -> BrokerView<'a> {
+    BrokerView { me: BrokerId(config.node_id), fixed: &config.fixed, image }
 }
 
-/// The configuration of a topic's logs.
-pub(crate) fn log_config(topic: &TopicConfig) -> LogConfig {
-    let bytes = |value: i32| u64::try_from(value).unwrap_or(0);
-    LogConfig {
-        segment_bytes: bytes(topic.segment_bytes),
-        segment_ms: topic.segment_ms,
-        segment_jitter_ms: topic.segment_jitter_ms,
-        index_interval_bytes: bytes(topic.index_interval_bytes).min(INDEX_INTERVAL_BYTES_MAX),
-        segment_index_bytes: bytes(topic.segment_index_bytes),
-        retention_ms: topic.retention_ms.unwrap_or(-1),
-        retention_bytes: topic.retention_bytes.unwrap_or(-1),
-        local_retention_ms: topic.local_retention_ms.unwrap_or(-1),
-        local_retention_bytes: topic.local_retention_bytes.unwrap_or(-1),
-        file_delete_delay_ms: topic.file_delete_delay_ms,
-        delete_enabled: topic.cleanup_policy.delete,
-        compact_enabled: topic.cleanup_policy.compact,
-        min_cleanable_dirty_ratio: topic.min_cleanable_dirty_ratio,
-        min_compaction_lag_ms: topic.min_compaction_lag_ms,
-        max_compaction_lag_ms: topic.max_compaction_lag_ms,
-        delete_retention_ms: topic.delete_retention_ms,
-        // Each partition fills in its own.
-        copy: CopyState::None,
-        compacts_while_closed: false,
-        tiered_start: None,
-    }
+/// The configuration of a topic on this broker.
+pub(crate) fn topic(config: &BrokerConfig, image: &MetadataImage, topic: &str) -> TopicConfig {
+    topic_config(view(config, image), topic)
 }
 
 /// A numeric broker setting that has a default. An invalid stored value counts as unset.
@@ -237,9 +185,11 @@ pub(crate) fn warn_of_ignored(me: BrokerId, before: &MetadataImage, image: &Meta
 #[cfg(test)]
 mod tests {
     use ottla_cluster::config::describe::Describer;
-    use ottla_cluster::config::{ConfigEntry, DescribeOptions, Durability};
+    use ottla_cluster::config::{CleanupPolicy, ConfigEntry, DescribeOptions, Durability};
     use ottla_cluster::image::MetadataDelta;
+    use ottla_drivers::reconcile::{INDEX_INTERVAL_BYTES_MAX, log_config};
     use ottla_protocol::generated::records::metadata::ConfigRecord;
+    use ottla_storage::log::LogConfig;
 
     use super::*;
     use crate::config::StaticSettings;

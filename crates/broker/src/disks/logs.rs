@@ -1,6 +1,6 @@
 //! Manages the broker's log directories: placement of partitions, opening of logs, checkpoints, and removal of deleted partitions.
 
-mod closing;
+mod checkpoints;
 mod fencing;
 #[cfg(test)]
 pub(crate) mod fixtures;
@@ -8,7 +8,6 @@ mod moving;
 mod opening;
 mod placing;
 mod removing;
-mod resume_points;
 #[cfg(test)]
 mod tests;
 
@@ -19,10 +18,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use ottla_partition::{Partition, PartitionKey};
+use ottla_partition::PartitionKey;
 use ottla_protocol::ids::Uuid;
 use ottla_storage::descriptors::Descriptors;
-use ottla_storage::directory::{CheckpointOffsets, LogDirectory};
+use ottla_storage::directory::LogDirectory;
 use ottla_storage::files::{is_no_space, is_passing};
 use ottla_storage::journal::Journal;
 use ottla_storage::names::TopicPartition;
@@ -87,14 +86,8 @@ struct DirectoryState {
 }
 
 impl DirectoryState {
-    /// Whether the next start may skip recovery.
-    fn is_clean(&self) -> bool {
-        let is_doubtful = self.is_unclean.load(Ordering::Relaxed) || !lock(&self.unrecovered).is_empty();
-        !is_doubtful && self.directory.fenced().is_none()
-    }
-
     /// Syncs the file system, if that pays for so many logs. If not, or if it fails, each log has to be synced by itself.
-    fn sync_at_once(&self, logs: usize) -> bool {
+    fn sync_file_system_for(&self, logs: usize) -> bool {
         let directory = &self.directory;
         if logs < MANY_LOGS || directory.fenced().is_some() {
             return false;
@@ -208,36 +201,8 @@ impl Logs {
     pub(crate) fn sync_unrecovered(&self) {
         for place in &self.directories {
             let logs = lock(&place.unrecovered).len();
-            place.is_found_synced.store(place.sync_at_once(logs), Ordering::Release);
+            place.is_found_synced.store(place.sync_file_system_for(logs), Ordering::Release);
         }
-    }
-
-    /// Writes the checkpoints of all open logs. `partitions` is called once no deletion can come between. Returns false when a directory
-    /// could not be written.
-    pub(crate) fn checkpoint(&self, partitions: impl FnOnce() -> Vec<Arc<Partition>>) -> bool {
-        let _upkeep = lock(&self.upkeep);
-        let stamps: Vec<_> = self.directories.iter().map(|place| place.directory.begin_gathering()).collect();
-        let mut per_directory: Vec<Vec<(TopicPartition, CheckpointOffsets)>> =
-            vec![Vec::new(); self.directories.len()];
-        for partition in partitions() {
-            let Some(place) = self.directory_of(partition.key()) else { continue };
-            if let Some(progress) = partition.observe(CheckpointOffsets::of) {
-                per_directory[place].push((name_of(partition.key()), progress));
-            }
-        }
-        let mut all_written = true;
-        for ((place, progress), stamp) in self.directories.iter().zip(per_directory).zip(stamps) {
-            if place.directory.fenced().is_some() {
-                continue;
-            }
-            if let Err(error) = place.directory.write_gathered(stamp, progress) {
-                let directory = place.directory.path().display();
-                tracing::error!(%directory, %error, "could not write the checkpoints");
-                self.on_error(&place.directory, &format!("cannot write the checkpoints: {error}"), &error);
-                all_written = false;
-            }
-        }
-        all_written
     }
 
     /// Renames the directories of deleted partitions, and removes them in the background. The logs must be closed.
@@ -348,13 +313,6 @@ impl Logs {
             tracing::error!(%error, "a log directory is offline: its journal is kept for the next start");
         }
         self.on_error(&self.directories[place].directory, &error.to_string(), error);
-    }
-
-    /// Keeps the partition's directory from being marked as clean at the stop.
-    fn note_unclean(&self, key: &PartitionKey) {
-        if let Some(place) = self.directory_of(key) {
-            self.directories[place].is_unclean.store(true, Ordering::Relaxed);
-        }
     }
 
     /// Waits until a directory becomes full or fails. Cancel-safe.

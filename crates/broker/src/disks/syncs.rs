@@ -251,7 +251,7 @@ mod tests {
                 min_insync_replicas: 1,
                 ..Default::default()
             };
-            partition.lead(Leadership { epoch: LeaderEpoch(0), ..alone }, 0);
+            fixtures::lead(&partition, Leadership { epoch: LeaderEpoch(0), ..alone });
             partition.open_now(0).unwrap();
             partition.watch_bounds((Offset(0), Offset(0)), LeaderEpoch(0), &follower, index.cast_unsigned());
             partition.append_in(&batch, &header, payload, Acks::All, None, 0).unwrap();

@@ -349,7 +349,7 @@ mod tests {
         let observer = fixtures::observer(logs.clone());
         let partition = Partition::new(key, BrokerId(1), settings.clone(), logs.clone(), observer);
         let image = image(DIRECTORY.1, &[1]);
-        partition.lead(Leadership::of(image.partition(TOPIC, 0).unwrap(), 1), 0);
+        fixtures::lead(&partition, Leadership::of(image.partition(TOPIC, 0).unwrap(), 1));
         partition.take_offline("it is damaged");
         let (name, rules, replicas) = ("t".into(), ProduceRules::default(), vec![Some(partition)]);
         let topics = Arc::new(Topics::default());

@@ -11,6 +11,7 @@ use ottla_partition::append::Acks;
 use ottla_partition::error::Fault;
 use ottla_partition::observers::{DiskObserver, HealthObserver, ReplicationObserver, SyncObserver};
 use ottla_partition::partition::{OpenLog, OpenedLog, SyncUrgency};
+use ottla_partition::spec::{ReplicaSpec, Role};
 use ottla_partition::{PartitionKey, TopicSettings};
 use ottla_protocol::ids::{BrokerId, Offset, Uuid};
 use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
@@ -182,10 +183,10 @@ impl Leader {
     }
 
     fn learn(&self, tier: PartitionTier) {
-        self.job.partition.set_tier(Some(tier), NOW);
         let leadership =
             Leadership { replicas: vec![ME], isr: vec![ME], min_insync_replicas: 1, ..Leadership::default() };
-        self.job.partition.lead(leadership, NOW);
+        let (partition, role) = (&self.job.partition, Role::Leader(leadership));
+        partition.apply(ReplicaSpec { tier: Some(tier), role, ..partition.spec() }, NOW);
     }
 
     fn upload(&self, upkeep: &mut Upkeep) {

@@ -17,7 +17,7 @@ fn closed(id: i32) -> Node {
         ..LogConfig::default()
     };
     let node = Node::on(id, FaultyFiles::new(), log);
-    node.partition.set_copy(CopyState::Closed { epoch: 1 });
+    node.change(|spec| spec.copy = CopyState::Closed { epoch: 1 });
     node
 }
 
@@ -60,7 +60,7 @@ fn a_copied_tombstone_waits_for_a_replica_that_is_away() {
     let (leader, follower) = (closed(1), closed(2));
     leader.lead(0, 0, &[1], 1);
     follower.follow(1, 0);
-    leader.partition.set_lacks_replicas(true);
+    leader.change(|spec| spec.lacks_replicas = true);
     copy_and_clean(&leader, "deleted", Some("v"));
     leader.catch_up(&follower);
     copy_and_clean(&leader, "deleted", None);
@@ -83,9 +83,9 @@ fn a_tombstone_that_was_not_copied_waits_as_well() {
     leader.lead(0, 0, &[1], 1);
     copy(&leader, "deleted", None);
     // The mark is below the tombstone, as in a topic that was never copied into.
-    leader.partition.set_copy(CopyState::Opened { mark: Offset(0) });
+    leader.change(|spec| spec.copy = CopyState::Opened { mark: Offset(0) });
     let kept = [true, true, true, false].map(|lacks_replicas| {
-        leader.partition.set_lacks_replicas(lacks_replicas);
+        leader.change(|spec| spec.lacks_replicas = lacks_replicas);
         leader.append(1);
         clean(&leader).unwrap().unwrap();
         offsets(&leader) == [0]
@@ -108,7 +108,7 @@ fn damage_that_a_cleaning_meets_is_repaired_if_all_replicas_are_in_sync() {
     for (node, lacks_replicas, is_repaired) in
         [(&leader, false, false), (&follower, true, false), (&follower, false, true)]
     {
-        node.partition.set_lacks_replicas(lacks_replicas);
+        node.change(|spec| spec.lacks_replicas = lacks_replicas);
         let error = clean(node).unwrap_err();
         assert_eq!(matches!(error, CleaningError::Log(LogError::Damaged(_))), !is_repaired, "{error}");
         assert_eq!(node.partition.is_damaged(), is_repaired);
@@ -131,7 +131,7 @@ fn a_replica_that_repairs_damage_keeps_no_value_whose_tombstone_is_gone() {
     follower.files.flip(file.as_ref(), (second + HEADER_BYTES) as u64, 1).unwrap();
     assert!(follower.partition.confirm_damage(Offset(1)));
     // The same holds for a topic that was never copied into.
-    follower.partition.set_copy(CopyState::Opened { mark: Offset(0) });
+    follower.change(|spec| spec.copy = CopyState::Opened { mark: Offset(0) });
 
     leader.lead(1, 1, &[1], 1);
     let following = Following { leader: BrokerId(1), epoch: LeaderEpoch(1) };

@@ -50,15 +50,15 @@ fn code<T>(outcome: Result<T, PartitionError>) -> Option<ErrorCode> {
 
 fn closed(log: LogConfig) -> Node {
     let node = Node::on(1, FaultyFiles::new(), log);
-    node.partition.set_copy(CLOSED);
+    node.change(|spec| spec.copy = CLOSED);
     node.lead(0, 0, &[1], 1);
     node
 }
 
 fn closed_pair() -> (Node, Node) {
     let (leader, follower) = pair();
-    leader.partition.set_copy(CLOSED);
-    follower.partition.set_copy(CLOSED);
+    leader.change(|spec| spec.copy = CLOSED);
+    follower.change(|spec| spec.copy = CLOSED);
     (leader, follower)
 }
 
@@ -82,7 +82,7 @@ impl Node {
     }
 
     fn open_at(&self, mark: i64) {
-        self.partition.set_copy(CopyState::Opened { mark: Offset(mark) });
+        self.change(|spec| spec.copy = CopyState::Opened { mark: Offset(mark) });
     }
 
     /// The first batch of a producer of this cluster that has the id of the copied one.
@@ -140,9 +140,9 @@ fn a_transaction_from_before_the_closing_gets_its_marker_after_the_release() {
     let node = Node::on(1, FaultyFiles::new(), LogConfig::default());
     node.lead(0, 0, &[1], 1);
     node.begin_own().unwrap();
-    node.partition.set_copy(CLOSED);
+    node.change(|spec| spec.copy = CLOSED);
     assert_eq!(code(node.commit_own()), Some(ErrorCode::PolicyViolation));
-    node.partition.set_copy(CopyState::None);
+    node.change(|spec| spec.copy = CopyState::None);
     assert_eq!(node.commit_own().unwrap().base_offset, Offset(1));
     assert_eq!(node.partition.open_transactions(NOW), None);
 }
@@ -172,7 +172,7 @@ fn known_batches_are_skipped_and_wrong_ones_change_nothing() {
         (CopyState::Closed { epoch: EPOCH + 1 }, ErrorCode::ProducerFenced),
         (CopyState::Opened { mark: Offset(7) }, ErrorCode::ProducerFenced),
     ] {
-        node.partition.set_copy(copy);
+        node.change(|spec| spec.copy = copy);
         assert_eq!(code(node.copy(7, &[plain(7, 1)])), Some(expected));
     }
     assert_eq!(node.bounds(), (0, 7));
@@ -191,7 +191,7 @@ fn copies_far_from_0_are_committed_like_other_batches_and_survive_a_crash() {
         assert_eq!(leader.finish(&appended, first + 1), (first + 1, end, None));
         replicate(&leader, &follower);
         for node in [leader.crashed(), follower.crashed()] {
-            node.partition.set_copy(CLOSED);
+            node.change(|spec| spec.copy = CLOSED);
             node.lead(1, 1, &[node.id], 1);
             let bounds = node.partition.bounds(LeaderEpoch(1), NOW).unwrap();
             assert_eq!((node.bounds(), bounds.start_epoch), ((first + 1, end), LeaderEpoch(0)));
@@ -291,7 +291,7 @@ fn a_copied_transaction_ends_with_the_log_start_and_not_with_the_local_start() {
     }
     let appended = node.copy(3, &[transactional(3, 0), plain(4, 1)]).unwrap();
     partition.flush_now();
-    partition.set_tier(uploaded(0, 1), NOW);
+    crate::node::change(partition, |spec| spec.tier = uploaded(0, 1));
     partition.release_uploaded(0, Offset(1));
     partition.maintain(NOW).unwrap();
     let ending = partition.upload_ending(LeaderEpoch(0), Offset(2), NOW).unwrap();
@@ -301,12 +301,12 @@ fn a_copied_transaction_ends_with_the_log_start_and_not_with_the_local_start() {
     let raise = |start| partition.copied_start_request(EPOCH, &appended, Offset(start), NOW).unwrap();
     assert!(matches!(raise(4).unwrap().change, TierChange::RaiseStart(Offset(4))));
     assert_eq!(node.finish(&appended, 4), (0, 5, Some(3)), "only the controller deletes");
-    partition.set_tier(uploaded(4, 1), NOW);
+    crate::node::change(partition, |spec| spec.tier = uploaded(4, 1));
     assert_eq!((node.finish(&appended, 4), raise(4).is_none()), ((4, 5, None), true));
 
     // The copy brings the marker again, at its own offset.
     let other = closed(LogConfig::default());
-    other.partition.set_tier(uploaded(0, 2), NOW);
+    other.change(|spec| spec.tier = uploaded(0, 2));
     other.lead(1, 1, &[1], 1);
     other.partition.restart_behind_upload(LeaderEpoch(1), Offset(2), &ending, NOW).unwrap();
     assert_eq!(other.finish(&other.copy(2, &[]).unwrap(), 0), (0, 2, Some(0)));
@@ -318,7 +318,7 @@ fn a_sealed_partition_takes_only_the_markers_of_its_open_transactions_and_remove
     let node = Node::on(1, FaultyFiles::new(), log);
     node.lead(0, 0, &[1], 1);
     node.begin_own().unwrap();
-    node.partition.set_copy(SEALED);
+    node.change(|spec| spec.copy = SEALED);
     let refused = Some(ErrorCode::PolicyViolation);
     assert_eq!(code(node.try_append(1, ProducerId::NONE, -1, -1)), refused);
     assert_eq!(code(node.begin_own()), refused);
@@ -338,7 +338,7 @@ fn a_sealed_partition_takes_only_the_markers_of_its_open_transactions_and_remove
     assert_eq!(node.finish(&node.copy(0, &[]).unwrap(), -1), (0, 2, None));
     let is_due = || node.partition.log_to_clean(NOW).unwrap().unwrap().is_due();
     assert!(!is_due());
-    node.partition.set_copy(CopyState::None);
+    node.change(|spec| spec.copy = CopyState::None);
     assert!(is_due());
     node.partition.maintain(NOW).unwrap();
     assert_eq!(node.bounds(), (1, 2), "only the marker is young");
@@ -348,7 +348,7 @@ fn a_sealed_partition_takes_only_the_markers_of_its_open_transactions_and_remove
 fn a_marker_that_is_repeated_in_a_sealed_partition_waits_for_the_first() {
     let (leader, follower) = pair();
     leader.begin_own().unwrap();
-    leader.partition.set_copy(SEALED);
+    leader.change(|spec| spec.copy = SEALED);
     leader.commit_own().unwrap();
     let again = leader.commit_own().unwrap();
     assert_eq!((again.next_offset, again.is_committed), (Offset(2), false));
@@ -366,14 +366,14 @@ fn one_producer_id_serves_both_clusters_in_turn_whatever_its_epochs() {
     let restarted = |node: Node, copy, epoch| {
         node.partition.flush_now();
         let node = node.crashed();
-        node.partition.set_copy(copy);
+        node.change(|spec| spec.copy = copy);
         node.lead(epoch, epoch, &[1], 1);
         node
     };
     // The mark stays in force, or the copied epoch would fence the marker.
     node = restarted(node, CopyState::Sealed { epoch: EPOCH, mark: Offset(2) }, 2);
     assert_eq!(node.commit_own().unwrap().base_offset, Offset(3));
-    node.partition.set_copy(CLOSED);
+    node.change(|spec| spec.copy = CLOSED);
     node.lead(3, 3, &[1], 1);
     node.copy(4, &[transactional(4, 7), abort(5, 7), transactional(6, 2)]).unwrap();
     node = restarted(node, CLOSED, 4);

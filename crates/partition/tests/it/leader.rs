@@ -16,6 +16,7 @@ use ottla_partition::flush::Flush;
 use ottla_partition::observers::{DiskObserver, HealthObserver, ReplicationObserver, SyncObserver};
 use ottla_partition::partition::{OpenLog, OpenedLog, SyncUrgency};
 use ottla_partition::read::ReadLimits;
+use ottla_partition::spec::Role;
 use ottla_partition::{Partition, PartitionError, PartitionKey, TopicSettings};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
 use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
@@ -26,6 +27,8 @@ use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::{self, FaultyFiles, Operation};
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage};
 use ottla_storage::names::TopicPartition;
+
+use crate::pair::node::change;
 
 const NOW: i64 = 1_700_000_000_000;
 const EPOCH: LeaderEpoch = LeaderEpoch(3);
@@ -148,7 +151,7 @@ pub(crate) fn lead_alone(partition: &Arc<Partition>, epoch: LeaderEpoch) {
     let me = vec![BrokerId(1)];
     let leadership =
         Leadership { epoch, replicas: me.clone(), isr: me, min_insync_replicas: 1, ..Leadership::default() };
-    partition.lead(leadership, NOW);
+    change(&partition, |spec| spec.role = Role::Leader(leadership));
 }
 
 fn append(partition: &Arc<Partition>, acks: Acks) -> Result<Appended, PartitionError> {
@@ -282,7 +285,7 @@ fn who_waits_asks_the_partition_only_when_there_is_news() {
 fn what_only_memory_has_to_hold_is_synced_when_its_segment_is_closed() {
     let (_, owner, partition) = led();
     let configure = |log| {
-        partition.configure(settings(log, Durability::Replicated));
+        change(&partition, |spec| spec.settings = settings(log, Durability::Replicated));
         owner.take();
     };
     let wishes_of_append = || {
@@ -311,7 +314,7 @@ fn leader_epochs_of_others_are_refused() {
     assert!(matches!(read(2), Err(PartitionError::FencedEpoch { .. })));
     assert!(matches!(read(4), Err(PartitionError::UnknownEpoch { .. })));
     assert!(read(3).is_ok() && read(-1).is_ok());
-    partition.unlead();
+    change(&partition, |spec| spec.role = Role::Leaderless);
     assert!(matches!(read(3), Err(PartitionError::NotLeader)));
 }
 
@@ -324,7 +327,7 @@ fn who_waits_learns_that_the_partition_is_gone_or_offline() {
     type Ending = Box<dyn Fn(&Arc<Partition>, &FaultyFiles)>;
     let endings: [(&str, Ending); 4] = [
         ("NotLeader", Box::new(|partition, _| drop(partition.retire()))),
-        ("NotLeader", Box::new(|partition, _| partition.unlead())),
+        ("NotLeader", Box::new(|partition, _| change(partition, |spec| spec.role = Role::Leaderless))),
         ("Failed", Box::new(|partition, _| partition.take_offline("why"))),
         ("Failed", Box::new(failed)),
     ];
@@ -564,7 +567,7 @@ fn a_replica_that_has_room_again_is_looked_at_although_nothing_is_written() {
             full: full.iter().copied().map(BrokerId).collect(),
             eligible: Vec::new(),
         };
-        partition.lead(leadership, NOW);
+        change(&partition, |spec| spec.role = Role::Leader(leadership));
         owner.take()
     };
     assert_eq!(lead(1, &[2]), ["ticks"], "a new leadership");
@@ -586,7 +589,7 @@ fn who_is_eligible_could_lead_in_the_place_of_the_only_one_in_sync() {
         eligible: vec![BrokerId(2)],
         ..Leadership::default()
     };
-    partition.lead(leadership, NOW);
+    change(&partition, |spec| spec.role = Role::Leader(leadership));
     assert!(!partition.is_led_alone());
 }
 
@@ -594,7 +597,7 @@ fn who_is_eligible_could_lead_in_the_place_of_the_only_one_in_sync() {
 fn what_was_acknowledged_from_memory_is_synced_when_the_topic_becomes_durable() {
     let (_, owner, partition) = led();
     let configure = |durability| {
-        partition.configure(settings(LogConfig::default(), durability));
+        change(&partition, |spec| spec.settings = settings(LogConfig::default(), durability));
         owner.take()
     };
     assert!(configure(Durability::Replicated).is_empty());
@@ -621,7 +624,7 @@ fn what_a_sync_has_begun_with_does_not_wait_for_one() {
 /// Has the log compacted, whose segments two batches fill, and appends so many.
 fn compacted(partition: &Arc<Partition>, batches: usize) -> CleaningOptions {
     let log = LogConfig { segment_bytes: 250, compact_enabled: true, ..LogConfig::default() };
-    partition.configure(settings(log, Durability::Durable));
+    change(&partition, |spec| spec.settings = settings(log, Durability::Durable));
     for _ in 0..batches {
         append(partition, Acks::Leader).unwrap();
     }

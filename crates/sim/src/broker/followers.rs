@@ -123,7 +123,10 @@ impl Process {
                     break;
                 }
                 let serving = |id| self.image.serving_epoch(id);
-                let Some(answer) = waiting.parked.answer(&serving, now, is_over) else { continue };
+                let answer = waiting.parked.answer(&serving, now, is_over);
+                let held = waiting.parked.take_usage().filter(|(usage, _)| usage.wants_turn);
+                self.throttles.waiting.extend(held.map(|(_, session)| session));
+                let Some(answer) = answer else { continue };
                 connection.waiting.pop_front();
                 let sequence = MessageSequence { connection: connection.id, number: connection.answered };
                 connection.answered += 1;

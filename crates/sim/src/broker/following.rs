@@ -23,7 +23,7 @@ const LIMITS: FetchLimits = FetchLimits {
 
 /// The state for one leader.
 pub(super) struct Fetcher {
-    session: FollowerSession,
+    pub(super) session: FollowerSession,
     connection: Option<Connection>,
     /// Whether the next connection has to wait for a timer.
     backs_off: bool,

@@ -1,24 +1,19 @@
-//! A broker's communication with the controller: registration, heartbeats, the metadata feed, and the resulting changes
-//! of partitions.
+//! A broker's communication with the controller: registration, heartbeats, the metadata feed, and proposals for ISRs.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_cluster::controller::{DirectoryAssignment, FULL_DIRECTORY, LOST_DIRECTORY};
 use ottla_cluster::features::{Features, REMOTE_STORAGE_FEATURE};
-use ottla_cluster::image::{MetadataDelta, MetadataImage, PartitionImage, TopicImage};
-use ottla_cluster::replica::{Following, Leadership, ProposalAnswer, ProposalError};
-use ottla_partition::copied::CopyState;
+use ottla_cluster::image::{MetadataDelta, MetadataImage};
+use ottla_cluster::replica::{ProposalAnswer, ProposalError};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_partition::{
     AlterPartitionRequest, AlterPartitionResponse, BrokerState, RequestPartitionData, RequestTopicData,
 };
 use ottla_protocol::generated::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::generated::broker_registration::{BrokerRegistrationRequest, Feature};
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 
-use super::moving::delete_log;
-use super::syncing::name_of;
 use super::{PendingControl, Process};
 use crate::env::{ANSWER_TIMEOUT_US, Env};
 use crate::history::History;
@@ -234,85 +229,6 @@ impl Process {
         }
     }
 
-    fn reconcile(&mut self, env: &mut Env, history: &mut History, delta: &MetadataDelta) {
-        let mut changed: BTreeSet<Tp> = delta.partitions_changed.clone();
-        for topic in &delta.topics_created {
-            let topic = self.image.topic_by_id(topic).cloned();
-            changed.extend(topic.iter().flat_map(|t| t.partitions().map(|(number, _)| (t.id, number))));
-        }
-        for tp in changed {
-            let Some(topic) = self.image.topic_by_id(&tp.0).cloned() else { continue };
-            let Some(image) = topic.partition(tp.1).cloned() else { continue };
-            self.serve(env, history, &topic, tp, &image);
-        }
-        self.follow_all(env);
-    }
-
-    fn serve(
-        &mut self,
-        env: &mut Env,
-        history: &mut History,
-        topic: &TopicImage,
-        tp: Tp,
-        image: &PartitionImage,
-    ) {
-        if !image.replicas.contains(&self.id) {
-            return self.give_up(env, history, topic, tp);
-        }
-        let now_ms = self.wall_ms(env);
-        let partition = match self.partitions.get(&tp) {
-            Some(partition) => partition.clone(),
-            None => {
-                let partition = self.partition_of(&topic.name, tp);
-                self.settle_duplicates(&name_of(&partition), tp);
-                self.partitions.insert(tp, partition.clone());
-                if let Some(tier) = topic.tier(tp.1) {
-                    self.begin_tiering(tp, &partition, &tier);
-                }
-                partition
-            }
-        };
-        partition.set_tier(topic.tier(tp.1), now_ms);
-        let (is_sealed, mark) =
-            (topic.copy.as_ref().is_some_and(|copy| copy.sealed), Offset(topic.copy_end(tp.1)));
-        partition.set_copy(match topic.copy.as_ref().filter(|copy| copy.closed).map(|copy| copy.epoch) {
-            Some(epoch) if is_sealed => CopyState::Sealed { epoch, mark },
-            Some(epoch) => CopyState::Closed { epoch },
-            None if topic.copy.is_some() => CopyState::Opened { mark },
-            None => CopyState::None,
-        });
-        partition.set_lacks_replicas(image.isr.len() < image.replicas.len());
-        partition.set_eligible(image.eligible.contains(&self.id));
-        if image.leader == self.id {
-            self.leave(tp);
-            partition.lead(Leadership::of(image, self.config.min_insync_replicas), now_ms);
-            history.leads(env, self.address(), tp, image.leader_epoch, &partition);
-        } else if image.leader.0 >= 0 {
-            let following = Following { leader: image.leader, epoch: image.leader_epoch };
-            let before = partition.following();
-            if image.is_lost_on(self.id) {
-                if let Err(error) = partition.follow_and_mend(following, now_ms) {
-                    env.trace.tell(|| format!("broker {} cannot mend {}: {error}", self.id, tp.1));
-                }
-            } else {
-                partition.follow(following);
-            }
-            if before != Some(following) {
-                self.follow(&partition, image.leader);
-            }
-        } else {
-            self.leave(tp);
-            partition.unlead();
-        }
-        let (host, shards) = self.shards(env);
-        match &*topic.name {
-            crate::OFFSETS => shards.groups.coordinate(env, host, image, &partition),
-            crate::TRANSACTIONS => shards.transactions.coordinate(env, host, image, &partition),
-            crate::SHARE_STATE => shards.share_states.coordinate(env, host, image, &partition),
-            _ => {}
-        }
-    }
-
     /// Reports to the controller which replicas are damaged or lack space, and which no longer do.
     pub(super) fn place_all(&mut self, env: &mut Env) {
         if !self.is_active {
@@ -339,31 +255,6 @@ impl Process {
             let request = ControlRequest::Assign(self.id, self.epoch, assignment);
             env.send(self.address(), self.controller, Message::Control(correlation, Box::new(request)));
         }
-    }
-
-    /// Removes a replica that has been moved elsewhere.
-    fn give_up(&mut self, env: &mut Env, history: &mut History, topic: &TopicImage, tp: Tp) {
-        let Some(partition) = self.partitions.remove(&tp) else { return };
-        self.unfollow(env, tp);
-        let (host, shards) = self.shards(env);
-        match &*topic.name {
-            crate::OFFSETS => shards.groups.resign(env, host),
-            crate::TRANSACTIONS => shards.transactions.resign(env, host),
-            crate::SHARE_STATE => shards.share_states.resign(env, host),
-            _ => {}
-        }
-        self.finish_flushes(env, |flush| flush.includes(&partition));
-        self.rounds.remove(&tp);
-        drop(partition.retire());
-        history.gone(self.address(), tp);
-        let name = name_of(&partition);
-        if let Some(spare) = self.spares.remove(&tp) {
-            delete_log(&self.owner.directories[spare], name.clone());
-        }
-        delete_log(self.directory_of(&partition), name.clone());
-        self.owner.forget(&name);
-        env.trace.count("partitions moved away");
-        env.trace.tell(|| format!("broker {} gives {tp:?} up", self.id));
     }
 
     /// Sends the proposals for the partitions that this broker leads in one request.

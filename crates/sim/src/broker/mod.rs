@@ -13,10 +13,12 @@ mod moving;
 mod owner;
 mod ownership;
 mod port;
+mod reconciling;
 mod shard;
 mod sharing;
 mod syncing;
 mod tasks;
+mod throttling;
 mod tiering;
 mod transactions;
 mod verifying;
@@ -33,16 +35,14 @@ use ottla_cluster::share::state::ShareStateShard;
 use ottla_cluster::transactions::TransactionShard;
 use ottla_drivers::outcomes::Outcomes;
 use ottla_drivers::verification::Question;
-use ottla_partition::partition::TopicSettings;
+use ottla_partition::Partition;
 use ottla_partition::replicate::Now;
-use ottla_partition::{Partition, PartitionKey};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 use ottla_protocol::records::BatchHeader;
 use ottla_storage::compaction::KeyHash;
 use ottla_storage::directory::{DirectoryError, Identity, LogDirectory};
 use ottla_storage::files::faulty::Survival;
-use ottla_storage::log::LogConfig;
 
 use crate::disk::Disk;
 use crate::env::Env;
@@ -70,6 +70,7 @@ use shard::{Asker, Coordinator, Host};
 pub(crate) use shard::{Hosted, replay};
 use sharing::Deliveries;
 use tasks::Task;
+use throttling::Throttles;
 use tiering::Rounds;
 pub(crate) use tiering::{TierConfig, committed_read, path_of};
 use verifying::ParkedWrite;
@@ -177,6 +178,7 @@ pub(crate) struct Process {
     deletes: Vec<ParkedDelete>,
     hash: KeyHash,
     followers: Followers,
+    throttles: Throttles,
     shards: Shards,
     deliveries: Option<Deliveries>,
     moving: Option<Move>,
@@ -308,6 +310,7 @@ impl Broker {
             deletes: Vec::new(),
             hash: KeyHash::random(),
             followers: Followers::default(),
+            throttles: Throttles::default(),
             shards: Shards::default(),
             deliveries: None,
             moving: None,
@@ -487,6 +490,7 @@ impl Process {
             Timer::Resume(call) => self.resume(env, call, Reply::Paused),
             Timer::AlterLate(call) => self.alter_timed_out(env, call),
             Timer::Upkeep => {
+                self.grant_turns(env);
                 self.upkeep(env);
                 self.check_owner(env);
                 self.begin_rounds(env);
@@ -594,44 +598,5 @@ impl Process {
             let known = lossy.map_or(LeaderEpoch::NONE, |partition| partition.leader_epoch);
             history.look(env, self.address(), self.life, self.epoch, (*tp, known), partition);
         }
-    }
-
-    fn partition_of(&self, name: &Arc<str>, tp: Tp) -> Arc<Partition> {
-        let retention_bytes = match self.config.cleanup {
-            Cleanup::Retention(bytes) if &**name == crate::TOPIC => bytes,
-            Cleanup::Keep | Cleanup::Retention(_) | Cleanup::DeleteRecords => -1,
-        };
-        let is_internal = &**name != crate::TOPIC;
-        let is_compacted = self.config.compacts && is_internal;
-        // A compacted copy has small segments, to be cleaned often. Its tombstones outlast a broker's ignorance of the ISR.
-        let (segment_bytes, delete_retention_ms) = match is_compacted && &**name == crate::COPY {
-            true => (2048, 5000),
-            false => (self.config.segment_bytes, 1000),
-        };
-        let tier = self.config.tier.filter(|_| !is_internal);
-        let settings = TopicSettings {
-            log: LogConfig {
-                compact_enabled: is_compacted,
-                delete_enabled: !is_compacted,
-                compacts_while_closed: true,
-                delete_retention_ms,
-                segment_bytes: tier.map_or(segment_bytes, |tier| tier.segment_bytes),
-                index_interval_bytes: 512,
-                retention_bytes,
-                retention_ms: -1,
-                local_retention_bytes: tier.map_or(-1, |tier| tier.local_retention_bytes),
-                local_retention_ms: if tier.is_some_and(|tier| tier.expires_locally) { 1000 } else { -1 },
-                file_delete_delay_ms: 1000,
-                ..LogConfig::default()
-            },
-            durability: if is_internal { Durability::Durable } else { self.config.durability },
-            flush_messages: i64::MAX,
-            flush_ms: i64::MAX,
-        };
-        let key = PartitionKey { topic: name.clone(), topic_id: tp.0, index: tp.1 };
-        let partition =
-            Partition::new(key, self.id, Arc::new(settings), self.owner.clone(), self.owner.clone());
-        partition.set_lag_limit(self.config.lag_ms_max);
-        partition
     }
 }

@@ -2,15 +2,20 @@
 
 use std::sync::Arc;
 
-use ottla_partition::Partition;
+use ottla_drivers::checkpoints::{ClosingHost, DirectoryLogs};
 use ottla_partition::error::Fault;
-use ottla_storage::directory::{CheckpointOffsets, LogDirectory};
+use ottla_partition::{Partition, PartitionKey};
+use ottla_storage::directory::LogDirectory;
+use ottla_storage::files::is_passing;
 use ottla_storage::log::ResumeThreshold;
 use ottla_storage::names::TopicPartition;
 
 use super::Process;
 use super::owner::PartitionEvent;
 use crate::env::Env;
+
+/// Low enough for the small logs of the simulation to get resume points.
+const RESUME_THRESHOLD: ResumeThreshold = ResumeThreshold { segment_bytes: 256, growth_bytes: 1 };
 
 impl Process {
     /// Handles the events of partitions.
@@ -82,76 +87,71 @@ impl Process {
         }
     }
 
-    /// Writes the checkpoints; returns whether all were written.
+    fn logs_in<'a>(&self, directory: &'a Arc<LogDirectory>) -> DirectoryLogs<'a> {
+        let here = self.partitions.values().filter(|it| Arc::ptr_eq(self.directory_of(it), directory));
+        DirectoryLogs { directory, partitions: here.cloned().collect() }
+    }
+
+    /// Writes resume points and checkpoints; returns whether all checkpoints were written.
     pub(super) fn checkpoint(&mut self, env: &mut Env) -> bool {
         let mut all_written = true;
-        for directory in self.owner.directories.iter().filter(|directory| directory.fenced().is_none()) {
-            self.write_resume_points(env, directory);
-            let written = directory.write_checkpoints(self.progress(directory));
-            if let Err(error) = &written {
-                env.trace.tell(|| format!("broker {} cannot write its checkpoints: {error}", self.id));
-                if error.raw_os_error() == Some(5) {
-                    directory.fence("a checkpoint cannot be written");
-                }
-            }
-            all_written &= written.is_ok();
-        }
-        all_written
-    }
-
-    fn write_resume_points(&self, env: &mut Env, directory: &Arc<LogDirectory>) {
-        let threshold = ResumeThreshold { segment_bytes: 256, growth_bytes: 1 };
-        for partition in self.partitions.values().filter(|p| Arc::ptr_eq(self.directory_of(p), directory)) {
-            if partition.is_damaged() {
-                drop(partition.with_open_log(|log| log.forget_resume_points()));
-            } else if let Some(write) =
-                partition.with_open_log(|log| log.take_resume_point(threshold)).flatten()
-                && matches!(write.run(), Ok(true))
-            {
+        for directory in &self.owner.directories {
+            let logs = self.logs_in(directory);
+            if logs.write_resume_points(RESUME_THRESHOLD, &mut |_, _| {}) > 0 {
                 env.trace.count("resume points");
             }
+            if let Err(error) = logs.write_checkpoints() {
+                env.trace.tell(|| format!("broker {} cannot write its checkpoints: {error}", self.id));
+                if !is_passing(&error) {
+                    directory.fence("a checkpoint cannot be written");
+                }
+                all_written = false;
+            }
         }
-    }
-
-    fn progress(&self, directory: &Arc<LogDirectory>) -> Vec<(TopicPartition, CheckpointOffsets)> {
-        let here = self.partitions.values().filter(|p| Arc::ptr_eq(self.directory_of(p), directory));
-        let all = here.filter_map(|partition| {
-            let progress = partition.observe(|log, high_watermark| CheckpointOffsets {
-                high_watermark: Some(high_watermark).filter(|known| known.0 > 0),
-                recovery_point: log.recovery_point(),
-                log_start_offset: Some(log.start_offset()).filter(|start| start.0 > 0),
-                cleaned_to: Some(log.cleaned_to()).filter(|cleaned_to| cleaned_to.0 > 0),
-            })?;
-            Some((name_of(partition), progress))
-        });
-        all.collect()
+        all_written
     }
 
     /// Closes the logs and writes the marker of a clean shutdown. Returns whether that succeeded everywhere.
     pub(super) fn close(mut self, env: &mut Env) -> bool {
         self.finish_flushes(env, |_| true);
-        let directories = self.owner.directories.clone();
-        directories.iter().filter(|directory| !self.close_directory(directory)).count() == 0
-    }
-
-    fn close_directory(&self, directory: &Arc<LogDirectory>) -> bool {
-        let here = self.partitions.values().filter(|p| Arc::ptr_eq(self.directory_of(p), directory));
-        let here: Vec<_> = here.collect();
-        let mut progress = self.progress(directory);
-        // Logs that were not recovered must not count as clean at the next start.
-        let mut is_clean = directory.fenced().is_none() && (self.is_active || directory.was_clean());
-        is_clean &= here.len() == progress.len();
-        for partition in here {
-            let name = name_of(partition);
-            let Some(mut log) = partition.retire() else { continue };
-            is_clean &= log.close().is_ok();
-            for (_, progress) in progress.iter_mut().filter(|(known, _)| *known == name) {
-                progress.recovery_point = log.recovery_point();
+        let mut is_clean = true;
+        for directory in &self.owner.directories {
+            let logs = self.logs_in(directory);
+            logs.write_resume_points(RESUME_THRESHOLD, &mut |_, _| {});
+            let are_open = logs.partitions.iter().all(|partition| partition.published_bounds().is_some());
+            let is_recovered = directory.was_clean() || (self.is_active && are_open);
+            let closing = Closing { directory, is_recovered, is_staged: env.random.one_in(2) };
+            if let Err(why) = logs.close(&closing, self.epoch) {
+                env.trace.tell(|| format!("broker {} does not stop cleanly: {why}", self.id));
+                is_clean = false;
             }
         }
-        // Without the marker, the next start checks everything.
-        is_clean && directory.write_checkpoints(progress).is_ok() && directory.close_clean(self.epoch).is_ok()
+        is_clean
     }
+}
+
+/// A log directory whose broker stops.
+struct Closing<'a> {
+    directory: &'a LogDirectory,
+    is_recovered: bool,
+    /// Whether the logs are synced together, as a real broker syncs a thousand or more.
+    is_staged: bool,
+}
+
+impl ClosingHost for Closing<'_> {
+    fn close_each(&self, partitions: &[Arc<Partition>], close: &(dyn Fn(&Partition) + Sync)) {
+        partitions.iter().for_each(|partition| close(partition));
+    }
+
+    fn sync_at_once(&self, _: usize) -> bool {
+        self.is_staged && self.directory.files().sync_file_system(self.directory.path()).is_ok()
+    }
+
+    fn is_recovered(&self) -> bool {
+        self.is_recovered
+    }
+
+    fn warn_of_failed_close(&self, _: &PartitionKey, _: &dyn std::error::Error) {}
 }
 
 pub(super) fn name_of(partition: &Partition) -> TopicPartition {

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use ottla_cluster::replica::Leadership;
+use ottla_partition::Partition;
+use ottla_partition::spec::{ReplicaSpec, Role};
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::{Identity, LogDirectory};
@@ -28,4 +31,9 @@ pub(crate) fn logs(files: &FaultyFiles, directories: &[(&str, Uuid)], found: &[T
 
 pub(crate) fn observer(logs: Arc<Logs>) -> Arc<LogObserver> {
     LogObserver::start(logs, Arc::new(Metrics::new())).unwrap()
+}
+
+/// Makes a partition lead, whatever the metadata says.
+pub(crate) fn lead(partition: &Arc<Partition>, leadership: Leadership) {
+    partition.apply(ReplicaSpec { role: Role::Leader(leadership), ..partition.spec() }, 0);
 }

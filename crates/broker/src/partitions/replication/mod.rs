@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use ottla_cluster::image::{MetadataDelta, MetadataImage};
+use ottla_drivers::reconcile::ReplicationRates;
 use ottla_partition::Partition;
 use ottla_partition::sessions::throttle::TakesTurns;
 use ottla_protocol::ids::{BrokerId, Uuid};
@@ -23,7 +24,6 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::config::effective::ReplicationRates;
 use crate::config::replication::ReplicationConfig;
 use crate::disks::observer::LogObserver;
 use crate::metrics::Metrics;

@@ -5,15 +5,10 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
-use ottla_cluster::config::ThrottledReplicas;
-use ottla_cluster::image::{MetadataImage, PartitionImage, Resource};
-use ottla_partition::sessions::throttle::{TakesTurns, Throttling, Traffic, Usage};
-use ottla_protocol::ids::BrokerId;
+use ottla_partition::sessions::throttle::{TakesTurns, Usage};
 use tokio::sync::Notify;
 
 use crate::admission::token_bucket::{Rate, TokenBucket};
-use crate::config::BrokerConfig;
-use crate::config::effective::{self, ReplicationRates};
 
 /// A turn has the bytes of this time, and as much is saved up. So the rate is reached as long as a fetch takes no longer.
 const TURN: Duration = Duration::from_millis(200);
@@ -21,47 +16,6 @@ const TURN: Duration = Duration::from_millis(200);
 const TURN_BYTES_MAX: f64 = 1024.0 * 1024.0;
 /// Replicas in sync may exceed the rate for any time. They put off the next turn by no more than this.
 const COUNTED_DEBT_MAX: Duration = Duration::from_secs(2);
-
-/// The throttles that this broker applies to the replicas of one topic.
-pub(crate) struct TopicThrottles {
-    me: BrokerId,
-    rates: ReplicationRates,
-    leaders: ThrottledReplicas,
-    followers: ThrottledReplicas,
-}
-
-impl TopicThrottles {
-    pub(crate) fn resolve(
-        config: &BrokerConfig,
-        image: &MetadataImage,
-        rates: ReplicationRates,
-        topic: &str,
-    ) -> Self {
-        let set = effective::layers(config, image, &Resource::Topic(topic.to_owned())).resource;
-        let list = |name: &str| ThrottledReplicas::parse(set.get(name).map_or("", String::as_str));
-        Self {
-            me: BrokerId(config.node_id),
-            rates,
-            leaders: list("leader.replication.throttled.replicas"),
-            followers: list("follower.replication.throttled.replicas"),
-        }
-    }
-
-    pub(crate) fn of(&self, index: i32, partition: &PartitionImage) -> Throttling {
-        let as_follower = if self.rates.follower.is_none() || !self.followers.contains(index, self.me) {
-            Traffic::Free
-        } else if partition.isr.contains(&self.me) {
-            Traffic::Counted
-        } else {
-            Traffic::Throttled
-        };
-        Throttling {
-            as_leader: self.rates.leader.is_some() && self.leaders.contains(index, self.me),
-            as_follower,
-            has_listed_followers: partition.replicas.iter().any(|id| self.followers.contains(index, *id)),
-        }
-    }
-}
 
 /// One rate, for all sessions in which this broker leads, or for all in which it follows.
 pub(super) struct Throttle {

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use crate::clock::now_ms;
+use ottla_partition::spec::{ReplicaSpec, Role};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{LeaderEpoch, ProducerId};
 
@@ -76,7 +77,7 @@ async fn a_partition_that_changes_leaves_the_others_of_its_topic_alone() {
     let is_led = |index| partition(index).bounds(LeaderEpoch::NONE, now_ms()).is_ok();
     assert!(is_led(1));
     // Whoever looks at it has it lead again.
-    partition(1).unlead();
+    partition(1).apply(ReplicaSpec { role: Role::Leaderless, ..partition(1).spec() }, now_ms());
     cluster.metadata.keep_on("t", &[node.id]);
     node.catch_up(&cluster.metadata).await;
     assert!(partition(0).is_led_alone() && !is_led(1));

@@ -99,13 +99,13 @@ fn without_a_leader_what_is_damaged_waits_for_one() {
 fn a_follower_that_is_eligible_says_that_it_is_damaged_before_it_cuts() {
     let (leader, follower) = filled();
     let again = damaged(&follower);
-    again.partition.set_eligible(true);
+    again.change(|spec| spec.is_eligible = true);
     again.follow(1, 0);
     assert!(again.partition.fetch_position(NOW).is_err());
     assert!(again.partition.is_damaged(), "the controller is to hear of it");
     assert_eq!(again.file().len(), leader.file().len());
     // Then it is eligible no more, and follows in a new epoch.
-    again.partition.set_eligible(false);
+    again.change(|spec| spec.is_eligible = false);
     leader.lead(1, 1, &[1], 1);
     again.follow(1, 1);
     leader.catch_up(&again);

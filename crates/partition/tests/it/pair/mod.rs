@@ -3,7 +3,7 @@
 mod aside;
 mod damage;
 mod deleted;
-mod node;
+pub(crate) mod node;
 mod sessions;
 mod throttles;
 mod tiered;

@@ -13,6 +13,7 @@ use ottla_partition::observers::{DiskObserver, HealthObserver, ReplicationObserv
 use ottla_partition::partition::{OpenLog, OpenedLog, SyncUrgency};
 use ottla_partition::read::ReadLimits;
 use ottla_partition::replicate::Now;
+use ottla_partition::spec::{ReplicaSpec, Role};
 use ottla_partition::{Partition, PartitionError, PartitionKey, TopicSettings};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, Uuid};
 use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
@@ -105,6 +106,13 @@ impl ReplicationObserver for TestObserver {
     }
 }
 
+/// Applies the replica's present metadata with a change.
+pub fn change(partition: &Arc<Partition>, edit: impl FnOnce(&mut ReplicaSpec)) {
+    let mut spec = partition.spec();
+    edit(&mut spec);
+    partition.apply(spec, NOW);
+}
+
 pub fn serving(id: BrokerId) -> Option<i64> {
     Some(i64::from(id.0))
 }
@@ -151,11 +159,16 @@ impl Node {
             full: Vec::new(),
             eligible: Vec::new(),
         };
-        self.partition.lead(leadership, NOW);
+        self.change(|spec| spec.role = Role::Leader(leadership));
+    }
+
+    pub fn change(&self, edit: impl FnOnce(&mut ReplicaSpec)) {
+        change(&self.partition, edit);
     }
 
     pub fn follow(&self, leader: i32, epoch: i32) {
-        self.partition.follow(Following { leader: BrokerId(leader), epoch: LeaderEpoch(epoch) });
+        let following = Following { leader: BrokerId(leader), epoch: LeaderEpoch(epoch) };
+        self.change(|spec| spec.role = Role::Follower(following));
     }
 
     pub fn append(&self, records: usize) -> Appended {

@@ -15,7 +15,7 @@ use super::sessions::{TOPIC, image, question, with_records};
 fn leader(throttling: Throttling) -> Node {
     let leader = Node::new(1);
     leader.lead(1, 0, &[1], 1);
-    leader.partition.set_throttling(throttling);
+    leader.change(|spec| spec.throttling = throttling);
     commit(&leader);
     leader
 }

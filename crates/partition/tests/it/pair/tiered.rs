@@ -72,7 +72,7 @@ fn with_transactions() -> Node {
 
 impl Node {
     fn learn(&self, tier: PartitionTier) {
-        self.partition.set_tier(Some(tier), NOW);
+        self.change(|spec| spec.tier = Some(tier));
     }
 
     fn roll(&self) {
@@ -150,7 +150,7 @@ fn clients_get_the_log_start_and_are_sent_to_the_bucket_below_the_local_start() 
     assert_eq!(leader.append(1).log_start_offset, Offset(2));
     let bounds = leader.partition.bounds(ANY, NOW).unwrap();
     assert_eq!((bounds.log_start_offset, bounds.local_start_offset), (Offset(2), Offset(10)));
-    leader.partition.set_tier(None, NOW);
+    leader.change(|spec| spec.tier = None);
     assert!(matches!(read(2), Err(PartitionError::OffsetOutOfRange { start: Offset(10), .. })));
 }
 
@@ -165,7 +165,9 @@ fn retention_closes_an_idle_segment_but_expires_nothing_here() {
         leader.lead(0, 0, &[1], 1);
         leader.append(5);
         leader.partition.flush_now();
-        leader.partition.set_copy(if is_copy { CopyState::Closed { epoch: 0 } } else { CopyState::None });
+        leader.change(|spec| {
+            spec.copy = if is_copy { CopyState::Closed { epoch: 0 } } else { CopyState::None }
+        });
         leader.partition.maintain(NOW).unwrap();
         assert_eq!(leader.pending(), [(0, 5, false)]);
         assert_eq!((leader.maintained(), leader.pending()), (0, vec![(0, 5, closes)]));
@@ -178,7 +180,7 @@ fn a_new_replica_skips_to_the_local_start_once_it_has_confirmed_the_upload() {
     leader.offload(10, 0);
     follower.follow(1, 0);
     for known in [None, Some(tier(0, 0, 0)), Some(tier(0, 5, 0))] {
-        follower.partition.set_tier(known, NOW);
+        follower.change(|spec| spec.tier = known);
         follower.confirm(10);
         assert_eq!(leader.serve(&follower).unwrap(), FetchEffect::Dropped, "{known:?}");
         assert!(!follower.has_called(), "a round would not help");
@@ -227,7 +229,7 @@ fn a_follower_keeps_what_only_its_leader_has_removed() {
 #[test]
 fn a_gap_behind_the_uploaded_end_holds_up_no_follower() {
     let (leader, follower) = (leader(3), node(2));
-    leader.partition.set_tier(None, NOW);
+    leader.change(|spec| spec.tier = None);
     leader.partition.delete_records(Offset(10), NOW).unwrap();
     [&leader, &follower].iter().for_each(|node| node.learn(tier(0, 5, 0)));
     follower.follow(1, 0);

@@ -69,7 +69,7 @@ impl Node {
 
     fn configure(&self, log: LogConfig, durability: Durability) {
         let settings = TopicSettings { log, durability, flush_messages: i64::MAX, flush_ms: i64::MAX };
-        self.partition.configure(Arc::new(settings));
+        self.change(|spec| spec.settings = Arc::new(settings));
     }
 
     pub fn stable(&self) -> i64 {
@@ -267,7 +267,7 @@ fn a_follower_that_was_away_gets_the_marker_of_what_compaction_has_removed() {
     leader.send(one, 0).unwrap();
     leader.catch_up(&follower);
     leader.lead(0, 1, &[1], 1);
-    leader.partition.set_lacks_replicas(true);
+    leader.change(|spec| spec.lacks_replicas = true);
     leader.mark(one, false, V1).unwrap();
     leader.send(one, 1).unwrap();
     leader.mark(one, true, V1).unwrap();

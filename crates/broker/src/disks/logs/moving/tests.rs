@@ -123,7 +123,7 @@ impl Run {
                 min_insync_replicas: 1,
                 ..Default::default()
             };
-            partition.lead(Leadership { epoch: LeaderEpoch(0), ..alone }, 0);
+            fixtures::lead(&partition, Leadership { epoch: LeaderEpoch(0), ..alone });
             partition.open_now(0).unwrap();
             partition
         });

@@ -1,0 +1,159 @@
+//! How a partition learns its metadata: from one description of the replica, whose parts are applied in a fixed order.
+
+use std::sync::Arc;
+
+use ottla_cluster::image::{PartitionImage, PartitionTier, TopicImage};
+use ottla_cluster::replica::{Following, Leadership};
+use ottla_protocol::ids::{BrokerId, Offset};
+use ottla_storage::log::CopyState;
+
+use crate::error::PartitionError;
+use crate::partition::{Partition, TopicSettings};
+use crate::sessions::throttle::{Throttling, Traffic};
+
+/// What the metadata says about one replica.
+#[derive(Clone, Debug)]
+pub struct ReplicaSpec {
+    /// The topic's configuration.
+    pub settings: Arc<TopicSettings>,
+    /// The partition's part in the copy of another log.
+    pub copy: CopyState,
+    /// What is in the bucket; `None` unless the topic is tiered.
+    pub tier: Option<PartitionTier>,
+    /// Whether a replica is outside of the ISR. Meanwhile compaction removes no transaction marker, on followers either, since they may
+    /// lead when that replica returns: without the marker it would take the producer's next one for the end of a transaction of which it
+    /// has a part. Tombstones stay as well, since the absent replica may have the values that they delete.
+    pub lacks_replicas: bool,
+    /// Whether this replica is eligible. It may then become the leader because of what is in its log, so it must not truncate damaged
+    /// records before the controller knows of them.
+    pub is_eligible: bool,
+    /// The replication throttles that apply.
+    pub throttling: Throttling,
+    /// Whether it leads or follows.
+    pub role: Role,
+}
+
+/// A replica's role.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// This replica leads.
+    Leader(Leadership),
+    /// Another replica leads.
+    Follower(Following),
+    /// Another replica leads, and the controller has removed this one from the ISR because it is damaged.
+    DamagedFollower(Following),
+    /// The partition has no leader.
+    Leaderless,
+}
+
+/// What the caller of [`Partition::apply`] has to do.
+#[derive(Debug, Default)]
+pub struct Applied {
+    /// The leader whose fetcher has to start, or start over, with this partition.
+    pub fetch_from: Option<BrokerId>,
+    /// Why the repair of a damaged log could not begin. It is retried before the next fetch.
+    pub repair_error: Option<PartitionError>,
+}
+
+impl ReplicaSpec {
+    /// The replica on broker `me` of the partition with this index and image.
+    #[must_use]
+    pub fn of(
+        me: BrokerId,
+        topic: &TopicImage,
+        (index, partition): (i32, &PartitionImage),
+        settings: Arc<TopicSettings>,
+        min_insync_replicas: usize,
+        throttling: Throttling,
+    ) -> Self {
+        let following = Following { leader: partition.leader, epoch: partition.leader_epoch };
+        let role = if partition.leader == me {
+            Role::Leader(Leadership::of(partition, min_insync_replicas))
+        } else if partition.leader.0 < 0 {
+            Role::Leaderless
+        } else if partition.is_lost_on(me) {
+            Role::DamagedFollower(following)
+        } else {
+            Role::Follower(following)
+        };
+        Self {
+            settings,
+            copy: copy_state(topic, index),
+            tier: topic.tier(index),
+            lacks_replicas: partition.isr.len() < partition.replicas.len(),
+            is_eligible: partition.eligible.contains(&me),
+            throttling,
+            role,
+        }
+    }
+}
+
+impl Role {
+    /// The leadership that the replica follows.
+    #[must_use]
+    pub fn following(&self) -> Option<Following> {
+        match self {
+            Self::Follower(following) | Self::DamagedFollower(following) => Some(*following),
+            Self::Leader(_) | Self::Leaderless => None,
+        }
+    }
+}
+
+impl Partition {
+    /// Applies the replica's metadata. To be called before the log is first used, and after every change.
+    ///
+    /// The role comes last, since it may open the log: recovery needs the copy's mark and the start in the bucket, and only a replica that
+    /// is not eligible may truncate what is damaged.
+    pub fn apply(self: &Arc<Self>, spec: ReplicaSpec, now_ms: i64) -> Applied {
+        let ReplicaSpec { settings, copy, tier, lacks_replicas, is_eligible, throttling, role } = spec;
+        let (followed, was_throttled) = {
+            let inner = &mut *self.lock();
+            inner.set_copy(copy);
+            self.configure(inner, settings);
+            self.set_tier(inner, tier, now_ms);
+            (inner.lacks_replicas, inner.is_eligible) = (lacks_replicas, is_eligible);
+            (inner.replica.following(), inner.set_throttling(throttling).as_follower == Traffic::Throttled)
+        };
+        // The fetcher may be holding a throttled partition, and would look at it again only in its next turn.
+        let is_released = was_throttled && throttling.as_follower != Traffic::Throttled;
+        let to_fetch = role.following().filter(|following| followed != Some(*following) || is_released);
+        let mut applied =
+            Applied { fetch_from: to_fetch.map(|following| following.leader), repair_error: None };
+        match role {
+            Role::Leader(leadership) => self.lead(leadership, now_ms),
+            Role::Follower(following) => self.follow(following),
+            Role::DamagedFollower(following) => {
+                applied.repair_error = self.follow_and_mend(following, now_ms).err();
+            }
+            Role::Leaderless => self.unlead(),
+        }
+        applied
+    }
+
+    /// The metadata that this replica acts on. Applying it again changes nothing.
+    #[must_use]
+    pub fn spec(&self) -> ReplicaSpec {
+        let inner = self.lock_to_look();
+        let leader = inner.replica.leadership().cloned().map(Role::Leader);
+        ReplicaSpec {
+            settings: inner.settings.clone(),
+            copy: inner.copy.state(),
+            tier: inner.tier(),
+            lacks_replicas: inner.lacks_replicas,
+            is_eligible: inner.is_eligible,
+            throttling: inner.throttling,
+            role: leader.or(inner.replica.following().map(Role::Follower)).unwrap_or(Role::Leaderless),
+        }
+    }
+}
+
+fn copy_state(topic: &TopicImage, index: i32) -> CopyState {
+    match &topic.copy {
+        Some(copy) if copy.sealed => {
+            CopyState::Sealed { epoch: copy.epoch, mark: Offset(topic.copy_end(index)) }
+        }
+        Some(copy) if copy.closed => CopyState::Closed { epoch: copy.epoch },
+        Some(copy) if copy.is_opened() => CopyState::Opened { mark: Offset(topic.copy_end(index)) },
+        Some(_) | None => CopyState::None,
+    }
+}

@@ -1,0 +1,159 @@
+//! Runs the reconciler of `ottla_drivers` on a simulated broker.
+
+use std::sync::Arc;
+
+use ottla_cluster::config::ConfigMap;
+use ottla_cluster::image::{MetadataDelta, TopicImage};
+use ottla_drivers::reconcile::{BrokerView, Host, ReconciledTopic, Replicas, ReplicationRates, reconcile};
+use ottla_partition::{Partition, PartitionError, PartitionKey, TopicSettings};
+use ottla_protocol::ids::BrokerId;
+use ottla_storage::log::LogConfig;
+
+use super::moving::delete_log;
+use super::syncing::name_of;
+use super::{Cleanup, Process};
+use crate::env::Env;
+use crate::history::History;
+use crate::message::Tp;
+
+/// A broker while it applies one image.
+struct Applying<'a> {
+    process: &'a mut Process,
+    env: &'a mut Env,
+    history: &'a mut History,
+}
+
+impl Process {
+    pub(super) fn reconcile(&mut self, env: &mut Env, history: &mut History, delta: &MetadataDelta) {
+        let image = self.image.clone();
+        let view = BrokerView { me: self.id, fixed: &ConfigMap::new(), image: &image };
+        reconcile(&mut Applying { process: self, env, history }, view, delta);
+        self.follow_all(env);
+    }
+}
+
+fn tp(key: &PartitionKey) -> Tp {
+    (key.topic_id, key.index)
+}
+
+impl Host for Applying<'_> {
+    fn now_ms(&self) -> i64 {
+        self.process.wall_ms(self.env)
+    }
+
+    fn adjust(&self, topic: &str, log: &mut LogConfig) {
+        let config = &self.process.config;
+        let is_under_test = topic == crate::TOPIC;
+        let is_compacted = config.compacts && !is_under_test;
+        // A compacted copy has small segments, to be cleaned often. Its tombstones outlast a broker's ignorance of the ISR.
+        let (segment_bytes, delete_retention_ms) =
+            if is_compacted && topic == crate::COPY { (2048, 5000) } else { (config.segment_bytes, 1000) };
+        let tier = config.tier.filter(|_| is_under_test);
+        *log = LogConfig {
+            compact_enabled: is_compacted,
+            delete_enabled: !is_compacted,
+            delete_retention_ms,
+            segment_bytes: tier.map_or(segment_bytes, |tier| tier.segment_bytes),
+            index_interval_bytes: 512,
+            retention_bytes: match config.cleanup {
+                Cleanup::Retention(bytes) if is_under_test => bytes,
+                Cleanup::Keep | Cleanup::Retention(_) | Cleanup::DeleteRecords => -1,
+            },
+            retention_ms: -1,
+            local_retention_bytes: tier.map_or(-1, |tier| tier.local_retention_bytes),
+            local_retention_ms: if tier.is_some_and(|tier| tier.expires_locally) { 1000 } else { -1 },
+            file_delete_delay_ms: 1000,
+            ..log.clone()
+        };
+    }
+
+    fn set_rates(&mut self, rates: ReplicationRates) {
+        self.process.throttles.rates = rates;
+    }
+
+    fn replicas(&self, topic: &TopicImage) -> Replicas {
+        topic
+            .partitions()
+            .map(|(index, _)| self.process.partitions.get(&(topic.id, index)).cloned())
+            .collect()
+    }
+
+    fn create(
+        &mut self,
+        topic: &TopicImage,
+        key: PartitionKey,
+        settings: Arc<TopicSettings>,
+    ) -> Arc<Partition> {
+        let (process, tp) = (&mut *self.process, tp(&key));
+        let partition =
+            Partition::new(key, process.id, settings, process.owner.clone(), process.owner.clone());
+        partition.set_lag_limit(process.config.lag_ms_max);
+        process.settle_duplicates(&name_of(&partition), tp);
+        process.partitions.insert(tp, partition.clone());
+        if let Some(tier) = topic.tier(tp.1) {
+            process.begin_tiering(tp, &partition, &tier);
+        }
+        partition
+    }
+
+    fn start_fetching(&mut self, partition: &Arc<Partition>, leader: BrokerId) {
+        self.process.follow(partition, leader);
+    }
+
+    fn stop_fetching(&mut self, key: &PartitionKey) {
+        self.process.leave(tp(key));
+    }
+
+    fn warn_of_failed_repair(&mut self, key: &PartitionKey, error: &PartitionError) {
+        self.env.trace.tell(|| format!("broker {} cannot mend {key}: {error}", self.process.id));
+    }
+
+    fn publish(&mut self, topic: ReconciledTopic<'_>) {
+        let Self { process, env, history } = self;
+        let partitions = topic.image.partitions().zip(&topic.replicas);
+        for ((index, image), replica) in partitions.filter(|((index, _), _)| topic.affected.contains(index)) {
+            let Some(partition) = replica else { continue };
+            if image.leader == process.id {
+                history.leads(env, process.address(), (topic.image.id, index), image.leader_epoch, partition);
+            }
+            let (host, shards) = process.shards(env);
+            match &*topic.image.name {
+                crate::OFFSETS => shards.groups.coordinate(env, host, image, partition),
+                crate::TRANSACTIONS => shards.transactions.coordinate(env, host, image, partition),
+                crate::SHARE_STATE => shards.share_states.coordinate(env, host, image, partition),
+                _ => {}
+            }
+        }
+    }
+
+    fn withdraw(&mut self, topic: &TopicImage) -> Vec<Arc<Partition>> {
+        self.replicas(topic).into_iter().flatten().collect()
+    }
+
+    fn remove(&mut self, replicas: &[Arc<Partition>]) {
+        let Self { process, env, history } = self;
+        for partition in replicas {
+            let (tp, name) = (tp(partition.key()), name_of(partition));
+            process.partitions.remove(&tp);
+            process.unfollow(env, tp);
+            let (host, shards) = process.shards(env);
+            match &*partition.key().topic {
+                crate::OFFSETS => shards.groups.resign(env, host),
+                crate::TRANSACTIONS => shards.transactions.resign(env, host),
+                crate::SHARE_STATE => shards.share_states.resign(env, host),
+                _ => {}
+            }
+            process.finish_flushes(env, |flush| flush.includes(partition));
+            process.rounds.remove(&tp);
+            drop(partition.retire());
+            history.gone(process.address(), tp);
+            if let Some(spare) = process.spares.remove(&tp) {
+                delete_log(&process.owner.directories[spare], name.clone());
+            }
+            delete_log(process.directory_of(partition), name.clone());
+            process.owner.forget(&name);
+            env.trace.count("replicas removed");
+            env.trace.tell(|| format!("broker {} gives {tp:?} up", process.id));
+        }
+    }
+}
