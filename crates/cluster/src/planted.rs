@@ -21,6 +21,8 @@ pub enum Bug {
     WipedReplicaElected,
     /// A replica stays eligible although its broker lost acknowledged records that were only in memory.
     ForgetfulReplicaEligible,
+    /// A leader that has lost records accepts no objection from the followers that have them.
+    ShortLeaderKept,
     /// Any live replica is elected, in sync or not.
     UncleanElection,
     /// Records are acknowledged as soon as they are appended.

@@ -87,7 +87,7 @@ pub(crate) fn of_partition(error: &PartitionError) -> StoreError {
         | PartitionError::Tiered { .. }
         | PartitionError::OffsetNotAvailable { .. }
         | PartitionError::StaleBrokerEpoch
-        | PartitionError::Corrupt(_)
+        | PartitionError::Corrupt(_) | PartitionError::LeaderLacksRecords(_)
         | PartitionError::OutOfOrderSequence(_)
         | PartitionError::ReusedSequence(_)
         | PartitionError::Internal

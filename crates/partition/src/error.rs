@@ -79,6 +79,12 @@ pub enum PartitionError {
     /// The leader has sent invalid data: damaged on the way, or on its disk.
     #[error("{0}")]
     Corrupt(String),
+    /// A follower keeps committed records from this offset on, which its leader lacks.
+    #[error(
+        "the leader lacks committed records from offset {0} on, so its disk may be damaged or outdated; this replica keeps them, and has \
+         asked the leader to hand the partition over"
+    )]
+    LeaderLacksRecords(Offset),
     /// A gap in an idempotent producer's sequence numbers.
     #[error("{0}")]
     OutOfOrderSequence(String),
@@ -151,7 +157,7 @@ impl PartitionError {
             Self::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
             Self::NotEnoughReplicasAfterAppend { .. } => ErrorCode::NotEnoughReplicasAfterAppend,
             Self::StaleBrokerEpoch => ErrorCode::StaleBrokerEpoch,
-            Self::Corrupt(_) => ErrorCode::CorruptMessage,
+            Self::Corrupt(_) | Self::LeaderLacksRecords(_) => ErrorCode::CorruptMessage,
             Self::OutOfOrderSequence(_) => ErrorCode::OutOfOrderSequenceNumber,
             // Producers abort after this one, and go on in a new epoch (KIP-360).
             Self::ReusedSequence(_) => ErrorCode::UnknownProducerId,

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ottla_cluster::planted::{Bug, planted};
-use ottla_cluster::replica::{Durability, EpochEnd, Fetched, FollowerAction, Following, Progress};
+use ottla_cluster::replica::{Durability, EpochEnd, Fetched, FollowerAction, Following, Objection, Progress};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_protocol::records::{Batch, Batches};
 use ottla_storage::log::{Log, LogError};
@@ -12,6 +12,7 @@ use ottla_storage::producers::ProducerStates;
 
 use crate::error::PartitionError;
 use crate::guard::SyncingGuard;
+use crate::objection::keep_log;
 use crate::observers::SyncObserver;
 use crate::partition::{Inner, Partition, SyncUrgency};
 use crate::sessions::throttle::Traffic;
@@ -32,6 +33,8 @@ pub struct FetchPosition {
     pub log_start_offset: Offset,
     /// What this broker's throttle does with the records, as far as the metadata tells.
     pub traffic: Traffic,
+    /// Why this replica keeps records that the leader lacks.
+    pub objection: Option<Objection>,
 }
 
 /// A leader's answer without an error.
@@ -39,6 +42,8 @@ pub struct FetchPosition {
 pub struct FetchedData<'a> {
     /// What was requested, and whether the logs diverge.
     pub fetched: Fetched,
+    /// If they do, the weakest objection to the truncation that the leader accepts.
+    pub accepted_objection: Option<Objection>,
     /// The leader's high watermark.
     pub high_watermark: Offset,
     /// First offset of the leader's log; -1 if it is not given.
@@ -54,7 +59,8 @@ pub struct FetchedData<'a> {
 /// What an answer has led to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchEffect {
-    /// It was ignored, since it does not match the current request, or since what it skips is not confirmed to be in the bucket.
+    /// It was ignored: it does not match the current request, what it skips is not confirmed to be in the bucket, or this replica objects
+    /// to the truncation.
     Dropped,
     /// The answer's batches were appended; there may have been none.
     Appended {
@@ -113,7 +119,7 @@ impl Partition {
         let Some(following) = inner.replica.following() else { return Ok(None) };
         self.log(&mut inner, now_ms)?;
         self.mend(&mut inner, now_ms)?;
-        let traffic = inner.throttling.as_follower;
+        let (traffic, objection) = (inner.throttling.as_follower, inner.replica.objection());
         let log = self.log(&mut inner, now_ms)?;
         Ok(Some(FetchPosition {
             leader: following.leader,
@@ -122,6 +128,7 @@ impl Partition {
             last_epoch: log.epochs().latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch),
             log_start_offset: log.durable_start(),
             traffic,
+            objection,
         }))
     }
 
@@ -149,16 +156,21 @@ impl Partition {
         let local_end = data.fetched.diverging.and_then(|diverging| epoch_end(log, diverging.epoch));
         let is_known = replica.durable_report().is_some();
         let step = replica.handle_fetched(&data.fetched, local_end);
+        let (start, end) = (log.start_offset(), log.end_offset());
+        let last_epoch = log.epochs().latest().map(|latest| latest.epoch);
+        if let FollowerAction::Truncate(to) = step
+            && let Some(kept) = keep_log(inner, data, local_end, to)
+        {
+            return kept;
+        }
         if step != FollowerAction::Append {
             return self.waiting_for_disk(|| self.cut(inner, step, now_ms));
         }
-        let (start, end) = (log.start_offset(), log.end_offset());
         if start < end && data.tiers.map_or(data.log_start_offset, |tiers| tiers.local_start) >= end {
             // The leader has deleted everything that this log holds, with the epochs, so the logs cannot be compared. Records that
             // are not known to be committed may be of another leadership, unless the log ends in this one. They are deleted
             // immediately: they must not come back after a crash, nor count for the producers' state. After an unclean election,
             // even committed records may not be the leader's: then the leader has a batch that begins before this log's end.
-            let last_epoch = log.epochs().latest().map(|latest| latest.epoch);
             let is_leaders = is_known || last_epoch == Some(data.fetched.leader_epoch);
             let relied_on = LeaderTiers::relied_on(data.tiers, data.log_start_offset);
             let is_doubtful = !is_leaders

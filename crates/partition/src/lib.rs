@@ -22,6 +22,7 @@ mod moving;
 #[path = "../tests/it/pair/node.rs"]
 #[allow(dead_code, unreachable_pub, reason = "other tests need more of it")]
 mod node;
+mod objection;
 pub mod observers;
 pub mod partition;
 pub mod read;

@@ -495,9 +495,10 @@ impl Partition {
         }
     }
 
-    /// Like [`Partition::check_leader`], for clients' requests: a leader whose followers have left it for another one does not count.
+    /// Like [`Partition::check_leader`], for clients' requests: a leader does not count if its followers have left it for another one, or
+    /// while it may be about to yield.
     pub(crate) fn check_serving(inner: &Inner, asked: LeaderEpoch) -> Result<LeaderEpoch, PartitionError> {
-        if inner.replica.is_stale_leader() {
+        if inner.replica.is_stale_leader() || inner.replica.is_comparing() {
             return Err(PartitionError::NotLeader);
         }
         Self::check_leader(inner, asked)

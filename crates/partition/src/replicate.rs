@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use ottla_cluster::replica::{
-    Action, DurableReport, EpochEnd, FetchAnswer, FetchRefusal, FollowerFetch, Leadership, Proposal,
-    ProposalAnswer, ProposalError, Replica, Serving,
+    Action, DurableReport, EpochEnd, FetchAnswer, FetchRefusal, FollowerFetch, Leadership, Objection,
+    Proposal, ProposalAnswer, ProposalError, Replica, Serving,
 };
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_storage::log::LogSlice;
@@ -34,6 +34,8 @@ pub struct FollowerRead {
     pub slice: Option<LogSlice>,
     /// Where the logs diverge, if they do: the follower has to truncate, and gets nothing else.
     pub diverging: Option<EpochEnd>,
+    /// The weakest objection to that truncation for which this leader yields.
+    pub accepted_objection: Option<Objection>,
     /// First offset that is not committed.
     pub high_watermark: Offset,
     /// First offset of the log.
@@ -67,7 +69,8 @@ impl Ticks {
             return false;
         }
         let is_behind = replica.high_watermark() < replica.local().end;
-        let is_awaited = replica.next_deadline_ms().is_some() || replica.is_being_joined();
+        let is_awaited =
+            replica.next_deadline_ms().is_some() || replica.is_being_joined() || replica.is_comparing();
         self.awaits_first || is_behind || is_awaited
     }
 }
@@ -118,6 +121,11 @@ impl Partition {
         if fetch.offset < start {
             return Err(out_of_range());
         }
+        let accepted_objection = diverging.and_then(|at| {
+            let (accepted, actions) = inner.replica.handle_divergence(now.steady_ms, fetch, at, serving);
+            self.perform(&mut inner, actions);
+            accepted
+        });
         let (traffic, tiers) = (inner.traffic_to(fetch), inner.leader_tiers());
         // A follower that throttles itself may ask for less than a batch. It would get nothing while other partitions are busy.
         let at_least_one_batch = limits.at_least_one_batch
@@ -143,6 +151,7 @@ impl Partition {
         Ok(FollowerRead {
             slice,
             diverging,
+            accepted_objection,
             high_watermark,
             log_start_offset,
             tiers,

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use ottla_cluster::image::{PartitionImage, PartitionTier, TopicImage};
+use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
+use ottla_cluster::image::{MetadataImage, PartitionImage, PartitionTier, TopicImage};
 use ottla_cluster::replica::{Following, Leadership};
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_storage::log::CopyState;
@@ -60,6 +61,7 @@ impl ReplicaSpec {
     #[must_use]
     pub fn of(
         me: BrokerId,
+        image: &MetadataImage,
         topic: &TopicImage,
         (index, partition): (i32, &PartitionImage),
         settings: Arc<TopicSettings>,
@@ -68,7 +70,9 @@ impl ReplicaSpec {
     ) -> Self {
         let following = Following { leader: partition.leader, epoch: partition.leader_epoch };
         let role = if partition.leader == me {
-            Role::Leader(Leadership::of(partition, min_insync_replicas))
+            let yields_from =
+                (image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL).then_some(partition.loss_epoch);
+            Role::Leader(Leadership { yields_from, ..Leadership::of(partition, min_insync_replicas) })
         } else if partition.leader.0 < 0 {
             Role::Leaderless
         } else if partition.is_lost_on(me) {

@@ -12,6 +12,7 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 use super::partition_change::has_directory;
 use super::placement::is_active;
 use super::{Controller, INTERNAL_TOPICS, Outcome};
+use crate::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
 use crate::image::{MetadataRecord, PartitionImage};
 use crate::planted::{Bug, planted};
 
@@ -23,6 +24,8 @@ const UNKNOWN_EPOCH: i64 = -1;
 impl Controller<'_> {
     /// Changes the ISR of each partition independently, if the sender still leads it and every member may be in the ISR. A reassignment
     /// is complete when all added replicas are in sync; a leader that is thereby removed gets NEW_LEADER_ELECTED.
+    ///
+    /// So does a leader that proposes an ISR of only one other replica: it has found that this follower has records that it lacks.
     pub fn alter_partition(&mut self, request: &AlterPartitionRequest) -> Outcome<AlterPartitionResponse> {
         let id = BrokerId(request.broker_id);
         if let Err(error) = self.broker_of_epoch(id, request.broker_epoch) {
@@ -72,6 +75,9 @@ impl Controller<'_> {
         let mut change = self.change_of(topic, number, partition);
         change.set_election(self.election_for(topic));
         change.set_isr(isr.iter().map(|member| BrokerId(member.broker_id)).collect());
+        if isr.iter().all(|member| member.broker_id != id.0) {
+            change.mark_suspect(id);
+        }
         change.set_recovering(asked.leader_recovery_state == RECOVERING);
         if INTERNAL_TOPICS.contains(&&*topic.name) && self.settings.leader_rebalance_ms.is_some() {
             // The controller itself has added these replicas. Until now one broker led all partitions of the topic.
@@ -122,7 +128,8 @@ impl Controller<'_> {
         members.sort_unstable();
         let distinct = members.windows(2).all(|pair| pair[0] != pair[1]);
         let assigned = members.iter().all(|id| partition.replicas.contains(&BrokerId(*id)));
-        if !distinct || !assigned || !members.contains(&id.0) {
+        let may_yield = members.len() == 1 && self.image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL;
+        if !distinct || !assigned || !(members.contains(&id.0) || may_yield) {
             return Err(ErrorCode::InvalidRequest);
         }
         let recovering = asked.leader_recovery_state == RECOVERING;

@@ -11,6 +11,8 @@
 //! * A reassignment removes no replica that has everything committed while fewer than `min.insync.replicas` such replicas would remain.
 //!   The leader may have crashed and lost records without being fenced yet, so it does not help that there is one.
 //! * A new leader begins a new leader epoch. So does the removal of a replica, whose late requests are thereby refused.
+//! * An unclean election is an accepted loss. So is the crash of the last replica that had all records in memory. The record then has the
+//!   first leader epoch after the loss, so that followers do not object to their leader's shorter log.
 //! * Every record begins a new partition epoch.
 
 use ottla_protocol::generated::records::PartitionChangeRecord;
@@ -18,6 +20,7 @@ use ottla_protocol::ids::{BrokerId, Uuid};
 
 use super::placement::{directory, is_active};
 use super::reassignment::Reassignment;
+use crate::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
 use crate::image::{MetadataImage, PartitionImage};
 use crate::planted::{Bug, planted};
 
@@ -221,6 +224,7 @@ impl<'a> PartitionChange<'a> {
         if wants_epoch && self.record.leader == NO_LEADER_CHANGE {
             self.record.leader = old.leader.0;
         }
+        self.set_loss_epoch(&elected);
         self.set_assignment();
         if self.recovering != old.recovering {
             self.record.leader_recovery_state = i8::from(self.recovering);
@@ -298,6 +302,23 @@ impl<'a> PartitionChange<'a> {
         }
         if last_eligible != self.partition.last_eligible {
             self.record.last_known_elr = Some(numbers(&last_eligible));
+        }
+    }
+
+    /// Notes an accepted loss. To be called when the record's leader is final.
+    fn set_loss_epoch(&mut self, elected: &ElectionResult) {
+        let old = self.partition;
+        let is_last_suspect =
+            matches!(self.isr[..], [id] if self.is_suspect(id)) && self.eligible().is_empty();
+        // A suspect that already leads has been counted when it became the last replica.
+        let is_news = !self.suspects.is_empty() || !old.eligible.is_empty();
+        let is_loss = elected.unclean || (self.requirements.is_in_memory && is_last_suspect && is_news);
+        if is_loss && self.image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL {
+            let epoch = old.leader_epoch.0 + i32::from(self.record.leader != NO_LEADER_CHANGE);
+            let first = epoch + i32::from(elected.leader == NO_LEADER);
+            if first > old.loss_epoch.0 {
+                self.record.loss_epoch = first;
+            }
         }
     }
 

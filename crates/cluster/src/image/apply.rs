@@ -192,6 +192,7 @@ impl MetadataImage {
             leader_epoch: LeaderEpoch(record.leader_epoch),
             partition_epoch: record.partition_epoch,
             recovering: record.leader_recovery_state == RECOVERING,
+            loss_epoch: LeaderEpoch(record.loss_epoch),
         });
         let place = usize::try_from(record.partition_id).unwrap_or(usize::MAX);
         let (owner, count, now) = (topic.owner.clone(), topic.partitions.len(), partition.clone());
@@ -325,6 +326,7 @@ fn change(partition: &mut PartitionImage, record: &PartitionChangeRecord) {
     if record.leader_recovery_state >= 0 {
         partition.recovering = record.leader_recovery_state == RECOVERING;
     }
+    partition.loss_epoch = partition.loss_epoch.max(LeaderEpoch(record.loss_epoch));
     if record.leader != NO_LEADER_CHANGE {
         partition.leader = BrokerId(record.leader);
         partition.leader_epoch.0 += 1;

@@ -165,6 +165,9 @@ pub struct PartitionImage {
     pub partition_epoch: i32,
     /// Whether the leader comes from an unclean election and has not recovered yet.
     pub recovering: bool,
+    /// The first leader epoch after the last accepted loss of committed records, such as an unclean election; 0 if there was none.
+    /// Followers give up what they have from before it if their leader lacks it.
+    pub loss_epoch: LeaderEpoch,
 }
 
 impl PartitionImage {

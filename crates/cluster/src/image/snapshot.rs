@@ -159,6 +159,7 @@ fn partition_record(topic_id: Uuid, partition_id: i32, partition: &PartitionImag
         directories: partition.directories.clone(),
         eligible_leader_replicas: some(&partition.eligible),
         last_known_elr: some(&partition.last_eligible),
+        loss_epoch: partition.loss_epoch.0,
         ..PartitionRecord::default()
     };
     record.into()
@@ -236,6 +237,7 @@ mod tests {
             directories: vec![Uuid([9; 16]), Uuid([8; 16])],
             eligible_leader_replicas: Some(vec![2]),
             last_known_elr: Some(vec![3]),
+            loss_epoch: 3,
             ..PartitionRecord::default()
         };
         record.into()

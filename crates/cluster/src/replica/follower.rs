@@ -4,7 +4,7 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 
 use crate::planted::{Bug, planted};
 
-use super::{EpochEnd, Progress, Replica, Role};
+use super::{EpochEnd, Objection, Progress, Replica, Role};
 
 /// The leadership that a replica follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,11 +48,13 @@ pub(super) struct FollowerState {
     matches: bool,
     /// See [`Replica::has_all_committed`].
     has_all_committed: bool,
+    /// Why it has not truncated its log as the leader's last answer demanded.
+    pub(super) objection: Option<Objection>,
 }
 
 impl FollowerState {
     pub(super) fn new(following: Following) -> Self {
-        Self { following, matches: false, has_all_committed: false }
+        Self { following, matches: false, has_all_committed: false, objection: None }
     }
 
     pub(super) fn following(&self) -> Following {
@@ -106,7 +108,7 @@ impl Replica {
         self.handle_local_progress(local);
         let Role::Follower(state) = &mut self.role else { return false };
         // This is not set earlier: the driver may first have to delete what the leader could not compare, and retries that if it fails.
-        state.matches = true;
+        (state.matches, state.objection, self.is_log_confirmed) = (true, None, true);
         state.has_all_committed = leaders_high_watermark <= self.local.end;
         let known = leaders_high_watermark.min(self.local.end);
         let moved = known > self.high_watermark;

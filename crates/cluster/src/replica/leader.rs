@@ -1,6 +1,7 @@
 //! The leader's side: followers' progress, the resulting high watermark, and the ISR that the leader proposes.
 
 mod invariants;
+mod yielding;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,7 +10,8 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use crate::invariants::ARE_CHECKED;
 use crate::planted::{Bug, planted};
 
-use super::{EpochEnd, Leadership, Measure, Progress, Replica, Role, Serving};
+use super::{EpochEnd, Leadership, Measure, Objection, Progress, Replica, Role, Serving};
+use yielding::Comparison;
 
 /// A follower outside the ISR that had caught up this recently is about to join, and the high watermark waits for it. Under load the
 /// follower would otherwise never reach the high watermark.
@@ -38,6 +40,8 @@ pub struct FollowerFetch {
     pub last_epoch: LeaderEpoch,
     /// First offset of its log.
     pub log_start: Offset,
+    /// Why it keeps records that the leader lacks.
+    pub objection: Option<Objection>,
 }
 
 /// What a follower has on disk.
@@ -88,7 +92,7 @@ pub enum Action {
     Propose(Proposal),
 }
 
-/// An ISR that the leader proposes to the controller. At most one proposal is in flight.
+/// An ISR that the leader proposes to the controller. At most one proposal is in flight. An ISR without the leader elects its only member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposal {
     /// Epoch of the leadership.
@@ -139,6 +143,8 @@ struct Follower {
     joins: bool,
     /// Whether it has announced that it no longer fetches from this leader.
     has_left: bool,
+    /// Whether it has fetched with a log that diverges.
+    has_diverged: bool,
 }
 
 /// State of a replica that leads.
@@ -156,6 +162,8 @@ pub(super) struct LeaderState {
     ends: VecDeque<(i64, Offset)>,
     proposal: Option<Proposal>,
     no_proposal_before_ms: Option<i64>,
+    comparison: Comparison,
+    has_had_objection: bool,
 }
 
 impl LeaderState {
@@ -169,6 +177,8 @@ impl LeaderState {
             ends: VecDeque::new(),
             proposal: None,
             no_proposal_before_ms: None,
+            comparison: Comparison::None,
+            has_had_objection: false,
         }
     }
 
@@ -210,9 +220,10 @@ impl LeaderState {
     }
 
     /// [`Self::shared`], but `None` while the committed ISR is smaller than `min.insync.replicas`, so that replicas that left it can lead
-    /// (KIP-966).
+    /// (KIP-966), and while this leader may be about to yield.
     pub(super) fn committed(&self, local: Progress, measure: Measure) -> Option<Offset> {
-        self.leadership.has_enough_replicas().then(|| self.shared(local, measure)).flatten()
+        let may_commit = self.leadership.has_enough_replicas() && !self.is_comparing();
+        may_commit.then(|| self.shared(local, measure)).flatten()
     }
 
     /// The offset up to which every member of the maximal ISR has the log.
@@ -263,6 +274,7 @@ impl LeaderState {
             lags: true,
             joins: false,
             has_left: false,
+            has_diverged: false,
         };
         let known = self.followers.entry(id).or_insert_with(|| new.clone());
         if broker_epoch >= 0 && known.broker_epoch >= 0 && broker_epoch < known.broker_epoch {
@@ -359,7 +371,8 @@ impl LeaderState {
     }
 
     fn propose(&mut self, now_ms: i64, high_watermark: Offset, context: &LagContext<'_>) -> Option<Action> {
-        if self.proposal.is_some() || self.no_proposal_before_ms.is_some_and(|before| now_ms < before) {
+        let is_early = self.no_proposal_before_ms.is_some_and(|before| now_ms < before);
+        if self.proposal.is_some() || is_early || self.is_comparing() {
             return None;
         }
         let isr = self.wanted_isr(now_ms, high_watermark, context)?;
@@ -619,6 +632,8 @@ impl Replica {
         let Self { local, measure, lag_ms_max, .. } = *self;
         let context = LagContext { local, measure, lag_ms_max, serving };
         let Role::Leader(state) = &mut self.role else { return Vec::new() };
+        state.update_comparison(now_ms, serving);
+        self.is_log_confirmed |= !state.is_comparing();
         state.update_lags(now_ms, &context);
         let proposed = state.propose(now_ms, self.high_watermark, &context);
         let committed = self.advance().then_some(Action::Committed(self.high_watermark));

@@ -7,6 +7,7 @@
 
 mod follower;
 mod leader;
+mod objection;
 
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 
@@ -20,6 +21,7 @@ pub use follower::{Fetched, FollowerAction, Following};
 pub use leader::{
     Action, DurableReport, FetchAnswer, FetchRefusal, FollowerFetch, Proposal, ProposalAnswer, ProposalError,
 };
+pub use objection::{Objection, Truncation};
 
 /// What an acknowledgement by all replicas means for a topic (`ottla.durability`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -91,6 +93,9 @@ pub struct Leadership {
     /// Eligible leader replicas (KIP-966): they may lead next although they are not in sync. There are some only while the ISR is smaller
     /// than the controller's `min.insync.replicas`.
     pub eligible: Vec<BrokerId>,
+    /// A follower may object to a truncation if its last record has at least this epoch: see [`PartitionImage::loss_epoch`]. `None` while
+    /// the cluster's feature level does not let a leader yield.
+    pub yields_from: Option<LeaderEpoch>,
 }
 
 impl Leadership {
@@ -106,6 +111,7 @@ impl Leadership {
             min_insync_replicas: min_insync_replicas.min(partition.replication_factor()),
             full: partition.replicas.iter().copied().filter(|id| partition.is_full_on(*id)).collect(),
             eligible: partition.eligible.clone(),
+            yields_from: None,
         }
     }
 
@@ -143,6 +149,10 @@ pub struct Replica {
     epoch: LeaderEpoch,
     /// The first epoch of this replica's uninterrupted leadership, which may span several epochs.
     leads_since: LeaderEpoch,
+    /// Where the log ended when that leadership began.
+    inherited_end: Offset,
+    /// Whether the log has been compared with another replica's since this broker started, or that comparison has timed out.
+    is_log_confirmed: bool,
     role: Role,
 }
 
@@ -159,7 +169,19 @@ impl Replica {
     pub fn new(me: BrokerId, durability: Durability, local: Progress, high_watermark: Offset) -> Self {
         let (lag_ms_max, epoch, role) = (LAG_MS_MAX, LeaderEpoch::NONE, Role::Idle);
         let measure = Measure { durability, transactional_end: Offset(0), unseen_end: Offset(0) };
-        Self { me, measure, lag_ms_max, local, high_watermark, epoch, leads_since: epoch, role }
+        let (inherited_end, is_log_confirmed) = (local.end, false);
+        Self {
+            me,
+            measure,
+            lag_ms_max,
+            local,
+            high_watermark,
+            epoch,
+            leads_since: epoch,
+            inherited_end,
+            is_log_confirmed,
+            role,
+        }
     }
 
     /// The current leadership, when this replica leads.
@@ -259,6 +281,7 @@ impl Replica {
         self.high_watermark = self.high_watermark.max(high_watermark);
         if let Role::Leader(state) = &mut self.role {
             state.begin_at(local.end);
+            self.inherited_end = local.end;
         }
         self.handle_local_progress(local);
     }
@@ -268,6 +291,7 @@ impl Replica {
         self.high_watermark = start;
         if let Role::Leader(state) = &mut self.role {
             state.restart_at(start);
+            self.inherited_end = start;
         }
         self.handle_local_progress(local);
     }
@@ -298,9 +322,14 @@ impl Replica {
                 // cannot rely on that.
                 let is_next = self.leadership().is_some_and(|now| now.epoch.0 + 1 == leadership.epoch.0);
                 if !is_next || self.is_stale_leader() {
-                    self.leads_since = leadership.epoch;
+                    (self.leads_since, self.inherited_end) = (leadership.epoch, self.local.end);
                 }
-                self.role = Role::Leader(Box::new(LeaderState::new(self.me, leadership, self.local.end)));
+                let mut state = Box::new(LeaderState::new(self.me, leadership, self.local.end));
+                if !self.is_log_confirmed || self.is_comparing() {
+                    state.compare_if_alone();
+                }
+                self.is_log_confirmed = !state.is_comparing();
+                self.role = Role::Leader(state);
                 if planted(Bug::WatermarkOnLeaderChange) {
                     self.high_watermark = self.local.end;
                 }

@@ -12,6 +12,7 @@ fn leadership(isr: &[i32], min_insync_replicas: usize) -> Leadership {
         min_insync_replicas,
         full: Vec::new(),
         eligible: Vec::new(),
+        yields_from: None,
     }
 }
 
@@ -60,6 +61,7 @@ fn a_partition_asks_for_no_more_replicas_than_it_has() {
             leader_epoch: LeaderEpoch(0),
             partition_epoch: 0,
             recovering: false,
+            loss_epoch: LeaderEpoch(0),
         };
         Leadership::of(&partition, 2).min_insync_replicas
     };
@@ -121,6 +123,7 @@ fn a_leader_is_stale_once_all_others_in_the_isr_have_left() {
             offset: Offset(0),
             last_epoch: LeaderEpoch::NONE,
             log_start: Offset(0),
+            objection: None,
         };
         let answer = replica.handle_fetch(0, &fetch, None, &|_| Some(0));
         assert!(matches!(answer, FetchAnswer::Serve(_)));
@@ -153,3 +156,4 @@ mod following;
 mod leading;
 mod random;
 mod world;
+mod yielding;

@@ -152,6 +152,7 @@ fn reconcile_topic(
         let throttling = throttles.of(index, partition);
         let spec = ReplicaSpec::of(
             view.me,
+            view.image,
             topic,
             (index, partition),
             settings.clone(),

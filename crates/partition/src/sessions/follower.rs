@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_cluster::replica::{EpochEnd, Fetched};
+use ottla_cluster::replica::{EpochEnd, Fetched, Objection};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, PartitionData, ReplicaState,
@@ -353,6 +353,7 @@ impl FollowerSession {
             last_fetched_epoch: position.last_epoch.0,
             log_start_offset: position.log_start_offset.0,
             partition_max_bytes,
+            objection: Objection::code(position.objection),
             ..FetchPartition::default()
         };
         match topics.last_mut().filter(|last| last.topic_id == key.0) {
@@ -512,6 +513,7 @@ fn answered(
             };
             let data = FetchedData {
                 fetched,
+                accepted_objection: Objection::from_code(data.accepted_objection),
                 high_watermark: Offset(data.high_watermark),
                 log_start_offset: Offset(data.log_start_offset),
                 tiers,

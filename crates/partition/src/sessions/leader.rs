@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::Waker;
 
 use ottla_cluster::image::MetadataImage;
-use ottla_cluster::replica::{FollowerFetch, Serving};
+use ottla_cluster::replica::{FollowerFetch, Objection, Serving};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::fetch::{
     EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
@@ -197,6 +197,7 @@ fn follower_fetch(broker: BrokerId, request: &FetchRequest, asked: &FetchPartiti
         offset: Offset(asked.fetch_offset),
         last_epoch: LeaderEpoch(asked.last_fetched_epoch),
         log_start: Offset(asked.log_start_offset),
+        objection: Objection::from_code(asked.objection),
     }
 }
 
@@ -449,6 +450,7 @@ impl Answers {
             data.records = records;
             data.start_producers = start_producers.into();
             if let Some(at) = read.diverging {
+                data.accepted_objection = Objection::code(read.accepted_objection);
                 data.diverging_epoch =
                     EpochEndOffset { epoch: at.epoch.0, end_offset: at.end.0, ..EpochEndOffset::default() };
             }

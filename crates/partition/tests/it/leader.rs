@@ -566,6 +566,7 @@ fn a_replica_that_has_room_again_is_looked_at_although_nothing_is_written() {
             min_insync_replicas: 1,
             full: full.iter().copied().map(BrokerId).collect(),
             eligible: Vec::new(),
+            yields_from: None,
         };
         change(&partition, |spec| spec.role = Role::Leader(leadership));
         owner.take()
@@ -587,6 +588,7 @@ fn who_is_eligible_could_lead_in_the_place_of_the_only_one_in_sync() {
         isr: vec![BrokerId(1)],
         min_insync_replicas: 1,
         eligible: vec![BrokerId(2)],
+        yields_from: None,
         ..Leadership::default()
     };
     change(&partition, |spec| spec.role = Role::Leader(leadership));

@@ -222,6 +222,8 @@ pub struct FetchPartition {
     pub replica_directory_id: Uuid,
     /// High watermark that the follower knows; the default if it does not report one. (versions 18+, tag 1)
     pub high_watermark: i64,
+    /// Ottla only: why a follower keeps records that the leader lacks. 0: it does not; 1: its log continues the leader's; 2: they are committed. (versions 12+, tag 10010)
+    pub objection: i8,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -237,6 +239,7 @@ impl Default for FetchPartition {
             partition_max_bytes: 0,
             replica_directory_id: Uuid::ZERO,
             high_watermark: i64::MAX,
+            objection: 0,
             unknown_tags: Tags::default(),
         }
     }
@@ -262,6 +265,7 @@ impl FetchPartition {
             match tag {
                 0 if version >= 17 => out.replica_directory_id = r.uuid(),
                 1 if version >= 18 => out.high_watermark = r.i64(),
+                10010 => out.objection = r.i8(),
                 _ => return false,
             }
             true
@@ -287,6 +291,9 @@ impl FetchPartition {
             w.i64(self.log_start_offset);
         }
         w.i32(self.partition_max_bytes);
+        if version < 12 && self.objection != 0 {
+            w.refuse("FetchRequest.Objection", version);
+        }
         w.tags(&self.unknown_tags, |w| {
             if version >= 17 && !self.replica_directory_id.is_zero() {
                 w.tag(0, |w| {
@@ -296,6 +303,11 @@ impl FetchPartition {
             if version >= 18 && self.high_watermark != i64::MAX {
                 w.tag(1, |w| {
                     w.i64(self.high_watermark);
+                });
+            }
+            if self.objection != 0 {
+                w.tag(10010, |w| {
+                    w.i8(self.objection);
                 });
             }
         });
@@ -669,6 +681,8 @@ pub struct PartitionData {
     pub local_start_offset: i64,
     /// Ottla only, for followers: end of the committed uploads, as the leader knows it; -1 if there are none. (versions 12+, tag 10003)
     pub uploaded_end_offset: i64,
+    /// Ottla only, with `DivergingEpoch`: the lowest `Objection` for which the leader yields to the follower; 0 for none. (versions 12+, tag 10010)
+    pub accepted_objection: i8,
     /// Aborted transactions with records in the response; null with read_uncommitted. (versions 4+, nullable in 4+)
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
     /// Replica from which the consumer should fetch instead; -1 for none. (versions 11+)
@@ -694,6 +708,7 @@ impl Default for PartitionData {
             start_producers: Bytes::new(),
             local_start_offset: -1,
             uploaded_end_offset: -1,
+            accepted_objection: 0,
             aborted_transactions: None,
             preferred_read_replica: -1,
             records: Records::Null,
@@ -727,6 +742,7 @@ impl PartitionData {
                 10001 => out.start_producers = r.bytes(),
                 10002 => out.local_start_offset = r.i64(),
                 10003 => out.uploaded_end_offset = r.i64(),
+                10010 => out.accepted_objection = r.i8(),
                 _ => return false,
             }
             true
@@ -783,6 +799,11 @@ impl PartitionData {
             if self.uploaded_end_offset != -1 {
                 w.tag(10003, |w| {
                     w.i64(self.uploaded_end_offset);
+                });
+            }
+            if self.accepted_objection != 0 {
+                w.tag(10010, |w| {
+                    w.i8(self.accepted_objection);
                 });
             }
         });

@@ -68,6 +68,15 @@ pub(super) async fn propose(shared: Arc<Shared>, controller: Arc<dyn IsrControll
         for (partition, proposal) in proposed {
             let key = (partition.key().topic_id, partition.key().index);
             let answer = answers.get(&key).cloned().unwrap_or(Err(ProposalError::Unknown));
+            if let Some(successor) =
+                proposal.successor_of(shared.me).filter(|_| answer == Err(ProposalError::Stale))
+            {
+                tracing::warn!(
+                    partition = %partition.key(),
+                    %successor,
+                    "handing over the leadership: a follower has records that this replica lacks; unless this machine has lost power, check its disk"
+                );
+            }
             is_unknown |= answer == Err(ProposalError::Unknown);
             partition.handle_proposal_answer(&proposal, answer, &serving, clock::steady_ms());
         }
@@ -302,6 +311,7 @@ mod tests {
             offset: Offset(0),
             last_epoch: LeaderEpoch::NONE,
             log_start: Offset(0),
+            objection: None,
         };
         let limits = ReadLimits { max_bytes: 1, at_least_one_batch: true };
         let serving = |id| node.replication.serving_epoch(id);

@@ -3,7 +3,6 @@
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-use crate::clock::now_ms;
 use ottla_cluster::replica::Leadership;
 use ottla_partition::observers::DiskObserver as _;
 use ottla_protocol::generated::ErrorCode;

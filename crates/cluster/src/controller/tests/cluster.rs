@@ -259,6 +259,7 @@ mod alter_partition;
 mod broker_life;
 mod elections;
 mod eligible;
+mod losses;
 mod placement;
 mod random;
 mod reassignments;

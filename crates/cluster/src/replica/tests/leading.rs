@@ -29,6 +29,7 @@ impl Script {
             min_insync_replicas,
             full: Vec::new(),
             eligible: Vec::new(),
+            yields_from: None,
         };
         replica.handle_lead(leadership.clone());
         let serving = (1..=3).map(|id| (BrokerId(id), i64::from(10 + id))).collect();
@@ -62,6 +63,7 @@ impl Script {
             offset: Offset(offset),
             last_epoch: LeaderEpoch(4),
             log_start: Offset(0),
+            objection: None,
         };
         self.fetch_as(&fetch, Some(EpochEnd { epoch: LeaderEpoch(4), end: Offset(1000) }));
     }
@@ -180,6 +182,7 @@ fn what_does_not_match_counts_for_nothing() {
         offset: Offset(10),
         last_epoch: LeaderEpoch(4),
         log_start: Offset(0),
+        objection: None,
     };
     let end = |epoch, end| Some(EpochEnd { epoch: LeaderEpoch(epoch), end: Offset(end) });
     s.fetch_as(&fetch, end(3, 8));

@@ -397,6 +397,7 @@ impl World {
             offset: node.progress().end,
             last_epoch: node.starts.last().map_or(LeaderEpoch::NONE, |(epoch, _)| *epoch),
             log_start: Offset(0),
+            objection: None,
         };
         self.net.push(Message::Fetch { to: following.leader.0, asked: node.asked, fetch });
     }

@@ -4,6 +4,7 @@ mod aside;
 mod damage;
 mod deleted;
 pub(crate) mod node;
+mod objections;
 mod sessions;
 mod throttles;
 mod tiered;
@@ -535,6 +536,7 @@ fn answers_to_old_questions_change_nothing() {
     let (leader, follower) = pair();
     leader.append(5);
     let late = FetchedData {
+        accepted_objection: None,
         fetched: Fetched { leader_epoch: LeaderEpoch(0), offset: Offset(0), diverging: None },
         high_watermark: Offset(5),
         log_start_offset: Offset(0),

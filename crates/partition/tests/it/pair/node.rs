@@ -158,6 +158,7 @@ impl Node {
             min_insync_replicas,
             full: Vec::new(),
             eligible: Vec::new(),
+            yields_from: None,
         };
         self.change(|spec| spec.role = Role::Leader(leadership));
     }
@@ -211,6 +212,7 @@ impl Node {
             offset: position.offset,
             last_epoch: position.last_epoch,
             log_start: position.log_start_offset,
+            objection: position.objection,
         }
     }
 
@@ -235,6 +237,7 @@ impl Node {
                 spoil(&mut records);
                 let data = FetchedData {
                     fetched: Fetched { leader_epoch, offset, diverging: read.diverging },
+                    accepted_objection: read.accepted_objection,
                     high_watermark: read.high_watermark,
                     log_start_offset: read.log_start_offset,
                     tiers: read.tiers,

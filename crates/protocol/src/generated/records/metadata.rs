@@ -366,6 +366,8 @@ pub struct PartitionRecord {
     pub eligible_leader_replicas: Option<Vec<i32>>,
     /// Replicas that were eligible, and may have lost records since. (versions 2+, tag 2, nullable in 2+)
     pub last_known_elr: Option<Vec<i32>>,
+    /// Ottla only: first leader epoch after the last accepted loss of committed records; 0 if there was none. (versions 0+, tag 10000)
+    pub loss_epoch: i32,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -386,6 +388,7 @@ impl Default for PartitionRecord {
             directories: Vec::new(),
             eligible_leader_replicas: None,
             last_known_elr: None,
+            loss_epoch: 0,
             unknown_tags: Tags::default(),
         }
     }
@@ -413,6 +416,7 @@ impl PartitionRecord {
                 0 => out.leader_recovery_state = r.i8(),
                 1 if version >= 2 => out.eligible_leader_replicas = r.nullable_array(4, Reader::i32),
                 2 if version >= 2 => out.last_known_elr = r.nullable_array(4, Reader::i32),
+                10000 => out.loss_epoch = r.i32(),
                 _ => return false,
             }
             true
@@ -459,6 +463,11 @@ impl PartitionRecord {
             if version >= 2 && self.last_known_elr.is_some() {
                 w.tag(2, |w| {
                     w.nullable_array(&self.last_known_elr, |w, x| w.i32(*x));
+                });
+            }
+            if self.loss_epoch != 0 {
+                w.tag(10000, |w| {
+                    w.i32(self.loss_epoch);
                 });
             }
         });
@@ -563,6 +572,8 @@ pub struct PartitionChangeRecord {
     pub eligible_leader_replicas: Option<Vec<i32>>,
     /// Replicas that were eligible, and may have lost records since. (versions 2+, tag 7, nullable in 2+)
     pub last_known_elr: Option<Vec<i32>>,
+    /// Ottla only: first leader epoch after a loss of committed records that is accepted now; 0 if unchanged. (versions 0+, tag 10000)
+    pub loss_epoch: i32,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -581,6 +592,7 @@ impl Default for PartitionChangeRecord {
             directories: None,
             eligible_leader_replicas: None,
             last_known_elr: None,
+            loss_epoch: 0,
             unknown_tags: Tags::default(),
         }
     }
@@ -604,6 +616,7 @@ impl PartitionChangeRecord {
                 8 if version >= 1 => out.directories = r.nullable_array(16, Reader::uuid),
                 6 if version >= 2 => out.eligible_leader_replicas = r.nullable_array(4, Reader::i32),
                 7 if version >= 2 => out.last_known_elr = r.nullable_array(4, Reader::i32),
+                10000 => out.loss_epoch = r.i32(),
                 _ => return false,
             }
             true
@@ -670,6 +683,11 @@ impl PartitionChangeRecord {
             if version >= 1 && self.directories.is_some() {
                 w.tag(8, |w| {
                     w.nullable_array(&self.directories, Writer::uuid);
+                });
+            }
+            if self.loss_epoch != 0 {
+                w.tag(10000, |w| {
+                    w.i32(self.loss_epoch);
                 });
             }
         });

@@ -91,51 +91,30 @@ decode: decode::<crate::generated::records::metadata::TopicRecord>,
 };
 
 pub(super) static PARTITION_RECORD: Schema = Schema {
-    name: "PartitionRecord",
-    kind: Kind::Metadata,
-    key: Some(3),
-    versions: Versions { min: 0, max: 2 },
-    flexible_since: Some(0),
-    description: "Creates a partition, or replaces its whole state.",
-    fields: &[
-        FieldSchema::new("PartitionId", Type::Int32, 0, i16::MAX).default("-1"),
-        FieldSchema::new("TopicId", Type::Uuid, 0, i16::MAX)
-            .about("Id of the topic; a topic that is deleted and created again gets a new one."),
-        FieldSchema::new("Replicas", Type::Int32, 0, i16::MAX).array().is("brokerId"),
-        FieldSchema::new("Isr", Type::Int32, 0, i16::MAX).array(),
-        FieldSchema::new("RemovingReplicas", Type::Int32, 0, i16::MAX).array().is("brokerId"),
-        FieldSchema::new("AddingReplicas", Type::Int32, 0, i16::MAX).array().is("brokerId"),
-        FieldSchema::new("Leader", Type::Int32, 0, i16::MAX).default("-1").is("brokerId"),
-        FieldSchema::new("LeaderRecoveryState", Type::Int8, 0, i16::MAX)
-            .tag(0, 0, i16::MAX)
-            .default("0")
-            .about("0: recovered, 1: recovering after an unclean election."),
-        FieldSchema::new("LeaderEpoch", Type::Int32, 0, i16::MAX)
-            .default("-1")
-            .about("Increases with each leader election."),
-        FieldSchema::new("PartitionEpoch", Type::Int32, 0, i16::MAX)
-            .default("-1")
-            .about("Increases with each change of the partition."),
-        FieldSchema::new("Directories", Type::Uuid, 1, i16::MAX)
-            .array()
-            .about("Id of the log directory of each replica, in the order of the replicas."),
-        FieldSchema::new("EligibleLeaderReplicas", Type::Int32, 2, i16::MAX)
-            .array()
-            .nullable(2, i16::MAX)
-            .tag(1, 2, i16::MAX)
-            .default("null")
-            .is("brokerId")
-            .about("Eligible leader replicas (KIP-966): not in sync, but with all committed records."),
-        FieldSchema::new("LastKnownElr", Type::Int32, 2, i16::MAX)
-            .array()
-            .nullable(2, i16::MAX)
-            .tag(2, 2, i16::MAX)
-            .default("null")
-            .is("brokerId")
-            .about("Replicas that were eligible, and may have lost records since."),
-    ],
-    recode: recode::<crate::generated::records::metadata::PartitionRecord>,
-    decode: decode::<crate::generated::records::metadata::PartitionRecord>,
+name: "PartitionRecord",
+kind: Kind::Metadata,
+key: Some(3),
+versions: Versions { min: 0, max: 2 },
+flexible_since: Some(0),
+description: "Creates a partition, or replaces its whole state.",
+fields: &[
+FieldSchema::new("PartitionId", Type::Int32, 0, i16::MAX).default("-1"),
+FieldSchema::new("TopicId", Type::Uuid, 0, i16::MAX).about("Id of the topic; a topic that is deleted and created again gets a new one."),
+FieldSchema::new("Replicas", Type::Int32, 0, i16::MAX).array().is("brokerId"),
+FieldSchema::new("Isr", Type::Int32, 0, i16::MAX).array(),
+FieldSchema::new("RemovingReplicas", Type::Int32, 0, i16::MAX).array().is("brokerId"),
+FieldSchema::new("AddingReplicas", Type::Int32, 0, i16::MAX).array().is("brokerId"),
+FieldSchema::new("Leader", Type::Int32, 0, i16::MAX).default("-1").is("brokerId"),
+FieldSchema::new("LeaderRecoveryState", Type::Int8, 0, i16::MAX).tag(0, 0, i16::MAX).default("0").about("0: recovered, 1: recovering after an unclean election."),
+FieldSchema::new("LeaderEpoch", Type::Int32, 0, i16::MAX).default("-1").about("Increases with each leader election."),
+FieldSchema::new("PartitionEpoch", Type::Int32, 0, i16::MAX).default("-1").about("Increases with each change of the partition."),
+FieldSchema::new("Directories", Type::Uuid, 1, i16::MAX).array().about("Id of the log directory of each replica, in the order of the replicas."),
+FieldSchema::new("EligibleLeaderReplicas", Type::Int32, 2, i16::MAX).array().nullable(2, i16::MAX).tag(1, 2, i16::MAX).default("null").is("brokerId").about("Eligible leader replicas (KIP-966): not in sync, but with all committed records."),
+FieldSchema::new("LastKnownElr", Type::Int32, 2, i16::MAX).array().nullable(2, i16::MAX).tag(2, 2, i16::MAX).default("null").is("brokerId").about("Replicas that were eligible, and may have lost records since."),
+FieldSchema::new("LossEpoch", Type::Int32, 0, i16::MAX).tag(10000, 0, i16::MAX).about("Ottla only: first leader epoch after the last accepted loss of committed records; 0 if there was none."),
+],
+recode: recode::<crate::generated::records::metadata::PartitionRecord>,
+decode: decode::<crate::generated::records::metadata::PartitionRecord>,
 };
 
 pub(super) static CONFIG_RECORD: Schema = Schema {
@@ -157,72 +136,28 @@ pub(super) static CONFIG_RECORD: Schema = Schema {
 };
 
 pub(super) static PARTITION_CHANGE_RECORD: Schema = Schema {
-    name: "PartitionChangeRecord",
-    kind: Kind::Metadata,
-    key: Some(5),
-    versions: Versions { min: 0, max: 2 },
-    flexible_since: Some(0),
-    description: "Changes a partition. Fields that are not set stay as they are.",
-    fields: &[
-        FieldSchema::new("PartitionId", Type::Int32, 0, i16::MAX).default("-1"),
-        FieldSchema::new("TopicId", Type::Uuid, 0, i16::MAX)
-            .about("Id of the topic; a topic that is deleted and created again gets a new one."),
-        FieldSchema::new("Isr", Type::Int32, 0, i16::MAX)
-            .array()
-            .nullable(0, i16::MAX)
-            .tag(0, 0, i16::MAX)
-            .default("null")
-            .is("brokerId"),
-        FieldSchema::new("Leader", Type::Int32, 0, i16::MAX)
-            .tag(1, 0, i16::MAX)
-            .default("-2")
-            .is("brokerId")
-            .about("The new leader; -1 for none, -2 if unchanged."),
-        FieldSchema::new("Replicas", Type::Int32, 0, i16::MAX)
-            .array()
-            .nullable(0, i16::MAX)
-            .tag(2, 0, i16::MAX)
-            .default("null")
-            .is("brokerId"),
-        FieldSchema::new("RemovingReplicas", Type::Int32, 0, i16::MAX)
-            .array()
-            .nullable(0, i16::MAX)
-            .tag(3, 0, i16::MAX)
-            .default("null")
-            .is("brokerId"),
-        FieldSchema::new("AddingReplicas", Type::Int32, 0, i16::MAX)
-            .array()
-            .nullable(0, i16::MAX)
-            .tag(4, 0, i16::MAX)
-            .default("null")
-            .is("brokerId"),
-        FieldSchema::new("LeaderRecoveryState", Type::Int8, 0, i16::MAX)
-            .tag(5, 0, i16::MAX)
-            .default("-1")
-            .about("0: recovered, 1: recovering after an unclean election, -1: unchanged."),
-        FieldSchema::new("Directories", Type::Uuid, 1, i16::MAX)
-            .array()
-            .nullable(1, i16::MAX)
-            .tag(8, 1, i16::MAX)
-            .default("null")
-            .about("Id of the log directory of each replica, in the order of the replicas."),
-        FieldSchema::new("EligibleLeaderReplicas", Type::Int32, 2, i16::MAX)
-            .array()
-            .nullable(2, i16::MAX)
-            .tag(6, 2, i16::MAX)
-            .default("null")
-            .is("brokerId")
-            .about("Eligible leader replicas (KIP-966): not in sync, but with all committed records."),
-        FieldSchema::new("LastKnownElr", Type::Int32, 2, i16::MAX)
-            .array()
-            .nullable(2, i16::MAX)
-            .tag(7, 2, i16::MAX)
-            .default("null")
-            .is("brokerId")
-            .about("Replicas that were eligible, and may have lost records since."),
-    ],
-    recode: recode::<crate::generated::records::metadata::PartitionChangeRecord>,
-    decode: decode::<crate::generated::records::metadata::PartitionChangeRecord>,
+name: "PartitionChangeRecord",
+kind: Kind::Metadata,
+key: Some(5),
+versions: Versions { min: 0, max: 2 },
+flexible_since: Some(0),
+description: "Changes a partition. Fields that are not set stay as they are.",
+fields: &[
+FieldSchema::new("PartitionId", Type::Int32, 0, i16::MAX).default("-1"),
+FieldSchema::new("TopicId", Type::Uuid, 0, i16::MAX).about("Id of the topic; a topic that is deleted and created again gets a new one."),
+FieldSchema::new("Isr", Type::Int32, 0, i16::MAX).array().nullable(0, i16::MAX).tag(0, 0, i16::MAX).default("null").is("brokerId"),
+FieldSchema::new("Leader", Type::Int32, 0, i16::MAX).tag(1, 0, i16::MAX).default("-2").is("brokerId").about("The new leader; -1 for none, -2 if unchanged."),
+FieldSchema::new("Replicas", Type::Int32, 0, i16::MAX).array().nullable(0, i16::MAX).tag(2, 0, i16::MAX).default("null").is("brokerId"),
+FieldSchema::new("RemovingReplicas", Type::Int32, 0, i16::MAX).array().nullable(0, i16::MAX).tag(3, 0, i16::MAX).default("null").is("brokerId"),
+FieldSchema::new("AddingReplicas", Type::Int32, 0, i16::MAX).array().nullable(0, i16::MAX).tag(4, 0, i16::MAX).default("null").is("brokerId"),
+FieldSchema::new("LeaderRecoveryState", Type::Int8, 0, i16::MAX).tag(5, 0, i16::MAX).default("-1").about("0: recovered, 1: recovering after an unclean election, -1: unchanged."),
+FieldSchema::new("Directories", Type::Uuid, 1, i16::MAX).array().nullable(1, i16::MAX).tag(8, 1, i16::MAX).default("null").about("Id of the log directory of each replica, in the order of the replicas."),
+FieldSchema::new("EligibleLeaderReplicas", Type::Int32, 2, i16::MAX).array().nullable(2, i16::MAX).tag(6, 2, i16::MAX).default("null").is("brokerId").about("Eligible leader replicas (KIP-966): not in sync, but with all committed records."),
+FieldSchema::new("LastKnownElr", Type::Int32, 2, i16::MAX).array().nullable(2, i16::MAX).tag(7, 2, i16::MAX).default("null").is("brokerId").about("Replicas that were eligible, and may have lost records since."),
+FieldSchema::new("LossEpoch", Type::Int32, 0, i16::MAX).tag(10000, 0, i16::MAX).about("Ottla only: first leader epoch after a loss of committed records that is accepted now; 0 if unchanged."),
+],
+recode: recode::<crate::generated::records::metadata::PartitionChangeRecord>,
+decode: decode::<crate::generated::records::metadata::PartitionChangeRecord>,
 };
 
 pub(super) static FENCE_BROKER_RECORD: Schema = Schema {

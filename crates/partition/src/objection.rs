@@ -1,0 +1,52 @@
+//! Keeps a follower's log from being truncated on the word of a leader that may have lost records. `ottla_cluster::replica` decides; this
+//! module supplies what only the log knows.
+
+use ottla_cluster::replica::{EpochEnd, Objection, Truncation};
+use ottla_protocol::ids::Offset;
+use ottla_storage::log::{CopyState, Log};
+
+use crate::error::PartitionError;
+use crate::follow::{FetchEffect, FetchedData};
+use crate::guard::SyncingGuard;
+use crate::partition::SyncUrgency;
+
+/// The result of an answer that demands a truncation `to` this offset, if the follower keeps its log instead. `local_end` is where the
+/// leader's diverging epoch ends in this log.
+pub(crate) fn keep_log(
+    inner: &mut SyncingGuard<'_>,
+    data: &FetchedData<'_>,
+    local_end: Option<EpochEnd>,
+    to: Offset,
+) -> Option<Result<FetchEffect, PartitionError>> {
+    let truncation = Truncation {
+        to,
+        accepted: data.accepted_objection,
+        leaders_high_watermark: data.high_watermark,
+        continues_leaders_log: inner.slot.log().is_some_and(|log| continues(log, data, local_end)),
+    };
+    let objection = inner.replica.object_to(truncation)?;
+    if inner.replica.objection().is_none() {
+        inner.want_sync(SyncUrgency::Now);
+    }
+    Some(match objection {
+        // That is normal after the leader has lost power.
+        Objection::LongerLog => Ok(FetchEffect::Dropped),
+        Objection::CommittedRecords => Err(PartitionError::LeaderLacksRecords(to)),
+    })
+}
+
+/// Whether the log could take the place of the leader's, which ends where the two diverge.
+fn continues(log: &Log, data: &FetchedData<'_>, local_end: Option<EpochEnd>) -> bool {
+    let Some((leaders, local)) = data.fetched.diverging.zip(local_end) else { return false };
+    // A leader without local records does not know their epochs, and answers with whichever epoch it is asked for.
+    let leaders_start = data.tiers.map_or(data.log_start_offset, |tiers| tiers.local_start);
+    let is_compared = leaders_start < leaders.end || leaders_start <= log.start_offset();
+    let has_deleted = log.log_start_offset() < data.log_start_offset;
+    // Batches of a copy that were never committed must not appear after another run has taken over, or the copy has ended.
+    let is_copied = match log.config().copy {
+        CopyState::None => false,
+        CopyState::Closed { .. } | CopyState::Sealed { .. } => true,
+        CopyState::Opened { mark } => mark > Offset(0) && leaders.end <= mark,
+    };
+    local.epoch == leaders.epoch && local.end >= leaders.end && is_compared && !has_deleted && !is_copied
+}
