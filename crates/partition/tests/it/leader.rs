@@ -604,6 +604,8 @@ fn what_was_acknowledged_from_memory_is_synced_when_the_topic_becomes_durable() 
     };
     assert!(configure(Durability::Replicated).is_empty());
     append(&partition, Acks::All).unwrap();
+    // A leader would also request the sync because its leadership is renewed.
+    change(&partition, |spec| spec.role = Role::Leaderless);
     owner.take();
     assert_eq!(configure(Durability::Durable), ["flush Later"]);
     assert!(configure(Durability::Durable).is_empty());

@@ -10,6 +10,7 @@ use ottla_partition::PartitionError;
 use ottla_partition::copied::CopyState;
 use ottla_partition::follow::FetchEffect;
 use ottla_partition::read::ReadFrom;
+use ottla_partition::spec::Role;
 use ottla_partition::tiered::TierView;
 use ottla_partition::wait::Waiter;
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
@@ -390,9 +391,9 @@ fn an_empty_follower_that_has_heard_of_no_producers_leads_without_the_bucket() {
 fn a_leader_that_ends_below_the_log_start_begins_there() {
     let leader = leader(1);
     let unacknowledged = leader.append(1);
-    leader.learn(tier(20, 20, 1));
+    leader.change(|spec| (spec.tier, spec.role) = (Some(tier(20, 20, 1)), Role::Leaderless));
     assert!(leader.partition.is_committed(unacknowledged.next_offset, unacknowledged.epoch).is_err());
-    assert_eq!(leader.high_watermark(), 5, "it may have been deposed");
+    assert_eq!(leader.high_watermark(), 5, "it has been deposed");
     leader.lead(2, 1, &[1, 2], 2);
     assert_eq!((leader.bounds(), leader.high_watermark()), ((20, 20), 20));
     assert_eq!(leader.append(1).base_offset, Offset(20));
