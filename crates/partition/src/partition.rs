@@ -135,6 +135,8 @@ pub(crate) struct Inner {
     pub(crate) damage: Damage,
     /// See [`ReplicaSpec::is_eligible`](crate::spec::ReplicaSpec::is_eligible).
     pub(crate) is_eligible: bool,
+    /// See [`ReplicaSpec::is_only_replica`](crate::spec::ReplicaSpec::is_only_replica).
+    pub(crate) is_only_replica: bool,
     /// See [`ReplicaSpec::lacks_replicas`](crate::spec::ReplicaSpec::lacks_replicas).
     pub(crate) lacks_replicas: bool,
     pub(crate) throttling: Throttling,
@@ -234,6 +236,7 @@ impl Partition {
             ticks: Ticks::default(),
             damage: Damage::default(),
             is_eligible: false,
+            is_only_replica: false,
             lacks_replicas: false,
             throttling: Throttling::default(),
             tiering: None,
@@ -327,6 +330,7 @@ impl Partition {
     fn open_and_mend(&self, inner: &Inner, now_ms: i64) -> Result<OpenedLog, LogError> {
         let may_cut = inner.replica.following().is_some() && !inner.is_eligible;
         let on_damage = if may_cut { OnDamage::Cut } else { OnDamage::Refuse };
+        let on_damage = if inner.is_only_replica { OnDamage::Tolerate } else { on_damage };
         let mut opened = self.opener.open_log(&self.key, &inner.log_config(), on_damage, now_ms)?;
         let lower = || opened.directory.lower_recovery_point(&self.name(), opened.log.end_offset());
         if opened.report.damage.is_some() {

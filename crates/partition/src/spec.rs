@@ -28,6 +28,8 @@ pub struct ReplicaSpec {
     /// Whether this replica is eligible. It may then become the leader because of what is in its log, so it must not truncate damaged
     /// records before the controller knows of them.
     pub is_eligible: bool,
+    /// Whether the partition has no other replica. Then nothing can replace a missing segment, and the others are served.
+    pub is_only_replica: bool,
     /// The replication throttles that apply.
     pub throttling: Throttling,
     /// Whether it leads or follows.
@@ -86,6 +88,7 @@ impl ReplicaSpec {
             tier: topic.tier(index),
             lacks_replicas: partition.isr.len() < partition.replicas.len(),
             is_eligible: partition.eligible.contains(&me),
+            is_only_replica: partition.replicas == [me],
             throttling,
             role,
         }
@@ -109,13 +112,23 @@ impl Partition {
     /// The role comes last, since it may open the log: recovery needs the copy's mark and the start in the bucket, and only a replica that
     /// is not eligible may truncate what is damaged.
     pub fn apply(self: &Arc<Self>, spec: ReplicaSpec, now_ms: i64) -> Applied {
-        let ReplicaSpec { settings, copy, tier, lacks_replicas, is_eligible, throttling, role } = spec;
+        let ReplicaSpec {
+            settings,
+            copy,
+            tier,
+            lacks_replicas,
+            is_eligible,
+            is_only_replica,
+            throttling,
+            role,
+        } = spec;
         let (followed, was_throttled) = {
             let inner = &mut *self.lock();
             inner.set_copy(copy);
             self.configure(inner, settings);
             self.set_tier(inner, tier, now_ms);
             (inner.lacks_replicas, inner.is_eligible) = (lacks_replicas, is_eligible);
+            inner.is_only_replica = is_only_replica;
             (inner.replica.following(), inner.set_throttling(throttling).as_follower == Traffic::Throttled)
         };
         // The fetcher may be holding a throttled partition, and would look at it again only in its next turn.
@@ -145,6 +158,7 @@ impl Partition {
             tier: inner.tier(),
             lacks_replicas: inner.lacks_replicas,
             is_eligible: inner.is_eligible,
+            is_only_replica: inner.is_only_replica,
             throttling: inner.throttling,
             role: leader.or(inner.replica.following().map(Role::Follower)).unwrap_or(Role::Leaderless),
         }

@@ -1,10 +1,14 @@
 //! A broker's disk: storage's files in memory, which know what a power loss leaves, with a device for each log directory. This
-//! module only chooses when the power fails, and which bits rot.
+//! module only chooses when the power fails, which bits rot, and which small files are spoiled.
 
+use std::collections::BTreeSet;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{Batches, HEADER_BYTES};
+use ottla_storage::checkpoint::write_atomically;
+use ottla_storage::checksums::CHECKSUM_SUFFIX;
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
 use ottla_storage::files::{Files, Open};
 use ottla_storage::producers::snapshot_offset;
@@ -19,7 +23,11 @@ pub(crate) struct Disk {
     pub files: FaultyFiles,
     /// The next crash comes before the operation with this number, although the process has gone on.
     pub crashes_at: Option<usize>,
+    /// A small file is spoiled before the next start.
+    pub is_spoiling: bool,
     rotten: Vec<BitRot>,
+    /// The small file that was spoiled last, with its former contents.
+    spoiled: Option<(PathBuf, Vec<u8>)>,
 }
 
 /// A bit that has changed by itself. It is found by its surroundings, since its segment may be renamed or moved.
@@ -33,7 +41,7 @@ impl Disk {
     pub(crate) fn new() -> Self {
         let files = FaultyFiles::new();
         DIRECTORIES.iter().for_each(|directory| files.mount(Path::new(directory)));
-        Self { files, crashes_at: None, rotten: Vec::new() }
+        Self { files, crashes_at: None, is_spoiling: false, rotten: Vec::new(), spoiled: None }
     }
 
     /// Whether rotten data has not been restored.
@@ -104,6 +112,68 @@ impl Disk {
         let (path, size_bytes) = random.pick(&files)?;
         self.files.rot(path, random.below(*size_bytes), 1 << random.below(8)).ok()?;
         Some(path.clone())
+    }
+
+    /// Spoils a file that has a checksum and that `is_meant`: inverts a bit, cuts it short, removes it, or puts an older version back.
+    /// Returns the file and what has happened to it.
+    pub(crate) fn spoil(
+        &mut self,
+        random: &mut Random,
+        is_meant: impl Fn(&Path) -> bool,
+    ) -> Option<(PathBuf, &'static str)> {
+        let owners: Vec<PathBuf> = self
+            .paths(CHECKSUM_SUFFIX)
+            .iter()
+            .map(|path| path.with_extension("").with_extension(""))
+            .collect();
+        // After an interrupted replacement, either version of a file is intact.
+        let mut checked: Vec<_> =
+            owners.chunk_by(|a, b| a == b).filter(|it| it.len() == 1).map(|it| &it[0]).collect();
+        checked.retain(|path| is_meant(path) && matches!(self.files.exists(path), Ok(true)));
+        // Each kind of file is as likely as any other, however many partitions there are.
+        let names: BTreeSet<_> = checked.iter().map(|path| path.file_name()).collect();
+        let name = *random.pick(&Vec::from_iter(names))?;
+        checked.retain(|path| path.file_name() == name);
+        let path = (*random.pick(&checked)?).clone();
+        let before = read(&self.files, &path).filter(|bytes| !bytes.is_empty())?;
+        let (at, mut bytes) = (random.below(before.len() as u64) as usize, before.clone());
+        let how = *random.pick(&["flipped files", "cut files", "stale files", "removed files"])?;
+        match how {
+            "flipped files" => bytes[at] ^= 1 << random.below(8),
+            "cut files" => bytes.truncate(at),
+            "stale files" => {
+                let earlier = random.below(self.files.operation_count() as u64 + 1) as usize;
+                bytes = read(&self.files.crash_image(earlier, Survival::All, 0), &path)
+                    .filter(|it| *it != before)?;
+            }
+            _ => {}
+        }
+        self.replace(&path, (how != "removed files").then_some(&bytes)).ok()?;
+        self.spoiled = Some((path.clone(), before));
+        Some((path, how))
+    }
+
+    /// Restores the file that was spoiled last from a copy, for a broker that refuses to start because of it. False if there is none.
+    pub(crate) fn restore_spoiled(&mut self, refusal: &str) -> bool {
+        let is_named =
+            |path: &Path| path.file_name().is_some_and(|name| refusal.contains(&*name.to_string_lossy()));
+        let Some((path, bytes)) = self.spoiled.as_ref().filter(|(path, _)| is_named(path)) else {
+            return false;
+        };
+        if self.replace(path, Some(bytes)).is_ok() {
+            self.spoiled = None;
+        }
+        true
+    }
+
+    /// Replaces or removes a file durably, without its checksum.
+    fn replace(&self, path: &Path, bytes: Option<&Vec<u8>>) -> io::Result<()> {
+        match bytes {
+            Some(bytes) => write_atomically(&self.files, path, bytes),
+            None => {
+                self.files.remove_file(path).and_then(|()| self.files.sync_dir(path.parent().unwrap_or(path)))
+            }
+        }
     }
 
     /// The offset of this file if it is a producer snapshot with no segment before it, from which it could be rebuilt.

@@ -71,6 +71,7 @@ const KINDS: &[(&str, u64)] = &[
     ("reassign", 3),
     ("cancelled move", 3),
     ("elect", 1),
+    ("spoil", 6),
 ];
 
 /// What may be left of unsynced data after a loss of power.
@@ -263,6 +264,7 @@ impl World {
             }
             "stop" => self.broker(victim).stop(),
             "rot" => self.rot(),
+            "spoil" => self.spoil(),
             "reassign" => self.reassign(),
             "cancelled move" => self.move_without_followers(),
             _ => self.elect(),
@@ -433,6 +435,16 @@ impl World {
                 let other = *self.env.random.pick(&others).expect("there are some");
                 self.wipe(other);
             }
+        }
+    }
+
+    /// Stops or kills the one broker whose disk is unreliable, and has one of its small files spoiled before it starts again.
+    fn spoil(&mut self) {
+        let victim = *self.brokers.keys().next().expect("there are some");
+        self.broker(victim).disk.is_spoiling = true;
+        match self.env.random.below(3) {
+            0 => self.broker(victim).stop(),
+            kind => self.crash(victim, kind == 1),
         }
     }
 

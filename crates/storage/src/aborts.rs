@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use ottla_protocol::ids::{Offset, ProducerId};
 
 use crate::checkpoint::read_whole;
-use crate::files::{Files, Open, is_passing, remove_if_there};
+use crate::files::{Files, Open, is_passing, is_unreadable, remove_if_there};
 use crate::names::segment_path;
 use crate::producers::CompletedTransaction;
 
@@ -115,7 +115,9 @@ impl AbortIndex {
     /// Reads a segment's index. If its files are missing, damaged or out of date, nothing is known of the segment.
     pub(crate) fn read(files: &dyn Files, dir: &Path, extent: Extent) -> io::Result<Self> {
         let read = |extension| match read_whole(files, &segment_path(dir, extent.base_offset, extension)) {
-            Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Ok(Vec::new()),
+            Err(error) if error.kind() == io::ErrorKind::FileTooLarge || is_unreadable(&error) => {
+                Ok(Vec::new())
+            }
             read => read.map(Option::unwrap_or_default),
         };
         let unknown = Self::empty_from(extent.end);

@@ -49,6 +49,16 @@ pub enum CheckpointError {
     },
 }
 
+impl CheckpointError {
+    /// Treats a damaged file as the caller's default, and returns only the file system's errors.
+    pub(crate) fn or_default<T>(self, default: T) -> io::Result<T> {
+        match self {
+            Self::Io { source, .. } => Err(source),
+            Self::Damaged { .. } => Ok(default),
+        }
+    }
+}
+
 /// Replaces the file `path` by one with `contents`; durable when this returns. The directory must exist. After an error the old
 /// file is still there, or the new one if only the directory sync failed.
 pub fn write_atomically(files: &dyn Files, path: &Path, contents: &[u8]) -> io::Result<()> {
@@ -63,7 +73,8 @@ pub fn write_private(files: &dyn Files, path: &Path, contents: &[u8]) -> io::Res
 /// Like [`write_atomically`], but without a sync. If the process is killed, there is the old file or the new one, whole. After a
 /// power loss the file may be blank, unless it and its directory were synced.
 pub fn write_unsynced(files: &dyn Files, path: &Path, contents: &[u8]) -> io::Result<()> {
-    rename_written(files, path, |temporary| write(files, temporary, contents, Open::Create).map(drop))
+    let written = write_staged(files, path, contents).and_then(|()| rename_staged(files, path));
+    written.inspect_err(|_| discard_staged(files, path))
 }
 
 /// The first step of [`write_atomically`], for a caller that syncs many files at once and then calls [`rename_staged`].
@@ -83,24 +94,26 @@ fn temporary_path(path: &Path) -> PathBuf {
 }
 
 fn replace(files: &dyn Files, path: &Path, contents: &[u8], open: Open) -> io::Result<()> {
+    replace_by(files, path, contents, open, || rename_staged(files, path))
+}
+
+/// Writes and syncs the temporary file of `path`, has `rename` put it in place, and syncs the directory.
+pub(crate) fn replace_by(
+    files: &dyn Files,
+    path: &Path,
+    contents: &[u8],
+    open: Open,
+    rename: impl FnOnce() -> io::Result<()>,
+) -> io::Result<()> {
     let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
-    rename_written(files, path, |temporary| write(files, temporary, contents, open)?.sync_data())?;
+    let written = write(files, &temporary_path(path), contents, open).and_then(|file| file.sync_data());
+    written.and_then(|()| rename()).inspect_err(|_| discard_staged(files, path))?;
     files.sync_dir(dir)
 }
 
-/// Calls `write` for a temporary file, and renames that to `path`.
-fn rename_written(
-    files: &dyn Files,
-    path: &Path,
-    write: impl FnOnce(&Path) -> io::Result<()>,
-) -> io::Result<()> {
-    let temporary = temporary_path(path);
-    let written = write(&temporary).and_then(|()| files.rename(&temporary, path));
-    if written.is_err() {
-        // Only tidiness: an orphaned temporary file is overwritten by the next attempt.
-        drop(files.remove_file(&temporary));
-    }
-    written
+/// Removes the temporary file of `path`. This is only tidiness: the next attempt would overwrite it.
+pub(crate) fn discard_staged(files: &dyn Files, path: &Path) {
+    drop(files.remove_file(&temporary_path(path)));
 }
 
 fn write(files: &dyn Files, path: &Path, contents: &[u8], open: Open) -> io::Result<Arc<dyn File>> {
@@ -185,7 +198,7 @@ pub struct OffsetCheckpoint {
 }
 
 impl OffsetCheckpoint {
-    /// Reads the file at `path`; an absent one is empty.
+    /// Reads the file at `path`, without verifying its checksum; an absent one is empty.
     pub fn read(files: &dyn Files, path: &Path) -> Result<Self, CheckpointError> {
         match read_whole(files, path) {
             Ok(None) => Ok(Self::default()),
@@ -196,7 +209,7 @@ impl OffsetCheckpoint {
         }
     }
 
-    /// Replaces the file at `path`, durably.
+    /// Replaces the file at `path`, which must have no checksum, durably.
     pub fn write(&self, files: &dyn Files, path: &Path) -> io::Result<()> {
         write_atomically(files, path, self.encode().as_bytes())
     }

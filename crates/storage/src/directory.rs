@@ -3,12 +3,15 @@
 //!
 //! Files: `.lock`, `meta.properties`, `.kafka_cleanshutdown` (only between a clean shutdown and the next time a log is opened),
 //! `recovery-point-offset-checkpoint`, `log-start-offset-checkpoint`, `cleaner-offset-checkpoint`, `replication-offset-checkpoint`,
-//! `.ottla-reserve`, `.ottla-journal-N` with `journal-in-use`, `.ottla-directory-id` (only as long as there is no `meta.properties`).
+//! `.ottla-reserve`, `.ottla-journal-N` with `journal-in-use`, `.ottla-directory-id` (only as long as there is no `meta.properties`),
+//! and [checksums](crate::checksums).
 
 mod checkpoints;
+mod clean_mark;
 mod deletion;
 mod locked;
 mod moves;
+mod opening;
 mod pace;
 mod replayed;
 mod space;
@@ -24,8 +27,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ottla_protocol::ids::{BrokerId, Offset, Uuid};
 
-use crate::checkpoint::{self, CheckpointError};
-use crate::files::{Entry, Files, remove_if_there};
+use crate::checkpoint::CheckpointError;
+use crate::checksums::{CheckedFile, IN_USE_FILE};
+use crate::files::{Entry, Files, Open};
 use crate::journal::{self, Journal};
 use crate::log::{Log, OpenFrom};
 use crate::meta::{META_PROPERTIES_FILE, MetaError, MetaProperties};
@@ -38,6 +42,7 @@ use strays::StraySizes;
 pub use checkpoints::GatheringStamp;
 pub use locked::{DIRECTORY_ID_FILE, LockedDirectory};
 pub use moves::MoveMarks;
+pub use opening::{ACCEPT_LOSS_FILE, LogRequest};
 pub use pace::{SLOW_WRITE, WritePace};
 pub use space::{RESERVE_BYTES, RESERVE_FILE};
 pub use strays::Strays;
@@ -98,8 +103,8 @@ pub enum DirectoryError {
     },
     /// The log start offsets are lost: deleted records would be readable again.
     #[error(
-        "{0}; restore the file from a copy, or remove it: then records deleted by DeleteRecords may be readable again until \
-         retention removes their segment"
+        "{0}; remove the file and log-start-offset-checkpoint.*.crc: then records deleted by DeleteRecords may be readable again \
+         until retention removes their segment. If you have edited or restored the file, remove only the latter"
     )]
     LogStartOffsets(CheckpointError),
 }
@@ -168,6 +173,8 @@ pub struct LogDirectory {
     clean_broker_epoch: Option<i64>,
     /// The marker of the last clean shutdown is still there. Changed only while the checkpoints are locked.
     is_marked: AtomicBool,
+    /// [`LogDirectory::use_checksums`] has succeeded.
+    uses_checksums: AtomicBool,
     /// Guards the checkpoints in memory and the writing of their files.
     checkpoints: Mutex<Checkpoints>,
     /// Makes the names of renamed partition directories unique.
@@ -230,17 +237,17 @@ impl LogDirectory {
             found.partitions.sort_unstable();
             found.partitions.dedup();
         }
-        let clean_mark = read_clean_mark(&*files, &path)?;
+        let clean_mark = clean_mark::read(&*files, &path, &entries, &mut found)?;
         if !found.is_new {
             // A killed process may have replaced checkpoints only in the page cache. After a power loss, those that are read now
             // must still be there.
             files.sync_dir(&path).map_err(|source| failed("sync", &path, source))?;
         }
-        let (checkpoints, points_are_good) = Checkpoints::load(&*files, &path, &mut found)?;
+        let (checkpoints, points_are_good) = Checkpoints::load(&*files, (&path, &entries), &mut found)?;
         if clean_mark.is_some() && !points_are_good {
             // The damaged ones will soon be replaced. If the marker stayed, the next start would then open logs without recovery, although
             // nobody has checked them.
-            remove_clean_mark(&*files, &path).map_err(|source| failed("unmark", &path, source))?;
+            clean_mark::remove(&*files, &path).map_err(|source| failed("unmark", &path, source))?;
         }
         let directory = Self {
             journal,
@@ -250,6 +257,7 @@ impl LogDirectory {
             was_clean: clean_mark.is_some() && points_are_good,
             clean_broker_epoch: clean_mark.flatten().filter(|_| points_are_good),
             is_marked: AtomicBool::new(clean_mark.is_some() && points_are_good),
+            uses_checksums: AtomicBool::new(false),
             checkpoints: Mutex::new(checkpoints),
             renames: AtomicU64::new(0),
             strays: Mutex::new(strays),
@@ -264,6 +272,24 @@ impl LogDirectory {
         }
         found.warnings.extend(directory.truncation_warning());
         Ok((directory, found))
+    }
+
+    /// Has small files get [checksums](crate::checksums) from now on, also after a restart. To be called once no release without them
+    /// can use the directory any more. The files of a partition get theirs when they are written, or when its log is opened.
+    ///
+    /// # Errors
+    /// The file system's error. The caller may try again.
+    pub fn use_checksums(&self) -> io::Result<()> {
+        if self.uses_checksums.load(Ordering::Relaxed) || self.fenced().is_some() {
+            return Ok(());
+        }
+        let (files, mut checkpoints) = (&*self.files, lock(&self.checkpoints));
+        files.open(&self.path.join(IN_USE_FILE), Open::Create)?;
+        let mut meta = CheckedFile::find(files, &self.path, META_PROPERTIES_FILE)?;
+        meta.set_checksum(files, self.meta.encode().as_bytes())?;
+        checkpoints.add_checksums(files)?;
+        self.uses_checksums.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     /// The directory's path.
@@ -346,11 +372,11 @@ impl LogDirectory {
         self.journal.void(&[&partition.dir_name()], Offset(i64::MAX))?;
         let mut checkpoints = lock(&self.checkpoints);
         if self.is_marked.load(Ordering::Relaxed) {
-            remove_clean_mark(&*self.files, &self.path)?;
+            clean_mark::remove(&*self.files, &self.path)?;
             self.is_marked.store(false, Ordering::Relaxed);
         }
         let is_told = checkpoints.outdated.contains(partition);
-        if is_told { checkpoints.write(&*self.files, &self.path) } else { Ok(()) }
+        if is_told { checkpoints.write(&*self.files) } else { Ok(()) }
     }
 
     /// The checkpointed high watermark of a partition; 0 if there is none.
@@ -394,20 +420,20 @@ impl LogDirectory {
             checkpoints.high_watermarks.set(partition.clone(), progress.high_watermark);
             checkpoints.recovery_points.set(partition, Some(progress.recovery_point));
         }
-        checkpoints.write(&*self.files, &self.path)
+        checkpoints.write(&*self.files)
     }
 
     /// Lowers all checkpointed offsets of a partition that are above `point`, durably. To be called before the log is cut to end there.
     pub fn lower_recovery_point(&self, partition: &TopicPartition, point: Offset) -> io::Result<()> {
         let mut checkpoints = lock(&self.checkpoints);
-        if checkpoints.lower(partition, point) { checkpoints.write(&*self.files, &self.path) } else { Ok(()) }
+        if checkpoints.lower(partition, point) { checkpoints.write(&*self.files) } else { Ok(()) }
     }
 
     /// Checkpoints that the log begins at `start`, durably.
     pub fn raise_log_start(&self, partition: &TopicPartition, start: Offset) -> io::Result<()> {
         let mut checkpoints = lock(&self.checkpoints);
         checkpoints.raise_start(partition, start);
-        checkpoints.write(&*self.files, &self.path)
+        checkpoints.write(&*self.files)
     }
 
     fn unused_path(
@@ -432,9 +458,8 @@ impl LogDirectory {
             return Err(io::Error::other(format!("not marked as clean, because it is fenced: {why}")));
         }
         self.journal.drain()?;
-        lock(&self.checkpoints).write(&*self.files, &self.path)?;
-        let mark = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
-        checkpoint::write_atomically(&*self.files, &self.path.join(CLEAN_SHUTDOWN_FILE), mark.as_bytes())
+        lock(&self.checkpoints).write(&*self.files)?;
+        clean_mark::write(&*self.files, &self.path, broker_epoch)
     }
 
     /// Fences the directory after a write or sync that leaves unknown what is on disk: nothing is written here any more. The first
@@ -537,24 +562,6 @@ fn make_identity(
     meta.write(files, path).map_err(|source| failed("write", &path.join(META_PROPERTIES_FILE), source))?;
     locked::forget_promised_id(files, path)?;
     Ok(meta)
-}
-
-/// `None` if there is no marker, otherwise the broker epoch in it (Kafka's older markers have none).
-fn read_clean_mark(files: &dyn Files, dir: &Path) -> Result<Option<Option<i64>>, DirectoryError> {
-    let path = dir.join(CLEAN_SHUTDOWN_FILE);
-    let read = checkpoint::read_whole(files, &path).map_err(|source| failed("read", &path, source))?;
-    Ok(read.map(|contents| broker_epoch_in(&String::from_utf8_lossy(&contents))))
-}
-
-/// Removes the marker, durably.
-fn remove_clean_mark(files: &dyn Files, dir: &Path) -> io::Result<()> {
-    remove_if_there(files, &dir.join(CLEAN_SHUTDOWN_FILE))?;
-    files.sync_dir(dir)
-}
-
-fn broker_epoch_in(mark: &str) -> Option<i64> {
-    let (_, rest) = mark.split_once("\"brokerEpoch\":")?;
-    rest.trim_end_matches('}').trim().parse().ok()
 }
 
 /// What is behind these locks is always consistent: entries are set one by one, and files are replaced whole.

@@ -7,6 +7,7 @@ use std::path::Path;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 
 use crate::checkpoint::{self, CheckpointError};
+use crate::checksums::{CheckedFile, write_checked};
 use crate::files::Files;
 
 /// Name of the file in a partition's directory.
@@ -128,19 +129,21 @@ impl LeaderEpochs {
 
     /// Reads the file in a partition's directory; an absent one is empty.
     pub fn read(files: &dyn Files, partition_dir: &Path) -> Result<Self, CheckpointError> {
-        let path = partition_dir.join(LEADER_EPOCH_FILE);
-        match checkpoint::read_whole(files, &path) {
-            Ok(None) => Ok(Self::default()),
-            Ok(Some(contents)) => {
-                Self::decode(&contents).map_err(|why| CheckpointError::Damaged { path, why })
-            }
-            Err(source) => Err(CheckpointError::Io { path, source }),
-        }
+        let file = CheckedFile::find(files, partition_dir, LEADER_EPOCH_FILE);
+        Self::read_file(
+            files,
+            &file.map_err(|source| CheckpointError::Io { path: partition_dir.to_owned(), source })?,
+        )
+    }
+
+    pub(crate) fn read_file(files: &dyn Files, file: &CheckedFile) -> Result<Self, CheckpointError> {
+        let Some(contents) = file.read(files)? else { return Ok(Self::default()) };
+        Self::decode(&contents).map_err(|why| CheckpointError::Damaged { path: file.path().to_owned(), why })
     }
 
     /// Replaces the file in a partition's directory, durably.
     pub fn write(&self, files: &dyn Files, partition_dir: &Path) -> io::Result<()> {
-        checkpoint::write_atomically(files, &partition_dir.join(LEADER_EPOCH_FILE), self.encode().as_bytes())
+        write_checked(files, partition_dir, LEADER_EPOCH_FILE, self.encode().as_bytes())
     }
 
     /// The file's text.

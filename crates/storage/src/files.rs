@@ -178,6 +178,11 @@ pub fn is_out_of_files(error: &io::Error) -> bool {
     [Errno::MFILE, Errno::NFILE].iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
 }
 
+/// Whether the error of a read means that the device, or the file system's own checksum, has failed for these bytes.
+pub(crate) fn is_unreadable(error: &io::Error) -> bool {
+    [Errno::IO, Errno::BADMSG].iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
+}
+
 /// Whether the cause is temporary: a lack of disk space or of file descriptors.
 #[must_use]
 pub fn is_passing(error: &io::Error) -> bool {

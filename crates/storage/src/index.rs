@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use crc_fast::{CrcAlgorithm, Digest};
 
 use crate::descriptors::{DescriptorSlot, Descriptors};
-use crate::files::{Open, read_into};
+use crate::files::{Open, is_unreadable, read_into};
 
 /// Entries of a block. A block is read and kept in memory as a whole.
 const BLOCK_ENTRIES: usize = 512;
@@ -153,7 +153,7 @@ impl<E: IndexEntry> SparseIndex<E> {
     /// How many entries there are.
     pub(crate) fn len(&self) -> io::Result<usize> {
         let mut inner = self.lock();
-        Ok(inner.in_file(&self.slot)? + inner.pending.len())
+        inner.reading(|inner| Ok(inner.in_file(&self.slot)? + inner.pending.len()))
     }
 
     /// The last entry.
@@ -163,16 +163,17 @@ impl<E: IndexEntry> SparseIndex<E> {
 
     /// The place where `is_before` changes from true to false. Reads little, and nothing if the place is in the block in memory.
     pub(crate) fn neighbours(&self, is_before: impl Fn(&E) -> bool) -> io::Result<Neighbours<E>> {
-        let mut inner = self.lock();
-        let in_file = inner.in_file(&self.slot)?;
-        let index = match inner.pending.first() {
-            Some(first) if is_before(first) => in_file + inner.pending.partition_point(&is_before),
-            _ => inner.partition_point_in_file(&self.slot, in_file, &is_before)?,
-        };
-        let before = index.checked_sub(1).map(|before| inner.get(&self.slot, before)).transpose()?;
-        let has_after = index < in_file + inner.pending.len();
-        let after = has_after.then(|| inner.get(&self.slot, index)).transpose()?;
-        Ok(Neighbours { before, after })
+        self.lock().reading(|inner| {
+            let in_file = inner.in_file(&self.slot)?;
+            let index = match inner.pending.first() {
+                Some(first) if is_before(first) => in_file + inner.pending.partition_point(&is_before),
+                _ => inner.partition_point_in_file(&self.slot, in_file, &is_before)?,
+            };
+            let before = index.checked_sub(1).map(|before| inner.get(&self.slot, before)).transpose()?;
+            let has_after = index < in_file + inner.pending.len();
+            let after = has_after.then(|| inner.get(&self.slot, index)).transpose()?;
+            Ok(Neighbours { before, after })
+        })
     }
 
     /// Removes all entries. The file stays as it is until the next flush.
@@ -184,8 +185,10 @@ impl<E: IndexEntry> SparseIndex<E> {
     /// Removes the entries from the first one on for which `is_kept` is false.
     pub(crate) fn truncate(&self, is_kept: impl Fn(&E) -> bool) -> io::Result<()> {
         let mut inner = self.lock();
-        let in_file = inner.in_file(&self.slot)?;
-        let kept_in_file = inner.partition_point_in_file(&self.slot, in_file, &is_kept)?;
+        let (in_file, kept_in_file) = inner.reading(|inner| {
+            let in_file = inner.in_file(&self.slot)?;
+            Ok((in_file, inner.partition_point_in_file(&self.slot, in_file, &is_kept)?))
+        })?;
         if kept_in_file < in_file {
             inner.pending.clear();
         } else {
@@ -256,7 +259,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         if inner.is_retired {
             return Ok(());
         }
-        let in_file = inner.in_file(&self.slot)?;
+        let in_file = inner.reading(|inner| inner.in_file(&self.slot))?;
         if inner.pending.is_empty() && !inner.is_stale {
             return Ok(());
         }
@@ -375,6 +378,18 @@ impl IndexChecksums {
 }
 
 impl<E: IndexEntry> Inner<E> {
+    /// Runs `read`. If the file is cut short or cannot be read, runs it again without the file's entries: readers then find their
+    /// batches by the headers.
+    fn reading<T>(&mut self, read: impl Fn(&mut Self) -> io::Result<T>) -> io::Result<T> {
+        match read(self) {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof || is_unreadable(&error) => {
+                (self.in_file, self.is_stale, self.block) = (Some(0), true, Weak::new());
+                read(self)
+            }
+            result => result,
+        }
+    }
+
     fn in_file(&mut self, slot: &DescriptorSlot) -> io::Result<usize> {
         if let Some(in_file) = self.in_file {
             return Ok(in_file);

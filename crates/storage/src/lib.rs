@@ -3,6 +3,7 @@
 
 pub mod aborts;
 pub mod checkpoint;
+pub mod checksums;
 pub mod compaction;
 pub mod descriptors;
 pub mod directory;

@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::BatchHeader;
 
-use crate::checkpoint;
+use crate::checksums::{CheckedFile, read_checked, write_checked};
 use crate::files::{Entry, Files, Open, copy_part, remove_if_there};
 use crate::log::{
-    CLEANED_SUFFIX, DamagedRange, Log, LogError, RecoveryReport, SIDE_EXTENSIONS, UNSYNCED_MARK,
+    CLEANED_SUFFIX, DamagedRange, Log, LogError, RecoveryReport, SIDE_EXTENSIONS, SegmentList, UNSYNCED_MARK,
     read_gaps_below, write_gaps_below,
 };
 use crate::names::{DAMAGED_EXTENSION, MENDED_FILE, RESUME_FILES, base_offset_of, segment_path};
@@ -265,6 +265,7 @@ fn wrong_offset(header: &BatchHeader, expected: Offset) -> String {
 pub fn mend(files: &dyn Files, dir: &Path, found: &Findings) -> Result<(), LogError> {
     let Some(last) = found.holes.last() else { return Ok(()) };
     let mend = || -> io::Result<()> {
+        SegmentList::remove_from(files, dir)?;
         for name in RESUME_FILES {
             remove_if_there(files, &dir.join(name))?;
         }
@@ -281,7 +282,7 @@ pub fn mend(files: &dyn Files, dir: &Path, found: &Findings) -> Result<(), LogEr
         let first = found.holes.iter().map(|hole| hole.from).min().unwrap_or(last.from);
         let from = read_mended_from(files, dir)?.map_or(first, |known| known.min(first));
         let text = format!("{MENDED_VERSION}\n{from}\n");
-        checkpoint::write_atomically(files, &dir.join(MENDED_FILE), text.as_bytes())?;
+        write_checked(files, dir, MENDED_FILE, text.as_bytes())?;
         // Durable before the first gap is, as in a cleaning.
         let gaps_below = last.until.max(read_gaps_below(files, dir)?);
         write_gaps_below(files, dir, gaps_below)?;
@@ -294,10 +295,14 @@ pub fn mend(files: &dyn Files, dir: &Path, found: &Findings) -> Result<(), LogEr
     mend().map_err(|error| LogError::io(format!("cannot repair the log in {}", dir.display()), error))
 }
 
-/// The offset of the first hole that was repaired, if any; 0 if the file, or its version, is not understood: then all records are
+/// The offset of the first hole that was repaired, if any; 0 if the file is damaged, or its version is unknown: then all records are
 /// fetched again, and none is lost.
 fn read_mended_from(files: &dyn Files, dir: &Path) -> io::Result<Option<Offset>> {
-    let Some(bytes) = checkpoint::read_whole(files, &dir.join(MENDED_FILE))? else { return Ok(None) };
+    let bytes = match read_checked(files, dir, MENDED_FILE) {
+        Ok(Some(bytes)) => bytes,
+        Ok(None) => return Ok(None),
+        Err(error) => return error.or_default(Some(Offset(0))),
+    };
     let text = String::from_utf8_lossy(&bytes);
     let from: Option<i64> = match text.trim().split_once('\n') {
         None => text.trim().parse().ok(),
@@ -325,7 +330,10 @@ pub(crate) fn cut_mended(log: &mut Log, report: &mut RecoveryReport, now_ms: i64
             why: "records were lost here when the log was repaired".to_owned(),
         });
     }
-    log.files().remove_file(&path).and_then(|()| log.files().sync_dir(&log.dir)).map_err(failed)
+    let file = CheckedFile::find(log.files(), &log.dir, MENDED_FILE);
+    file.and_then(|mut file| file.remove(log.files()))
+        .and_then(|()| log.files().sync_dir(&log.dir))
+        .map_err(failed)
 }
 
 /// Replaces a damaged segment by one with only its whole batches. Without any, the segment is removed.

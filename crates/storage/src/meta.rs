@@ -8,12 +8,16 @@ use std::path::{Path, PathBuf};
 use ottla_protocol::ids::{BrokerId, Uuid};
 
 use crate::checkpoint;
-use crate::files::{Files, Open};
+use crate::checksums::{CHECKSUM_SUFFIX, CheckedFile, are_in_use, write_checked};
+use crate::files::{Files, Open, is_unreadable};
 
 /// Name of a log directory's identity file.
 pub const META_PROPERTIES_FILE: &str = "meta.properties";
 /// Name of the file in a partition's directory that holds the topic's id.
 pub const PARTITION_METADATA_FILE: &str = "partition.metadata";
+
+/// Two random ids agree in this many of their 22 characters with a probability below 1e-13.
+const SAME_ID_CHARACTERS_MIN: usize = 11;
 
 /// Why an identity file could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -57,12 +61,29 @@ impl MetaProperties {
     /// Reads the file in a log directory; `None` when there is none.
     pub fn read(files: &dyn Files, log_dir: &Path) -> Result<Option<Self>, MetaError> {
         let path = log_dir.join(META_PROPERTIES_FILE);
-        read(files, path.clone(), Self::decode)?.map(|own| own.ok_or(MetaError::Foreign { path })).transpose()
+        let Some(own) = read(files, path.clone(), Self::decode)? else { return Ok(None) };
+        // The checksum is that of the values, so comments and line ends may change.
+        let text = own.as_ref().map(Self::encode).unwrap_or_default();
+        let is_intact = || -> io::Result<bool> {
+            Ok(CheckedFile::has_checksum_of(files, &path, text.as_bytes())?
+                || !CheckedFile::find(files, log_dir, META_PROPERTIES_FILE)?.has_checksum())
+        };
+        match is_intact() {
+            Ok(true) => own.map(Some).ok_or(MetaError::Foreign { path }),
+            Ok(false) => {
+                let why = format!(
+                    "it does not match its checksum; if you have edited it, remove {}.*{CHECKSUM_SUFFIX}",
+                    path.display()
+                );
+                Err(MetaError::Unreadable { path, why })
+            }
+            Err(source) => Err(MetaError::Io { path, source }),
+        }
     }
 
     /// Replaces the file in a log directory, durably.
     pub fn write(&self, files: &dyn Files, log_dir: &Path) -> io::Result<()> {
-        checkpoint::write_atomically(files, &log_dir.join(META_PROPERTIES_FILE), self.encode().as_bytes())
+        write_checked(files, log_dir, META_PROPERTIES_FILE, self.encode().as_bytes())
     }
 
     /// The file's text.
@@ -117,7 +138,63 @@ pub struct PartitionMetadata {
     pub topic_id: Uuid,
 }
 
+/// Whether a partition's directory is that of the expected topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum DirectoryTopic {
+    /// There is no directory.
+    Absent,
+    Own,
+    /// The file is damaged, but its checksum or what is left of the id shows the expected topic. `is_blank`: it has no contents, which
+    /// a power loss may cause.
+    OwnButDamaged {
+        is_blank: bool,
+    },
+    /// Another topic of the same name.
+    Other,
+    /// There is neither an id nor a checksum. `is_blank`: the id was written, but never reached the disk.
+    Unnamed {
+        is_blank: bool,
+    },
+    /// The file is damaged in this way, and has no checksum.
+    Unknown(String),
+}
+
 impl PartitionMetadata {
+    /// Determines whether `partition_dir` belongs to this topic. Taking a damaged id for that of an earlier topic would empty the replica.
+    pub(crate) fn judge(&self, files: &dyn Files, partition_dir: &Path) -> io::Result<DirectoryTopic> {
+        let found = match Self::read(files, partition_dir) {
+            Ok(Some(found)) if found == *self => return Ok(DirectoryTopic::Own),
+            Ok(None) if !files.exists(partition_dir)? => return Ok(DirectoryTopic::Absent),
+            Err(MetaError::Io { source, .. }) if !is_unreadable(&source) => return Err(source),
+            found => found,
+        };
+        let (file, own) = (CheckedFile::find(files, partition_dir, PARTITION_METADATA_FILE)?, self.encode());
+        if file.has_checksum() {
+            let damaged = DirectoryTopic::OwnButDamaged { is_blank: matches!(found, Ok(None)) };
+            return Ok(if file.matches(own.as_bytes()) { damaged } else { DirectoryTopic::Other });
+        }
+        // The caller has the error already if the file cannot be read.
+        let bytes = checkpoint::read_whole(files, file.path()).ok().flatten().unwrap_or_default();
+        let id_start = own.len() - self.topic_id.to_string().len();
+        let same = own.bytes().zip(bytes).skip(id_start).filter(|(own, found)| own == found).count();
+        Ok(match found {
+            _ if same >= SAME_ID_CHARACTERS_MIN => DirectoryTopic::OwnButDamaged { is_blank: false },
+            Ok(Some(_)) => DirectoryTopic::Other,
+            Ok(None) => DirectoryTopic::Unnamed { is_blank: files.exists(file.path())? },
+            Err(MetaError::Unreadable { why, .. }) => DirectoryTopic::Unknown(why),
+            Err(error) => DirectoryTopic::Unknown(error.to_string()),
+        })
+    }
+
+    /// Gives the file, which has this id, its checksum if it lacks that. Syncs nothing.
+    pub(crate) fn add_checksum(&self, files: &dyn Files, partition_dir: &Path) -> io::Result<()> {
+        let (path, text) = (partition_dir.join(PARTITION_METADATA_FILE), self.encode());
+        if CheckedFile::has_checksum_of(files, &path, text.as_bytes())? || !are_in_use(files, partition_dir) {
+            return Ok(());
+        }
+        CheckedFile::find(files, partition_dir, PARTITION_METADATA_FILE)?.set_checksum(files, text.as_bytes())
+    }
+
     /// Reads the file in a partition's directory. `None` if there is none, or if it is blank: then the power failed before it was on disk.
     pub fn read(files: &dyn Files, partition_dir: &Path) -> Result<Option<Self>, MetaError> {
         let decode = |text: &str| {
@@ -129,8 +206,7 @@ impl PartitionMetadata {
 
     /// Replaces the file in a partition's directory, durably.
     pub fn write(&self, files: &dyn Files, partition_dir: &Path) -> io::Result<()> {
-        let path = partition_dir.join(PARTITION_METADATA_FILE);
-        checkpoint::write_atomically(files, &path, self.encode().as_bytes())
+        write_checked(files, partition_dir, PARTITION_METADATA_FILE, self.encode().as_bytes())
     }
 
     /// Writes the file into a partition's directory that has none. It survives the end of the process; it survives a power loss
@@ -138,10 +214,13 @@ impl PartitionMetadata {
     pub fn begin(&self, files: &dyn Files, partition_dir: &Path) -> io::Result<()> {
         match Self::read(files, partition_dir) {
             Ok(Some(_)) => Ok(()),
-            Err(MetaError::Io { source, .. }) => Err(source),
-            Ok(None) | Err(MetaError::Unreadable { .. } | MetaError::Foreign { .. }) => {
-                let path = partition_dir.join(PARTITION_METADATA_FILE);
-                checkpoint::write_unsynced(files, &path, self.encode().as_bytes())
+            Err(MetaError::Io { source, .. }) if !is_unreadable(&source) => Err(source),
+            Ok(None) | Err(_) => {
+                let mut file = CheckedFile::find(files, partition_dir, PARTITION_METADATA_FILE)?;
+                let text = self.encode();
+                checkpoint::write_staged(files, file.path(), text.as_bytes())
+                    .and_then(|()| file.rename_staged(files, text.as_bytes()))
+                    .inspect_err(|_| checkpoint::discard_staged(files, file.path()))
             }
         }
     }

@@ -12,6 +12,7 @@
 //! A missing page reads as filler inside a batch, or as zeros where a batch should begin. A disk that returns zeros for lost data looks
 //! the same, so this rule applies only after the recovery point, to what was written in about the last minute.
 
+mod completeness;
 mod missing;
 mod opening;
 mod producers;
@@ -26,6 +27,7 @@ use ottla_protocol::ids::Offset;
 use ottla_protocol::records::BatchHeader;
 
 use crate::checkpoint::CheckpointError;
+use crate::checksums::CheckedFile;
 use crate::epochs::{LEADER_EPOCH_FILE, LeaderEpochs};
 use crate::files::{Entry, remove_if_there};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
@@ -33,7 +35,7 @@ use crate::journal::BufferedSegment;
 use crate::log::producer_history::{each_header, list, snapshot_offsets};
 use crate::log::{
     CLEANED_SUFFIX, DamagedRange, GAPS_FILE, Log, LogError, OnDamage, OpenFrom, RecoveryReport,
-    SIDE_EXTENSIONS, SWAP_SUFFIX, UNSYNCED_MARK, read_gaps_below,
+    SIDE_EXTENSIONS, SWAP_SUFFIX, UNSYNCED_MARK, read_gaps_below, write_gaps_below,
 };
 use crate::mending::cut_mended;
 use crate::meta::PartitionMetadata;
@@ -49,7 +51,7 @@ impl OnDamage {
     /// Handles damage that was found: returns it as an error, or adds it to the report for the caller to cut.
     fn handle(self, damage: DamagedRange, report: &mut RecoveryReport) -> Result<(), LogError> {
         match self {
-            Self::Refuse => Err(LogError::Damaged(Box::new(damage))),
+            Self::Refuse | Self::Tolerate => Err(LogError::Damaged(Box::new(damage))),
             Self::Cut => {
                 report.damage.get_or_insert(damage);
                 Ok(())
@@ -86,7 +88,7 @@ fn recover(
     };
     from.clean &= !recover_moved(&log, &entries, on_damage, &mut report)?;
     log.gaps_below = read_gaps(&log, &entries)?;
-    let epochs = read_epochs(&log, &entries)?;
+    let epochs = read_epochs(&mut log, &entries, &mut report)?;
     log.epochs.load(epochs.clone());
     add_segments(&mut log, &entries);
     let is_buffered = buffered.is_some();
@@ -94,6 +96,7 @@ fn recover(
         log.adopt_buffer(last).map_err(|error| LogError::io("cannot read a segment", error))?;
     }
     let marked = marked_segments(&entries);
+    completeness::check(&mut log, &entries, &marked, from, on_damage, &mut report)?;
     log.deleted.adopt(&log.dir, &entries);
     remove_leftovers(&log, &entries)?;
     let (mut points, mut shortcut) = (FoundPoints::read(&log, &entries, now_ms), Shortcut::None);
@@ -102,6 +105,7 @@ fn recover(
         // Leftovers of a log that was emptied say nothing about its next records.
         log.epochs.load(LeaderEpochs::default());
         log.cleaned_to = log.start_offset();
+        rebuild_gaps(&mut log, &mut report);
         points.hand_over(&mut log, &shortcut, &report)?;
         remove_snapshots_above(&log, &snapshot_offsets(&entries), Offset(-1))?;
         return Ok((log, report));
@@ -130,6 +134,8 @@ fn recover(
         log.truncate_to(log.end_offset().plus(-1), now_ms)?;
     }
     log.durability.reset(log.start_offset(), log.end_offset());
+    rebuild_gaps(&mut log, &mut report);
+    log.write_segment_list();
     log.assert_invariants();
     Ok((log, report))
 }
@@ -158,7 +164,7 @@ fn complete_or_cut(
     now_ms: i64,
     report: &mut RecoveryReport,
 ) -> Result<(), LogError> {
-    let was_mended = side.entries.iter().any(|entry| entry.name == MENDED_FILE);
+    let was_mended = side.entries.iter().any(|entry| entry.name.starts_with(MENDED_FILE));
     let mut scanned_from = Offset(i64::MAX);
     loop {
         let mut completed = complete(log, from, &mut side, now_ms, report);
@@ -223,23 +229,49 @@ fn complete(
 
 /// The offset below which there may be gaps: 0 for most logs, which have no file for it.
 fn read_gaps(log: &Log, entries: &[Entry]) -> Result<Offset, LogError> {
-    if !entries.iter().any(|entry| entry.name == GAPS_FILE) {
+    if !entries.iter().any(|entry| entry.name.starts_with(GAPS_FILE)) {
         return Ok(log.gaps_below);
     }
     let read = read_gaps_below(log.files(), &log.dir);
     read.map_err(|error| LogError::io(format!("cannot read {GAPS_FILE}"), error))
 }
 
+/// Replaces a damaged file of gaps, which would allow them everywhere, by one that allows those that the log has now.
+fn rebuild_gaps(log: &mut Log, report: &mut RecoveryReport) {
+    if log.gaps_below == Offset(i64::MAX) {
+        report
+            .warnings
+            .push(format!("{} is damaged; it is written again", log.dir.join(GAPS_FILE).display()));
+        // If that fails, the next opening tries again.
+        if write_gaps_below(log.files(), &log.dir, log.end_offset()).is_ok() {
+            log.gaps_below = log.end_offset();
+        }
+    }
+}
+
 /// Reads the epoch file. A damaged one counts as absent, since the batches hold the epochs, too.
-fn read_epochs(log: &Log, entries: &[Entry]) -> Result<LeaderEpochs, LogError> {
-    if !entries.iter().any(|entry| entry.name == LEADER_EPOCH_FILE) {
+fn read_epochs(
+    log: &mut Log,
+    entries: &[Entry],
+    report: &mut RecoveryReport,
+) -> Result<LeaderEpochs, LogError> {
+    if !entries.iter().any(|entry| entry.name.starts_with(LEADER_EPOCH_FILE)) {
         return Ok(LeaderEpochs::default());
     }
-    match LeaderEpochs::read(log.files(), &log.dir) {
-        Ok(epochs) => Ok(epochs),
-        Err(CheckpointError::Damaged { .. }) => Ok(LeaderEpochs::default()),
-        Err(CheckpointError::Io { path, source }) => {
-            Err(LogError::io(format!("cannot read {}", path.display()), source))
+    let failed =
+        |error| LogError::io(format!("cannot check the leader epochs in {}", log.dir.display()), error);
+    let mut file = CheckedFile::among(entries, &log.dir, LEADER_EPOCH_FILE);
+    match LeaderEpochs::read_file(log.files(), &file) {
+        Ok(epochs) if file.has_checksum() || epochs.entries().is_empty() => Ok(epochs),
+        Ok(epochs) => {
+            file.set_checksum(log.files(), epochs.encode().as_bytes()).map(|()| epochs).map_err(failed)
+        }
+        Err(CheckpointError::Io { source, .. }) => Err(failed(source)),
+        Err(error @ CheckpointError::Damaged { .. }) => {
+            report.warnings.push(format!("{error}; the leader epochs are read from the segments"));
+            file.remove(log.files()).map_err(failed)?;
+            log.is_changed = true;
+            Ok(LeaderEpochs::default())
         }
     }
 }
@@ -277,10 +309,16 @@ fn add_segments(log: &mut Log, entries: &[Entry]) {
             base_offset_of(&entry.name, "index").or_else(|| base_offset_of(&entry.name, "timeindex"))
         })
         .collect();
+    let indexed: BTreeSet<Offset> =
+        entries.iter().filter_map(|it| base_offset_of(&it.name, "index")).collect();
     for ((&base_offset, &size_bytes), next) in sizes.iter().zip(nexts) {
         // Most segments are small and have no index entries: no index file has to be opened for them.
         let is_new = !filled.contains(&base_offset);
         let segment = Segment::new(&log.descriptors, &log.dir, base_offset, is_new);
+        if !indexed.contains(&base_offset) {
+            // Reading it would create an empty file, which the next opening would not rebuild.
+            segment.indexes.offsets.clear();
+        }
         log.segments.push(segment.existing(size_bytes, next.unwrap_or(base_offset)));
     }
 }
@@ -500,6 +538,7 @@ fn end_at(
         |error: SegmentError| LogError::io("cannot truncate an incomplete log", io::Error::other(error));
     // Later segments hold nothing whole, or nothing that was durable. They are removed from the end, so that a crash leaves no gap.
     while log.segments.len() > index + 1 {
+        log.remove_segment_list().map_err(completeness::list_error)?;
         let Some(segment) = log.segments.pop_last() else { break };
         report.cut_bytes += segment.size_bytes;
         for extension in std::iter::once("log").chain(SIDE_EXTENSIONS) {

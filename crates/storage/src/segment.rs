@@ -288,12 +288,17 @@ impl Segment {
                 return Ok(false);
             }
             let Some(entry) = self.indexes.times.last()? else { return Ok(true) };
-            let offset = self.base_offset.plus(i64::from(entry.relative_offset));
-            let Some(batch) = self.locate(offset)? else { return Ok(false) };
-            let found = self.find_from(batch.position, |_| true)?;
-            Ok(found.is_some_and(|(_, header)| header.max_timestamp == entry.timestamp))
+            Ok(self.timed_position(&entry)?.is_some())
         };
         check().unwrap_or(false)
+    }
+
+    /// The position of the batch that `entry` points to; `None` if that batch does not match it.
+    fn timed_position(&self, entry: &TimeEntry) -> Result<Option<u64>, SegmentError> {
+        let offset = self.base_offset.plus(i64::from(entry.relative_offset));
+        let Some(batch) = self.locate(offset)? else { return Ok(None) };
+        let found = self.find_from(batch.position, |_| true)?;
+        Ok(found.filter(|(_, header)| header.max_timestamp == entry.timestamp).map(|(position, _)| position))
     }
 
     /// Rebuilds the indexes from the batch headers.
@@ -415,14 +420,9 @@ impl Segment {
         self.walk_to(0, target)
     }
 
-    /// The entries of the last batch that ends before `target` and of the next one; none if the index file is cut short.
+    /// The entries of the last batch that ends before `target` and of the next one.
     fn entries_around(&self, target: Offset) -> io::Result<Neighbours<OffsetEntry>> {
-        match self.indexes.offsets.neighbours(|entry| self.last_of(entry) < target) {
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                Ok(Neighbours { before: None, after: None })
-            }
-            near => near,
-        }
+        self.indexes.offsets.neighbours(|entry| self.last_of(entry) < target)
     }
 
     fn last_of(&self, entry: &OffsetEntry) -> Offset {
@@ -524,7 +524,11 @@ impl Segment {
                     .is_some_and(|(_, h)| h.max_timestamp == entry.timestamp)
             {
                 max_timestamp = MaxTimestamp { timestamp: entry.timestamp, offset };
-                position = batch.position.max(self.indexed_position()?);
+                let indexed = batch.position.max(self.indexed_position()?);
+                // A later timestamp there shows that the time index is cut short or outdated.
+                let found = self.find_from(indexed, |_| true)?;
+                let is_complete = found.is_none_or(|(_, header)| timestamp_of(&header) <= entry.timestamp);
+                position = if is_complete { indexed } else { batch.position };
             }
         }
         let file = self.log.get()?;
@@ -547,10 +551,10 @@ impl Segment {
         start: Offset,
     ) -> Result<[Option<u64>; 2], SegmentError> {
         let near = self.indexes.times.neighbours(|entry| entry.timestamp < timestamp)?;
-        let relative = near.before.map_or(0, |entry| entry.relative_offset);
-        let near = self.locate(self.base_offset.plus(i64::from(relative)).max(start))?;
-        let first = self.locate(start.max(self.base_offset))?;
-        Ok([near, first].map(|batch| batch.map(|batch| batch.position)))
+        // A damaged entry would have the search skip records.
+        let near = near.before.map(|entry| self.timed_position(&entry)).transpose()?.flatten();
+        let first = self.locate(start.max(self.base_offset))?.map(|batch| batch.position);
+        Ok([first.map(|first| first.max(near.unwrap_or(0))), first])
     }
 
     /// Reads what appending needs: where the log ends, the first timestamp and the highest.
@@ -565,15 +569,21 @@ impl Segment {
         let file = self.log.get()?;
         let first = HeaderReader::new(&*file, 0, size_bytes).next_header()?;
         self.first_timestamp = first.map(|header| header.max_timestamp);
-        let from = self.indexed_position()?;
-        let mut headers = HeaderReader::new(&*file, from, size_bytes);
+        let (next_offset, from) = self.read_end()?;
+        self.next_offset = next_offset;
+        self.bytes_since_index = size_bytes - from;
+        Ok(())
+    }
+
+    /// Reads the offset after the last batch. Also returns the position of the last indexed batch, from which it has read.
+    pub(crate) fn read_end(&self) -> Result<(Offset, u64), SegmentError> {
+        let (file, from) = (self.log.get()?, self.indexed_position()?);
+        let mut headers = HeaderReader::new(&*file, from, self.size_bytes);
         let mut next_offset = self.base_offset;
         while let Some(header) = headers.next_header()? {
             next_offset = header.next_offset();
         }
-        self.next_offset = next_offset;
-        self.bytes_since_index = size_bytes - from;
-        Ok(())
+        Ok((next_offset, from))
     }
 
     /// Cuts the segment before the batch at `position`, durably, and its indexes accordingly.

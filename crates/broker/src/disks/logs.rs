@@ -169,6 +169,15 @@ impl Logs {
         self.directories.iter().map(|place| place.directory.journal())
     }
 
+    /// Has small files get checksums; see [`LogDirectory::use_checksums`]. After a failure, the next call tries again.
+    pub(crate) fn use_checksums(&self) {
+        for directory in self.online() {
+            if let Err(error) = directory.use_checksums() {
+                self.on_error(directory, &format!("cannot write checksums: {error}"), &error);
+            }
+        }
+    }
+
     /// Names of partitions that have a directory.
     #[must_use]
     pub(crate) fn known(&self) -> Vec<TopicPartition> {

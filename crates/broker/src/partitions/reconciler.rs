@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use ottla_cluster::features::{JOURNAL_LEVEL, OTTLA_FEATURE, WRITE_BEHIND_LEVEL};
+use ottla_cluster::features::{DISK_CHECKS_LEVEL, JOURNAL_LEVEL, OTTLA_FEATURE, WRITE_BEHIND_LEVEL};
 use ottla_cluster::image::{MetadataDelta, MetadataImage, TopicImage};
 use ottla_cluster::machine::DeletedTopics;
 use ottla_coordinator::recover_quorum::is_recovered_between;
@@ -76,6 +76,9 @@ impl Reconciler {
             let writes_behind = image.feature(OTTLA_FEATURE) >= WRITE_BEHIND_LEVEL;
             let format = if writes_behind { JournalFormat::Recycled } else { JournalFormat::Growing };
             self.observer.syncs.enable_journals(format, self.config.budget(WRITE_BUFFERS_BYTES_MAX));
+        }
+        if image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL {
+            self.observer.logs.use_checksums();
         }
         if !delta.topics_removed.is_empty() {
             let deleted = delta.topics_removed.values().map(|topic| (Str::from(&*topic.name), topic.id));

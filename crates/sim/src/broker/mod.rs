@@ -24,7 +24,7 @@ mod transactions;
 mod verifying;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_cluster::groups::GroupShard;
@@ -40,8 +40,9 @@ use ottla_partition::replicate::Now;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 use ottla_protocol::records::BatchHeader;
+use ottla_storage::checkpoint::RECOVERY_POINT_FILE;
 use ottla_storage::compaction::KeyHash;
-use ottla_storage::directory::{DirectoryError, Identity, LogDirectory};
+use ottla_storage::directory::{CLEAN_SHUTDOWN_FILE, DirectoryError, Identity, LogDirectory};
 use ottla_storage::files::faulty::Survival;
 
 use crate::disk::Disk;
@@ -265,15 +266,33 @@ impl Broker {
         (0u8..).zip(DIRECTORIES).take(self.config.directories).map(open).collect()
     }
 
+    /// Spoils a small file, if that is due.
+    fn spoil_file(&mut self, env: &mut Env) {
+        if !std::mem::take(&mut self.disk.is_spoiling) || self.disk.files.has_device_fault() {
+            return;
+        }
+        // Others may have lost their memory because this broker had shut down cleanly. Then losing the proof of that is a second fault.
+        let is_relied_on = self.closed >= 0 && self.config.durability == Durability::Replicated;
+        let is_proof =
+            |path: &Path| path.ends_with(CLEAN_SHUTDOWN_FILE) || path.ends_with(RECOVERY_POINT_FILE);
+        if let Some((path, how)) = self.disk.spoil(&mut env.random, |path| !(is_relied_on && is_proof(path)))
+        {
+            env.trace.count(how);
+            env.trace.tell(|| format!("fault: {how} of broker {}: {}", self.id, path.display()));
+        }
+    }
+
     fn start(&mut self, env: &mut Env) {
         if self.process.is_some() {
             return;
         }
+        self.spoil_file(env);
         let opened = self.open_directories();
         let directories = match opened {
             Ok(directories) => directories,
             Err(error) => {
-                assert!(self.disk.files.has_device_fault(), "broker {}: {error}", self.id);
+                let is_spoiled = self.disk.restore_spoiled(&error.to_string());
+                assert!(is_spoiled || self.disk.files.has_device_fault(), "broker {}: {error}", self.id);
                 env.trace.tell(|| format!("broker {} cannot start: {error}", self.id));
                 return self.start_after(env, 500_000);
             }

@@ -11,9 +11,8 @@ use ottla_partition::partition::{OpenLog, OpenedLog, SyncUrgency};
 use ottla_partition::{Partition, PartitionKey};
 use ottla_protocol::ids::Offset;
 use ottla_storage::descriptors::Descriptors;
-use ottla_storage::directory::LogDirectory;
-use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, RecoveryReport};
-use ottla_storage::meta::PartitionMetadata;
+use ottla_storage::directory::{LogDirectory, LogRequest};
+use ottla_storage::log::{LogConfig, LogError, OnDamage, RecoveryReport};
 use ottla_storage::names::TopicPartition;
 
 use crate::message::Tp;
@@ -26,6 +25,7 @@ const DESCRIPTORS: usize = 64;
 pub(super) enum PartitionEvent {
     Flush(Tp, SyncUrgency),
     Opened(Tp, RecoveryReport),
+    Warned(Tp, String),
     Failed(Tp, Fault, String),
     Damaged(Tp, String),
     Mended(Tp, Offset),
@@ -109,8 +109,9 @@ fn tp(key: &PartitionKey) -> Tp {
 }
 
 impl OpenLog for Owner {
-    fn write_topic_id(&self, _: &PartitionKey) -> Result<(), LogError> {
-        Ok(())
+    fn write_topic_id(&self, key: &PartitionKey) -> Result<(), LogError> {
+        let name = TopicPartition::new(&key.topic, key.index);
+        self.directory_of(&name).write_topic_id(&name, key.topic_id)
     }
 
     fn open_log(
@@ -122,28 +123,21 @@ impl OpenLog for Owner {
     ) -> Result<OpenedLog, LogError> {
         let name = TopicPartition::new(&key.topic, key.index);
         let directory = self.directory_of(&name);
-        if let Some(why) = directory.fenced() {
-            return Err(LogError::Failed(format!("the log directory is offline: {why}")));
-        }
         let on_damage = if self.gives_up_damage { OnDamage::Cut } else { on_damage };
-        let open = || {
-            if let Some(opened) =
-                directory.open_if_buffered(&self.descriptors, (&name, key.topic_id), config, now_ms)?
-            {
-                return Ok(opened);
-            }
-            directory
-                .prepare_open(&name)
-                .map_err(|error| LogError::io("cannot write the checkpoints", error))?;
-            let (dir, from) = (directory.partition_dir(&name), directory.open_from(&name));
-            Log::open_with(&self.descriptors, dir, config.clone(), from, on_damage, now_ms)
+        let warn = |warning: &str| self.push(PartitionEvent::Warned(tp(key), warning.to_owned()));
+        let request = LogRequest {
+            partition: &name,
+            topic_id: key.topic_id,
+            config,
+            on_damage,
+            is_synced: false,
+            warn: &warn,
         };
-        let opened = open();
+        let opened = directory.open_log(&self.descriptors, request, now_ms);
         if opened.as_ref().is_err_and(LogError::is_no_space) {
             self.no_room(directory, 0);
         }
-        let (mut log, report) = opened?;
-        log.set_metadata(PartitionMetadata { topic_id: key.topic_id });
+        let (log, report) = opened?;
         Ok(OpenedLog {
             log,
             report,

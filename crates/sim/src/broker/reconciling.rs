@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ottla_cluster::config::ConfigMap;
+use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{MetadataDelta, TopicImage};
 use ottla_drivers::reconcile::{BrokerView, Host, ReconciledTopic, Replicas, ReplicationRates, reconcile};
 use ottla_partition::{Partition, PartitionError, PartitionKey, TopicSettings};
@@ -26,6 +27,10 @@ struct Applying<'a> {
 impl Process {
     pub(super) fn reconcile(&mut self, env: &mut Env, history: &mut History, delta: &MetadataDelta) {
         let image = self.image.clone();
+        if image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL {
+            // The next change of the metadata tries again, and the next write reports a broken disk.
+            self.owner.directories.iter().for_each(|directory| drop(directory.use_checksums()));
+        }
         let view = BrokerView { me: self.id, fixed: &ConfigMap::new(), image: &image };
         reconcile(&mut Applying { process: self, env, history }, view, delta);
         self.follow_all(env);

@@ -40,6 +40,9 @@ impl Process {
                         env.trace.count("damage cut");
                     }
                 }
+                PartitionEvent::Warned(tp, warning) => {
+                    env.trace.tell(|| format!("broker {} warns of {}: {warning}", self.id, tp.1));
+                }
                 PartitionEvent::Failed(tp, fault, reason) => {
                     env.trace.tell(|| format!("broker {} lost {}: {fault:?} {reason}", self.id, tp.1));
                     if let (Fault::Write, Some(partition)) = (fault, self.partitions.get(&tp)) {

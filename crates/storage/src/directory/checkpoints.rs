@@ -12,7 +12,8 @@ use crate::checkpoint::{
     CLEANER_OFFSET_FILE, CheckpointError, HIGH_WATERMARK_FILE, LOG_START_OFFSET_FILE, OffsetCheckpoint,
     RECOVERY_POINT_FILE,
 };
-use crate::files::{Files, is_passing, remove_if_there};
+use crate::checksums::CheckedFile;
+use crate::files::{Entry, Files, is_passing};
 use crate::names::TopicPartition;
 
 #[derive(Debug, Default)]
@@ -38,35 +39,41 @@ impl Checkpoints {
     /// then every log is read whole, which only costs time.
     pub(super) fn load(
         files: &dyn Files,
-        dir: &Path,
+        (dir, entries): (&Path, &[Entry]),
         found: &mut DirContents,
     ) -> Result<(Self, bool), DirectoryError> {
-        let start_offsets = OffsetCheckpoint::read(files, &dir.join(LOG_START_OFFSET_FILE))
-            .map_err(DirectoryError::LogStartOffsets)?;
-        let mut read = |name, loss| read_or_do_without(files, &dir.join(name), loss, found);
-        let (points, are_good) = read(RECOVERY_POINT_FILE, "every log is checked from its start")?;
+        let file = |name| CheckedFile::among(entries, dir, name);
+        let start_offsets =
+            Checkpoint::read(files, file(LOG_START_OFFSET_FILE)).map_err(|error| match error {
+                CheckpointError::Io { path, source } => failed("read", &path, source),
+                damaged @ CheckpointError::Damaged { .. } => DirectoryError::LogStartOffsets(damaged),
+            })?;
+        let mut read = |name, loss| read_or_do_without(files, file(name), loss, found);
+        let points = read(RECOVERY_POINT_FILE, "every log is checked from its start")?;
+        let are_good = !points.is_dirty;
         let cleaned_to = read(CLEANER_OFFSET_FILE, "compacted logs are cleaned from their start")?;
         let high_watermarks =
             read(HIGH_WATERMARK_FILE, "new leaders learn the high watermark from their followers")?;
         let has_directory = |partition: &TopicPartition| found.partitions.binary_search(partition).is_ok();
         let is_lost =
-            |partition: &&TopicPartition| !has_directory(partition) && had_directory(&points, partition);
-        let lost: Vec<_> = points.offsets.keys().filter(is_lost).cloned().collect();
+            |partition: &&TopicPartition| !has_directory(partition) && had_directory(&points.now, partition);
+        let lost: Vec<_> = points.now.offsets.keys().filter(is_lost).cloned().collect();
         let mut outdated = BTreeSet::new();
-        let mut load = |(mut now, is_good): (OffsetCheckpoint, bool)| {
-            let before = now.offsets.len();
-            now.offsets.retain(|name, offset| {
+        let mut load = |mut checkpoint: Checkpoint| {
+            let before = checkpoint.now.offsets.len();
+            checkpoint.now.offsets.retain(|name, offset| {
                 let is_kept = has_directory(name) || lost.binary_search(name).is_ok();
                 if !is_kept && *offset > Offset(0) {
                     outdated.insert(name.clone());
                 }
                 is_kept
             });
-            Checkpoint { is_dirty: now.offsets.len() != before || !is_good, now }
+            checkpoint.is_dirty |= checkpoint.now.offsets.len() != before;
+            checkpoint
         };
         let checkpoints = Self {
-            recovery_points: load((points, are_good)),
-            log_start_offsets: load((start_offsets, true)),
+            recovery_points: load(points),
+            log_start_offsets: load(start_offsets),
             cleaned_to: load(cleaned_to),
             high_watermarks: load(high_watermarks),
             outdated,
@@ -100,29 +107,59 @@ impl Checkpoints {
     }
 
     /// Writes the checkpoints that changed, durably.
-    pub(super) fn write(&mut self, files: &dyn Files, dir: &Path) -> io::Result<()> {
-        self.cleaned_to.write(files, &dir.join(CLEANER_OFFSET_FILE))?;
-        self.log_start_offsets.write(files, &dir.join(LOG_START_OFFSET_FILE))?;
-        self.recovery_points.write(files, &dir.join(RECOVERY_POINT_FILE))?;
-        self.high_watermarks.write(files, &dir.join(HIGH_WATERMARK_FILE))?;
+    pub(super) fn write(&mut self, files: &dyn Files) -> io::Result<()> {
+        self.all().into_iter().try_for_each(|checkpoint| checkpoint.write(files))?;
         self.outdated.clear();
         Ok(())
     }
 
+    /// Gives the files their checksums. Those that have changed get them when they are written.
+    pub(super) fn add_checksums(&mut self, files: &dyn Files) -> io::Result<()> {
+        for Checkpoint { now, file, .. } in self.all().into_iter().filter(|it| !it.file.has_checksum()) {
+            let text = now.encode().into_bytes();
+            if file.read(files).is_ok_and(|contents| contents.as_ref() == Some(&text)) {
+                file.set_checksum(files, &text)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// In the order in which they are written.
+    fn all(&mut self) -> [&mut Checkpoint; 4] {
+        [
+            &mut self.cleaned_to,
+            &mut self.log_start_offsets,
+            &mut self.recovery_points,
+            &mut self.high_watermarks,
+        ]
+    }
+
     /// For when [`Checkpoints::write`] lacks room or descriptors: makes sure that the next start finds no offsets of these partitions,
     /// which are being removed. Otherwise they would count as lost, and with them the next partitions of their names.
-    pub(super) fn cancel(&self, files: &dyn Files, dir: &Path, removed: &[TopicPartition]) -> io::Result<()> {
+    pub(super) fn cancel(
+        &mut self,
+        files: &dyn Files,
+        dir: &Path,
+        removed: &[TopicPartition],
+    ) -> io::Result<()> {
         let removed: BTreeSet<_> = removed.iter().filter(|name| self.outdated.contains(name)).collect();
         if removed.is_empty() {
             return Ok(());
         }
-        let zero = |name| OffsetCheckpoint::zero_in_place(files, &dir.join(name), &removed);
-        let all = [RECOVERY_POINT_FILE, LOG_START_OFFSET_FILE, CLEANER_OFFSET_FILE, HIGH_WATERMARK_FILE];
-        match all.into_iter().try_for_each(zero) {
+        let zero = |Checkpoint { file, .. }: &mut Checkpoint| {
+            // Unlike a rename, a write may reach the disk before an earlier change of names. The next write restores the checksum.
+            file.remove_checksums(files)?;
+            files.sync_dir(dir)?;
+            OffsetCheckpoint::zero_in_place(files, file.path(), &removed)
+        };
+        let Self { recovery_points, log_start_offsets, cleaned_to, high_watermarks, .. } = self;
+        let all = [recovery_points, log_start_offsets, cleaned_to, high_watermarks];
+        let zeroed = all.into_iter().filter(|checkpoint| checkpoint.is_dirty).try_for_each(zero);
+        match zeroed {
             // Btrfs and ZFS need room even for that. Without recovery points, a start drops the other offsets of partitions that have no
             // directory; after a crash it reads every log whole.
             Err(error) if is_passing(&error) && self.recovery_points.is_dirty => {
-                remove_if_there(files, &dir.join(RECOVERY_POINT_FILE)).and_then(|_| files.sync_dir(dir))
+                self.recovery_points.file.remove(files).and_then(|()| files.sync_dir(dir))
             }
             zeroed => zeroed,
         }
@@ -167,9 +204,16 @@ pub(super) struct Checkpoint {
     pub(super) now: OffsetCheckpoint,
     /// The file may differ from `now`.
     is_dirty: bool,
+    file: CheckedFile,
 }
 
 impl Checkpoint {
+    fn read(files: &dyn Files, file: CheckedFile) -> Result<Self, CheckpointError> {
+        let decoded = file.read(files)?.map(|contents| OffsetCheckpoint::decode(&contents)).transpose();
+        let now = decoded.map_err(|why| CheckpointError::Damaged { path: file.path().to_owned(), why })?;
+        Ok(Self { now: now.unwrap_or_default(), is_dirty: false, file })
+    }
+
     /// Lowers an offset that is above `offset`. True if that changed it.
     fn lower(&mut self, partition: &TopicPartition, offset: Offset) -> bool {
         let is_above = self.now.get(partition).is_some_and(|written| written > offset);
@@ -189,28 +233,28 @@ impl Checkpoint {
         before != offset
     }
 
-    fn write(&mut self, files: &dyn Files, path: &Path) -> io::Result<()> {
+    fn write(&mut self, files: &dyn Files) -> io::Result<()> {
         if self.is_dirty {
-            self.now.write(files, path)?;
+            self.file.write(files, self.now.encode().as_bytes())?;
             self.is_dirty = false;
         }
         Ok(())
     }
 }
 
-/// Reads a checkpoint; a damaged one counts as absent. `loss` tells an operator what that costs. False if it was damaged.
+/// Reads a checkpoint; a damaged one counts as absent. `loss` tells an operator what that costs. It is dirty if it was damaged.
 fn read_or_do_without(
     files: &dyn Files,
-    path: &Path,
+    file: CheckedFile,
     loss: &str,
     found: &mut DirContents,
-) -> Result<(OffsetCheckpoint, bool), DirectoryError> {
-    match OffsetCheckpoint::read(files, path) {
-        Ok(offsets) => Ok((offsets, true)),
+) -> Result<Checkpoint, DirectoryError> {
+    match Checkpoint::read(files, file.clone()) {
+        Ok(checkpoint) => Ok(checkpoint),
         Err(CheckpointError::Io { path, source }) => Err(failed("read", &path, source)),
         Err(error @ CheckpointError::Damaged { .. }) => {
             found.warnings.push(format!("{error}; {loss}"));
-            Ok((OffsetCheckpoint::default(), false))
+            Ok(Checkpoint { now: OffsetCheckpoint::default(), is_dirty: true, file })
         }
     }
 }

@@ -8,7 +8,7 @@ use ottla_protocol::ids::{Offset, Uuid};
 
 use super::{Checkpoints, LogDirectory, lock};
 use crate::files::{is_no_space, is_passing};
-use crate::meta::{MetaError, PartitionMetadata};
+use crate::meta::{DirectoryTopic, PartitionMetadata};
 use crate::names::{DirKind, TopicPartition, dir_kind};
 
 /// What becomes of a partition's directory.
@@ -43,10 +43,10 @@ impl LogDirectory {
             if *partition.topic != *topic {
                 continue;
             }
-            match PartitionMetadata::read(&*self.files, &self.partition_dir(&partition)) {
-                Ok(Some(found)) if found.topic_id != topic_id => others.push(partition),
-                Err(MetaError::Io { source, .. }) => return Err(source),
-                Ok(_) | Err(MetaError::Unreadable { .. } | MetaError::Foreign { .. }) => {}
+            let topic =
+                PartitionMetadata { topic_id }.judge(&*self.files, &self.partition_dir(&partition))?;
+            if topic == DirectoryTopic::Other {
+                others.push(partition);
             }
         }
         self.rename_all(&mut checkpoints, &others, Disposal::SetAside)
@@ -66,7 +66,7 @@ impl LogDirectory {
         };
         partitions.iter().for_each(|partition| checkpoints.forget(partition));
         // Before the renames: a recovery point without a directory means a loss.
-        let forgotten = match checkpoints.write(&*self.files, &self.path) {
+        let forgotten = match checkpoints.write(&*self.files) {
             Err(error) if is_passing(&error) => checkpoints.cancel(&*self.files, &self.path, partitions),
             written => written,
         };

@@ -3,7 +3,7 @@ mod full_disk;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
-use crate::checkpoint::*;
+use crate::checkpoint::{self, *};
 use crate::files::Open;
 use crate::files::faulty::{Fault, FaultyFiles, Operation, Survival};
 use crate::files::real::RealFiles;
@@ -284,8 +284,9 @@ fn damaged_recovery_points_cost_time_and_damaged_start_offsets_stop() {
     put(&files, LOG_START_OFFSET_FILE, "");
     assert_eq!(
         refusal(&files),
-        "/var/data/log-start-offset-checkpoint is damaged: empty; restore the file from a copy, or remove it: then records \
-         deleted by DeleteRecords may be readable again until retention removes their segment"
+        "/var/data/log-start-offset-checkpoint is damaged: empty; remove the file and log-start-offset-checkpoint.*.crc: then \
+         records deleted by DeleteRecords may be readable again until retention removes their segment. If you have edited or restored \
+         the file, remove only the latter"
     );
 }
 

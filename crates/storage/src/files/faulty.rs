@@ -89,6 +89,8 @@ struct State {
     base: Arc<Stored>,
     history: Vec<Change>,
     faults: Vec<Fault>,
+    /// The inode and position of each byte that cannot be read.
+    unreadable: BTreeSet<(usize, u64)>,
     device_faults: BTreeMap<PathBuf, DeviceFault>,
     locks: BTreeSet<PathBuf>,
     mounts: BTreeSet<PathBuf>,
@@ -208,6 +210,14 @@ impl FaultyFiles {
         let mut state = self.lock();
         let inode = state.inode(path)?;
         state.history.push(Change::Rot { inode, position, mask });
+        Ok(())
+    }
+
+    /// Lets every read of this byte of a file fail with EIO, as in a bad sector. Crash images do not have that.
+    pub fn make_unreadable(&self, path: &Path, position: u64) -> io::Result<()> {
+        let mut state = self.lock();
+        let inode = state.inode(path)?;
+        state.unreadable.insert((inode, position));
         Ok(())
     }
 
@@ -346,6 +356,10 @@ impl File for FaultyFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         let mut state = self.files.lock();
         state.check(Operation::Read, &self.path)?;
+        let wanted = (self.inode, position)..(self.inode, position + buf.len() as u64);
+        if state.unreadable.range(wanted).next().is_some() {
+            return Err(Errno::IO.into());
+        }
         state.reads += 1;
         Ok(state.inodes[self.inode].read(buf, position))
     }

@@ -12,7 +12,7 @@ use super::format::{self, FramePosition, JournalEntry, JournalFormat, Redo};
 use super::segments::Segments;
 use super::{JournalLimits, marker};
 use crate::files::{Entry, File, Files, Open, is_no_space, read_exact_at, read_into};
-use crate::meta::{MetaError, MetaProperties, PartitionMetadata};
+use crate::meta::{DirectoryTopic, MetaProperties, PartitionMetadata};
 use crate::names::{base_offset_of, segment_path};
 use crate::planted::{Bug, planted};
 
@@ -277,12 +277,15 @@ fn redo_segment(
     may_lack: bool,
 ) -> io::Result<Redone> {
     let (first, path) = (&entries[0], segment_path(log_dir, entries[0].base_offset, "log"));
-    let is_named = match PartitionMetadata::read(files, log_dir) {
-        Ok(Some(found)) if found.topic_id != first.topic_id => {
-            return Ok(Redone::Dropped("its directory belongs to another topic"));
+    let metadata = PartitionMetadata { topic_id: first.topic_id };
+    let is_named = match metadata.judge(files, log_dir)? {
+        DirectoryTopic::Other => return Ok(Redone::Dropped("its directory belongs to another topic")),
+        DirectoryTopic::OwnButDamaged { is_blank: true } if first.is_new && !may_lack => {
+            metadata.begin(files, log_dir).map(|()| true)?
         }
-        Err(MetaError::Io { source, .. }) => return Err(source),
-        found => matches!(found, Ok(Some(_))),
+        // Opening the log repairs the file.
+        DirectoryTopic::Own | DirectoryTopic::OwnButDamaged { .. } => true,
+        DirectoryTopic::Absent | DirectoryTopic::Unnamed { .. } | DirectoryTopic::Unknown(_) => false,
     };
     let runs: Vec<_> = entries.chunk_by(|a, b| a.end() == b.position).collect();
     if first.is_new && may_lack && runs.len() == 1 && !(is_named && files.exists(&path)?) {

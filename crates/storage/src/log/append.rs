@@ -448,7 +448,7 @@ impl Log {
         }
     }
 
-    pub(super) fn add_segment(&mut self, base_offset: Offset) -> Result<(), LogError> {
+    pub(crate) fn add_segment(&mut self, base_offset: Offset) -> Result<(), LogError> {
         let mut segment = Segment::new(&self.descriptors, &self.dir, base_offset, true);
         segment.aborts = Some(AbortIndex::empty_from(base_offset));
         if let Err(error) = segment.log.make() {
@@ -479,6 +479,11 @@ impl Log {
         }
         self.cut_filler()?;
         self.sync_cut()?;
+        if base_offset > self.end_offset().max(self.listed.unbroken_from) {
+            self.remove_segment_list()
+                .map_err(|error| self.creation_error("cannot create a segment in", error))?;
+            self.listed.unbroken_from = base_offset;
+        }
         let is_synced = !self.durability.has_unsynced_data();
         let mark = if is_synced { None } else { Some(self.make_mark(base_offset)?) };
         if let Err(error) = self.add_segment(base_offset) {
@@ -494,6 +499,7 @@ impl Log {
         let indexes = closed.indexes.clone();
         self.durability.note_rolled(|data| Rolled::new(base_offset, data, indexes, mark, aborts, snapshot));
         self.epochs.make_due();
+        self.write_segment_list();
         self.assert_ends();
         Ok(())
     }
@@ -575,6 +581,7 @@ impl Log {
     pub fn close(&mut self) -> Result<(), LogError> {
         self.check_usable()?;
         self.cut_filler()?;
+        self.write_segment_list();
         if self.is_changed && !self.segments.is_empty() {
             self.seal_active(true)?;
             if let Err(error) = self.write_snapshot() {

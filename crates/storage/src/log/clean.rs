@@ -17,7 +17,7 @@ use super::shared_files::SharedFiles;
 use super::trim::newest_ms;
 use super::{Log, LogConfig, LogError};
 use crate::aborts::{AbortIndex, remove_index};
-use crate::checkpoint;
+use crate::checksums::{read_checked, write_checked};
 use crate::descriptors::Descriptors;
 use crate::files::{Files, is_no_space};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
@@ -337,6 +337,7 @@ impl Log {
         self.keep_abort_index(first);
         self.gaps_below = self.gaps_below.max(plan.end);
         self.is_changed = true;
+        self.write_segment_list();
         self.durability.note_names();
         self.assert_invariants();
         Ok(Swapped::Done)
@@ -378,7 +379,7 @@ impl Log {
     }
 
     /// Records durably that there may be gaps below `offset`, if that is not known; below `further` instead, if that is higher.
-    pub(super) fn allow_gaps(&mut self, offset: Offset, further: Offset) -> Result<(), LogError> {
+    pub(crate) fn allow_gaps(&mut self, offset: Offset, further: Offset) -> Result<(), LogError> {
         if offset <= self.gaps_below {
             return Ok(());
         }
@@ -399,14 +400,16 @@ impl Log {
 /// Records durably that there may be gaps below the offset: a line with the version, and one with the offset.
 pub(crate) fn write_gaps_below(files: &dyn Files, dir: &Path, below: Offset) -> io::Result<()> {
     let text = format!("{GAPS_VERSION}\n{below}\n");
-    checkpoint::write_atomically(files, &dir.join(GAPS_FILE), text.as_bytes())
+    write_checked(files, dir, GAPS_FILE, text.as_bytes())
 }
 
-/// Reads the offset below which there may be gaps. If it cannot be parsed, gaps are allowed everywhere, so that opening a log does
+/// Reads the offset below which there may be gaps. If the file is damaged, gaps are allowed everywhere, so that opening a log does
 /// not take them for data loss. An unknown version is an error.
 pub(crate) fn read_gaps_below(files: &dyn Files, dir: &Path) -> io::Result<Offset> {
-    let Some(bytes) = checkpoint::read_whole(files, &dir.join(GAPS_FILE))? else {
-        return Ok(Offset(0));
+    let bytes = match read_checked(files, dir, GAPS_FILE) {
+        Ok(Some(bytes)) => bytes,
+        Ok(None) => return Ok(Offset(0)),
+        Err(error) => return error.or_default(Offset(i64::MAX)),
     };
     let text = String::from_utf8_lossy(&bytes);
     let below = match text.trim().split_once('\n') {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::Offset;
 use thiserror::Error;
 
-use crate::files::{is_no_space, is_out_of_files};
+use crate::files::{is_no_space, is_out_of_files, is_unreadable};
 
 /// A log's settings. They mean the same as Kafka's topic settings of the same names; -1 means "none" where it does in Kafka.
 #[derive(Clone, Debug, PartialEq)]
@@ -160,6 +160,8 @@ pub struct RecoveryReport {
     pub producers_from_snapshot: bool,
     /// Damage that was cut off although it was more than a torn end, because the caller allowed it.
     pub damage: Option<DamagedRange>,
+    /// What an operator should know: files that were damaged and have been rebuilt, and losses that were tolerated.
+    pub warnings: Vec<String>,
 }
 
 /// What to do about damage that is not a torn end.
@@ -170,6 +172,8 @@ pub enum OnDamage {
     /// Everything from the first damage on is cut off, if it lies above the recovery point or in a segment that is checked. For a
     /// replica that can fetch it from a leader, or an operator who has decided to lose it.
     Cut,
+    /// Like `Refuse`, but missing segments cause only a warning if others are left. For the only replica of a partition.
+    Tolerate,
 }
 
 /// A part of a log that is damaged or missing.
@@ -250,6 +254,11 @@ impl LogError {
                 false
             }
         }
+    }
+
+    /// Whether a file has lost its data. Only the errors of reads, which begin with "cannot read", show that.
+    pub(crate) fn is_unreadable(&self) -> bool {
+        matches!(self, Self::Io { what, source } if what.starts_with("cannot read") && is_unreadable(source))
     }
 
     /// Whether there was no file descriptor left: nothing is wrong with the log, and a retry may soon succeed.

@@ -256,7 +256,7 @@ impl SegmentCopy {
 
 /// Whether the copy has a file of this name that does not come from the log.
 fn is_own(name: &str) -> bool {
-    [PARTITION_METADATA_FILE, COPY_MARK].contains(&name)
+    name == COPY_MARK || name.starts_with(PARTITION_METADATA_FILE)
 }
 
 /// Copies a file, if it exists, and returns its size. The contents are durable, the name is not.

@@ -22,6 +22,7 @@ pub(crate) mod producer_history;
 mod read;
 mod resume_files;
 mod rolled;
+mod segment_list;
 mod segments;
 mod shared_files;
 mod snapshots;
@@ -52,6 +53,7 @@ use deleted::DeletedFiles;
 use durability::Durability;
 use epoch_file::EpochFile;
 use journaled::Journaled;
+use segment_list::ListedSegments;
 use segments::Segments;
 use shared_files::SharedFiles;
 use snapshots::Snapshots;
@@ -77,6 +79,7 @@ pub use read::{
 pub(crate) use resume_files::ResumeFiles;
 pub use resume_files::{ResumeThreshold, ResumeWrite};
 pub(crate) use rolled::UNSYNCED_MARK;
+pub(crate) use segment_list::SegmentList;
 pub use staged::StagedFiles;
 pub use sync::SyncTicket;
 pub use tiered::{LocalSegment, Outcome, first_markers};
@@ -92,6 +95,7 @@ pub struct Log {
     /// Content of the directory's `partition.metadata`, if it is to have one.
     metadata: Option<PartitionMetadata>,
     pub(crate) segments: Segments,
+    pub(crate) listed: ListedSegments,
     pub(crate) durability: Durability,
     journaled: Journaled,
     /// Where compaction continues. Below, each key occurs at most once, not counting records that DeleteRecords has hidden.
@@ -126,6 +130,7 @@ impl Log {
             config,
             metadata: None,
             segments: Segments::empty_at(from.log_start_offset),
+            listed: ListedSegments::default(),
             durability: Durability::at(from.log_start_offset),
             journaled: Journaled::default(),
             cleaned_to: from.cleaned_to,

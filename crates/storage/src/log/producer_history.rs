@@ -7,7 +7,7 @@ use ottla_protocol::ids::Offset;
 use ottla_protocol::records::BatchHeader;
 
 use super::{Log, LogError};
-use crate::files::{Entry, Files, is_no_space};
+use crate::files::{Entry, Files, is_no_space, is_unreadable};
 use crate::planted::{Bug, planted};
 use crate::producers::{
     CompletedTransaction, EndMarker, ProducerStates, Replay, SnapshotError, snapshot_file_name,
@@ -140,6 +140,7 @@ pub(crate) fn newest_snapshot(
             Ok(Some(states)) => return Ok((states, Some(offset))),
             // An older snapshot, or the log itself, holds the same information.
             Ok(None) | Err(SnapshotError::Damaged { .. }) => {}
+            Err(SnapshotError::Io { source, .. }) if is_unreadable(&source) => {}
             Err(SnapshotError::Io { path, source }) => {
                 return Err(LogError::io(format!("cannot read {}", path.display()), source));
             }

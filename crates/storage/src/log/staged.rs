@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::{Log, LogError};
 use crate::checkpoint::{rename_staged, write_staged};
+use crate::checksums::CheckedFile;
 use crate::epochs::LEADER_EPOCH_FILE;
 use crate::files::{Files, is_passing};
 use crate::meta::PARTITION_METADATA_FILE;
@@ -17,19 +18,30 @@ const BARE_BYTES_MAX: u64 = 64 << 10;
 /// Files of closed logs that still have temporary names, so that a power loss leaves none of them torn.
 #[derive(Debug, Default)]
 #[must_use = "the logs are not clean before these are published"]
-pub struct StagedFiles(Vec<PathBuf>);
+pub struct StagedFiles {
+    snapshots: Vec<PathBuf>,
+    /// With their contents.
+    epochs: Vec<(CheckedFile, String)>,
+}
 
 impl StagedFiles {
     /// Adds those of another log in the same log directory.
     pub fn add(&mut self, other: Self) {
-        self.0.extend(other.0);
+        self.snapshots.extend(other.snapshots);
+        self.epochs.extend(other.epochs);
     }
 
     /// Brings everything in the log directory `dir` to disk, and these files under their names. Then the logs can be opened as clean.
     pub fn publish(self, files: &dyn Files, dir: &Path) -> io::Result<()> {
         files.sync_file_system(dir)?;
-        self.0.iter().try_for_each(|path| rename_staged(files, path))?;
-        if self.0.is_empty() { Ok(()) } else { files.sync_file_system(dir) }
+        if self.snapshots.is_empty() && self.epochs.is_empty() {
+            return Ok(());
+        }
+        self.snapshots.iter().try_for_each(|path| rename_staged(files, path))?;
+        for (mut file, text) in self.epochs {
+            file.rename_staged(files, text.as_bytes())?;
+        }
+        files.sync_file_system(dir)
     }
 }
 
@@ -46,20 +58,26 @@ impl Log {
         }
         self.check_usable()?;
         self.cut_filler()?;
+        self.write_segment_list();
         self.durability.unpin();
         if self.is_changed && !self.segments.is_empty() && !self.is_bare() {
             self.seal_active(false)?;
             if !self.snapshots.has_one_at(self.end_offset()) {
                 match self.stage(&snapshot_file_name(self.end_offset()), &self.producers.encode()) {
-                    Ok(path) => staged.0.push(path),
+                    Ok(path) => staged.snapshots.push(path),
                     // The batches hold the same information.
                     Err(error) if is_passing(&error) => {}
                     Err(error) => return Err(self.fence("cannot write a producer snapshot", &error)),
                 }
             }
             if self.epochs.is_changed() {
-                let written = self.stage(LEADER_EPOCH_FILE, self.epochs().encode().as_bytes());
-                staged.0.push(written.map_err(|error| LogError::io("cannot write leader epochs", error))?);
+                let text = self.epochs().encode();
+                let find = || CheckedFile::find(self.files(), &self.dir, LEADER_EPOCH_FILE);
+                let written = self.stage(LEADER_EPOCH_FILE, text.as_bytes());
+                let file = written.and_then(|_| self.descriptors.with_reclaim(find));
+                staged
+                    .epochs
+                    .push((file.map_err(|error| LogError::io("cannot write leader epochs", error))?, text));
             }
         }
         self.assert_invariants();
@@ -76,7 +94,7 @@ impl Log {
     /// Whether the log is one small segment without side files. One that exists has to be kept up to date, since a clean opening
     /// believes it.
     fn is_bare(&self) -> bool {
-        let is_needed = |name: &str| name == PARTITION_METADATA_FILE || name.ends_with(".log");
+        let is_needed = |name: &str| name.starts_with(PARTITION_METADATA_FILE) || name.ends_with(".log");
         self.segments.len() == 1
             && self.size_bytes() <= BARE_BYTES_MAX
             && self

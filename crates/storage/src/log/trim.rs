@@ -152,6 +152,7 @@ impl Log {
             removed.push(RemovedSegment { base_offset: segment.base_offset, size_bytes: segment.size_bytes });
         }
         self.set_start(self.start_offset().max(self.segments.first_base()));
+        self.write_segment_list();
         self.assert_invariants();
         Ok(removed)
     }
@@ -211,6 +212,7 @@ impl Log {
 
     /// Gives the files of the segment at `index` the names of deleted ones. The caller takes it out of the log.
     pub(super) fn rename_deleted(&mut self, index: usize, now_ms: i64) -> io::Result<()> {
+        self.remove_segment_list()?;
         let due_ms = now_ms.saturating_add(self.config.file_delete_delay_ms);
         self.deleted.add(&**self.descriptors.files(), &self.dir, &self.segments[index], due_ms)?;
         self.durability.note_names();
@@ -288,6 +290,7 @@ impl Log {
         self.producers = producers;
         self.snapshots.set_last(snapshot_at);
         self.unstable = unstable;
+        self.write_segment_list();
         assert!(self.end_offset() <= offset, "nothing stays at or above the cut");
         self.assert_invariants();
         Ok(())

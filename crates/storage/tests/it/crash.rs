@@ -31,7 +31,9 @@ const IMAGES_PER_MOMENT: [(Survival, u64); 5] = [
 
 fn open(image: &FaultyFiles, config: &LogConfig) -> Result<Log, LogError> {
     let descriptors = Descriptors::new(image.shared(), 4);
-    Log::open(&descriptors, dir(), config.clone(), from_checkpoints(image), now_ms()).map(|(log, _)| log)
+    let (log, report) = Log::open(&descriptors, dir(), config.clone(), from_checkpoints(image), now_ms())?;
+    assert_eq!(report.warnings, [""; 0], "no crash leaves a wrong checksum");
+    Ok(log)
 }
 
 /// The log after the power loss. Only where pages survive in any order may something stand behind a hole: that is refused where the hole

@@ -20,5 +20,6 @@ mod log;
 mod mending;
 mod resume;
 mod second_crash;
+mod spoiled;
 mod staged_close;
 mod transactions;

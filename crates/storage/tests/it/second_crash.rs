@@ -1,8 +1,6 @@
 //! A process is killed, the next one goes on with what it finds in the page cache, and then the power fails. What either had on disk is
 //! there, and what the first had cut off does not come back in front of what the second wrote.
 
-use std::path::Path;
-
 use ottla_protocol::ids::{Offset, ProducerId, Uuid};
 use ottla_storage::descriptors::Descriptors;
 use ottla_storage::files::Files;
@@ -12,7 +10,7 @@ use ottla_storage::meta::PartitionMetadata;
 use ottla_test_support::by_tier;
 
 use crate::committed;
-use crate::crash_run::{DATA, Run, batch, dir, is_part_of, now_ms, read_log, reopen};
+use crate::crash_run::{Run, batch, dir, is_part_of, now_ms, read_log, reopen};
 
 const STEPS: usize = 70;
 /// The process is killed behind every cut, and at one of so many other moments.
@@ -98,10 +96,7 @@ fn open(files: &FaultyFiles, recovery_point: Offset) -> Log {
 }
 
 fn new_files() -> FaultyFiles {
-    let files = FaultyFiles::new();
-    files.create_dir_all(Path::new(DATA)).unwrap();
-    files.sync_dir(Path::new("/")).unwrap();
-    files
+    crate::crash_run::new_files(true)
 }
 
 fn append(log: &mut Log, producer: Option<(i64, i32)>) {

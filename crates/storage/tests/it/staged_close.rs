@@ -20,14 +20,14 @@ fn config() -> LogConfig {
 
 fn open(files: &FaultyFiles, recovery_point: Offset, clean: bool) -> Log {
     let from = OpenFrom { recovery_point, clean, ..OpenFrom::default() };
-    Log::open(&Descriptors::new(files.shared(), 8), dir(), config(), from, now_ms()).unwrap().0
+    let (log, report) =
+        Log::open(&Descriptors::new(files.shared(), 8), dir(), config(), from, now_ms()).unwrap();
+    assert_eq!(report.warnings, [""; 0], "no crash leaves a wrong checksum");
+    log
 }
 
 fn new_files() -> FaultyFiles {
-    let files = FaultyFiles::new();
-    files.create_dir_all(Path::new(DATA)).unwrap();
-    files.sync_dir(Path::new("/")).unwrap();
-    files
+    crate::crash_run::new_files(true)
 }
 
 /// Appends batches of a new producer in a new epoch.

@@ -5,10 +5,8 @@ use std::time::{Duration, Instant};
 
 use ottla_partition::PartitionKey;
 use ottla_partition::partition::{OpenLog, OpenedLog};
-use ottla_protocol::ids::{Offset, Uuid};
-use ottla_storage::files::is_no_space;
-use ottla_storage::log::{Log, LogConfig, LogError, OnDamage};
-use ottla_storage::meta::{MetaError, PARTITION_METADATA_FILE, PartitionMetadata};
+use ottla_storage::directory::LogRequest;
+use ottla_storage::log::{LogConfig, LogError, OnDamage};
 
 use super::{Logs, name_of};
 use crate::disks::lock;
@@ -16,21 +14,6 @@ use crate::disks::slow::blocking;
 
 /// Pause between log lines about missing file descriptors.
 const OUT_OF_FILES_PAUSE: Duration = Duration::from_secs(10);
-/// By a file of this name in a partition's directory, an operator accepts the loss of its records. An empty directory does not mean that,
-/// since fsck may leave one.
-const ACCEPT_LOSS_FILE: &str = "accept-loss";
-
-/// The topic that a partition's directory belongs to.
-enum DirectoryTopic {
-    /// The partition's own topic.
-    Own,
-    /// There is no directory yet.
-    Absent,
-    /// Another topic of the same name.
-    Other(Uuid),
-    /// Unknown. `is_blank`: the id was written, but never reached the disk.
-    Nothing { is_blank: bool },
-}
 
 impl Logs {
     /// Logs that file descriptors are missing, only now and then since each client retries.
@@ -43,108 +26,6 @@ impl Logs {
         }
     }
 
-    /// Determines the topic that the partition's directory belongs to.
-    fn named(&self, key: &PartitionKey, place: usize) -> Result<DirectoryTopic, LogError> {
-        let directory = &self.directories[place].directory;
-        let (files, dir) = (&**directory.files(), directory.partition_dir(&name_of(key)));
-        let failed = |source| LogError::io(format!("cannot read {}", dir.display()), source);
-        match PartitionMetadata::read(files, &dir) {
-            Ok(Some(found)) if found.topic_id == key.topic_id => Ok(DirectoryTopic::Own),
-            Ok(Some(found)) => Ok(DirectoryTopic::Other(found.topic_id)),
-            Ok(None) if !files.exists(&dir).map_err(failed)? => Ok(DirectoryTopic::Absent),
-            Ok(None) => {
-                let is_blank = files.exists(&dir.join(PARTITION_METADATA_FILE)).map_err(failed)?;
-                Ok(DirectoryTopic::Nothing { is_blank })
-            }
-            Err(MetaError::Io { source, .. }) => Err(failed(source)),
-            Err(error) => Err(failed(std::io::Error::other(error.to_string()))),
-        }
-    }
-
-    /// Writes the topic's id into the partition's directory.
-    fn name(&self, key: &PartitionKey, place: usize) -> Result<(), LogError> {
-        let directory = &self.directories[place].directory;
-        let dir = directory.partition_dir(&name_of(key));
-        match (PartitionMetadata { topic_id: key.topic_id }).write(&**directory.files(), &dir) {
-            Err(error) if is_no_space(&error) => Err(LogError::NoSpace),
-            written => written.map_err(|error| {
-                LogError::io(format!("cannot write the topic id of {}", dir.display()), error)
-            }),
-        }
-    }
-
-    /// Lets a log without segments begin anew, if an operator has accepted the loss.
-    fn accept_loss(&self, key: &PartitionKey, place: usize) -> Result<(), LogError> {
-        let (directory, name) = (&self.directories[place].directory, name_of(key));
-        let (files, dir) = (directory.files(), directory.partition_dir(&name));
-        let accepted = dir.join(ACCEPT_LOSS_FILE);
-        let failed = |error| LogError::io(format!("cannot accept the loss of {}", dir.display()), error);
-        if !files.exists(&accepted).map_err(failed)? {
-            return Ok(());
-        }
-        let entries = files.list(&dir).map_err(failed)?;
-        if entries.iter().any(|entry| entry.name.ends_with(".log")) {
-            tracing::warn!(partition = %key, "{ACCEPT_LOSS_FILE} has no effect: the partition's directory still contains segments");
-        } else {
-            let from = directory.open_from(&name);
-            directory.lower_recovery_point(&name, from.log_start_offset).map_err(failed)?;
-            tracing::warn!(
-                partition = %key,
-                until = from.recovery_point.0,
-                "starting an empty log: an operator has accepted the loss of its records"
-            );
-        }
-        files.remove_file(&accepted).map_err(failed)
-    }
-
-    /// Whether the partition's directory has segments, but none that is known to have been on disk. Even an empty segment shows where a log
-    /// begins.
-    fn has_only_loose_segments(&self, key: &PartitionKey, place: usize) -> bool {
-        let (directory, name) = (&self.directories[place].directory, name_of(key));
-        let entries = directory.files().list(&directory.partition_dir(&name)).unwrap_or_default();
-        let has_some = entries.iter().any(|entry| entry.name.ends_with(".log"));
-        has_some && directory.open_from(&name).recovery_point == Offset(0)
-    }
-
-    /// Sets aside the logs of another topic of the same name, which was deleted while this broker was not running: the metadata has only
-    /// one topic of a name. Includes the old topic's other partitions, since the checkpoints are rewritten each time.
-    fn set_aside_predecessor(
-        &self,
-        key: &PartitionKey,
-        place: usize,
-        topic: &DirectoryTopic,
-    ) -> Result<(), LogError> {
-        let directory = &self.directories[place].directory;
-        let (topic_id, moved) = match *topic {
-            DirectoryTopic::Own | DirectoryTopic::Absent => return Ok(()),
-            DirectoryTopic::Other(other) => {
-                (Some(other), directory.set_aside_others(&key.topic, key.topic_id))
-            }
-            // The power failed before the first sync: nobody relies on these records, and it is unknown which topic they belong to.
-            DirectoryTopic::Nothing { is_blank: true } if self.has_only_loose_segments(key, place) => {
-                (None, directory.set_aside(&[name_of(key)]))
-            }
-            // In earlier versions, followers wrote the id only with their first sync, which may have been long after the first record.
-            DirectoryTopic::Nothing { .. } => {
-                return match self.name(key, place) {
-                    // The first flush writes it, when there is space.
-                    Err(LogError::NoSpace) => Ok(()),
-                    named => named,
-                };
-            }
-        };
-        let moved = moved.map_err(|error| LogError::io(format!("cannot set aside the old {key}"), error))?;
-        for path in moved {
-            tracing::warn!(
-                topic = %key.topic,
-                ?topic_id,
-                moved_to = %path.display(),
-                "set aside a partition of a deleted topic with the same name, or one that was never completely on disk; remove it if its data are not needed"
-            );
-        }
-        Ok(())
-    }
-
     fn open_once(
         &self,
         key: &PartitionKey,
@@ -154,34 +35,21 @@ impl Logs {
     ) -> Result<OpenedLog, LogError> {
         let name = name_of(key);
         lock(&self.places).closed_sizes.remove(key);
-        let index = self.place(&name);
-        let place = &self.directories[index];
+        let place = &self.directories[self.place(&name)];
         let directory = place.directory.clone();
-        if let Some(why) = directory.fenced() {
-            return Err(LogError::Failed(format!("the log directory is offline: {why}")));
-        }
+        let warn = |warning: &str| tracing::warn!(partition = %key, "{warning}");
         let open = || {
-            if let Some(opened) =
-                directory.open_if_buffered(&self.descriptors, (&name, key.topic_id), config, now_ms)?
-            {
-                return Ok(opened);
-            }
             let is_synced =
                 place.is_found_synced.load(Ordering::Acquire) && lock(&place.unrecovered).contains(&name);
-            let open_log = if is_synced { Log::open_synced } else { Log::open_with };
-            let topic = self.named(key, index)?;
-            self.set_aside_predecessor(key, index, &topic)?;
-            if !matches!(topic, DirectoryTopic::Absent) {
-                self.accept_loss(key, index)?;
-            }
-            directory
-                .prepare_open(&name)
-                .map_err(|error| LogError::io("cannot write the checkpoints", error))?;
-            let is_there = matches!(topic, DirectoryTopic::Own);
-            let from =
-                if is_there { directory.open_existing_from(&name) } else { directory.open_from(&name) };
-            let dir = directory.partition_dir(&name);
-            let opened = open_log(&self.descriptors, dir, config.clone(), from, on_damage, now_ms);
+            let request = LogRequest {
+                partition: &name,
+                topic_id: key.topic_id,
+                config,
+                on_damage,
+                is_synced,
+                warn: &warn,
+            };
+            let opened = directory.open_log(&self.descriptors, request, now_ms);
             // It may have cut a file before it failed, which the next attempt would take for synced.
             opened.inspect_err(|_| place.is_found_synced.store(false, Ordering::Release))
         };
@@ -193,8 +61,7 @@ impl Logs {
             }
             opened => opened,
         };
-        let (mut log, report) = opened?;
-        log.set_metadata(PartitionMetadata { topic_id: key.topic_id });
+        let (log, report) = opened?;
         lock(&place.unrecovered).remove(&name);
         let high_watermark = directory.high_watermark(&name);
         Ok(OpenedLog { log, report, directory, high_watermark })
@@ -203,17 +70,8 @@ impl Logs {
 
 impl OpenLog for Logs {
     fn write_topic_id(&self, key: &PartitionKey) -> Result<(), LogError> {
-        let place = self.place(&name_of(key));
-        let other = match self.named(key, place)? {
-            DirectoryTopic::Own | DirectoryTopic::Absent => return Ok(()),
-            DirectoryTopic::Nothing { .. } => return self.name(key, place),
-            DirectoryTopic::Other(other) => other,
-        };
-        let why = format!(
-            "its directory was replaced by that of a topic with id {other}, this topic has id {}",
-            key.topic_id
-        );
-        Err(LogError::io(format!("cannot continue to use {key}"), std::io::Error::other(why)))
+        let name = name_of(key);
+        self.directories[self.place(&name)].directory.write_topic_id(&name, key.topic_id)
     }
 
     fn open_log(
@@ -245,11 +103,13 @@ mod tests {
     use std::path::Path;
     use std::sync::mpsc::channel;
 
+    use ottla_protocol::ids::{Offset, Uuid};
     use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
     use ottla_storage::checkpoint::write_atomically;
-    use ottla_storage::directory::CheckpointOffsets;
+    use ottla_storage::directory::{ACCEPT_LOSS_FILE, CheckpointOffsets};
     use ottla_storage::files::faulty::{FaultyFiles, Survival};
     use ottla_storage::files::{Files as _, Open};
+    use ottla_storage::meta::{PARTITION_METADATA_FILE, PartitionMetadata};
 
     use super::*;
     use crate::disks::logs::fixtures;

@@ -470,3 +470,25 @@ async fn a_directory_that_cannot_be_opened_is_offline_and_the_others_serve() {
     assert_eq!(broker.health(), "ready");
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_replica_leads_without_its_first_segment_and_with_a_damaged_topic_id() {
+    let files = FaultyFiles::new();
+    let broker = TestBroker::start(&files).await;
+    assert_eq!(broker.create("t", 1, &[("segment.bytes", "1048576")]).await, NONE);
+    let mut builder = ottla_protocol::records::Builder::new(ottla_protocol::records::Compression::None);
+    builder.append(crate::clock::now_ms(), None, Some(&vec![7; 600_000]), &[]).unwrap();
+    let large = builder.finish().unwrap();
+    for offset in 0..3 {
+        assert_eq!(broker.produce("t", large.clone(), -1).await, (NONE, offset));
+    }
+    broker.stop().await;
+    let dir = Path::new("/data/t-0");
+    assert!(files.list(dir).unwrap().iter().any(|entry| entry.name.starts_with("segments.0.")));
+    files.remove_file(&dir.join("00000000000000000000.log")).unwrap();
+    files.flip(&dir.join("partition.metadata"), 25, 1).unwrap();
+    let broker = TestBroker::start(&files).await;
+    assert_eq!(broker.produce("t", batch(1), -1).await, (NONE, 3));
+    assert_eq!(broker.fetch("t", 1).await.log_start_offset, 1);
+    broker.stop().await;
+}

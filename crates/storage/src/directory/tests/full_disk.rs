@@ -60,6 +60,7 @@ fn a_partition_that_is_deleted_without_room_is_not_lost_after_a_crash() {
     for copies_on_write in [false, true] {
         let files = FaultyFiles::new();
         let (directory, _) = open(&files);
+        directory.use_checksums().expect("there is room");
         let both = [orders(0), orders(1)];
         both.iter().for_each(|partition| make_partition(&files, &directory, partition));
         directory.write_checkpoints(both.map(|name| (name, progress(1500, Some(50))))).expect("written");

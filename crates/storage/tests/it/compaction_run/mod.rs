@@ -263,9 +263,7 @@ pub fn clean(log: &mut Log, options: &CleaningOptions) -> Result<Option<Cleaning
 
 impl Driver {
     pub fn new(seed: u64, config: LogConfig, dedupe_buffer_bytes: u64) -> Self {
-        let files = FaultyFiles::new();
-        files.create_dir_all(Path::new(DATA)).unwrap();
-        files.sync_dir(Path::new("/")).unwrap();
+        let files = crate::crash_run::new_files(seed % 3 != 1);
         let log = open(&files, &config).unwrap();
         let model = Model { delete_retention_ms: config.delete_retention_ms, ..Model::default() };
         Self {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
 use ottla_storage::checkpoint::OffsetCheckpoint;
+use ottla_storage::checksums::IN_USE_FILE;
 use ottla_storage::descriptors::Descriptors;
 use ottla_storage::epochs::LeaderEpochs;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation};
@@ -22,6 +23,18 @@ const CLEAN: &str = "/data/.kafka_cleanshutdown";
 
 pub fn dir() -> PathBuf {
     Path::new(DATA).join("t-0")
+}
+
+/// An empty log directory. With `has_checksums`, its files get checksums.
+pub fn new_files(has_checksums: bool) -> FaultyFiles {
+    let files = FaultyFiles::new();
+    files.create_dir_all(Path::new(DATA)).unwrap();
+    files.sync_dir(Path::new("/")).unwrap();
+    if has_checksums {
+        files.open(&Path::new(DATA).join(IN_USE_FILE), Open::Create).unwrap();
+        files.sync_dir(Path::new(DATA)).unwrap();
+    }
+    files
 }
 
 pub fn now_ms() -> i64 {
@@ -189,9 +202,7 @@ impl Run {
     }
 
     fn with_shape(seed: u64, steps: usize, shape: RunShape) -> Self {
-        let files = FaultyFiles::new();
-        files.create_dir_all(Path::new(DATA)).unwrap();
-        files.sync_dir(Path::new("/")).unwrap();
+        let files = new_files(seed % 3 != 1);
         let first_operation = files.operation_count();
         let config = LogConfig {
             segment_bytes: shape.segment_bytes,

@@ -567,6 +567,7 @@ impl Life {
         let enabled_at = if process.random.below(4) == 0 { steps / 4 } else { 0 };
         for number in 0..steps {
             if number == enabled_at {
+                process.directory.use_checksums().unwrap();
                 process.directory.journal().enable(process.limits, process.format);
             } else if number == steps * 3 / 4 {
                 process.format = JournalFormat::Recycled;
