@@ -5,12 +5,20 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::Output;
 
+use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse, WantedCopy};
+use ottla_protocol::generated::call_registry::{CallRegistryRequest, CallRegistryResponse};
+use serde_json::{Value, json};
+
 use crate::cli::{TIMEOUT, command, finish, interrupt, rows, said, said_with, text};
 use crate::wire::Connection;
 use crate::{Broker, BrokerOptions, reference_data, wait_until};
 
 /// The `ottla.version` that has brought tiered storage, deletion protection and the schema registry.
 const BUCKET_LEVEL: i64 = 9;
+/// The `ottla.version` that has brought the bucket's owner mark, standby clusters, backoff, resume points and GUIDs that cover rule sets.
+const STANDBY_LEVEL: i64 = 10;
+/// Records of 1,000 bytes that make a segment large enough for a resume point.
+const LONG_RECORDS: usize = 300;
 const ORDER_SCHEMA: &str = r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]}"#;
 const GROUPS: [&str; 2] = ["--group shipping --group-protocol consumer", "--share workers"];
 const TIERED_RECORDS: &str = "cold 0\ncold 1\n";
@@ -36,6 +44,20 @@ fn options(place: &Path, level: i64) -> BrokerOptions {
         .set("ottla.remote.storage", format!("file://{}", place.join("bucket").display()))
         .set("remote.log.manager.task.interval.ms", 100)
         .set("log.retention.check.interval.ms", 100)
+}
+
+/// Sends a request to the schema registry until it succeeds.
+fn ask_registry(broker: &Broker, method: &str, path: &str, body: &str) -> Value {
+    let (method, path, body) = (method.into(), path.into(), body.to_owned().into());
+    let request = CallRegistryRequest { method, path, body, ..Default::default() };
+    wait_until(TIMEOUT, "the registry", || {
+        let reply: CallRegistryResponse = Connection::open(broker.address()).ask(&request, 0);
+        serde_json::from_slice(&reply.body).ok().filter(|_| reply.status == 200)
+    })
+}
+
+fn long_records() -> String {
+    format!("{}\n", "x".repeat(1000)).repeat(LONG_RECORDS)
 }
 
 fn words(line: &str) -> Vec<&str> {
@@ -84,6 +106,17 @@ pub fn write(level: i64, place: &Path) -> Broker {
         let segment = place.join(format!("data/tiered-0/{:020}.log", 0));
         wait_until(TIMEOUT, "the segment to leave the disk", || (!segment.exists()).then_some(()));
     }
+    if level >= STANDBY_LEVEL {
+        run("config set group workers ottla.share.retry.backoff.ms=1500", "");
+        run("topic create long --config retention.ms=-1", "");
+        run("produce long", &long_records());
+        write_standby(&mut connection);
+        let rules = json!({"domainRules": [{"name": "mask", "type": "CEL_FIELD"}]});
+        let version = json!({"schema": ORDER_SCHEMA, "ruleSet": rules}).to_string();
+        let id = ask_registry(&broker, "POST", "/subjects/masked-value/versions", &version)["id"].take();
+        let guid = ask_registry(&broker, "GET", &format!("/schemas/ids/{id}"), "")["guid"].take();
+        std::fs::write(place.join("guid"), guid.as_str().expect("a GUID")).expect("a file");
+    }
     // Small writes to many partitions go through the journal, which a kill leaves behind.
     run("topic create wide --partitions 8 --config retention.ms=-1", "");
     for _ in 0..2 {
@@ -93,6 +126,21 @@ pub fn write(level: i64, place: &Path) -> Broker {
         );
     }
     broker
+}
+
+/// Creates the topic `mirrored` as a mirror does, and completes a round of it long ago.
+fn write_standby(connection: &mut Connection) {
+    const CLAIM: i8 = 1;
+    const ROUND: i8 = 5;
+    let topic_id = connection.create_topic("mirrored", 1, &[]).id;
+    let origin = format!("primary/{topic_id}").into();
+    let claimed = WantedCopy { topic_id, origin, copy_epoch: 1, ..Default::default() };
+    let copied = WantedCopy { round_time_ms: 1000, may_lack_tombstones: true, ..claimed.clone() };
+    for (action, topic) in [(CLAIM, claimed), (ROUND, copied)] {
+        let request = AlterCopiesRequest { action, topics: vec![topic], ..Default::default() };
+        let reply: AlterCopiesResponse = connection.ask(&request, 0);
+        assert_eq!((reply.error_code, reply.error_message), (0, None));
+    }
 }
 
 /// Checks that this version finds in `place` all that `write` has put there: at the release's level, and again after the newest level
@@ -106,13 +154,22 @@ pub fn check(level: i64, place: &Path) {
     broker.kill();
     broker.start();
     check_state(&broker, level, 1);
+    if level >= STANDBY_LEVEL {
+        let guid = std::fs::read_to_string(place.join("guid")).expect("the GUID that the release gave out");
+        let schema = ask_registry(&broker, "GET", &format!("/schemas/guids/{guid}"), "");
+        assert_eq!(schema["ruleSet"]["domainRules"][0]["name"], "mask");
+    }
     if level >= BUCKET_LEVEL {
-        // The release's bucket gets an owner mark, and takes further uploads.
+        // The release's bucket gets an owner mark if it has none, and takes further uploads.
         said_with(&broker, &words("produce tiered"), b"cold 2\n");
         wait_until(TIMEOUT, "the upload", || {
             (rows(&broker, &words("topic describe tiered"))[0]["local_start"] == 3).then_some(())
         });
         assert_eq!(said(&broker, &words("consume tiered")), format!("{TIERED_RECORDS}cold 2\n"));
+        if level >= STANDBY_LEVEL {
+            // The release's owner mark has other addresses, as after a move to new machines.
+            said(&broker, &words("tier claim --yes"));
+        }
         said(&broker, &words("tier verify"));
     }
     for group in GROUPS {
@@ -155,6 +212,15 @@ fn check_state(broker: &Broker, level: i64, before: i32) {
         assert_eq!(run("consume tiered"), TIERED_RECORDS);
         let refusal = text(&crate::cli::run(broker, &words("topic delete typed --yes")).stderr);
         assert!(refusal.contains("ottla.deletion.protection"), "{refusal}");
+    }
+    if level >= STANDBY_LEVEL {
+        assert!(run("config describe group workers ottla.share.retry.backoff.ms").contains("1500"));
+        assert!(run("consume long") == long_records(), "the records behind a resume point");
+        // The exit code is not 0: the broker has another port than the release had, and so may be a clone.
+        let health = crate::cli::run(broker, &words("health --output json")).stdout;
+        let standby = serde_json::from_slice::<Value>(&health).expect("a report")["standby"].take();
+        assert_eq!(standby["incomplete"], 0, "{standby}");
+        assert_eq!(standby["may_lack_tombstones"], json!(["mirrored"]), "{standby}");
     }
 }
 

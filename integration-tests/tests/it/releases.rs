@@ -31,3 +31,8 @@ fn the_data_and_backup_of_c5549b1a_open() {
 fn the_data_backup_bucket_and_schemas_of_e3c56d39_open() {
     opens("e3c56d39", 9);
 }
+
+#[test]
+fn the_data_standby_and_rule_sets_of_15119d36_open() {
+    opens("15119d36", 10);
+}
