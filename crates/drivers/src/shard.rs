@@ -14,6 +14,7 @@ use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::records::Compression;
 
+use crate::load::LoadError;
 use crate::store;
 
 /// Finished writes that are processed in one call: all requests to the shard wait meanwhile.
@@ -40,8 +41,10 @@ pub trait Host<M: Machine, A> {
 pub struct Driver<M: Machine, A> {
     partition: Arc<Partition>,
     stage: Stage,
-    /// Empty unless it serves or stops.
+    /// Empty unless it serves, stops or has a preview.
     machine: M,
+    /// Whether the machine answers queries although the shard is still loading; see [`Driver::preview`].
+    has_preview: bool,
     /// What the host was last told that the machine holds.
     held_bytes: usize,
     /// Clients that wait for a reply. The machine's reply removes the entry, whether or not the client is still connected.
@@ -142,6 +145,7 @@ impl<M: Machine, A> Driver<M, A> {
             partition,
             stage: Stage::Loading,
             machine: empty_machine,
+            has_preview: false,
             held_bytes: 0,
             waiting: BTreeMap::new(),
             next_request_id: 0,
@@ -182,6 +186,9 @@ impl<M: Machine, A> Driver<M, A> {
         if is_isolated(host, &self.partition) || self.partition.is_stale_leader() {
             return Err(ErrorCode::NotCoordinator);
         }
+        if self.has_preview && self.stage == Stage::Loading {
+            return Ok(&self.machine);
+        }
         self.stage.check().map(|()| &self.machine)
     }
 
@@ -195,6 +202,10 @@ impl<M: Machine, A> Driver<M, A> {
     ) -> Asked<M::Reply> {
         if let Err(code) = self.read(&host) {
             return Asked::Answered(Err(code));
+        }
+        if self.stage == Stage::Loading {
+            // There is only a preview, because too few replicas are in sync.
+            return Asked::Answered(Err(ErrorCode::CoordinatorNotAvailable));
         }
         let request_id = RequestId(self.next_request_id);
         self.next_request_id += 1;
@@ -222,6 +233,24 @@ impl<M: Machine, A> Driver<M, A> {
             host.hand_over(&self.machine, &mut machine);
             (self.machine, self.stage) = (machine, Stage::Serving);
             self.perform(&mut host, actions, None, None);
+        }
+    }
+
+    /// Whether the host should load the log for [`Driver::preview`], although [settling](crate::load::Settling) has failed with `error`.
+    pub fn wants_preview(&self, error: &LoadError) -> bool {
+        let lacks_replicas =
+            matches!(error, LoadError::Partition(PartitionError::NotEnoughReplicasAfterAppend { .. }));
+        lacks_replicas && !self.has_preview
+    }
+
+    /// Answers queries, such as those for committed offsets, from a log whose end cannot be committed because too few replicas are in
+    /// sync. An eligible replica may lack that end and lead next, so the machine must not act on it: it gets no requests and no ticks, and
+    /// the host continues to load.
+    pub fn preview(&mut self, host: &impl Host<M, A>, mut machine: M) {
+        if self.stage == Stage::Loading {
+            host.hand_over(&self.machine, &mut machine);
+            (self.machine, self.has_preview) = (machine, true);
+            self.count_held(host, None);
         }
     }
 
@@ -278,7 +307,7 @@ impl<M: Machine, A> Driver<M, A> {
     }
 
     fn unload(&mut self, host: &impl Host<M, A>, stage: Stage) -> Unloaded<M, A> {
-        self.stage = stage;
+        (self.stage, self.has_preview) = (stage, false);
         let machine = std::mem::replace(&mut self.machine, host.empty_machine());
         host.hand_over(&machine, &mut self.machine);
         self.stores.clear();

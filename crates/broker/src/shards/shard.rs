@@ -326,7 +326,10 @@ impl<H: Host> Shard<H> {
         let permit = self.load_permit().await?;
         let settling = blocking(move || load::open(&partition, now_ms())).await?;
         drop(permit);
-        self.context.stop.run_until_cancelled(settling).await.ok_or(LoadError::Stopped)??;
+        let settled = self.context.stop.run_until_cancelled(settling).await.ok_or(LoadError::Stopped)?;
+        if settled.as_ref().is_err_and(|error| !self.lock().driver.wants_preview(error)) {
+            return settled;
+        }
         let permit = self.load_permit().await?;
         let started = Instant::now();
         let loaded = blocking(move || {
@@ -336,6 +339,10 @@ impl<H: Host> Shard<H> {
         })
         .await?;
         drop(permit);
+        if settled.is_err() {
+            self.lock().driver.preview(&&*self, loaded.machine);
+            return settled;
+        }
         self.host().loaded(&self.partition, &loaded.machine, loaded.records, started.elapsed());
         self.serve(loaded.machine, loaded.actions);
         Ok(())

@@ -139,13 +139,12 @@ impl Controller<'_> {
         PartitionChange::new(&self.image, self.requirements_of(&topic.name), topic.id, number, partition)
     }
 
-    /// What a topic requires of its replicas. In internal topics no replica is ever eligible: a group coordinator answers with everything
-    /// in its log, even while too few replicas are in sync to commit it, and an eligible replica may lack that.
+    /// What a topic requires of its replicas. Brokers keep internal topics durable, whatever their settings say.
     fn requirements_of(&self, topic: &str) -> TopicRequirements {
-        if self.image.feature(OTTLA_FEATURE) < ELIGIBLE_LEADERS_LEVEL || INTERNAL_TOPICS.contains(&topic) {
+        if self.image.feature(OTTLA_FEATURE) < ELIGIBLE_LEADERS_LEVEL {
             return TopicRequirements { min_insync_replicas: 0, is_in_memory: false };
         }
-        let durability = self.topic_value(topic, DURABILITY_KEY);
+        let durability = self.topic_value(topic, DURABILITY_KEY).filter(|_| !INTERNAL_TOPICS.contains(&topic));
         let is_in_memory = durability.is_some_and(|durability| durability == "replicated");
         TopicRequirements { min_insync_replicas: self.min_insync(topic), is_in_memory }
     }

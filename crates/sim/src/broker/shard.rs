@@ -225,10 +225,17 @@ impl<M: Hosted> Shard<M> {
             self.settling = Some(settling);
             return Ok(());
         };
-        settled?;
+        if settled.as_ref().is_err_and(|error| !self.driver.wants_preview(error)) {
+            return settled;
+        }
         let mut empty = M::initial(self.outbox.epoch);
         empty.see(host.image);
         let loaded = load::load(&self.partition, empty, LOAD_BUFFER_BYTES, || host.now, || false)?;
+        if settled.is_err() {
+            env.trace.count("previews");
+            self.driver.preview(&Shell(env, host, &mut self.outbox), loaded.machine);
+            return settled;
+        }
         env.trace.count(M::LOADS);
         env.trace.tell(|| format!("broker {} has loaded {}", host.id, self.partition.key()));
         self.driver.serve(Shell(env, host, &mut self.outbox), loaded.machine, loaded.actions);

@@ -6,7 +6,7 @@ use std::time::Instant;
 use crate::partitions::reconciler::{InternalPartition, InternalTopic as _};
 use crate::shards::placement::partition_of;
 use ottla_cluster::controller::TRANSACTIONS_TOPIC;
-use ottla_cluster::features::TRANSACTIONS_LEVEL;
+use ottla_cluster::features::{ELIGIBLE_LEADERS_LEVEL, TRANSACTIONS_LEVEL};
 use ottla_cluster::transactions::{Producer, TransactionVersion};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::offset_commit::{
@@ -159,12 +159,14 @@ async fn groups_stay_loaded_where_another_replica_goes_and_the_leader_stays() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_replica_in_sync_tells_offsets_though_it_can_commit_no_more() {
     let mut cluster = Cluster::start(2).await;
+    cluster.metadata.finalize(ELIGIBLE_LEADERS_LEVEL);
     cluster.metadata.create("t", 1, &[]);
     cluster.create(OFFSETS, &[("cleanup.policy", "compact"), ("min.insync.replicas", "2")]).await;
     commit_in_time(&cluster.leader(OFFSETS).client().await, 40).await;
     let last = cluster.leader(OFFSETS).id;
-    cluster.kill(3 - last).await;
+    let other_disk = cluster.kill(3 - last).await;
     cluster.metadata.pass(20_000, &[&cluster.nodes[&last]]);
+    assert_eq!(cluster.metadata.partition(OFFSETS).eligible, [BrokerId(3 - last)]);
     // It comes back without knowing how far its log was committed.
     let disk = cluster.kill(last).await;
     cluster.metadata.pass(20_000, &[]);
@@ -173,6 +175,30 @@ async fn the_last_replica_in_sync_tells_offsets_though_it_can_commit_no_more() {
     assert_committed(&client, 40).await;
     assert_eq!(commit(&client, 41).await, ErrorCode::CoordinatorNotAvailable);
     assert_eq!(committed(&client).await, (ErrorCode::None, 40));
+    cluster.start_node(3 - last, other_disk).await;
+    commit_in_time(&client, 42).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_work_although_the_last_in_sync_replica_does_not_return() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.metadata.finalize(ELIGIBLE_LEADERS_LEVEL);
+    cluster.metadata.create("t", 1, &[]);
+    cluster.create(OFFSETS, &[("cleanup.policy", "compact"), ("min.insync.replicas", "2")]).await;
+    commit_in_time(&cluster.leader(OFFSETS).client().await, 7).await;
+    let mut disks = Vec::new();
+    for id in [3, 2, 1] {
+        disks.push((id, cluster.kill(id).await));
+        cluster.metadata.pass(20_000, &cluster.nodes.values().collect::<Vec<_>>());
+    }
+    for (id, disk) in disks.into_iter().take(2) {
+        cluster.start_node(id, disk).await;
+    }
+    assert_eq!(cluster.metadata.partition(OFFSETS).leader, BrokerId(2));
+    let client = cluster.leader(OFFSETS).client().await;
+    assert_committed(&client, 7).await;
+    commit_in_time(&client, 8).await;
     cluster.stop().await;
 }
 

@@ -419,3 +419,16 @@ fn what_groups_wrote_and_older_clusters_know_nobody_eligible() {
     c.show();
     c.check("a NONE\nisr NONE\na-0 led by 1 in 0/1 of 1,2 isr 1");
 }
+
+#[test]
+fn internal_topics_have_eligible_replicas_and_are_durable_whatever_the_default() {
+    let mut c = Cluster::new(3, &[("min.insync.replicas", "2"), ("ottla.durability", "replicated")]);
+    c.keep_eligible();
+    c.script.create(vec![assigned(OFFSETS_TOPIC, &[(0, &[1, 2, 3])])], false);
+    [3, 2, 1].into_iter().for_each(|id| c.kill(id));
+    c.admit(2, 2);
+    c.beat(2);
+    c.script.text.clear();
+    c.show();
+    c.check("__consumer_offsets-0 led by 2 in 2/4 of 1,2,3 isr 2 eligible 1");
+}
