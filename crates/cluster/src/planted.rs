@@ -23,6 +23,8 @@ pub enum Bug {
     ForgetfulReplicaEligible,
     /// A leader that has lost records accepts no objection from the followers that have them.
     ShortLeaderKept,
+    /// A replica stays in sync or eligible although its log directory was restored from an old copy.
+    StaleDirectoryTrusted,
     /// Any live replica is elected, in sync or not.
     UncleanElection,
     /// Records are acknowledged as soon as they are appended.

@@ -3,6 +3,7 @@
 //! those of `tiering` are futures, which await only what their host provides.
 
 pub mod checkpoints;
+pub mod directory_epochs;
 pub mod load;
 pub mod markers;
 pub mod outcomes;

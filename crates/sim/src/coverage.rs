@@ -35,6 +35,7 @@ const NEEDED: &[&str] = &[
     "kills",
     "logs moved",
     "new owners",
+    "old copies restored",
     "power losses",
     "producer epochs",
     "promotions",

@@ -37,6 +37,8 @@ pub(crate) enum TemporaryFault {
     Coordinator,
     /// A partition of the topic under test moves away from its leader, until that crashes and the move is cancelled.
     Move(i32, Address),
+    /// A broker runs until its disk is replaced by an old copy.
+    OldCopy(Address),
     Bucket,
     Unshared,
 }
@@ -65,6 +67,7 @@ const KINDS: &[(&str, u64)] = &[
     ("hang", 4),
     ("broken", 2),
     ("wipe", 3),
+    ("old copy", 8),
     ("clock", 3),
     ("controller", 5),
     ("stop", 3),
@@ -110,7 +113,7 @@ impl Faults {
         "kill"
     }
 
-    fn add(&mut self, env: &mut Env, longest_us: u64, fault: TemporaryFault) {
+    pub(crate) fn add(&mut self, env: &mut Env, longest_us: u64, fault: TemporaryFault) {
         let after_us = env.random.between(longest_us / 20, longest_us);
         self.active.push((env.now_us + after_us, fault));
         env.fault_after(after_us);
@@ -252,6 +255,7 @@ impl World {
                 self.broker(victim).hangs_until_us = until_us;
             }
             "wipe" => self.wipe(victim),
+            "old copy" => self.use_old_copy(victim),
             "clock" => {
                 let skew_ms =
                     self.env.random.below(2 * SKEW_MS_MAX.unsigned_abs()).cast_signed() - SKEW_MS_MAX;
@@ -338,7 +342,7 @@ impl World {
     }
 
     /// The epoch of a broker's registration.
-    fn registered(&self, broker: Address) -> Option<i64> {
+    pub(crate) fn registered(&self, broker: Address) -> Option<i64> {
         self.quorum.image().broker(self.brokers[&broker].id).map(|known| known.epoch)
     }
 
@@ -346,15 +350,20 @@ impl World {
     /// be in sync or eligible and keep its data. Then nothing is lost if `min.insync.replicas` is 2 or more (KIP-966).
     fn may_lose_memory(&self, victim: Address) -> bool {
         let RunConfig { durability, min_insync_replicas, .. } = self.config;
+        durability == Durability::Durable
+            || (min_insync_replicas > 1 && self.is_kept_without(victim, |topic| topic == crate::TOPIC))
+    }
+
+    /// Whether each partition of the selected topics has an in-sync or eligible replica on another broker that keeps its data.
+    pub(crate) fn is_kept_without(&self, victim: Address, is_selected: impl Fn(&str) -> bool) -> bool {
         let image = self.quorum.image();
         let keeps = |id: &BrokerId| {
             let other = self.brokers.values().find(|other| other.id == *id && other.address() != victim);
             other.zip(image.broker(*id)).is_some_and(|(other, known)| other.keeps(known.epoch))
         };
         let is_kept = |partition: &PartitionImage| partition.isr.iter().chain(&partition.eligible).any(keeps);
-        let mut written = image.topics().filter(|topic| &*topic.name == crate::TOPIC);
-        durability == Durability::Durable
-            || (min_insync_replicas > 1 && written.all(|topic| topic.partitions().all(|(_, p)| is_kept(p))))
+        let mut selected = image.topics().filter(|topic| is_selected(&topic.name));
+        selected.all(|topic| topic.partitions().all(|(_, p)| is_kept(p)))
     }
 
     fn cut(&mut self, kind: &str, victim: Address) {
@@ -388,6 +397,7 @@ impl World {
         let broker = self.brokers.get_mut(&victim).expect("brokers do not go");
         broker.crash(&mut self.env, Survival::All);
         (broker.disk, broker.next_directory, broker.damaged) = (Disk::new(), new, registered);
+        broker.old_copy = None;
         let after_us = self.env.random.between(50_000, 3_000_000);
         broker.start_after(&mut self.env, after_us);
         self.history.damage(victim, true);
@@ -545,6 +555,7 @@ impl World {
                 self.brokers[&broker].disk.files.set_device_fault(Path::new(below), None);
             }
             TemporaryFault::Coordinator => self.quorum.restart(),
+            TemporaryFault::OldCopy(broker) => self.restore_old_copy(broker),
             TemporaryFault::Bucket => self.env.bucket.outage = None,
             TemporaryFault::Unshared => bucket::share_again(&mut self.env, &mut self.history),
             TemporaryFault::Move(number, leader) => {

@@ -20,6 +20,7 @@ mod env;
 mod faults;
 mod history;
 mod message;
+mod old_copies;
 mod parallel;
 mod queue;
 mod quorum;

@@ -6,6 +6,7 @@
 //! `.ottla-reserve`, `.ottla-journal-N` with `journal-in-use`, `.ottla-directory-id` (only as long as there is no `meta.properties`),
 //! and [checksums](crate::checksums).
 
+mod broker_epoch;
 mod checkpoints;
 mod clean_mark;
 mod deletion;
@@ -39,6 +40,7 @@ use checkpoints::Checkpoints;
 use replayed::replay_journal;
 use strays::StraySizes;
 
+pub use broker_epoch::BROKER_EPOCH_FILE;
 pub use checkpoints::GatheringStamp;
 pub use locked::{DIRECTORY_ID_FILE, LockedDirectory};
 pub use moves::MoveMarks;

@@ -164,6 +164,11 @@ impl Logs {
         self.descriptors.is_crowded()
     }
 
+    /// The directories that could be opened at the start.
+    pub(crate) fn opened_directories(&self) -> impl Iterator<Item = &LogDirectory> {
+        self.directories.iter().map(|place| &*place.directory)
+    }
+
     /// The journal of each directory.
     pub(crate) fn journals(&self) -> impl Iterator<Item = &Arc<Journal>> {
         self.directories.iter().map(|place| place.directory.journal())

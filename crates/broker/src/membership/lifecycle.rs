@@ -64,6 +64,8 @@ pub(crate) struct Lifecycle {
     /// Index of the metadata that includes the effects of the last answered heartbeat; -1 before the first.
     answered_index: AtomicI64,
     last_heartbeat: watch::Sender<LastHeartbeat>,
+    /// The log directories in which `epoch` is stored.
+    current_dirs: watch::Sender<Vec<Uuid>>,
 }
 
 /// The last heartbeat that was answered.
@@ -120,7 +122,13 @@ impl Lifecycle {
             (watch::channel(TargetState::Starting).0, watch::channel(BrokerState::Fenced).0);
         let (epoch, answered_index, now) = (AtomicI64::new(epoch), AtomicI64::new(-1), Instant::now());
         let last_heartbeat = watch::channel(LastHeartbeat { sent: now, next_by: now }).0;
-        Arc::new(Self { id, epoch, target, state, answered_index, last_heartbeat })
+        let current_dirs = watch::Sender::default();
+        Arc::new(Self { id, epoch, target, state, answered_index, last_heartbeat, current_dirs })
+    }
+
+    /// Has heartbeats report that these log directories have stored the present epoch.
+    pub(crate) fn set_current_dirs(&self, ids: Vec<Uuid>) {
+        self.current_dirs.send_replace(ids);
     }
 
     /// The epoch of the broker's last registration.
@@ -306,6 +314,7 @@ impl Lifecycle {
             want_fence: matches!(target, TargetState::Starting | TargetState::Resigning),
             want_shut_down: target == TargetState::Stopping,
             offline_log_dirs: (context.offline_dirs)(),
+            current_log_dirs: self.current_dirs.borrow().clone(),
             ..BrokerHeartbeatRequest::default()
         };
         let sent = Instant::now();
@@ -415,11 +424,14 @@ impl Lifecycle {
 
     async fn register(&self, context: &mut HeartbeatContext) {
         let mut request = context.registration.borrow().clone();
-        // The epoch of an orderly stop is only valid for a process that has just started.
+        // The epochs that were found on disk are only valid for a process that has just started.
         request.previous_broker_epoch = -1;
+        request.directory_epochs.clear();
         match registration::register(&context.handle, &request, context.session).await {
             Ok(epoch) => {
-                self.epoch.store(epoch, Ordering::Relaxed);
+                if self.epoch.swap(epoch, Ordering::Relaxed) != epoch {
+                    self.set_current_dirs(Vec::new());
+                }
                 (context.on_registered)(epoch);
             }
             Err(error) => tracing::error!("cannot register this broker: {error:#}"),

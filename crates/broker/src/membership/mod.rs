@@ -5,3 +5,4 @@ pub(crate) mod lifecycle;
 pub(crate) mod producer_ids;
 pub(crate) mod reachable;
 pub(crate) mod registration;
+pub(crate) mod stale_directories;

@@ -33,6 +33,7 @@ use crate::membership::lifecycle::Lifecycle;
 use crate::membership::reachable;
 use crate::membership::registration;
 use crate::membership::registration::RetryDelay;
+use crate::membership::stale_directories;
 use crate::metrics::Metrics;
 use crate::security::authorization;
 use crate::security::listener_security::bind;
@@ -179,6 +180,7 @@ pub(crate) async fn join(
     let directory_ids: Vec<Uuid> = directories.iter().map(|d| d.meta().directory_id).collect();
     let previous_epoch = directories.iter().map(LogDirectory::clean_broker_epoch).min().flatten();
     let previous_epoch = previous_epoch.filter(|_| absent.is_empty());
+    let directory_epochs = stale_directories::read_epochs(&directories);
     let descriptors = Descriptors::new(files.clone(), descriptor_capacity());
     let partitions: Vec<_> = found.iter().map(|found| found.partitions.clone()).collect();
     let logs = Logs::new(directories, &partitions, absent, descriptors);
@@ -186,6 +188,7 @@ pub(crate) async fn join(
     logs.remove_leftovers(deleted);
     let request =
         registration::request(config, &cluster_id, &directory_ids, previous_epoch, &bound.listening());
+    let request = BrokerRegistrationRequest { directory_epochs, ..request };
     let (me, inter_broker) = (BrokerId(config.node_id), &*config.inter_broker_listener);
     let is_reached = config.quorum.addresses().is_empty()
         || reachable::check(&request, inter_broker, ADVERTISED_REACHABLE_MAX).await?;
@@ -200,9 +203,14 @@ pub(crate) async fn join(
         reachable::withdraw(&handle, followed.image(), me).await;
         return Err(refused);
     }
+    let current_dirs = followed.image().broker(me).filter(|own| own.epoch == epoch).map(|own| {
+        let directories: Vec<_> = logs.opened_directories().collect();
+        stale_directories::renew_epochs(config, &directories, &request.directory_epochs, followed.image(), own)
+    });
     logs.settle_duplicates(followed.image(), me);
     logs.resume_moves(futures, followed.image(), me);
     let lifecycle = Lifecycle::new(me, epoch);
+    lifecycle.set_current_dirs(current_dirs.unwrap_or_default());
     Ok(JoinedCluster {
         coordinator,
         controllers,

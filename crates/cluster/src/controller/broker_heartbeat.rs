@@ -65,6 +65,9 @@ impl Controller<'_> {
             | ControlState::Unfenced
             | ControlState::ControlledShutdown => {}
         }
+        if next == ControlState::Unfenced {
+            records.extend(self.record_directory_epochs(&broker, &request.current_log_dirs));
+        }
         let response = BrokerHeartbeatResponse {
             is_caught_up: request.current_metadata_offset >= broker.epoch,
             is_fenced: matches!(next, ControlState::Fenced | ControlState::ShutdownNow),

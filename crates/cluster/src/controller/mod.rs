@@ -29,6 +29,7 @@ mod quota;
 mod reassignment;
 mod register_broker;
 mod soft_state;
+mod stale_directories;
 mod tick;
 mod tier_switch;
 mod topic_name;
@@ -59,6 +60,7 @@ pub use log_directories::DirectoryAssignment;
 pub use partition_change::{FULL_DIRECTORY, LOST_DIRECTORY};
 pub use soft_state::{RECONNECT_MS, SoftState};
 pub use tick::TickEvent;
+pub use stale_directories::stale_directories;
 pub use topic_name::{
     INTERNAL_TOPICS, METADATA_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,
     validate_topic_name,

@@ -11,6 +11,7 @@ use ottla_protocol::wire::Str;
 
 use super::partition_change::PartitionChange;
 use super::soft_state::SoftState;
+use super::stale_directories::{inherited_epochs, may_be_stale, stale_directories};
 use super::{Context, Controller, Outcome};
 use crate::image::{BrokerImage, MetadataRecord};
 use crate::planted::{Bug, planted};
@@ -41,7 +42,7 @@ impl Controller<'_> {
         }
         let ended_in_order = has_ended_in_order(before.as_deref(), request);
         let record = RegisterBrokerRecord { fenced: false, ..registration(request, context.index) };
-        self.begin_life(record, before.as_deref(), |change, id| {
+        self.begin_life(record, request, before.as_deref(), |change, id| {
             if ended_in_order {
                 return;
             }
@@ -87,7 +88,7 @@ impl Controller<'_> {
         soft_state.touch(id, context.index, UNKNOWN_INDEX, now_ms);
         let ended_in_order = has_ended_in_order(before.as_deref(), request);
         let record = RegisterBrokerRecord { fenced: true, ..registration(request, context.index) };
-        self.begin_life(record, before.as_deref(), |change, id| {
+        self.begin_life(record, request, before.as_deref(), |change, id| {
             if change.is_in_memory() && !ended_in_order {
                 change.mark_suspect(id);
             } else {
@@ -107,6 +108,7 @@ impl Controller<'_> {
             fenced: before.fenced,
             in_controlled_shutdown: before.in_controlled_shutdown,
             log_dirs: before.log_dirs.clone(),
+            directory_epochs: before.directory_epoch_records(),
             ..registration(request, before.epoch)
         };
         let mut records: Vec<MetadataRecord> = vec![record.into()];
@@ -119,14 +121,22 @@ impl Controller<'_> {
         Outcome { records, response }
     }
 
-    /// Applies a registration and its consequences for the broker's replicas.
+    /// Applies a registration and its consequences for the broker's replicas. Those in a stale log directory may have lost records.
     fn begin_life(
         &mut self,
-        record: RegisterBrokerRecord,
+        mut record: RegisterBrokerRecord,
+        request: &BrokerRegistrationRequest,
         before: Option<&BrokerImage>,
         edit: impl Fn(&mut PartitionChange<'_>, BrokerId),
     ) -> Outcome<BrokerRegistrationResponse> {
         let (id, broker_epoch) = (BrokerId(record.broker_id), record.broker_epoch);
+        let mut stale = Vec::new();
+        if let Some(before) = before {
+            record.directory_epochs = inherited_epochs(before, &request.log_dirs);
+            if !planted(Bug::StaleDirectoryTrusted) {
+                stale = stale_directories(before, &request.directory_epochs);
+            }
+        }
         let mut records: Vec<MetadataRecord> = vec![record.into()];
         self.apply_records(&records);
         let broker = self.image.broker(id).cloned().expect("it was registered just now");
@@ -135,6 +145,9 @@ impl Controller<'_> {
         records.extend(self.change_partitions(
             |partition| partition.replicas.contains(&id) && !planted(Bug::WipedReplicaElected),
             |change| {
+                if may_be_stale(change.directory(id), &stale) {
+                    change.mark_suspect(id);
+                }
                 Self::update_directory(change, &broker, &directories, only);
                 edit(change, id);
             },

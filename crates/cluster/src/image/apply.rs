@@ -107,6 +107,7 @@ impl MetadataImage {
             fenced: record.fenced,
             in_controlled_shutdown: record.in_controlled_shutdown,
             log_dirs: record.log_dirs.clone(),
+            directory_epochs: record.directory_epochs.iter().map(|it| (it.directory_id, it.broker_epoch)).collect(),
         };
         Arc::make_mut(&mut self.brokers).insert(id, Arc::new(broker));
         delta.brokers_changed.insert(id);
@@ -129,6 +130,7 @@ impl MetadataImage {
         if !record.log_dirs.is_empty() {
             broker.log_dirs.clone_from(&record.log_dirs);
         }
+        broker.directory_epochs.extend(record.current_log_dirs.iter().map(|dir| (*dir, record.broker_epoch)));
         Ok(())
     }
 

@@ -102,6 +102,9 @@ pub struct BrokerImage {
     pub in_controlled_shutdown: bool,
     /// Ids of its log directories.
     pub log_dirs: Vec<Uuid>,
+    /// For each log directory, the last broker epoch that it had stored while the broker was unfenced. Includes directories that are
+    /// offline at present.
+    pub directory_epochs: BTreeMap<Uuid, i64>,
 }
 
 /// An address of a broker.

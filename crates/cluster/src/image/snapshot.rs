@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_protocol::generated::records::metadata::{BrokerEndpoint, BrokerFeature};
+use ottla_protocol::generated::records::metadata::{BrokerDirectoryEpoch, BrokerEndpoint, BrokerFeature};
 use ottla_protocol::generated::records::{
     ConfigRecord, FeatureLevelRecord, PartitionRecord, ProducerIdsRecord, RegisterBrokerRecord, TopicRecord,
 };
@@ -102,6 +102,18 @@ fn feature_record(name: &str, feature_level: i16) -> MetadataRecord {
     FeatureLevelRecord { name: name.into(), feature_level, ..FeatureLevelRecord::default() }.into()
 }
 
+impl BrokerImage {
+    /// [`BrokerImage::directory_epochs`] as a registration record contains them.
+    pub(crate) fn directory_epoch_records(&self) -> Vec<BrokerDirectoryEpoch> {
+        let record = |(&directory_id, &broker_epoch)| BrokerDirectoryEpoch {
+            directory_id,
+            broker_epoch,
+            ..BrokerDirectoryEpoch::default()
+        };
+        self.directory_epochs.iter().map(record).collect()
+    }
+}
+
 fn broker_record(broker: &BrokerImage) -> MetadataRecord {
     let end_points = broker.endpoints.iter().map(|endpoint| BrokerEndpoint {
         name: endpoint.name.as_str().into(),
@@ -126,6 +138,7 @@ fn broker_record(broker: &BrokerImage) -> MetadataRecord {
         fenced: broker.fenced,
         in_controlled_shutdown: broker.in_controlled_shutdown,
         log_dirs: broker.log_dirs.clone(),
+        directory_epochs: broker.directory_epoch_records(),
         ..RegisterBrokerRecord::default()
     };
     record.into()

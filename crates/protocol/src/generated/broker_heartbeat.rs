@@ -27,6 +27,8 @@ pub struct BrokerHeartbeatRequest {
     pub offline_log_dirs: Vec<Uuid>,
     /// (versions 2+, tag 1, nullable in 2+)
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
+    /// Ottla only: the log directories in which `BrokerEpoch` is stored durably. (versions 1+, tag 10000)
+    pub current_log_dirs: Vec<Uuid>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -41,6 +43,7 @@ impl Default for BrokerHeartbeatRequest {
             want_shut_down: false,
             offline_log_dirs: Vec::new(),
             cordoned_log_dirs: None,
+            current_log_dirs: Vec::new(),
             unknown_tags: Tags::default(),
         }
     }
@@ -60,6 +63,7 @@ impl BrokerHeartbeatRequest {
             match tag {
                 0 if version >= 1 => out.offline_log_dirs = r.array(16, Reader::uuid),
                 1 if version >= 2 => out.cordoned_log_dirs = r.nullable_array(16, Reader::uuid),
+                10000 if version >= 1 => out.current_log_dirs = r.array(16, Reader::uuid),
                 _ => return false,
             }
             true
@@ -91,6 +95,11 @@ impl BrokerHeartbeatRequest {
             if version >= 2 && self.cordoned_log_dirs.is_some() {
                 w.tag(1, |w| {
                     w.nullable_array(&self.cordoned_log_dirs, Writer::uuid);
+                });
+            }
+            if version >= 1 && !self.current_log_dirs.is_empty() {
+                w.tag(10000, |w| {
+                    w.array(&self.current_log_dirs, Writer::uuid);
                 });
             }
         });

@@ -31,6 +31,8 @@ pub struct BrokerRegistrationRequest {
     pub log_dirs: Vec<Uuid>,
     /// (versions 3+)
     pub previous_broker_epoch: i64,
+    /// Ottla only: the broker epochs that are stored in the log directories. A directory without one is omitted. (versions 3+, tag 10000)
+    pub directory_epochs: Vec<DirectoryEpoch>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -47,6 +49,7 @@ impl Default for BrokerRegistrationRequest {
             is_migrating_zk_broker: false,
             log_dirs: Vec::new(),
             previous_broker_epoch: -1,
+            directory_epochs: Vec::new(),
             unknown_tags: Tags::default(),
         }
     }
@@ -72,7 +75,16 @@ impl BrokerRegistrationRequest {
         if version >= 3 {
             out.previous_broker_epoch = r.i64();
         }
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                10000 if version >= 3 => {
+                    out.directory_epochs = r.array(1, |r| DirectoryEpoch::read(r, version))
+                }
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -97,7 +109,13 @@ impl BrokerRegistrationRequest {
         if version >= 3 {
             w.i64(self.previous_broker_epoch);
         }
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if version >= 3 && !self.directory_epochs.is_empty() {
+                w.tag(10000, |w| {
+                    w.array(&self.directory_epochs, |w, x| x.write(w, version));
+                });
+            }
+        });
     }
 }
 
@@ -182,6 +200,47 @@ impl Feature {
         w.str(&self.name);
         w.i16(self.min_supported_version);
         w.i16(self.max_supported_version);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `BrokerRegistrationRequest`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct DirectoryEpoch {
+    /// (versions 3+)
+    pub directory_id: Uuid,
+    /// (versions 3+)
+    pub broker_epoch: i64,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl DirectoryEpoch {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, version: i16) -> Self {
+        let mut out = Self::default();
+        if version >= 3 {
+            out.directory_id = r.uuid();
+            out.broker_epoch = r.i64();
+        }
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, version: i16) {
+        if version >= 3 {
+            w.uuid(&self.directory_id);
+        }
+        if version < 3 && !self.directory_id.is_zero() {
+            w.refuse("BrokerRegistrationRequest.DirectoryId", version);
+        }
+        if version >= 3 {
+            w.i64(self.broker_epoch);
+        }
+        if version < 3 && self.broker_epoch != 0 {
+            w.refuse("BrokerRegistrationRequest.BrokerEpoch", version);
+        }
         w.unknown_tags(&self.unknown_tags);
     }
 }

@@ -6,6 +6,7 @@ use ottla_cluster::controller::{DirectoryAssignment, FULL_DIRECTORY, LOST_DIRECT
 use ottla_cluster::features::{Features, REMOTE_STORAGE_FEATURE};
 use ottla_cluster::image::{MetadataDelta, MetadataImage};
 use ottla_cluster::replica::{ProposalAnswer, ProposalError};
+use ottla_drivers::directory_epochs;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_partition::{
     AlterPartitionRequest, AlterPartitionResponse, BrokerState, RequestPartitionData, RequestTopicData,
@@ -79,6 +80,7 @@ impl Process {
             features: features.chain(bucket).collect(),
             log_dirs: directories.iter().map(|directory| directory.meta().directory_id).collect(),
             previous_broker_epoch: self.last_epoch(),
+            directory_epochs: self.directory_epochs.clone(),
             ..BrokerRegistrationRequest::default()
         };
         self.ask_controller(env, ControlRequest::Register(request), PendingControl::Register);
@@ -104,6 +106,7 @@ impl Process {
             current_metadata_offset: self.image.index(),
             want_shut_down: self.wants_to_stop,
             offline_log_dirs: offline.collect(),
+            current_log_dirs: self.current_dirs.clone(),
             ..BrokerHeartbeatRequest::default()
         };
         self.heartbeat = self.ask_controller(
@@ -205,6 +208,9 @@ impl Process {
         self.is_active = self.epoch >= 0 && self.image.index() >= self.epoch;
         if self.is_active && !was_active {
             delta = MetadataDelta::everything(&self.image);
+            // A disk that is full or broken keeps its epoch.
+            let directories = self.owner.directories.iter().map(|directory| &**directory);
+            self.current_dirs = directory_epochs::store(directories, &self.image, self.epoch, |_, _| ());
         }
         if self.is_active {
             self.reconcile(env, history, &delta);

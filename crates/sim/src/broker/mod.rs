@@ -38,6 +38,7 @@ use ottla_drivers::verification::Question;
 use ottla_partition::Partition;
 use ottla_partition::replicate::Now;
 use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::broker_registration::DirectoryEpoch;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 use ottla_protocol::records::BatchHeader;
 use ottla_storage::checkpoint::RECOVERY_POINT_FILE;
@@ -49,6 +50,7 @@ use crate::disk::Disk;
 use crate::env::Env;
 use crate::history::History;
 use crate::message::{Address, ClientAnswer, Correlation, Message, Timer, Tp};
+use crate::old_copies::OldCopy;
 use crate::quorum::{CLUSTER, COORDINATORS};
 use crate::small_map::SmallMap;
 use crate::workloads::Workloads;
@@ -123,6 +125,8 @@ pub(crate) struct Broker {
     pub id: BrokerId,
     config: RunConfig,
     pub disk: Disk,
+    /// An earlier state of the disk, which an operator may restore.
+    pub old_copy: Option<OldCopy>,
     /// Id for a new disk.
     pub next_directory: [u8; 16],
     /// Increases with each process.
@@ -155,6 +159,10 @@ pub(crate) struct Process {
     controller: Address,
     /// Its registration epoch; -1 before registration.
     pub epoch: i64,
+    /// The broker epochs that its log directories had at the start.
+    directory_epochs: Vec<DirectoryEpoch>,
+    /// The log directories that have stored `epoch`.
+    pub current_dirs: Vec<Uuid>,
     pub is_fenced: bool,
     /// Whether it has read its own registration, and acts on the metadata.
     is_active: bool,
@@ -230,6 +238,7 @@ impl Broker {
             id: BrokerId(i32::try_from(id).expect("few brokers")),
             config,
             disk: Disk::new(),
+            old_copy: None,
             next_directory: env.random.id(),
             lives: 0,
             process: None,
@@ -306,6 +315,8 @@ impl Broker {
             life: self.lives,
             since: env.correlation(),
             incarnation: env.random.id(),
+            directory_epochs: ottla_drivers::directory_epochs::read(&directories, |_, _| ()),
+            current_dirs: Vec::new(),
             syncs: Syncs::of(&directories),
             owner: Owner::new(directories, std::mem::take(&mut self.gives_up_damage)),
             events: Vec::new(),

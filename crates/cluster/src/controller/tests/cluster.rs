@@ -263,3 +263,4 @@ mod losses;
 mod placement;
 mod random;
 mod reassignments;
+mod stale_directories;

@@ -35,6 +35,8 @@ pub struct RegisterBrokerRecord {
     pub log_dirs: Vec<Uuid>,
     /// (versions 4+, tag 1, nullable in 4+)
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
+    /// Ottla only: the last broker epoch that each log directory is known to have stored. (versions 3+, tag 10000)
+    pub directory_epochs: Vec<BrokerDirectoryEpoch>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -53,6 +55,7 @@ impl Default for RegisterBrokerRecord {
             in_controlled_shutdown: false,
             log_dirs: Vec::new(),
             cordoned_log_dirs: None,
+            directory_epochs: Vec::new(),
             unknown_tags: Tags::default(),
         }
     }
@@ -80,6 +83,9 @@ impl RegisterBrokerRecord {
             match tag {
                 0 if version >= 3 => out.log_dirs = r.array(16, Reader::uuid),
                 1 if version >= 4 => out.cordoned_log_dirs = r.nullable_array(16, Reader::uuid),
+                10000 if version >= 3 => {
+                    out.directory_epochs = r.array(1, |r| BrokerDirectoryEpoch::read(r, version))
+                }
                 _ => return false,
             }
             true
@@ -116,6 +122,9 @@ impl RegisterBrokerRecord {
         if version < 4 && self.cordoned_log_dirs.is_some() {
             w.refuse("RegisterBrokerRecord.CordonedLogDirs", version);
         }
+        if version < 3 && !self.directory_epochs.is_empty() {
+            w.refuse("RegisterBrokerRecord.DirectoryEpochs", version);
+        }
         w.tags(&self.unknown_tags, |w| {
             if version >= 3 && !self.log_dirs.is_empty() {
                 w.tag(0, |w| {
@@ -125,6 +134,11 @@ impl RegisterBrokerRecord {
             if version >= 4 && self.cordoned_log_dirs.is_some() {
                 w.tag(1, |w| {
                     w.nullable_array(&self.cordoned_log_dirs, Writer::uuid);
+                });
+            }
+            if version >= 3 && !self.directory_epochs.is_empty() {
+                w.tag(10000, |w| {
+                    w.array(&self.directory_epochs, |w, x| x.write(w, version));
                 });
             }
         });
@@ -212,6 +226,47 @@ impl BrokerFeature {
         w.str(&self.name);
         w.i16(self.min_supported_version);
         w.i16(self.max_supported_version);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `RegisterBrokerRecord`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct BrokerDirectoryEpoch {
+    /// (versions 3+)
+    pub directory_id: Uuid,
+    /// (versions 3+)
+    pub broker_epoch: i64,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl BrokerDirectoryEpoch {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, version: i16) -> Self {
+        let mut out = Self::default();
+        if version >= 3 {
+            out.directory_id = r.uuid();
+            out.broker_epoch = r.i64();
+        }
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, version: i16) {
+        if version >= 3 {
+            w.uuid(&self.directory_id);
+        }
+        if version < 3 && !self.directory_id.is_zero() {
+            w.refuse("RegisterBrokerRecord.DirectoryId", version);
+        }
+        if version >= 3 {
+            w.i64(self.broker_epoch);
+        }
+        if version < 3 && self.broker_epoch != 0 {
+            w.refuse("RegisterBrokerRecord.BrokerEpoch", version);
+        }
         w.unknown_tags(&self.unknown_tags);
     }
 }
@@ -1142,6 +1197,8 @@ pub struct BrokerRegistrationChangeRecord {
     pub log_dirs: Vec<Uuid>,
     /// (versions 3+, tag 3, nullable in 3+)
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
+    /// Ottla only: log directories that have stored `BrokerEpoch`. (versions 2+, tag 10000)
+    pub current_log_dirs: Vec<Uuid>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -1159,6 +1216,7 @@ impl BrokerRegistrationChangeRecord {
                 1 if version >= 1 => out.in_controlled_shutdown = r.i8(),
                 2 if version >= 2 => out.log_dirs = r.array(16, Reader::uuid),
                 3 if version >= 3 => out.cordoned_log_dirs = r.nullable_array(16, Reader::uuid),
+                10000 if version >= 2 => out.current_log_dirs = r.array(16, Reader::uuid),
                 _ => return false,
             }
             true
@@ -1181,6 +1239,9 @@ impl BrokerRegistrationChangeRecord {
         if version < 3 && self.cordoned_log_dirs.is_some() {
             w.refuse("BrokerRegistrationChangeRecord.CordonedLogDirs", version);
         }
+        if version < 2 && !self.current_log_dirs.is_empty() {
+            w.refuse("BrokerRegistrationChangeRecord.CurrentLogDirs", version);
+        }
         w.tags(&self.unknown_tags, |w| {
             if self.fenced != 0 {
                 w.tag(0, |w| {
@@ -1200,6 +1261,11 @@ impl BrokerRegistrationChangeRecord {
             if version >= 3 && self.cordoned_log_dirs.is_some() {
                 w.tag(3, |w| {
                     w.nullable_array(&self.cordoned_log_dirs, Writer::uuid);
+                });
+            }
+            if version >= 2 && !self.current_log_dirs.is_empty() {
+                w.tag(10000, |w| {
+                    w.array(&self.current_log_dirs, Writer::uuid);
                 });
             }
         });

@@ -24,6 +24,11 @@ pub(super) static BROKER_HEARTBEAT_REQUEST: Schema = Schema {
             .nullable(2, i16::MAX)
             .tag(1, 2, i16::MAX)
             .default("null"),
+        FieldSchema::new("CurrentLogDirs", Type::Uuid, 1, i16::MAX)
+            .array()
+            .tag(10000, 1, i16::MAX)
+            .ignorable()
+            .about("Ottla only: the log directories in which `BrokerEpoch` is stored durably."),
     ],
     recode: recode::<crate::generated::broker_heartbeat::BrokerHeartbeatRequest>,
     decode: decode::<crate::generated::broker_heartbeat::BrokerHeartbeatRequest>,

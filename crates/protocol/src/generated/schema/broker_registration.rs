@@ -22,30 +22,35 @@ static FEATURE: StructSchema = StructSchema {
     ],
 };
 
-pub(super) static BROKER_REGISTRATION_REQUEST: Schema = Schema {
-    name: "BrokerRegistrationRequest",
-    kind: Kind::Request,
-    key: Some(62),
-    versions: Versions { min: 0, max: 4 },
-    flexible_since: Some(0),
-    description: "Registers a broker with the controller.",
+static DIRECTORY_EPOCH: StructSchema = StructSchema {
+    name: "DirectoryEpoch",
     fields: &[
-        FieldSchema::new("BrokerId", Type::Int32, 0, i16::MAX).is("brokerId"),
-        FieldSchema::new("ClusterId", Type::Str, 0, i16::MAX),
-        FieldSchema::new("IncarnationId", Type::Uuid, 0, i16::MAX)
-            .about("Random id, new with each start of the process."),
-        FieldSchema::new("Listeners", Type::Struct(&LISTENER), 0, i16::MAX).array(),
-        FieldSchema::new("Features", Type::Struct(&FEATURE), 0, i16::MAX).array(),
-        FieldSchema::new("Rack", Type::Str, 0, i16::MAX)
-            .nullable(0, i16::MAX)
-            .default("null")
-            .about("The broker's rack; null if it has none."),
-        FieldSchema::new("IsMigratingZkBroker", Type::Bool, 1, i16::MAX).default("false"),
-        FieldSchema::new("LogDirs", Type::Uuid, 2, i16::MAX).array().ignorable(),
-        FieldSchema::new("PreviousBrokerEpoch", Type::Int64, 3, i16::MAX).default("-1").ignorable(),
+        FieldSchema::new("DirectoryId", Type::Uuid, 3, i16::MAX),
+        FieldSchema::new("BrokerEpoch", Type::Int64, 3, i16::MAX),
     ],
-    recode: recode::<crate::generated::broker_registration::BrokerRegistrationRequest>,
-    decode: decode::<crate::generated::broker_registration::BrokerRegistrationRequest>,
+};
+
+pub(super) static BROKER_REGISTRATION_REQUEST: Schema = Schema {
+name: "BrokerRegistrationRequest",
+kind: Kind::Request,
+key: Some(62),
+versions: Versions { min: 0, max: 4 },
+flexible_since: Some(0),
+description: "Registers a broker with the controller.",
+fields: &[
+FieldSchema::new("BrokerId", Type::Int32, 0, i16::MAX).is("brokerId"),
+FieldSchema::new("ClusterId", Type::Str, 0, i16::MAX),
+FieldSchema::new("IncarnationId", Type::Uuid, 0, i16::MAX).about("Random id, new with each start of the process."),
+FieldSchema::new("Listeners", Type::Struct(&LISTENER), 0, i16::MAX).array(),
+FieldSchema::new("Features", Type::Struct(&FEATURE), 0, i16::MAX).array(),
+FieldSchema::new("Rack", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).default("null").about("The broker's rack; null if it has none."),
+FieldSchema::new("IsMigratingZkBroker", Type::Bool, 1, i16::MAX).default("false"),
+FieldSchema::new("LogDirs", Type::Uuid, 2, i16::MAX).array().ignorable(),
+FieldSchema::new("PreviousBrokerEpoch", Type::Int64, 3, i16::MAX).default("-1").ignorable(),
+FieldSchema::new("DirectoryEpochs", Type::Struct(&DIRECTORY_EPOCH), 3, i16::MAX).array().tag(10000, 3, i16::MAX).ignorable().about("Ottla only: the broker epochs that are stored in the log directories. A directory without one is omitted."),
+],
+recode: recode::<crate::generated::broker_registration::BrokerRegistrationRequest>,
+decode: decode::<crate::generated::broker_registration::BrokerRegistrationRequest>,
 };
 
 pub(super) static BROKER_REGISTRATION_RESPONSE: Schema = Schema {

@@ -22,6 +22,14 @@ static BROKER_FEATURE: StructSchema = StructSchema {
     ],
 };
 
+static BROKER_DIRECTORY_EPOCH: StructSchema = StructSchema {
+    name: "BrokerDirectoryEpoch",
+    fields: &[
+        FieldSchema::new("DirectoryId", Type::Uuid, 3, i16::MAX),
+        FieldSchema::new("BrokerEpoch", Type::Int64, 3, i16::MAX),
+    ],
+};
+
 pub(super) static REGISTER_BROKER_RECORD: Schema = Schema {
     name: "RegisterBrokerRecord",
     kind: Kind::Metadata,
@@ -52,6 +60,10 @@ pub(super) static REGISTER_BROKER_RECORD: Schema = Schema {
             .nullable(4, i16::MAX)
             .tag(1, 4, i16::MAX)
             .default("null"),
+        FieldSchema::new("DirectoryEpochs", Type::Struct(&BROKER_DIRECTORY_EPOCH), 3, i16::MAX)
+            .array()
+            .tag(10000, 3, i16::MAX)
+            .about("Ottla only: the last broker epoch that each log directory is known to have stored."),
     ],
     recode: recode::<crate::generated::records::metadata::RegisterBrokerRecord>,
     decode: decode::<crate::generated::records::metadata::RegisterBrokerRecord>,
@@ -302,6 +314,10 @@ pub(super) static BROKER_REGISTRATION_CHANGE_RECORD: Schema = Schema {
             .nullable(3, i16::MAX)
             .tag(3, 3, i16::MAX)
             .default("null"),
+        FieldSchema::new("CurrentLogDirs", Type::Uuid, 2, i16::MAX)
+            .array()
+            .tag(10000, 2, i16::MAX)
+            .about("Ottla only: log directories that have stored `BrokerEpoch`."),
     ],
     recode: recode::<crate::generated::records::metadata::BrokerRegistrationChangeRecord>,
     decode: decode::<crate::generated::records::metadata::BrokerRegistrationChangeRecord>,
