@@ -7,6 +7,7 @@ use ottla_cluster::features::FeatureMismatch;
 use ottla_cluster::image::{ApplyError, RecordError};
 use ottla_protocol::CHANGED_NOTHING;
 use ottla_protocol::generated::ErrorCode;
+use ottla_storage::files::is_out_of_files;
 use ottla_storage::log::LogError;
 use ottla_storage::names::METADATA_DIR;
 
@@ -30,6 +31,17 @@ pub enum OpenError {
     /// There is a log, but no hard state: it is unknown what this node has promised.
     #[error("there is a metadata log but no {0}: the directory is incomplete")]
     StateMissing(PathBuf),
+    /// The hard state is older than the log: it lacks this node's last votes.
+    #[error("{0} is older than the metadata log, and lacks the last votes of this node")]
+    StateOutdated(PathBuf),
+    /// The log does not continue where it should.
+    #[error("the metadata log continues with entry {start} instead of entry {expected}")]
+    LogGap {
+        /// Index of the entry that was found.
+        start: i64,
+        /// Index of the entry that should be there.
+        expected: i64,
+    },
     /// The log ends before the last committed entry.
     #[error(
         "the metadata log ends before entry {end}, but entry {committed} was committed: entries are lost"
@@ -164,8 +176,8 @@ pub enum OpenError {
         /// The cluster.
         cluster_id: String,
     },
-    /// The marker file of a member cannot be used.
-    #[error("{path} is damaged: {why}")]
+    /// The marker file of a member, or the file with its new id, cannot be used.
+    #[error("{path} is damaged: {why}; remove it and start this node again")]
     Marker {
         /// The file.
         path: PathBuf,
@@ -178,6 +190,69 @@ pub enum OpenError {
     /// Files or threads cannot be created.
     #[error("cannot start the coordinator: {0}")]
     Io(#[from] io::Error),
+}
+
+impl OpenError {
+    /// This error for an operator. If a file of the metadata log is damaged or missing, it says how to repair the node.
+    #[must_use]
+    pub fn with_advice(self) -> anyhow::Error {
+        if !self.is_damage() {
+            return self.into();
+        }
+        anyhow::anyhow!(
+            "{self}. If a majority of the coordinators is intact, move the directory {METADATA_DIR} out of this node's data directory and \
+             start the node again: it fetches the metadata log from the coordinators in controller.quorum.voters or \
+             controller.quorum.bootstrap.servers. If this is the only coordinator, restore it from a backup"
+        )
+    }
+
+    fn is_damage(&self) -> bool {
+        match self {
+            Self::Log(error) => !matches!(error, LogError::NoSpace) && !error.is_out_of_files(),
+            Self::HardState(HardStateError::Io { error, .. }) | Self::Io(error) => is_read_error(error),
+            Self::Entry { error, .. } => {
+                !matches!(error, EntryError::UnknownVersion(_) | EntryError::UnknownKind(_))
+            }
+            Self::Snapshot { error, .. } => {
+                !matches!(error, SnapshotError::UnknownVersion(_) | SnapshotError::Record(_))
+            }
+            Self::HardState(HardStateError::Damaged { .. })
+            | Self::StateMissing(_)
+            | Self::StateOutdated(_)
+            | Self::LogGap { .. }
+            | Self::LogTooShort { .. }
+            | Self::Raft(_) => true,
+            // Records that pass their checksum and cannot be used are the same on all nodes.
+            Self::Record { .. }
+            | Self::Apply { .. }
+            | Self::Membership { .. }
+            | Self::HardState(HardStateError::Foreign { .. } | HardStateError::TooNew { .. })
+            | Self::OtherNode { .. }
+            | Self::Features(_)
+            | Self::Quorum(_)
+            | Self::OtherPlace { .. }
+            | Self::TwoLogs { .. }
+            | Self::Copied { .. }
+            | Self::Unread { .. }
+            | Self::Orphans { .. }
+            | Self::Wiped { .. }
+            | Self::Marker { .. }
+            | Self::Meta(_) => false,
+        }
+    }
+}
+
+/// Whether a file cannot be read for another reason than its permissions or a lack of resources.
+fn is_read_error(error: &io::Error) -> bool {
+    use io::ErrorKind::{
+        OutOfMemory, PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull, WouldBlock,
+    };
+    let kind = error.kind();
+    !is_out_of_files(error)
+        && !matches!(
+            kind,
+            OutOfMemory | PermissionDenied | QuotaExceeded | ReadOnlyFilesystem | StorageFull | WouldBlock
+        )
 }
 
 /// Why a request was not decided, or its decision not committed. It has no effect, except after [`RequestError::Fenced`] and

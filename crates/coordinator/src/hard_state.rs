@@ -111,7 +111,10 @@ pub enum HardStateError {
         path: PathBuf,
     },
     /// It was written by a newer program.
-    #[error("{path} has version {version}, this program knows {VERSION}: it is too old")]
+    #[error(
+        "{path} has version {version}, this program knows {VERSION}: it is too old. If no newer program has run here, the file is damaged: \
+         move its directory out of the data directory and start this node again, so that it fetches the metadata from the other coordinators"
+    )]
     TooNew {
         /// The file.
         path: PathBuf,
@@ -155,6 +158,10 @@ impl HardState {
             Err(_) if is_kafkas(&bytes) => return Err(HardStateError::Foreign { path }),
             Err(error) => return Err(damaged(error.to_string())),
         };
+        // A flipped bit in the version must not hide that this node does not lead: version 0 has no such field.
+        if document.version == 0 && document.state.vote_granted.is_some() {
+            return Err(damaged("its version is wrong".to_owned()));
+        }
         if document.version > VERSION {
             return Err(HardStateError::TooNew { path, version: document.version });
         }

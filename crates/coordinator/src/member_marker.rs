@@ -55,7 +55,7 @@ impl MemberMarker {
         let bytes = match read_file(files, &path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(OpenError::Marker { path, why: error.to_string() }),
         };
         let damaged = |why: String| OpenError::Marker { path: path.clone(), why };
         let marker: Self = serde_json::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;

@@ -64,6 +64,9 @@ impl MetadataLog {
         if end <= committed && committed >= start {
             return Err(OpenError::LogTooShort { end, committed });
         }
+        if log.start_offset().0 > start {
+            return Err(OpenError::LogGap { start: log.start_offset().0, expected: start });
+        }
         // What survived a crash may only be in the page cache, and is about to count as committed.
         log.sync()?;
         let segment_bytes = if log.segment_count() == 1 { log.size_bytes() } else { 0 };
@@ -149,7 +152,12 @@ impl MetadataLog {
             let damaged = |error: EntryError| OpenError::Entry { index, error };
             let size = BatchHeader::parse(rest).map_err(|error| damaged(error.into()))?.size_bytes();
             let Some(batch) = rest.get(..size) else { break };
-            entries.push(LogEntry::decode(batch).map_err(damaged)?);
+            let entry = LogEntry::decode(batch).map_err(damaged)?;
+            // The checksum of a batch does not cover its offset.
+            if entry.index != index {
+                return Err(OpenError::LogGap { start: entry.index, expected: index });
+            }
+            entries.push(entry);
             rest = &rest[size..];
             index += 1;
         }

@@ -223,7 +223,9 @@ fn start(
             directory_id,
         )
     };
-    let (coordinator, handle) = Coordinator::start(options).context("starting the coordinator")?;
+    let (coordinator, handle) = Coordinator::start(options)
+        .map_err(crate::OpenError::with_advice)
+        .context("starting the coordinator")?;
     Ok((coordinator, handle, locked))
 }
 

@@ -26,6 +26,7 @@ use crate::feed::PublishedMetadata;
 use crate::hard_state::{FILE_NAME, FIRST_TERM, Founder, HardState};
 use crate::member_marker::MemberMarker;
 use crate::metadata_log::MetadataLog;
+use crate::raft::acknowledged::Acknowledged;
 use crate::raft::disk::Disk;
 use crate::raft::local_node::LocalNode;
 use crate::raft::quorum::RecoveredState;
@@ -193,7 +194,8 @@ impl Startup {
         } else {
             hard_state.write(&self.options.files, &self.dir)?;
         }
-        self.read(log, hard_state, published)
+        let (recovered, entropy) = self.read(log, hard_state, published)?;
+        Ok((RecoveredState { is_founding: is_founder, ..recovered }, entropy))
     }
 
     /// Opens the log of an existing member.
@@ -250,17 +252,22 @@ impl Startup {
             .map_err(|(path, error)| OpenError::Snapshot { path, error })?;
         let (applied, growth) = recovery::replay(&log, current.as_ref(), &hard_state, self.me)?;
         directory_checks::check_log_owner(&self.options, self.me, applied.membership.membership())?;
+        let mut view = recovery::view(&log, &hard_state)?;
+        if view.last.max(applied.last).is_some_and(|last| last.committed_leader_id().term > hard_state.term) {
+            return Err(OpenError::StateOutdated(self.dir.join(FILE_NAME)));
+        }
+        view.acknowledged = Acknowledged::read(&*self.options.files, &self.dir);
         // This must happen before the node answers any other.
         self.write_marker(&hard_state)?;
         voter_id_file::remove(&self.options.files, &self.options.dir)?;
         self.write_meta_properties(&hard_state.cluster_id)?;
         let Self { options, me, dir } = self;
-        let view = Mutex::new(recovery::view(&log, &hard_state)?);
         published.publish(applied.image.clone(), Vec::new());
         let snapshot_store = Arc::new(SnapshotStore::new(options.files.clone(), dir.clone(), current));
         let committed = applied.last;
         let limits = options.snapshots;
-        let state_machine = StateMachine { applied, published, snapshot_store, growth, limits };
+        let state_machine =
+            StateMachine { applied, published: published.clone(), snapshot_store, growth, limits };
         let cluster_id = hard_state.cluster_id.clone();
         let disk = Disk {
             reserve: Reserve::new(options.files.clone(), &options.dir),
@@ -270,10 +277,15 @@ impl Startup {
             hard_state,
             clock: options.clock,
             synced: options.synced,
-            view: Arc::new(view),
+            stored_acknowledged: view.acknowledged.clone(),
+            view: Arc::new(Mutex::new(view)),
+            published,
             staged: None,
         };
-        Ok((RecoveredState { me, cluster_id, disk, state_machine, committed }, options.entropy))
+        Ok((
+            RecoveredState { me, cluster_id, disk, state_machine, committed, is_founding: false },
+            options.entropy,
+        ))
     }
 
     /// Writes the first entries of a cluster: the voters, then the finalized features. After a crash both may be missing, or the second

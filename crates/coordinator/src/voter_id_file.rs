@@ -12,6 +12,7 @@ use ottla_storage::checkpoint;
 use ottla_storage::files::Files;
 
 use crate::coordinator::CoordinatorOptions;
+use crate::error::OpenError;
 use crate::startup::draw_id;
 
 /// Name of the file, in the same directory as `meta.properties`.
@@ -23,7 +24,7 @@ const VERSION: &str = "0\n";
 ///
 /// # Errors
 /// Those of the file system.
-pub(crate) fn read_or_draw(options: &mut CoordinatorOptions) -> io::Result<Uuid> {
+pub(crate) fn read_or_draw(options: &mut CoordinatorOptions) -> Result<Uuid, OpenError> {
     if let Some(kept) = read(&options.files, &options.dir)? {
         return Ok(kept);
     }
@@ -37,8 +38,10 @@ pub(crate) fn read_or_draw(options: &mut CoordinatorOptions) -> io::Result<Uuid>
 ///
 /// # Errors
 /// Those of the file system.
-pub(crate) fn read(files: &Arc<dyn Files>, dir: &Path) -> io::Result<Option<Uuid>> {
-    let found = checkpoint::read_whole(&**files, &dir.join(FILE_NAME))?;
+pub(crate) fn read(files: &Arc<dyn Files>, dir: &Path) -> Result<Option<Uuid>, OpenError> {
+    let path = dir.join(FILE_NAME);
+    let found = checkpoint::read_whole(&**files, &path)
+        .map_err(|error| OpenError::Marker { path, why: error.to_string() })?;
     let text = found.and_then(|bytes| String::from_utf8(bytes).ok());
     Ok(text.and_then(|text| Uuid::parse(text.strip_prefix(VERSION)?.trim_end())))
 }

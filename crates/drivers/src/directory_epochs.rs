@@ -15,8 +15,13 @@ pub fn read<'a>(
     mut failed: impl FnMut(&LogDirectory, io::Error),
 ) -> Vec<DirectoryEpoch> {
     let stored = |directory: &LogDirectory| {
-        let broker_epoch = directory.stored_broker_epoch().map_err(|error| failed(directory, error)).ok()??;
-        Some(DirectoryEpoch { directory_id: directory.meta().directory_id, broker_epoch, ..Default::default() })
+        let broker_epoch =
+            directory.stored_broker_epoch().map_err(|error| failed(directory, error)).ok()??;
+        Some(DirectoryEpoch {
+            directory_id: directory.meta().directory_id,
+            broker_epoch,
+            ..Default::default()
+        })
     };
     directories.into_iter().filter_map(stored).collect()
 }

@@ -22,7 +22,8 @@ impl World {
         if self.config.min_insync_replicas < 2 || self.config.allows_unclean {
             return;
         }
-        let Some(restored) = self.brokers.values().find(|it| self.has_stale_copy(it)).map(Broker::address) else {
+        let Some(restored) = self.brokers.values().find(|it| self.has_stale_copy(it)).map(Broker::address)
+        else {
             return self.copy_disk(victim);
         };
         if !self.env.random.one_in(3) {
@@ -48,7 +49,10 @@ impl World {
         let Some((copy, known)) = broker.old_copy.as_ref().zip(self.quorum.image().broker(broker.id)) else {
             return false;
         };
-        known.log_dirs.iter().all(|dir| known.directory_epochs.get(dir).is_some_and(|epoch| *epoch > copy.epoch))
+        known
+            .log_dirs
+            .iter()
+            .all(|dir| known.directory_epochs.get(dir).is_some_and(|epoch| *epoch > copy.epoch))
     }
 
     /// Kills a broker and replaces its disk by the copy, unless it may be the only one that has some committed records.

@@ -1,5 +1,7 @@
 //! Reads and stores the broker epochs of the log directories at the start, and warns of directories that were restored from an old copy.
 
+use std::sync::Arc;
+
 use ottla_cluster::controller::stale_directories;
 use ottla_cluster::image::{BrokerImage, MetadataImage, PartitionImage};
 use ottla_drivers::directory_epochs;
@@ -29,7 +31,7 @@ pub(crate) fn renew_epochs(
 ) -> Vec<Uuid> {
     let stale = stale_directories(own, stored);
     for directory in directories.iter().filter(|directory| stale.contains(&directory.meta().directory_id)) {
-        let is_last = |partition: &&PartitionImage| {
+        let is_last = |partition: &&Arc<PartitionImage>| {
             let is_here = partition.directory_on(own.id) == directory.meta().directory_id;
             is_here && partition.isr == [own.id] && partition.eligible.is_empty()
         };

@@ -9,7 +9,7 @@ use ottla_cluster::features::Features;
 use ottla_cluster::image::{MetadataImage, Resource};
 use ottla_coordinator::{
     ControllerListeners, Coordinator, CoordinatorHandle, CoordinatorOptions, ImageReplica, MetadataFeed,
-    RemoteOptions, check_foreign, settings,
+    OpenError, RemoteOptions, check_foreign, settings,
 };
 use ottla_process::config::{Listeners, listeners};
 use ottla_process::runner;
@@ -205,7 +205,13 @@ pub(crate) async fn join(
     }
     let current_dirs = followed.image().broker(me).filter(|own| own.epoch == epoch).map(|own| {
         let directories: Vec<_> = logs.opened_directories().collect();
-        stale_directories::renew_epochs(config, &directories, &request.directory_epochs, followed.image(), own)
+        stale_directories::renew_epochs(
+            config,
+            &directories,
+            &request.directory_epochs,
+            followed.image(),
+            own,
+        )
     });
     logs.settle_duplicates(followed.image(), me);
     logs.resume_moves(futures, followed.image(), me);
@@ -261,7 +267,9 @@ fn coordinator(
             dirs.voter_directory_id(&config.metadata_log_dir)?,
         )
     };
-    let (coordinator, handle) = Coordinator::start(options).context("starting the embedded coordinator")?;
+    let (coordinator, handle) = Coordinator::start(options)
+        .map_err(OpenError::with_advice)
+        .context("starting the embedded coordinator")?;
     let asked = handle.clone();
     metrics.set_quorum(move || asked.quorum());
     Ok((coordinator, handle))

@@ -144,7 +144,8 @@ impl Controller<'_> {
         if self.image.feature(OTTLA_FEATURE) < ELIGIBLE_LEADERS_LEVEL {
             return TopicRequirements { min_insync_replicas: 0, is_in_memory: false };
         }
-        let durability = self.topic_value(topic, DURABILITY_KEY).filter(|_| !INTERNAL_TOPICS.contains(&topic));
+        let durability =
+            self.topic_value(topic, DURABILITY_KEY).filter(|_| !INTERNAL_TOPICS.contains(&topic));
         let is_in_memory = durability.is_some_and(|durability| durability == "replicated");
         TopicRequirements { min_insync_replicas: self.min_insync(topic), is_in_memory }
     }

@@ -59,8 +59,8 @@ pub use list_partition_reassignments::list_partition_reassignments;
 pub use log_directories::DirectoryAssignment;
 pub use partition_change::{FULL_DIRECTORY, LOST_DIRECTORY};
 pub use soft_state::{RECONNECT_MS, SoftState};
-pub use tick::TickEvent;
 pub use stale_directories::stale_directories;
+pub use tick::TickEvent;
 pub use topic_name::{
     INTERNAL_TOPICS, METADATA_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,
     validate_topic_name,

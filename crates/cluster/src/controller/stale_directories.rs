@@ -52,13 +52,15 @@ impl Controller<'_> {
         broker: &BrokerImage,
         current: &[Uuid],
     ) -> Vec<MetadataRecord> {
-        let is_new =
-            |dir: &Uuid| broker.log_dirs.contains(dir) && broker.directory_epochs.get(dir) != Some(&broker.epoch);
+        let is_new = |dir: &Uuid| {
+            broker.log_dirs.contains(dir) && broker.directory_epochs.get(dir) != Some(&broker.epoch)
+        };
         let current_log_dirs: Vec<Uuid> = current.iter().copied().filter(is_new).collect();
         if current_log_dirs.is_empty() || self.image.feature(OTTLA_FEATURE) < DISK_CHECKS_LEVEL {
             return Vec::new();
         }
-        let records = vec![BrokerRegistrationChangeRecord { current_log_dirs, ..registration_of(broker) }.into()];
+        let records =
+            vec![BrokerRegistrationChangeRecord { current_log_dirs, ..registration_of(broker) }.into()];
         self.apply_records(&records);
         records
     }

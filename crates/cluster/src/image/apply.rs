@@ -107,7 +107,11 @@ impl MetadataImage {
             fenced: record.fenced,
             in_controlled_shutdown: record.in_controlled_shutdown,
             log_dirs: record.log_dirs.clone(),
-            directory_epochs: record.directory_epochs.iter().map(|it| (it.directory_id, it.broker_epoch)).collect(),
+            directory_epochs: record
+                .directory_epochs
+                .iter()
+                .map(|it| (it.directory_id, it.broker_epoch))
+                .collect(),
         };
         Arc::make_mut(&mut self.brokers).insert(id, Arc::new(broker));
         delta.brokers_changed.insert(id);

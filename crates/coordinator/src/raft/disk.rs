@@ -1,8 +1,8 @@
 //! The one thread that accesses the metadata log and the vote. Requests are processed one at a time, so that a read sees earlier appends
 //! only once they are on disk: entries that this node has sent to others can never be lost here.
 //!
-//! That is needed because the Raft library sends entries before they are on the leader's own disk, and lets a restarted leader continue in
-//! its term. A leader that crashed in between could write another entry with the same index and term.
+//! That is needed because the Raft library sends entries before they are on the leader's own disk, and lets a restarted sole voter continue
+//! in its term. A leader that crashed in between could write another entry with the same index and term.
 
 use std::collections::VecDeque;
 use std::io;
@@ -15,12 +15,15 @@ use std::time::{Duration, Instant};
 
 use openraft::EntryPayload;
 use openraft::storage::IOFlushed;
+use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
 use ottla_storage::files::Files;
 use ottla_storage::log::LogError;
 use tokio::sync::oneshot;
 
+use super::acknowledged::Acknowledged;
 use super::{Entry, EntryId, TypeConfig, Vote, from_log_entry, to_i64, to_log_entry};
 use crate::entry::LogEntry;
+use crate::feed::PublishedMetadata;
 use crate::hard_state::{EntryPlace, HardState, HardStateError};
 use crate::limits::{
     DESCRIPTOR_PAUSE, DESCRIPTOR_WAIT_MAX, DISK_HANG_MAX, RECENT_BYTES_MAX, RECENT_ENTRIES_MAX,
@@ -55,6 +58,8 @@ pub(crate) enum DiskRequest {
     Room(u64, bool, oneshot::Sender<bool>),
     /// Remember the committed index. It is written to disk with the next vote, change of the quorum or purge, and at the end.
     Committed(i64),
+    /// Store [`LogView::acknowledged`] if it has changed.
+    StoreAcknowledged,
     /// Close the log cleanly.
     Close(oneshot::Sender<Result<(), String>>),
     /// End without closing the log. The sender is dropped when nothing is written any more.
@@ -69,6 +74,8 @@ pub(crate) struct LogView {
     pub(crate) purged: Option<EntryId>,
     /// Why nothing is written any more.
     pub(crate) fenced: Option<String>,
+    /// The entries that the members of the quorum are known to have had.
+    pub(crate) acknowledged: Acknowledged,
     recent: RecentEntries,
 }
 
@@ -134,6 +141,10 @@ pub(crate) struct Disk {
     pub(crate) view: Arc<Mutex<LogView>>,
     /// An entry that was written after the end of the log, but is not appended yet.
     pub(crate) staged: Option<LogEntry>,
+    /// What was last written of [`LogView::acknowledged`].
+    pub(crate) stored_acknowledged: Acknowledged,
+    /// The applied metadata, whose feature level determines what may be written.
+    pub(crate) published: Arc<PublishedMetadata>,
 }
 
 /// Starts to serve requests to a disk. Also returns its thread, if it has one.
@@ -294,6 +305,7 @@ impl Disk {
             DiskRequest::Committed(index) => {
                 self.hard_state.committed = self.hard_state.committed.max(index);
             }
+            DiskRequest::StoreAcknowledged => self.store_acknowledged(false),
             DiskRequest::Close(reply) => {
                 let closed = self.close().map_err(|error| error.to_string());
                 drop(reply.send(closed));
@@ -505,8 +517,26 @@ impl Disk {
         }
     }
 
+    /// An error only weakens the detection of restored nodes, and does not stop this one.
+    fn store_acknowledged(&mut self, is_last: bool) {
+        let known = self.view().acknowledged.clone();
+        let is_due =
+            if is_last { known != Acknowledged::default() } else { known != self.stored_acknowledged };
+        if !is_due
+            || self.check().is_err()
+            || self.published.image().feature(OTTLA_FEATURE) < DISK_CHECKS_LEVEL
+        {
+            return;
+        }
+        if let Err(error) = known.write(&*self.files, &self.dir, is_last) {
+            tracing::warn!(%error, "cannot store which entries of the metadata log the coordinators have acknowledged");
+        }
+        self.stored_acknowledged = known;
+    }
+
     fn close(&mut self) -> io::Result<()> {
         self.check()?;
+        self.store_acknowledged(true);
         self.unstage()?;
         self.log.close().map_err(|error| self.fence(&error))?;
         self.write_hard_state()

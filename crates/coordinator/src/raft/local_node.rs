@@ -10,17 +10,21 @@ use openraft::async_runtime::watch::WatchReceiver;
 use ottla_cluster::features::{Features, Levels, OTTLA_FEATURE};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::BrokerId;
+use ottla_storage::names::METADATA_DIR;
 use ottla_transport::client::Credentials;
 use ottla_transport::network::Network;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use super::acknowledged::{Acknowledged, excludes};
 use super::disk::{DiskHandle, DiskRequest};
 use super::plan::has_its_place;
 use super::progress::FollowerProgress;
 use super::quorum::has_majority;
 use super::reconciler::{VoterRequests, silence};
-use super::{Raft, StoredMembership, TypeConfig, VoterEndpoint, VoterId, VoterNode, leader, to_i64};
+use super::{
+    EntryId, Raft, StoredMembership, TypeConfig, Vote, VoterEndpoint, VoterId, VoterNode, leader, to_i64,
+};
 use crate::limits::{KNOWN_NODES_MAX, LEADER_LIVES};
 
 /// What this node knows of itself and of the others.
@@ -57,6 +61,8 @@ struct State {
     levels: BTreeMap<VoterId, Levels>,
     /// When another node was last heard as leader.
     led_at: Option<Instant>,
+    /// The members whose lost entries were logged since a leader was last heard.
+    reported_losses: BTreeSet<VoterId>,
     /// The progress of the quorum nodes at the last check, while this node leads.
     followers: BTreeMap<VoterId, FollowerProgress>,
     /// How far brokers have last reported to have read the metadata, while this node leads.
@@ -265,7 +271,89 @@ impl LocalNode {
         })
     }
 
-    /// Stops this node, because it votes with nodes that `recover-quorum` has given up: together they would be a second quorum.
+    /// Adds what another node has `told` to the entries that the members are known to have had, and returns all that is known.
+    pub(crate) fn merge_acknowledged(&self, told: Acknowledged) -> Acknowledged {
+        let Some((raft, disk)) = self.state().running.clone() else { return told };
+        let own = Acknowledged::of_leader(&raft.metrics().borrow_watched());
+        let mut view = disk.view();
+        view.acknowledged.merge(own);
+        view.acknowledged.merge(told);
+        view.acknowledged.clone()
+    }
+
+    /// Has the entries that the present members are known to have had written to disk.
+    pub(crate) fn store_acknowledged(&self, metrics: &RaftMetrics<TypeConfig>) {
+        let Some((_, disk)) = self.state().running.clone() else { return };
+        let mut view = disk.view();
+        view.acknowledged.merge(Acknowledged::of_leader(metrics));
+        view.acknowledged.retain(|id| metrics.membership_config.get_node(id).is_some());
+        drop(view);
+        // A disk thread that has ended reports that with the next write.
+        disk.send(DiskRequest::StoreAcknowledged).ok();
+    }
+
+    /// Checks that neither this node nor a candidate whose log ends with `last` has lost entries.
+    ///
+    /// # Errors
+    /// When one of them has: this node must not vote.
+    pub(crate) fn check_may_vote(
+        &self,
+        known: &Acknowledged,
+        candidate: VoterId,
+        last: Option<EntryId>,
+    ) -> Result<(), Refusal> {
+        let Some((_, disk)) = self.state().running.clone() else { return Ok(()) };
+        let logs = [(self.me, disk.view().last), (candidate, last)];
+        let mut losses = logs.into_iter().filter_map(|(id, last)| Some((id, known.lost_by(id, last)?)));
+        let Some((id, lost)) = losses.next() else { return Ok(()) };
+        let why = format!(
+            "the metadata log of node {id} lacks the committed entry {}, which it once had: it was restored from an old copy or is \
+             damaged. It takes no part in elections until it has caught up. Start all other coordinators; if a majority of them is lost \
+             or was restored, too, use recover-quorum as described in docs/cluster.md",
+            lost.index
+        );
+        if self.state().reported_losses.insert(id) {
+            tracing::warn!("{why}");
+        }
+        Err(Refusal { code: ErrorCode::KafkaStorageError, why })
+    }
+
+    /// Checks that the leader with `vote`, whose log contains the entries `theirs`, can have all entries that this node has applied.
+    /// Otherwise it was elected by a node whose loss of entries nobody could detect.
+    ///
+    /// # Errors
+    /// When it cannot. This node then stops, since it would mix two histories.
+    pub(crate) fn check_history(
+        &self,
+        raft: &Raft,
+        vote: &Vote,
+        mut theirs: impl Iterator<Item = EntryId>,
+    ) -> Result<(), Refusal> {
+        let (term, own, applied) = {
+            let metrics = raft.metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.current_term, metrics.vote, metrics.last_applied)
+        };
+        let leader = vote.leader_id;
+        let Some(applied) = applied.filter(|_| leader.term >= term) else { return Ok(()) };
+        let is_second_leader =
+            own.committed && own.leader_id.term == leader.term && own.leader_id.voted_for != leader.voted_for;
+        if !is_second_leader && !theirs.any(|entry| excludes(entry, applied)) {
+            return Ok(());
+        }
+        let why = format!(
+            "node {} leads the metadata quorum without committed entries that this node has, up to entry {}: another coordinator was \
+             restored from an old copy. To continue with the metadata of the running quorum, move the directory {METADATA_DIR} out of this \
+             node's data directory and start it again. To keep this node's metadata instead, stop all coordinators and run recover-quorum \
+             here, as described in docs/cluster.md",
+            leader.voted_for, applied.index
+        );
+        self.leave(&why);
+        Err(Refusal { code: ErrorCode::KafkaStorageError, why })
+    }
+
+    /// Stops this node, because it must not take part in its quorum any more. For example, it votes with nodes that `recover-quorum` has
+    /// given up: together they would be a second quorum.
     pub(crate) fn leave(&self, why: &str) {
         let Some((raft, disk)) = self.state().running.clone() else { return };
         let why = why.to_owned();
@@ -302,7 +390,9 @@ impl LocalNode {
 
     /// Remembers that another node was heard as leader.
     pub(crate) fn note_leader(&self) {
-        self.state().led_at = Some(Instant::now());
+        let mut state = self.state();
+        state.led_at = Some(Instant::now());
+        state.reported_losses.clear();
     }
 
     /// Whether the quorum has a leader, as far as this node knows: itself with a majority, or another node that was heard recently.

@@ -6,6 +6,7 @@
 //! the process. So entries are staged before they are proposed, a snapshot is written before the library is asked to make one, and a
 //! snapshot from another node is accepted only if there is space.
 
+pub(crate) mod acknowledged;
 mod connections;
 pub(crate) mod disk;
 pub(crate) mod local_node;
@@ -181,8 +182,9 @@ pub(crate) fn records(entry: &Entry) -> Result<Vec<MetadataRecord>, RecordError>
     }
 }
 
-/// The library's configuration. Snapshots are only made on our request: a full disk must not stop a node.
-pub(crate) fn config(cluster_id: &str, kept_entries: u64) -> Arc<Config> {
+/// The library's configuration. Snapshots are only made on our request: a full disk must not stop a node. With `may_resume`, a
+/// node that led before its restart continues in that term without an election.
+pub(crate) fn config(cluster_id: &str, kept_entries: u64, may_resume: bool) -> Arc<Config> {
     let config = Config {
         cluster_name: cluster_id.to_owned(),
         election_timeout_min: ELECTION_TIMEOUT_MS_MIN,
@@ -194,7 +196,9 @@ pub(crate) fn config(cluster_id: &str, kept_entries: u64) -> Arc<Config> {
         // A quorum of one needs no elections and heartbeats; larger ones enable the timer.
         enable_tick: false,
         enable_pre_vote: Some(true),
-        allow_log_reversion: Some(false),
+        // A follower that was restored from an old copy gets its entries again. Until then it does not vote (`acknowledged`).
+        allow_log_reversion: Some(true),
+        enable_leader_restore: Some(may_resume),
         ..Config::default()
     };
     Arc::new(config.validate().expect("constants that fit each other"))

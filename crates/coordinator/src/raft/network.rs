@@ -20,6 +20,7 @@ use ottla_protocol::generated::raft_vote::{RaftVoteRequest, RaftVoteResponse};
 use ottla_protocol::wire::{Message, Str};
 use ottla_transport::client::{Client, ClientOptions};
 
+use super::acknowledged::Acknowledged;
 use super::connections::{PeerConnections, SharedConnection};
 use super::disk::size_bytes;
 use super::local_node::LocalNode;
@@ -137,10 +138,11 @@ impl Peer {
 
     async fn vote_call(
         &self,
-        request: &RaftVoteRequest,
+        mut request: RaftVoteRequest,
         wait_max: Duration,
     ) -> Result<RaftVoteResponse, Unreachable<TypeConfig>> {
-        let response: RaftVoteResponse = self.call(&self.connections.small, request, wait_max).await?;
+        request.acknowledged = self.local_node.merge_acknowledged(Acknowledged::default()).to_vote();
+        let response: RaftVoteResponse = self.call(&self.connections.small, &request, wait_max).await?;
         self.accepted(response.error_code, response.error_message.as_ref())?;
         Ok(response)
     }
@@ -154,7 +156,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let request = wire::append_request(&self.route, &rpc).map_err(|error| unreachable(&error))?;
+        let mut request = wire::append_request(&self.route, &rpc).map_err(|error| unreachable(&error))?;
+        request.acknowledged = self.local_node.merge_acknowledged(Acknowledged::default()).to_append();
         // The library applies the timeout of a heartbeat to entries as well, which may take longer. So the timeout depends on their size
         // here. The library ends heartbeats itself.
         let (connection, wait_max) = match rpc.entries.iter().map(size_bytes).sum::<usize>() {
@@ -174,7 +177,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = wire::vote_request(&self.route, wire::VOTE, &rpc);
-        Ok(wire::read_vote_response(&self.vote_call(&request, option.hard_ttl()).await?))
+        Ok(wire::read_vote_response(&self.vote_call(request, option.hard_ttl()).await?))
     }
 
     async fn pre_vote(
@@ -183,7 +186,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = wire::vote_request(&self.route, wire::PRE_VOTE, &rpc);
-        Ok(wire::read_vote_response(&self.vote_call(&request, option.hard_ttl()).await?))
+        Ok(wire::read_vote_response(&self.vote_call(request, option.hard_ttl()).await?))
     }
 
     async fn full_snapshot(
@@ -252,7 +255,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = wire::transfer_request(&self.route, &rpc);
-        let response = self.vote_call(&request, option.hard_ttl()).await?;
+        let response = self.vote_call(request, option.hard_ttl()).await?;
         if response.granted {
             return Ok(Ok(()));
         }

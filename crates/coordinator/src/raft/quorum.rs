@@ -49,6 +49,8 @@ pub(crate) struct RecoveredState {
     pub(crate) state_machine: StateMachine,
     /// The last entry known to be committed. All entries up to it have been applied.
     pub(crate) committed: Option<EntryId>,
+    /// Whether this start has founded the cluster.
+    pub(crate) is_founding: bool,
 }
 
 /// A member of the quorum.
@@ -105,18 +107,21 @@ impl Quorum {
         N: RaftNetworkFactory<TypeConfig>,
         N::Network: NetSnapshot<TypeConfig, SnapshotData = MetadataImage>,
     {
-        let RecoveredState { me, cluster_id, disk, mut state_machine, committed } = recovered;
+        let RecoveredState { me, cluster_id, disk, mut state_machine, committed, is_founding } = recovered;
         state_machine.note_growth();
         let (disk, disk_thread) = start_disk(disk)?;
         let alone = is_alone(state_machine.applied.membership.membership(), me);
+        // Any other leader has to be elected again. If its log has lost entries, it would write different ones with the same ids.
+        let may_resume = is_founding || state_machine.applied.membership.voter_ids().eq([me]);
         let snapshot_store = state_machine.snapshot_store.clone();
         let kept_entries = state_machine.limits.kept_entries;
         let store = LogStore { disk: disk.clone(), committed };
         let last_at_start = disk.view().last;
         let refused = |error: Fatal<TypeConfig>| OpenError::Raft(error.to_string());
-        let raft = Raft::new(me, config(&cluster_id, kept_entries), network, store, state_machine)
-            .await
-            .map_err(refused)?;
+        let raft =
+            Raft::new(me, config(&cluster_id, kept_entries, may_resume), network, store, state_machine)
+                .await
+                .map_err(refused)?;
         if alone {
             if !raft.is_leader() {
                 raft.trigger().elect(false).await.map_err(refused)?;

@@ -115,6 +115,7 @@ impl MembershipReconciler {
     async fn step(&mut self, raft: &Raft) {
         let metrics = raft.metrics().borrow_watched().clone();
         self.local_node.note_followers(&metrics);
+        self.local_node.store_acknowledged(&metrics);
         // Only committed voters count: an uncommitted change may be undone.
         let voters: Vec<_> = metrics.committed_membership_config.voter_ids().collect();
         if voters.contains(&self.local_node.me) {

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use super::ServerState;
 use crate::limits::SNAPSHOT_BYTES_MAX;
+use crate::raft::acknowledged::Acknowledged;
 use crate::raft::disk::size_bytes;
 use crate::raft::local_node::{Hello, Refusal};
 use crate::raft::snapshot::Snapshot;
@@ -95,6 +96,10 @@ async fn answer_vote(state: &ServerState, request: &RaftVoteRequest) -> Result<R
     let target = VoterId { id: request.target_id, directory_id: request.target_directory_id };
     let sender = VoterId { id: request.sender_id, directory_id: request.sender_directory_id };
     let raft = addressed(state, &request.cluster_id, target, sender, &wire::voted(request))?;
+    let known = state.local_node.merge_acknowledged(Acknowledged::from_vote(&request.acknowledged));
+    if request.kind != wire::TRANSFER {
+        state.local_node.check_may_vote(&known, sender, wire::read_vote(request).last_log_id)?;
+    }
     let answer = match request.kind {
         wire::VOTE => raft.vote(wire::read_vote(request)).await.map_err(|error| failed(&error))?,
         wire::PRE_VOTE => raft.pre_vote(wire::read_vote(request)).await.map_err(|error| failed(&error))?,
@@ -127,10 +132,13 @@ async fn answer_append(
 ) -> Result<RaftAppendResponse, Refusal> {
     let target = VoterId { id: request.target_id, directory_id: request.target_directory_id };
     let sender = VoterId { id: request.sender_id, directory_id: request.sender_directory_id };
-    let cluster_id = request.cluster_id.clone();
+    let (cluster_id, told) = (request.cluster_id.clone(), Acknowledged::from_append(&request.acknowledged));
     let rpc = wire::read_append(request)
         .map_err(|error| Refusal { code: ErrorCode::InvalidRequest, why: error.to_string() })?;
     let raft = addressed(state, &cluster_id, target, sender, &rpc.vote)?;
+    let theirs = rpc.prev_log_id.into_iter().chain(rpc.entries.iter().map(|entry| entry.log_id));
+    state.local_node.check_history(&raft, &rpc.vote, theirs)?;
+    state.local_node.merge_acknowledged(told);
     let bytes: usize = rpc.entries.iter().map(size_bytes).sum();
     if !rpc.entries.is_empty() {
         state.local_node.check_room(bytes as u64, true).await?;
@@ -176,6 +184,7 @@ async fn answer_snapshot(state: &ServerState, request: &RaftSnapshotRequest) -> 
     let Some(bytes) = state.incoming.take(vote, request)? else { return Ok(vote) };
     let decoded = Snapshot::decode(&bytes)
         .map_err(|error| Refusal { code: ErrorCode::CorruptMessage, why: error.to_string() })?;
+    state.local_node.check_history(&raft, &vote, std::iter::once(decoded.last))?;
     let whole =
         alias::SnapshotOf::<TypeConfig, MetadataImage> { meta: decoded.meta(), snapshot: decoded.image };
     let installed = raft.install_full_snapshot(vote, whole).await.map_err(|error| failed(&error))?;

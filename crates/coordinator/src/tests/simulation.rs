@@ -32,6 +32,7 @@ mod failover;
 mod invariants;
 mod network;
 mod recovery;
+mod restored;
 mod unusable_entries;
 mod world;
 
@@ -271,7 +272,7 @@ fn nothing_committed_is_lost_from_seed_175_on() {
     live_through_all(175..200);
 }
 
-/// A restarted leader continues to lead in its term. Entries that it had written, and that a majority has, too, may not be committed yet.
+/// A restarted leader may be elected again. Entries that it had written, and that a majority has, too, may not be committed yet.
 /// If it decided without them, it could create the same topic twice, which no node could apply.
 #[test]
 fn a_leader_that_comes_back_decides_on_all_that_it_had_written() {

@@ -41,6 +41,8 @@ pub struct RaftAppendRequest {
     pub committed_term: i32,
     /// (versions 0+)
     pub entries: Vec<AppendedEntry>,
+    /// For each member of the quorum, the last committed entry that it is known to have had on disk. (versions 0+, tag 0)
+    pub acknowledged: Vec<AppendAcknowledged>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -62,6 +64,7 @@ impl Default for RaftAppendRequest {
             committed_index: -1,
             committed_term: 0,
             entries: Vec::new(),
+            acknowledged: Vec::new(),
             unknown_tags: Tags::default(),
         }
     }
@@ -86,7 +89,14 @@ impl RaftAppendRequest {
         out.committed_index = r.i64();
         out.committed_term = r.i32();
         out.entries = r.array(14, |r| AppendedEntry::read(r, version));
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                0 => out.acknowledged = r.array(33, |r| AppendAcknowledged::read(r, version)),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -107,7 +117,13 @@ impl RaftAppendRequest {
         w.i64(self.committed_index);
         w.i32(self.committed_term);
         w.array(&self.entries, |w, x| x.write(w, version));
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if !self.acknowledged.is_empty() {
+                w.tag(0, |w| {
+                    w.array(&self.acknowledged, |w, x| x.write(w, version));
+                });
+            }
+        });
     }
 }
 
@@ -155,6 +171,43 @@ impl AppendedEntry {
         w.i64(self.index);
         w.i32(self.term);
         w.bytes(&self.entry);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `RaftAppendRequest`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct AppendAcknowledged {
+    /// (versions 0+)
+    pub node_id: i32,
+    /// (versions 0+)
+    pub directory_id: Uuid,
+    /// (versions 0+)
+    pub index: i64,
+    /// (versions 0+)
+    pub term: i32,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl AppendAcknowledged {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        let mut out = Self::default();
+        out.node_id = r.i32();
+        out.directory_id = r.uuid();
+        out.index = r.i64();
+        out.term = r.i32();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.i32(self.node_id);
+        w.uuid(&self.directory_id);
+        w.i64(self.index);
+        w.i32(self.term);
         w.unknown_tags(&self.unknown_tags);
     }
 }

@@ -43,6 +43,8 @@ pub struct RaftVoteRequest {
     pub last_index: i64,
     /// (versions 0+)
     pub last_term: i32,
+    /// For each member of the quorum, the last committed entry that it is known to have had on disk. (versions 0+, tag 0)
+    pub acknowledged: Vec<VoteAcknowledged>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -65,6 +67,7 @@ impl Default for RaftVoteRequest {
             is_transfer: false,
             last_index: -1,
             last_term: 0,
+            acknowledged: Vec::new(),
             unknown_tags: Tags::default(),
         }
     }
@@ -72,7 +75,7 @@ impl Default for RaftVoteRequest {
 
 impl RaftVoteRequest {
     /// Decodes the struct in `version`. The reader keeps the first error.
-    pub fn read(r: &mut Reader, _version: i16) -> Self {
+    pub fn read(r: &mut Reader, version: i16) -> Self {
         r.set_flexible(true);
         let mut out = Self::default();
         out.cluster_id = r.str();
@@ -90,12 +93,19 @@ impl RaftVoteRequest {
         out.is_transfer = r.bool();
         out.last_index = r.i64();
         out.last_term = r.i32();
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                0 => out.acknowledged = r.array(33, |r| VoteAcknowledged::read(r, version)),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
     /// Encodes the struct in `version`. The writer keeps the first error.
-    pub fn write(&self, w: &mut Writer, _version: i16) {
+    pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(true);
         w.str(&self.cluster_id);
         w.i32(self.target_id);
@@ -112,7 +122,13 @@ impl RaftVoteRequest {
         w.bool(self.is_transfer);
         w.i64(self.last_index);
         w.i32(self.last_term);
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if !self.acknowledged.is_empty() {
+                w.tag(0, |w| {
+                    w.array(&self.acknowledged, |w, x| x.write(w, version));
+                });
+            }
+        });
     }
 }
 
@@ -128,6 +144,43 @@ impl crate::wire::Message for RaftVoteRequest {
 
     fn write(&self, w: &mut Writer, version: i16) {
         self.write(w, version);
+    }
+}
+
+/// Part of `RaftVoteRequest`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct VoteAcknowledged {
+    /// (versions 0+)
+    pub node_id: i32,
+    /// (versions 0+)
+    pub directory_id: Uuid,
+    /// (versions 0+)
+    pub index: i64,
+    /// (versions 0+)
+    pub term: i32,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl VoteAcknowledged {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        let mut out = Self::default();
+        out.node_id = r.i32();
+        out.directory_id = r.uuid();
+        out.index = r.i64();
+        out.term = r.i32();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.i32(self.node_id);
+        w.uuid(&self.directory_id);
+        w.i64(self.index);
+        w.i32(self.term);
+        w.unknown_tags(&self.unknown_tags);
     }
 }
 

@@ -30,7 +30,11 @@ impl LogDirectory {
     /// # Errors
     /// Those of the file system. The file then has the previous epoch or the new one.
     pub fn store_broker_epoch(&self, epoch: i64) -> io::Result<()> {
-        checkpoint::write_atomically(&*self.files, &self.path.join(BROKER_EPOCH_FILE), contents(epoch).as_bytes())
+        checkpoint::write_atomically(
+            &*self.files,
+            &self.path.join(BROKER_EPOCH_FILE),
+            contents(epoch).as_bytes(),
+        )
     }
 }
 

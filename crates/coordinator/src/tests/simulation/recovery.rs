@@ -14,15 +14,14 @@ fn old_voters_follow_the_one_that_went_on_without_them() {
         world.decides(retention(2)).await;
         let leader = world.leader().await;
         let follower = 3 - leader;
-        [follower, leader].iter().for_each(|slot| world.crash(*slot, End::Closed));
 
+        // The old voters are still running, and their leader sends heartbeats to the survivor's former id.
         world.nodes[0].recover_quorum();
         world.start(0, World::voters());
-        world.decides(retention(3)).await;
-        // This old voter leads in its old term, and would do so after every start.
-        world.start(leader, World::voters());
         let ended = world.ends_by_itself(leader).await;
         assert!(matches!(&ended, Err(RequestError::Fenced(why)) if why.contains("restart it")), "{ended:?}");
+        world.crash(follower, End::Closed);
+        world.decides(retention(3)).await;
         [follower, leader].iter().for_each(|slot| world.start(*slot, World::voters()));
         world.agree().await;
     });

@@ -87,6 +87,18 @@ impl TestNode {
         recovered.disk.log.end()
     }
 
+    /// Why the node refuses to start, as an operator is told; `None` if it opens its files. Changes nothing on its disk.
+    pub(super) fn refusal(&self) -> Option<String> {
+        let opened = CoordinatorTask::begin(self.options(&on_disk(&self.files)), DiskHandle::at_once)
+            .and_then(|(task, startup, directory_state)| match directory_state {
+                DirectoryState::Member(state) => {
+                    startup.remain_member(state, task.driver.published.clone()).map(drop)
+                }
+                DirectoryState::Empty | DirectoryState::Returning(_) => Ok(()),
+            });
+        opened.err().map(|error| error.with_advice().to_string())
+    }
+
     /// Makes this node the only voter.
     pub(super) fn recover_quorum(&self) {
         Survivor::read(self.options(&self.files)).unwrap().become_only_voter().unwrap();

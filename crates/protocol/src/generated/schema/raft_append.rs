@@ -12,39 +12,42 @@ static APPENDED_ENTRY: StructSchema = StructSchema {
     ],
 };
 
-pub(super) static RAFT_APPEND_REQUEST: Schema = Schema {
-    name: "RaftAppendRequest",
-    kind: Kind::Request,
-    key: Some(1002),
-    versions: Versions { min: 0, max: 0 },
-    flexible_since: Some(0),
-    description: "Sends entries of the metadata log from the leader to another node of the quorum. Without entries, it is a heartbeat.",
+static APPEND_ACKNOWLEDGED: StructSchema = StructSchema {
+    name: "AppendAcknowledged",
     fields: &[
-        FieldSchema::new("ClusterId", Type::Str, 0, i16::MAX),
-        FieldSchema::new("TargetId", Type::Int32, 0, i16::MAX).about("Id of the receiving node."),
-        FieldSchema::new("TargetDirectoryId", Type::Uuid, 0, i16::MAX)
-            .about("Directory id of the receiving node, which changes when its disk is replaced."),
-        FieldSchema::new("SenderId", Type::Int32, 0, i16::MAX),
-        FieldSchema::new("SenderDirectoryId", Type::Uuid, 0, i16::MAX),
-        FieldSchema::new("VoteTerm", Type::Int32, 0, i16::MAX),
-        FieldSchema::new("VotedId", Type::Int32, 0, i16::MAX)
-            .default("-1")
-            .about("Node that the vote is for; -1 for none."),
-        FieldSchema::new("VotedDirectoryId", Type::Uuid, 0, i16::MAX),
-        FieldSchema::new("VoteGranted", Type::Bool, 0, i16::MAX)
-            .about("Whether a majority has voted for that node, so that it leads."),
-        FieldSchema::new("PreviousIndex", Type::Int64, 0, i16::MAX)
-            .default("-1")
-            .about("Index of the entry before `Entries`; -1 if there is none."),
-        FieldSchema::new("PreviousTerm", Type::Int32, 0, i16::MAX),
-        FieldSchema::new("CommittedIndex", Type::Int64, 0, i16::MAX)
-            .default("-1")
-            .about("Index of the last committed entry; -1 if there is none."),
-        FieldSchema::new("CommittedTerm", Type::Int32, 0, i16::MAX),
-        FieldSchema::new("Entries", Type::Struct(&APPENDED_ENTRY), 0, i16::MAX).array(),
+        FieldSchema::new("NodeId", Type::Int32, 0, i16::MAX),
+        FieldSchema::new("DirectoryId", Type::Uuid, 0, i16::MAX),
+        FieldSchema::new("Index", Type::Int64, 0, i16::MAX),
+        FieldSchema::new("Term", Type::Int32, 0, i16::MAX),
     ],
-    recode: recode::<crate::generated::raft_append::RaftAppendRequest>,
-    decode: decode::<crate::generated::raft_append::RaftAppendRequest>,
+};
+
+pub(super) static RAFT_APPEND_REQUEST: Schema = Schema {
+name: "RaftAppendRequest",
+kind: Kind::Request,
+key: Some(1002),
+versions: Versions { min: 0, max: 0 },
+flexible_since: Some(0),
+description: "Sends entries of the metadata log from the leader to another node of the quorum. Without entries, it is a heartbeat.",
+fields: &[
+FieldSchema::new("ClusterId", Type::Str, 0, i16::MAX),
+FieldSchema::new("TargetId", Type::Int32, 0, i16::MAX).about("Id of the receiving node."),
+FieldSchema::new("TargetDirectoryId", Type::Uuid, 0, i16::MAX).about("Directory id of the receiving node, which changes when its disk is replaced."),
+FieldSchema::new("SenderId", Type::Int32, 0, i16::MAX),
+FieldSchema::new("SenderDirectoryId", Type::Uuid, 0, i16::MAX),
+FieldSchema::new("VoteTerm", Type::Int32, 0, i16::MAX),
+FieldSchema::new("VotedId", Type::Int32, 0, i16::MAX).default("-1").about("Node that the vote is for; -1 for none."),
+FieldSchema::new("VotedDirectoryId", Type::Uuid, 0, i16::MAX),
+FieldSchema::new("VoteGranted", Type::Bool, 0, i16::MAX).about("Whether a majority has voted for that node, so that it leads."),
+FieldSchema::new("PreviousIndex", Type::Int64, 0, i16::MAX).default("-1").about("Index of the entry before `Entries`; -1 if there is none."),
+FieldSchema::new("PreviousTerm", Type::Int32, 0, i16::MAX),
+FieldSchema::new("CommittedIndex", Type::Int64, 0, i16::MAX).default("-1").about("Index of the last committed entry; -1 if there is none."),
+FieldSchema::new("CommittedTerm", Type::Int32, 0, i16::MAX),
+FieldSchema::new("Entries", Type::Struct(&APPENDED_ENTRY), 0, i16::MAX).array(),
+FieldSchema::new("Acknowledged", Type::Struct(&APPEND_ACKNOWLEDGED), 0, i16::MAX).array().tag(0, 0, i16::MAX).about("For each member of the quorum, the last committed entry that it is known to have had on disk."),
+],
+recode: recode::<crate::generated::raft_append::RaftAppendRequest>,
+decode: decode::<crate::generated::raft_append::RaftAppendRequest>,
 };
 
 pub(super) static RAFT_APPEND_RESPONSE: Schema = Schema {

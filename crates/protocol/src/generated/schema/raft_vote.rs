@@ -3,42 +3,43 @@
 #[allow(unused_imports, reason = "not every message has structs")]
 use crate::schema::{FieldSchema, Kind, Schema, StructSchema, Type, Versions, decode, recode};
 
-pub(super) static RAFT_VOTE_REQUEST: Schema = Schema {
-    name: "RaftVoteRequest",
-    kind: Kind::Request,
-    key: Some(1001),
-    versions: Versions { min: 0, max: 0 },
-    flexible_since: Some(0),
-    description: "Requests a vote or pre-vote from a node of the metadata quorum, or transfers the leadership.",
+static VOTE_ACKNOWLEDGED: StructSchema = StructSchema {
+    name: "VoteAcknowledged",
     fields: &[
-        FieldSchema::new("ClusterId", Type::Str, 0, i16::MAX),
-        FieldSchema::new("TargetId", Type::Int32, 0, i16::MAX).about("Id of the receiving node."),
-        FieldSchema::new("TargetDirectoryId", Type::Uuid, 0, i16::MAX)
-            .about("Directory id of the receiving node, which changes when its disk is replaced."),
-        FieldSchema::new("SenderId", Type::Int32, 0, i16::MAX),
-        FieldSchema::new("SenderDirectoryId", Type::Uuid, 0, i16::MAX),
-        FieldSchema::new("Kind", Type::Int8, 0, i16::MAX)
-            .about("0: vote, 1: pre-vote, 2: transfer of the leadership to `SuccessorId`."),
-        FieldSchema::new("VoteTerm", Type::Int32, 0, i16::MAX),
-        FieldSchema::new("VotedId", Type::Int32, 0, i16::MAX)
-            .default("-1")
-            .about("Node that the vote is for; -1 for none."),
-        FieldSchema::new("VotedDirectoryId", Type::Uuid, 0, i16::MAX),
-        FieldSchema::new("VoteGranted", Type::Bool, 0, i16::MAX)
-            .about("Whether a majority has voted for that node, so that it leads."),
-        FieldSchema::new("SuccessorId", Type::Int32, 0, i16::MAX)
-            .default("-1")
-            .about("Next leader, if `Kind` is 2; otherwise -1."),
-        FieldSchema::new("SuccessorDirectoryId", Type::Uuid, 0, i16::MAX),
-        FieldSchema::new("IsTransfer", Type::Bool, 0, i16::MAX)
-            .about("Whether the election is part of a leadership transfer."),
-        FieldSchema::new("LastIndex", Type::Int64, 0, i16::MAX)
-            .default("-1")
-            .about("Index of the last entry in the sender's log; -1 if there is none."),
-        FieldSchema::new("LastTerm", Type::Int32, 0, i16::MAX),
+        FieldSchema::new("NodeId", Type::Int32, 0, i16::MAX),
+        FieldSchema::new("DirectoryId", Type::Uuid, 0, i16::MAX),
+        FieldSchema::new("Index", Type::Int64, 0, i16::MAX),
+        FieldSchema::new("Term", Type::Int32, 0, i16::MAX),
     ],
-    recode: recode::<crate::generated::raft_vote::RaftVoteRequest>,
-    decode: decode::<crate::generated::raft_vote::RaftVoteRequest>,
+};
+
+pub(super) static RAFT_VOTE_REQUEST: Schema = Schema {
+name: "RaftVoteRequest",
+kind: Kind::Request,
+key: Some(1001),
+versions: Versions { min: 0, max: 0 },
+flexible_since: Some(0),
+description: "Requests a vote or pre-vote from a node of the metadata quorum, or transfers the leadership.",
+fields: &[
+FieldSchema::new("ClusterId", Type::Str, 0, i16::MAX),
+FieldSchema::new("TargetId", Type::Int32, 0, i16::MAX).about("Id of the receiving node."),
+FieldSchema::new("TargetDirectoryId", Type::Uuid, 0, i16::MAX).about("Directory id of the receiving node, which changes when its disk is replaced."),
+FieldSchema::new("SenderId", Type::Int32, 0, i16::MAX),
+FieldSchema::new("SenderDirectoryId", Type::Uuid, 0, i16::MAX),
+FieldSchema::new("Kind", Type::Int8, 0, i16::MAX).about("0: vote, 1: pre-vote, 2: transfer of the leadership to `SuccessorId`."),
+FieldSchema::new("VoteTerm", Type::Int32, 0, i16::MAX),
+FieldSchema::new("VotedId", Type::Int32, 0, i16::MAX).default("-1").about("Node that the vote is for; -1 for none."),
+FieldSchema::new("VotedDirectoryId", Type::Uuid, 0, i16::MAX),
+FieldSchema::new("VoteGranted", Type::Bool, 0, i16::MAX).about("Whether a majority has voted for that node, so that it leads."),
+FieldSchema::new("SuccessorId", Type::Int32, 0, i16::MAX).default("-1").about("Next leader, if `Kind` is 2; otherwise -1."),
+FieldSchema::new("SuccessorDirectoryId", Type::Uuid, 0, i16::MAX),
+FieldSchema::new("IsTransfer", Type::Bool, 0, i16::MAX).about("Whether the election is part of a leadership transfer."),
+FieldSchema::new("LastIndex", Type::Int64, 0, i16::MAX).default("-1").about("Index of the last entry in the sender's log; -1 if there is none."),
+FieldSchema::new("LastTerm", Type::Int32, 0, i16::MAX),
+FieldSchema::new("Acknowledged", Type::Struct(&VOTE_ACKNOWLEDGED), 0, i16::MAX).array().tag(0, 0, i16::MAX).about("For each member of the quorum, the last committed entry that it is known to have had on disk."),
+],
+recode: recode::<crate::generated::raft_vote::RaftVoteRequest>,
+decode: decode::<crate::generated::raft_vote::RaftVoteRequest>,
 };
 
 pub(super) static RAFT_VOTE_RESPONSE: Schema = Schema {
