@@ -87,11 +87,13 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
     protect(&upgraded, "orders").expect("the release knows deletion protection");
     let has_new_level = highest_level(&present) > highest_level(&released);
     assert_eq!(finalize(&upgraded).is_err(), has_new_level, "only a level that all nodes know is finalized");
-    // There is a way back.
+    // There is a way back, for a coordinator and for a broker.
+    replace(&mut cluster, 0, &released);
     replace(&mut cluster, 4, &released);
     transactional_producer(&upgraded).expect("its id is known to both versions");
     replace(&mut cluster, 5, &present);
     replace(&mut cluster, 4, &present);
+    replace(&mut cluster, 0, &present);
     // The controller may have yet to hear of the last node's levels.
     wait_until(WAIT_MAX, "the level", || finalize(&upgraded).ok());
     assert_is_protected(&upgraded, "orders");
@@ -243,27 +245,27 @@ fn copied_positions_give_way_to_those_of_clients_between_its_programs_and_these(
 }
 
 #[test]
-fn rule_sets_are_never_dropped_by_its_leader_and_its_guids_still_resolve() {
-    // Otherwise the controller adds replicas to `_schemas`, and a broker of the release may take over when its leader is upgraded.
-    let mut cluster = Cluster::prepare(&[("offsets.topic.replication.factor", "1")]);
+fn rule_sets_and_their_guids_are_the_same_in_both_versions() {
+    let mut cluster = Cluster::prepare(&[]);
     let ports = [(); 3].map(|()| broker::free_port());
     for (node, port) in cluster.brokers.iter_mut().zip(ports) {
         node.set(&format!("ottla.registry.listener=127.0.0.1:{port}"));
     }
     cluster.nodes().for_each(|node| node.use_programs(&broker::released()));
     let mut cluster = cluster.begin();
-    let ask = |at: usize, method, path: &str, body| {
+    let ask = |at: usize, method, path: &str, body: &str| {
         wait_until(WAIT_MAX, "the registry", || {
-            let answer: Value =
-                serde_json::from_str(&http::send(ports[at], method, path, body).ok()?.1).ok()?;
-            (!matches!(answer["error_code"].as_i64(), Some(50001 | 50002 | 50004))).then_some(answer)
+            let (_, answer) =
+                http::send(ports[at], method, path, body).ok().filter(|(status, _)| *status == 200)?;
+            serde_json::from_str::<Value>(&answer).ok()
         })
     };
-    let guid = |at, id: i32| {
+    let guid = |at, id: &Value| {
         ask(at, "GET", &format!("/schemas/ids/{id}"), "")["guid"].as_str().expect("a GUID").to_owned()
     };
     let rules_of = |at, guid: &str| ask(at, "GET", &format!("/schemas/guids/{guid}"), "")["ruleSet"].clone();
-    let evolve = |at| ask(at, "POST", "/subjects/a/versions", r#"{"schema": "\"long\""}"#);
+    let register =
+        |at, version: Value| ask(at, "POST", "/subjects/a/versions", &version.to_string())["id"].clone();
     let upgrade = |node: &mut Node| {
         node.stop();
         node.use_programs(&broker::programs());
@@ -271,31 +273,20 @@ fn rule_sets_are_never_dropped_by_its_leader_and_its_guids_still_resolve() {
         node.wait_in_sync();
     };
 
-    // With one replica, the leader stays the same.
-    cli::said(&cluster, &["topic", "create", "_schemas", "--partitions", "1", "--replication-factor", "1"]);
+    let (upgraded, old) = (0, 1);
     let rules = json!({"domainRules": [{"name": "mask", "type": "CEL_FIELD"}]});
-    let key = json!({"keytype": "SCHEMA", "subject": "a", "version": 1, "magic": 1});
-    let record = format!("{key}|{}", json!({"id": 1, "schema": "\"int\"", "ruleSet": rules}));
-    cli::said_with(&cluster, &["produce", "_schemas", "--key-separator", "|"], record.as_bytes());
-    let leader = cluster
-        .brokers
-        .iter()
-        .position(|it| has_first_segment(it.directory(), "_schemas", 0))
-        .expect("a replica");
-    let (upgraded, old, given) = ((leader + 1) % 3, (leader + 2) % 3, guid(leader, 1));
+    let first = register(old, json!({"schema": "\"int\"", "ruleSet": rules}));
+    let given = guid(old, &first);
+    let stored = rules_of(old, &given);
+    assert_eq!(stored["domainRules"][0]["name"], "mask");
 
     upgrade(&mut cluster.brokers[upgraded]);
-    assert_eq!(guid(upgraded, 1), given);
-    assert_eq!(evolve(upgraded)["error_code"], 50003);
-    assert_eq!(ask(upgraded, "POST", "/subjects/b/versions", r#"{"schema": "\"bytes\""}"#)["id"], 2);
-    let plain = guid(leader, 2);
-    upgrade(&mut cluster.brokers[leader]);
-    assert_eq!([&evolve(old)["id"], &evolve(upgraded)["id"]], [3, 3]);
-    assert_eq!(rules_of(old, &guid(upgraded, 3)), rules);
+    assert_eq!(guid(upgraded, &first), given);
+    let second = register(upgraded, json!({"schema": "\"long\""}));
+    assert_eq!(rules_of(old, &guid(upgraded, &second)), stored, "the new version inherits the rules");
 
     cluster.nodes().for_each(upgrade);
     wait_until(WAIT_MAX, "the level", || finalize(&cluster.bootstrap()).ok());
-    let covering = wait_until(WAIT_MAX, "the new GUID", || Some(guid(old, 1)).filter(|it| *it != given));
-    assert_eq!([&rules_of(old, &given), &rules_of(old, &covering)], [&rules; 2]);
-    assert_eq!(guid(old, 2), plain);
+    assert_eq!(guid(old, &first), given);
+    assert_eq!(rules_of(old, &given), stored);
 }

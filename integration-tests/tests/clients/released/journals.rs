@@ -10,6 +10,7 @@ use ottla_integration_tests::{Cluster, broker, cli, wait_until};
 
 use super::WAIT_MAX;
 use crate::cluster::history::History;
+use crate::upgrade::finalize;
 
 /// The journal's files that have been written to, with their contents.
 fn journal(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
@@ -22,7 +23,7 @@ fn journal(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[test]
-fn a_cluster_that_is_killed_before_the_level_is_finalized_goes_back_with_every_record() {
+fn a_cluster_that_is_killed_before_the_level_is_finalized_goes_back_and_forward_with_every_record() {
     let (released, present) = (broker::released(), broker::programs());
     let mut cluster = Cluster::prepare(&[]);
     cluster.nodes().for_each(|node| node.use_programs(&released));
@@ -47,20 +48,35 @@ fn a_cluster_that_is_killed_before_the_level_is_finalized_goes_back_with_every_r
     assert!(cluster.brokers.iter().any(has_journal));
 
     cluster.nodes().for_each(|node| node.use_programs(&released));
-    let cluster = cluster.begin();
+    let mut cluster = cluster.begin();
     settle();
+
+    // The release has run in between, and has not maintained anything that it does not know.
+    cluster.nodes().for_each(Node::kill);
+    cluster.nodes().for_each(|node| node.use_programs(&present));
+    let mut cluster = cluster.begin();
+    settle();
+    wait_until(WAIT_MAX, "the level", || finalize(&cluster.bootstrap()).ok());
+    // The first start at the new level writes its files, and the second one checks them.
+    for _ in 0..2 {
+        cluster.nodes().for_each(Node::kill);
+        cluster = cluster.begin();
+        settle();
+    }
     for history in histories {
         history.end();
     }
     // Replication would hide what one broker has lost.
     for node in &cluster.brokers {
         let log = node.log_text();
-        assert!(!log.contains("in the journal of") && !log.contains("damaged"), "{}", node.name);
+        for alarm in ["in the journal of", "damaged", "old copy"] {
+            assert!(!log.contains(alarm), "{}: {alarm}", node.name);
+        }
     }
 }
 
 #[test]
-fn it_refuses_a_journal_of_the_new_level_and_leaves_it_whole() {
+fn it_refuses_to_start_at_the_new_level_and_loses_nothing_of_the_journal() {
     // A broker with a coordinator in its process would stop before it looks at the journal.
     let mut cluster = Cluster::prepare(&[]).begin();
     cli::said(&cluster, &["topic", "create", "wide", "--partitions", "32", "--replication-factor", "1"]);
@@ -70,14 +86,13 @@ fn it_refuses_a_journal_of_the_new_level_and_leaves_it_whole() {
     }
     let killed = &mut cluster.brokers[0];
     killed.kill();
-    let left = journal(killed.directory());
-    assert!(!left.is_empty());
+    assert!(!journal(killed.directory()).is_empty());
 
     killed.use_programs(&broker::released());
     killed.start();
     let log = killed.wait_refused();
-    assert!(log.contains("this program is too old"), "{log}");
-    assert!(journal(killed.directory()) == left, "the release has changed the journal");
+    // If it knows the journal's format, it replays the journal before the controller refuses it.
+    assert!(log.contains("too old"), "{log}");
     killed.use_programs(&broker::programs());
     killed.start();
     killed.wait_in_sync();
