@@ -1,6 +1,7 @@
 //! Keeps a follower's log from being truncated on the word of a leader that may have lost records. `ottla_cluster::replica` decides; this
 //! module supplies what only the log knows.
 
+use ottla_cluster::image::Uploaded;
 use ottla_cluster::replica::{EpochEnd, Objection, Truncation};
 use ottla_protocol::ids::Offset;
 use ottla_storage::log::{CopyState, Log};
@@ -18,11 +19,12 @@ pub(crate) fn keep_log(
     local_end: Option<EpochEnd>,
     to: Offset,
 ) -> Option<Result<FetchEffect, PartitionError>> {
+    let uploaded = inner.tier().and_then(|tier| tier.uploaded);
     let truncation = Truncation {
         to,
         accepted: data.accepted_objection,
         leaders_high_watermark: data.high_watermark,
-        continues_leaders_log: inner.slot.log().is_some_and(|log| continues(log, data, local_end)),
+        continues_leaders_log: inner.slot.log().is_some_and(|log| continues(log, data, local_end, uploaded)),
     };
     let objection = inner.replica.object_to(truncation)?;
     if inner.replica.objection().is_none() {
@@ -36,11 +38,19 @@ pub(crate) fn keep_log(
 }
 
 /// Whether the log could take the place of the leader's, which ends where the two diverge.
-fn continues(log: &Log, data: &FetchedData<'_>, local_end: Option<EpochEnd>) -> bool {
+fn continues(
+    log: &Log,
+    data: &FetchedData<'_>,
+    local_end: Option<EpochEnd>,
+    uploaded: Option<Uploaded>,
+) -> bool {
     let Some((leaders, local)) = data.fetched.diverging.zip(local_end) else { return false };
     // A leader without local records does not know their epochs, and answers with whichever epoch it is asked for.
     let leaders_start = data.tiers.map_or(data.log_start_offset, |tiers| tiers.local_start);
-    let is_compared = leaders_start < leaders.end || leaders_start <= log.start_offset();
+    let continues_bucket = uploaded.is_some_and(|it| {
+        it.end >= leaders.end && log.epochs().epoch_at(it.end.plus(-1)) == Some(it.end_epoch)
+    });
+    let is_compared = leaders_start < leaders.end || leaders_start <= log.start_offset() || continues_bucket;
     let has_deleted = log.log_start_offset() < data.log_start_offset;
     // Batches of a copy that were never committed must not appear after another run has taken over, or the copy has ended.
     let is_copied = match log.config().copy {

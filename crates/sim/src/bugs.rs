@@ -52,6 +52,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Cluster(cluster::Bug::WipedReplicaElected), 3),
             (Cluster(cluster::Bug::ForgetfulReplicaEligible), 3),
             (Cluster(cluster::Bug::StaleDirectoryTrusted), 0),
+            (Cluster(cluster::Bug::ShortLeaderKept), 0),
             (Cluster(cluster::Bug::UncleanElection), 0),
             (Cluster(cluster::Bug::AcknowledgedEarly), 0),
             (Cluster(cluster::Bug::AnsweredUncommitted), 0),

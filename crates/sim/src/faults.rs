@@ -11,7 +11,7 @@ use ottla_protocol::generated::alter_partition_reassignments::{
 use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_storage::files::Files;
-use ottla_storage::files::faulty::{DeviceFault, Survival};
+use ottla_storage::files::faulty::{DeviceFault, FaultyFiles, Survival};
 use ottla_tier::MemoryStore;
 
 use crate::broker::{Cleanup, DIRECTORIES, RunConfig};
@@ -39,6 +39,8 @@ pub(crate) enum TemporaryFault {
     Move(i32, Address),
     /// A broker runs until its disk is replaced by an old copy.
     OldCopy(Address),
+    /// A broker runs until its disk is replaced by these files.
+    LiveSnapshot(Address, Box<FaultyFiles>),
     Bucket,
     Unshared,
 }
@@ -68,6 +70,7 @@ const KINDS: &[(&str, u64)] = &[
     ("broken", 2),
     ("wipe", 3),
     ("old copy", 8),
+    ("live snapshot", 4),
     ("clock", 3),
     ("controller", 5),
     ("stop", 3),
@@ -119,6 +122,12 @@ impl Faults {
         env.fault_after(after_us);
     }
 
+    /// Lets no further fault begin for this long.
+    pub(crate) fn pause(&mut self, env: &mut Env, pause_us: u64) {
+        self.next_us = env.now_us + pause_us;
+        env.fault_after(pause_us);
+    }
+
     fn is_quiet(&self) -> bool {
         self.active.is_empty()
     }
@@ -152,6 +161,10 @@ impl World {
         let rots = self.may_rot() && self.env.random.one_in(ROT_ODDS);
         let kind = if rots { "rot" } else { self.faults.draw(&mut self.env) };
         self.begin(kind);
+        if self.faults.next_us > next_us {
+            return;
+        }
+        self.operate();
         if self.config.tier.is_some() && self.env.random.one_in(BUCKET_ODDS) {
             self.fail_bucket();
         }
@@ -256,6 +269,7 @@ impl World {
             }
             "wipe" => self.wipe(victim),
             "old copy" => self.use_old_copy(victim),
+            "live snapshot" => self.take_live_snapshot(victim),
             "clock" => {
                 let skew_ms =
                     self.env.random.below(2 * SKEW_MS_MAX.unsigned_abs()).cast_signed() - SKEW_MS_MAX;
@@ -387,9 +401,7 @@ impl World {
     /// Replaces a disk by an empty one, but only while all other replicas have everything.
     fn wipe(&mut self, victim: Address) {
         let registered = self.registered(victim);
-        // If the others were fenced first, it would be the last in-sync replica.
-        let are_heard = self.brokers.keys().all(|broker| self.quorum.hears(&self.env, *broker));
-        if !self.is_well() || !are_heard || !self.faults.is_quiet() || !self.env.paused.is_empty() {
+        if !self.is_undisturbed() {
             return;
         }
         self.env.trace.count("wiped");
@@ -401,6 +413,12 @@ impl World {
         let after_us = self.env.random.between(50_000, 3_000_000);
         broker.start_after(&mut self.env, after_us);
         self.history.damage(victim, true);
+    }
+
+    /// Whether all is well, and no fault is about to change that. If brokers were fenced, the remaining one would be the last in-sync replica.
+    pub(crate) fn is_undisturbed(&self) -> bool {
+        let are_heard = self.brokers.keys().all(|broker| self.quorum.hears(&self.env, *broker));
+        self.is_well() && are_heard && self.faults.is_quiet() && self.env.paused.is_empty()
     }
 
     /// Whether every broker serves and every replica is in sync.
@@ -543,7 +561,9 @@ impl World {
     }
 
     fn end(&mut self, fault: TemporaryFault) {
-        self.env.trace.tell(|| format!("over: {fault:?}"));
+        if !matches!(fault, TemporaryFault::LiveSnapshot(..)) {
+            self.env.trace.tell(|| format!("over: {fault:?}"));
+        }
         match fault {
             TemporaryFault::Cut(pairs) => pairs.iter().for_each(|pair| {
                 self.env.net.cuts.remove(pair);
@@ -556,6 +576,7 @@ impl World {
             }
             TemporaryFault::Coordinator => self.quorum.restart(),
             TemporaryFault::OldCopy(broker) => self.restore_old_copy(broker),
+            TemporaryFault::LiveSnapshot(broker, files) => self.restore_live_snapshot(broker, *files),
             TemporaryFault::Bucket => self.env.bucket.outage = None,
             TemporaryFault::Unshared => bucket::share_again(&mut self.env, &mut self.history),
             TemporaryFault::Move(number, leader) => {
@@ -580,6 +601,7 @@ impl World {
             self.end(fault);
         }
         self.black_out();
+        self.restore_settings();
         self.env.net.cuts.clear();
         let now_us = self.env.now_us;
         self.env.paused.values_mut().for_each(|until| *until = now_us);

@@ -19,8 +19,10 @@ mod disk;
 mod env;
 mod faults;
 mod history;
+mod live_snapshots;
 mod message;
 mod old_copies;
+mod operator;
 mod parallel;
 mod queue;
 mod quorum;
@@ -48,3 +50,5 @@ const TRANSACTIONS: &str = "__transaction_state";
 const SHARE_STATE: &str = "__share_group_state";
 /// The topic into which another log is copied. It has one partition.
 const COPY: &str = "copied";
+/// The topic that is deleted and created again. It has one partition.
+const RECREATED: &str = "recreated";

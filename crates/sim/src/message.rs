@@ -20,8 +20,10 @@ use ottla_protocol::generated::alter_tiers::{AlterTiersRequest, AlterTiersRespon
 use ottla_protocol::generated::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use ottla_protocol::generated::broker_registration::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 use ottla_protocol::generated::create_topics::CreateTopicsRequest;
+use ottla_protocol::generated::delete_topics::DeleteTopicsRequest;
 use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
 use ottla_protocol::generated::fetch::{FetchRequest, FetchResponse};
+use ottla_protocol::generated::incremental_alter_configs::IncrementalAlterConfigsRequest;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, Uuid};
 
 use crate::bucket::{BucketAnswer, Landing};
@@ -72,6 +74,8 @@ pub(crate) enum ControlRequest {
     Heartbeat(BrokerHeartbeatRequest, u64),
     Alter(AlterPartitionRequest),
     Create(CreateTopicsRequest),
+    Delete(DeleteTopicsRequest),
+    Configure(IncrementalAlterConfigsRequest),
     Elect(ElectLeadersRequest),
     Reassign(AlterPartitionReassignmentsRequest),
     Assign(BrokerId, i64, DirectoryAssignment),

@@ -424,6 +424,10 @@ fn decide_one(
         ControlRequest::Create(request) => {
             (controller.create_topics(&request, context).records, ControlAnswer::Done)
         }
+        ControlRequest::Delete(request) => (controller.delete_topics(&request).records, ControlAnswer::Done),
+        ControlRequest::Configure(request) => {
+            (controller.incremental_alter_configs(&request).records, ControlAnswer::Done)
+        }
         ControlRequest::Elect(request) => (controller.elect_leaders(&request).records, ControlAnswer::Done),
         ControlRequest::Assign(id, epoch, assignment) => {
             (controller.assign_directories(id, epoch, &[assignment]).records, ControlAnswer::Done)

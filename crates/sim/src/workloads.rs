@@ -25,6 +25,10 @@ pub(crate) struct Workloads {
     pub tiering: bool,
     /// A copy of the cluster starts on its bucket, if it has one.
     pub accident: bool,
+    /// An operator changes settings and replication throttles.
+    pub reconfiguration: bool,
+    /// An operator deletes a topic and creates it again.
+    pub recreation: bool,
 }
 
 impl Workloads {
@@ -43,6 +47,8 @@ impl Workloads {
             accident: random.one_in(2),
             promotion: !random.one_in(3),
             failback: random.one_in(2),
+            reconfiguration: random.one_in(4),
+            recreation: random.one_in(5),
         }
     }
 
@@ -53,6 +59,7 @@ impl Workloads {
             (crate::TRANSACTIONS, self.transactions),
             (crate::SHARE_STATE, self.share_group),
             (crate::COPY, self.copy),
+            (crate::RECREATED, self.recreation),
         ];
         needed.into_iter().filter_map(|(name, is_needed)| is_needed.then_some(name))
     }

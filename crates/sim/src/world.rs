@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ottla_cluster::replica::Durability;
 use ottla_partition::Partition;
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-use ottla_protocol::ids::{BrokerId, ProducerId};
+use ottla_protocol::ids::{BrokerId, ProducerId, Uuid};
 
 use crate::broker::{Broker, Cleanup, JournalConfig, RunConfig, TierConfig};
 use crate::client::{
@@ -19,6 +19,7 @@ use crate::env::{CLIENTS_FROM, Env, Event, EventKind};
 use crate::faults::{Faults, HEALED_US};
 use crate::history::History;
 use crate::message::{Address, ControlRequest, Message, Timer, Tp};
+use crate::operator::ChangedSettings;
 use crate::quorum::{COORDINATORS, Quorum};
 use crate::small_map::SmallMap;
 use crate::workloads::Workloads;
@@ -55,7 +56,10 @@ pub(crate) struct World {
     pub(crate) quorum: Quorum,
     pub(crate) brokers: SmallMap<Address, Broker>,
     pub(crate) faults: Faults,
+    pub(crate) changed_settings: ChangedSettings,
     clients: BTreeMap<Address, Client>,
+    /// The id of the recreated topic that has clients, which are the last two.
+    recreated: Option<Uuid>,
     entries_seen: usize,
     is_created: bool,
     events: u64,
@@ -124,7 +128,9 @@ impl World {
             quorum,
             brokers,
             faults,
+            changed_settings: ChangedSettings::default(),
             clients: BTreeMap::new(),
+            recreated: None,
             entries_seen: 0,
             is_created: false,
             events: 0,
@@ -203,41 +209,75 @@ impl World {
         }
     }
 
-    /// Creates topics once all brokers serve, and starts clients once there are topics.
+    /// Creates topics once all brokers serve, starts clients once there are topics, and undoes the operator's changes in the end.
     fn prepare(&mut self) {
-        let serving = self.quorum.image().brokers().filter(|broker| !broker.fenced).count();
+        let image = self.quorum.image();
+        let serving = image.brokers().filter(|broker| !broker.fenced).count();
+        let (has_topics, recreated) =
+            (image.topic_count() > 0, image.topic_by_name(crate::RECREATED).map(|it| it.id));
         if !self.is_created && serving == self.brokers.len() {
             self.is_created = true;
-            let RunConfig { allows_unclean, min_insync_replicas, durability, .. } = self.config;
-            let set = |name: &str, value: String| CreatableTopicConfig {
+            self.create(std::iter::once(crate::TOPIC).chain(self.config.workloads.topics()));
+        }
+        if has_topics && self.clients.is_empty() {
+            self.connect();
+        }
+        match recreated {
+            Some(id) if self.recreated != recreated => self.connect_to_recreated(id),
+            None if self.recreated.is_some() => self.create([crate::RECREATED]),
+            Some(_) | None => {}
+        }
+        if self.env.is_healed {
+            self.restore_settings();
+        }
+    }
+
+    fn create(&mut self, names: impl IntoIterator<Item = &'static str>) {
+        let RunConfig { allows_unclean, min_insync_replicas, durability, tier, .. } = self.config;
+        let set = |name: &str, value: String| CreatableTopicConfig {
+            name: name.into(),
+            value: Some(value.as_str().into()),
+            ..CreatableTopicConfig::default()
+        };
+        let topic = |name: &str| {
+            let mut configs = vec![set("min.insync.replicas", min_insync_replicas.to_string())];
+            if name == crate::TOPIC {
+                let durability = if durability == Durability::Durable { "durable" } else { "replicated" };
+                configs.push(set("unclean.leader.election.enable", allows_unclean.to_string()));
+                configs.push(set("ottla.durability", durability.to_owned()));
+                configs.extend(tier.map(|_| set("remote.storage.enable", "true".to_owned())));
+            }
+            CreatableTopic {
                 name: name.into(),
-                value: Some(value.as_str().into()),
-                ..CreatableTopicConfig::default()
-            };
-            let least = set("min.insync.replicas", min_insync_replicas.to_string());
-            let durability = if durability == Durability::Durable { "durable" } else { "replicated" };
-            let mut configs = vec![
-                set("unclean.leader.election.enable", allows_unclean.to_string()),
-                set("ottla.durability", durability.to_owned()),
-                least.clone(),
-            ];
-            configs.extend(self.config.tier.map(|_| set("remote.storage.enable", "true".to_owned())));
-            let topic = |name: &str, num_partitions, configs| CreatableTopic {
-                name: name.into(),
-                num_partitions,
+                num_partitions: if name == crate::TOPIC { crate::PARTITIONS } else { 1 },
                 replication_factor: 3,
                 configs,
                 ..CreatableTopic::default()
-            };
-            let mut topics = vec![topic(crate::TOPIC, crate::PARTITIONS, configs)];
-            topics.extend(self.config.workloads.topics().map(|name| topic(name, 1, vec![least.clone()])));
-            self.control(ControlRequest::Create(CreateTopicsRequest {
-                topics,
-                ..CreateTopicsRequest::default()
-            }));
+            }
+        };
+        let topics = names.into_iter().map(topic).collect();
+        self.control(ControlRequest::Create(CreateTopicsRequest {
+            topics,
+            ..CreateTopicsRequest::default()
+        }));
+    }
+
+    /// Replaces the clients of the recreated topic. They notice if it has records of its predecessor.
+    fn connect_to_recreated(&mut self, id: Uuid) {
+        let next = self.clients.last_key_value().map_or(CLIENTS_FROM, |(last, _)| last + 1);
+        if self.recreated.replace(id).is_some() {
+            self.env.trace.count("topics recreated");
+            self.clients.retain(|address, _| *address < next - 2);
         }
-        if self.quorum.image().topics().next().is_some() && self.clients.is_empty() {
-            self.connect();
+        let producer = Producer::new((id, 0), Some(ProducerId(0)), 200_000).with_keys();
+        self.start_clients(next, vec![Box::new(producer), Box::new(Consumer::new((id, 0), false))]);
+    }
+
+    fn start_clients(&mut self, first: Address, workloads: Vec<Box<dyn Workload>>) {
+        for (address, workload) in (first..).zip(workloads) {
+            let client = Client::new(address, self.config.brokers, workload);
+            client.start(&mut self.env);
+            self.clients.insert(address, client);
         }
     }
 
@@ -288,11 +328,7 @@ impl World {
                 workloads.push(Box::new(Deleter::new(*tp)));
             }
         }
-        for (address, workload) in (CLIENTS_FROM..).zip(workloads) {
-            let client = Client::new(address, self.config.brokers, workload);
-            client.start(&mut self.env);
-            self.clients.insert(address, client);
-        }
+        self.start_clients(CLIENTS_FROM, workloads);
     }
 
     /// Checks that after healing all clients are served.

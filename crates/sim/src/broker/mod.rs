@@ -386,6 +386,10 @@ impl Broker {
         }
     }
 
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.wants_to_stop)
+    }
+
     /// Whether everything is still there that the process with this registration epoch had. The controller will learn
     /// that, since the process is running or has shut down cleanly.
     pub(crate) fn keeps(&self, registered: i64) -> bool {

@@ -140,7 +140,7 @@ fn future_of(target: &LogDirectory, partition: &Partition) -> Option<PathBuf> {
     let entries = target.files().list(target.path()).ok().filter(|_| target.fenced().is_none())?;
     let left =
         entries.iter().filter(|it| it.name.starts_with(&name.dir_name()) && it.name.ends_with("-future"));
-    let is_named = |dir: &PathBuf| matches!(PartitionMetadata::read(&**target.files(), dir), Ok(Some(_)));
+    let is_named = |dir: &PathBuf| matches!(PartitionMetadata::read(&**target.files(), dir), Ok(Some(found)) if found.topic_id == topic_id);
     left.map(|it| target.path().join(&it.name))
         .find(is_named)
         .or_else(|| target.make_future(&name, topic_id).ok())

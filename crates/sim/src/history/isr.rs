@@ -21,7 +21,10 @@ impl History {
             let address = u32::try_from(member.0).expect("ids are positive");
             let registered = self.image.broker(*member).map(|broker| broker.epoch);
             let Some(view) = self.views.get(&(address, tp)) else { continue };
-            if registered != Some(view.broker_epoch) || self.damaged.contains(&address) {
+            if registered != Some(view.broker_epoch)
+                || self.damaged.contains(&address)
+                || self.is_outdated(env, address)
+            {
                 continue;
             }
             let has = match self.durability_of(tp) {

@@ -37,7 +37,7 @@ impl History {
         self.download_forgotten(broker, tp);
         env.trace.count("elections");
         env.trace.tell(|| format!("broker {broker} leads {} in epoch {epoch}", tp.1));
-        if self.counts(env, broker, tp, epoch, partition) {
+        if self.counts(env, broker, tp, epoch, partition) && !self.is_outdated(env, broker) {
             self.check_log(env, broker, (tp, epoch), partition);
         }
     }

@@ -149,6 +149,8 @@ pub(crate) struct History {
     consumed: SmallMap<Tp, Offset>,
     /// Brokers whose disks have less than they promised.
     damaged: BTreeSet<Address>,
+    /// A broker that was restored from a live snapshot, and the time by which no partition may rely on its old logs any more.
+    outdated: Option<(Address, u64)>,
     /// The last damaged batch that was sent to each follower: the leader epoch and its offset.
     sent_damaged: SmallMap<(Address, Tp), (Option<LeaderEpoch>, Offset)>,
     image: MetadataImage,
@@ -190,6 +192,7 @@ impl History {
             deleted: SmallMap::default(),
             consumed: SmallMap::default(),
             damaged: BTreeSet::new(),
+            outdated: None,
             sent_damaged: SmallMap::default(),
             image: MetadataImage::default(),
             assigned: BTreeMap::new(),
@@ -234,6 +237,17 @@ impl History {
         }
     }
 
+    /// Called when a broker's disk is replaced by a snapshot that the controller cannot recognize.
+    pub(crate) fn outdate(&mut self, broker: Address, until_us: u64) {
+        self.outdated = Some((broker, until_us));
+        self.views.retain(|(address, _)| *address != broker);
+    }
+
+    /// Whether the broker may be in an ISR, and lead, without all committed records. It must not serve or commit without them.
+    fn is_outdated(&self, env: &Env, broker: Address) -> bool {
+        self.outdated.is_some_and(|(outdated, until_us)| outdated == broker && env.now_us < until_us)
+    }
+
     /// Whether the cluster still counts on what another broker has lost.
     pub(crate) fn is_other_damaged(&self, broker: Address) -> bool {
         self.damaged.iter().any(|other| *other != broker)
@@ -245,9 +259,9 @@ impl History {
         self.moving.remove(&(broker, tp));
     }
 
-    /// Whether it belongs to another topic than the one under test.
+    /// Whether it belongs to another topic than the one under test, which is never deleted.
     fn is_internal(&self, tp: Tp) -> bool {
-        self.image.topic_by_id(&tp.0).is_some_and(|topic| &*topic.name != crate::TOPIC)
+        self.image.topic_by_id(&tp.0).is_none_or(|topic| &*topic.name != crate::TOPIC)
     }
 
     fn is_compacted(&self, tp: Tp) -> bool {

@@ -1,0 +1,101 @@
+//! An operator who changes settings and replication throttles, and deletes a topic and creates it again, while faults occur.
+
+use std::collections::BTreeMap;
+
+use ottla_cluster::image::Resource;
+use ottla_cluster::replica::Durability;
+use ottla_protocol::generated::delete_topics::DeleteTopicsRequest;
+use ottla_protocol::generated::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+
+use crate::message::ControlRequest;
+use crate::world::World;
+
+/// One in this many faults comes with a change of settings, and one in as many with the deletion of a topic.
+const ODDS: u64 = 3;
+/// Values of `AlterableConfig.ConfigOperation`.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+
+/// The value that each changed setting had at the beginning; `None` if it was not set.
+#[derive(Default)]
+pub(crate) struct ChangedSettings(BTreeMap<(Resource, &'static str), Option<String>>);
+
+impl World {
+    /// Called with each fault.
+    pub(crate) fn operate(&mut self) {
+        let workloads = self.config.workloads;
+        if workloads.reconfiguration && self.env.random.one_in(ODDS) {
+            self.change_settings();
+        }
+        if workloads.recreation && self.env.random.one_in(ODDS) {
+            // It is created again as soon as it is gone.
+            let topic_names = vec![crate::RECREATED.into()];
+            self.control(ControlRequest::Delete(DeleteTopicsRequest { topic_names, ..Default::default() }));
+        }
+    }
+
+    /// The invariants assume the settings of the beginning, so durability and `min.insync.replicas` never fall below those.
+    fn change_settings(&mut self) {
+        let (topic, random) = (Resource::Topic(crate::TOPIC.to_owned()), &mut self.env.random);
+        let changes = match random.below(4) {
+            0 => {
+                let least = random.between(self.config.min_insync_replicas as u64, 3);
+                vec![(topic, "min.insync.replicas", least.to_string())]
+            }
+            1 if self.config.durability == Durability::Replicated => {
+                let durability = if random.one_in(2) { "durable" } else { "replicated" };
+                vec![(topic, "ottla.durability", durability.to_owned())]
+            }
+            1 => vec![(topic, "flush.messages", random.between(1, 20).to_string())],
+            kind => {
+                let (rate, replicas) = match kind {
+                    2 => ("leader.replication.throttled.rate", "leader.replication.throttled.replicas"),
+                    _ => ("follower.replication.throttled.rate", "follower.replication.throttled.replicas"),
+                };
+                let listed = if random.one_in(4) { "0:1" } else { "*" };
+                let bytes_per_second = 1u64 << random.between(9, 14);
+                vec![
+                    (Resource::Brokers, rate, bytes_per_second.to_string()),
+                    (topic, replicas, listed.to_owned()),
+                ]
+            }
+        };
+        for (resource, name, value) in changes {
+            let before = self.quorum.image().config(&resource).get(name).cloned();
+            self.changed_settings.0.entry((resource.clone(), name)).or_insert(before);
+            self.env.trace.count("settings changed");
+            self.configure(&resource, name, Some(value));
+        }
+    }
+
+    /// Requests the first value of each setting that has another. Called after each decision, since a request may be lost.
+    pub(crate) fn restore_settings(&mut self) {
+        let image = self.quorum.image();
+        let mut changed = self.changed_settings.0.clone();
+        changed.retain(|(resource, name), first| image.config(resource).get(*name) != first.as_ref());
+        for ((resource, name), first) in changed {
+            self.configure(&resource, name, first);
+        }
+    }
+
+    fn configure(&mut self, resource: &Resource, name: &str, value: Option<String>) {
+        self.env.trace.tell(|| format!("operator: {name} of {resource:?} becomes {value:?}"));
+        let (resource_type, resource_name) = resource.to_wire();
+        let config = AlterableConfig {
+            name: name.into(),
+            config_operation: if value.is_some() { SET } else { DELETE },
+            value: value.map(|value| value.as_str().into()),
+            ..AlterableConfig::default()
+        };
+        let resource = AlterConfigsResource {
+            resource_type,
+            resource_name: resource_name.as_str().into(),
+            configs: vec![config],
+            ..AlterConfigsResource::default()
+        };
+        let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
+        self.control(ControlRequest::Configure(request));
+    }
+}
