@@ -31,6 +31,8 @@ pub enum Bug {
     AcknowledgedEarly,
     /// A controller answers before its decision is committed, and is then deposed.
     AnsweredUncommitted,
+    /// A replica removes tombstones without waiting until the others have compacted that far.
+    TombstonesRemovedAlone,
     /// A follower accepts batches with wrong checksums.
     ChecksumsIgnored,
     /// A leader that finds damage in its log continues to lead.

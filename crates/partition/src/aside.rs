@@ -1,6 +1,9 @@
 //! Keeps committed records that a follower has to truncate, as after an unclean election: they are set aside in the log directory first.
 
+use std::sync::Arc;
+
 use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_storage::directory::LogDirectory;
 use ottla_storage::log::LogError;
 
 use crate::error::PartitionError;
@@ -33,14 +36,26 @@ impl Partition {
                 self.observers.health().set_aside(self.key(), aside.from.max(first)..end, &aside.dir);
                 Ok(aside.from)
             }
-            Err(error) if error.is_no_space() => {
+            Err(error) => Err(self.aside_error(inner, &directory, error)),
+        }
+    }
+
+    /// The error for a follower that could not set records aside in `directory`.
+    pub(crate) fn aside_error(
+        &self,
+        inner: &mut Inner,
+        directory: &Arc<LogDirectory>,
+        error: LogError,
+    ) -> PartitionError {
+        match error {
+            error if error.is_no_space() => {
                 // The owner releases the directory's reserve, which is enough for a step.
-                self.observers.health().no_room(&directory, 0);
-                Err(PartitionError::NoSpace)
+                self.observers.health().no_room(directory, 0);
+                PartitionError::NoSpace
             }
             // A sector that cannot be read is no reason to take the log directory offline.
-            Err(error @ LogError::Io { .. }) => Err(PartitionError::Storage(error.to_string())),
-            Err(error) => Err(self.cut_error(inner, error)),
+            error @ LogError::Io { .. } => PartitionError::Storage(error.to_string()),
+            error => self.cut_error(inner, error),
         }
     }
 }

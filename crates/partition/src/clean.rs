@@ -75,13 +75,14 @@ pub struct Cleaned {
 
 impl Partition {
     /// What can be cleaned in the log; `None` if it is not open, or not compacted. Closes a segment that is older than
-    /// `max.compaction.lag.ms`.
+    /// `max.compaction.lag.ms`, and raises the removal offset.
     ///
     /// # Errors
     /// The log cannot be read, or a write to it failed.
     pub fn log_to_clean(self: &Arc<Self>, now_ms: i64) -> Result<Option<LogToClean>, LogError> {
         self.read_ages(now_ms);
         let mut inner = self.lock();
+        self.raise_removal_offset(&mut inner)?;
         let high_watermark = inner.replica.high_watermark();
         let Some(log) = inner.slot.log().filter(|log| log.config().compact_enabled) else { return Ok(None) };
         match log.roll_overdue(now_ms) {
@@ -120,9 +121,7 @@ impl Partition {
             log.plan_cleaning(high_watermark, options.now_ms)?
         };
         let Some(mut plan) = plan else { return Ok(None) };
-        if self.lock().lacks_replicas {
-            plan.keep_markers();
-        }
+        self.lock().limit_removal(&mut plan);
         let mut throttle = |bytes| throttle(bytes) && !self.cleaning.is_closed();
         let stamp = plan.stamp();
         let cleaned = Cleaning::prepare(plan, options, &mut throttle).and_then(|mut cleaning| {
@@ -130,6 +129,10 @@ impl Partition {
             let mut inner = self.lock();
             let Some(log) = inner.slot.log() else { return Err(CleaningError::Stopped) };
             let cleaned_to = cleaning.finish(log);
+            if log.config().coordinates_compaction {
+                // The session then names the partition in its next fetch, even if it is idle.
+                self.report(&inner);
+            }
             Ok(Cleaned { stats: cleaning.stats(), cleaned_to })
         });
         match cleaned {

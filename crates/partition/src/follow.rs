@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use ottla_cluster::planted::{Bug, planted};
-use ottla_cluster::replica::{Durability, EpochEnd, Fetched, FollowerAction, Following, Objection, Progress};
+use ottla_cluster::replica::{
+    CompactionReport, Durability, EpochEnd, Fetched, FollowerAction, Following, Objection, Progress,
+};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_protocol::records::{Batch, Batches};
 use ottla_storage::log::{Log, LogError};
@@ -17,6 +19,7 @@ use crate::observers::SyncObserver;
 use crate::partition::{Inner, Partition, SyncUrgency};
 use crate::sessions::throttle::Traffic;
 use crate::tiered::{LeaderTiers, Witness};
+use crate::tombstones::report_of;
 
 /// What to fetch from the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +38,8 @@ pub struct FetchPosition {
     pub traffic: Traffic,
     /// Why this replica keeps records that the leader lacks.
     pub objection: Option<Objection>,
+    /// How far the log is compacted, if the leader has to know.
+    pub compaction: Option<CompactionReport>,
 }
 
 /// A leader's answer without an error.
@@ -50,6 +55,8 @@ pub struct FetchedData<'a> {
     pub log_start_offset: Offset,
     /// Set if that log begins in the bucket.
     pub tiers: Option<LeaderTiers>,
+    /// The leader may have removed tombstones and markers below this offset.
+    pub removal_offset: Option<Offset>,
     /// Batches; the last may be incomplete.
     pub records: &'a [u8],
     /// The producers of the records that the leader has deleted, if this replica may not know them.
@@ -129,6 +136,7 @@ impl Partition {
             log_start_offset: log.durable_start(),
             traffic,
             objection,
+            compaction: report_of(log),
         }))
     }
 
@@ -165,6 +173,9 @@ impl Partition {
         }
         if step != FollowerAction::Append {
             return self.waiting_for_disk(|| self.cut(inner, step, now_ms));
+        }
+        if let Some(effect) = self.check_removal_offset(inner, data, now_ms)? {
+            return Ok(effect);
         }
         if start < end && data.tiers.map_or(data.log_start_offset, |tiers| tiers.local_start) >= end {
             // The leader has deleted everything that this log holds, with the epochs, so the logs cannot be compared. Records that
@@ -344,7 +355,7 @@ impl Partition {
     }
 
     /// [`Partition::write_error`], which also tells the owner if the disk had no room for the leader's answer with `bytes` of batches.
-    fn copying_error(&self, inner: &mut Inner, error: LogError, bytes: usize) -> PartitionError {
+    pub(crate) fn copying_error(&self, inner: &mut Inner, error: LogError, bytes: usize) -> PartitionError {
         if let (LogError::NoSpace, Some(directory)) = (&error, inner.slot.directory()) {
             self.observers.health().no_room(directory, bytes);
         }

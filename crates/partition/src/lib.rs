@@ -33,6 +33,7 @@ pub mod sessions;
 mod slot;
 pub mod spec;
 pub mod tiered;
+mod tombstones;
 pub mod transactions;
 mod unsynced;
 pub mod wait;

@@ -56,6 +56,8 @@ pub trait HealthObserver {
     fn mended(&self, _key: &PartitionKey, _end: Offset) {}
     /// The records at `offsets` were saved in `dir`, because committed records are about to be truncated.
     fn set_aside(&self, _key: &PartitionKey, _offsets: Range<Offset>, _dir: &Path) {}
+    /// The log, which ended at `end`, is too old for the leader's compaction and is fetched again. `dir` has the old one until then.
+    fn refetching(&self, _key: &PartitionKey, _end: Offset, _dir: &Path) {}
     /// The partition is offline here.
     fn failed(&self, key: &PartitionKey, fault: Fault, reason: &str);
     /// An append of `size_bytes` found no room in `directory`, which accepts no more appends until there is some.

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
-use ottla_cluster::replica::{Durability, Leadership, Progress, Replica};
+use ottla_cluster::replica::{CompactionProgress, Durability, Leadership, Progress, Replica};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
 use ottla_storage::directory::LogDirectory;
 use ottla_storage::files::is_passing;
@@ -139,6 +139,9 @@ pub(crate) struct Inner {
     pub(crate) is_only_replica: bool,
     /// See [`ReplicaSpec::lacks_replicas`](crate::spec::ReplicaSpec::lacks_replicas).
     pub(crate) lacks_replicas: bool,
+    /// See [`ReplicaSpec::is_in_sync`](crate::spec::ReplicaSpec::is_in_sync).
+    pub(crate) is_in_sync: bool,
+    pub(crate) compaction: CompactionProgress,
     pub(crate) throttling: Throttling,
     /// `None` unless the topic is tiered.
     pub(crate) tiering: Option<Box<Tiering>>,
@@ -238,6 +241,8 @@ impl Partition {
             is_eligible: false,
             is_only_replica: false,
             lacks_replicas: false,
+            is_in_sync: false,
+            compaction: CompactionProgress::default(),
             throttling: Throttling::default(),
             tiering: None,
         };
@@ -553,7 +558,8 @@ impl Partition {
             inner.waiters.release_followers();
         }
         drop(inner);
-        self.remove_deleted(now_ms).map_err(|error| PartitionError::Storage(error.to_string()))?;
+        let tidied = self.remove_deleted(now_ms).and_then(|()| self.remove_outdated_log());
+        tidied.map_err(|error| PartitionError::Storage(error.to_string()))?;
         Ok(Maintained { start_moved, removed_segments: removed.len() })
     }
 

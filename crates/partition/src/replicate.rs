@@ -16,6 +16,7 @@ use crate::partition::{Inner, Partition};
 use crate::read::ReadLimits;
 use crate::sessions::throttle::{Throttling, Traffic};
 use crate::tiered::LeaderTiers;
+use crate::tombstones::offset_for_followers;
 use crate::wait::{ReadyList, Waiter};
 
 /// The current time by two clocks.
@@ -42,6 +43,8 @@ pub struct FollowerRead {
     pub log_start_offset: Offset,
     /// Set if it begins in the bucket.
     pub tiers: Option<LeaderTiers>,
+    /// The removal offset for tombstones and markers, if the log is or was compacted.
+    pub removal_offset: Option<Offset>,
     /// The producers of deleted records, for a follower that may not know them.
     pub start_producers: Option<ProducerStates>,
     /// What this broker's throttle does with the batches.
@@ -132,6 +135,7 @@ impl Partition {
             || (inner.throttling.has_listed_followers && inner.is_catching_up(fetch));
         let (log, replica) = self.log_and_replica(&mut inner, now.wall_ms)?;
         let high_watermark = replica.high_watermark();
+        let removal_offset = offset_for_followers(log);
         let is_held = traffic == Traffic::Throttled && !has_turn;
         let slice = if diverging.is_some() || fetch.offset >= end || is_held {
             None
@@ -155,6 +159,7 @@ impl Partition {
             high_watermark,
             log_start_offset,
             tiers,
+            removal_offset,
             start_producers,
             traffic,
         })

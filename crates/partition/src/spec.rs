@@ -23,8 +23,10 @@ pub struct ReplicaSpec {
     pub tier: Option<PartitionTier>,
     /// Whether a replica is outside of the ISR. Meanwhile compaction removes no transaction marker, on followers either, since they may
     /// lead when that replica returns: without the marker it would take the producer's next one for the end of a transaction of which it
-    /// has a part. Tombstones stay as well, since the absent replica may have the values that they delete.
+    /// has a part. Unless compaction is coordinated, tombstones stay as well, since the absent replica may have the values that they delete.
     pub lacks_replicas: bool,
+    /// Whether this replica is in the ISR.
+    pub is_in_sync: bool,
     /// Whether this replica is eligible. It may then become the leader because of what is in its log, so it must not truncate damaged
     /// records before the controller knows of them.
     pub is_eligible: bool,
@@ -87,6 +89,7 @@ impl ReplicaSpec {
             copy: copy_state(topic, index),
             tier: topic.tier(index),
             lacks_replicas: partition.isr.len() < partition.replicas.len(),
+            is_in_sync: partition.isr.contains(&me),
             is_eligible: partition.eligible.contains(&me),
             is_only_replica: partition.replicas == [me],
             throttling,
@@ -117,6 +120,7 @@ impl Partition {
             copy,
             tier,
             lacks_replicas,
+            is_in_sync,
             is_eligible,
             is_only_replica,
             throttling,
@@ -129,6 +133,7 @@ impl Partition {
             self.set_tier(inner, tier, now_ms);
             (inner.lacks_replicas, inner.is_eligible) = (lacks_replicas, is_eligible);
             inner.is_only_replica = is_only_replica;
+            inner.is_in_sync = is_in_sync;
             (inner.replica.following(), inner.set_throttling(throttling).as_follower == Traffic::Throttled)
         };
         // The fetcher may be holding a throttled partition, and would look at it again only in its next turn.
@@ -157,6 +162,7 @@ impl Partition {
             copy: inner.copy.state(),
             tier: inner.tier(),
             lacks_replicas: inner.lacks_replicas,
+            is_in_sync: inner.is_in_sync,
             is_eligible: inner.is_eligible,
             is_only_replica: inner.is_only_replica,
             throttling: inner.throttling,

@@ -94,6 +94,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
     (
         |it| it.copy,
         &[
+            (Cluster(cluster::Bug::TombstonesRemovedAlone), 0),
             (Storage(storage::Bug::CopiedProducersKept), 18),
             (Cluster(cluster::Bug::RepeatedCopyAnsweredEarly), 7),
         ],

@@ -72,6 +72,8 @@ pub(crate) struct Env {
     correlations: u64,
     /// Paused nodes, with the end of the pause.
     pub paused: BTreeMap<Address, u64>,
+    /// Brokers that do not compact their logs.
+    pub stalled_cleaners: BTreeSet<Address>,
 }
 
 pub(crate) const CLIENTS_FROM: Address = 1001;
@@ -94,6 +96,7 @@ impl Env {
             queue: Queue::default(),
             correlations: 0,
             paused: BTreeMap::new(),
+            stalled_cleaners: BTreeSet::new(),
         }
     }
 

@@ -43,6 +43,8 @@ pub(crate) enum TemporaryFault {
     LiveSnapshot(Address, Box<FaultyFiles>),
     Bucket,
     Unshared,
+    /// A broker does not compact its logs, as if it lacked the space for that.
+    StalledCleaner(Address),
 }
 
 /// The active faults, and the time of the next one.
@@ -93,6 +95,9 @@ const MOVE_CRASH_ODDS: u64 = 8;
 /// With a tiered topic, the bucket fails besides one in this many faults.
 const BUCKET_ODDS: u64 = 4;
 
+/// With compacted topics, a broker stops compacting besides one in this many faults.
+const STALL_ODDS: u64 = 8;
+
 /// How far a wall clock may be wrong.
 const SKEW_MS_MAX: i64 = 3_600_000;
 
@@ -129,7 +134,7 @@ impl Faults {
     }
 
     fn is_quiet(&self) -> bool {
-        self.active.is_empty()
+        self.active.iter().all(|(_, fault)| matches!(fault, TemporaryFault::StalledCleaner(_)))
     }
 }
 
@@ -165,6 +170,14 @@ impl World {
             return;
         }
         self.operate();
+        if self.config.compacts && self.env.stalled_cleaners.is_empty() && self.env.random.one_in(STALL_ODDS)
+        {
+            let victim = self.any_broker();
+            self.env.trace.count("stalled cleaners");
+            self.env.trace.tell(|| format!("fault: broker {victim} does not compact"));
+            self.env.stalled_cleaners.insert(victim);
+            self.faults.add(&mut self.env, 30_000_000, TemporaryFault::StalledCleaner(victim));
+        }
         if self.config.tier.is_some() && self.env.random.one_in(BUCKET_ODDS) {
             self.fail_bucket();
         }
@@ -577,6 +590,7 @@ impl World {
             TemporaryFault::Coordinator => self.quorum.restart(),
             TemporaryFault::OldCopy(broker) => self.restore_old_copy(broker),
             TemporaryFault::LiveSnapshot(broker, files) => self.restore_live_snapshot(broker, *files),
+            TemporaryFault::StalledCleaner(broker) => _ = self.env.stalled_cleaners.remove(&broker),
             TemporaryFault::Bucket => self.env.bucket.outage = None,
             TemporaryFault::Unshared => bucket::share_again(&mut self.env, &mut self.history),
             TemporaryFault::Move(number, leader) => {

@@ -13,6 +13,7 @@ mod deletion;
 mod locked;
 mod moves;
 mod opening;
+mod outdated;
 mod pace;
 mod replayed;
 mod space;

@@ -16,6 +16,8 @@ const DELETED_SUFFIX: &str = "-delete";
 const STRAY_SUFFIX: &str = "-stray";
 /// Suffix of a stray directory with committed records that were truncated.
 const TRUNCATED_SUFFIX: &str = "-truncated-stray";
+/// Suffix of a stray directory with a log that is being fetched again.
+const OUTDATED_SUFFIX: &str = "-outdated-stray";
 /// Suffix of the copy of a log that is being moved into this log directory.
 const FUTURE_SUFFIX: &str = "-future";
 
@@ -80,6 +82,11 @@ impl TopicPartition {
         self.suffixed_dir_name(unique, TRUNCATED_SUFFIX)
     }
 
+    /// The name of a directory with a log that is being fetched again: the same, but ending in `-outdated-stray`.
+    pub(crate) fn outdated_dir_name(&self, unique: u128) -> String {
+        self.suffixed_dir_name(unique, OUTDATED_SUFFIX)
+    }
+
     /// The name of the copy of a log that is being moved: the same, but ending in `-future`.
     #[must_use]
     pub fn future_dir_name(&self, unique: u128) -> String {
@@ -139,6 +146,11 @@ pub fn dir_kind(name: &str) -> DirKind {
 /// Whether a stray directory holds committed records that were truncated.
 pub(crate) fn is_truncated_dir(name: &str) -> bool {
     name.ends_with(TRUNCATED_SUFFIX)
+}
+
+/// Whether a stray directory holds a log that is being fetched again.
+pub(crate) fn is_outdated_dir(name: &str) -> bool {
+    name.ends_with(OUTDATED_SUFFIX)
 }
 
 /// What precedes ".<32 hex digits>".

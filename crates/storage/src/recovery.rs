@@ -89,6 +89,7 @@ fn recover(
     from.clean &= !recover_moved(&log, &entries, on_damage, &mut report)?;
     log.gaps_below = read_gaps(&log, &entries)?;
     let epochs = read_epochs(&mut log, &entries, &mut report)?;
+    report.warnings.extend(log.load_removal_offset(&entries)?);
     log.epochs.load(epochs.clone());
     add_segments(&mut log, &entries);
     let is_buffered = buffered.is_some();

@@ -140,6 +140,15 @@ impl HealthObserver for Logs {
         );
     }
 
+    fn refetching(&self, key: &PartitionKey, end: Offset, dir: &Path) {
+        tracing::warn!(
+            partition = %key,
+            end = end.0,
+            directory = %dir.display(),
+            "fetching a compacted log again, because the leader may have removed tombstones that it lacks; the old log is kept until the replica is in sync"
+        );
+    }
+
     fn failed(&self, key: &PartitionKey, fault: Fault, reason: &str) {
         match fault {
             Fault::Open => tracing::error!(

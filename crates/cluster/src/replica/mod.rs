@@ -5,6 +5,7 @@
 //! the committed members, those that a proposal in flight would add (KIP-497), and followers about to be proposed. A follower appends
 //! what its leader sends, after truncating what does not match the leader's log (KIP-595's diverging epoch).
 
+mod compaction;
 mod follower;
 mod leader;
 mod objection;
@@ -17,6 +18,7 @@ use crate::planted::{Bug, planted};
 use follower::FollowerState;
 use leader::LeaderState;
 
+pub use compaction::{CatchUp, CompactionProgress, CompactionReport, FollowerLog};
 pub use follower::{Fetched, FollowerAction, Following};
 pub use leader::{
     Action, DurableReport, FetchAnswer, FetchRefusal, FollowerFetch, Proposal, ProposalAnswer, ProposalError,

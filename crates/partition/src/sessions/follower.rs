@@ -115,6 +115,14 @@ impl FollowedPartition {
         self.is_start_due && self.has_start_moved()
     }
 
+    /// Whether the log was compacted further than the last request said.
+    fn is_compacted_further(&self) -> bool {
+        let told = self.asked.and_then(|(asked, _)| asked.compaction);
+        told.is_some_and(|told| {
+            self.partition.compaction_report().is_some_and(|now| now.cleaned_to > told.cleaned_to)
+        })
+    }
+
     fn has_start_moved(&self) -> bool {
         let told = self.asked.map(|(asked, _)| asked.log_start_offset);
         told.is_some() && self.partition.durable_start() > told
@@ -171,11 +179,15 @@ impl FollowerSession {
         self.followed.insert(key, entry);
     }
 
-    /// A sync of the partition has ended. If its log has a new start, another request has to tell the leader.
+    /// A sync or a compaction of the partition has ended. If its log has a new start, or is compacted further, another request has to
+    /// tell the leader.
     pub fn synced(&mut self, key: Key) {
         let Some(entry) = self.followed.get(&key) else { return };
         // The leader must not send consumers here for what only this replica's retention has deleted.
-        if entry.has_new_start() || (!self.rack.is_empty() && entry.has_start_moved()) {
+        if entry.has_new_start()
+            || entry.is_compacted_further()
+            || (!self.rack.is_empty() && entry.has_start_moved())
+        {
             self.changed.insert(key);
         }
     }
@@ -354,6 +366,8 @@ impl FollowerSession {
             log_start_offset: position.log_start_offset.0,
             partition_max_bytes,
             objection: Objection::code(position.objection),
+            cleaned_offset: position.compaction.map_or(-1, |report| report.cleaned_to.0),
+            removal_offset: position.compaction.map_or(-1, |report| report.removal_offset.0),
             ..FetchPartition::default()
         };
         match topics.last_mut().filter(|last| last.topic_id == key.0) {
@@ -517,6 +531,7 @@ fn answered(
                 high_watermark: Offset(data.high_watermark),
                 log_start_offset: Offset(data.log_start_offset),
                 tiers,
+                removal_offset: (data.removal_offset >= 0).then_some(Offset(data.removal_offset)),
                 records: records_of(data),
                 start_producers: start_producers.as_ref(),
             };

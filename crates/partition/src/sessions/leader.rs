@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::Waker;
 
 use ottla_cluster::image::MetadataImage;
-use ottla_cluster::replica::{FollowerFetch, Objection, Serving};
+use ottla_cluster::replica::{CompactionReport, FollowerFetch, Objection, Serving};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::fetch::{
     EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
@@ -80,6 +80,10 @@ struct SessionPartition {
     max_bytes: usize,
     /// Log start and high watermark, as last reported to the follower; `None` before the first answer in a leadership.
     told: Option<(Offset, Offset)>,
+    /// The removal offset in the last answer that was read from the log.
+    told_removal_offset: Option<Offset>,
+    /// The report in the last request, until the follower's log is known to match.
+    compaction: Option<CompactionReport>,
     is_queued: bool,
     is_behind: bool,
     /// Whether a follower that serves consumers is about to name the partition again. It would ignore a high watermark until then.
@@ -225,6 +229,10 @@ impl SessionState {
             *high_watermark = Offset(-1);
         }
         slot.fetch = fetch;
+        slot.compaction = (asked.cleaned_offset >= 0).then_some(CompactionReport {
+            cleaned_to: Offset(asked.cleaned_offset),
+            removal_offset: Offset(asked.removal_offset),
+        });
         slot.awaits_request = false;
         slot.partition = Some(partition);
         slot.max_bytes = usize::try_from(asked.partition_max_bytes).unwrap_or(0);
@@ -254,6 +262,8 @@ impl SessionState {
                     fetch,
                     max_bytes,
                     told,
+                    told_removal_offset: None,
+                    compaction: None,
                     is_queued,
                     is_behind,
                     awaits_request: false,
@@ -327,6 +337,10 @@ impl SessionState {
             }
             Err(code) => return answers.failed(slot, *code),
         };
+        let is_matching = read.as_ref().is_ok_and(|read| read.diverging.is_none());
+        if let (Ok(partition), Some(report)) = (partition, slot.compaction.take_if(|_| is_matching)) {
+            partition.handle_compaction_report(&slot.fetch, report);
+        }
         let is_held =
             |read: &FollowerRead| read.traffic == Traffic::Throttled && !has_turn && read.diverging.is_none();
         let is_held = read.as_ref().is_ok_and(is_held);
@@ -432,7 +446,8 @@ impl Answers {
     fn read(&mut self, slot: &mut SessionPartition, read: FollowerRead, serves_consumers: bool) {
         let bounds = (read.log_start_offset, read.high_watermark);
         let has_news =
-            slot.told.is_none_or(|told| told.0 != bounds.0 || (serves_consumers && told != bounds));
+            slot.told.is_none_or(|told| told.0 != bounds.0 || (serves_consumers && told != bounds))
+                || slot.told_removal_offset != read.removal_offset;
         if read.slice.is_none() && read.diverging.is_none() && !has_news {
             return;
         }
@@ -444,10 +459,12 @@ impl Answers {
         // A follower that has to truncate its log reports what it has on disk only once it knows that the rest matches: so its next
         // request is answered even without news.
         slot.told = read.diverging.is_none().then_some(bounds);
+        slot.told_removal_offset = read.removal_offset;
         self.push(slot, |data| {
             data.high_watermark = read.high_watermark.0;
             tell_starts(data, read.log_start_offset, read.tiers);
             data.records = records;
+            data.removal_offset = read.removal_offset.map_or(-1, |offset| offset.0);
             data.start_producers = start_producers.into();
             if let Some(at) = read.diverging {
                 data.accepted_objection = Objection::code(read.accepted_objection);

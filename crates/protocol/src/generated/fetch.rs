@@ -224,6 +224,10 @@ pub struct FetchPartition {
     pub high_watermark: i64,
     /// Ottla only: why a follower keeps records that the leader lacks. 0: it does not; 1: its log continues the leader's; 2: they are committed. (versions 12+, tag 10010)
     pub objection: i8,
+    /// Ottla only, from followers of compacted topics: the follower's log is durably compacted below this offset; otherwise -1. (versions 12+, tag 10000)
+    pub cleaned_offset: i64,
+    /// Ottla only, with `CleanedOffset`: the follower may remove tombstones and markers below this offset. (versions 12+, tag 10001)
+    pub removal_offset: i64,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -240,6 +244,8 @@ impl Default for FetchPartition {
             replica_directory_id: Uuid::ZERO,
             high_watermark: i64::MAX,
             objection: 0,
+            cleaned_offset: -1,
+            removal_offset: -1,
             unknown_tags: Tags::default(),
         }
     }
@@ -266,6 +272,8 @@ impl FetchPartition {
                 0 if version >= 17 => out.replica_directory_id = r.uuid(),
                 1 if version >= 18 => out.high_watermark = r.i64(),
                 10010 => out.objection = r.i8(),
+                10000 => out.cleaned_offset = r.i64(),
+                10001 => out.removal_offset = r.i64(),
                 _ => return false,
             }
             true
@@ -294,6 +302,12 @@ impl FetchPartition {
         if version < 12 && self.objection != 0 {
             w.refuse("FetchRequest.Objection", version);
         }
+        if version < 12 && self.cleaned_offset != -1 {
+            w.refuse("FetchRequest.CleanedOffset", version);
+        }
+        if version < 12 && self.removal_offset != -1 {
+            w.refuse("FetchRequest.RemovalOffset", version);
+        }
         w.tags(&self.unknown_tags, |w| {
             if version >= 17 && !self.replica_directory_id.is_zero() {
                 w.tag(0, |w| {
@@ -303,6 +317,16 @@ impl FetchPartition {
             if version >= 18 && self.high_watermark != i64::MAX {
                 w.tag(1, |w| {
                     w.i64(self.high_watermark);
+                });
+            }
+            if self.cleaned_offset != -1 {
+                w.tag(10000, |w| {
+                    w.i64(self.cleaned_offset);
+                });
+            }
+            if self.removal_offset != -1 {
+                w.tag(10001, |w| {
+                    w.i64(self.removal_offset);
                 });
             }
             if self.objection != 0 {
@@ -683,6 +707,8 @@ pub struct PartitionData {
     pub uploaded_end_offset: i64,
     /// Ottla only, with `DivergingEpoch`: the lowest `Objection` for which the leader yields to the follower; 0 for none. (versions 12+, tag 10010)
     pub accepted_objection: i8,
+    /// Ottla only, for followers: all assigned replicas have compacted below this offset, so tombstones and markers may be removed there; -1 if it is not given. (versions 12+, tag 10020)
+    pub removal_offset: i64,
     /// Aborted transactions with records in the response; null with read_uncommitted. (versions 4+, nullable in 4+)
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
     /// Replica from which the consumer should fetch instead; -1 for none. (versions 11+)
@@ -709,6 +735,7 @@ impl Default for PartitionData {
             local_start_offset: -1,
             uploaded_end_offset: -1,
             accepted_objection: 0,
+            removal_offset: -1,
             aborted_transactions: None,
             preferred_read_replica: -1,
             records: Records::Null,
@@ -743,6 +770,7 @@ impl PartitionData {
                 10002 => out.local_start_offset = r.i64(),
                 10003 => out.uploaded_end_offset = r.i64(),
                 10010 => out.accepted_objection = r.i8(),
+                10020 => out.removal_offset = r.i64(),
                 _ => return false,
             }
             true
@@ -804,6 +832,11 @@ impl PartitionData {
             if self.accepted_objection != 0 {
                 w.tag(10010, |w| {
                     w.i8(self.accepted_objection);
+                });
+            }
+            if self.removal_offset != -1 {
+                w.tag(10020, |w| {
+                    w.i64(self.removal_offset);
                 });
             }
         });

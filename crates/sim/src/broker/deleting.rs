@@ -87,7 +87,10 @@ impl Process {
                     env.trace.tell(|| format!("broker {} cannot maintain {}: {error}", self.id, tp.1));
                 }
             }
-            self.compact(env, history, *tp, partition);
+            history.check_deleted_keys(env, self.address(), *tp, partition);
+            if !env.stalled_cleaners.contains(&self.address()) {
+                self.compact(env, history, *tp, partition);
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! The owner of a broker's partitions: provides logs on its disk, and receives events.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -29,6 +30,7 @@ pub(super) enum PartitionEvent {
     Failed(Tp, Fault, String),
     Damaged(Tp, String),
     Mended(Tp, Offset),
+    Refetching(Tp),
     NoRoom,
     Propose(Tp, Proposal),
     Ticks(Tp),
@@ -170,6 +172,10 @@ impl HealthObserver for Owner {
 
     fn mended(&self, key: &PartitionKey, end: Offset) {
         self.push(PartitionEvent::Mended(tp(key), end));
+    }
+
+    fn refetching(&self, key: &PartitionKey, _: Offset, _: &Path) {
+        self.push(PartitionEvent::Refetching(tp(key)));
     }
 
     fn failed(&self, key: &PartitionKey, fault: Fault, reason: &str) {

@@ -50,9 +50,14 @@ impl Host for Applying<'_> {
         let config = &self.process.config;
         let is_under_test = topic == crate::TOPIC;
         let is_compacted = config.compacts && !is_under_test;
-        // A compacted copy has small segments, to be cleaned often. Its tombstones outlast a broker's ignorance of the ISR.
-        let (segment_bytes, delete_retention_ms) =
-            if is_compacted && topic == crate::COPY { (2048, 5000) } else { (config.segment_bytes, 1000) };
+        // A compacted copy has small segments, to be cleaned often. Unless compaction is coordinated, its tombstones have to outlast
+        // a broker's ignorance of the ISR.
+        let copy_retention_ms = if log.coordinates_compaction { 0 } else { 5000 };
+        let (segment_bytes, delete_retention_ms) = if is_compacted && topic == crate::COPY {
+            (2048, copy_retention_ms)
+        } else {
+            (config.segment_bytes, 1000)
+        };
         let tier = config.tier.filter(|_| is_under_test);
         *log = LogConfig {
             compact_enabled: is_compacted,

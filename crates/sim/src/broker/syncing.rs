@@ -60,6 +60,11 @@ impl Process {
                     env.trace.tell(|| format!("broker {} cuts {} to {end}", self.id, tp.1));
                     self.mended.push(tp);
                 }
+                PartitionEvent::Refetching(tp) => {
+                    env.trace.count("logs fetched again");
+                    env.trace.tell(|| format!("broker {} fetches {tp:?} again", self.id));
+                    self.mended.push(tp);
+                }
                 PartitionEvent::Propose(tp, proposal) => proposals.push((tp, proposal)),
                 PartitionEvent::Ticks(tp) => {
                     self.ticking.insert(tp);

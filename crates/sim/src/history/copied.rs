@@ -19,7 +19,7 @@ pub(super) struct Copying {
     /// The batches of the log that is copied which are not committed yet.
     source: VecDeque<Vec<u8>>,
     /// Those that are, and the markers of a promotion.
-    committed: Vec<u8>,
+    pub(super) committed: Vec<u8>,
     is_reclaimed: bool,
     /// Where a promotion has found the copy to end.
     fork: Option<Offset>,
@@ -158,8 +158,15 @@ fn marker_of(batch: &Batch<'_>) -> Option<EndMarker> {
     EndMarker::of(batch.header(), batch.payload()).expect("its checksum is right")
 }
 
-/// The offset of the committed value of each key of the source. The producers of this cluster have longer keys.
+/// The offset of the committed value of each key of the source.
 fn values(log: &[u8]) -> BTreeMap<[u8; 4], Offset> {
+    let last = last_records(log).into_iter();
+    last.filter_map(|(key, (offset, has_value))| has_value.then_some((key, offset))).collect()
+}
+
+/// The offset of the last committed record of each key of the source, and whether it has a value. The producers of this cluster have
+/// longer keys.
+pub(super) fn last_records(log: &[u8]) -> BTreeMap<[u8; 4], (Offset, bool)> {
     let (mut committing, mut last) = (BTreeSet::new(), BTreeMap::new());
     for batch in Batches::new(log).flatten().collect::<Vec<_>>().iter().rev() {
         let header = batch.header();
@@ -176,5 +183,5 @@ fn values(log: &[u8]) -> BTreeMap<[u8; 4], Offset> {
             }
         }
     }
-    last.into_iter().filter_map(|(key, (offset, has_value))| has_value.then_some((key, offset))).collect()
+    last
 }

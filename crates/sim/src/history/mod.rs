@@ -26,6 +26,7 @@ mod proposed;
 mod ranged;
 mod removed;
 mod replicas;
+mod resurrected;
 mod shared;
 mod stable;
 mod tiers;

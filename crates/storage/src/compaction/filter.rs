@@ -36,6 +36,8 @@ pub(super) struct Filter {
     /// Producers of whose current transaction a batch stays: its marker has to stay, too.
     pub(super) in_transaction: HashSet<ProducerId>,
     pub(super) keeps_markers: bool,
+    /// Tombstones and markers from here on stay, whatever their delete horizon is.
+    pub(super) removal_offset: Offset,
 }
 
 impl Filter {
@@ -130,7 +132,7 @@ impl Filter {
         let last = self.map.get(key);
         let is_last =
             last.is_none_or(|last| if planted(Bug::CleanerForgets) { offset < last } else { offset >= last });
-        is_last && (record.value.is_some() || self.keeps_markers || !self.is_past_horizon(header))
+        is_last && (record.value.is_some() || offset >= self.removal_offset || !self.is_past_horizon(header))
     }
 
     fn is_past_horizon(&self, header: &BatchHeader) -> bool {
@@ -179,7 +181,8 @@ impl Filter {
             return Ok(BatchRetention::Unchanged);
         }
         if header.attributes.has_delete_horizon() {
-            return Ok(if self.is_past_horizon(header) && !self.keeps_markers {
+            let may_go = !self.keeps_markers && header.last_offset() < self.removal_offset;
+            return Ok(if may_go && self.is_past_horizon(header) {
                 BatchRetention::Dropped
             } else {
                 BatchRetention::Unchanged
@@ -218,6 +221,7 @@ mod tests {
             delete_retention_ms: 1000,
             in_transaction: HashSet::new(),
             keeps_markers: false,
+            removal_offset: Offset(i64::MAX),
         };
         let mut builder = Builder::new(Compression::None);
         for (key, value) in [("a", Some("old")), ("deleted", None), ("a", Some("new"))] {

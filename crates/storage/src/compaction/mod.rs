@@ -144,6 +144,7 @@ impl Cleaning {
                 delete_retention_ms: plan.config.delete_retention_ms,
                 in_transaction: HashSet::new(),
                 keeps_markers: plan.keeps_markers,
+                removal_offset: plan.removal_offset,
             },
             groups: Vec::new(),
             released: Vec::new(),

@@ -9,7 +9,7 @@ use ottla_protocol::ids::{Offset, Uuid};
 use super::{Checkpoints, LogDirectory, lock};
 use crate::files::{is_no_space, is_passing};
 use crate::meta::{DirectoryTopic, PartitionMetadata};
-use crate::names::{DirKind, TopicPartition, dir_kind};
+use crate::names::{DirKind, TopicPartition, dir_kind, is_outdated_dir};
 
 /// What becomes of a partition's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +23,9 @@ impl LogDirectory {
     /// Returns the directories, which the caller removes later; a partition that was never written to has none. The logs must not
     /// write any more. If the disk is full, the checkpoints are written when the removal has made room.
     pub fn rename_for_deletion(&self, partitions: &[TopicPartition]) -> io::Result<Vec<PathBuf>> {
-        self.rename_all(&mut lock(&self.checkpoints), partitions, Disposal::Delete)
+        let mut dirs = self.rename_all(&mut lock(&self.checkpoints), partitions, Disposal::Delete)?;
+        dirs.extend(partitions.iter().flat_map(|partition| self.outdated_logs(partition)));
+        Ok(dirs)
     }
 
     /// Like [`LogDirectory::rename_for_deletion`], for partitions that are unknown to the cluster: their directories get names that
@@ -140,12 +142,15 @@ impl LogDirectory {
     /// If `dir` is not the directory of a deleted partition in this log directory.
     pub fn remove_deleted(&self, dir: &Path) -> io::Result<()> {
         let name = dir.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        let is_ours = dir.parent() == Some(&self.path) && dir_kind(name) == DirKind::Deleted;
+        let is_ours =
+            dir.parent() == Some(&self.path) && (dir_kind(name) == DirKind::Deleted || is_outdated_dir(name));
         assert!(is_ours, "{} is not a deleted partition of {}", dir.display(), self.path.display());
         match self.files.remove_dir_all(dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            other => other?,
         }
+        lock(&self.strays).remove(name);
+        Ok(())
     }
 
     /// Deletes a directory that cannot be renamed: it is a mount point, or XFS has no room for the longer name. The segments go first,

@@ -1,7 +1,7 @@
 //! Committed records that a replica had to truncate. They are kept in a stray directory, `*-truncated-stray`, until an operator
 //! removes it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Uuid};
 
@@ -37,10 +37,19 @@ impl LogDirectory {
     ) -> Result<RecordsAside, LogError> {
         let unique = u128::from_be_bytes(topic_id.0) >> 32 << 32 | u128::from(epoch.0.cast_unsigned());
         let dir = self.path.join(partition.truncated_dir_name(unique));
+        self.save_in(dir, |dir| log.save_end(from, false, dir))
+    }
+
+    /// Makes the stray directory `dir`, and has `save` fill it.
+    pub(super) fn save_in(
+        &self,
+        dir: PathBuf,
+        save: impl FnOnce(&Path) -> Result<Offset, LogError>,
+    ) -> Result<RecordsAside, LogError> {
         let made = self.files.create_dir_all(&dir).and_then(|()| self.files.sync_dir(&self.path));
         let saved = made
             .map_err(|error| LogError::io(format!("cannot create {}", dir.display()), error))
-            .and_then(|()| log.save_end(from, &dir));
+            .and_then(|()| save(&dir));
         if saved.is_err() && self.files.list(&dir).is_ok_and(|entries| entries.is_empty()) {
             // An empty directory that stays is used by the next attempt.
             drop(self.files.remove_dir_all(&dir));

@@ -24,8 +24,14 @@ const PARTIAL_FILE: &str = "partial.tmp";
 
 impl Log {
     /// Saves batches from the end of the log down to `from` as segment files in the existing directory `target`, durably. Returns the
-    /// offset to which the log may be truncated now: `from`, or a higher one if more remains to be copied.
-    pub(crate) fn save_end(&mut self, from: Offset, target: &Path) -> Result<Offset, LogError> {
+    /// offset to which the log may be truncated now: `from`, or a higher one if more remains to be copied. With `empties`, the
+    /// owner removes all segments in the first case, so that none is cut.
+    pub(crate) fn save_end(
+        &mut self,
+        from: Offset,
+        empties: bool,
+        target: &Path,
+    ) -> Result<Offset, LogError> {
         self.check_usable()?;
         self.write_buffer()?;
         self.sync_all_data()?;
@@ -34,7 +40,7 @@ impl Log {
         let mut saved_from = from;
         for segment in self.segments.range(self.segments.index_of(first)..).rev() {
             // A truncation to a segment's base offset empties its file, so that one cannot be shared either.
-            let is_removed_whole = segment.base_offset > first;
+            let is_removed_whole = empties || segment.base_offset > first;
             if segment.size_bytes == 0 || (is_removed_whole && self.link_into(segment, target).is_ok()) {
                 continue;
             }

@@ -113,6 +113,8 @@ pub struct CleaningPlan {
     pub(crate) epoch_changes: Vec<Offset>,
     /// See [`CleaningPlan::keep_markers`].
     pub(crate) keeps_markers: bool,
+    /// See [`CleaningPlan::keep_tombstones_from`].
+    pub(crate) removal_offset: Offset,
     gaps_below: Offset,
     shared_files: Arc<SharedFiles>,
     truncations: u64,
@@ -133,8 +135,13 @@ impl CleaningPlan {
         PlanStamp { truncations: self.truncations, first }
     }
 
-    /// Has the cleaning remove no marker and no tombstone. A replica that is behind may have batches of the marker's transaction,
-    /// and would never learn how that has ended; or it may have a value of the tombstone's key.
+    /// Has the cleaning remove no tombstone and no marker at or above `offset`. Another replica may have a value of the tombstone's key.
+    pub fn keep_tombstones_from(&mut self, offset: Offset) {
+        self.removal_offset = offset;
+    }
+
+    /// Has the cleaning remove no marker at all. A replica that is behind may have batches of the marker's transaction, and would never
+    /// learn how that has ended.
     pub fn keep_markers(&mut self) {
         self.keeps_markers = true;
     }
@@ -267,6 +274,7 @@ impl Log {
             last_batches: last_batches.collect(),
             epoch_changes: self.epochs().entries().iter().skip(1).map(|epoch| epoch.start_offset).collect(),
             keeps_markers: false,
+            removal_offset: Offset(i64::MAX),
             gaps_below: self.gaps_below,
             shared_files: Arc::clone(&self.shared_files),
             truncations: self.truncations,

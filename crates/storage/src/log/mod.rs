@@ -20,6 +20,7 @@ mod journaled;
 mod moving;
 pub(crate) mod producer_history;
 mod read;
+mod removal_offset;
 mod resume_files;
 mod rolled;
 mod segment_list;
@@ -76,6 +77,7 @@ pub use moving::MoveError;
 pub use read::{
     LogSlice, ScanRange, TimestampOffset, UntimedSegment, first_by_timestamp, first_records, max_by_timestamp,
 };
+pub use removal_offset::RemovalOffset;
 pub(crate) use resume_files::ResumeFiles;
 pub use resume_files::{ResumeThreshold, ResumeWrite};
 pub(crate) use rolled::UNSYNCED_MARK;
@@ -102,6 +104,7 @@ pub struct Log {
     pub(crate) cleaned_to: Offset,
     /// Below this offset there may be gaps, whatever the cleanup policy is now. A file beside the segments holds it.
     pub(crate) gaps_below: Offset,
+    removal_offset: RemovalOffset,
     pub(crate) epochs: EpochFile,
     pub(crate) producers: ProducerStates,
     pub(crate) snapshots: Snapshots,
@@ -135,6 +138,7 @@ impl Log {
             journaled: Journaled::default(),
             cleaned_to: from.cleaned_to,
             gaps_below: Offset(0),
+            removal_offset: RemovalOffset::default(),
             epochs: EpochFile::default(),
             producers: ProducerStates::default(),
             snapshots: Snapshots::default(),

@@ -8,6 +8,7 @@ mod objections;
 mod sessions;
 mod throttles;
 mod tiered;
+mod tombstones;
 mod transactions;
 
 use std::future::Future as _;
@@ -537,6 +538,7 @@ fn answers_to_old_questions_change_nothing() {
     leader.append(5);
     let late = FetchedData {
         accepted_objection: None,
+        removal_offset: None,
         fetched: Fetched { leader_epoch: LeaderEpoch(0), offset: Offset(0), diverging: None },
         high_watermark: Offset(5),
         log_start_offset: Offset(0),

@@ -230,6 +230,10 @@ impl Node {
         let (leader_epoch, offset) = (question.leader_epoch, question.offset);
         match self.partition.read_for_follower(&question, LIMITS, &serving, TIME) {
             Ok(read) => {
+                let report = follower.partition.fetch_position(NOW).unwrap().unwrap().compaction;
+                if let Some(report) = report.filter(|_| read.diverging.is_none()) {
+                    self.partition.handle_compaction_report(&question, report);
+                }
                 let mut records = vec![0; read.slice.as_ref().map_or(0, |slice| slice.len_bytes())];
                 if let Some(slice) = &read.slice {
                     assert_eq!(slice.read_at(&mut records, 0).unwrap(), records.len());
@@ -241,6 +245,7 @@ impl Node {
                     high_watermark: read.high_watermark,
                     log_start_offset: read.log_start_offset,
                     tiers: read.tiers,
+                    removal_offset: read.removal_offset,
                     records: &records,
                     start_producers: read.start_producers.as_ref(),
                 };

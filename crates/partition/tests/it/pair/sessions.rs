@@ -18,7 +18,7 @@ use ottla_storage::files::faulty::{Fault, Operation};
 use super::node::{NOW, Node, TIME, pair};
 
 pub const TOPIC: Uuid = Uuid([1; 16]);
-const LIMITS: FetchLimits = FetchLimits {
+pub const LIMITS: FetchLimits = FetchLimits {
     wait_ms_max: 500,
     response_bytes_max: 1 << 20,
     partition_bytes_max: 1 << 20,

@@ -28,6 +28,8 @@ FieldSchema::new("PartitionMaxBytes", Type::Int32, 0, i16::MAX).about("Maximum b
 FieldSchema::new("ReplicaDirectoryId", Type::Uuid, 17, i16::MAX).tag(0, 17, i16::MAX).ignorable().about("Id of the log directory with the follower's replica."),
 FieldSchema::new("HighWatermark", Type::Int64, 18, i16::MAX).tag(1, 18, i16::MAX).default("9223372036854775807").ignorable().about("High watermark that the follower knows; the default if it does not report one."),
 FieldSchema::new("Objection", Type::Int8, 12, i16::MAX).tag(10010, 12, i16::MAX).about("Ottla only: why a follower keeps records that the leader lacks. 0: it does not; 1: its log continues the leader's; 2: they are committed."),
+FieldSchema::new("CleanedOffset", Type::Int64, 12, i16::MAX).tag(10000, 12, i16::MAX).default("-1").about("Ottla only, from followers of compacted topics: the follower's log is durably compacted below this offset; otherwise -1."),
+FieldSchema::new("RemovalOffset", Type::Int64, 12, i16::MAX).tag(10001, 12, i16::MAX).default("-1").about("Ottla only, with `CleanedOffset`: the follower may remove tombstones and markers below this offset."),
 ],
 };
 
@@ -159,6 +161,7 @@ FieldSchema::new("StartProducers", Type::Bytes, 12, i16::MAX).tag(10001, 12, i16
 FieldSchema::new("LocalStartOffset", Type::Int64, 12, i16::MAX).tag(10002, 12, i16::MAX).default("-1").about("Ottla only, for followers: where the log on the leader's disk starts, if the partition is tiered; otherwise -1."),
 FieldSchema::new("UploadedEndOffset", Type::Int64, 12, i16::MAX).tag(10003, 12, i16::MAX).default("-1").about("Ottla only, for followers: end of the committed uploads, as the leader knows it; -1 if there are none."),
 FieldSchema::new("AcceptedObjection", Type::Int8, 12, i16::MAX).tag(10010, 12, i16::MAX).about("Ottla only, with `DivergingEpoch`: the lowest `Objection` for which the leader yields to the follower; 0 for none."),
+FieldSchema::new("RemovalOffset", Type::Int64, 12, i16::MAX).tag(10020, 12, i16::MAX).default("-1").about("Ottla only, for followers: all assigned replicas have compacted below this offset, so tombstones and markers may be removed there; -1 if it is not given."),
 FieldSchema::new("AbortedTransactions", Type::Struct(&ABORTED_TRANSACTION), 4, i16::MAX).array().nullable(4, i16::MAX).default("null").ignorable().about("Aborted transactions with records in the response; null with read_uncommitted."),
 FieldSchema::new("PreferredReadReplica", Type::Int32, 11, i16::MAX).default("-1").is("brokerId").about("Replica from which the consumer should fetch instead; -1 for none."),
 FieldSchema::new("Records", Type::Records, 0, i16::MAX).nullable(0, i16::MAX).default("null").about("Whole record batches; the last one may be truncated."),

@@ -1,0 +1,169 @@
+//! Keeps deleted keys deleted on all replicas: exchanges the progress of compaction, stores the removal offset, and fetches a log again
+//! that is older than that offset. `cluster::replica::compaction` has the rules.
+
+use std::io;
+use std::sync::Arc;
+
+use ottla_cluster::planted::{Bug, planted};
+use ottla_cluster::replica::{CatchUp, CompactionReport, FollowerFetch, FollowerLog};
+use ottla_protocol::ids::Offset;
+use ottla_storage::log::{CleaningPlan, Log, LogError, RemovalOffset};
+
+use crate::error::PartitionError;
+use crate::follow::{FetchEffect, FetchedData, progress_of};
+use crate::partition::{Inner, Partition};
+
+/// What a follower reports with its fetches; `None` unless the log takes part in coordinated compaction.
+pub(crate) fn report_of(log: &Log) -> Option<CompactionReport> {
+    (log.config().coordinates_compaction && log.config().compact_enabled).then(|| CompactionReport {
+        cleaned_to: log.cleaned_to(),
+        removal_offset: log.removal_offset().min(log.end_offset()),
+    })
+}
+
+/// The removal offset that a leader sends to its followers. It still matters when the topic is no longer compacted.
+pub(crate) fn offset_for_followers(log: &Log) -> Option<Offset> {
+    let offset = log.removal_offset();
+    (offset > Offset(0) || report_of(log).is_some()).then_some(offset)
+}
+
+impl Inner {
+    /// Tells a cleaning which tombstones and markers have to stay.
+    pub(crate) fn limit_removal(&mut self, plan: &mut CleaningPlan) {
+        let Some(log) = self.slot.log() else { return };
+        if !log.config().coordinates_compaction {
+            if self.lacks_replicas {
+                plan.keep_tombstones_from(Offset(0));
+            }
+        } else if !planted(Bug::TombstonesRemovedAlone) {
+            plan.keep_tombstones_from(log.removal_offset());
+        }
+        if self.lacks_replicas {
+            // A new replica may have copied a transaction below the removal offset, and not yet its marker.
+            plan.keep_markers();
+        }
+    }
+}
+
+impl Partition {
+    /// See [`report_of`]; `None`, too, if the log is not open.
+    pub(crate) fn compaction_report(&self) -> Option<CompactionReport> {
+        report_of(self.lock().slot.log()?)
+    }
+
+    /// Takes the report that came with a fetch, after the follower's log was found to match.
+    pub fn handle_compaction_report(&self, fetch: &FollowerFetch, report: CompactionReport) {
+        self.lock().compaction.handle_report(fetch.leader_epoch, fetch.id, report);
+    }
+
+    /// Raises the removal offset as far as the other replicas allow. The cleaner does this, so that no fetch waits for the write.
+    pub(crate) fn raise_removal_offset(&self, inner: &mut Inner) -> Result<(), LogError> {
+        let leader = inner.replica.leader().filter(|_| inner.slot.check_online().is_ok());
+        let log = inner.slot.log().filter(|log| report_of(log).is_some());
+        let (Some(leader), Some(log)) = (leader, log) else { return Ok(()) };
+        let offset = inner.compaction.allowed_removal_offset(&inner.replica, log.cleaned_to());
+        if offset <= log.removal_offset().max(log.start_offset()) {
+            return Ok(());
+        }
+        match log.store_removal_offset(RemovalOffset { offset, epoch: leader.epoch, is_copying: false }) {
+            Ok(()) => inner.waiters.release_followers(),
+            // The tombstones stay until the next attempt.
+            Err(error) if error.is_no_space() || error.is_out_of_files() => {}
+            Err(error) => {
+                self.write_error(inner, error.clone());
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// To be called before a follower appends the batches of a response. Returns an effect if they must not be appended, because the
+    /// log is being fetched again.
+    pub(crate) fn check_removal_offset(
+        self: &Arc<Self>,
+        inner: &mut Inner,
+        data: &FetchedData<'_>,
+        now_ms: i64,
+    ) -> Result<Option<FetchEffect>, PartitionError> {
+        // A tiered topic is not compacted, and its followers begin where the bucket ends.
+        let Some(leaders_offset) = data.removal_offset.filter(|_| data.tiers.is_none()) else {
+            return Ok(None);
+        };
+        let epoch = data.fetched.leader_epoch;
+        inner.compaction.handle_leaders_offset(epoch, leaders_offset);
+        let log = self.log(inner, now_ms)?;
+        let state = FollowerLog {
+            end: log.end_offset(),
+            is_empty: log.start_offset().max(data.log_start_offset) >= log.end_offset(),
+            removal_offset: log.removal_offset(),
+            has_foreign_transaction: !log.is_copied_from(epoch)
+                && log.producers().first_open_offset().is_some(),
+        };
+        match CatchUp::of(state, leaders_offset) {
+            CatchUp::Append => Ok(None),
+            CatchUp::Copy(offset) => {
+                inner.slot.check_online()?;
+                let new = RemovalOffset { offset, epoch, is_copying: true };
+                let stored = self.log(inner, now_ms)?.store_removal_offset(new);
+                stored.map(|()| None).map_err(|error| self.copying_error(inner, error, 0))
+            }
+            CatchUp::Refetch if inner.is_in_sync || inner.is_eligible => {
+                Err(PartitionError::Storage(format!(
+                    "the log ends at offset {}, but the leader may have removed tombstones below {leaders_offset}; it is fetched again as \
+                 soon as this replica is neither in sync nor eligible",
+                    state.end
+                )))
+            }
+            CatchUp::Refetch => {
+                self.waiting_for_disk(|| self.refetch(inner, data, leaders_offset, now_ms)).map(Some)
+            }
+        }
+    }
+
+    /// Sets the log aside, and empties it. The leader counts on none of it: it ends below offsets that are committed, so this replica
+    /// cannot be about to join the ISR either.
+    fn refetch(
+        &self,
+        inner: &mut Inner,
+        data: &FetchedData<'_>,
+        leaders_offset: Offset,
+        now_ms: i64,
+    ) -> Result<FetchEffect, PartitionError> {
+        inner.slot.check_online()?;
+        let Some(directory) = inner.slot.directory().cloned() else { return Ok(FetchEffect::Dropped) };
+        let log = self.log(inner, now_ms)?;
+        let (start, end) = (log.start_offset(), log.end_offset());
+        let aside =
+            directory.set_aside_outdated(log, &self.name(), (data.fetched.leader_epoch, leaders_offset));
+        let aside = aside.map_err(|error| self.aside_error(inner, &directory, error))?;
+        let cut = if aside.from > start {
+            // The segments could not be linked, and are copied in steps.
+            let point = self.log(inner, now_ms)?.truncation_point(aside.from);
+            let point = point.map_err(|error| self.cut_error(inner, error))?;
+            self.lower_recovery_point(inner, point)?;
+            self.log(inner, now_ms)?.truncate_to(aside.from, now_ms)
+        } else {
+            self.lower_recovery_point(inner, Offset(0))?;
+            self.log(inner, now_ms)?.truncate_all_and_start_at(start.max(data.log_start_offset), now_ms)
+        };
+        cut.map_err(|error| self.cut_error(inner, error))?;
+        let local = progress_of(self.log(inner, now_ms)?);
+        // This loses no committed record: the leader has them.
+        inner.replica.handle_truncated(local);
+        inner.progressed();
+        self.observers.health().refetching(self.key(), end, &aside.dir);
+        Ok(FetchEffect::Truncated { end: local.end, lost: None })
+    }
+
+    /// Removes the log that was set aside by [`Partition::refetch`], once the replica is in sync again.
+    pub(crate) fn remove_outdated_log(&self) -> io::Result<()> {
+        let directory = {
+            let mut inner = self.lock();
+            let is_complete =
+                inner.slot.log().is_some_and(|log| log.durable_offset() >= log.removal_offset());
+            let has_caught_up = inner.is_in_sync && is_complete && inner.slot.check_online().is_ok();
+            inner.slot.directory().filter(|_| has_caught_up).cloned()
+        };
+        directory.map_or(Ok(()), |directory| directory.remove_outdated(&self.name()))
+    }
+}
