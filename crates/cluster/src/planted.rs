@@ -37,6 +37,8 @@ pub enum Bug {
     ChecksumsIgnored,
     /// A leader that finds damage in its log continues to lead.
     DamageKept,
+    /// A damaged follower discards its log at once, although the leader may be damaged, too.
+    RepairDiscardsFirst,
     /// DeleteRecords is answered before the followers have deleted.
     DeletedHereOnly,
     /// A cancelled reassignment removes a new replica although too few others have everything that is committed.

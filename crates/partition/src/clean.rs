@@ -74,7 +74,7 @@ pub struct Cleaned {
 }
 
 impl Partition {
-    /// What can be cleaned in the log; `None` if it is not open, or not compacted. Closes a segment that is older than
+    /// What can be cleaned in the log; `None` if it is not open, not compacted, or damaged. Closes a segment that is older than
     /// `max.compaction.lag.ms`, and raises the removal offset.
     ///
     /// # Errors
@@ -84,7 +84,11 @@ impl Partition {
         let mut inner = self.lock();
         self.raise_removal_offset(&mut inner)?;
         let high_watermark = inner.replica.high_watermark();
-        let Some(log) = inner.slot.log().filter(|log| log.config().compact_enabled) else { return Ok(None) };
+        let Some(log) =
+            inner.slot.log().filter(|log| log.config().compact_enabled && !self.published.has_damage())
+        else {
+            return Ok(None);
+        };
         match log.roll_overdue(now_ms) {
             // Only what is on disk can be cleaned.
             Ok(true) => self.observers.syncs().wants_flush(self, SyncUrgency::Later),
@@ -95,16 +99,21 @@ impl Partition {
             }
         }
         let Some(log) = inner.slot.log() else { return Ok(None) };
-        let cleanable = log.cleanable(high_watermark, now_ms)?;
-        Ok(Some(LogToClean { cleanable, min_ratio: log.config().min_cleanable_dirty_ratio }))
+        let (cleanable, min_ratio) =
+            (log.cleanable(high_watermark, now_ms), log.config().min_cleanable_dirty_ratio);
+        drop(inner);
+        match cleanable {
+            Err(LogError::Damaged(damage)) if self.find_damage(damage.from) => Ok(None),
+            cleanable => Ok(Some(LogToClean { cleanable: cleanable?, min_ratio })),
+        }
     }
 
     /// Cleans the log once; `None` if there is nothing to clean. Appends, fetches and flushes continue meanwhile. `throttle` gets the
     /// number of bytes that were read and written, and may block (see [`Partition::wait_unless_retired`]); it returns false to stop.
     ///
     /// # Errors
-    /// See [`CleaningError`]; after `Stale` and `Stopped` the log can be cleaned again. A damaged batch gives `Stale` if
-    /// [its repair](Partition::repair_if_replicated) has begun, since that truncates the log.
+    /// See [`CleaningError`]; after `Stale` and `Stopped` the log can be cleaned again. Confirmed damage gives `Stale`:
+    /// the log is cleaned again after its repair.
     pub fn clean(
         &self,
         options: &CleaningOptions,
@@ -122,7 +131,8 @@ impl Partition {
         };
         let Some(mut plan) = plan else { return Ok(None) };
         self.lock().limit_removal(&mut plan);
-        let mut throttle = |bytes| throttle(bytes) && !self.cleaning.is_closed();
+        let mut throttle =
+            |bytes| throttle(bytes) && !self.cleaning.is_closed() && !self.published.has_damage();
         let stamp = plan.stamp();
         let cleaned = Cleaning::prepare(plan, options, &mut throttle).and_then(|mut cleaning| {
             self.clean_groups(&mut cleaning, &mut throttle)?;
@@ -142,25 +152,11 @@ impl Partition {
                 Err(CleaningError::Stale)
             }
             // Without a repair, this replica would keep deleted values while the others remove their tombstones.
-            Err(CleaningError::Log(LogError::Damaged(damage)))
-                if self.repair_first_damage(damage.from, options.io_buffer_bytes) =>
-            {
+            Err(CleaningError::Log(LogError::Damaged(damage))) if self.find_damage(damage.from) => {
                 Err(CleaningError::Stale)
             }
             Err(error) => Err(error),
         }
-    }
-
-    /// Finds the first damaged batch from this offset on, and returns whether its repair has begun. A cleaning reports only the segment.
-    fn repair_first_damage(&self, mut from: Offset, read_bytes: usize) -> bool {
-        while !self.cleaning.is_closed() {
-            match self.verify_batches(from, read_bytes) {
-                Ok(Some(verified)) => from = verified.next,
-                Ok(None) => break,
-                Err(corrupt) => return self.repair_if_replicated(corrupt.offset),
-            }
-        }
-        false
     }
 
     fn clean_groups(

@@ -8,7 +8,7 @@ use ottla_cluster::replica::{
     CompactionReport, Durability, EpochEnd, Fetched, FollowerAction, Following, Objection, Progress,
 };
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
-use ottla_protocol::records::{Batch, Batches};
+use ottla_protocol::records::{Batch, BatchHeader, Batches};
 use ottla_storage::log::{Log, LogError};
 use ottla_storage::producers::ProducerStates;
 
@@ -117,15 +117,18 @@ impl Partition {
         self.lock().replica.leader()
     }
 
-    /// What to fetch from the leader; `None` if this replica does not follow. Opens the log, and first cuts damage that has to be cut.
+    /// What to fetch from the leader; `None` if this replica does not follow. Opens the log.
     ///
     /// # Errors
-    /// The log failed, or cannot be opened or cut.
+    /// The log failed, or cannot be opened. `Storage` while it waits for its repair.
     pub fn fetch_position(&self, now_ms: i64) -> Result<Option<FetchPosition>, PartitionError> {
         let mut inner = self.lock();
         let Some(following) = inner.replica.following() else { return Ok(None) };
-        self.log(&mut inner, now_ms)?;
-        self.mend(&mut inner, now_ms)?;
+        let opened = self.log(&mut inner, now_ms).map(drop);
+        if inner.awaits_repair() {
+            return Err(PartitionError::Storage("the log is damaged, and waits for its repair".to_owned()));
+        }
+        opened?;
         let (traffic, objection) = (inner.throttling.as_follower, inner.replica.objection());
         let log = self.log(&mut inner, now_ms)?;
         Ok(Some(FetchPosition {
@@ -448,14 +451,22 @@ impl Partition {
     }
 }
 
-/// The batches with a correct checksum, up to the first bad one.
+/// The batches with a correct checksum, up to the first bad one. The checksum covers neither offset nor leader epoch. If those of a
+/// batch are lower than they can be after the previous one, either of the two may be wrong, so neither is taken.
 fn verified(records: &[u8]) -> (Vec<Batch<'_>>, Option<PartitionError>) {
-    let mut found = Vec::new();
+    let mut found: Vec<Batch<'_>> = Vec::new();
     if planted(Bug::ChecksumsIgnored) {
         return (Batches::new(records).map_while(Result::ok).collect(), None);
     }
     for batch in Batches::new(records).verifying() {
         match batch {
+            Ok(batch) if found.pop_if(|last| !may_follow(last.header(), batch.header())).is_some() => {
+                let BatchHeader { base_offset, partition_leader_epoch: epoch, .. } = batch.header();
+                let why = format!(
+                    "the leader sent a batch with offset {base_offset} and epoch {epoch} out of order"
+                );
+                return (found, Some(PartitionError::Corrupt(why)));
+            }
             Ok(batch) => found.push(batch),
             Err(error) => {
                 let why = format!("the leader sent an invalid batch: {error}");
@@ -464,6 +475,10 @@ fn verified(records: &[u8]) -> (Vec<Batch<'_>>, Option<PartitionError>) {
         }
     }
     (found, None)
+}
+
+fn may_follow(last: &BatchHeader, next: &BatchHeader) -> bool {
+    last.next_offset() <= next.base_offset && last.partition_leader_epoch <= next.partition_leader_epoch
 }
 
 /// The batches up to the first one with an impossible leader epoch. Epochs ascend within a log, and none is above that of the

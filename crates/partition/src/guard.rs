@@ -14,8 +14,9 @@ use crate::partition::{Inner, Partition, SyncUrgency};
 #[derive(Default)]
 pub(crate) struct Published {
     has_failed: AtomicBool,
-    /// Whether damage was found that is not cut yet.
+    /// Whether damage was found that is not repaired yet.
     has_damage: AtomicBool,
+    is_closed_by_damage: AtomicBool,
     is_stale_leader: AtomicBool,
     is_leader: AtomicBool,
     led_since_ms: AtomicI64,
@@ -31,6 +32,7 @@ impl Published {
 
     fn update(&self, inner: &mut Inner) {
         self.is_stale_leader.store(inner.replica.is_stale_leader(), Ordering::Release);
+        self.is_closed_by_damage.store(inner.slot.is_closed_by_damage(), Ordering::Release);
         let log_start = inner.slot.log().map(|log| log.log_start_offset().0);
         self.log_start.store(log_start.unwrap_or(0), Ordering::Relaxed);
         self.high_watermark.store(inner.replica.high_watermark().0, Ordering::Relaxed);
@@ -81,6 +83,14 @@ impl Partition {
     pub fn led_since_ms(&self) -> Option<i64> {
         let Published { is_leader, led_since_ms, .. } = &self.published;
         is_leader.load(Ordering::Acquire).then(|| led_since_ms.load(Ordering::Relaxed))
+    }
+
+    /// Whether the log has damage that is not repaired yet. Never blocks.
+    #[must_use]
+    pub fn has_known_damage(&self) -> bool {
+        let Published { is_open, is_closed_by_damage, .. } = &self.published;
+        (self.published.has_damage() && is_open.load(Ordering::Acquire))
+            || is_closed_by_damage.load(Ordering::Acquire)
     }
 
     /// The log start offset and the high watermark, for statistics; `None` unless the log is open. Never blocks.

@@ -52,8 +52,10 @@ pub trait HealthObserver {
     fn opened(&self, _key: &PartitionKey, _report: &RecoveryReport) {}
     /// A batch of the log is damaged, and perhaps more. Another replica should lead, if one is in sync; until then the partition continues.
     fn damaged(&self, _key: &PartitionKey, _why: &str) {}
-    /// The damage was cut, with everything from `end` on, which the leader has.
-    fn mended(&self, _key: &PartitionKey, _end: Offset) {}
+    /// Nothing in the log is known to be damaged any more.
+    fn repaired(&self, _key: &PartitionKey) {}
+    /// A damaged log could not be repaired in place, and is fetched again from the leader. What it had is kept in the directory `kept`.
+    fn discarded(&self, _key: &PartitionKey, _kept: Option<&Path>) {}
     /// The records at `offsets` were saved in `dir`, because committed records are about to be truncated.
     fn set_aside(&self, _key: &PartitionKey, _offsets: Range<Offset>, _dir: &Path) {}
     /// The log, which ended at `end`, is too old for the leader's compaction and is fetched again. `dir` has the old one until then.

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use ottla_cluster::replica::{CompactionProgress, Durability, Leadership, Progress, Replica};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
+use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::LogDirectory;
 use ottla_storage::files::is_passing;
 use ottla_storage::log::{Acknowledged, Log, LogConfig, LogError, OnDamage, RecoveryReport};
@@ -20,6 +21,7 @@ use crate::guard::{Published, SyncingGuard};
 use crate::observers::Observers;
 use crate::refused_batches::RefusedBatches;
 use crate::replicate::Ticks;
+use crate::scrutiny::Readers;
 use crate::sessions::throttle::Throttling;
 use crate::slot::Slot;
 use crate::tiered::Tiering;
@@ -58,8 +60,8 @@ pub struct TopicSettings {
     pub flush_ms: i64,
 }
 
-/// Opens the log of a partition on first use. After an error, a damaged log stays closed until there is a leader to fetch from or the
-/// broker restarts, one without disk space until there is some. If only a file descriptor was missing, every use retries.
+/// Opens the log of a partition on first use. After an error, a damaged log stays closed until it is repaired or the leadership
+/// changes, one without disk space until there is some. If only a file descriptor was missing, every use retries.
 pub trait OpenLog: Send + Sync {
     /// Writes the topic's id into the partition's directory, which may be new.
     ///
@@ -78,6 +80,12 @@ pub trait OpenLog: Send + Sync {
 
     /// Whether to retry a log for which there was no disk space when it was opened.
     fn has_room(&self, key: &PartitionKey) -> bool;
+
+    /// The log directory in which the partition's log was opened, or refused to open, and the descriptors for its files. Without them,
+    /// only damage in an open log is repaired.
+    fn place_of(&self, _key: &PartitionKey) -> Option<(Arc<Descriptors>, Arc<LogDirectory>)> {
+        None
+    }
 }
 
 /// A log that was opened.
@@ -133,6 +141,7 @@ pub(crate) struct Inner {
     pub(crate) markers: RecentMarkers,
     pub(crate) ticks: Ticks,
     pub(crate) damage: Damage,
+    pub(crate) readers: Readers,
     /// See [`ReplicaSpec::is_eligible`](crate::spec::ReplicaSpec::is_eligible).
     pub(crate) is_eligible: bool,
     /// See [`ReplicaSpec::is_only_replica`](crate::spec::ReplicaSpec::is_only_replica).
@@ -238,6 +247,7 @@ impl Partition {
             markers: RecentMarkers::default(),
             ticks: Ticks::default(),
             damage: Damage::default(),
+            readers: Readers::default(),
             is_eligible: false,
             is_only_replica: false,
             lacks_replicas: false,
@@ -308,6 +318,7 @@ impl Partition {
                     log.begin_epoch(leadership.epoch);
                 }
                 self.writes.set_first_pace(directory.pace());
+                inner.readers.note_opened(log.end_offset(), now_ms);
                 inner.slot.note_opened(log, directory);
                 // It may have been damaged before, and is repaired now.
                 self.published.set_failed(false);
@@ -322,7 +333,8 @@ impl Partition {
                 let fault = if is_disk_error(&error) { Fault::Write } else { Fault::Open };
                 let reason = error.to_string();
                 self.fail(inner, fault, &reason);
-                if matches!(error, LogError::Damaged(_)) {
+                if let LogError::Damaged(damage) = error {
+                    inner.damage.note_refusal(*damage);
                     inner.slot.note_damaged(reason);
                 }
             }
@@ -330,11 +342,11 @@ impl Partition {
         Ok(())
     }
 
-    /// A follower cuts what is damaged, and fetches it again. Nobody relies on it meanwhile: a broker that registers leaves every ISR with
-    /// other members; the last of an ISR follows nobody; and an eligible replica first reports the damage to the controller.
+    /// A follower cuts off a damaged end, and fetches it again. Nobody relies on it meanwhile: a broker that registers leaves every ISR
+    /// with other members; the last of an ISR follows nobody; and an eligible replica first reports the damage to the controller.
     fn open_and_mend(&self, inner: &Inner, now_ms: i64) -> Result<OpenedLog, LogError> {
         let may_cut = inner.replica.following().is_some() && !inner.is_eligible;
-        let on_damage = if may_cut { OnDamage::Cut } else { OnDamage::Refuse };
+        let on_damage = if may_cut { OnDamage::CutEnd } else { OnDamage::Refuse };
         let on_damage = if inner.is_only_replica { OnDamage::Tolerate } else { on_damage };
         let mut opened = self.opener.open_log(&self.key, &inner.log_config(), on_damage, now_ms)?;
         let lower = || opened.directory.lower_recovery_point(&self.name(), opened.log.end_offset());
@@ -415,7 +427,7 @@ impl Partition {
             }
         } else {
             inner.waiters.release_all();
-            inner.damage.forget_given();
+            inner.readers.forget_given();
             if !inner.replica.has_led_since(LeaderEpoch(epoch.0 - 1)) {
                 // No earlier guard holds, and the log may have been truncated below these markers.
                 inner.markers = RecentMarkers::default();
@@ -519,7 +531,9 @@ impl Partition {
         if inner.slot.log().is_none() && !inner.slot.is_due(|| false) {
             return Ok(Maintained::default());
         }
-        let before = self.open_log(&mut inner, now_ms)?.start_offset();
+        let log = self.open_log(&mut inner, now_ms)?;
+        let (before, end) = (log.start_offset(), log.end_offset());
+        inner.readers.note_time(end, now_ms);
         drop(inner);
         self.read_ages(now_ms);
         let mut inner = self.lock();
@@ -534,7 +548,7 @@ impl Partition {
                 (Some(log), None) => log.apply_retention(now_ms, high_watermark),
                 (None, _) => Ok(Vec::new()),
             };
-            removed.map_err(|error| self.write_error(inner, error))
+            removed.map_err(|error| self.cut_error(inner, error))
         };
         let mut removed = apply_retention(&mut inner)?;
         if inner.slot.log().is_some_and(|log| log.removal_lacked_room(now_ms))

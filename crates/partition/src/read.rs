@@ -108,6 +108,15 @@ pub struct ReadLimits {
     pub at_least_one_batch: bool,
 }
 
+/// Why a search in the log has failed.
+#[derive(Debug, thiserror::Error)]
+enum SearchError {
+    #[error(transparent)]
+    Refused(#[from] PartitionError),
+    #[error(transparent)]
+    Log(#[from] LogError),
+}
+
 impl Partition {
     /// Size of the log on this disk.
     ///
@@ -196,7 +205,9 @@ impl Partition {
         }
         // Without the lock: there may be a hundred thousand batches without records in a row.
         let next = |from| self.ask_log(source, now_ms, |log| log.scan_range(from));
-        let Some(records) = first_records(from, next)? else { return Ok(read) };
+        let Some(records) = first_records(from, next).map_err(|error| self.search_error(from, error))? else {
+            return Ok(read);
+        };
         let behind = self.read_as_stored(syncs, records, limits, source, now_ms, until)?;
         // If the reader may see none of these records, the empty batches bring it to the end.
         Ok(if behind.slice.is_some() || behind.has_more { behind } else { read })
@@ -235,17 +246,27 @@ impl Partition {
                     last_stable_offset,
                 });
             }
-            let all_below = |upper| log.read(from, upper, max_bytes, at_least_one_batch);
-            let found = match until {
-                Until::LogEnd => Some((all_below(log.end_offset())?, Vec::new())),
-                Until::HighWatermark => Some((all_below(high_watermark)?, Vec::new())),
-                Until::LastStableOffset => committed.attempt(log, last_stable_offset)?,
+            let all_below = |upper| {
+                log.read(from, upper, max_bytes, at_least_one_batch).map(|slice| Some((slice, Vec::new())))
             };
+            let found = match until {
+                Until::LogEnd => all_below(log.end_offset()),
+                Until::HighWatermark => all_below(high_watermark),
+                Until::LastStableOffset => committed.attempt(log, last_stable_offset),
+            };
+            let has_batches = matches!(&found, Ok(Some((slice, _))) if slice.len_bytes() > 0);
+            let scrutiny = has_batches.then(|| inner.readers.of_consumer(from, now_ms));
             let misses_unsynced = !matches!(until, Until::LogEnd) && inner.hides_unsynced();
             // Behind an open transaction, a sync shows nothing more.
             let is_held = matches!(until, Until::LastStableOffset) && last_stable_offset < high_watermark;
             let misses_acknowledged = misses_unsynced && !is_held && inner.hides_acknowledged();
             drop(inner);
+            let found = match (found.map_err(|error| self.read_error(from, error))?, scrutiny) {
+                (Some((slice, aborted)), Some(scrutiny)) => {
+                    Some((self.scrutinize(scrutiny, from, slice)?, aborted))
+                }
+                (found, _) => found,
+            };
             attempts_left -= 1;
             let mut has_more = found.as_ref().is_none_or(|(slice, _)| slice.has_more());
             let mut goes_on = found.is_none() && attempts_left > 0;
@@ -259,7 +280,7 @@ impl Partition {
                 }
             }
             if goes_on {
-                committed.prepare()?;
+                committed.prepare().map_err(|error| self.read_error(from, error))?;
                 continue;
             }
             if misses_unsynced && !has_more {
@@ -326,7 +347,16 @@ impl Partition {
         source: impl Into<ReadFrom>,
         now_ms: i64,
     ) -> Result<Option<TimestampOffset>, PartitionError> {
-        let source = source.into();
+        self.search_by_time(timestamp, source.into(), now_ms)
+            .map_err(|error| self.search_error(Offset(0), error))
+    }
+
+    fn search_by_time(
+        self: &Arc<Self>,
+        timestamp: Option<i64>,
+        source: ReadFrom,
+        now_ms: i64,
+    ) -> Result<Option<TimestampOffset>, SearchError> {
         let high_watermark = self.bounds(source, now_ms)?.high_watermark;
         // These reads run without the lock: of every segment what its highest timestamp needs, once after a start, and whole
         // batches, which are decompressed.
@@ -388,10 +418,17 @@ impl Partition {
         source: ReadFrom,
         now_ms: i64,
         ask: impl FnOnce(&Log) -> Result<T, LogError>,
-    ) -> Result<T, PartitionError> {
+    ) -> Result<T, SearchError> {
         let mut inner = self.lock();
         Self::check_source(&inner, source)?;
         Ok(ask(self.log(&mut inner, now_ms)?)?)
+    }
+
+    fn search_error(&self, from: Offset, error: SearchError) -> PartitionError {
+        match error {
+            SearchError::Refused(error) => error,
+            SearchError::Log(error) => self.read_error(from, error),
+        }
     }
 
     /// The end of `epoch` in this log: the largest epoch not above it that has records, and the offset after its last record.

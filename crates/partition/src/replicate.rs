@@ -140,8 +140,13 @@ impl Partition {
         let slice = if diverging.is_some() || fetch.offset >= end || is_held {
             None
         } else {
-            let slice = log.read_for_follower(fetch.offset, end, limits.max_bytes, at_least_one_batch)?;
-            Some(slice).filter(|slice| slice.len_bytes() > 0)
+            match log.read_for_follower(fetch.offset, end, limits.max_bytes, at_least_one_batch) {
+                Ok(slice) => Some(slice).filter(|slice| slice.len_bytes() > 0),
+                Err(error) => {
+                    drop(inner);
+                    return Err(self.read_error(fetch.offset, error));
+                }
+            }
         };
         // A follower begins anew if it has nothing, or only deleted records that are not known to be of this leadership.
         let is_doubtful = fetch.log_start < start && fetch.last_epoch != fetch.leader_epoch;
@@ -149,9 +154,11 @@ impl Partition {
         // Replicas begin at different offsets: a follower may have skipped to the start of an earlier leader.
         let begins = diverging.is_none() && (is_blank || (is_doubtful && fetch.offset == start));
         let start_producers = if begins { log.start_producers(fetch.offset, now.wall_ms)? } else { None };
-        if let Some(slice) = &slice {
-            self.check_refetched(&mut inner, fetch.id, fetch.offset, slice);
-        }
+        let slice =
+            slice.map(|slice| (inner.readers.of_follower(fetch.id, fetch.offset, high_watermark), slice));
+        drop(inner);
+        let slice =
+            slice.map(|(scrutiny, slice)| self.scrutinize(scrutiny, fetch.offset, slice)).transpose()?;
         Ok(FollowerRead {
             slice,
             diverging,

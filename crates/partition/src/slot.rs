@@ -24,7 +24,7 @@ enum State {
     NoFiles,
     /// There was no disk space to open it.
     NoRoom,
-    /// It is damaged, and there is no leader to fetch from.
+    /// It is damaged, and waits for its repair.
     Damaged(String),
     Failed(String),
     /// The partition is no longer served here.
@@ -124,7 +124,7 @@ impl Slot {
         self.state = State::Failed(reason);
     }
 
-    /// Lets a log that was closed because of damage be opened, cut and fetched again: there is a leader to fetch from now.
+    /// Lets a log that was closed because of damage be opened again: it is repaired, or its end may be cut off now.
     pub(crate) fn reopen_if_damaged(&mut self) {
         if self.is_closed_by_damage() {
             self.state = State::Closed;

@@ -8,7 +8,6 @@ use ottla_cluster::replica::{Following, Leadership};
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_storage::log::CopyState;
 
-use crate::error::PartitionError;
 use crate::partition::{Partition, TopicSettings};
 use crate::sessions::throttle::{Throttling, Traffic};
 
@@ -56,8 +55,6 @@ pub enum Role {
 pub struct Applied {
     /// The leader whose fetcher has to start, or start over, with this partition.
     pub fetch_from: Option<BrokerId>,
-    /// Why the repair of a damaged log could not begin. It is retried before the next fetch.
-    pub repair_error: Option<PartitionError>,
 }
 
 impl ReplicaSpec {
@@ -139,17 +136,13 @@ impl Partition {
         // The fetcher may be holding a throttled partition, and would look at it again only in its next turn.
         let is_released = was_throttled && throttling.as_follower != Traffic::Throttled;
         let to_fetch = role.following().filter(|following| followed != Some(*following) || is_released);
-        let mut applied =
-            Applied { fetch_from: to_fetch.map(|following| following.leader), repair_error: None };
         match role {
             Role::Leader(leadership) => self.lead(leadership, now_ms),
             Role::Follower(following) => self.follow(following),
-            Role::DamagedFollower(following) => {
-                applied.repair_error = self.follow_and_mend(following, now_ms).err();
-            }
+            Role::DamagedFollower(following) => self.follow_damaged(following),
             Role::Leaderless => self.unlead(),
         }
-        applied
+        Applied { fetch_from: to_fetch.map(|following| following.leader) }
     }
 
     /// The metadata that this replica acts on. Applying it again changes nothing.

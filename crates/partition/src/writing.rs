@@ -72,6 +72,11 @@ impl Partition {
         if !self.is_on_slow_disk() {
             return work();
         }
+        self.while_others_continue(work)
+    }
+
+    /// Runs `work`, which takes long, while whatever else this thread is responsible for continues.
+    pub(crate) fn while_others_continue<T>(&self, work: impl FnOnce() -> T) -> T {
         let (mut work, mut done) = (Some(work), None);
         self.observers.disk().wait_for_disk(&mut || done = work.take().map(|work| work()));
         done.expect("the observer calls it once")

@@ -58,6 +58,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Cluster(cluster::Bug::AnsweredUncommitted), 0),
             (Cluster(cluster::Bug::ChecksumsIgnored), 23),
             (Cluster(cluster::Bug::DamageKept), 23),
+            (Cluster(cluster::Bug::RepairDiscardsFirst), 23),
             (Cluster(cluster::Bug::CancelDropsEligible), 47),
         ],
     ),

@@ -21,6 +21,8 @@ const NEEDED: &[&str] = &[
     "crashes on full disks",
     "cut files",
     "cut off",
+    "damage on two replicas",
+    "damage repaired",
     "duplicates",
     "elections",
     "epochs exhausted",

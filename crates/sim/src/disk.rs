@@ -58,11 +58,12 @@ impl Disk {
     }
 
     /// Inverts a bit in the synced records of a batch, in a closed segment that `is_meant` selects by its path and
-    /// its end. Returns the file and the base offset of the batch.
+    /// its end, unless `is_spared` holds for the path and the batch's base offset. Returns those two.
     pub(crate) fn rot(
         &mut self,
         random: &mut Random,
         is_meant: impl Fn(&Path, Offset) -> bool,
+        is_spared: impl Fn(&Path, Offset) -> bool,
     ) -> Option<(PathBuf, Offset)> {
         let segments = self.paths(".log");
         let meant = segments.windows(2).filter_map(|pair| {
@@ -78,7 +79,9 @@ impl Disk {
             at += header.size_bytes();
         }
         // Compaction leaves batches without records, and only records rot.
-        let (offset, from, until) = *random.pick(&batches).filter(|(_, from, until)| from < until)?;
+        let (offset, from, until) = *random
+            .pick(&batches)
+            .filter(|(offset, from, until)| from < until && !is_spared(path, *offset))?;
         let (at, mask) = (random.between(from as u64, until as u64 - 1) as usize, 1 << random.below(8));
         let mut bytes = read(&self.files, path).filter(|bytes| bytes.starts_with(&synced[..until]))?;
         self.files.rot(path, at as u64, mask).ok()?;

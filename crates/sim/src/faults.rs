@@ -54,6 +54,8 @@ pub(crate) struct Faults {
     next_us: u64,
     /// The weight of each kind of fault in this run.
     weights: Vec<u64>,
+    /// Two replicas of a partition may be needed to repair each other, so that none must be moved away.
+    needs_replicas: bool,
 }
 
 /// Kinds of faults, with their frequencies.
@@ -106,7 +108,7 @@ impl Faults {
         env.fault_after(FIRST_US);
         let weights = KINDS.iter().map(|(_, weight)| weight * env.random.below(4));
         let weights = weights.collect();
-        Self { active: Vec::new(), next_us: FIRST_US, weights }
+        Self { active: Vec::new(), next_us: FIRST_US, weights, needs_replicas: false }
     }
 
     fn draw(&self, env: &mut Env) -> &'static str {
@@ -452,31 +454,49 @@ impl World {
         cleanup == Cleanup::Keep && !allows_unclean && self.is_well()
     }
 
-    /// Inverts a bit in records that all replicas have and all consumers have read. Only one broker has a disk that
-    /// does this. Often it leads the partition, and another broker then loses its disk and is filled from the damaged
-    /// log.
+    /// Inverts a bit in records that all replicas have and all consumers have read. Often the broker leads the partition, and another
+    /// one then loses its disk and is filled from the damaged log. Then the third replica is often damaged, too, in another batch: only
+    /// the two damaged ones together have all records.
     fn rot(&mut self) {
-        let mut all = self.brokers.keys().copied();
-        let (victim, others) = (all.next().expect("there are some"), all.collect::<Vec<_>>());
+        let victim = *self.brokers.keys().next().expect("there are some");
         let is_read_again = self.env.random.one_in(2);
-        let (victim_id, image) = (self.brokers[&victim].id, self.quorum.image());
-        let history = &self.history;
+        let (victim_id, image) = (self.brokers[&victim].id, self.quorum.image().clone());
+        let leads = |tp: Tp| image.partition(tp.0, tp.1).is_some_and(|known| known.leader == victim_id);
+        let Some(tp) = self.rot_on(victim, |tp| leads(tp) || !is_read_again) else { return };
+        let Some(partition) = image.partition(tp.0, tp.1).filter(|_| is_read_again) else { return };
+        let mut others: Vec<_> =
+            partition.replicas.iter().map(|id| id.0.cast_unsigned()).filter(|it| *it != victim).collect();
+        let wiped = others.swap_remove(self.env.random.below(others.len() as u64) as usize);
+        if let [second] = others[..]
+            && partition.removing.is_empty()
+            && !self.env.random.one_in(3)
+            && self.rot_on(second, |other| other == tp).is_some()
+        {
+            self.env.trace.count("damage on two replicas");
+            self.faults.needs_replicas = true;
+        }
+        self.wipe(wiped);
+    }
+
+    /// Inverts a bit in a partition that `is_meant` selects, in a batch that was never damaged on any replica.
+    fn rot_on(&mut self, victim: Address, is_meant: impl Fn(Tp) -> bool) -> Option<Tp> {
+        let (image, history) = (self.quorum.image(), &self.history);
         let is_meant = |segment: &Path, next: Offset| {
-            partition_of(image, segment).is_some_and(|tp| {
-                let leads = image.partition(tp.0, tp.1).is_some_and(|known| known.leader == victim_id);
-                (leads || !is_read_again) && next <= history.read_to(tp)
-            })
+            partition_of(image, segment).is_some_and(|tp| is_meant(tp) && next <= history.read_to(tp))
+        };
+        let is_spared = |segment: &Path, offset: Offset| {
+            history
+                .rotten
+                .iter()
+                .any(|(_, tp, base)| (Some(*tp), *base) == (partition_of(image, segment), offset))
         };
         let disk = &mut self.brokers.get_mut(&victim).expect("brokers do not go").disk;
-        if let Some((path, offset)) = disk.rot(&mut self.env.random, is_meant) {
-            self.env.trace.count("rotten batches");
-            self.history.rotten.extend(partition_of(image, &path).map(|tp| (victim, tp, offset)));
-            self.env.trace.tell(|| format!("a bit flips in {} at {offset}", path.display()));
-            if is_read_again {
-                let other = *self.env.random.pick(&others).expect("there are some");
-                self.wipe(other);
-            }
-        }
+        let (path, offset) = disk.rot(&mut self.env.random, is_meant, is_spared)?;
+        let tp = partition_of(image, &path)?;
+        self.env.trace.count("rotten batches");
+        self.history.rotten.push((victim, tp, offset));
+        self.env.trace.tell(|| format!("a bit flips in {} of broker {victim} at {offset}", path.display()));
+        Some(tp)
     }
 
     /// Stops or kills the one broker whose disk is unreliable, and has one of its small files spoiled before it starts again.
@@ -509,7 +529,8 @@ impl World {
     }
 
     fn reassign(&mut self) {
-        if self.brokers.len() < 4 {
+        self.faults.needs_replicas &= !self.is_well();
+        if self.brokers.len() < 4 || self.faults.needs_replicas {
             return;
         }
         let topics: Vec<_> = self.quorum.image().topics().cloned().collect();

@@ -12,6 +12,7 @@ use ottla_cluster::share::partition::Acknowledgement;
 use ottla_cluster::share::{SharePartitionKey, state};
 use ottla_cluster::transactions::{self, Marker, Producer, TransactionVersion};
 use ottla_partition::copied::CopiedBounds;
+use ottla_partition::repair::ReplicaBatches;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse};
 use ottla_protocol::generated::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
@@ -59,6 +60,10 @@ pub(crate) enum Message {
     ReplicaFetched(MessageSequence, Arc<FetchResponse>),
     /// A follower reports what it has on disk.
     Durable(MessageSequence, Vec<(Tp, DurableReport)>),
+    /// A damaged replica requests another replica's batches from this offset on.
+    RepairRequest(Correlation, Tp, Offset),
+    /// The batches; `None` after an error.
+    RepairResponse(Correlation, Tp, Option<Box<ReplicaBatches>>),
     /// The leader does not know this connection.
     Reset(u64),
     /// A client's request to a broker. In matters of transactions, brokers are clients of each other.

@@ -237,6 +237,8 @@ impl Quorum {
             | Message::ReplicaFetch(..)
             | Message::ReplicaFetched(..)
             | Message::Durable(..)
+            | Message::RepairRequest(..)
+            | Message::RepairResponse(..)
             | Message::Reset(_)
             | Message::Ask(..)
             | Message::Answer(..) => unreachable!("not for coordinators: {message:?}"),

@@ -432,6 +432,13 @@ impl LogDirectory {
         if checkpoints.lower(partition, point) { checkpoints.write(&*self.files) } else { Ok(()) }
     }
 
+    /// Checkpoints that the log has to be compacted again from `offset` on, durably.
+    pub fn lower_cleaned(&self, partition: &TopicPartition, offset: Offset) -> io::Result<()> {
+        let mut checkpoints = lock(&self.checkpoints);
+        checkpoints.lower_cleaned(partition, offset);
+        checkpoints.write(&*self.files)
+    }
+
     /// Checkpoints that the log begins at `start`, durably.
     pub fn raise_log_start(&self, partition: &TopicPartition, start: Offset) -> io::Result<()> {
         let mut checkpoints = lock(&self.checkpoints);

@@ -19,5 +19,6 @@ pub mod names;
 pub mod planted;
 pub mod producers;
 mod recovery;
+pub mod repair;
 mod resume_point;
 mod segment;

@@ -2,8 +2,8 @@
 //!
 //! [`examine`] reads every batch, which opening a log does not, and changes nothing; the log may be in use meanwhile. [`mend`]
 //! keeps the whole batches on both sides of a hole, with their offsets: consumers skip the hole, like those that compaction leaves.
-//! The damaged bytes are kept in files beside the segment. If another replica has the records after all, the repaired log is cut at
-//! its first hole when it is opened as a follower's, and filled again from the leader.
+//! The damaged bytes are kept in files beside the segment. If another replica has the records after all, the repaired log counts as
+//! damaged when it is opened as a follower's, and is fetched again from the leader.
 
 use std::fmt;
 use std::io;
@@ -16,8 +16,8 @@ use ottla_protocol::records::BatchHeader;
 use crate::checksums::{CheckedFile, read_checked, write_checked};
 use crate::files::{Entry, Files, Open, copy_part, remove_if_there};
 use crate::log::{
-    CLEANED_SUFFIX, DamagedRange, Log, LogError, RecoveryReport, SIDE_EXTENSIONS, SegmentList, UNSYNCED_MARK,
-    read_gaps_below, write_gaps_below,
+    CLEANED_SUFFIX, DamagedRange, Log, LogError, OnDamage, RecoveryReport, SIDE_EXTENSIONS, SegmentList,
+    UNSYNCED_MARK, read_gaps_below, write_gaps_below,
 };
 use crate::names::{DAMAGED_EXTENSION, MENDED_FILE, RESUME_FILES, base_offset_of, segment_path};
 use crate::segment::{BatchScanner, RELATIVE_MAX};
@@ -312,23 +312,34 @@ fn read_mended_from(files: &dyn Files, dir: &Path) -> io::Result<Option<Offset>>
     Ok(Some(from.map_or(Offset(0), Offset)))
 }
 
-/// Cuts a repaired log at its first hole, and reports that as damage.
-pub(crate) fn cut_mended(log: &mut Log, report: &mut RecoveryReport, now_ms: i64) -> Result<(), LogError> {
+/// A repaired log lacks records that a leader may have, so it counts as damaged. With [`OnDamage::Cut`] it is cut at its first hole.
+pub(crate) fn cut_mended(
+    log: &mut Log,
+    on_damage: OnDamage,
+    report: &mut RecoveryReport,
+    now_ms: i64,
+) -> Result<(), LogError> {
     let path = log.dir.join(MENDED_FILE);
     let failed = |error| LogError::io(format!("cannot read or remove {}", path.display()), error);
     let Some(from) = read_mended_from(log.files(), &log.dir).map_err(failed)? else { return Ok(()) };
-    if from < log.end_offset() {
-        log.truncate_to(from, now_ms)?;
-        let last = log.segments.back();
-        let file = last.map_or(log.dir.clone(), |last| segment_path(&log.dir, last.base_offset, "log"));
-        report.cut_at = Some(log.end_offset());
-        report.damage.get_or_insert(DamagedRange {
+    let damage = |log: &Log| {
+        let segment = log.segments.get(log.segments.index_of(from));
+        let file = segment.map_or(log.dir.clone(), |it| segment_path(&log.dir, it.base_offset, "log"));
+        DamagedRange {
             file: file.display().to_string(),
-            position: last.map_or(0, |last| last.size_bytes),
+            position: segment.map_or(0, |it| it.size_bytes),
             from,
             until: None,
             why: "records were lost here when the log was repaired".to_owned(),
-        });
+        }
+    };
+    if from < log.end_offset() {
+        if on_damage != OnDamage::Cut {
+            return Err(LogError::Damaged(Box::new(damage(log))));
+        }
+        log.truncate_to(from, now_ms)?;
+        report.cut_at = Some(log.end_offset());
+        report.damage.get_or_insert_with(|| damage(log));
     }
     let file = CheckedFile::find(log.files(), &log.dir, MENDED_FILE);
     file.and_then(|mut file| file.remove(log.files()))

@@ -1,7 +1,7 @@
 //! Opens a log: finds out what its directory holds and what of it is whole, and rebuilds the log's state from that. After an
 //! unclean stop, everything from the recovery point on is read and its checksums are verified. A bad batch is a torn end, and is
 //! cut off, if no whole batch follows it or if a page was never written there. Anything else is damage, which is cut off only on
-//! request. A read error is neither.
+//! request. So is a sector that cannot be read, but that is never cut off.
 //!
 //! The segment that holds the recovery point is read from its start, unless it has a [resume point](crate::resume_point).
 //!
@@ -35,12 +35,13 @@ use crate::journal::BufferedSegment;
 use crate::log::producer_history::{each_header, list, snapshot_offsets};
 use crate::log::{
     CLEANED_SUFFIX, DamagedRange, GAPS_FILE, Log, LogError, OnDamage, OpenFrom, RecoveryReport,
-    SIDE_EXTENSIONS, SWAP_SUFFIX, UNSYNCED_MARK, read_gaps_below, write_gaps_below,
+    SIDE_EXTENSIONS, SWAP_SUFFIX, UNSYNCED_MARK, read_error, read_gaps_below, write_gaps_below,
 };
 use crate::mending::cut_mended;
 use crate::meta::PartitionMetadata;
 use crate::names::{MENDED_FILE, base_offset_of, segment_path};
 use crate::planted::{Bug, planted};
+use crate::repair::{Headers, SegmentView};
 use crate::segment::{BatchScanner, RELATIVE_MAX, Segment, SegmentError};
 
 use missing::{recover_moved, recover_without_directory, recover_without_segments};
@@ -51,11 +52,19 @@ impl OnDamage {
     /// Handles damage that was found: returns it as an error, or adds it to the report for the caller to cut.
     fn handle(self, damage: DamagedRange, report: &mut RecoveryReport) -> Result<(), LogError> {
         match self {
-            Self::Refuse | Self::Tolerate => Err(LogError::Damaged(Box::new(damage))),
+            Self::Refuse | Self::CutEnd | Self::Tolerate => Err(LogError::Damaged(Box::new(damage))),
             Self::Cut => {
                 report.damage.get_or_insert(damage);
                 Ok(())
             }
+        }
+    }
+
+    /// What to do about damage that no intact batch follows.
+    fn at_end(self) -> Self {
+        match self {
+            Self::Refuse | Self::Tolerate => self,
+            Self::CutEnd | Self::Cut => Self::Cut,
         }
     }
 }
@@ -81,12 +90,18 @@ fn recover(
         _ if buffered.as_ref().is_some_and(|last| !last.file.is_made()) => Vec::new(),
         Ok(entries) => swaps::finish(&log, entries, on_damage, &mut report)?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            recover_without_directory(&mut log, from.recovery_point, on_damage, now_ms, &mut report)?;
+            recover_without_directory(
+                &mut log,
+                from.recovery_point,
+                on_damage.at_end(),
+                now_ms,
+                &mut report,
+            )?;
             return Ok((log, report));
         }
         Err(error) => return Err(LogError::io(format!("cannot list {}", log.dir.display()), error)),
     };
-    from.clean &= !recover_moved(&log, &entries, on_damage, &mut report)?;
+    from.clean &= !recover_moved(&log, &entries, on_damage.at_end(), &mut report)?;
     log.gaps_below = read_gaps(&log, &entries)?;
     let epochs = read_epochs(&mut log, &entries, &mut report)?;
     report.warnings.extend(log.load_removal_offset(&entries)?);
@@ -102,7 +117,7 @@ fn recover(
     remove_leftovers(&log, &entries)?;
     let (mut points, mut shortcut) = (FoundPoints::read(&log, &entries, now_ms), Shortcut::None);
     if log.segments.is_empty() {
-        recover_without_segments(&mut log, from.recovery_point, on_damage, now_ms, &mut report)?;
+        recover_without_segments(&mut log, from.recovery_point, on_damage.at_end(), now_ms, &mut report)?;
         // Leftovers of a log that was emptied say nothing about its next records.
         log.epochs.load(LeaderEpochs::default());
         log.cleaned_to = log.start_offset();
@@ -111,7 +126,7 @@ fn recover(
         remove_snapshots_above(&log, &snapshot_offsets(&entries), Offset(-1))?;
         return Ok((log, report));
     }
-    if from.clean && load_end(&mut log) && log.end_offset() >= from.recovery_point {
+    if from.clean && load_end(&mut log) && has_plausible_end(&log, from.recovery_point) {
         log.durability.reset(log.durable_start(), log.end_offset());
     } else {
         shortcut = Shortcut::choose(&log, &mut points, &entries, from, now_ms);
@@ -169,8 +184,8 @@ fn complete_or_cut(
     let mut scanned_from = Offset(i64::MAX);
     loop {
         let mut completed = complete(log, from, &mut side, now_ms, report);
-        if completed.is_ok() && was_mended && on_damage == OnDamage::Cut {
-            completed = cut_mended(log, report, now_ms);
+        if completed.is_ok() && was_mended && on_damage.at_end() == OnDamage::Cut {
+            completed = cut_mended(log, on_damage, report, now_ms);
         }
         let damage = match completed {
             Err(LogError::Damaged(damage)) if on_damage == OnDamage::Cut => damage,
@@ -355,6 +370,15 @@ fn load_end(log: &mut Log) -> bool {
     is_loaded
 }
 
+/// Whether a log that was closed cleanly can end where its last header says. The checksum does not cover that offset.
+fn has_plausible_end(log: &Log, recovery_point: Offset) -> bool {
+    let last = log.end_offset().plus(-1);
+    let is_unsound =
+        |view: SegmentView| matches!(view.check_headers(last, 1, false), Headers::Unsound { .. });
+    log.end_offset() == recovery_point
+        || (log.end_offset() > recovery_point && !log.view(last).ok().flatten().is_some_and(is_unsound))
+}
+
 /// The segment that holds the recovery point, or the last. A segment that ends exactly there is read, too: what its closing left to the
 /// next sync may be missing.
 fn first_to_scan(log: &Log, recovery_point: Offset) -> usize {
@@ -401,7 +425,9 @@ fn scan(
         let last = log.segments.len() - 1;
         let position = log.segments[last].size_bytes;
         let why = format!("the log ends here, but was synced up to offset {recovery_point}");
-        on_damage.handle(damaged(log, last, &Torn { position, offset: expected, why }, None), report)?;
+        on_damage
+            .at_end()
+            .handle(damaged(log, last, &Torn { position, offset: expected, why }, None), report)?;
     }
     if (expected > recovery_point && found == Found::MaybeUnsynced) || !marked.is_empty() {
         return sync_scanned(log, first);
@@ -483,7 +509,8 @@ fn scan_segment(
     let gaps_below = if log.config.compact_enabled { Offset(i64::MAX) } else { log.gaps_below };
     let segment = log.segments.at_mut(index);
     let path = segment_path(&dir, segment.base_offset, "log");
-    let read_error = |error| LogError::io(format!("cannot read {}", path.display()), error);
+    let base_offset = segment.base_offset;
+    let read_error = |error: io::Error| read_error(&path, base_offset, error.into());
     let file = segment.log.get().map_err(read_error)?;
     let size_bytes = file.size_bytes().map_err(read_error)?;
     let mut scanner = BatchScanner::new(&*file, size_bytes);
@@ -533,6 +560,7 @@ fn end_at(
 ) -> Result<(), LogError> {
     let follower = next_whole_batch(log, marked, index, &torn)?;
     if follower.is_some() || torn.offset < recovery_point {
+        let on_damage = if follower.is_some() { on_damage } else { on_damage.at_end() };
         on_damage.handle(damaged(log, index, &torn, follower), report)?;
     }
     let what =
@@ -594,10 +622,8 @@ fn next_whole_batch(
             let is_end = scanner.was_not_written(torn.position, torn.offset, next)?;
             Ok(found.filter(|_| !is_end))
         };
-        let found = find().map_err(|error| {
-            let path = segment_path(&log.dir, segment.base_offset, "log");
-            LogError::io(format!("cannot read {}", path.display()), error)
-        })?;
+        let found =
+            find().map_err(|error: io::Error| log.segment_error(segment, torn.offset, error.into()))?;
         if let Some((_, header)) = found {
             return Ok(Some(header.base_offset));
         }
@@ -654,11 +680,11 @@ fn check_indexes(
                 && has_shape(base_offset, "timeindex", TimeEntry::BYTES)
                 && (is_clean || segment.has_sound_indexes());
         if segment.was_scanned() {
-            let sealed = segment.seal_durably();
-            sealed.map_err(|error| log.segment_error(&log.segments[i], base_offset, error.into()))?;
+            segment.seal_durably().map_err(|error| LogError::io("cannot write an index", error))?;
         } else if !is_good {
             let rebuilt = segment.rebuild_indexes(interval_bytes);
             rebuilt.map_err(|error| log.segment_error(&log.segments[i], base_offset, error))?;
+            log.segments.at_mut(i).seal().map_err(|error| LogError::io("cannot write an index", error))?;
             report.indexes_rebuilt += 2;
         }
     }

@@ -44,6 +44,13 @@ pub(crate) enum SegmentError {
     Bad { position: u64, why: BatchError },
 }
 
+impl SegmentError {
+    /// The batch at `position` has offsets that it cannot have there.
+    pub(crate) fn out_of_order(position: u64) -> Self {
+        Self::Bad { position, why: BatchError::Record { index: 0, reason: "its offset is out of order" } }
+    }
+}
+
 /// A batch and its position.
 #[derive(Clone, Debug)]
 pub(crate) struct BatchLocation {
@@ -301,7 +308,7 @@ impl Segment {
         Ok(found.filter(|(_, header)| header.max_timestamp == entry.timestamp).map(|(position, _)| position))
     }
 
-    /// Rebuilds the indexes from the batch headers.
+    /// Rebuilds the indexes from the batch headers. The caller seals them.
     pub(crate) fn rebuild_indexes(&mut self, index_interval_bytes: u64) -> Result<(), SegmentError> {
         let (size_bytes, next_offset) = (self.size_bytes, self.next_offset);
         self.begin_scan();
@@ -310,10 +317,13 @@ impl Segment {
         let file = self.log.get()?;
         let mut headers = HeaderReader::new(&*file, 0, size_bytes);
         while let Some(header) = headers.next_header()? {
+            // An index with a wrong offset would mislead every lookup in the segment.
+            if header.base_offset < self.next_offset || header.next_offset() > next_offset {
+                return Err(SegmentError::out_of_order(self.size_bytes));
+            }
             self.note(&header, index_interval_bytes);
         }
         self.next_offset = self.next_offset.max(next_offset);
-        self.seal()?;
         Ok(())
     }
 
@@ -418,6 +428,18 @@ impl Segment {
             before = self.entries_around(self.last_of(&entry))?.before;
         }
         self.walk_to(0, target)
+    }
+
+    /// The position and base offset of a batch that ends shortly before `target`, if the index has an entry that matches one.
+    pub(crate) fn indexed_before(&self, file: &dyn File, mut target: Offset) -> Option<(u64, Offset)> {
+        for _ in 0..2 {
+            let entry = self.entries_around(target).ok()?.before?;
+            if let Some((header, _)) = self.indexed(file, &entry, HEADER_BYTES).ok()? {
+                return Some((u64::from(entry.position), header.base_offset));
+            }
+            target = self.last_of(&entry);
+        }
+        None
     }
 
     /// The entries of the last batch that ends before `target` and of the next one.

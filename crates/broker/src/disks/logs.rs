@@ -59,8 +59,10 @@ pub(crate) struct Logs {
     pub(super) trouble: Notify,
     /// Notified when a move is requested.
     move_requested: Notify,
-    /// Partitions whose damaged end was cut, to be reported to the controller. Guards nothing else.
+    /// Partitions that were repaired, to be reported to the controller. Guards nothing else.
     pub(super) mended: Mutex<Vec<(Uuid, i32)>>,
+    /// Notified when a log may need a repair.
+    pub(crate) damage: Notify,
     /// When a lack of file descriptors for logs was last logged. Guards nothing else.
     out_of_files: Mutex<Option<Instant>>,
 }
@@ -149,6 +151,7 @@ impl Logs {
             trouble,
             move_requested: Notify::new(),
             mended: Mutex::default(),
+            damage: Notify::new(),
             out_of_files: Mutex::default(),
         })
     }

@@ -107,7 +107,7 @@ impl HealthObserver for Logs {
                 partition = %key,
                 %damage,
                 cut_bytes = report.cut_bytes,
-                "truncated a damaged log; the missing records are fetched from the leader"
+                "truncated the damaged end of a log; the missing records are fetched from the leader"
             );
         } else if report.cut_bytes > 0 {
             tracing::warn!(
@@ -120,12 +120,18 @@ impl HealthObserver for Logs {
     }
 
     fn damaged(&self, key: &PartitionKey, why: &str) {
-        tracing::error!(partition = %key, why, "a log is damaged: another in-sync replica takes over the leadership, if there is one, and this replica fetches the damaged records again");
+        tracing::error!(partition = %key, why, "a log is damaged: another in-sync replica takes over the leadership, if there is one, and this replica copies the damaged records from another one");
+        self.damage.notify_one();
         self.trouble.notify_one();
     }
 
-    fn mended(&self, key: &PartitionKey, end: Offset) {
-        tracing::warn!(partition = %key, end = end.0, "truncated a damaged log; the missing records are fetched from the leader");
+    fn discarded(&self, key: &PartitionKey, kept: Option<&Path>) {
+        let kept = kept.map(|path| path.display().to_string());
+        tracing::warn!(partition = %key, kept, "set aside a damaged log that could not be repaired in place; its records are fetched again from the leader. Remove the directory when the replica is in sync again");
+    }
+
+    fn repaired(&self, key: &PartitionKey) {
+        tracing::warn!(partition = %key, "repaired a damaged log");
         lock(&self.mended).push((key.topic_id, key.index));
         self.trouble.notify_one();
     }
@@ -154,7 +160,7 @@ impl HealthObserver for Logs {
             Fault::Open => tracing::error!(
                 partition = %key,
                 reason,
-                "partition is offline, others are not affected; it is repaired automatically when another replica leads. Otherwise repair its directory, or accept the loss of its records by replacing the directory with one that only contains an empty file accept-loss; then restart the broker"
+                "partition is offline, others are not affected; damage is repaired automatically from other replicas. Otherwise repair its directory, or accept the loss of its records by replacing the directory with one that only contains an empty file accept-loss; then restart the broker"
             ),
             Fault::Write => {
                 tracing::error!(partition = %key, reason, "partition is offline: a write failed");
@@ -163,6 +169,7 @@ impl HealthObserver for Logs {
                 }
             }
         }
+        self.damage.notify_one();
         self.trouble.notify_one();
     }
 

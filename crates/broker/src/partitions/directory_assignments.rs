@@ -132,7 +132,7 @@ impl DirectoryAssignments {
         (own != known).then_some(own)
     }
 
-    /// Reports newly damaged logs, so that other brokers lead. Also reports logs whose damage was cut, which may happen after the metadata
+    /// Reports newly damaged logs, so that other brokers lead. Also reports logs that were repaired, which may happen after the metadata
     /// has changed.
     pub(crate) fn look_for_damage(&self, latest: impl FnOnce() -> Arc<MetadataImage>) {
         let mut looks = self.looks();
@@ -244,7 +244,6 @@ mod tests {
     use ottla_partition::partition::OpenLog as _;
     use ottla_partition::{Partition, TopicSettings};
     use ottla_protocol::generated::records::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
-    use ottla_protocol::ids::Offset;
     use ottla_storage::files::faulty::FaultyFiles;
     use ottla_storage::log::{LogConfig, OnDamage};
 
@@ -325,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_of_which_the_damage_was_cut_late_is_told_to_be_well() {
+    fn a_log_that_was_repaired_is_reported_as_intact() {
         let ((_, own), logs) = (DIRECTORY, fixtures::logs(&FaultyFiles::new(), &[DIRECTORY], &[]));
         let key = PartitionKey { topic: "t".into(), topic_id: TOPIC, index: 0 };
         logs.open_log(&key, &LogConfig::default(), OnDamage::Refuse, 0).unwrap();
@@ -333,7 +332,7 @@ mod tests {
         let look = || assignments.look_for_damage(|| Arc::new(image(LOST_DIRECTORY, &[2])));
         look();
         assert_eq!(wanted(&assignments), BTreeMap::new());
-        logs.mended(&key, Offset(2));
+        logs.repaired(&key);
         look();
         assert_eq!(wanted(&assignments), BTreeMap::from([((TOPIC, 0), own)]));
     }

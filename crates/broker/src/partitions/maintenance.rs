@@ -19,7 +19,7 @@ use crate::limits::{PERIOD_MIN, PRODUCERS_MAX};
 use crate::metrics::budgets::{Level, Limit};
 use crate::partitions::Partitions;
 use crate::partitions::cleaner;
-use crate::partitions::scrubber;
+use crate::partitions::{repair, scrubber};
 
 /// How long syncs that nobody waits for are gathered.
 const NOTED_GATHER: Duration = Duration::from_millis(500);
@@ -57,6 +57,7 @@ pub(crate) fn start(partitions: &Arc<Partitions>, stop: &CancellationToken) -> V
         tokio::spawn(flush_by_time(partitions.clone(), stop.clone())),
         tokio::spawn(flush_noted(partitions.clone(), stop.clone())),
         tokio::spawn(cleaner::run(partitions.clone(), stop.clone())),
+        tokio::spawn(repair::run(partitions.clone(), stop.clone())),
         tokio::spawn(scrubber::run(partitions.clone(), stop.clone())),
     ]
 }

@@ -9,6 +9,7 @@ pub(crate) mod produce_rules;
 pub(crate) mod reading;
 pub(crate) mod reconciler;
 pub(crate) mod recovery;
+pub(crate) mod repair;
 pub(crate) mod replication;
 pub(crate) mod scrubber;
 pub(crate) mod tiering;

@@ -10,7 +10,7 @@ use ottla_cluster::machine::DeletedTopics;
 use ottla_coordinator::recover_quorum::is_recovered_between;
 use ottla_drivers::reconcile::{Host, ReconciledTopic, Replicas, ReplicationRates, reconcile};
 use ottla_partition::observers::ReplicationObserver as _;
-use ottla_partition::{Partition, PartitionError, PartitionKey, TopicSettings};
+use ottla_partition::{Partition, PartitionKey, TopicSettings};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch};
 use ottla_protocol::wire::Str;
 use ottla_storage::journal::JournalFormat;
@@ -174,10 +174,6 @@ impl Host for Applying<'_> {
 
     fn stop_fetching(&mut self, key: &PartitionKey) {
         self.reconciler.replication.leave(key.topic_id, key.index);
-    }
-
-    fn warn_of_failed_repair(&mut self, key: &PartitionKey, error: &PartitionError) {
-        tracing::error!(partition = %key, %error, "cannot truncate a damaged log; retrying");
     }
 
     fn publish(&mut self, topic: ReconciledTopic<'_>) {

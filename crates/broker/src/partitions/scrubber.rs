@@ -79,26 +79,14 @@ fn logs(partitions: &Partitions) -> Vec<(Weak<Partition>, u64)> {
     logs
 }
 
-/// Verifies the next batches. Returns `None` at the end of the log, or if it is damaged.
+/// Verifies the next batches. Returns `None` at the end of the log.
 async fn read_on(partition: &Weak<Partition>, from: Offset) -> Option<VerifiedBatches> {
     let partition = partition.upgrade()?;
-    let read = spawn_blocking(move || {
-        let read = partition.verify_batches(from, READ_BYTES);
-        read.unwrap_or_else(|corrupt| {
-            handle(&partition, &corrupt);
-            None
-        })
-    });
-    read.await.ok()?
-}
-
-/// Has a corrupt batch repaired from another replica, or else logs it.
-fn handle(partition: &Partition, corrupt: &CorruptBatch) {
-    if partition.repair_if_replicated(corrupt.offset) {
-        return;
-    }
-    // If the log was cut while it was read, it is intact by now.
-    if partition.verify_batches(corrupt.offset, 1).is_err() {
-        tracing::error!(partition = %partition.key(), spoilt = %corrupt, "old records are damaged, or cannot be read; the log was not changed");
+    match spawn_blocking(move || partition.verify_batches(from, READ_BYTES)).await.ok()? {
+        Ok(verified) => verified,
+        // The partition has reported it, and its repair reads the rest of that segment.
+        Err(CorruptBatch { segment_end: next, .. }) => {
+            (next > from).then_some(VerifiedBatches { next, size_bytes: 0 })
+        }
     }
 }

@@ -10,7 +10,7 @@ use ottla_cluster::config::{ConfigMap, TopicConfig};
 use ottla_cluster::features::OTTLA_FEATURE;
 use ottla_cluster::image::{MetadataDelta, MetadataImage, Resource, TopicImage};
 use ottla_partition::spec::ReplicaSpec;
-use ottla_partition::{Partition, PartitionError, PartitionKey, TopicSettings};
+use ottla_partition::{Partition, PartitionKey, TopicSettings};
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_storage::log::LogConfig;
 
@@ -48,9 +48,6 @@ pub trait Host {
 
     /// Stops fetching a partition, if it is being fetched.
     fn stop_fetching(&mut self, key: &PartitionKey);
-
-    /// Tells the operator that the repair of a damaged log could not begin.
-    fn warn_of_failed_repair(&mut self, key: &PartitionKey, error: &PartitionError);
 
     /// Makes a topic's replicas available to requests, and starts or stops the coordinators that are kept in them.
     fn publish(&mut self, topic: ReconciledTopic<'_>);
@@ -172,9 +169,6 @@ fn apply(host: &mut impl Host, replica: &Arc<Partition>, spec: ReplicaSpec) {
         host.stop_fetching(replica.key());
     }
     let applied = replica.apply(spec, host.now_ms());
-    if let Some(error) = &applied.repair_error {
-        host.warn_of_failed_repair(replica.key(), error);
-    }
     if let Some(leader) = applied.fetch_from {
         host.start_fetching(replica, leader);
     }

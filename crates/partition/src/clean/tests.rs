@@ -1,5 +1,4 @@
-use ottla_cluster::replica::Following;
-use ottla_protocol::ids::{BrokerId, LeaderEpoch};
+use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::records::{Batches, Builder, Compression, HEADER_BYTES};
 use ottla_storage::compaction::KeyHash;
 use ottla_storage::files::faulty::FaultyFiles;
@@ -94,25 +93,25 @@ fn a_tombstone_that_was_not_copied_waits_as_well() {
 }
 
 #[test]
-fn damage_that_a_cleaning_meets_is_repaired_if_all_replicas_are_in_sync() {
+fn damage_that_a_cleaning_meets_is_repaired() {
     let (leader, follower) = (closed(1), closed(2));
     leader.lead(0, 0, &[1], 1);
     follower.follow(1, 0);
     (0..3).for_each(|_| copy(&leader, "key", Some("v")));
     leader.catch_up(&follower);
     follower.partition.flush_now();
-    let last_byte = follower.file().len() as u64 - 1;
+    let (intact, file) = (leader.file(), "/data/t-0/00000000000000000000.log".as_ref());
+    // The checksum of the last batch fails, or the offset of the first one is 2 instead of 0.
+    leader.files.flip(file, intact.len() as u64 - 1, 1).unwrap();
+    follower.files.flip(file, 7, 2).unwrap();
     for node in [&leader, &follower] {
-        node.files.flip("/data/t-0/00000000000000000000.log".as_ref(), last_byte, 1).unwrap();
+        assert!(matches!(clean(node), Err(CleaningError::Stale)));
+        assert!(node.partition.is_damaged() && node.partition.log_to_clean(NOW).unwrap().is_none());
     }
-    for (node, lacks_replicas, is_repaired) in
-        [(&leader, false, false), (&follower, true, false), (&follower, false, true)]
-    {
-        node.change(|spec| spec.lacks_replicas = lacks_replicas);
-        let error = clean(node).unwrap_err();
-        assert_eq!(matches!(error, CleaningError::Log(LogError::Damaged(_))), !is_repaired, "{error}");
-        assert_eq!(node.partition.is_damaged(), is_repaired);
-    }
+    assert!(leader.repair(&[&follower]) && follower.repair(&[&leader]));
+    assert_eq!((leader.file(), follower.file()), (intact.clone(), intact));
+    assert!(clean(&leader).unwrap().is_some());
+    assert_eq!(offsets(&leader), [2]);
 }
 
 #[test]
@@ -134,8 +133,8 @@ fn a_replica_that_repairs_damage_keeps_no_value_whose_tombstone_is_gone() {
     follower.change(|spec| spec.copy = CopyState::Opened { mark: Offset(0) });
 
     leader.lead(1, 1, &[1], 1);
-    let following = Following { leader: BrokerId(1), epoch: LeaderEpoch(1) };
-    follower.partition.follow_and_mend(following, NOW).unwrap();
+    follower.follow_damaged(1, 1);
+    assert!(follower.repair(&[&leader]));
     leader.catch_up(&follower);
     follower.lead(2, 2, &[2], 1);
     follower.partition.flush_now();

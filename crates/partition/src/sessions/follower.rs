@@ -332,7 +332,7 @@ impl FollowerSession {
                 self.followed.remove(&key);
                 return;
             }
-            // There is no room yet to open it, or to cut what is damaged.
+            // There is no room yet to open it, or it waits for its repair.
             Err(_) => {
                 self.later.insert((now.steady_ms + self.limits.pause_ms_max, key));
                 return;

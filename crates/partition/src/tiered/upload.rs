@@ -31,19 +31,25 @@ impl Partition {
         now_ms: i64,
     ) -> Result<(Bytes, Vec<Aborted>), PartitionError> {
         let mut read = CommittedRead::new(from, bytes_max, true);
+        let failed = |error| self.read_error(from, error);
         for _ in 0..ATTEMPTS_MAX {
-            let Some((slice, aborted)) =
-                self.ask_stable(epoch, until, now_ms, |log| read.attempt(log, until))?
-            else {
-                read.prepare()?;
+            let attempt = self.ask_stable(epoch, until, now_ms, |log| Ok(read.attempt(log, until)))?;
+            let Some((slice, aborted)) = attempt.map_err(failed)? else {
+                read.prepare().map_err(failed)?;
                 continue;
             };
             let mut bytes = vec![0; slice.len_bytes()];
-            fill(&slice, &mut bytes, 0).map_err(|error| LogError::io("cannot read a segment", error))?;
-            let (mut size_bytes, mut end) = (0, from);
+            fill(&slice, &mut bytes, 0)
+                .map_err(|error| failed(LogError::io("cannot read a segment", error)))?;
+            let (mut size_bytes, mut end, mut has_jump) = (0, from, false);
             for batch in Batches::new(&bytes).map_while(Result::ok) {
+                has_jump |= batch.header().base_offset != end;
                 size_bytes += batch.header().size_bytes();
                 end = batch.header().next_offset();
+            }
+            // Checksums do not cover offsets.
+            if has_jump && let Err(corrupt) = self.verify_batches(from, size_bytes) {
+                return Err(PartitionError::Storage(corrupt.to_string()));
             }
             if size_bytes == 0 && !bytes.is_empty() {
                 self.confirm_damage(from);

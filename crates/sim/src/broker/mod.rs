@@ -14,6 +14,7 @@ mod owner;
 mod ownership;
 mod port;
 mod reconciling;
+mod repairing;
 mod shard;
 mod sharing;
 mod syncing;
@@ -48,6 +49,7 @@ use ottla_storage::files::faulty::Survival;
 
 use crate::disk::Disk;
 use crate::env::Env;
+use crate::faults::HEALED_US;
 use crate::history::History;
 use crate::message::{Address, ClientAnswer, Correlation, Message, Timer, Tp};
 use crate::old_copies::OldCopy;
@@ -69,6 +71,7 @@ use moving::Move;
 use owner::{Owner, PartitionEvent};
 use ownership::OwnerChecks;
 use port::Reply;
+use repairing::RunningRepair;
 use shard::{Asker, Coordinator, Host};
 pub(crate) use shard::{Hosted, replay};
 use sharing::Deliveries;
@@ -204,8 +207,11 @@ pub(crate) struct Process {
     markers: Vec<PendingMarkers>,
     /// Faults that must never occur.
     faults: Vec<(Tp, String)>,
-    /// Partitions whose log was truncated because of damage.
+    /// Partitions whose log was discarded because of damage.
     mended: Vec<Tp>,
+    repairs: BTreeMap<Tp, RunningRepair>,
+    /// When all logs were last verified.
+    scrubbed_us: u64,
     /// Partitions that need ticks.
     ticking: BTreeSet<Tp>,
     /// When the location of a replica was last reported to the controller.
@@ -356,6 +362,8 @@ impl Broker {
             offline_since_us: None,
             faults: Vec::new(),
             mended: Vec::new(),
+            repairs: BTreeMap::new(),
+            scrubbed_us: env.now_us.min(HEALED_US - 1),
             wall_skew_ms: self.wall_skew_ms,
             hangs_until_us: 0,
         };
@@ -526,6 +534,7 @@ impl Process {
             Timer::Upkeep => {
                 self.grant_turns(env);
                 self.upkeep(env);
+                self.repair_all(env);
                 self.check_owner(env);
                 self.begin_rounds(env);
                 self.delete_spares();
@@ -535,6 +544,7 @@ impl Process {
             Timer::Checkpoint => {
                 self.maintain(env, history);
                 self.checkpoint(env);
+                self.scrub(env, history);
                 self.tick_syncs(env);
                 self.wait(env, CHECKPOINT_US, Timer::Checkpoint);
             }
@@ -556,6 +566,12 @@ impl Process {
             }
             Message::Durable(sequence, reports) => {
                 self.handle_durable_reports(env, history, from, sequence, &reports)
+            }
+            Message::RepairRequest(correlation, tp, offset) => {
+                self.handle_repair_request(env, from, correlation, tp, offset)
+            }
+            Message::RepairResponse(correlation, tp, response) => {
+                self.handle_repair_response(env, correlation, tp, response.map(|response| *response));
             }
             Message::Reset(connection) => self.fetch_reset(env, from, connection),
             Message::Ask(correlation, request) if correlation > self.since => {

@@ -29,7 +29,8 @@ pub(super) enum PartitionEvent {
     Warned(Tp, String),
     Failed(Tp, Fault, String),
     Damaged(Tp, String),
-    Mended(Tp, Offset),
+    Repaired(Tp),
+    Discarded(Tp),
     Refetching(Tp),
     NoRoom,
     Propose(Tp, Proposal),
@@ -116,6 +117,13 @@ impl OpenLog for Owner {
         self.directory_of(&name).write_topic_id(&name, key.topic_id)
     }
 
+    fn place_of(&self, key: &PartitionKey) -> Option<(Arc<Descriptors>, Arc<LogDirectory>)> {
+        Some((
+            self.descriptors.clone(),
+            self.directory_of(&TopicPartition::new(&key.topic, key.index)).clone(),
+        ))
+    }
+
     fn open_log(
         &self,
         key: &PartitionKey,
@@ -170,8 +178,12 @@ impl HealthObserver for Owner {
         self.push(PartitionEvent::Damaged(tp(key), why.to_owned()));
     }
 
-    fn mended(&self, key: &PartitionKey, end: Offset) {
-        self.push(PartitionEvent::Mended(tp(key), end));
+    fn repaired(&self, key: &PartitionKey) {
+        self.push(PartitionEvent::Repaired(tp(key)));
+    }
+
+    fn discarded(&self, key: &PartitionKey, _: Option<&std::path::Path>) {
+        self.push(PartitionEvent::Discarded(tp(key)));
     }
 
     fn refetching(&self, key: &PartitionKey, _: Offset, _: &Path) {

@@ -6,7 +6,7 @@ use ottla_cluster::config::ConfigMap;
 use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{MetadataDelta, TopicImage};
 use ottla_drivers::reconcile::{BrokerView, Host, ReconciledTopic, Replicas, ReplicationRates, reconcile};
-use ottla_partition::{Partition, PartitionError, PartitionKey, TopicSettings};
+use ottla_partition::{Partition, PartitionKey, TopicSettings};
 use ottla_protocol::ids::BrokerId;
 use ottla_storage::log::LogConfig;
 
@@ -112,10 +112,6 @@ impl Host for Applying<'_> {
 
     fn stop_fetching(&mut self, key: &PartitionKey) {
         self.process.leave(tp(key));
-    }
-
-    fn warn_of_failed_repair(&mut self, key: &PartitionKey, error: &PartitionError) {
-        self.env.trace.tell(|| format!("broker {} cannot mend {key}: {error}", self.process.id));
     }
 
     fn publish(&mut self, topic: ReconciledTopic<'_>) {

@@ -55,9 +55,13 @@ impl Process {
                     env.trace.tell(|| format!("broker {} is damaged in {}: {why}", self.id, tp.1));
                     self.damage.push((tp, why));
                 }
-                PartitionEvent::Mended(tp, end) => {
-                    env.trace.count("damage mended");
-                    env.trace.tell(|| format!("broker {} cuts {} to {end}", self.id, tp.1));
+                PartitionEvent::Repaired(tp) => {
+                    env.trace.count("damage repaired");
+                    env.trace.tell(|| format!("broker {} has repaired {}", self.id, tp.1));
+                }
+                PartitionEvent::Discarded(tp) => {
+                    env.trace.count("damaged logs discarded");
+                    env.trace.tell(|| format!("broker {} discards its log of {}", self.id, tp.1));
                     self.mended.push(tp);
                 }
                 PartitionEvent::Refetching(tp) => {

@@ -1,9 +1,10 @@
 //! Invariants: damage does not spread, since no replica accepts a damaged batch. Nor does it persist: a leader that has
-//! sent one to the same follower twice knows about it, and another replica takes over.
+//! sent one to the same follower twice knows about it, and another replica takes over. An intact log never counts as damaged.
 
 use std::sync::Arc;
 
 use ottla_partition::Partition;
+use ottla_partition::damage::CorruptBatch;
 use ottla_protocol::generated::fetch::FetchResponse;
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::Batch;
@@ -38,6 +39,16 @@ impl History {
             );
         }
         batches
+    }
+
+    /// Called when a scrub finds damage.
+    pub(crate) fn check_rotten(&mut self, env: &Env, broker: Address, tp: Tp, corrupt: &CorruptBatch) {
+        if !self.rotten.iter().any(|(of, within, _)| (*of, *within) == (broker, tp)) {
+            self.violate(
+                env,
+                format!("damage: broker {broker} takes its intact log of {} for damaged: {corrupt}", tp.1),
+            );
+        }
     }
 
     /// Called when a leader answers a follower.

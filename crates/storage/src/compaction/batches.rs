@@ -1,8 +1,10 @@
 //! Reads the batches of a segment from first to last, in large pieces, and verifies their checksums.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
+use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{Batch, BatchError, BatchHeader, HEADER_BYTES};
 
 use crate::files::{File, read_into};
@@ -14,6 +16,8 @@ pub(super) struct SegmentBatches {
     /// Where the next batch begins.
     position: u64,
     size_bytes: u64,
+    /// The offsets that the remaining batches may have. Their checksums do not cover these.
+    offsets: Range<Offset>,
     piece_bytes: usize,
     buf: Vec<u8>,
     buf_position: u64,
@@ -47,6 +51,7 @@ impl SegmentBatches {
             file: source.log.get()?,
             position: 0,
             size_bytes: source.size_bytes,
+            offsets: source.base_offset..source.next_offset,
             piece_bytes: piece_bytes.max(HEADER_BYTES),
             buf: Vec::new(),
             buf_position: 0,
@@ -70,6 +75,10 @@ impl SegmentBatches {
         if len as u64 > left {
             return Err(bad(BatchError::Truncated { have: left as usize, need: len }));
         }
+        if !self.offsets.contains(&header.base_offset) || header.next_offset() > self.offsets.end {
+            return Err(SegmentError::out_of_order(position));
+        }
+        self.offsets.start = header.next_offset();
         self.position += len as u64;
         let is_last = self.position == self.size_bytes;
         let bytes = &self.bytes_at(position, len)?[..len];

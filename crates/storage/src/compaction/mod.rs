@@ -25,7 +25,7 @@ use ottla_protocol::records::{BatchError, DecompressLimit, HEADER_BYTES, rewrite
 
 use crate::files::is_no_space;
 use crate::log::producer_history::newest_snapshot;
-use crate::log::{CleaningPlan, DamagedRange, IndexSource, Indexing, Log, LogError, SourceSegment, Swapped};
+use crate::log::{CleaningPlan, IndexSource, Indexing, Log, LogError, SourceSegment, Swapped, read_error};
 use crate::names::segment_path;
 use crate::segment::{RELATIVE_MAX, Segment, SegmentError};
 
@@ -421,17 +421,8 @@ fn group(plan: &mut CleaningPlan, end: Offset) -> Vec<Vec<SourceSegment>> {
 }
 
 fn error_in(plan: &CleaningPlan, source: &SourceSegment, error: impl Into<SegmentError>) -> CleaningError {
-    let path = segment_path(&plan.dir, source.base_offset, "log").display().to_string();
-    CleaningError::Log(match error.into() {
-        SegmentError::Io(error) => LogError::io(format!("cannot read {path}"), error),
-        SegmentError::Bad { position, why } => LogError::Damaged(Box::new(DamagedRange {
-            file: path,
-            position,
-            from: source.base_offset,
-            until: None,
-            why: why.to_string(),
-        })),
-    })
+    let path = segment_path(&plan.dir, source.base_offset, "log");
+    CleaningError::Log(read_error(&path, source.base_offset, error.into()))
 }
 
 fn write_error(error: io::Error, what: &str) -> CleaningError {

@@ -95,6 +95,12 @@ impl Checkpoints {
         outdated.contains(partition)
     }
 
+    /// Lowers the offset at which the compaction of a log continues.
+    pub(super) fn lower_cleaned(&mut self, partition: &TopicPartition, offset: Offset) {
+        self.note_change(partition);
+        self.cleaned_to.lower(partition, offset);
+    }
+
     /// Sets where a log begins.
     pub(super) fn raise_start(&mut self, partition: &TopicPartition, start: Offset) {
         self.note_change(partition);

@@ -8,6 +8,7 @@ use ottla_protocol::ids::{Offset, Uuid};
 
 use super::{Checkpoints, LogDirectory, lock};
 use crate::files::{is_no_space, is_passing};
+use crate::log::{Log, LogError};
 use crate::meta::{DirectoryTopic, PartitionMetadata};
 use crate::names::{DirKind, TopicPartition, dir_kind, is_outdated_dir};
 
@@ -52,6 +53,22 @@ impl LogDirectory {
             }
         }
         self.rename_all(&mut checkpoints, &others, Disposal::SetAside)
+    }
+
+    /// Like [`LogDirectory::set_aside`], for an open log that is about to be emptied. Returns the directory that has its segments now.
+    ///
+    /// # Errors
+    /// The log is unchanged, and must not be emptied.
+    pub fn keep_segments(&self, partition: &TopicPartition, log: &mut Log) -> Result<PathBuf, LogError> {
+        let failed = |error| LogError::io(format!("cannot set {partition} aside"), error);
+        let dir = self.unused_path(partition, TopicPartition::stray_dir_name).map_err(failed)?;
+        let made = self.files.create_dir_all(&dir).and_then(|()| self.files.sync_dir(&self.path));
+        // The first error is the one to report.
+        made.map_err(failed)
+            .and_then(|()| log.keep_segments(&dir))
+            .inspect_err(|_| drop(self.files.remove_dir_all(&dir)))?;
+        self.note_if_stray(&dir);
+        Ok(dir)
     }
 
     fn rename_all(

@@ -172,8 +172,11 @@ pub struct RecoveryReport {
 pub enum OnDamage {
     /// The log is not opened. Only its indexes may have been changed.
     Refuse,
-    /// Everything from the first damage on is cut off, if it lies above the recovery point or in a segment that is checked. For a
-    /// replica that can fetch it from a leader, or an operator who has decided to lose it.
+    /// Like `Refuse`, unless no intact batch follows the damage: then the log ends before it. For a replica that can fetch the rest
+    /// from a leader.
+    CutEnd,
+    /// Everything from the first damage on is cut off, if it lies above the recovery point or in a segment that is checked. For an
+    /// operator who has decided to lose it.
     Cut,
     /// Like `Refuse`, but missing segments cause only a warning if others are left. For the only replica of a partition.
     Tolerate,

@@ -21,6 +21,7 @@ mod moving;
 pub(crate) mod producer_history;
 mod read;
 mod removal_offset;
+mod repair;
 mod resume_files;
 mod rolled;
 mod segment_list;
@@ -43,7 +44,7 @@ use ottla_protocol::records::BatchHeader;
 
 use crate::descriptors::Descriptors;
 use crate::epochs::LeaderEpochs;
-use crate::files::Files;
+use crate::files::{Files, is_unreadable};
 use crate::meta::PartitionMetadata;
 use crate::names::segment_path;
 use crate::planted::{Bug, planted};
@@ -314,16 +315,19 @@ impl Log {
     }
 }
 
-/// The error for the segment file at `path`, which was read to find offset `from`.
+/// The error for the segment file at `path`, which was read to find offset `from`. A sector that cannot be read is damage to this log,
+/// not a failure of the whole device.
 pub(crate) fn read_error(path: &Path, from: Offset, error: SegmentError) -> LogError {
-    match error {
-        SegmentError::Io(source) => LogError::io(format!("cannot read {}", path.display()), source),
-        SegmentError::Bad { position, why } => LogError::Damaged(Box::new(DamagedRange {
-            file: path.display().to_string(),
-            position,
-            from,
-            until: None,
-            why: why.to_string(),
-        })),
-    }
+    let (position, why) = match error {
+        SegmentError::Io(source) if is_unreadable(&source) => (0, format!("it cannot be read: {source}")),
+        SegmentError::Io(source) => return LogError::io(format!("cannot read {}", path.display()), source),
+        SegmentError::Bad { position, why } => (position, why.to_string()),
+    };
+    LogError::Damaged(Box::new(DamagedRange {
+        file: path.display().to_string(),
+        position,
+        from,
+        until: None,
+        why,
+    }))
 }

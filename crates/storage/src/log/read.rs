@@ -10,7 +10,7 @@ use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::{Batch, BatchError, BatchHeader, DecompressLimit, HEADER_BYTES};
 use ottla_protocol::wire::Records;
 
-use super::{Log, LogConfig, LogError, read_error};
+use super::{DamagedRange, Log, LogConfig, LogError, read_error};
 use crate::descriptors::{Borrower, LentFile};
 use crate::files::{File, read_exact_at};
 use crate::names::segment_path;
@@ -76,6 +76,13 @@ impl LogSlice {
         // A part of the copy would keep all of it in memory.
         let copy = self.copy.as_ref().map(|copy| Bytes::copy_from_slice(&copy[bytes]));
         Self { copy, position, len_bytes, next_offset: None, ..self }
+    }
+
+    /// The first `len_bytes` of the slice, which are followed by the batch of `next_offset`.
+    #[must_use]
+    pub fn before(self, next_offset: Offset, len_bytes: usize) -> Self {
+        let len_bytes = len_bytes.min(self.len_bytes);
+        self.narrowed(0..len_bytes).with_more().with_next_offset(next_offset)
     }
 
     /// The slice of a reader that could have had more.
@@ -398,9 +405,19 @@ impl Log {
         for (index, segment) in self.segments.iter().enumerate().skip(self.segments.index_of(from)) {
             // A segment may end before `from`, since compaction leaves gaps.
             let located = segment.locate(from).map_err(|error| self.segment_error(segment, from, error))?;
-            if let Some(first) = located {
-                return Ok(Some((index, first)));
+            let Some(first) = located else { continue };
+            // The checksum does not cover the offset. A reader would skip records, or wait for ones that never come.
+            let is_jump = first.base_offset > from && !self.may_have_gap_before(first.base_offset);
+            if is_jump || first.next_offset() > self.segments.extent(index).end {
+                return Err(LogError::Damaged(Box::new(DamagedRange {
+                    file: segment_path(&self.dir, segment.base_offset, "log").display().to_string(),
+                    position: first.position,
+                    from,
+                    until: None,
+                    why: format!("found offset {} instead of {from}", first.base_offset),
+                })));
             }
+            return Ok(Some((index, first)));
         }
         Ok(None)
     }

@@ -41,13 +41,13 @@ pub(super) fn check(
         }
         check_gaps(log, marked, from, on_damage, report)?;
     }
-    check_end(log, from, on_damage, report)
+    check_end(log, from, on_damage.at_end(), report)
 }
 
 /// Accepts a loss, with a warning, if the replica is the only one.
 fn tolerate(damage: DamagedRange, on_damage: OnDamage, report: &mut RecoveryReport) -> Result<(), LogError> {
     match on_damage {
-        OnDamage::Refuse | OnDamage::Cut => Err(LogError::Damaged(Box::new(damage))),
+        OnDamage::Refuse | OnDamage::CutEnd | OnDamage::Cut => Err(LogError::Damaged(Box::new(damage))),
         OnDamage::Tolerate => {
             report
                 .warnings

@@ -45,6 +45,11 @@ impl<'a> BatchScanner<'a> {
         Ok(&self.buf[(position - self.buf_position) as usize..])
     }
 
+    /// The header at `position`, if there is one. Its batch is not verified.
+    pub(crate) fn header_at(&mut self, position: u64) -> io::Result<Option<BatchHeader>> {
+        Ok(BatchHeader::parse(self.bytes_at(position, HEADER_BYTES)?).ok())
+    }
+
     /// The header of the whole batch at `position`, or what is wrong there.
     pub(crate) fn batch_at(&mut self, position: u64) -> io::Result<Result<BatchHeader, String>> {
         let header = match BatchHeader::parse(self.bytes_at(position, HEADER_BYTES)?) {
@@ -71,8 +76,7 @@ impl<'a> BatchScanner<'a> {
 
     /// Where the batch at `position` ends according to its header, at most the end of the file; `position` if there is no header.
     pub(crate) fn claimed_end(&mut self, position: u64) -> io::Result<u64> {
-        let header = BatchHeader::parse(self.bytes_at(position, HEADER_BYTES)?);
-        let len = header.map_or(0, |header| header.size_bytes() as u64);
+        let len = self.header_at(position)?.map_or(0, |header| header.size_bytes() as u64);
         Ok((position + len).min(self.size_bytes))
     }
 

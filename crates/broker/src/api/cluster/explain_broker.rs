@@ -25,8 +25,8 @@ use crate::api::state::State;
 use crate::handler_response::HandlerResponse;
 use crate::metrics::budgets::BudgetView;
 use crate::observations::recent::{Sender, cut};
-use crate::partitions::Partitions;
 use crate::partitions::tiering::NO_BUCKET;
+use crate::partitions::{Partitions, repair};
 use crate::security::authorization::Access;
 
 /// What the caller may see. It is applied before the conditions and limits, which would otherwise tell of the rest.
@@ -91,12 +91,15 @@ fn has_tiered_replicas(partitions: &Partitions) -> bool {
 }
 
 /// What is known without a request to the bucket.
-fn problems(partitions: &Partitions) -> Vec<ExplainedProblem> {
+fn problems(partitions: &Partitions, view: &View) -> Vec<ExplainedProblem> {
     let full = partitions
         .logs
         .full()
         .map(|path| format!("the log directory {} is full, and refuses writes", path.display()));
     let mut problems: Vec<_> = full.map(|text| ("disk-full", text)).collect();
+    problems.extend(
+        repair::problem(partitions, |topic| view.sees_topic(topic)).map(|text| ("damaged-log", text)),
+    );
     if let Some(remote) = &partitions.remote {
         let conflicting = partitions.metrics.tiering.backlog().conflicting;
         let conflict = (conflicting > 0).then(|| {
@@ -157,7 +160,7 @@ fn handle(
         response.budgets = state.metrics.budgets.list().into_iter().map(explained_budget).collect();
     }
     if request.include_problems {
-        response.problems = problems(&state.partitions);
+        response.problems = problems(&state.partitions, view);
         response.warnings = warnings(&state.partitions);
     }
     if request.include_closed_topics {

@@ -39,6 +39,7 @@ use crate::limits::{FETCH_SAMPLE_PERIOD, FETCH_SYNC_WAIT_MAX, RESPONSE_ERRORS_MA
 use crate::observations::FetchSample;
 use crate::observations::history::{Tallies, Traffic};
 use crate::partitions::reading::{Awaited, LogReader, ReadPass};
+use crate::partitions::repair::{self, REPAIR_REPLICA_ID};
 use crate::partitions::replication::leader;
 use crate::partitions::topics::ServedTopic;
 use crate::security::authorization::Access;
@@ -148,12 +149,16 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
         state.authorization.deny_replication(connection, ApiKey::Fetch);
         return Ok(fetch_refused(&call, ErrorCode::ClusterAuthorizationFailed));
     }
-    if request.replica_state.replica_id >= 0 {
+    if request.replica_state.replica_id >= 0 || request.replica_state.replica_id == REPAIR_REPLICA_ID {
         let may_follow = state.authorization.may_replicate(connection, ApiKey::Fetch, || state.image());
         if !may_follow {
             return Ok(fetch_refused(&call, ErrorCode::ClusterAuthorizationFailed));
         }
         let call = call.unmetered();
+        if request.replica_state.replica_id == REPAIR_REPLICA_ID {
+            let response = repair::serve(state.partitions.clone(), request);
+            return Ok(Reply::long_poll(async move { call.spliced(&response.await, Vec::new()) }));
+        }
         return Ok(match leader::handle(&state.followers, &state.partitions, &request) {
             Ok(wait) => Reply::long_poll(async move {
                 let answer = wait.await;

@@ -40,7 +40,7 @@ impl Logs {
         is_news
     }
 
-    /// Partitions whose damage was cut since the last call.
+    /// Partitions that were repaired since the last call.
     pub(crate) fn take_mended(&self) -> Vec<(Uuid, i32)> {
         std::mem::take(&mut lock(&self.mended))
     }

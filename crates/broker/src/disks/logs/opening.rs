@@ -1,11 +1,13 @@
 //! Opens the logs of partitions in their directories.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ottla_partition::PartitionKey;
 use ottla_partition::partition::{OpenLog, OpenedLog};
-use ottla_storage::directory::LogRequest;
+use ottla_storage::descriptors::Descriptors;
+use ottla_storage::directory::{LogDirectory, LogRequest};
 use ottla_storage::log::{LogConfig, LogError, OnDamage};
 
 use super::{Logs, name_of};
@@ -95,6 +97,10 @@ impl OpenLog for Logs {
 
     fn has_room(&self, key: &PartitionKey) -> bool {
         self.directory(key).is_none_or(|directory| !directory.is_full())
+    }
+
+    fn place_of(&self, key: &PartitionKey) -> Option<(Arc<Descriptors>, Arc<LogDirectory>)> {
+        Some((self.descriptors.clone(), self.directories[self.directory_of(key)?].directory.clone()))
     }
 }
 

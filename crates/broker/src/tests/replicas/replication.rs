@@ -5,7 +5,8 @@ use std::path::Path;
 use crate::clock::now_ms;
 use ottla_partition::spec::{ReplicaSpec, Role};
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::ids::{LeaderEpoch, ProducerId};
+use ottla_protocol::generated::explain_broker::{ExplainBrokerRequest, ExplainBrokerResponse};
+use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
 
 use crate::tests::replicas::cluster::Cluster;
 use crate::tests::replicas::support::{
@@ -189,6 +190,57 @@ async fn what_is_damaged_on_a_followers_disk_comes_back_from_the_leader() {
     cluster.until_in_sync("t", 2).await;
     let ends = |id| cluster.partition(id, "t").unwrap().with_open_log(|log| log.durable_offset().0);
     assert_eq!((ends(leader), ends(follower)), (Some(200), Some(200)));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_replicas_that_are_both_damaged_at_their_start_keep_all_records() {
+    let mut cluster = Cluster::start(2).await;
+    cluster.create("t", &[]).await;
+    let client = cluster.leader("t").client().await;
+    for i in 0..20 {
+        assert_eq!(produce(&client, "t", batch(&values(i * 10..i * 10 + 10)), -1).await.0, ErrorCode::None);
+    }
+    let disks = [(1, cluster.kill(1).await, 70), (2, cluster.kill(2).await, 1000)];
+    cluster.metadata.pass(20_000, &[]);
+    for (id, disk, position) in disks {
+        disk.flip(Path::new("/data/t-0/00000000000000000000.log"), position, 1).unwrap();
+        cluster.start_node(id, disk).await;
+    }
+    let end = |id| cluster.partition(id, "t").and_then(|it| it.with_open_log(|log| log.end_offset().0));
+    until("both logs are repaired", || [1, 2].map(end) == [Some(200); 2]).await;
+    cluster.until_in_sync("t", 2).await;
+    until("all records are committed", || {
+        cluster.partition(cluster.leader("t").id, "t").unwrap().high_watermark().0 == 200
+    })
+    .await;
+    assert_holds(&cluster.leader("t").client().await, "t", &values(0..200)).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sole_replica_with_known_damage_is_a_storage_problem() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.create("t", &[]).await;
+    produce(&cluster.leader("t").client().await, "t", batch(&values(0..10)), -1).await;
+    let disk = cluster.stop_node(1).await;
+    disk.flip(Path::new("/data/t-0/00000000000000000000.log"), 70, 1).unwrap();
+    cluster.start_node(1, disk).await;
+    until("the partition is served", || cluster.partition(1, "t").is_some()).await;
+    let (client, partition) = (cluster.nodes[&1].client().await, cluster.partition(1, "t").unwrap());
+    let problems = async || {
+        let request = ExplainBrokerRequest { include_problems: true, ..Default::default() };
+        let response: ExplainBrokerResponse = client.call(&request, 0).await.unwrap();
+        response
+            .problems
+            .iter()
+            .map(|it| (it.kind.to_string(), it.text.contains("(t-0)")))
+            .collect::<Vec<_>>()
+    };
+    partition.open_now(now_ms()).unwrap();
+    assert_eq!(problems().await, []);
+    assert!(partition.confirm_damage(Offset(0)));
+    assert_eq!(problems().await, [("damaged-log".to_owned(), true)]);
     cluster.stop().await;
 }
 

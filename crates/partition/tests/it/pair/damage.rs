@@ -1,17 +1,14 @@
 //! Batches that were damaged on one replica's disk come back from the other, and nobody counts on it meanwhile.
 
-use std::io::ErrorKind;
 use std::path::Path;
 
-use ottla_cluster::replica::Following;
 use ottla_partition::PartitionError;
 use ottla_partition::damage::VerifiedBatches;
 use ottla_partition::follow::FetchEffect;
-use ottla_partition::partition::OpenLog;
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
+use ottla_protocol::ids::Offset;
 use ottla_storage::directory::CheckpointOffsets;
 use ottla_storage::files::Files as _;
-use ottla_storage::files::faulty::{Fault, Operation, Survival};
+use ottla_storage::files::faulty::Survival;
 use ottla_storage::log::LogConfig;
 use ottla_storage::names::TopicPartition;
 
@@ -33,11 +30,11 @@ fn filled() -> (Node, Node) {
     (leader, follower)
 }
 
-/// The disk of a node after a crash that lost nothing, with a bit turned in the second batch.
-fn damaged(node: &Node) -> Node {
+/// The disk of a node after a crash that lost nothing, with a bit turned in the batch with this index.
+fn damaged_in(node: &Node, index: u64) -> Node {
     let files = node.files.crash_image(node.files.operation_count(), Survival::All, 1);
     let batch_bytes = u64::try_from(node.file().len() / 4).unwrap();
-    files.flip(Path::new(FILE), batch_bytes + 70, 1).unwrap();
+    files.flip(Path::new(FILE), index * batch_bytes + 70, 1).unwrap();
     Node { life: node.life + 10, ..Node::on(node.id, files, LogConfig::default()) }
 }
 
@@ -50,15 +47,15 @@ fn write_checkpoints(node: &Node) {
 }
 
 #[test]
-fn a_follower_cuts_what_is_damaged_and_fetches_it_again() {
+fn a_follower_cuts_off_a_damaged_end_and_fetches_it_again() {
     let (leader, follower) = filled();
     write_checkpoints(&follower);
-    let again = damaged(&follower);
+    let again = damaged_in(&follower, 3);
     again.follow(1, 0);
-    assert_eq!(again.question().offset.0, 2, "whole batches before it stay");
+    assert_eq!(again.question().offset.0, 6, "whole batches before it stay");
     assert_eq!(
         again.owner.directory.open_from(&TopicPartition::new("t", 0)).recovery_point.0,
-        2,
+        6,
         "the next start is not to miss them"
     );
     leader.catch_up(&again);
@@ -80,9 +77,9 @@ fn a_checkpointed_high_watermark_does_not_outlive_the_records_that_a_power_loss_
 }
 
 #[test]
-fn without_a_leader_what_is_damaged_waits_for_one() {
+fn a_log_with_damage_before_intact_batches_is_not_opened_before_its_repair() {
     let (leader, follower) = filled();
-    let again = damaged(&follower);
+    let again = damaged_in(&follower, 1);
     assert!(again.partition.open_now(NOW).is_err());
     again.lead(1, 1, &[2], 1);
     assert!(again.partition.failure().is_some_and(|why| why.contains("damaged at byte")));
@@ -91,14 +88,16 @@ fn without_a_leader_what_is_damaged_waits_for_one() {
     assert_eq!(again.file().len(), leader.file().len());
     leader.lead(2, 2, &[1], 1);
     again.follow(1, 2);
-    leader.catch_up(&again);
-    assert_eq!(again.file(), leader.file());
+    assert!(matches!(again.partition.fetch_position(NOW), Err(PartitionError::Storage(_))));
+    assert!(again.repair(&[&leader]));
+    assert_eq!((again.file(), again.question().offset), (leader.file(), Offset(8)));
 }
 
 #[test]
 fn a_follower_that_is_eligible_says_that_it_is_damaged_before_it_cuts() {
     let (leader, follower) = filled();
-    let again = damaged(&follower);
+    write_checkpoints(&follower);
+    let again = damaged_in(&follower, 3);
     again.change(|spec| spec.is_eligible = true);
     again.follow(1, 0);
     assert!(again.partition.fetch_position(NOW).is_err());
@@ -149,7 +148,7 @@ fn a_crash_after_a_log_was_emptied_is_no_loss() {
 
 /// The other one may count on what stands before the damage, until the controller has heard of that.
 #[test]
-fn a_follower_that_cannot_cut_its_end_for_damage_fetches_anew_in_the_next_leadership() {
+fn a_follower_that_cannot_cut_its_end_for_damage_cuts_it_after_the_repair() {
     // Where the last batches are not remembered, the place to cut at cannot be found either.
     for uncommitted in [1, 40] {
         let (one, two) = filled();
@@ -167,30 +166,23 @@ fn a_follower_that_cannot_cut_its_end_for_damage_fetches_anew_in_the_next_leader
         assert!(one.partition.is_damaged(), "the controller is to hear of it");
 
         two.lead(2, 2, &[2], 1);
-        let following = Following { leader: BrokerId(2), epoch: LeaderEpoch(2) };
-        assert!(one.partition.follow_and_mend(following, NOW).unwrap().is_some());
+        one.follow_damaged(2, 2);
+        assert!(one.repair(&[&two]));
         two.catch_up(&one);
         assert_eq!((one.file(), one.partition.is_damaged()), (two.file(), false));
     }
 }
 
 #[test]
-fn what_could_not_be_cut_for_want_of_room_is_cut_before_anything_is_fetched() {
+fn a_follower_that_was_reported_as_damaged_fetches_nothing_before_its_repair() {
     let (one, two) = filled();
-    write_checkpoints(&one);
     let batch_bytes = u64::try_from(one.file().len() / 4).unwrap();
     one.files.flip(Path::new(FILE), batch_bytes + 70, 1).unwrap();
     assert!(one.partition.confirm_damage(Offset(2)));
     two.lead(1, 1, &[2], 1);
-    let (operation, error) = (Operation::Write, ErrorKind::StorageFull);
-    one.files.fail(Fault { operation, path_suffix: String::new(), after: 0, error, written_bytes: 0 });
-    let following = Following { leader: BrokerId(2), epoch: LeaderEpoch(1) };
-    assert!(one.partition.follow_and_mend(following, NOW).is_err());
+    one.follow_damaged(2, 1);
     assert!(one.partition.fetch_position(NOW).is_err(), "its leader would count on what is damaged");
-    one.files.heal();
-    assert_eq!(one.question().offset, Offset(2));
-    assert!(one.crashed().partition.open_now(NOW).is_ok(), "what was cut is no loss");
-    two.catch_up(&one);
+    assert!(one.partition.counts_as_damaged(true) && one.repair(&[&two]));
     assert_eq!((one.file(), one.partition.is_damaged()), (two.file(), false));
     // What is met from now on waits for the next leadership.
     one.files.flip(Path::new(FILE), batch_bytes + 70, 1).unwrap();
@@ -212,7 +204,7 @@ fn who_looks_over_a_log_finds_what_nobody_reads() {
     assert_eq!(look(0, 1), Some(VerifiedBatches { next: Offset(2), size_bytes: batch_bytes }));
     let corrupt = one.partition.verify_batches(Offset(2), size_bytes).unwrap_err();
     assert_eq!(corrupt.offset, Offset(4));
-    assert!(!one.partition.is_damaged(), "what comes of it is for others to say");
+    assert!(one.partition.is_damaged() && one.partition.has_known_damage());
 }
 
 #[test]
@@ -225,28 +217,18 @@ fn what_was_damaged_and_is_deleted_since_costs_nothing() {
     assert!(!one.partition.is_damaged(), "it may lead on");
     // The controller had heard of it before.
     two.lead(1, 1, &[2], 1);
-    let following = Following { leader: BrokerId(2), epoch: LeaderEpoch(1) };
-    one.partition.follow_and_mend(following, NOW).unwrap();
-    assert_eq!(one.bounds(), (4, 8));
+    one.follow_damaged(2, 1);
+    assert!(one.repair(&[]));
+    assert_eq!((one.bounds(), one.question().offset), ((4, 8), Offset(8)));
 }
 
-/// Nothing is wrong with what cannot be opened now.
 #[test]
-fn no_more_is_cut_for_want_of_file_descriptors() {
-    let (one, two) = filled();
-    let batch_bytes = u64::try_from(one.file().len() / 4).unwrap();
-    one.files.flip(Path::new(FILE), batch_bytes + 70, 1).unwrap();
-    assert!(one.partition.confirm_damage(Offset(2)));
-    // Where the last batches begin is remembered, and has to be read of those before.
-    (0..40).for_each(|_| _ = one.append(1));
-    one.partition.flush_now();
+fn a_lack_of_file_descriptors_is_no_damage() {
+    let (one, _) = filled();
     one.owner.descriptors.close_some();
     one.files.set_open_max(0);
-    two.lead(1, 1, &[2], 1);
-    let following = Following { leader: BrokerId(2), epoch: LeaderEpoch(1) };
-    assert!(one.partition.follow_and_mend(following, NOW).is_err());
-    one.files.set_open_max(usize::MAX);
-    assert_eq!(one.question().offset, Offset(2));
+    assert_eq!(one.partition.verify_batches(Offset(0), 1), Ok(None));
+    assert!(!one.partition.is_damaged());
 }
 
 #[test]
@@ -266,12 +248,9 @@ fn a_leader_notices_what_its_follower_cannot_take_and_has_the_other_one_lead() {
 
     // The controller has the whole replica lead, in a new epoch.
     follower.lead(1, 1, &[2], 1);
-    let following = Following { leader: BrokerId(2), epoch: LeaderEpoch(1) };
-    assert_eq!(leader.partition.follow_and_mend(following, NOW).unwrap().map(|end| end.0), Some(2));
-    assert_eq!((leader.high_watermark(), leader.partition.is_damaged()), (2, false));
-    assert_eq!(leader.partition.follow_and_mend(following, NOW).unwrap(), None);
-    assert!(matches!(follower.serve(&leader).unwrap(), FetchEffect::Appended { batches: 3, .. }));
-    follower.catch_up(&leader);
+    leader.follow_damaged(2, 1);
+    assert!(leader.repair(&[&follower]));
+    assert_eq!((leader.high_watermark(), leader.partition.is_damaged()), (8, false));
+    assert!(matches!(follower.serve(&leader).unwrap(), FetchEffect::Appended { batches: 0, .. }));
     assert_eq!(leader.file(), follower.file());
-    assert!(leader.owner.has_room(leader.partition.key()));
 }

@@ -5,6 +5,7 @@ mod damage;
 mod deleted;
 pub(crate) mod node;
 mod objections;
+mod repair;
 mod sessions;
 mod throttles;
 mod tiered;

@@ -12,6 +12,7 @@ use ottla_partition::follow::{FetchEffect, FetchedData};
 use ottla_partition::observers::{DiskObserver, HealthObserver, ReplicationObserver, SyncObserver};
 use ottla_partition::partition::{OpenLog, OpenedLog, SyncUrgency};
 use ottla_partition::read::ReadLimits;
+use ottla_partition::repair::{Repair, RepairStep};
 use ottla_partition::replicate::Now;
 use ottla_partition::spec::{ReplicaSpec, Role};
 use ottla_partition::{Partition, PartitionError, PartitionKey, TopicSettings};
@@ -71,6 +72,10 @@ impl OpenLog for TestObserver {
 
     fn has_room(&self, _: &PartitionKey) -> bool {
         true
+    }
+
+    fn place_of(&self, _: &PartitionKey) -> Option<(Arc<Descriptors>, Arc<LogDirectory>)> {
+        Some((self.descriptors.clone(), self.directory.clone()))
     }
 }
 
@@ -170,6 +175,49 @@ impl Node {
     pub fn follow(&self, leader: i32, epoch: i32) {
         let following = Following { leader: BrokerId(leader), epoch: LeaderEpoch(epoch) };
         self.change(|spec| spec.role = Role::Follower(following));
+    }
+
+    /// Follows as a replica that the controller has removed from the ISR because of its damage.
+    pub fn follow_damaged(&self, leader: i32, epoch: i32) {
+        let following = Following { leader: BrokerId(leader), epoch: LeaderEpoch(epoch) };
+        self.change(|spec| spec.role = ottla_partition::spec::Role::DamagedFollower(following));
+    }
+
+    /// Repairs the log from these replicas. False if they cannot help.
+    pub fn repair(&self, others: &[&Node]) -> bool {
+        let ids: Vec<_> = others.iter().map(|other| BrokerId(other.id)).collect();
+        let (mut repair, mut response) = (Repair::new(self.partition.clone()), None);
+        for _ in 0..100 {
+            match repair.advance(&ids, response.take(), NOW).unwrap() {
+                RepairStep::Ask(id, from) => {
+                    let other = others.iter().find(|other| other.id == id.0);
+                    response = other.and_then(|other| other.partition.read_for_repair(from, NOW).ok());
+                }
+                RepairStep::Pause => self.partition.flush_now(),
+                RepairStep::Done => return true,
+            }
+        }
+        false
+    }
+
+    /// The bytes of the segments in `*-stray` directories.
+    pub fn set_aside(&self) -> Vec<u8> {
+        self.segments_in(|dir| dir.ends_with("-stray"))
+    }
+
+    /// The bytes of all segments.
+    pub fn segments(&self) -> Vec<u8> {
+        self.segments_in(|dir| dir == "/data/t-0")
+    }
+
+    fn segments_in(&self, is_meant: impl Fn(&str) -> bool) -> Vec<u8> {
+        let is_segment = |path: &PathBuf| {
+            path.extension().is_some_and(|it| it == "log")
+                && is_meant(path.parent().unwrap().to_str().unwrap())
+        };
+        let read =
+            |path: PathBuf| ottla_storage::checkpoint::read_whole(&self.files, &path).unwrap().unwrap();
+        self.files.paths().into_iter().filter(is_segment).flat_map(read).collect()
     }
 
     pub fn append(&self, records: usize) -> Appended {

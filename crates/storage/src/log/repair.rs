@@ -1,0 +1,133 @@
+//! The log's side of a repair: views of its segments, and swapping in a repaired one. See [`crate::repair`].
+
+use std::path::Path;
+use std::sync::Arc;
+
+use ottla_protocol::ids::Offset;
+
+use super::{Log, LogError, Swapped};
+use crate::aborts::{AbortIndex, remove_index};
+use crate::files::remove_if_there;
+use crate::names::segment_path;
+use crate::repair::{Bounds, SegmentRewrite, SegmentView};
+
+impl Log {
+    /// The segment that holds `offset`, or the first one; `None` if there is none.
+    ///
+    /// # Errors
+    /// `Io` if no file descriptor is left.
+    pub fn view(&self, offset: Offset) -> Result<Option<SegmentView>, LogError> {
+        let index = self.segments.index_of(offset);
+        let Some(segment) = self.segments.get(index) else { return Ok(None) };
+        let end = self.segments.extent(index).end;
+        let bounds = Bounds {
+            end: Some(end),
+            reaches_end: !self.may_have_gap_before(end),
+            gaps_below: if self.config.compact_enabled { Offset(i64::MAX) } else { self.gaps_below },
+            epochs: self.epochs().clone(),
+            truncations: self.truncations,
+        };
+        SegmentView::new(&self.descriptors, self.dir.clone(), segment.clone(), bounds).map(Some)
+    }
+
+    /// The first offset of the first segment. Records below [`Log::start_offset`] are deleted, but may still be in that file.
+    #[must_use]
+    pub fn first_stored_offset(&self) -> Offset {
+        self.segments.first_base()
+    }
+
+    /// Whether the log still has the segment of this view, with the same batches, and perhaps more behind them.
+    #[must_use]
+    pub fn still_has(&self, view: &SegmentView) -> bool {
+        let segment = self.segments.holding(view.base_offset());
+        self.truncations == view.bounds.truncations
+            && segment.is_some_and(|segment| Arc::ptr_eq(&segment.log, &view.segment.log))
+    }
+
+    /// Closes the segment that holds `offset` if it is the active one, so that it can be replaced after the next sync.
+    ///
+    /// # Errors
+    /// As [`Log::roll`].
+    pub fn close_segment_of(&mut self, offset: Offset) -> Result<(), LogError> {
+        if self.segments.index_of(offset) + 1 == self.segments.len() { self.roll() } else { Ok(()) }
+    }
+
+    /// Whether the segment of this view is closed, and no sync has anything left to write for it.
+    #[must_use]
+    pub fn can_replace(&self, view: &SegmentView) -> bool {
+        let index = self.segments.index_of(view.base_offset());
+        index + 1 < self.segments.len()
+            && self.segments[index].size_bytes == view.segment.size_bytes
+            && self.durability.rolled().iter().all(|rolled| rolled.end > self.segments.extent(index).end)
+    }
+
+    /// Replaces a damaged segment by its finished copy, durably. `Stale` unless [`Log::still_has`] and [`Log::can_replace`] hold.
+    ///
+    /// If the copy is [resized](SegmentRewrite::resized_from), it may have records that compaction had removed here. Compaction then
+    /// continues at that offset, to which the owner has to lower the checkpoint first.
+    ///
+    /// # Errors
+    /// `NoSpace` and `Io` before anything was changed, `Failed` afterwards.
+    pub fn replace_repaired(&mut self, rewrite: &mut SegmentRewrite) -> Result<Swapped, LogError> {
+        self.check_usable()?;
+        if !self.still_has(rewrite.view()) || !self.can_replace(rewrite.view()) {
+            return Ok(Swapped::Stale);
+        }
+        let base_offset = rewrite.view().base_offset();
+        let index = self.segments.index_of(base_offset);
+        let end = self.segments.extent(index).end;
+        if rewrite.resized_from().is_some() && self.config.compact_enabled {
+            self.allow_gaps(end, end)?;
+        }
+        self.leave_journal(end)?;
+        let prepare = || {
+            self.remove_resume_points(|at| at <= end)?;
+            remove_index(self.files(), &self.dir, base_offset)?;
+            self.descriptors.with_reclaim(|| self.files().sync_dir(&self.dir))
+        };
+        prepare()
+            .map_err(|error| LogError::io("cannot remove the side files of a damaged segment", error))?;
+        let mut repaired = rewrite.take_finished().expect("the copy of an open log's segment has indexes");
+        self.segments[index].retire();
+        let replace = || {
+            // An opening rebuilds indexes that are missing, but may believe those of the old file.
+            for extension in ["index", "timeindex"].into_iter().filter(|_| rewrite.resized_from().is_some()) {
+                remove_if_there(self.files(), &segment_path(&self.dir, base_offset, extension))?;
+                self.descriptors.with_reclaim(|| self.files().sync_dir(&self.dir))?;
+            }
+            ["log", "index", "timeindex"].into_iter().try_for_each(|extension| rewrite.rename(extension))?;
+            self.descriptors.with_reclaim(|| self.files().sync_dir(&self.dir))
+        };
+        if let Err(error) = replace() {
+            return Err(self.fence("cannot replace a damaged segment", &error));
+        }
+        repaired.moved_to(&self.dir);
+        // With transactions, the first reader that needs the index has it rebuilt.
+        repaired.aborts =
+            Some(AbortIndex::empty_from(if repaired.has_transactions { end } else { base_offset }));
+        self.segments.replace(index..index + 1, repaired);
+        self.keep_abort_index(index);
+        self.write_segment_list();
+        self.cleaned_to = rewrite.resized_from().map_or(self.cleaned_to, |from| from.min(self.cleaned_to));
+        self.is_changed = true;
+        self.assert_invariants();
+        Ok(Swapped::Done)
+    }
+
+    /// Gives all segments a second name in the existing directory `target`, durably. Where that is not possible, what can be read of
+    /// them is copied. The caller then empties the log.
+    pub(crate) fn keep_segments(&mut self, target: &Path) -> Result<(), LogError> {
+        self.write_buffer()?;
+        self.sync_all_data()?;
+        let failed = |error| LogError::io(format!("cannot set a log aside in {}", target.display()), error);
+        for segment in self.segments.iter() {
+            let path = |dir| segment_path(dir, segment.base_offset, "log");
+            if self.files().hard_link(&path(&self.dir), &path(target)).is_err()
+                && let Some(view) = self.view(segment.base_offset)?
+            {
+                view.copy_to(&path(target)).map_err(failed)?;
+            }
+        }
+        self.descriptors.with_reclaim(|| self.files().sync_dir(target)).map_err(failed)
+    }
+}
