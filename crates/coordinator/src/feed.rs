@@ -159,6 +159,10 @@ impl PublishedMetadata {
         self.lock().image.clone()
     }
 
+    pub(crate) fn partition_count(&self) -> usize {
+        self.lock().image.owned_partitions().sum
+    }
+
     pub(crate) fn set_leadership(&self, now: Leadership) {
         self.leadership.send_if_modified(|before| {
             let changed = *before != now;

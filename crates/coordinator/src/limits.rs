@@ -32,6 +32,10 @@ pub const READ_BYTES: usize = 1024 * 1024;
 pub const SEGMENT_BYTES: u64 = 1024 * 1024 * 1024;
 /// Bytes that are kept on disk so that deletions can be committed when it is full.
 pub const RESERVE_BYTES: usize = 256 * 1024;
+/// The reserve is larger by this much for each partition, which is enough for the leader and ISR changes of several restarts.
+pub const RESERVE_BYTES_PER_PARTITION: u64 = 1024;
+/// The largest reserve.
+pub const RESERVE_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// Size after which the metadata log begins a new segment, so that a purge can remove the old one.
 pub const ROLL_BYTES: u64 = 8 * 1024 * 1024;
 /// A node accepts no more entries from the leader when its disk has less free space than this, including the reserve. Otherwise it could

@@ -402,6 +402,19 @@ async fn a_full_disk_refuses_until_there_is_room() {
     assert_eq!(handle.image(), image);
 }
 
+#[tokio::test]
+async fn the_reserve_covers_new_partitions_before_another_entry_is_written() {
+    let files = FaultyFiles::new();
+    let (coordinator, handle) = start(&files);
+    let epoch = handle.register_broker(registration()).await.unwrap().response.broker_epoch;
+    handle.broker_heartbeat(heartbeat(epoch)).await.unwrap();
+    handle.create_topics(creation("a", 1024)).await.unwrap();
+    let entries = files.shared().list(Path::new("/data")).unwrap();
+    let reserve = entries.iter().find(|entry| entry.name == ".ottla-metadata-reserve").unwrap();
+    assert_eq!(reserve.size_bytes, (256 + 1024) << 10);
+    coordinator.stop().unwrap();
+}
+
 /// Heartbeats arrive all the time, and the reserve is for deletions.
 #[tokio::test]
 async fn a_heartbeat_has_nothing_to_do_with_what_a_full_disk_refuses() {

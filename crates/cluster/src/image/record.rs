@@ -95,6 +95,16 @@ macro_rules! metadata_records {
     };
 }
 
+impl MetadataRecord {
+    /// Whether an encoded record creates a partition. Reads only its header.
+    #[must_use]
+    pub fn is_partition(frame: &Bytes) -> bool {
+        let mut reader = Reader::new(frame.clone());
+        let (_frame_version, kind) = (reader.uvarint(), reader.uvarint());
+        <PartitionRecord as Message>::KEY.map(i32::from) == i32::try_from(kind).ok()
+    }
+}
+
 metadata_records! {
     /// The level of a feature was finalized.
     FeatureLevel(FeatureLevelRecord) written 0,

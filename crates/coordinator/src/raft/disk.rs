@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use openraft::EntryPayload;
 use openraft::storage::IOFlushed;
 use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
+use ottla_cluster::image::MetadataRecord;
 use ottla_storage::files::Files;
 use ottla_storage::log::LogError;
 use tokio::sync::oneshot;
@@ -27,7 +28,7 @@ use crate::feed::PublishedMetadata;
 use crate::hard_state::{EntryPlace, HardState, HardStateError};
 use crate::limits::{
     DESCRIPTOR_PAUSE, DESCRIPTOR_WAIT_MAX, DISK_HANG_MAX, RECENT_BYTES_MAX, RECENT_ENTRIES_MAX,
-    RESERVE_BYTES, ROOM_BYTES_MIN,
+    ROOM_BYTES_MIN,
 };
 use crate::metadata_log::MetadataLog;
 use crate::reserve::Reserve;
@@ -143,7 +144,7 @@ pub(crate) struct Disk {
     pub(crate) staged: Option<LogEntry>,
     /// What was last written of [`LogView::acknowledged`].
     pub(crate) stored_acknowledged: Acknowledged,
-    /// The applied metadata, whose feature level determines what may be written.
+    /// The applied metadata, which determines the formats that may be written and the size of the reserve.
     pub(crate) published: Arc<PublishedMetadata>,
 }
 
@@ -277,7 +278,7 @@ fn ended() -> io::Error {
 
 impl Disk {
     fn run(mut self, requests: &mpsc::Receiver<DiskRequest>, turns: &AtomicU64) {
-        self.hold_reserve();
+        self.hold_reserve(&[]);
         while let Ok(request) = requests.recv() {
             turns.fetch_add(1, Ordering::Relaxed);
             let goes_on = self.execute(request);
@@ -363,7 +364,7 @@ impl Disk {
             retry_while_out_of_files(write, HardStateError::is_out_of_files)
         };
         let mut written = write(self);
-        if written.is_err() && self.reserve.release() {
+        while written.is_err() && self.reserve.release() {
             written = write(self);
         }
         written.map_err(|error| self.fence(&error))
@@ -385,7 +386,7 @@ impl Disk {
             // restart the node has to find it without the others, which connect to that address.
             self.write_hard_state()?;
         }
-        self.hold_reserve();
+        self.hold_reserve(&entries);
         let mut view = self.view();
         if let Some(last) = entries.last() {
             view.last = Some(last.log_id);
@@ -413,7 +414,7 @@ impl Disk {
         let (header, payload) = entry.encode(now_ms).map_err(unwritable)?;
         let mut append = || self.log.append(&header, &payload, now_ms);
         let mut written = retry_while_out_of_files(&mut append, LogError::is_out_of_files);
-        if matches!(written, Err(LogError::NoSpace)) && use_reserve && self.reserve.release() {
+        while matches!(written, Err(LogError::NoSpace)) && use_reserve && self.reserve.release() {
             tracing::warn!("the disk is full: writing a change into the metadata log's reserved space");
             written = append();
         }
@@ -506,13 +507,21 @@ impl Disk {
 
     /// Whether there is space for this many bytes. If the system does not say, the write itself will show it.
     fn has_room(&self, bytes: u64, use_reserve: bool) -> bool {
-        let reserve = if use_reserve && self.reserve.is_held() { RESERVE_BYTES as u64 } else { 0 };
+        let reserve = if use_reserve { self.reserve.held_bytes() } else { 0 };
         let available = self.files.available_bytes(&self.dir);
         available.map_or(true, |available| available.saturating_add(reserve) >= bytes + ROOM_BYTES_MIN)
     }
 
-    fn hold_reserve(&mut self) {
-        if let Err(error) = self.reserve.hold() {
+    /// Reserves space for the committed partitions, and for those that the `appended` entries create.
+    fn hold_reserve(&mut self, appended: &[Entry]) {
+        let created = |entry: &Entry| match &entry.payload {
+            EntryPayload::Normal(change) => {
+                change.records.iter().filter(|frame| MetadataRecord::is_partition(frame)).count()
+            }
+            EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+        };
+        let partitions = self.published.partition_count() + appended.iter().map(created).sum::<usize>();
+        if let Err(error) = self.reserve.hold(partitions) {
             tracing::warn!(%error, "cannot reserve space for deletions on a full disk");
         }
     }
@@ -587,7 +596,7 @@ mod tests {
     fn the_reserve_makes_room_for_entries_alone() {
         let files = FaultyFiles::new();
         let mut disk = disk(&files);
-        disk.hold_reserve();
+        disk.hold_reserve(&[]);
         files.set_available_bytes(ROOM_BYTES_MIN);
         assert_eq!([true, false].map(|use_reserve| disk.has_room(1, use_reserve)), [true, false]);
     }
