@@ -65,6 +65,8 @@ pub struct CoordinatorOptions {
     pub quorum: QuorumOptions,
     /// `controller.quorum.auto.join.enable`: whether this node may become a voter without an administrator.
     pub auto_join: bool,
+    /// `ottla.cluster.create.enable`: whether this node may take part in founding a cluster.
+    pub may_create_cluster: bool,
     /// Makes connections to other nodes; `None` for the system's network.
     pub network: Option<Arc<dyn Network>>,
     /// The credentials for connections to other nodes.
@@ -147,6 +149,7 @@ impl CoordinatorOptions {
             advertised: Vec::new(),
             quorum: QuorumOptions::default(),
             auto_join: true,
+            may_create_cluster: true,
             network: None,
             credentials: Credentials::default(),
             nodes: NodesConfig::default(),

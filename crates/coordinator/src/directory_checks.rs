@@ -116,6 +116,16 @@ pub(crate) fn prior_membership(options: &CoordinatorOptions) -> Result<Option<Pr
         let why = format!("{} contains partitions", path.display());
         return Ok(Some(PriorMembership { cluster_id, why }));
     }
+    if !options.may_create_cluster {
+        if is_alone {
+            return Err(OpenError::CreationDisabled { path: options.dir.clone() });
+        }
+        let why = format!(
+            "{} has no metadata log, and ottla.cluster.create.enable is false; check that its volumes are mounted",
+            options.dir.display()
+        );
+        return Ok(Some(PriorMembership { cluster_id, why }));
+    }
     let why = unread.map(|path| format!("{} cannot be read", path.display()));
     Ok(why.map(|why| PriorMembership { cluster_id, why }))
 }

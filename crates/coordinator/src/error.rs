@@ -153,6 +153,15 @@ pub enum OpenError {
         /// The data directory.
         path: PathBuf,
     },
+    /// There is no metadata log, and the settings forbid a new cluster.
+    #[error(
+        "{path} has no metadata log, and ottla.cluster.create.enable is false: mount this node's volumes, or correct log.dirs and \
+         metadata.log.dir. To create a new cluster, start once with ottla.cluster.create.enable=true"
+    )]
+    CreationDisabled {
+        /// The directory in which the log is expected.
+        path: PathBuf,
+    },
     /// There are partitions, but no metadata log that knows them.
     #[error(
         "{path} holds partitions ({example}, ...), but {expected} has no metadata log, and a new cluster would not know them: set \

@@ -211,6 +211,7 @@ fn start(
         listeners,
         quorum: settings::quorum(&config.quorum),
         auto_join: config.quorum.auto_join,
+        may_create_cluster: config.quorum.may_create_cluster,
         new_cluster_id: config.quorum.cluster_id.clone(),
         credentials: settings::credentials(&config.nodes, &config.tls)?,
         nodes: config.nodes.clone(),

@@ -216,7 +216,9 @@ pub(super) fn hello(state: &ServerState, request: &QuorumHelloRequest) -> Quorum
     if local_node.may_have_cluster() {
         // A node that answers without a cluster id counts as new, and others would found a cluster with it.
         response.error_code = ErrorCode::KafkaStorageError.code();
-        response.error_message = Some("it cannot read all of its data directories".into());
+        response.error_message = Some(
+            "it cannot read all of its data directories, or has ottla.cluster.create.enable=false".into(),
+        );
         return response;
     }
     let hello = Hello {

@@ -255,3 +255,15 @@ fn a_crash_while_a_quorum_is_recovered_is_no_harm() {
     }
     assert_eq!(start(&files).unwrap(), after);
 }
+
+#[test]
+fn a_node_that_must_not_create_a_cluster_only_joins_one() {
+    let files = FaultyFiles::new();
+    let forbidden = |quorum| CoordinatorOptions { may_create_cluster: false, quorum, ..options(&files) };
+    let refused = refusal(forbidden(QuorumOptions::Alone));
+    assert!(matches!(refused, OpenError::CreationDisabled { .. }), "{refused}");
+    let (_, state) = Startup::begin(forbidden(joining())).unwrap();
+    let DirectoryState::Returning(prior) = &state else { panic!("{state:?}") };
+    assert!(prior.why.contains("ottla.cluster.create.enable is false"), "{}", prior.why);
+    assert_eq!(open(forbidden(joining())).unwrap(), open(forbidden(joining())).unwrap());
+}

@@ -56,6 +56,8 @@ pub struct QuorumConfig {
     pub bootstrap_servers: Vec<String>,
     /// `controller.quorum.auto.join.enable`: whether a coordinator without a vote becomes a voter automatically.
     pub auto_join: bool,
+    /// `ottla.cluster.create.enable`: whether this node may take part in founding a cluster.
+    pub may_create_cluster: bool,
     /// `ottla.cluster.id`: the id of a cluster that this node founds.
     pub cluster_id: Option<String>,
 }
@@ -145,7 +147,8 @@ pub fn read(r: &Reader<'_>, node_id: i32, roles: Roles) -> Result<QuorumConfig, 
         return Err(r.bad(ROLES, reason, advice));
     }
     let auto_join = r.boolean("controller.quorum.auto.join.enable");
-    Ok(QuorumConfig { voters, bootstrap_servers, auto_join, cluster_id: cluster_id(r)? })
+    let may_create_cluster = r.boolean("ottla.cluster.create.enable");
+    Ok(QuorumConfig { voters, bootstrap_servers, auto_join, may_create_cluster, cluster_id: cluster_id(r)? })
 }
 
 /// As in Kafka, the id need not be a UUID. But `meta.properties` has to hold it without escapes.

@@ -117,6 +117,7 @@ pub(super) const BROKER_SERVER: &[Key] = &[
         .differs_from_kafka(NONE),
     Key::new("num.io.threads", Int, Some("8"), ClusterWide, AtLeast(1), NO_THREADS),
     Key::new("num.network.threads", Int, Some("3"), ClusterOrListener, AtLeast(1), NO_THREADS),
+    Key::new("ottla.cluster.create.enable", Boolean, Some("true"), ReadOnly, Any, Honoured("Whether a coordinator whose data directories are empty may create a new cluster, alone or with others. Set it to false after the first start if the volumes may be unmounted: the node then only joins a running cluster, and without other coordinators it refuses to start.")),
     Key::new("ottla.cluster.id", Text, NONE, ReadOnly, Any, Honoured("The id that a new cluster gets; if unset, a random one. A cluster keeps its id. A new broker does not join a cluster with another one.")),
     Key::new("ottla.connection.creation.rate.per.ip.max", Int, Some("2147483647"), ClusterWide, AtLeast(0), Honoured("Maximum number of new connections per second from one address. Further ones are closed. If the configuration file has another listener for clients (controller listeners do not count), the inter-broker listener is exempt.")),
     Key::new("ottla.console.enable", Boolean, Some("true"), ReadOnly, Any, Honoured("Whether the broker may serve the web console under /console of its HTTP listener. See ottla.console.listener for when it does.")),
