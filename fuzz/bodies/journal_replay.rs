@@ -19,7 +19,7 @@ pub fn journal_replay(data: &[u8]) {
         files.sync_dir(Path::new("/")).expect("a directory");
         write_atomically(&files, &dir.join(".ottla-journal-0"), file).expect("a file");
         let before = files.content_hash();
-        if let Err(error) = journal::replay(&files, dir) {
+        if let Err(error) = journal::replay(&files, dir, &[]) {
             assert_eq!((error.kind(), files.content_hash()), (ErrorKind::InvalidData, before), "{error}");
             continue;
         }

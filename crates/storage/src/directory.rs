@@ -89,6 +89,9 @@ pub enum DirectoryError {
         /// One of the partitions' directories.
         example: String,
     },
+    /// Its journal has records of partitions that are in another log directory.
+    #[error(transparent)]
+    Moved(journal::MovedPartitions),
     /// It belongs to another cluster or node.
     #[error(
         "log directory {} belongs to {key} {found}, this broker has {key} {expected}; check log.dirs and the \
@@ -215,6 +218,7 @@ impl LogDirectory {
         path: PathBuf,
         lock: Box<dyn Send + Sync + std::fmt::Debug>,
         identity: &Identity,
+        log_dirs: &[PathBuf],
     ) -> Result<(Self, DirContents), DirectoryError> {
         let entries = files.list(&path).map_err(|source| failed("list", &path, source))?;
         let (mut found, strays) = contents_of(&path, &entries);
@@ -231,8 +235,13 @@ impl LogDirectory {
         };
         let journal = Arc::new(Journal::new(Arc::clone(&files), path.clone(), meta.directory_id));
         if journal::exists(&entries) {
-            let (warnings, buffered) = replay_journal(&*files, &path, &journal)
-                .map_err(|source| failed("replay the journal of", &path, source))?;
+            let (warnings, buffered) =
+                replay_journal(&*files, &path, log_dirs, &journal).map_err(|error| {
+                    error.downcast().map_or_else(
+                        |source| failed("replay the journal of", &path, source),
+                        DirectoryError::Moved,
+                    )
+                })?;
             // It may have made directories.
             let entries = files.list(&path).map_err(|source| failed("list", &path, source))?;
             found = DirContents { warnings, is_new: found.is_new, ..contents_of(&path, &entries).0 };
@@ -268,7 +277,7 @@ impl LogDirectory {
             pace: Arc::default(),
             _lock: lock,
         };
-        if let Err(error) = directory.restore_reserve() {
+        if let Err(error) = directory.keep_reserve() {
             found
                 .warnings
                 .push(format!("cannot reserve space for deletions in {}: {error}", directory.path.display()));

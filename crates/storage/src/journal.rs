@@ -13,11 +13,13 @@
 //! Locks: `retiring`, `writer`, `live`, in this order. The others are leaves.
 
 mod buffers;
+mod contents;
 mod cost;
 mod file;
 mod format;
 mod limits;
 mod marker;
+mod moved;
 mod replay;
 mod resume;
 mod retirement;
@@ -36,7 +38,7 @@ use std::time::Duration;
 
 use ottla_protocol::ids::{Offset, Uuid};
 
-use crate::files::{Files, Open, is_out_of_files, is_passing};
+use crate::files::{File, Files, Open, is_out_of_files, is_passing};
 use crate::planted::{Bug, planted};
 use crate::segment::SegmentFile;
 
@@ -44,12 +46,15 @@ use buffers::WriteBuffers;
 use cost::SyncCost;
 use file::JournalFile;
 use format::{Frame, FramePosition};
+use marker::{Marker, SyncedFrames};
 use running::RunningSyncs;
 use segments::Segments;
 
 pub(crate) use buffers::SPARED_BYTES;
+pub use contents::JournalContents;
 pub use format::JournalFormat;
 pub use limits::JournalLimits;
+pub use moved::MovedPartitions;
 pub(crate) use replay::replay_at_start;
 pub use replay::{exists, replay};
 pub(crate) use resume::BufferedSegment;
@@ -84,6 +89,8 @@ pub struct Journal {
     limits: OnceLock<JournalLimits>,
     /// New files have [`JournalFormat::Recycled`].
     recycles: AtomicBool,
+    /// The [`marker`] says which frames were synced.
+    records_synced: AtomicBool,
     is_suspended: AtomicBool,
     /// Why nothing may be written in the log directory any more.
     fenced: OnceLock<String>,
@@ -116,8 +123,28 @@ struct Writer {
     spare: Option<JournalFile>,
     /// The generation of the next file while there is no current one.
     next_generation: u64,
-    /// Whether the [`marker`] was created for these files.
-    is_marked: bool,
+    /// The marker, once it was created for these files.
+    marker: Option<Marker>,
+    /// The marker claims no file below this generation.
+    released_below: u64,
+}
+
+impl Writer {
+    /// Tells the marker that all frames are on disk.
+    fn record_synced(&mut self) {
+        let (Some(marker), Some(current)) = (&mut self.marker, &self.current) else { return };
+        let oldest = self.older.as_ref().filter(|older| older.next.position > 0).unwrap_or(current);
+        let oldest = oldest.next.generation.max(self.released_below);
+        let FramePosition { generation: newest, position: end, .. } = current.next;
+        // The frames are durable in any case. A marker that cannot be written only claims less.
+        drop(marker.record(SyncedFrames { oldest, newest, end }));
+    }
+
+    /// See [`Marker::release`].
+    fn release(&mut self, generation: u64) -> Option<io::Result<Arc<dyn File>>> {
+        self.released_below = generation + 1;
+        self.marker.as_mut().map(|marker| marker.release(generation))
+    }
 }
 
 /// Facts of the [`Writer`], for those who must not wait for a sync.
@@ -154,6 +181,7 @@ impl Journal {
             salt: format::salt(directory_id),
             limits: OnceLock::new(),
             recycles: AtomicBool::new(false),
+            records_synced: AtomicBool::new(false),
             is_suspended: AtomicBool::new(false),
             fenced: OnceLock::new(),
             retiring: Mutex::default(),
@@ -174,6 +202,12 @@ impl Journal {
     pub fn enable(&self, limits: JournalLimits, format: JournalFormat) {
         self.set_format(format);
         self.limits.get_or_init(|| limits);
+    }
+
+    /// From now on, records in the marker which frames were synced, so that a replay detects their loss. Earlier releases would not keep
+    /// that record up to date.
+    pub fn record_synced_frames(&self) {
+        self.records_synced.store(true, Ordering::Relaxed);
     }
 
     fn set_format(&self, format: JournalFormat) {
@@ -374,13 +408,18 @@ impl Journal {
             Some(current) => current,
             none => none.insert(self.make_file(writer.next_generation)?),
         };
-        let needs_marker = current.format == JournalFormat::Recycled && !writer.is_marked;
-        let marked = if needs_marker { marker::create(&*self.files, &self.dir) } else { Ok(()) };
-        writer.is_marked |= needs_marker && marked.is_ok();
+        let marked = if current.format == JournalFormat::Recycled && writer.marker.is_none() {
+            Marker::open(&*self.files, &self.dir, Open::Create).map(|marker| writer.marker = Some(marker))
+        } else {
+            Ok(())
+        };
         let written = marked.and_then(|()| current.write(frame, self.salt, &self.limits()));
         if written.is_ok() && !planted(Bug::AckBeforeJournalSync) {
             current.file.sync_data().map_err(|error| self.fail("cannot sync the journal", &error))?;
             self.syncs.fetch_add(1, Ordering::Relaxed);
+            if self.records_synced.load(Ordering::Relaxed) {
+                writer.record_synced();
+            }
         }
         self.publish(writer);
         self.published.is_ready.fetch_and(written.is_ok(), Ordering::Relaxed);

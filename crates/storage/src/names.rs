@@ -1,5 +1,6 @@
 //! Names of segments' files, and of partitions' directories: `<topic>-<partition>`, with a suffix if it is deleted, set aside or moved.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -20,6 +21,12 @@ const TRUNCATED_SUFFIX: &str = "-truncated-stray";
 const OUTDATED_SUFFIX: &str = "-outdated-stray";
 /// Suffix of the copy of a log that is being moved into this log directory.
 const FUTURE_SUFFIX: &str = "-future";
+
+/// The files of the journal are named like the partitions of a topic with this name. No other file in a log directory may have a name that
+/// ends in a hyphen and a number.
+pub(crate) const JOURNAL_NAME: &str = ".ottla-journal";
+/// So the directories of that topic have this name instead, which no topic can have.
+const ESCAPED_JOURNAL_NAME: &str = "@.ottla-journal";
 
 /// The two files that take turns in holding a log's resume points.
 pub(crate) const RESUME_FILES: [&str; 2] = ["resume-point-0", "resume-point-1"];
@@ -53,15 +60,17 @@ impl TopicPartition {
     #[must_use]
     pub fn parse_dir_name(name: &str) -> Option<Self> {
         let (topic, index) = name.rsplit_once('-')?;
+        let topic = if topic == ESCAPED_JOURNAL_NAME { JOURNAL_NAME } else { topic };
         let canonical = index == "0" || (index.starts_with(|c: char| matches!(c, '1'..='9')));
         let partition: i32 = index.parse().ok()?;
         (canonical && is_topic_name(topic)).then(|| Self::new(topic, partition))
     }
 
-    /// The directory's name, which is also how Kafka shows a partition.
+    /// The directory's name. It is how Kafka shows a partition, unless a file of the journal could have that name.
     #[must_use]
     pub fn dir_name(&self) -> String {
-        self.to_string()
+        let topic = if &*self.topic == JOURNAL_NAME { ESCAPED_JOURNAL_NAME } else { &self.topic };
+        format!("{topic}-{}", self.partition)
     }
 
     /// The name of a directory that waits for its removal: `<topic>-<partition>.<32 hex digits>-delete`. As in Kafka, the topic is
@@ -104,6 +113,12 @@ impl fmt::Display for TopicPartition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic, self.partition)
     }
+}
+
+/// The name that a partition's directory has now, given the name that an earlier release may have used.
+pub(crate) fn current_dir_name(name: &str) -> Cow<'_, str> {
+    let partition = name.starts_with(JOURNAL_NAME).then(|| TopicPartition::parse_dir_name(name)).flatten();
+    partition.map_or(name.into(), |partition| partition.dir_name().into())
 }
 
 /// What a directory inside a log directory is, judged by its name.
@@ -205,7 +220,15 @@ mod tests {
 
     #[test]
     fn partition_names_round_trip() {
-        for name in ["orders-0", "a-b-c-17", "with.dot_and-dash-2147483647", "x-delete-0", "-0-0"] {
+        for name in [
+            "orders-0",
+            "a-b-c-17",
+            "with.dot_and-dash-2147483647",
+            "x-delete-0",
+            "-0-0",
+            "@.ottla-journal-3",
+            ".ottla-journal--3",
+        ] {
             let parsed = TopicPartition::parse_dir_name(name).expect(name);
             assert_eq!(parsed.dir_name(), name);
             assert_eq!(dir_kind(name), DirKind::Partition(parsed));
@@ -219,6 +242,7 @@ mod tests {
             "orders-+1",
             "orders-2147483648",
             "a b-0",
+            "@orders-0",
             "..-0",
         ] {
             assert_eq!(TopicPartition::parse_dir_name(name), None, "{name}");

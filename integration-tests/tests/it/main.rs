@@ -9,5 +9,6 @@ mod hostile_frames;
 mod hostile_handshakes;
 mod hostile_records;
 mod releases;
+mod replay_memory;
 mod sdk;
 mod versions;

@@ -1,6 +1,7 @@
 //! Opens the log directories at the start. They are locked before the cluster is known, and opened when it is. A directory with an I/O
 //! error is offline from the beginning, while the others serve.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -73,11 +74,17 @@ impl LockedDirectories {
         let lock = |path: &PathBuf| LockedDirectory::lock(files.clone(), path.clone());
         let metadata = own.then(|| lock(&config.metadata_log_dir)).transpose()?;
         let (mut directories, mut absent, mut cluster_id) = (Vec::new(), Vec::new(), None);
+        let mut paths_by_id = BTreeMap::new();
         for path in &config.log_dirs {
             match lock(path).and_then(|locked| Ok((locked.meta()?, locked))) {
                 Ok((meta, locked)) => {
-                    cluster_id = cluster_id.or(meta.map(|meta| meta.cluster_id));
-                    directories.push(locked);
+                    if let Some(meta) = meta {
+                        if let Some(twin) = paths_by_id.insert(meta.directory_id, path) {
+                            return Err(same_id(twin, path, meta.directory_id));
+                        }
+                        cluster_id.get_or_insert(meta.cluster_id);
+                    }
+                    directories.push(locked.among(&config.log_dirs));
                 }
                 Err(error) => absent.push(mark_absent(path, error, &needed)?),
             }
@@ -133,6 +140,15 @@ impl LockedDirectories {
         keep_lost(&opened.directories, &mut opened.found);
         Ok(opened)
     }
+}
+
+fn same_id(first: &Path, second: &Path, id: Uuid) -> anyhow::Error {
+    anyhow!(
+        "log directories {} and {} have the same directory.id {id}, so one is a copy of the other and may be outdated. Keep the one that \
+         the broker used last, and empty the other one or remove it from log.dirs",
+        first.display(),
+        second.display()
+    )
 }
 
 fn none_left(absent: &[AbsentDirectory]) -> anyhow::Error {

@@ -116,7 +116,13 @@ pub(crate) fn retain(partitions: &Partitions) {
     if start_moved {
         checkpoint(partitions);
     }
-    partitions.logs.online().for_each(|directory| directory.forget_removed_strays());
+    for directory in partitions.logs.online() {
+        directory.forget_removed_strays();
+        if !directory.is_full() {
+            // A start without room for the reserve has warned of that, and the next round retries.
+            drop(directory.keep_reserve());
+        }
+    }
 }
 
 /// Has a follower whose start has moved tell its leader, which then no longer sends consumers here for these records. It does so after a sync.

@@ -79,6 +79,7 @@ impl Reconciler {
         }
         if image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL {
             self.observer.logs.use_checksums();
+            self.observer.logs.journals().for_each(|journal| journal.record_synced_frames());
         }
         if !delta.topics_removed.is_empty() {
             let deleted = delta.topics_removed.values().map(|topic| (Str::from(&*topic.name), topic.id));

@@ -12,7 +12,7 @@ use ottla_storage::checkpoint::{OffsetCheckpoint, RECOVERY_POINT_FILE};
 use ottla_storage::directory::{DirectoryError, LockedDirectory};
 use ottla_storage::files::Files;
 use ottla_storage::files::real::RealFiles;
-use ottla_storage::journal;
+use ottla_storage::journal::{self, JournalContents};
 use ottla_storage::log::LogError;
 use ottla_storage::mending::{self, Findings};
 use ottla_storage::meta::{META_PROPERTIES_FILE, PartitionMetadata};
@@ -43,12 +43,12 @@ struct ExaminedLog {
     findings: Findings,
 }
 
-/// Reads logs, and prints what is damaged.
+/// Reads logs and journals, and prints what is damaged.
 ///
 /// # Errors
 /// Something is damaged, or cannot be read.
 pub(crate) fn check(config: &BrokerConfig, args: &CheckArgs) -> anyhow::Result<()> {
-    let found = examine(config, &args.partitions)?;
+    let found = examine(&config.log_dirs, &args.partitions)?;
     let damaged: Vec<String> = found
         .iter()
         .filter(|log| !log.findings.holes.is_empty())
@@ -57,12 +57,6 @@ pub(crate) fn check(config: &BrokerConfig, args: &CheckArgs) -> anyhow::Result<(
     if damaged.is_empty() {
         let bytes: u64 = found.iter().map(|log| log.findings.whole_bytes).sum();
         return say(&format!("{} logs with {bytes} bytes are intact", found.len()));
-    }
-    if let Some(log_dir) = existing(config).find(|log_dir| has_journal(log_dir)) {
-        say(&format!(
-            "{} has a journal. If the broker is not running, that may hold what is missing: start and stop the broker, then check again",
-            log_dir.display()
-        ))?;
     }
     bail!(
         "{} of {} logs are damaged. Stop the broker. If another replica is in sync, remove the partition's directory: the broker fetches \
@@ -80,7 +74,7 @@ pub(crate) fn check(config: &BrokerConfig, args: &CheckArgs) -> anyhow::Result<(
 pub(crate) fn mend(config: &BrokerConfig, args: &MendArgs) -> anyhow::Result<()> {
     let files: Arc<dyn Files> = Arc::new(RealFiles);
     let mut locks = Vec::new();
-    for log_dir in existing(config) {
+    for log_dir in existing(&config.log_dirs) {
         // A volume may belong to root and be writable for the broker's user.
         let owned = log_dir.join(META_PROPERTIES_FILE);
         runner::check_owner(if owned.exists() { &owned } else { log_dir })?;
@@ -93,13 +87,13 @@ pub(crate) fn mend(config: &BrokerConfig, args: &MendArgs) -> anyhow::Result<()>
         locks.push(locked?);
         if has_journal(log_dir) {
             // It holds records that the logs may lack, at positions that mending would change.
-            let warnings = journal::replay(&*files, log_dir);
+            let warnings = journal::replay(&*files, log_dir, &config.log_dirs);
             let warnings =
                 warnings.with_context(|| format!("cannot replay the journal of {}", log_dir.display()))?;
             warnings.iter().try_for_each(|warning| say(warning))?;
         }
     }
-    for ExaminedLog { partition, log_dir, findings } in examine(config, &args.partitions)? {
+    for ExaminedLog { partition, log_dir, findings } in examine(&config.log_dirs, &args.partitions)? {
         mending::mend(&*files, &log_dir.join(partition.dir_name()), &findings)?;
         say(&match findings.holes.len() {
             0 => format!("{partition} is intact: nothing was changed"),
@@ -116,22 +110,45 @@ fn has_journal(log_dir: &Path) -> bool {
     RealFiles.list(log_dir).is_ok_and(|entries| journal::exists(&entries))
 }
 
-fn existing(config: &BrokerConfig) -> impl Iterator<Item = &PathBuf> {
-    config.log_dirs.iter().filter(|log_dir| log_dir.exists())
+fn existing(log_dirs: &[PathBuf]) -> impl Iterator<Item = &PathBuf> {
+    log_dirs.iter().filter(|log_dir| log_dir.exists())
 }
 
 /// Examines the logs of `named`, or all, and prints each hole.
 ///
 /// # Errors
 /// No broker has ever used these directories, so the settings are not the broker's; or there is no such log, or it cannot be read.
-fn examine(config: &BrokerConfig, named: &[String]) -> anyhow::Result<Vec<ExaminedLog>> {
+fn examine(log_dirs: &[PathBuf], named: &[String]) -> anyhow::Result<Vec<ExaminedLog>> {
     let mut found = Vec::new();
-    for log_dir in existing(config) {
+    for log_dir in existing(log_dirs) {
         let points = recovery_points(log_dir);
-        for partition in partitions(log_dir)? {
-            if !named.is_empty() && !named.contains(&partition.dir_name()) {
+        // The journal is read after the recovery points and before the logs: then all records below those points are in one of the two.
+        let mut journal = read_journal(log_dir)?;
+        let mut partitions = partitions(log_dir)?;
+        // A new partition may have no directory yet.
+        let only_journaled = |name: &TopicPartition| {
+            journal.has_log(&name.dir_name()) && !log_dir.join(name.dir_name()).exists()
+        };
+        for partition in
+            named.iter().filter_map(|name| TopicPartition::parse_dir_name(name)).filter(only_journaled)
+        {
+            partitions.retain(|other| *other != partition);
+            found.push(ExaminedLog { partition, log_dir: log_dir.clone(), findings: Findings::default() });
+        }
+        for partition in partitions {
+            if !named.is_empty() && !named.contains(&partition.to_string()) {
                 continue;
             }
+            let mut is_repeated = false;
+            let look = |dir: &Path, recovery_point| {
+                // A second look has a newer recovery point. If the journal cannot be read any more, the older contents still apply.
+                if std::mem::replace(&mut is_repeated, true)
+                    && let Ok(newer) = read_journal(log_dir)
+                {
+                    journal = newer;
+                }
+                look(dir, recovery_point, &journal)
+            };
             let Some(findings) = examine_one(log_dir, &partition, &points, look)? else { continue };
             for hole in &findings.holes {
                 say(&format!("{partition}: {hole}"))?;
@@ -139,16 +156,16 @@ fn examine(config: &BrokerConfig, named: &[String]) -> anyhow::Result<Vec<Examin
             found.push(ExaminedLog { partition, log_dir: log_dir.clone(), findings });
         }
     }
-    if found.is_empty() && !existing(config).any(|log_dir| log_dir.join(META_PROPERTIES_FILE).exists()) {
+    if found.is_empty() && !existing(log_dirs).any(|log_dir| log_dir.join(META_PROPERTIES_FILE).exists()) {
         bail!(
             "no broker data found in {}: run this with the broker's settings, in the directory where it was started",
-            directories(config)
+            directories(log_dirs)
         );
     }
     if let Some(missing) =
-        named.iter().find(|name| !found.iter().any(|log| log.partition.dir_name() == **name))
+        named.iter().find(|name| !found.iter().any(|log| log.partition.to_string() == **name))
     {
-        bail!("there is no log of {missing} in {}", directories(config));
+        bail!("there is no log of {missing} in {}", directories(log_dirs));
     }
     Ok(found)
 }
@@ -158,8 +175,16 @@ fn recovery_points(log_dir: &Path) -> OffsetCheckpoint {
     OffsetCheckpoint::read(&RealFiles, &log_dir.join(RECOVERY_POINT_FILE)).unwrap_or_default()
 }
 
-fn look(dir: &Path, recovery_point: Offset) -> Result<Findings, LogError> {
-    mending::examine(&RealFiles, dir, recovery_point)
+fn read_journal(log_dir: &Path) -> anyhow::Result<JournalContents> {
+    let read = JournalContents::read_in_use(&RealFiles, log_dir);
+    read.with_context(|| format!("cannot verify the journal of {}", log_dir.display()))
+}
+
+/// Examines a log. What the journal has is not lost, even if its segment lacks it.
+fn look(dir: &Path, recovery_point: Offset, journal: &JournalContents) -> Result<Findings, LogError> {
+    let mut findings = mending::examine(&RealFiles, dir, recovery_point)?;
+    findings.holes.retain(|hole| !journal.covers(&hole.file, hole.bytes.start));
+    Ok(findings)
 }
 
 /// Examines a log that may be in use, and whose topic may be deleted and created again meanwhile. What is missing then is no damage.
@@ -199,17 +224,20 @@ fn examine_one(
     }
 }
 
-fn directories(config: &BrokerConfig) -> String {
-    let paths: Vec<_> = config.log_dirs.iter().map(|path| path.display().to_string()).collect();
+fn directories(log_dirs: &[PathBuf]) -> String {
+    let paths: Vec<_> = log_dirs.iter().map(|path| path.display().to_string()).collect();
     paths.join(", ")
 }
 
 fn partitions(log_dir: &Path) -> anyhow::Result<Vec<TopicPartition>> {
     let entries = RealFiles.list(log_dir).with_context(|| format!("cannot list {}", log_dir.display()))?;
-    let partitions = entries.iter().filter_map(|entry| match dir_kind(&entry.name) {
-        DirKind::Partition(partition) => Some(partition),
-        DirKind::Deleted | DirKind::Stray | DirKind::Future(_) | DirKind::Metadata | DirKind::Other => None,
-    });
+    let partitions =
+        entries.iter().filter(|entry| entry.is_dir).filter_map(|entry| match dir_kind(&entry.name) {
+            DirKind::Partition(partition) => Some(partition),
+            DirKind::Deleted | DirKind::Stray | DirKind::Future(_) | DirKind::Metadata | DirKind::Other => {
+                None
+            }
+        });
     Ok(partitions.collect())
 }
 
@@ -219,6 +247,12 @@ fn say(line: &str) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::ids::{BrokerId, Uuid};
+    use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
+    use ottla_storage::descriptors::Descriptors;
+    use ottla_storage::directory::{CheckpointOffsets, Identity, LogDirectory};
+    use ottla_storage::journal::{JournalFormat, JournalLimits};
+    use ottla_storage::log::{Acknowledged, Log, LogConfig, SyncTicket};
     use ottla_storage::mending::Hole;
 
     use super::*;
@@ -229,6 +263,7 @@ mod tests {
         let partition = TopicPartition::new("t", 0);
         let points = OffsetCheckpoint { offsets: [(partition.clone(), Offset(1000))].into() };
         let holes = || {
+            let look = |dir: &Path, point| look(dir, point, &JournalContents::default());
             let examined = examine_one(log_dir.path(), &partition, &points, look).unwrap();
             examined.map(|findings| findings.holes.len())
         };
@@ -239,6 +274,51 @@ mod tests {
         assert_eq!(holes(), Some(0), "its recovery point is no longer in the checkpoint");
         points.write(&RealFiles, &log_dir.path().join(RECOVERY_POINT_FILE)).unwrap();
         assert_eq!(holes(), Some(1));
+    }
+
+    #[test]
+    fn records_in_the_journal_are_not_missing_and_the_journal_is_verified() {
+        let log_dir = tempfile::tempdir().unwrap();
+        let identity =
+            Identity { cluster_id: "c".into(), node_id: BrokerId(1), new_directory_id: Uuid([3; 16]) };
+        let (directory, _) =
+            LogDirectory::open(RealFiles::shared(), log_dir.path().into(), &identity).unwrap();
+        directory.journal().enable(JournalLimits::default(), JournalFormat::Recycled);
+        directory.journal().record_synced_frames();
+        let descriptors = Descriptors::new(RealFiles::shared(), 8);
+        // The first batch reaches its segment. The other two stay in buffers, and t-1 gets no directory.
+        for (index, count) in [(0, 2), (1, 1)] {
+            let name = TopicPartition::new("t", index);
+            let (dir, from) = (directory.partition_dir(&name), directory.open_from(&name));
+            let (mut log, _) = Log::open(&descriptors, dir, LogConfig::default(), from, 0).unwrap();
+            log.set_metadata(PartitionMetadata { topic_id: Uuid([7; 16]) });
+            log.set_journal(directory.journal().clone());
+            for offset in 0..count {
+                let mut builder = Builder::new(Compression::None).base_offset(Offset(offset));
+                builder.append(0, None, Some(b"value"), &[]).unwrap();
+                let batch = builder.finish().unwrap();
+                let header = BatchHeader::parse(&batch).unwrap();
+                log.append_as(Acknowledged::AfterSync, &header, &batch[HEADER_BYTES..], 0).unwrap();
+                let mut tickets = [log.sync_begin()];
+                assert_eq!(SyncTicket::write_to_journal(&mut tickets, directory.journal()), 1);
+                let [mut ticket] = tickets;
+                ticket.sync().unwrap();
+                log.sync_end(ticket).unwrap();
+            }
+            let offsets =
+                CheckpointOffsets { recovery_point: Offset(count), ..CheckpointOffsets::of(&log, Offset(0)) };
+            directory.write_checkpoints([(name, offsets)]).unwrap();
+        }
+        let log_dirs = [log_dir.path().to_owned()];
+        let holes = |named: &[&str]| {
+            let found = examine(&log_dirs, &named.iter().map(ToString::to_string).collect::<Vec<_>>());
+            found.map(|found| found.iter().map(|log| log.findings.holes.len()).collect::<Vec<_>>())
+        };
+        assert_eq!((holes(&[]).unwrap(), holes(&["t-0", "t-1"]).unwrap()), (vec![0], vec![0, 0]));
+        let journal = std::fs::File::options().write(true).open(log_dir.path().join(".ottla-journal-0"));
+        journal.unwrap().set_len(2 * 4096).unwrap();
+        let error = format!("{:#}", holes(&[]).unwrap_err());
+        assert!(error.contains("is damaged from byte 8192 on"), "{error}");
     }
 
     /// A running broker may have written half a batch whenever its log is examined.

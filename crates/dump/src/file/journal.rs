@@ -111,7 +111,12 @@ fn locate(path: &Path) -> Option<(PathBuf, String, Option<i64>)> {
 fn read_journal(directory: &Path, logs: &mut Logs) -> io::Result<()> {
     let mut numbers: BTreeSet<u64> = BTreeSet::new();
     for entry in fs::read_dir(directory)? {
-        let name = entry?.file_name();
+        let entry = entry?;
+        // Earlier releases gave the partitions of one topic such names.
+        if entry.file_type()?.is_dir() {
+            continue;
+        }
+        let name = entry.file_name();
         numbers.extend(name.to_str().and_then(|name| name.strip_prefix(FILE_PREFIX)?.parse::<u64>().ok()));
     }
     for number in numbers {

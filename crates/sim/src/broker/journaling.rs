@@ -85,6 +85,7 @@ impl Process {
                 config.limits,
                 if recycles { JournalFormat::Recycled } else { JournalFormat::Growing },
             );
+            directory.journal().record_synced_frames();
         }
         let at = self.owner.directories.iter().position(|other| Arc::ptr_eq(other, directory));
         self.with_commit(env, at.expect("it is one of them"), |commit, schedule| {

@@ -22,6 +22,7 @@ pub struct LockedDirectory {
     files: Arc<dyn Files>,
     path: PathBuf,
     lock: Box<dyn Send + Sync + std::fmt::Debug>,
+    log_dirs: Vec<PathBuf>,
 }
 
 impl LockedDirectory {
@@ -32,7 +33,13 @@ impl LockedDirectory {
     pub fn lock(files: Arc<dyn Files>, path: PathBuf) -> Result<Self, DirectoryError> {
         create_durably(&*files, &path).map_err(|source| failed("create", &path, source))?;
         let lock = take_lock(&*files, &path)?;
-        Ok(Self { files, path, lock })
+        Ok(Self { files, path, lock, log_dirs: Vec::new() })
+    }
+
+    /// Names all log directories of the broker, so that [`LockedDirectory::open`] detects partitions that were moved away from the journal.
+    #[must_use]
+    pub fn among(self, log_dirs: &[PathBuf]) -> Self {
+        Self { log_dirs: log_dirs.to_vec(), ..self }
     }
 
     /// The directory's path.
@@ -73,7 +80,7 @@ impl LockedDirectory {
     /// # Errors
     /// As [`LogDirectory::open`].
     pub fn open(self, identity: &Identity) -> Result<(LogDirectory, DirContents), DirectoryError> {
-        LogDirectory::open_locked(self.files, self.path, self.lock, identity)
+        LogDirectory::open_locked(self.files, self.path, self.lock, identity, &self.log_dirs)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The journal at a start, and the logs whose ends its replay leaves in memory.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_protocol::ids::Uuid;
@@ -17,11 +17,12 @@ use crate::names::TopicPartition;
 pub(super) fn replay_journal(
     files: &dyn Files,
     dir: &Path,
+    log_dirs: &[PathBuf],
     journal: &Journal,
 ) -> io::Result<(Vec<String>, Vec<TopicPartition>)> {
-    let (warnings, unfinished) = match journal::replay_at_start(files, dir) {
+    let (warnings, unfinished) = match journal::replay_at_start(files, dir, log_dirs) {
         Err(error) if is_no_space(&error) && remove_if_there(files, &dir.join(RESERVE_FILE))? => {
-            journal::replay_at_start(files, dir)
+            journal::replay_at_start(files, dir, log_dirs)
         }
         replayed => replayed,
     }?;

@@ -54,6 +54,15 @@ impl LogDirectory {
         remove_if_there(&*self.files, &self.path.join(RESERVE_FILE))
     }
 
+    /// Takes the reserve if it is missing, unless that would leave too little room for the writes that it is meant for.
+    pub fn keep_reserve(&self) -> io::Result<()> {
+        let is_there = self.files.exists(&self.path.join(RESERVE_FILE))?;
+        if !is_there && self.available_bytes()? < 2 * RESERVE_BYTES {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        self.restore_reserve()
+    }
+
     /// Takes the reserve, unless it is there. If there is no room, nothing is left of the attempt.
     pub fn restore_reserve(&self) -> io::Result<()> {
         let path = self.path.join(RESERVE_FILE);

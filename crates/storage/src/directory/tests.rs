@@ -431,6 +431,18 @@ fn a_full_disk_does_not_keep_an_existing_directory_from_opening() {
     assert_eq!(found.warnings, ["cannot reserve space for deletions in /var/data: no storage space"]);
 }
 
+#[test]
+fn a_start_does_not_take_the_last_room_for_the_reserve() {
+    let files = FaultyFiles::new();
+    files.set_available_bytes(2 * RESERVE_BYTES - 1);
+    let (directory, _) = open(&files);
+    let has_reserve = || files.exists(&directory.path().join(RESERVE_FILE)).expect("read");
+    assert!(!has_reserve());
+    files.set_available_bytes(2 * RESERVE_BYTES);
+    directory.keep_reserve().expect("there is room");
+    assert!(has_reserve());
+}
+
 /// Leaves out the reserve: a mebibyte of zeros in every image would only cost time.
 fn without_reserve(files: &FaultyFiles) {
     let (operation, error) = (Operation::Create, io::ErrorKind::StorageFull);

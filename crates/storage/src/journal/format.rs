@@ -16,16 +16,16 @@
 //! A frame is written only when all before it are on disk. So a bad frame that a whole one follows is damage, not a torn end. The
 //! salt, which clients do not know, keeps records from looking like such a frame.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use ottla_protocol::ids::{Offset, Uuid};
 
 use super::Tail;
-use crate::files::DIRECT_BLOCK_BYTES;
-use crate::names::TopicPartition;
+use crate::files::{DIRECT_BLOCK_BYTES, File, read_into};
+use crate::names::{JOURNAL_NAME, TopicPartition};
 use crate::planted::{Bug, planted};
 
-const FILE_PREFIX: &str = ".ottla-journal-";
 const HEADER_BYTES: usize = 37;
 /// The checksum covers a frame from here on.
 const CHECKED_FROM: usize = 12;
@@ -34,6 +34,8 @@ const RECYCLING_BYTES: usize = 12;
 const BLOCK_BYTES_MIN: usize = 512;
 /// Bytes of an entry beside the name and the batches, at most.
 const ENTRY_HEADER_BYTES: usize = 42;
+/// What follows the last frame is searched in pieces of this size.
+const SEARCH_BYTES: u64 = 1 << 20;
 
 const KIND_VOID: u8 = 0;
 const KIND_BYTES: u8 = 1;
@@ -52,12 +54,12 @@ pub enum JournalFormat {
 }
 
 pub(super) fn path(dir: &Path, number: u64) -> PathBuf {
-    dir.join(format!("{FILE_PREFIX}{number}"))
+    dir.join(format!("{JOURNAL_NAME}-{number}"))
 }
 
 /// The number of the journal's file with this name.
 pub(super) fn number_of(name: &str) -> Option<u64> {
-    name.strip_prefix(FILE_PREFIX)?.parse().ok()
+    name.strip_prefix(JOURNAL_NAME)?.strip_prefix('-')?.parse().ok()
 }
 
 /// Where a frame is.
@@ -176,97 +178,151 @@ impl Frame {
 }
 
 /// What an entry writes to a segment.
-pub(super) struct Redo<'a> {
+pub(super) struct Redo {
     pub topic_id: Uuid,
     pub base_offset: Offset,
     pub position: u64,
-    pub bytes: &'a [u8],
+    /// Where its bytes are in the journal's file, and their length.
+    pub at: u64,
+    pub len: u32,
     pub is_new: bool,
 }
 
-impl Redo<'_> {
-    pub(super) fn end(&self) -> u64 {
-        self.position + self.bytes.len() as u64
-    }
-}
-
-pub(super) enum JournalEntry<'a> {
-    Redo(Redo<'a>),
+pub(super) enum JournalEntry {
+    Redo(Redo),
     /// Cancels the log's earlier entries for segments that begin below this offset.
     Void(Offset),
 }
 
-/// What a file holds.
-#[derive(Default)]
-pub(super) struct Contents<'a> {
-    /// Each with its log.
-    pub entries: Vec<(&'a str, JournalEntry<'a>)>,
-    /// Where its frames end, and what they say about the previous file.
-    pub end: FramePosition,
-    pub format: JournalFormat,
-}
-
 /// A frame of this generation whose checksum is right.
 struct WholeFrame<'a> {
+    salt: [u8; 8],
     version: u8,
     entries: &'a [u8],
+    /// Where the entries end in the file.
+    end: u64,
     next: FramePosition,
 }
 
-/// Reads a file up to its end or its torn end. The error says what else is wrong.
-pub(super) fn decode(file: &[u8], generation: u64, salt: [u8; 8]) -> Result<Contents<'_>, String> {
-    let (mut contents, mut position) = (Contents::default(), 0);
-    while let Some(WholeFrame { version, mut entries, next }) = frame_at(file, generation, position) {
+/// Reads the frames of one file, one at a time.
+struct FrameReader<'a> {
+    file: &'a dyn File,
+    size_bytes: u64,
+    generation: u64,
+    bytes: Vec<u8>,
+}
+
+/// Calls `visit` with each entry of a file and its log, up to the file's end or its torn end. Returns where the frames end, with what
+/// they say about the previous file. `InvalidData` says what else is wrong.
+pub(super) fn scan(
+    file: &dyn File,
+    generation: u64,
+    salt: [u8; 8],
+    mut visit: impl FnMut(&str, JournalEntry),
+) -> io::Result<(FramePosition, JournalFormat)> {
+    let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
+    let mut reader = FrameReader { file, size_bytes: file.size_bytes()?, generation, bytes: Vec::new() };
+    let (mut end, mut format) =
+        (FramePosition { generation, ..FramePosition::default() }, JournalFormat::default());
+    let mut first_salt = None;
+    let mut is_foreign = false;
+    while let Some(mut frame) = reader.frame_at(end.position)? {
         // What follows the last frame of a recycled file may be old records, in which a client has put anything.
-        if contents.format == JournalFormat::Recycled && !file[position..].starts_with(&file[..salt.len()]) {
+        is_foreign = *first_salt.get_or_insert(frame.salt) != frame.salt && format == JournalFormat::Recycled;
+        if is_foreign {
             break;
         }
-        let format = match version {
+        format = match frame.version {
             0 => JournalFormat::Growing,
             1 => JournalFormat::Recycled,
-            _ => return Err(format!("unknown version {version}: this program is too old")),
+            version => return Err(invalid(format!("unknown version {version}: this program is too old"))),
         };
-        while !entries.is_empty() {
-            let found = entry(&mut entries).ok_or_else(|| format!("bad entry after byte {position}"))?;
-            contents.entries.push(found);
+        while !frame.entries.is_empty() {
+            let found = entry(&mut frame.entries, frame.end);
+            let (log, entry) =
+                found.ok_or_else(|| invalid(format!("bad entry after byte {}", end.position)))?;
+            visit(log, entry);
         }
-        (position, contents.end, contents.format) = (next.position as usize, next, format);
+        end = frame.next;
     }
-    let is_frame = |at: &usize| {
-        file[*at] == salt[0] && file[*at..].starts_with(&salt) && frame_at(file, generation, *at).is_some()
-    };
-    let step = if contents.format == JournalFormat::Recycled { BLOCK_BYTES_MIN } else { 1 };
-    if let Some(next) = (position..file.len()).step_by(step).find(is_frame) {
-        return Err(format!("bytes {position} to {next} are damaged"));
+    let step = if format == JournalFormat::Recycled { BLOCK_BYTES_MIN } else { 1 };
+    match reader.find_frame(end.position, step, salt)? {
+        // If the frame at the end is whole by now, a running broker has continued the file.
+        Some(next) if is_foreign || reader.frame_at(end.position)?.is_none() => {
+            Err(invalid(format!("bytes {} to {next} are damaged", end.position)))
+        }
+        Some(_) | None => Ok((end, format)),
     }
-    Ok(contents)
 }
 
-fn frame_at(file: &[u8], generation: u64, position: usize) -> Option<WholeFrame<'_>> {
-    let mut rest = file.get(position..)?;
-    let (_salt, crc, [version]) =
-        (take::<8>(&mut rest)?, u32::from_be_bytes(take(&mut rest)?), take(&mut rest)?);
-    let (own_position, previous_end, mut entries) =
-        (number(&mut rest)?, number(&mut rest)?, sized(&mut rest)?);
-    let end = position + HEADER_BYTES + entries.len();
-    let (own_generation, block_bytes) = if version == JournalFormat::Recycled as u8 {
-        (number(&mut entries)?, u32::from_be_bytes(take(&mut entries)?))
-    } else {
-        (generation, 1)
-    };
-    let is_whole = own_position == position as u64
-        && (own_generation == generation || planted(Bug::StaleFrameReplayed))
-        && !entries.is_empty()
-        && crc_fast::crc32_iscsi(&file[position + CHECKED_FROM..end]) == crc;
-    let position = (end as u64).checked_next_multiple_of(block_bytes.into())?;
-    is_whole.then_some(WholeFrame {
-        version,
-        entries,
-        next: FramePosition { generation, position, previous_end },
-    })
+impl FrameReader<'_> {
+    fn read(&mut self, position: u64, len: u64) -> io::Result<&[u8]> {
+        let len = len.min(self.size_bytes.saturating_sub(position)) as usize;
+        read_into(self.file, &mut self.bytes, len, position).map(|()| &self.bytes[..])
+    }
+
+    fn frame_at(&mut self, position: u64) -> io::Result<Option<WholeFrame<'_>>> {
+        let (generation, size_bytes) = (self.generation, self.size_bytes);
+        let header = self.read(position, (HEADER_BYTES + RECYCLING_BYTES) as u64)?;
+        let Some(header) = FrameHeader::parse(header, generation, position).filter(|it| it.end <= size_bytes)
+        else {
+            return Ok(None);
+        };
+        let FrameHeader { salt, crc, version, entries_from, end, next } = header;
+        let bytes = self.read(position, end - position)?;
+        let entries = bytes.get(entries_from..).unwrap_or_default();
+        let is_whole = !entries.is_empty() && crc_fast::crc32_iscsi(&bytes[CHECKED_FROM..]) == crc;
+        Ok(is_whole.then_some(WholeFrame { salt, version, entries, end, next }))
+    }
+
+    /// The first whole frame with this salt that begins a multiple of `step` after `from`.
+    fn find_frame(&mut self, from: u64, step: usize, salt: [u8; 8]) -> io::Result<Option<u64>> {
+        for start in (from..self.size_bytes).step_by(SEARCH_BYTES as usize) {
+            let bytes = self.read(start, SEARCH_BYTES + salt.len() as u64 - 1)?;
+            let has_salt = |at: &usize| bytes[*at] == salt[0] && bytes[*at..].starts_with(&salt);
+            let candidates: Vec<usize> = (0..bytes.len()).step_by(step).filter(has_salt).collect();
+            for position in candidates.into_iter().map(|at| start + at as u64) {
+                if self.frame_at(position)?.is_some() {
+                    return Ok(Some(position));
+                }
+            }
+        }
+        Ok(None)
+    }
 }
 
-fn entry<'a>(rest: &mut &'a [u8]) -> Option<(&'a str, JournalEntry<'a>)> {
+/// The beginning of a frame that has the expected generation and position. Its checksum is not verified yet.
+struct FrameHeader {
+    salt: [u8; 8],
+    crc: u32,
+    version: u8,
+    /// Where the entries begin in the frame, and where they end in the file.
+    entries_from: usize,
+    end: u64,
+    next: FramePosition,
+}
+
+impl FrameHeader {
+    fn parse(bytes: &[u8], generation: u64, position: u64) -> Option<Self> {
+        let rest = &mut &*bytes;
+        let (salt, crc, [version]) = (take(rest)?, u32::from_be_bytes(take(rest)?), take(rest)?);
+        let (own_position, previous_end, body_bytes) = (number(rest)?, number(rest)?, number(rest)?);
+        let (own_generation, block_bytes) = if version == JournalFormat::Recycled as u8 {
+            (number(rest)?, u32::from_be_bytes(take(rest)?))
+        } else {
+            (generation, 1)
+        };
+        let is_expected =
+            own_position == position && (own_generation == generation || planted(Bug::StaleFrameReplayed));
+        let end = (position + HEADER_BYTES as u64).checked_add(body_bytes)?;
+        let position = end.checked_next_multiple_of(block_bytes.into())?;
+        let next = FramePosition { generation, position, previous_end };
+        is_expected.then_some(Self { salt, crc, version, entries_from: bytes.len() - rest.len(), end, next })
+    }
+}
+
+/// Takes the next entry from `rest`, which ends at `end` in the file.
+fn entry<'a>(rest: &mut &'a [u8], end: u64) -> Option<(&'a str, JournalEntry)> {
     let [kind, name_bytes] = take(rest)?;
     let log = std::str::from_utf8(rest.split_off(..usize::from(name_bytes))?).ok()?;
     // It becomes part of a path.
@@ -274,17 +330,15 @@ fn entry<'a>(rest: &mut &'a [u8]) -> Option<(&'a str, JournalEntry<'a>)> {
     let redo = match kind {
         KIND_VOID => return Some((log, JournalEntry::Void(Offset(i64::MAX)))),
         KIND_VOID_BELOW => return Some((log, JournalEntry::Void(Offset(i64::from_be_bytes(take(rest)?))))),
-        KIND_BYTES | KIND_NEW_LOG => Redo {
-            topic_id: Uuid(take(rest)?),
-            base_offset: Offset(i64::from_be_bytes(take(rest)?)),
-            position: number(rest)?,
-            bytes: sized(rest)?,
-            is_new: kind == KIND_NEW_LOG,
-        },
+        KIND_BYTES | KIND_NEW_LOG => {
+            let (topic_id, base_offset) = (Uuid(take(rest)?), Offset(i64::from_be_bytes(take(rest)?)));
+            let (position, len) = (number(rest)?, u32::try_from(sized(rest)?.len()).ok()?);
+            let at = end - rest.len() as u64 - u64::from(len);
+            Redo { topic_id, base_offset, position, at, len, is_new: kind == KIND_NEW_LOG }
+        }
         _ => return None,
     };
-    let is_in_range =
-        redo.base_offset >= Offset(0) && redo.position.checked_add(redo.bytes.len() as u64).is_some();
+    let is_in_range = redo.base_offset >= Offset(0) && redo.position.checked_add(redo.len.into()).is_some();
     is_in_range.then_some((log, JournalEntry::Redo(redo)))
 }
 

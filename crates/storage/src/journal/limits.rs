@@ -5,7 +5,7 @@ use crate::files::DIRECT_BLOCK_BYTES;
 /// A file may hold [`JournalLimits::file_bytes`] for each so many logs with entries in it. Retiring it costs a write for each of them,
 /// however little they have.
 pub(super) const LOGS_PER_FILE_SIZE: usize = 250;
-/// But at most this many times, since a replay has both files in memory.
+/// But at most this many times, which bounds the time of a replay.
 const FILE_SIZES_MAX: usize = 4;
 
 /// The sizes from which all others follow. Tests and the simulation make them small.

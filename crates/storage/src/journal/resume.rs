@@ -7,6 +7,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::{Offset, Uuid};
 
 use super::format::{self, FramePosition, JournalFormat};
+use super::marker::Marker;
 use super::replay::Unfinished;
 use super::{Journal, JournalFile, Live, lock};
 use crate::descriptors::Descriptors;
@@ -36,6 +37,11 @@ impl Journal {
         };
         let mut files = ends.iter().map(open).collect::<io::Result<Vec<_>>>()?;
         let mut writer = lock(&self.writer);
+        // It may claim these files, and has to release them when they are retired.
+        writer.marker = match Marker::open(&*self.files, &self.dir, Open::ReadWrite) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            opened => Some(opened?),
+        };
         (writer.current, writer.older) = (files.pop(), files.pop());
         *lock(&self.live) =
             Live { older: writer.older.as_ref().map(|_| segments.clone()), current: segments.clone() };

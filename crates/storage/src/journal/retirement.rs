@@ -1,6 +1,7 @@
 //! Makes segments independent of the journal: those of a whole file, which is then recycled, or those of some logs.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_protocol::ids::Offset;
@@ -8,7 +9,7 @@ use ottla_protocol::ids::Offset;
 use super::format::{self, Frame, FramePosition, JournalFormat};
 use super::segments::Segments;
 use super::{Journal, JournalFile, Live, Writer, lock, marker};
-use crate::files::{is_no_space, is_passing, remove_if_there};
+use crate::files::{File, is_no_space, is_passing, remove_if_there};
 use crate::planted::{Bug, planted};
 
 impl Journal {
@@ -43,6 +44,8 @@ impl Journal {
         if !planted(Bug::JournalDroppedEarly) {
             self.sync_segments(&segments)?;
         }
+        let released = lock(&self.writer).release(generation);
+        self.sync_marker(released)?;
         // The generation is the number in the file's name, so a new name makes all frames stale at once, even on a full disk.
         let (old_name, new_name) =
             (format::path(&self.dir, generation), format::path(&self.dir, generation + 2));
@@ -79,11 +82,12 @@ impl Journal {
         }
         // The older file goes first: a void entry must not go before the entries that it cancels.
         if writer.older.is_some() {
+            self.sync_marker(writer.release(current - 1))?;
             self.remove_file(current - 1)?;
         }
         writer.spare = None;
         self.remove_file(current + 1)?;
-        writer.is_marked = false;
+        writer.marker = None;
         let unmarked = marker::remove(&*self.files, &self.dir);
         unmarked.map_err(|error| self.fail("cannot remove a file of the journal", &error))?;
         self.sync_dir()?;
@@ -97,6 +101,13 @@ impl Journal {
         self.sync_dir()?;
         *lock(&self.live) = Live::default();
         Ok(())
+    }
+
+    /// Completes a [`Writer::release`]: after a power loss, the marker must not claim a file that was retired.
+    fn sync_marker(&self, released: Option<io::Result<Arc<dyn File>>>) -> io::Result<()> {
+        let Some(released) = released else { return Ok(()) };
+        let file = released.map_err(|error| self.fail_unless_passing("cannot write the journal", error))?;
+        file.sync_data().map_err(|error| self.fail("cannot sync the journal", &error))
     }
 
     pub(super) fn remove_file(&self, generation: u64) -> io::Result<()> {

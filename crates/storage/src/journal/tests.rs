@@ -11,6 +11,7 @@ use crate::meta::PartitionMetadata;
 use crate::names::TopicPartition;
 
 mod recycled;
+mod synced_frames;
 
 const FIRST: &str = "/data/.ottla-journal-0";
 

@@ -13,7 +13,11 @@ use crate::segment::Segment;
 pub(super) const DELETED_SUFFIX: &str = ".deleted";
 
 #[derive(Debug, Default)]
-pub(crate) struct DeletedFiles(Vec<Deleted>);
+pub(crate) struct DeletedFiles {
+    files: Vec<Deleted>,
+    /// The disk is full, so the next removal takes all files, whether they are due or not.
+    skips_delay: bool,
+}
 
 #[derive(Debug)]
 struct Deleted {
@@ -63,7 +67,7 @@ impl DeletedFiles {
             let mut renamed = path.clone().into_os_string();
             renamed.push(DELETED_SUFFIX);
             match files.rename(&path, renamed.as_ref()) {
-                Ok(()) => self.0.push(Deleted { due_ms, path: renamed.into() }),
+                Ok(()) => self.files.push(Deleted { due_ms, path: renamed.into() }),
                 Err(error) if extension == "log" => return Err(error),
                 // Side files may be absent. One that stays is an orphan, which the next opening removes.
                 Err(_) => {}
@@ -72,10 +76,14 @@ impl DeletedFiles {
         Ok(())
     }
 
+    pub(super) fn skip_next_delay(&mut self) {
+        self.skips_delay = true;
+    }
+
     /// Takes over the files in `dir` that an earlier process had yet to delete, so that opening the log does not wait for it.
     pub(crate) fn adopt(&mut self, dir: &Path, entries: &[Entry]) {
         let deleted = entries.iter().filter(|entry| !entry.is_dir && entry.name.ends_with(DELETED_SUFFIX));
-        self.0.extend(deleted.map(|entry| Deleted { due_ms: i64::MIN, path: dir.join(&entry.name) }));
+        self.files.extend(deleted.map(|entry| Deleted { due_ms: i64::MIN, path: dir.join(&entry.name) }));
     }
 }
 
@@ -83,19 +91,22 @@ impl Log {
     /// When [`Log::removal_begin`] next returns something, in ms.
     #[must_use]
     pub fn next_removal_ms(&self) -> Option<i64> {
-        self.deleted.0.iter().map(|deleted| deleted.due_ms).min()
+        let DeletedFiles { files, skips_delay } = &self.deleted;
+        files.iter().map(|deleted| if *skips_delay { i64::MIN } else { deleted.due_ms }).min()
     }
 
     /// The files of removed segments whose delay is over. If another file gets one of their names meanwhile, it also belongs to a
     /// removed segment.
     pub fn removal_begin(&mut self, now_ms: i64) -> Removal {
-        let deleted = self.deleted.0.extract_if(.., |item| item.due_ms <= now_ms).collect();
+        let DeletedFiles { files, skips_delay } = &mut self.deleted;
+        let takes_all = !files.is_empty() && std::mem::take(skips_delay);
+        let deleted = files.extract_if(.., |item| takes_all || item.due_ms <= now_ms).collect();
         Removal { files: Arc::clone(self.descriptors.files()), deleted }
     }
 
     /// Takes back what could not be deleted, to be retried next time.
     pub fn removal_end(&mut self, removal: Removal) {
-        self.deleted.0.extend(removal.deleted);
+        self.deleted.files.extend(removal.deleted);
     }
 
     /// Begins, runs and ends a removal, for owners whose lock nobody waits for.

@@ -8,11 +8,16 @@ use std::sync::Arc;
 use ottla_protocol::ids::Offset;
 
 use super::{Log, LogError};
+use crate::directory::RESERVE_BYTES;
 use crate::files::is_passing;
 use crate::journal::{BufferedSegment, Journal, SPARED_BYTES, Tail};
 use crate::meta::PartitionMetadata;
 use crate::planted::{Bug, planted};
 use crate::segment::{Segment, SegmentFile};
+
+/// The disk space that the removal of a log's segments may take for side files and for the journal. A smaller log may free nothing, so it
+/// leaves half of the reserve to the others.
+const REMOVAL_BYTES: u64 = 32 << 10;
 
 /// When somebody may be told that an append is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,13 +194,31 @@ impl Log {
         written.map_err(|error| self.write_error("write failed", error))
     }
 
-    /// Like [`Log::write_buffer`], when the segments are about to leave the disk: if they are large, it may take the last room there.
+    /// Like [`Log::write_buffer`], when the segments are about to leave the disk: it may take the last room there, since their removal
+    /// gives that back. The files of removed segments are then deleted without the usual delay, because other logs need the room for
+    /// their buffers.
     pub(super) fn write_buffer_to_free_space(&mut self) -> Result<(), LogError> {
-        if let Some(active) = self.segments.back().filter(|_| self.size_bytes() > SPARED_BYTES) {
-            // An error comes again below.
-            drop(active.log.write_out());
+        match self.write_buffer() {
+            Err(LogError::NoSpace) => {}
+            written => return written,
         }
-        self.write_buffer()
+        let Some(active) = self.segments.back().filter(|active| active.log.is_made()) else {
+            return Err(LogError::NoSpace);
+        };
+        let buffered_bytes = active.log.buffered().map_or(0, |buffered| buffered.end - buffered.start);
+        let spared_bytes = match self.size_bytes().saturating_sub(buffered_bytes) {
+            ..=REMOVAL_BYTES => RESERVE_BYTES / 2,
+            on_disk if on_disk <= SPARED_BYTES => REMOVAL_BYTES,
+            _ => 0,
+        };
+        let has_room = |free_bytes| free_bytes >= buffered_bytes + spared_bytes;
+        if spared_bytes > 0 && !self.files().available_bytes(&self.dir).is_ok_and(has_room) {
+            return Err(LogError::NoSpace);
+        }
+        let written = active.log.write_out();
+        written.map_err(|error| self.write_error("write failed", error))?;
+        self.deleted.skip_next_delay();
+        Ok(())
     }
 
     /// Fences the log, unless the error is a passing one.

@@ -165,3 +165,24 @@ async fn each_data_directory_has_an_id_of_its_own() {
         assert!(!files.exists(&Path::new(dir).join(".ottla-directory-id")).unwrap(), "it is in one place");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_must_not_create_a_cluster_starts_only_with_its_data() {
+    let settings = ["log.dirs=/data", "ottla.cluster.create.enable=false"];
+    let refused = TestBroker::refusal(&FaultyFiles::new(), &settings).await;
+    assert!(refused.contains("/data has no metadata log") && refused.contains("mount"), "{refused}");
+    serves(&used(&settings[..1]).await, &settings).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_log_directories_with_one_id_are_refused() {
+    let files = used(&["log.dirs=/data", BESIDE]).await;
+    files.create_dir_all(Path::new("/copy")).unwrap();
+    let meta = MetaProperties::read(&files, Path::new("/data")).unwrap().unwrap();
+    meta.write(&files, Path::new("/copy")).unwrap();
+    let settings = ["log.dirs=/data,/copy", BESIDE];
+    let refused = TestBroker::refusal(&files, &settings).await;
+    assert!(refused.contains("/data and /copy have the same directory.id"), "{refused}");
+    files.remove_dir_all(Path::new("/copy")).unwrap();
+    serves(&files, &settings).await;
+}

@@ -8,8 +8,8 @@ use ottla_protocol::generated::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
 use ottla_protocol::wire::Records;
-use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation, Survival};
+use ottla_storage::files::{Files as _, Open};
 use ottla_storage::journal;
 
 use crate::tests::hardening::support::{NONE, TestBroker, batch, code, until};
@@ -113,6 +113,66 @@ async fn nothing_is_acknowledged_by_a_failed_sync_of_the_journal() {
     assert!(round(&broker).await.iter().all(|answer| answer.0 == code(KafkaStorageError)));
     broker.stop().await;
     assert!(has_journal(&files), "the next start needs it");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_may_have_the_name_of_the_journal() {
+    const TOPIC: &str = ".ottla-journal";
+    let files = FaultyFiles::new();
+    let broker = with_topic(&files).await;
+    assert_eq!(broker.create(TOPIC, 1, &[]).await, NONE);
+    assert_eq!(round(&broker).await, [(NONE, 0)]);
+    assert_eq!(broker.produce(TOPIC, batch(3), -1).await, (NONE, 0));
+    let crashed = files.crash_image(files.operation_count(), Survival::SyncedOnly, 0);
+    broker.stop().await;
+    // Earlier releases have left the directory under this name.
+    files.rename(Path::new("/data/@.ottla-journal-0"), Path::new("/data/.ottla-journal-0")).unwrap();
+    for files in [crashed, files] {
+        let broker = started(&files).await;
+        until("it leads", || async { broker.partition_metadata(TOPIC, 0).await.leader_id == 1 }).await;
+        assert_eq!(round(&broker).await, [(NONE, 1)]);
+        assert_eq!(broker.produce(TOPIC, batch(1), -1).await, (NONE, 3));
+        broker.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_journal_is_refused() {
+    let files = FaultyFiles::new();
+    let broker = with_topic(&files).await;
+    assert_eq!(round(&broker).await, [(NONE, 0)]);
+    let killed = files.crash_image(files.operation_count(), Survival::All, 0);
+    broker.stop().await;
+    killed.open(Path::new("/data/.ottla-journal-0"), Open::ReadWrite).unwrap().set_len(0).unwrap();
+    let refused = TestBroker::refusal(&killed, &["log.dirs=/data", "metadata.log.dir=/meta"]).await;
+    assert!(
+        refused.contains("is damaged from byte 0 on") && refused.contains("accept their loss"),
+        "{refused}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_that_was_moved_away_from_its_journal_is_refused_until_it_is_back() {
+    let files = FaultyFiles::new();
+    let broker = with_topic(&files).await;
+    assert_eq!(round(&broker).await, [(NONE, 0)]);
+    broker.stop().await;
+    let broker = started(&files).await;
+    for offset in 1..3 {
+        assert_eq!(round(&broker).await, [(NONE, offset)]);
+    }
+    let killed = files.crash_image(files.operation_count(), Survival::All, 0);
+    broker.stop().await;
+    killed.create_dir_all(Path::new("/more")).unwrap();
+    let (old, new) = (Path::new("/data/t-7"), Path::new("/more/t-7"));
+    killed.rename(old, new).unwrap();
+    let refused = TestBroker::refusal(&killed, &["log.dirs=/data,/more", "metadata.log.dir=/meta"]).await;
+    assert!(refused.contains("such as /more/t-7. Move their directories back"), "{refused}");
+    killed.rename(new, old).unwrap();
+    let broker = started(&killed).await;
+    until("it leads", || async { broker.partition_metadata("t", 0).await.leader_id == 1 }).await;
+    assert_eq!(round(&broker).await, [(NONE, 3)]);
+    broker.stop().await;
 }
 
 fn fault(operation: Operation, error: ErrorKind) -> Fault {

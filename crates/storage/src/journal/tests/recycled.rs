@@ -1,6 +1,7 @@
 //! Recycled files, and the write buffers behind them.
 
 use super::*;
+use crate::directory::RESERVE_BYTES;
 use crate::files::faulty::DeviceFault;
 
 /// A directory whose journal is in use, with partition 0, which has one record.
@@ -152,6 +153,37 @@ fn a_disk_that_fills_behind_the_journal_loses_nothing_and_can_be_freed() {
     directory.journal().drain().unwrap();
     let directory = open(&after_power_loss(&files)).unwrap();
     assert_eq!([0, 1, 2].map(|index| open_partition(&directory, index).end_offset().0), [3, 1, 0]);
+}
+
+#[test]
+fn deleted_records_free_a_full_disk_at_once_although_the_last_ones_are_buffered() {
+    for restarts in [false, true] {
+        let (mut files, mut directory, mut log) = in_use(JournalLimits::default());
+        (0..1000).for_each(|_| append_as(&mut log, Acknowledged::BeforeSync).unwrap());
+        log.sync().unwrap();
+        assert!(write(directory.journal(), &mut log));
+        if restarts {
+            files = after_kill(&files);
+        }
+        // The reserve is all that is free.
+        files.set_available_bytes(RESERVE_BYTES);
+        directory.mark_full();
+        if restarts {
+            directory = open(&files).unwrap();
+            log = open_log(&directory);
+        }
+        assert!(
+            directory.journal().write_idle_buffers().is_err() && directory.journal().buffered_bytes() > 0
+        );
+        let end = log.end_offset();
+        log.advance_start_offset(end, 0).unwrap();
+        assert_eq!(log.apply_retention(0, end).unwrap().len(), 1);
+        log.remove_deleted(0).unwrap();
+        assert_eq!((file_bytes(&directory, 0), log.next_removal_ms()), (0, None));
+        log.sync().unwrap();
+        let log = open_log(&open(&after_power_loss(&files)).unwrap());
+        assert_eq!((log.start_offset(), log.end_offset()), (end, Offset(1002)));
+    }
 }
 
 #[test]

@@ -124,6 +124,10 @@ impl Process {
             found.warnings
         );
         files.heal();
+        // A start records nothing until it knows the feature level.
+        if seed % 8 != 6 {
+            directory.journal().record_synced_frames();
+        }
         let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
         let limits = JournalLimits {
             entry_bytes: LARGE_BYTES / 4,
