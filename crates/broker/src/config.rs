@@ -26,6 +26,7 @@ use first_users::FirstUser;
 use groups::GroupsConfig;
 use ottla_cluster::acl::Authorizer;
 use ottla_cluster::config::ConfigMap;
+use ottla_coordinator::SnapshotLimits;
 pub(crate) use ottla_process::config::{
     AdvertisedListener, ConfigError, HttpListener, Listener, LogFormat, NodesConfig, QuorumConfig, Reader,
     Roles, SaslConfig, SecurityProtocol, Source, StaticSettings, TlsConfig,
@@ -91,6 +92,8 @@ pub(crate) struct BrokerConfig {
     pub log_dirs: Vec<PathBuf>,
     /// `metadata.log.dir`, by default the first of `log_dirs`.
     pub metadata_log_dir: PathBuf,
+    /// When the embedded coordinator writes snapshots. This is not a setting; tests lower the limits.
+    pub metadata_snapshots: SnapshotLimits,
     /// `auto.create.topics.enable`.
     pub auto_create_topics_enable: bool,
     /// `ottla.faults.enable`.
@@ -220,6 +223,7 @@ impl BrokerConfig {
             session_timeout: r.millis("broker.session.timeout.ms"),
             controlled_shutdown_enable: r.boolean("controlled.shutdown.enable"),
             metadata_log_dir: metadata_log_dir(&r, &log_dirs)?,
+            metadata_snapshots: SnapshotLimits::default(),
             log_dirs,
             auto_create_topics_enable: r.boolean("auto.create.topics.enable"),
             faults_enable: r.boolean("ottla.faults.enable"),

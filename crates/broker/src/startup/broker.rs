@@ -10,7 +10,6 @@ use ottla_process::random;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_storage::directory::LockedDirectory;
 use ottla_storage::files::Files;
-use ottla_storage::files::real::RealFiles;
 use ottla_transport::server::{Listener, Server, ServerOptions};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -90,24 +89,16 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
-    /// Joins the cluster (of this node alone by default), recovers the logs and starts the listeners. When it returns, requests are served
-    /// and this broker may lead.
-    ///
-    /// # Errors
-    /// Anything that keeps the broker from serving, such as a directory or port that is in use.
-    pub(crate) async fn start(config: BrokerConfig, shell: Shell) -> anyhow::Result<Broker> {
-        Broker::start_on(config, shell, Arc::new(RealFiles)).await
-    }
-
     #[cfg(test)]
     pub(crate) fn state(&self) -> &State {
         &self.state
     }
 
-    /// [`Broker::start`] on the caller's file system, for tests of failing disks.
+    /// Joins the cluster (of this node alone by default), recovers the logs and starts the listeners. When it returns, requests are served
+    /// and this broker may lead.
     ///
     /// # Errors
-    /// As [`Broker::start`].
+    /// Anything that keeps the broker from serving, such as a directory or port that is in use.
     pub(crate) async fn start_on(
         mut config: BrokerConfig,
         shell: Shell,

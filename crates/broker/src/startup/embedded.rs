@@ -1,6 +1,7 @@
 //! Runs a broker inside another program, for the crate `ottla-test`. The process belongs to that program: no signal handler, panic hook
 //! or logger is installed, no environment variable is read, no limit is raised, and a fatal error ends only the broker.
 
+use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -9,6 +10,8 @@ use anyhow::{Context as _, anyhow, bail};
 use ottla_process::config::notices::{self, Notice};
 use ottla_process::runner::{self, RUNTIME_STOP_MAX};
 use ottla_process::shutdown::Reason;
+use ottla_storage::files::Files;
+use ottla_storage::files::real::RealFiles;
 
 use crate::config::{BrokerConfig, StaticSettings};
 use crate::shell::Shell;
@@ -36,9 +39,14 @@ impl Embedded {
     /// # Errors
     /// A setting is unknown or invalid, or the system has no thread to spare.
     pub fn spawn(settings: &[String]) -> Result<Embedded, String> {
+        let config = configuration(settings).map_err(|error| runner::in_one_line(&error))?;
+        Embedded::spawn_on(config, Arc::new(RealFiles))
+    }
+
+    /// [`Embedded::spawn`] on the caller's file system, for tests of failing disks.
+    pub(crate) fn spawn_on(config: BrokerConfig, files: Arc<dyn Files>) -> Result<Embedded, String> {
         let (created, creation) = mpsc::channel();
         let (serves, ready) = mpsc::channel();
-        let config = configuration(settings).map_err(|error| runner::in_one_line(&error))?;
         // The runtimes live on this thread alone: dropping one inside of the caller's runtime would panic.
         let run = move || {
             let (control, main) = (runner::control_runtime()?, main_runtime(WORKERS)?);
@@ -46,7 +54,7 @@ impl Embedded {
             created.send(shell.clone()).context("nobody waits for this broker")?;
             // The receiver is gone if the broker is being stopped already.
             let ready = |broker: &Broker| _ = serves.send(broker.fault_control(main.handle()));
-            let done = control.block_on(run_broker(config, &main, &shell, ready));
+            let done = control.block_on(run_broker(config, files, &main, &shell, ready));
             main.shutdown_timeout(RUNTIME_STOP_MAX);
             control.shutdown_timeout(RUNTIME_STOP_MAX);
             done
@@ -87,6 +95,12 @@ impl Embedded {
     #[must_use]
     pub fn fault_control(&self) -> Option<FaultControl> {
         self.faults.clone()
+    }
+
+    /// Whether the broker has stopped, so that [`Embedded::join`] returns immediately.
+    #[cfg(test)]
+    pub(crate) fn has_ended(&self) -> bool {
+        self.thread.is_finished()
     }
 
     /// Begins to stop the broker; with `hand_over`, other brokers lead first.

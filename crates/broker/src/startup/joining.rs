@@ -251,6 +251,7 @@ fn coordinator(
     let options = CoordinatorOptions {
         other_dirs: other_dirs.cloned().collect(),
         config: (*config.fixed).clone(),
+        snapshots: config.metadata_snapshots,
         advertised: settings::endpoints(&config.advertised_controllers, &listeners),
         listeners,
         quorum: settings::quorum(&config.quorum),

@@ -2,7 +2,7 @@
 //!
 //! # A broker's start and end
 //!
-//! 1. `run_broker` calls `Broker::start`, which binds the listeners. `joining::join` locks the log directories, starts or finds the
+//! 1. `run_broker` calls `Broker::start_on`, which binds the listeners. `joining::join` locks the log directories, starts or finds the
 //!    coordinators, registers the broker, and follows the metadata up to that registration. `membership/reachable.rs` checks the advertised
 //!    addresses. Clients are rejected meanwhile.
 //! 2. `Lifecycle` sends heartbeats. The reconciler creates the partitions, their logs are recovered, and the server starts. Then

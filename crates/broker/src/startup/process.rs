@@ -17,6 +17,8 @@ use ottla_process::config::{Reader, Roles, quorum};
 use ottla_process::options::ConfigArgs;
 use ottla_process::runner::{self, RUNTIME_STOP_MAX, outcome};
 use ottla_process::{http, logging};
+use ottla_storage::files::Files;
+use ottla_storage::files::real::RealFiles;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
@@ -144,7 +146,7 @@ async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::
         }
         tracing::info!(took_ms = started.elapsed().as_millis(), "ready");
     };
-    let done = run_broker(config.clone(), main, &shell, ready).await;
+    let done = run_broker(config.clone(), Arc::new(RealFiles), main, &shell, ready).await;
     shell.health.set(State::Stopping);
     if let Some(http) = http {
         http.stop().await;
@@ -156,11 +158,12 @@ async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::
 /// Starts the broker on the main runtime, calls `ready` when it serves, waits for a stop request, and stops it.
 pub(super) async fn run_broker(
     config: BrokerConfig,
+    files: Arc<dyn Files>,
     main: &Runtime,
     shell: &Shell,
     ready: impl FnOnce(&Broker),
 ) -> anyhow::Result<()> {
-    let mut starting = main.spawn(Broker::start(config, shell.clone()));
+    let mut starting = main.spawn(Broker::start_on(config, shell.clone(), files));
     // Both branches are cancel-safe: the task continues until it is aborted.
     let broker = tokio::select! {
         broker = &mut starting => broker.context("the start of the broker panicked")??,

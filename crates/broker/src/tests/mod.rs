@@ -8,6 +8,7 @@ mod hardening;
 mod replicas;
 mod share;
 pub mod signer;
+mod sweep;
 mod tiering;
 pub mod tiering_support;
 mod transactions;

@@ -1,0 +1,91 @@
+//! The sweep: one damaged file on one node of three must not harm the cluster. [`base`] prepares the disks of a stopped cluster whose last
+//! leader was node 1, [`cases`] spoils one file of that node at a time, and [`check`] starts the cluster on them.
+//!
+//! The deep tier runs all cases. `OTTLA_SWEEP` selects cases by words of their names, with commas between alternatives:
+//! `OTTLA_SWEEP="crash plain-0 removed,journal"`.
+//!
+//! A case mostly waits for elections, so several workers share the cases. Each worker is a process of this test program, in which every
+//! panic and every log line belongs to the one case that is running.
+
+mod base;
+mod cases;
+mod check;
+mod support;
+mod worker;
+mod workload;
+
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::process::{Command, Stdio};
+use std::time::Instant;
+
+use ottla_test_support::{TimedOut, by_tier};
+
+use worker::{Outcome, Report, Share};
+
+const TEST_NAME: &str = "tests::sweep::one_spoiled_file_on_the_last_leader_loses_nothing";
+/// Set for a worker, to its number and the number of workers.
+const WORKER_VARIABLE: &str = "OTTLA_SWEEP_WORKER";
+
+/// The cases of `make test`.
+const USUAL: &str = "crash plain-0/partition.metadata flipped-end,\
+    crash journal- cut,\
+    shutdown plain-0/00000000000000000000.log removed,\
+    shutdown quorum-state flipped-middle";
+
+#[test]
+fn one_spoiled_file_on_the_last_leader_loses_nothing() {
+    let selection = std::env::var("OTTLA_SWEEP").unwrap_or_else(|_| by_tier(USUAL, "").to_owned());
+    if let Ok(share) = std::env::var(WORKER_VARIABLE) {
+        let (number, count) = share.split_once('/').unwrap();
+        return worker::run(
+            Share { number: number.parse().unwrap(), count: count.parse().unwrap() },
+            &selection,
+        );
+    }
+    let (began, count) = (Instant::now(), by_tier(2, 12));
+    let mut reports: Vec<Report> = std::thread::scope(|scope| {
+        let spawn = |number| scope.spawn(move || run_worker(Share { number, count }));
+        let workers: Vec<_> = (0..count).map(spawn).collect();
+        workers.into_iter().flat_map(|worker| worker.join().unwrap()).collect()
+    });
+    reports.sort_by(|one, other| one.case.cmp(&other.case));
+
+    let count_of = |outcome| reports.iter().filter(|report| report.outcome == outcome).count();
+    let (wrong, late) = (count_of(Outcome::Wrong), count_of(Outcome::TimedOut));
+    let (cases, refused, seconds) = (reports.len(), count_of(Outcome::Refused), began.elapsed().as_secs());
+    // `println!` shows nothing if the test passes.
+    writeln!(
+        io::stderr(),
+        "sweep: {cases} cases in {seconds} s; the node refused to run in {refused}, and {} failed",
+        wrong + late
+    )
+    .unwrap();
+    let failures = reports.iter().filter(|report| report.outcome.is_failure()).map(Report::to_string);
+    let failures = failures.collect::<Vec<_>>().join("\n");
+    assert!(wrong == 0, "{failures}");
+    if late > 0 {
+        TimedOut::raise(format!("{late} cases of the sweep\n{failures}"));
+    }
+    for words in selection.split(',') {
+        assert!(
+            reports.iter().any(|report| cases::is_selected(&report.case, words)),
+            "no case matches {words:?}"
+        );
+    }
+}
+
+/// Runs a worker to its end, and returns the reports of its cases.
+fn run_worker(Share { number, count }: Share) -> Vec<Report> {
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args(["--exact", TEST_NAME, "--nocapture"]).env(WORKER_VARIABLE, format!("{number}/{count}"));
+    let mut worker = command.stdout(Stdio::piped()).spawn().unwrap();
+    let lines = BufReader::new(worker.stdout.take().unwrap()).lines();
+    let reports = lines.filter_map(|line| Report::parse(&line.unwrap()));
+    let mut reports: Vec<Report> = reports.inspect(|report| println!("{report}")).collect();
+    let status = worker.wait().unwrap();
+    if !status.success() {
+        let (case, detail) = (format!("worker {number}"), format!("it ended with {status}"));
+        reports.push(Report { outcome: Outcome::Wrong, case, detail });
+    }
+    reports
+}
