@@ -182,7 +182,7 @@ impl HealthObserver for Owner {
         self.push(PartitionEvent::Repaired(tp(key)));
     }
 
-    fn discarded(&self, key: &PartitionKey, _: Option<&std::path::Path>) {
+    fn discarded(&self, key: &PartitionKey, _: Option<&Path>) {
         self.push(PartitionEvent::Discarded(tp(key)));
     }
 

@@ -390,6 +390,7 @@ fn a_replica_that_is_compacted_further_repairs_another_only_if_tombstones_are_co
         let [one, two] = [1, 2].map(|id| Node::on(id, FaultyFiles::new(), log.clone()));
         one.lead(3, 0, &[1], 1);
         (0..4).for_each(|_| _ = one.append(2));
+        one.partition.flush_now();
         let intact = one.segments();
         let batch_bytes = intact.len() / 4;
         one.files.rot("/data/t-0/00000000000000000000.log".as_ref(), batch_bytes as u64 + 70, 1).unwrap();
