@@ -237,6 +237,7 @@ impl OpenError {
             | Self::Membership { .. }
             | Self::HardState(HardStateError::Foreign { .. } | HardStateError::TooNew { .. })
             | Self::OtherNode { .. }
+            | Self::CreationDisabled { .. }
             | Self::Features(_)
             | Self::Quorum(_)
             | Self::OtherPlace { .. }
