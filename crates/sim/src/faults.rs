@@ -354,6 +354,9 @@ impl World {
         if durability == Durability::Durable || cleanup != Cleanup::Keep || allows_unclean || is_damaged {
             return;
         }
+        if self.changed_settings.has_durability() {
+            return;
+        }
         self.env.trace.count("blackouts");
         for victim in self.brokers.keys().copied().collect::<Vec<_>>() {
             let (survival, registered) =
@@ -380,7 +383,9 @@ impl World {
     fn may_lose_memory(&self, victim: Address) -> bool {
         let RunConfig { durability, min_insync_replicas, .. } = self.config;
         durability == Durability::Durable
-            || (min_insync_replicas > 1 && self.is_kept_without(victim, |topic| topic == crate::TOPIC))
+            || (min_insync_replicas > 1
+                && !self.changed_settings.has_durability()
+                && self.is_kept_without(victim, |topic| topic == crate::TOPIC))
     }
 
     /// Whether each partition of the selected topics has an in-sync or eligible replica on another broker that keeps its data.

@@ -22,6 +22,13 @@ const DELETE: i8 = 1;
 #[derive(Default)]
 pub(crate) struct ChangedSettings(BTreeMap<(Resource, &'static str), Option<String>>);
 
+impl ChangedSettings {
+    /// Whether the controller may take records for synced that were acknowledged from memory before the topic became durable.
+    pub(crate) fn has_durability(&self) -> bool {
+        self.0.keys().any(|(_, name)| *name == "ottla.durability")
+    }
+}
+
 impl World {
     /// Called with each fault.
     pub(crate) fn operate(&mut self) {

@@ -158,10 +158,15 @@ impl Cleaner {
         let backoff = config.backoff.max(BACKOFF_MIN);
         let mut best: Option<((bool, f64), Arc<Partition>)> = None;
         let (mut still_uncleanable, mut without_room, mut short) = (BTreeMap::new(), 0, BTreeSet::new());
+        let mut damaged = 0;
         for topic in partitions.topics.compacted.all() {
             for (_, partition) in topic.partitions() {
                 // As in Kafka. Each cleaning would make the copy begin again.
                 if partitions.logs.move_of(partition.key()).is_some_and(|it| it.progress.size_bytes > 0) {
+                    continue;
+                }
+                if partition.needs_repair() {
+                    damaged += 1;
                     continue;
                 }
                 let known = self.uncleanable.remove_entry(partition.key());
@@ -197,7 +202,7 @@ impl Cleaner {
         // Logs of deleted topics are forgotten here.
         self.uncleanable = still_uncleanable;
         self.shortages.retain(|directory, _| short.contains(directory));
-        let uncleanable = self.uncleanable.len() as u64 + without_room;
+        let uncleanable = self.uncleanable.len() as u64 + without_room + damaged;
         partitions.metrics.cleaner.uncleanable.store(uncleanable, Ordering::Relaxed);
         let ((is_first, _), partition) = best?;
         if !is_first {

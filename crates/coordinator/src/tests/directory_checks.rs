@@ -259,6 +259,7 @@ fn a_crash_while_a_quorum_is_recovered_is_no_harm() {
 #[test]
 fn a_node_that_must_not_create_a_cluster_only_joins_one() {
     let files = FaultyFiles::new();
+    make_data_dir(&files);
     let forbidden = |quorum| CoordinatorOptions { may_create_cluster: false, quorum, ..options(&files) };
     let refused = refusal(forbidden(QuorumOptions::Alone));
     assert!(matches!(refused, OpenError::CreationDisabled { .. }), "{refused}");

@@ -34,7 +34,8 @@ impl History {
     /// Whether the partition has or had the reported ISR.
     fn was_altered(&self, topic: Uuid, told: &ResponsePartitionData) -> bool {
         let isr = told.isr.iter().copied().map(BrokerId);
-        self.image.partition(topic, told.partition_index).is_some_and(|known| {
+        // The topic may have been deleted since.
+        self.image.partition(topic, told.partition_index).is_none_or(|known| {
             let is_present = known.partition_epoch == told.partition_epoch;
             known.partition_epoch > told.partition_epoch || (is_present && known.isr.iter().copied().eq(isr))
         })

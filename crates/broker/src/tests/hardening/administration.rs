@@ -167,7 +167,7 @@ async fn features_are_shown_and_finalized() {
     );
     assert!(shown.finalized_features_epoch >= 0);
     for version in 0..=2 {
-        for (level, expected) in [(10, NONE), (11, code(InvalidUpdateVersion))] {
+        for (level, expected) in [(11, NONE), (12, code(InvalidUpdateVersion))] {
             let update = FeatureUpdateKey {
                 feature: "ottla.version".into(),
                 max_version_level: level,

@@ -16,6 +16,7 @@ use crate::membership::lifecycle::Lifecycle;
 use crate::membership::registration;
 use crate::metrics::Metrics;
 use crate::partitions::reconciler::Reconciler;
+use crate::partitions::repair;
 use crate::partitions::replication::isr::{IsrAnswer, IsrController};
 use crate::startup::broker::assemble;
 use ottla_cluster::config::ConfigMap;
@@ -281,6 +282,7 @@ pub struct Node {
     pub files: FaultyFiles,
     server: Arc<Server>,
     feeding: JoinHandle<()>,
+    repairing: JoinHandle<()>,
     stop: CancellationToken,
 }
 
@@ -432,8 +434,9 @@ impl Node {
         state.transactions.start();
         state.share_states.start();
         state.partitions.replication.start(metadata.clone(), state.partitions.topics.clone());
+        let repairing = tokio::spawn(repair::run(state.partitions.clone(), stop.clone()));
         metadata.heartbeat(id, epoch);
-        Self { id, epoch, lifecycle, state, address, files, server, feeding, stop }
+        Self { id, epoch, lifecycle, state, address, files, server, feeding, repairing, stop }
     }
 
     /// Waits until this broker has applied all that was decided so far.
@@ -449,6 +452,7 @@ impl Node {
     async fn stop(self) {
         self.stop.cancel();
         self.feeding.abort();
+        self.repairing.await.unwrap();
         self.state.groups.stop();
         self.state.transactions.stop();
         self.state.share_states.stop();

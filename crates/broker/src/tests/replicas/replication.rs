@@ -225,6 +225,7 @@ async fn a_sole_replica_with_known_damage_is_a_storage_problem() {
     produce(&cluster.leader("t").client().await, "t", batch(&values(0..10)), -1).await;
     let disk = cluster.stop_node(1).await;
     disk.flip(Path::new("/data/t-0/00000000000000000000.log"), 70, 1).unwrap();
+    cluster.metadata.pass(20_000, &[]);
     cluster.start_node(1, disk).await;
     until("the partition is served", || cluster.partition(1, "t").is_some()).await;
     let (client, partition) = (cluster.nodes[&1].client().await, cluster.partition(1, "t").unwrap());
