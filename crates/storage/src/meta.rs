@@ -23,7 +23,7 @@ const SAME_ID_CHARACTERS_MIN: usize = 11;
 #[derive(Debug, thiserror::Error)]
 pub enum MetaError {
     /// The file system refused.
-    #[error("cannot read {}: {source}", path.display())]
+    #[error("cannot read {}{}: {source}", path.display(), advice_for(source))]
     Io {
         /// The file.
         path: PathBuf,
@@ -276,6 +276,10 @@ fn read<T>(
     }
 }
 
+fn advice_for(error: &io::Error) -> &'static str {
+    if is_unreadable(error) { " (restore it from a copy, or replace the disk)" } else { "" }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -312,6 +316,16 @@ mod tests {
         for (text, why) in cases {
             assert_eq!(MetaProperties::decode(&text), Err(why.to_owned()), "{text:?}");
         }
+    }
+
+    #[test]
+    fn a_read_error_in_meta_properties_says_what_to_do() {
+        let (files, dir) = (FaultyFiles::new(), Path::new("/"));
+        let path = dir.join(META_PROPERTIES_FILE);
+        checkpoint::write_atomically(&files, &path, FROM_KAFKA.as_bytes()).unwrap();
+        files.make_unreadable(&path, 0).unwrap();
+        let message = MetaProperties::read(&files, dir).unwrap_err().to_string();
+        assert!(message.contains("restore it from a copy"), "{message}");
     }
 
     #[test]
