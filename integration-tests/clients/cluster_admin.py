@@ -64,8 +64,8 @@ def kafka_python():
             return type(error).__name__
 
     for options in [{}, {"validate_only": True}]:
-        assert "OK" in str(update("ottla.version", 10, **options)), update("ottla.version", 9, **options)
-        for refused in [update("ottla.version", 11, **options), update("nonsense", 1, **options),
+        assert "OK" in str(update("ottla.version", 11, **options)), update("ottla.version", 11, **options)
+        for refused in [update("ottla.version", 12, **options), update("nonsense", 1, **options),
                         update("ottla.version", 0, UpdateFeatureType.UNSAFE_DOWNGRADE, **options)]:
             assert "OK" not in str(refused) and ("InvalidUpdateVersion" in str(refused) or "nvalid" in str(refused)), refused
     assert admin.describe_features()["ottla.version"]["finalized"] == (11, 11)
