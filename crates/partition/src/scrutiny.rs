@@ -5,6 +5,8 @@
 //!   old batches are checked, and those for a follower that is catching up.
 //! * A reader that requests the same offset again may be stuck at a corrupt batch, or at one that sendfile cannot read. Then all of its
 //!   batches are verified.
+//! * librdkafka reads a meaningless offset from a corrupt batch, requests that, and then resets its position. So a request beyond the
+//!   end of the log has the last read verified, and all reads of the next seconds.
 
 use std::collections::BTreeMap;
 
@@ -21,6 +23,8 @@ const RECENT_MS: i64 = 600_000;
 const STUCK_MS: i64 = 1000;
 /// After this time, another offset is watched.
 const WATCHED_MS: i64 = 10_000;
+/// The size that is assumed for a consumer's last read: the default of `max.partition.fetch.bytes`.
+const LAST_READ_BYTES: usize = 1 << 20;
 /// The headers of a slice up to this size are read without leaving the runtime's worker.
 const SHORT_BYTES: usize = 64 << 10;
 
@@ -41,6 +45,10 @@ pub(crate) struct Readers {
     ended: (Offset, i64),
     /// The lowest offset from which consumers got records lately, and when that was first noticed or last verified.
     watched: Option<(Offset, i64)>,
+    /// The offset from which a consumer last got records.
+    last_read: Offset,
+    /// When a consumer has requested an offset beyond the end of the log.
+    overshot_ms: Option<i64>,
     /// The offset from which each follower was last sent records.
     given: BTreeMap<BrokerId, Offset>,
 }
@@ -72,7 +80,22 @@ impl Readers {
         if is_stuck || from < watched || !(0..WATCHED_MS).contains(&waited_ms) {
             self.watched = Some((from, now_ms));
         }
-        Scrutiny { offsets: from < self.recent_from, epochs: false, checksums: is_stuck }
+        self.last_read = from;
+        let checksums = is_stuck || self.has_overshot_lately(now_ms);
+        Scrutiny { offsets: from < self.recent_from, epochs: false, checksums }
+    }
+
+    /// A consumer requests an offset beyond the end of the log. Returns the offset of the read that may have misled it, unless reads
+    /// are being verified already.
+    pub(crate) fn note_overshoot(&mut self, now_ms: i64) -> Option<Offset> {
+        (!self.has_overshot_lately(now_ms)).then(|| {
+            self.overshot_ms = Some(now_ms);
+            self.last_read
+        })
+    }
+
+    fn has_overshot_lately(&self, now_ms: i64) -> bool {
+        self.overshot_ms.is_some_and(|then_ms| (0..WATCHED_MS).contains(&(now_ms - then_ms)))
     }
 
     /// A follower gets records from `from` on.
@@ -92,6 +115,12 @@ impl Readers {
 }
 
 impl Partition {
+    /// Verifies the batches from `from` on that a consumer may have been misled by. To be called without the lock.
+    pub(crate) fn verify_last_read(&self, from: Offset) {
+        // Damage is recorded.
+        self.while_others_continue(|| self.verify_batches(from, LAST_READ_BYTES).is_ok());
+    }
+
     /// Checks the batches of `slice`, which were read from `from` on. Returns those before a wrong header. To be called without the lock.
     ///
     /// # Errors
@@ -156,6 +185,15 @@ mod tests {
         let verified =
             (3000..3350).filter(|tick| is_verified(tick / 3, tick * 10) | is_verified(500, tick * 10));
         assert_eq!(verified.collect::<Vec<_>>(), [3100, 3200, 3300]);
+    }
+
+    #[test]
+    fn reads_are_verified_for_a_while_after_a_request_beyond_the_end() {
+        let mut readers = Readers::default();
+        assert!(!readers.of_consumer(Offset(7), 0).checksums);
+        assert_eq!([10, 20].map(|now_ms| readers.note_overshoot(now_ms)), [Some(Offset(7)), None]);
+        assert!(readers.of_consumer(Offset(8), 30).checksums);
+        assert!(!readers.of_consumer(Offset(9), 10 + WATCHED_MS).checksums);
     }
 
     #[test]

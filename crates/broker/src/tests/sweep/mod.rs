@@ -28,7 +28,7 @@ const WORKER_VARIABLE: &str = "OTTLA_SWEEP_WORKER";
 
 /// The cases of `make test`.
 const USUAL: &str = "crash plain-0/partition.metadata flipped-end,\
-    crash journal-0 cut,\
+    crash ottla-journal- cut,\
     shutdown plain-0/00000000000000000000.log removed,\
     shutdown quorum-state flipped-middle";
 

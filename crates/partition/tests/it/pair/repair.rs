@@ -268,6 +268,17 @@ fn a_consumer_that_is_stuck_has_the_damage_repaired() {
     }
 }
 
+/// librdkafka takes bytes of the corrupt batch for the next offset.
+#[test]
+fn a_consumer_that_jumps_beyond_the_end_has_the_damage_repaired() {
+    let [one, two] = filled(false);
+    flip(&one, 20, 70, 1);
+    assert!(consume(&one, 0, NOW).len() <= 10 && !one.partition.is_damaged());
+    assert_eq!(consume(&one, 1 << 60, NOW + 10), [0; 0]);
+    assert!(one.partition.is_damaged() && one.repair(&[&two]));
+    assert_eq!(consume(&one, 0, NOW + 20), batches_below(END));
+}
+
 #[test]
 fn a_sector_that_cannot_be_read_at_the_start_is_damage_to_one_log() {
     let [one, two] = filled(false);
