@@ -4,7 +4,8 @@
 //! * A checksum does not cover the batch's offset, and a reader that gets a wrong one skips records without noticing. So the headers of
 //!   old batches are checked, and those for a follower that is catching up.
 //! * A reader that requests the same offset again may be stuck at a corrupt batch, or at one that sendfile cannot read. Then all of its
-//!   batches are verified.
+//!   batches are verified. A consumer that fails and starts again may be stuck further on, so if the records are old, all reads of the next
+//!   seconds are verified too.
 //! * librdkafka reads a meaningless offset from a corrupt batch, requests that, and then resets its position. So a request beyond the
 //!   end of the log has the last read verified, and all reads of the next seconds.
 
@@ -47,8 +48,8 @@ pub(crate) struct Readers {
     watched: Option<(Offset, i64)>,
     /// The offset from which a consumer last got records.
     last_read: Offset,
-    /// When a consumer has requested an offset beyond the end of the log.
-    overshot_ms: Option<i64>,
+    /// When consumers last behaved as if they had met a corrupt batch somewhere.
+    suspected_ms: Option<i64>,
     /// The offset from which each follower was last sent records.
     given: BTreeMap<BrokerId, Offset>,
 }
@@ -80,22 +81,25 @@ impl Readers {
         if is_stuck || from < watched || !(0..WATCHED_MS).contains(&waited_ms) {
             self.watched = Some((from, now_ms));
         }
+        if is_stuck && from < self.recent_from {
+            self.suspected_ms = Some(now_ms);
+        }
         self.last_read = from;
-        let checksums = is_stuck || self.has_overshot_lately(now_ms);
+        let checksums = is_stuck || self.suspects_damage(now_ms);
         Scrutiny { offsets: from < self.recent_from, epochs: false, checksums }
     }
 
     /// A consumer requests an offset beyond the end of the log. Returns the offset of the read that may have misled it, unless reads
     /// are being verified already.
     pub(crate) fn note_overshoot(&mut self, now_ms: i64) -> Option<Offset> {
-        (!self.has_overshot_lately(now_ms)).then(|| {
-            self.overshot_ms = Some(now_ms);
+        (!self.suspects_damage(now_ms)).then(|| {
+            self.suspected_ms = Some(now_ms);
             self.last_read
         })
     }
 
-    fn has_overshot_lately(&self, now_ms: i64) -> bool {
-        self.overshot_ms.is_some_and(|then_ms| (0..WATCHED_MS).contains(&(now_ms - then_ms)))
+    fn suspects_damage(&self, now_ms: i64) -> bool {
+        self.suspected_ms.is_some_and(|then_ms| (0..WATCHED_MS).contains(&(now_ms - then_ms)))
     }
 
     /// A follower gets records from `from` on.
@@ -194,6 +198,15 @@ mod tests {
         assert_eq!([10, 20].map(|now_ms| readers.note_overshoot(now_ms)), [Some(Offset(7)), None]);
         assert!(readers.of_consumer(Offset(8), 30).checksums);
         assert!(!readers.of_consumer(Offset(9), 10 + WATCHED_MS).checksums);
+    }
+
+    #[test]
+    fn all_reads_of_a_consumer_that_starts_again_at_old_records_are_verified() {
+        let mut readers = Readers::default();
+        readers.note_opened(Offset(100), 0);
+        let mut read_all =
+            |now_ms| [0, 30, 60].map(|from| readers.of_consumer(Offset(from), now_ms).checksums);
+        assert_eq!([read_all(0), read_all(2000)], [[false; 3], [true; 3]]);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::BatchHeader;
 
-use crate::checksums::{CheckedFile, read_checked, write_checked};
+use crate::checksums::{CheckedFile, are_in_use, read_checked, write_checked};
 use crate::files::{Entry, Files, Open, copy_part, remove_if_there};
 use crate::log::{
     CLEANED_SUFFIX, DamagedRange, Log, LogError, OnDamage, RecoveryReport, SIDE_EXTENSIONS, SegmentList,
@@ -62,6 +62,8 @@ pub struct Findings {
     pub holes: Vec<Hole>,
     /// The segments with damaged bytes.
     damaged: Vec<ExaminedSegment>,
+    /// The first segment, which may be missing. It is kept even if it is empty: followers would delete what lies below the next one.
+    first_segment: Option<PathBuf>,
     /// Where the log has to begin again, if its end is lost.
     lost_end: Option<Offset>,
 }
@@ -103,6 +105,14 @@ pub fn examine(files: &dyn Files, dir: &Path, recovery_point: Offset) -> Result<
         let Some(&first) = segments.first() else { return Ok(Findings::default()) };
         let gaps_below = read_gaps_below(files, dir)?;
         let mut walk = Examination { files, dir, gaps_below, expected: first, found: Findings::default() };
+        let list = SegmentList::among(&entries);
+        let listed_first = list.map_or(first, |list| list.first.min(first));
+        walk.found.first_segment = Some(segment_path(dir, listed_first, "log"));
+        // The holes that only the list shows.
+        let mut unlisted = Vec::new();
+        if listed_first < first {
+            unlisted.push(missing_segment(dir, listed_first, first));
+        }
         for (index, &base_offset) in segments.iter().enumerate() {
             let next = segments.get(index + 1).copied();
             let segment = match walk.segment(base_offset, next.unwrap_or(Offset(i64::MAX))) {
@@ -120,6 +130,14 @@ pub fn examine(files: &dyn Files, dir: &Path, recovery_point: Offset) -> Result<
             });
             let is_end = may_end && walk.expected >= recovery_point;
             let until = if is_end { None } else { Some(next.unwrap_or(recovery_point)) };
+            if let Some((list, next)) = list.zip(next)
+                && !is_end
+                && segment.torn.is_none()
+                && walk.expected.max(list.unbroken_from) < next
+                && next <= gaps_below
+            {
+                unlisted.push(missing_segment(dir, walk.expected, next));
+            }
             walk.close(segment, until);
             if is_end {
                 break;
@@ -129,9 +147,23 @@ pub fn examine(files: &dyn Files, dir: &Path, recovery_point: Offset) -> Result<
         // A log in use may have been compacted meanwhile.
         let gaps_below = read_gaps_below(files, dir)?;
         walk.found.holes.retain(|hole| !hole.bytes.is_empty() || hole.until > gaps_below);
+        if let Some(list) = list.filter(|list| segments.last() < Some(&list.last)) {
+            let end = walk.expected.max(list.last);
+            if walk.found.holes.last().is_none_or(|hole| hole.until < end) {
+                unlisted.push(missing_segment(dir, walk.expected.min(list.last), end));
+            }
+            walk.found.lost_end = Some(end);
+        }
+        walk.found.holes.extend(unlisted);
+        walk.found.holes.sort_by_key(|hole| hole.from);
         Ok(walk.found)
     };
     examine().map_err(|error| LogError::io(format!("cannot read the log in {}", dir.display()), error))
+}
+
+fn missing_segment(dir: &Path, from: Offset, until: Offset) -> Hole {
+    let why = "the segment is missing, although it was not deleted".to_owned();
+    Hole { file: segment_path(dir, from, "log"), bytes: 0..0, from, until, why }
 }
 
 fn base_offsets(entries: &[Entry], extension: &'static str) -> impl Iterator<Item = Offset> {
@@ -265,6 +297,11 @@ fn wrong_offset(header: &BatchHeader, expected: Offset) -> String {
 pub fn mend(files: &dyn Files, dir: &Path, found: &Findings) -> Result<(), LogError> {
     let Some(last) = found.holes.last() else { return Ok(()) };
     let mend = || -> io::Result<()> {
+        if let Some(first) = &found.first_segment
+            && !files.exists(first)?
+        {
+            begin_segment(files, dir, first)?;
+        }
         SegmentList::remove_from(files, dir)?;
         for name in RESUME_FILES {
             remove_if_there(files, &dir.join(name))?;
@@ -287,10 +324,12 @@ pub fn mend(files: &dyn Files, dir: &Path, found: &Findings) -> Result<(), LogEr
         let gaps_below = last.until.max(read_gaps_below(files, dir)?);
         write_gaps_below(files, dir, gaps_below)?;
         if let Some(end) = found.lost_end {
-            files.open(&segment_path(dir, end, "log"), Open::Create)?.sync_data()?;
-            files.sync_dir(dir)?;
+            begin_segment(files, dir, &segment_path(dir, end, "log"))?;
         }
-        found.damaged.iter().try_for_each(|segment| replace(files, dir, segment))
+        found.damaged.iter().try_for_each(|segment| {
+            let is_first = found.first_segment.as_ref() == Some(&segment.path);
+            replace(files, dir, segment, is_first || !segment.whole.is_empty())
+        })
     };
     mend().map_err(|error| LogError::io(format!("cannot repair the log in {}", dir.display()), error))
 }
@@ -347,23 +386,63 @@ pub(crate) fn cut_mended(
         .map_err(failed)
 }
 
-/// Replaces a damaged segment by one with only its whole batches. Without any, the segment is removed.
-fn replace(files: &dyn Files, dir: &Path, segment: &ExaminedSegment) -> io::Result<()> {
+/// Lets a repaired log that has other replicas end behind its last batch, if its end was lost. Otherwise it would look as long as theirs,
+/// and a follower that has the records would not take over. Followers do that from the feature level on that has checksums.
+pub(crate) fn cut_mended_end(
+    log: &mut Log,
+    report: &mut RecoveryReport,
+    now_ms: i64,
+) -> Result<(), LogError> {
+    let Some(index) = log.segments.len().checked_sub(2) else { return Ok(()) };
+    let (before, last) = (&log.segments[index], &log.segments[index + 1]);
+    if last.size_bytes > 0 || !are_in_use(log.files(), &log.dir) {
+        return Ok(());
+    }
+    let (end, _) = before.read_end().map_err(|error| log.segment_error(before, before.base_offset, error))?;
+    if (log.start_offset()..last.base_offset).contains(&end) {
+        let damage = DamagedRange {
+            file: segment_path(&log.dir, before.base_offset, "log").display().to_string(),
+            position: before.size_bytes,
+            from: end,
+            until: None,
+            why: "records were lost here when the log was repaired".to_owned(),
+        };
+        log.truncate_to(end, now_ms)?;
+        report.cut_at = Some(log.end_offset());
+        report.damage.get_or_insert(damage);
+    }
+    Ok(())
+}
+
+/// Creates an empty segment, durably, and removes the indexes that a lost one has left.
+pub(crate) fn begin_segment(files: &dyn Files, dir: &Path, path: &Path) -> io::Result<()> {
+    remove_indexes(files, path)?;
+    files.open(path, Open::Create)?.sync_data()?;
+    files.sync_dir(dir)
+}
+
+/// Opening the log rebuilds them. The old ones would be wrong for a new segment.
+fn remove_indexes(files: &dyn Files, segment: &Path) -> io::Result<()> {
+    for extension in SIDE_EXTENSIONS.iter().filter(|&&extension| extension.ends_with("index")) {
+        remove_if_there(files, &segment.with_extension(extension))?;
+    }
+    Ok(())
+}
+
+/// Replaces a damaged segment by one with only its whole batches if it `is_kept`, and removes it otherwise.
+fn replace(files: &dyn Files, dir: &Path, segment: &ExaminedSegment, is_kept: bool) -> io::Result<()> {
     let mut written = segment.path.clone().into_os_string();
     written.push(CLEANED_SUFFIX);
     let written = PathBuf::from(written);
-    if !segment.whole.is_empty() {
+    if is_kept {
         copy(files, &segment.path, &segment.whole, &written)?;
     }
-    // Opening the log rebuilds them. The old ones would be wrong for the new segment.
-    for extension in SIDE_EXTENSIONS.iter().filter(|&&extension| extension.ends_with("index")) {
-        remove_if_there(files, &segment.path.with_extension(extension))?;
-    }
+    remove_indexes(files, &segment.path)?;
     files.sync_dir(dir)?;
-    if segment.whole.is_empty() {
-        files.remove_file(&segment.path)?;
-    } else {
+    if is_kept {
         files.rename(&written, &segment.path)?;
+    } else {
+        files.remove_file(&segment.path)?;
     }
     files.sync_dir(dir)
 }

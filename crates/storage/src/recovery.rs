@@ -37,7 +37,7 @@ use crate::log::{
     CLEANED_SUFFIX, DamagedRange, GAPS_FILE, Log, LogError, OnDamage, OpenFrom, RecoveryReport,
     SIDE_EXTENSIONS, SWAP_SUFFIX, UNSYNCED_MARK, read_error, read_gaps_below, write_gaps_below,
 };
-use crate::mending::cut_mended;
+use crate::mending::{cut_mended, cut_mended_end};
 use crate::meta::PartitionMetadata;
 use crate::names::{MENDED_FILE, base_offset_of, segment_path};
 use crate::planted::{Bug, planted};
@@ -186,6 +186,8 @@ fn complete_or_cut(
         let mut completed = complete(log, from, &mut side, now_ms, report);
         if completed.is_ok() && was_mended && on_damage.at_end() == OnDamage::Cut {
             completed = cut_mended(log, on_damage, report, now_ms);
+        } else if completed.is_ok() && was_mended && on_damage == OnDamage::Refuse {
+            completed = cut_mended_end(log, report, now_ms);
         }
         let damage = match completed {
             Err(LogError::Damaged(damage)) if on_damage == OnDamage::Cut => damage,

@@ -99,7 +99,7 @@ async fn repair(
         };
         drop((turn, clients));
         if pause == PAUSE_MAX && !std::mem::replace(&mut has_warned, true) {
-            tracing::error!(partition = %key, why, "cannot repair a damaged log yet; retrying. If no other replica has the records, stop the broker and run `ottla-broker mend`");
+            tracing::error!(partition = %key, why, "cannot repair a damaged log yet; retrying. Start the brokers of the other replicas. If that does not help, stop this broker and let another replica lead with `ottla topic elect --unclean`. Run `ottla-broker mend` only if no other replica has the records");
         }
         stop.run_until_cancelled(tokio::time::sleep(pause)).await;
         pause = PAUSE_MAX.min(2 * pause);

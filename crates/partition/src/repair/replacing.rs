@@ -42,7 +42,10 @@ impl Partition {
         drop(self.open_log(&mut inner, now_ms));
         if inner.slot.is_closed_by_damage() {
             let (target, near, is_unchanged) = inner.damage.refusal();
-            let (target, closed) = (Target::Closed(target), self.closed_log(&inner)?);
+            let (target, mut closed) = (Target::Closed(target), self.closed_log(&inner)?);
+            if let Some((closed, _)) = &mut closed {
+                closed.add_lost_beginning(near)?;
+            }
             drop(inner);
             // The last repair has not helped.
             let Some((closed, directory)) = closed.filter(|_| !is_unchanged) else {

@@ -66,7 +66,7 @@ impl LogDirectory {
         let names: Vec<&str> = strays.keys().map(String::as_str).filter(|it| is_truncated_dir(it)).collect();
         let more = match names.len() {
             0 => return None,
-            ..=NAMED_MAX => String::new(),
+            1..=NAMED_MAX => String::new(),
             count => format!(" and {} more", count - NAMED_MAX),
         };
         Some(format!(

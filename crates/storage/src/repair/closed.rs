@@ -12,7 +12,8 @@ use crate::aborts::remove_index;
 use crate::descriptors::Descriptors;
 use crate::epochs::LeaderEpochs;
 use crate::files::{Files, remove_if_there};
-use crate::log::{LogError, read_gaps_below, write_gaps_below};
+use crate::log::{LogError, SegmentList, read_gaps_below, write_gaps_below};
+use crate::mending::begin_segment;
 use crate::names::{RESUME_FILES, base_offset_of, segment_path};
 use crate::segment::Segment;
 
@@ -24,6 +25,7 @@ pub struct ClosedLog {
     /// Base offset and size of each segment, in order.
     segments: Vec<(Offset, u64)>,
     gaps_below: Offset,
+    list: Option<SegmentList>,
 }
 
 impl ClosedLog {
@@ -44,7 +46,24 @@ impl ClosedLog {
         // Without that file, gaps count as damage.
         let gaps_below =
             if is_compacted { Offset(i64::MAX) } else { read_gaps_below(files, &dir).unwrap_or_default() };
-        Ok(Self { descriptors: Arc::clone(descriptors), segments: segments.collect(), dir, gaps_below })
+        let (descriptors, list) = (Arc::clone(descriptors), SegmentList::among(&entries));
+        Ok(Self { descriptors, segments: segments.collect(), dir, gaps_below, list })
+    }
+
+    /// If the segments before the first one are lost from this offset on, adds an empty one in their place, which is then repaired like
+    /// any incomplete segment. Does nothing where recovery would take the gap for the work of compaction.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn add_lost_beginning(&mut self, from: Offset) -> Result<(), LogError> {
+        let Some((list, first)) = self.list.zip(self.first_offset()) else { return Ok(()) };
+        if (list.first..first).contains(&from) && list.unbroken_from.max(self.gaps_below) < first {
+            let path = segment_path(&self.dir, from, "log");
+            let begun = begin_segment(self.files(), &self.dir, &path);
+            begun.map_err(|error| LogError::io(format!("cannot create {}", path.display()), error))?;
+            self.segments.insert(0, (from, 0));
+        }
+        Ok(())
     }
 
     /// The first offset of the first segment; `None` if there is none.

@@ -13,6 +13,7 @@ use ottla_storage::files::Files;
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
 use ottla_storage::journal::{JournalFormat, JournalLimits};
 use ottla_storage::log::{Acknowledged, Log, LogConfig, LogError, OnDamage, RecoveryReport, SyncTicket};
+use ottla_storage::mending::{examine, mend};
 use ottla_storage::meta::PartitionMetadata;
 use ottla_storage::names::TopicPartition;
 
@@ -306,6 +307,38 @@ fn a_missing_last_segment_is_damage_although_the_recovery_point_lags() {
     let Opened { log, warnings, .. } = disk.open(TOPIC, OnDamage::Tolerate).unwrap();
     assert_eq!(log.end_offset(), Offset(50));
     assert!(warnings[0].contains("the lost records may have had higher offsets"), "{warnings:?}");
+}
+
+/// A log that began later would make its followers delete their records.
+#[test]
+fn a_missing_segment_is_reported_and_mended_without_moving_the_start_of_the_log() {
+    for is_compacted in [false, true] {
+        let disk = Disk::new(Setup { is_compacted, ..CLEAN });
+        let recovery_point = open_directory(&disk.files).unwrap().open_from(&name()).recovery_point;
+        assert_eq!(examine(&disk.files, &dir(), recovery_point).unwrap().holes, []);
+        for index in 0..disk.segments().len() {
+            let (disk, case) = (disk.copy(), format!("{index}, compacted: {is_compacted}"));
+            disk.remove_segment(index);
+            let found = examine(&disk.files, &dir(), recovery_point).unwrap();
+            assert_eq!(found.holes.len(), 1, "{case}: {:?}", found.holes);
+            mend(&disk.files, &dir(), &found).unwrap();
+            let Opened { log, warnings, .. } = disk.open(TOPIC, OnDamage::Tolerate).unwrap();
+            assert_eq!((log.start_offset(), log.end_offset()), (START, recovery_point), "{case}");
+            assert!(log.read(START, recovery_point, 1, true).unwrap().len_bytes() > 0, "{case}");
+            assert_eq!(warnings, [""; 0], "{case}");
+        }
+    }
+}
+
+/// Otherwise a follower that has the records would not be elected.
+#[test]
+fn a_mended_log_with_other_replicas_does_not_claim_its_lost_end() {
+    let disk = Disk::new(CLEAN);
+    disk.remove_segment(5);
+    mend(&disk.files, &dir(), &examine(&disk.files, &dir(), Offset(60)).unwrap()).unwrap();
+    assert_eq!(disk.copy().open(TOPIC, OnDamage::Tolerate).unwrap().log.end_offset(), Offset(60));
+    let Opened { log, report, .. } = disk.open(TOPIC, OnDamage::Refuse).unwrap();
+    assert_eq!((log.end_offset(), report.damage.map(|it| it.from)), (Offset(50), Some(Offset(50))));
 }
 
 #[test]

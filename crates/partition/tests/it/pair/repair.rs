@@ -294,13 +294,19 @@ fn a_sector_that_cannot_be_read_at_the_start_is_damage_to_one_log() {
 
 #[test]
 fn a_missing_segment_is_copied_from_another_replica() {
-    let [one, two] = filled(false);
-    let one = restarted(&one, 0);
-    one.files.remove_file(&place(&two, 100).0).unwrap();
-    one.lead(4, 1, &[1], 1);
-    assert!(one.partition.open_now(NOW).is_err());
-    assert!(one.repair(&[&two]));
-    assert_eq!((one.segments(), one.bounds()), (two.segments(), (0, END)));
+    for offset in [0, 100] {
+        let [one, two] = filled(false);
+        one.owner.directory.use_checksums().unwrap();
+        // This start writes the list of segments.
+        let one = restarted(&one, 0);
+        one.partition.open_now(NOW).unwrap();
+        let one = restarted(&one, 0);
+        one.files.remove_file(&place(&two, offset).0).unwrap();
+        one.lead(4, 1, &[1], 1);
+        assert!(one.partition.open_now(NOW).is_err());
+        assert!(one.repair(&[&two]));
+        assert_eq!((one.segments(), one.bounds()), (two.segments(), (0, END)));
+    }
 }
 
 /// Its followers would truncate the records that it had above its recovery point.
