@@ -388,11 +388,6 @@ impl LocalNode {
         self.state().hellos.clone()
     }
 
-    /// Whether another node was heard as leader since this one has started.
-    pub(crate) fn has_heard_leader(&self) -> bool {
-        self.state().led_at.is_some()
-    }
-
     /// Remembers that another node was heard as leader.
     pub(crate) fn note_leader(&self) {
         let mut state = self.state();

@@ -23,7 +23,6 @@ use ottla_transport::client::{Client, ClientOptions};
 use super::acknowledged::Acknowledged;
 use super::connections::{PeerConnections, SharedConnection};
 use super::disk::size_bytes;
-use super::first_election::FirstElection;
 use super::local_node::LocalNode;
 use super::snapshot::Snapshot;
 use super::wire::{self, Route};
@@ -41,12 +40,11 @@ pub(crate) struct Peers {
     /// Shared connections: the library creates a new [`Peer`] for each vote, and others for heartbeats and entries. The lock is only held
     /// briefly.
     connections: Arc<Mutex<BTreeMap<VoterId, Arc<PeerConnections>>>>,
-    first_election: Arc<FirstElection>,
 }
 
 impl Peers {
     pub(crate) fn new(local_node: Arc<LocalNode>, cluster_id: String) -> Self {
-        Self { local_node, cluster_id, connections: Arc::default(), first_election: Arc::default() }
+        Self { local_node, cluster_id, connections: Arc::default() }
     }
 
     fn connections(&self, target: VoterId) -> Arc<PeerConnections> {
@@ -66,7 +64,6 @@ pub(crate) struct Peer {
     /// The node's addresses in the log when this was created.
     node: VoterNode,
     connections: Arc<PeerConnections>,
-    first_election: Arc<FirstElection>,
     /// Whether it has sent a snapshot. The library creates a separate [`Peer`] for that.
     sends_snapshots: bool,
 }
@@ -77,8 +74,7 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
     async fn new_client(&mut self, target: VoterId, node: &VoterNode) -> Peer {
         let route = Route { cluster_id: self.cluster_id.clone(), from: self.local_node.me, to: target };
         let (local_node, connections) = (self.local_node.clone(), self.connections(target));
-        let first_election = self.first_election.clone();
-        Peer { local_node, route, node: node.clone(), connections, first_election, sends_snapshots: false }
+        Peer { local_node, route, node: node.clone(), connections, sends_snapshots: false }
     }
 }
 
@@ -190,16 +186,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = wire::vote_request(&self.route, wire::PRE_VOTE, &rpc);
-        self.first_election.note_request(self.route.to);
-        let response =
-            self.vote_call(request, option.hard_ttl()).await.map(|it| wire::read_vote_response(&it));
-        let theirs = response.as_ref().ok().and_then(|response| response.last_log_id);
-        self.first_election.note_response(self.route.to, theirs, rpc.last_log_id);
-        let mut response = response?;
-        if response.vote_granted && !self.local_node.has_heard_leader() {
-            response.vote_granted = !self.first_election.defers(option.hard_ttl() / 2).await;
-        }
-        Ok(response)
+        Ok(wire::read_vote_response(&self.vote_call(request, option.hard_ttl()).await?))
     }
 
     async fn full_snapshot(
