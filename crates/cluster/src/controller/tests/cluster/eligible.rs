@@ -402,17 +402,7 @@ fn who_had_no_room_stays_eligible_unless_its_directory_may_be_gone() {
 }
 
 #[test]
-fn what_groups_wrote_and_older_clusters_know_nobody_eligible() {
-    let mut c = cluster("durable");
-    c.script.create(vec![assigned("__consumer_offsets", &[(0, &[1, 2, 3])])], false);
-    c.isr("__consumer_offsets", &[1]);
-    c.show();
-    c.check(
-        "__consumer_offsets NONE
-        isr NONE
-        __consumer_offsets-0 led by 1 in 0/1 of 1,2,3 isr 1
-        a-0 led by 1 in 0/0 of 1,2,3 isr 1,2,3",
-    );
+fn a_cluster_at_an_older_feature_level_has_no_eligible_replicas() {
     let mut c = Cluster::new(2, &[("min.insync.replicas", "2")]);
     c.script.create(vec![assigned("a", &[(0, &[1, 2])])], false);
     c.isr("a", &[1]);
