@@ -91,6 +91,9 @@ const SURVIVALS: [Survival; 4] =
 /// When records may rot, one in this many faults is rot.
 const ROT_ODDS: u64 = 4;
 
+/// When a cancelled move may remove a needed replica, one in this many faults is such a move.
+const MOVE_ODDS: u64 = 3;
+
 /// One in this many moves between log directories loses power in its last step.
 const MOVE_CRASH_ODDS: u64 = 8;
 
@@ -166,7 +169,16 @@ impl World {
         }
         // Rot is only allowed while everything is healthy, which is too rare to draw it with the others.
         let rots = self.may_rot() && self.env.random.one_in(ROT_ODDS);
-        let kind = if rots { "rot" } else { self.faults.draw(&mut self.env) };
+        // So is a cancelled move, in the runs that check which replicas it removes.
+        let RunConfig { brokers, min_insync_replicas, allows_unclean, .. } = self.config;
+        let may_move = brokers > 3 && min_insync_replicas > 1 && !allows_unclean && self.is_well();
+        let kind = if rots {
+            "rot"
+        } else if may_move && self.env.random.one_in(MOVE_ODDS) {
+            "cancelled move"
+        } else {
+            self.faults.draw(&mut self.env)
+        };
         self.begin(kind);
         if self.faults.next_us > next_us {
             return;

@@ -151,7 +151,7 @@ pub(crate) fn lead_alone(partition: &Arc<Partition>, epoch: LeaderEpoch) {
     let me = vec![BrokerId(1)];
     let leadership =
         Leadership { epoch, replicas: me.clone(), isr: me, min_insync_replicas: 1, ..Leadership::default() };
-    change(&partition, |spec| spec.role = Role::Leader(leadership));
+    change(partition, |spec| spec.role = Role::Leader(leadership));
 }
 
 fn append(partition: &Arc<Partition>, acks: Acks) -> Result<Appended, PartitionError> {
@@ -628,7 +628,7 @@ fn what_a_sync_has_begun_with_does_not_wait_for_one() {
 /// Has the log compacted, whose segments two batches fill, and appends so many.
 fn compacted(partition: &Arc<Partition>, batches: usize) -> CleaningOptions {
     let log = LogConfig { segment_bytes: 250, compact_enabled: true, ..LogConfig::default() };
-    change(&partition, |spec| spec.settings = settings(log, Durability::Durable));
+    change(partition, |spec| spec.settings = settings(log, Durability::Durable));
     for _ in 0..batches {
         append(partition, Acks::Leader).unwrap();
     }

@@ -118,8 +118,11 @@ fn replace(files: &FaultyFiles, path: &Path, contents: Option<Vec<u8>>) {
     }
 }
 
-/// The damaged node and the lagging one start first. `damage` gets a file and its older version.
-fn check_damage(name: &str, damage: fn(Vec<u8>, Option<Vec<u8>>) -> Option<Vec<u8>>) {
+/// Gets a file and its older version.
+type Damage = fn(Vec<u8>, Option<Vec<u8>>) -> Option<Vec<u8>>;
+
+/// The damaged node and the lagging one start first.
+fn check_damage(name: &str, damage: Damage) {
     for suffix in [".log", ".checkpoint", "quorum-state", "quorum-acknowledged", ".ottla-quorum-member"] {
         for crashes in [false, true] {
             println!("{suffix} {name}, after a crash: {crashes}");
