@@ -234,9 +234,8 @@ impl Partition {
             // waits.
             if from < log_start_offset || from > log.end_offset() {
                 let (asked, start, end) = (from, log_start_offset, high_watermark);
-                if let Some(last) = (from > end).then(|| inner.readers.note_overshoot(now_ms)).flatten() {
-                    drop(inner);
-                    self.verify_last_read(last);
+                if from > end {
+                    inner.readers.note_overshoot(now_ms);
                 }
                 return Err(PartitionError::OffsetOutOfRange { asked, start, end });
             }

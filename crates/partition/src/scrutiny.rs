@@ -7,7 +7,8 @@
 //!   batches are verified. A consumer that fails and starts again may be stuck further on, so if the records are old, all reads of the next
 //!   seconds are verified too.
 //! * librdkafka reads a meaningless offset from a corrupt batch, requests that, and then resets its position. So a request beyond the
-//!   end of the log has the last read verified, and all reads of the next seconds.
+//!   end of the log has all reads of the next seconds verified. The request itself starts no repair: after a change of leader, the
+//!   consumer would continue at the end of the log instead of resetting its position.
 
 use std::collections::BTreeMap;
 
@@ -24,8 +25,6 @@ const RECENT_MS: i64 = 600_000;
 const STUCK_MS: i64 = 1000;
 /// After this time, another offset is watched.
 const WATCHED_MS: i64 = 10_000;
-/// The size that is assumed for a consumer's last read: the default of `max.partition.fetch.bytes`.
-const LAST_READ_BYTES: usize = 1 << 20;
 /// The headers of a slice up to this size are read without leaving the runtime's worker.
 const SHORT_BYTES: usize = 64 << 10;
 
@@ -33,7 +32,7 @@ const SHORT_BYTES: usize = 64 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Scrutiny {
     offsets: bool,
-    epochs: bool,
+    is_for_follower: bool,
     checksums: bool,
 }
 
@@ -46,8 +45,6 @@ pub(crate) struct Readers {
     ended: (Offset, i64),
     /// The lowest offset from which consumers got records lately, and when that was first noticed or last verified.
     watched: Option<(Offset, i64)>,
-    /// The offset from which a consumer last got records.
-    last_read: Offset,
     /// When consumers last behaved as if they had met a corrupt batch somewhere.
     suspected_ms: Option<i64>,
     /// The offset from which each follower was last sent records.
@@ -84,18 +81,13 @@ impl Readers {
         if is_stuck && from < self.recent_from {
             self.suspected_ms = Some(now_ms);
         }
-        self.last_read = from;
         let checksums = is_stuck || self.suspects_damage(now_ms);
-        Scrutiny { offsets: from < self.recent_from, epochs: false, checksums }
+        Scrutiny { offsets: from < self.recent_from, is_for_follower: false, checksums }
     }
 
-    /// A consumer requests an offset beyond the end of the log. Returns the offset of the read that may have misled it, unless reads
-    /// are being verified already.
-    pub(crate) fn note_overshoot(&mut self, now_ms: i64) -> Option<Offset> {
-        (!self.suspects_damage(now_ms)).then(|| {
-            self.suspected_ms = Some(now_ms);
-            self.last_read
-        })
+    /// A consumer requests an offset beyond the end of the log.
+    pub(crate) fn note_overshoot(&mut self, now_ms: i64) {
+        self.suspected_ms = Some(now_ms);
     }
 
     fn suspects_damage(&self, now_ms: i64) -> bool {
@@ -112,23 +104,17 @@ impl Readers {
         let is_behind = from < high_watermark.max(self.recent_from);
         Scrutiny {
             offsets: is_behind,
-            epochs: true,
+            is_for_follower: true,
             checksums: self.given.insert(follower, from) == Some(from),
         }
     }
 }
 
 impl Partition {
-    /// Verifies the batches from `from` on that a consumer may have been misled by. To be called without the lock.
-    pub(crate) fn verify_last_read(&self, from: Offset) {
-        // Damage is recorded.
-        self.while_others_continue(|| self.verify_batches(from, LAST_READ_BYTES).is_ok());
-    }
-
     /// Checks the batches of `slice`, which were read from `from` on. Returns those before a wrong header. To be called without the lock.
     ///
     /// # Errors
-    /// The first header is wrong.
+    /// The first header is wrong, or the read of a consumer has revealed damage.
     pub(crate) fn scrutinize(
         &self,
         scrutiny: Scrutiny,
@@ -136,13 +122,21 @@ impl Partition {
         slice: LogSlice,
     ) -> Result<LogSlice, PartitionError> {
         if scrutiny.checksums {
-            // Damage is recorded. The reader gets a corrupt batch nevertheless, and can tell that itself.
-            self.while_others_continue(|| self.verify_batches(from, slice.len_bytes()).is_ok());
+            let was_known = self.published.has_damage();
+            let verified = self.while_others_continue(|| self.verify_batches(from, slice.len_bytes()));
+            // The consumer retries, by when the log is repaired or another replica leads. If neither happens, it gets the intact batches and
+            // the corrupt one. A follower verifies batches itself.
+            if let Err(corrupt) = verified
+                && !was_known
+                && !scrutiny.is_for_follower
+            {
+                return Err(PartitionError::Failed(format!("{} is damaged: {corrupt}", self.key())));
+            }
         }
         if !scrutiny.offsets && !self.published.has_damage() {
             return Ok(slice);
         }
-        let check = || self.first_unsound(from, slice.len_bytes(), scrutiny.epochs);
+        let check = || self.first_unsound(from, slice.len_bytes(), scrutiny.is_for_follower);
         match if slice.len_bytes() > SHORT_BYTES { self.while_others_continue(check) } else { check() } {
             None => Ok(slice),
             Some((offset, 0)) => Err(PartitionError::Failed(format!(
@@ -195,7 +189,7 @@ mod tests {
     fn reads_are_verified_for_a_while_after_a_request_beyond_the_end() {
         let mut readers = Readers::default();
         assert!(!readers.of_consumer(Offset(7), 0).checksums);
-        assert_eq!([10, 20].map(|now_ms| readers.note_overshoot(now_ms)), [Some(Offset(7)), None]);
+        readers.note_overshoot(10);
         assert!(readers.of_consumer(Offset(8), 30).checksums);
         assert!(!readers.of_consumer(Offset(9), 10 + WATCHED_MS).checksums);
     }

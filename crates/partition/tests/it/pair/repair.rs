@@ -275,6 +275,9 @@ fn a_consumer_that_jumps_beyond_the_end_has_the_damage_repaired() {
     flip(&one, 20, 70, 1);
     assert!(consume(&one, 0, NOW).len() <= 10 && !one.partition.is_damaged());
     assert_eq!(consume(&one, 1 << 60, NOW + 10), [0; 0]);
+    assert!(!one.partition.is_damaged(), "the consumer has to reset its position first");
+    let refused = one.partition.read(Offset(20), LIMITS, LeaderEpoch::NONE, NOW + 15);
+    assert!(matches!(refused, Err(PartitionError::Failed(_))), "it does not get the corrupt batch again");
     assert!(one.partition.is_damaged() && one.repair(&[&two]));
     assert_eq!(consume(&one, 0, NOW + 20), batches_below(END));
 }
