@@ -138,7 +138,7 @@ fn a_record_that_is_spoilt_while_the_broker_runs_is_told() {
     let log = fs::File::options().write(true).open(&path).expect("the log");
     log.write_all_at(b"F", at as u64).expect("damage");
     wait_until(Duration::from_secs(60), "the broker to notice", || {
-        broker.log_text().contains("old records are damaged").then_some(())
+        broker.log_text().contains("a log is damaged").then_some(())
     });
     assert_eq!(produce("third").base_offset, 2);
     broker.stop();
@@ -183,6 +183,13 @@ fn another_brokers_directory_is_refused() {
     let text = fs::read_to_string(&path).expect("the identity");
     let line = text.lines().find(|line| line.starts_with("node.id=")).expect("a node id");
     fs::write(&path, text.replace(line, "node.id=4711")).expect("another identity");
+    // Otherwise the file counts as damaged.
+    let files = fs::read_dir(broker.directory()).expect("the log directory");
+    for file in files.map(|entry| entry.expect("an entry")) {
+        if file.file_name().to_string_lossy().starts_with("meta.properties.") {
+            fs::remove_file(file.path()).expect("the checksum");
+        }
+    }
     broker.expect_refusal();
     assert!(broker.log_text().contains("4711"), "{}", broker.log_text());
 }
