@@ -68,8 +68,7 @@ impl DirectoryLogs<'_> {
     ) -> usize {
         let mut count = 0;
         for partition in self.partitions.iter().take_while(|_| self.directory.fenced().is_none()) {
-            let written = if partition.is_damaged() {
-                // The next start has to find the damage again.
+            let written = if partition.needs_verification() {
                 partition.with_open_log(|log| log.forget_resume_points().map(|()| false))
             } else if self.directory.is_full() {
                 None
@@ -130,7 +129,7 @@ impl DirectoryLogs<'_> {
             // The journal has to stay anyway, and the next start needs the last space that side files would take.
             return false;
         }
-        let is_intact = !partition.has_failed() && !partition.is_damaged();
+        let is_intact = !partition.has_failed() && !partition.needs_verification();
         let close = |log: &mut Log| match staging {
             Some(staging) => log
                 .close_staged()

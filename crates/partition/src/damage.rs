@@ -274,6 +274,13 @@ impl Partition {
         inner.has_damage() || (inner.slot.failure().is_some() && leads) || awaits_repair
     }
 
+    /// Whether the next start has to find this log's damage again. Not for a partition's only replica: nothing could repair it, and it
+    /// would stop serving its intact records.
+    #[must_use]
+    pub fn needs_verification(&self) -> bool {
+        self.is_damaged() && !self.lock().is_only_replica
+    }
+
     /// Whether to report to the controller that this replica is damaged; `is_told` if the controller believes so already. A follower that
     /// has fetched in this leadership could not discard its log, and the controller begins another leadership only for a replica that it
     /// considers whole. So such a replica is first reported as whole, and then as damaged.
