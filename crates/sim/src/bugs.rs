@@ -58,7 +58,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Cluster(cluster::Bug::AnsweredUncommitted), 20),
             (Cluster(cluster::Bug::ChecksumsIgnored), 2),
             (Cluster(cluster::Bug::DamageKept), 15),
-            (Cluster(cluster::Bug::RepairDiscardsFirst), 15),
+            (Cluster(cluster::Bug::RepairDiscardsFirst), 122),
             (Cluster(cluster::Bug::CancelDropsEligible), 47),
         ],
     ),
