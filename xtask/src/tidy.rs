@@ -1,5 +1,5 @@
-//! House rules that neither the compiler nor clippy checks: imports between crates and between the broker's modules,
-//! and forbidden words. Reads the tracked files and their manifests; writes nothing.
+//! House rules that neither the compiler nor clippy checks: imports between crates, and forbidden words.
+//! Reads the tracked files and their manifests; writes nothing.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -8,7 +8,6 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 
 mod imports;
-mod layers;
 mod text;
 
 /// The only crate with unsafe code, which the workspace's lints forbid.
@@ -49,7 +48,6 @@ pub fn run() -> Result<()> {
         }
     }
     breaches.extend(imports::check(&sources));
-    breaches.extend(layers::check(&sources));
     breaches.extend(licences(&sources));
     if breaches.is_empty() {
         return Ok(());

@@ -1,43 +1,9 @@
-//! The Ottla broker. Its modules stand in layers, here from the top: each imports only from those below it (`cargo xtask tidy`).
+//! The Ottla broker: its startup, and the APIs that carry no records. The layers below are the crates `ottla-broker-*`.
 #![warn(unreachable_pub)]
 
-mod startup;
-
 mod api;
-
-mod faults;
-
-mod registry;
-
-mod share;
-
-mod transactions;
-
-mod peers;
-
-mod shards;
-
-mod partitions;
-
-mod security;
-
-mod disks;
-
-mod membership;
-
-mod observations;
-
-mod admission;
-
-mod shell;
-
-mod metrics;
-
-mod config;
-
-mod clock;
-mod handler_response;
 mod limits;
+mod startup;
 
 #[cfg(test)]
 mod tests;

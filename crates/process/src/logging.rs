@@ -40,7 +40,7 @@ pub fn start(format: LogFormat) {
         }
         LogFormat::Json => lines.with_writer(|| JsonLines).json().flatten_event(true).boxed(),
     };
-    let (reloadable, handle) = reload::Layer::new(filter.clone());
+    let (reloadable, handle) = reload::Layer::new(with_broker_layers(&filter));
     if tracing_subscriber::registry().with(layer.with_filter(reloadable)).try_init().is_err() {
         return;
     }
@@ -110,6 +110,18 @@ fn filter(directives: &str) -> (Targets, Option<String>) {
     (filter, None)
 }
 
+/// Lets a target such as `ottla_broker::partitions` select that module in whichever of the broker's crates it is.
+fn with_broker_layers(filter: &Targets) -> Targets {
+    let mut extended = filter.clone();
+    for (target, level) in filter {
+        let Some(module) = target.strip_prefix("ottla_broker::") else { continue };
+        for layer in ["node", "clients", "replicas", "coordination", "services", "records"] {
+            extended = extended.with_target(format!("ottla_broker_{layer}::{module}"), level);
+        }
+    }
+    extended
+}
+
 #[cfg(test)]
 mod tests {
     use std::io::{BufRead as _, BufReader};
@@ -117,7 +129,15 @@ mod tests {
 
     use tracing::Level;
 
-    use super::{LogFormat, filter, start};
+    use super::{LogFormat, filter, start, with_broker_layers};
+
+    #[test]
+    fn a_target_of_the_broker_selects_modules_of_its_layers() {
+        let filter = with_broker_layers(&filter("warn,ottla_broker=info,ottla_broker::partitions=debug").0);
+        assert!(filter.would_enable("ottla_broker_replicas::partitions::mover", &Level::DEBUG));
+        assert!(filter.would_enable("ottla_broker_replicas::disks", &Level::INFO));
+        assert!(!filter.would_enable("ottla_broker_replicas::disks", &Level::DEBUG));
+    }
 
     /// Set in the process that the test starts.
     const INSIDE: &str = "OTTLA_TEST_LINES";

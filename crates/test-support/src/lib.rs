@@ -1,5 +1,7 @@
 //! What the tests of several crates share: the one failure that gets a second try, and what their tier asks of them.
 
+#[cfg(feature = "signer")]
+pub mod signer;
 mod tier;
 mod timeout;
 

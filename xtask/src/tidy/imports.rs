@@ -20,6 +20,9 @@ const CLOCKS_AND_FILES: &[&str] =
 /// The same where futures only await what their caller provides, so that the simulation can poll them.
 const CLOCKS_AND_FILES_BUT_FUTURES: &[&str] = CLOCKS_AND_FILES.split_at(1).1;
 
+/// The prefix of the broker's layers. They share the broker's row, and cargo rejects a cycle among them.
+const BROKER_LAYER: &str = "ottla-broker-";
+
 const TABLE: &[Row] = &[
     Row {
         package: "ottla-protocol",
@@ -228,13 +231,20 @@ fn is_built(name: &str) -> bool {
 
 fn manifest(source: &Source, sources: &[Source]) -> Vec<String> {
     let package = value(&source.text, "name").unwrap_or_default();
-    let Some(row) = TABLE.iter().find(|row| row.package == package) else {
+    let is_layer = package.starts_with(BROKER_LAYER);
+    let row_name = if is_layer { "ottla-broker" } else { package };
+    let Some(row) = TABLE.iter().find(|row| row.package == row_name) else {
         return vec![format!("{}: `{package}` is missing in the import table", source.path)];
     };
     let mut breaches = Vec::new();
     for dependency in dependencies(&source.text) {
         let of_workspace = TABLE.iter().any(|row| row.package == dependency);
-        if of_workspace && !row.imports.contains(&dependency) || row.never.contains(&dependency) {
+        let breaks_layers = dependency.starts_with(BROKER_LAYER) && row_name != "ottla-broker"
+            || is_layer && dependency == "ottla-console";
+        if breaks_layers
+            || of_workspace && !row.imports.contains(&dependency)
+            || row.never.contains(&dependency)
+        {
             breaches.push(format!("{}: `{package}` must not import `{dependency}`", source.path));
         }
     }
@@ -261,7 +271,7 @@ fn forbidden_words(file: &Source, row: &Row) -> Vec<String> {
 }
 
 /// Whether a file contains only tests, which may do anything.
-pub(super) fn is_test_file(path: &str) -> bool {
+fn is_test_file(path: &str) -> bool {
     path.ends_with("/tests.rs") || path.contains("/tests/") || path.ends_with("_tests.rs")
 }
 
@@ -325,6 +335,18 @@ mod tests {
         assert!(breaches(manifest, "crates/x/src/lib.rs", text).is_empty());
         let found = breaches(manifest, "crates/x/src/lib.rs", "fn f() { Instant::now() }\n");
         assert_eq!(found, ["crates/x/src/lib.rs:1: `Instant::now` in `ottla-cluster`"]);
+    }
+
+    #[test]
+    fn only_the_broker_imports_its_layers() {
+        let count = |package: &str, import: &str| {
+            breaches(&format!("name = \"{package}\"\n[dependencies]\n{import} = \"1\"\n"), "README.md", "")
+                .len()
+        };
+        assert_eq!(count("ottla-broker", "ottla-broker-node"), 0);
+        assert_eq!(count("ottla-broker-records", "ottla-broker-node"), 0);
+        assert_eq!(count("ottla-test", "ottla-broker-node"), 1);
+        assert_eq!(count("ottla-broker-node", "ottla-console"), 1);
     }
 
     #[test]

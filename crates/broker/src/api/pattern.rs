@@ -3,12 +3,12 @@
 
 use std::time::{Duration, Instant};
 
+use ottla_broker_records::api::request::Context;
 use ottla_cluster::quotas::QuotaKind;
 use ottla_pattern::{Alphabet, Pattern};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::wire::Str;
 
-use crate::api::request::Context;
 use crate::limits::{PATTERN_MATCHING_MAX, PATTERN_TURN};
 
 #[derive(Debug, PartialEq, Eq)]

@@ -3,6 +3,10 @@
 
 use std::sync::Arc;
 
+use ottla_broker_clients::security::authorization::Access;
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::share::state_messages::{ByTopic, StateRequest};
+use ottla_broker_records::api::request::{Context, Serve};
 use ottla_cluster::acl::ResourceType;
 use ottla_cluster::share::SharePartitionKey;
 use ottla_protocol::generated::ErrorCode;
@@ -14,10 +18,7 @@ use ottla_protocol::generated::write_share_group_state::WriteShareGroupStateRequ
 use ottla_protocol::ids::Uuid;
 
 use crate::api::guard::{Guarded, Verdict, refusal};
-use crate::api::request::{Context, Serve};
-use crate::handler_response::HandlerResponse;
-use crate::security::authorization::Access;
-use crate::share::state_messages::{ByTopic, StateRequest};
+use crate::api::respond::Respond as _;
 
 pub(crate) const INITIALIZE: Serve = |raw| raw.respond(handle::<InitializeShareGroupStateRequest>);
 pub(crate) const READ: Serve = |raw| raw.respond(handle::<ReadShareGroupStateRequest>);

@@ -1,6 +1,12 @@
 //! One row for each API: the rights that it needs, whether it takes long, its handler, and where it differs from most, as in what it may
 //! overlap. The rights are those of Kafka's documentation ("Operations and Resources on Protocols"); `docs/security.md` shows them.
 
+use ottla_broker_coordination::limits::REQUEST_BYTES_INLINE_MAX;
+use ottla_broker_records::api::call::Call;
+use ottla_broker_records::api::records::{
+    fetch, produce, produce_old, report_durable, share_acknowledge, share_fetch,
+};
+use ottla_broker_records::api::routes::{Api, Long, Observed, Overlaps, Routes, row};
 use ottla_cluster::acl::Operation::{
     Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,
     Write,
@@ -21,101 +27,32 @@ use ottla_protocol::generated::update_features::UpdateFeaturesRequest;
 use ottla_protocol::wire::Reader;
 use ottla_transport::server::Reply;
 
-use super::call::Call;
-use super::request::Serve;
 use super::{cluster, faults, groups, records, security, share_groups, share_state, topics, transactions};
-use crate::limits::{OFFSET_FETCH_BYTES_INLINE_MAX, PARTITIONS_INLINE_MAX, REQUEST_BYTES_INLINE_MAX};
-use crate::security::authorization::Right;
+use crate::api::respond::Respond as _;
+use crate::limits::OFFSET_FETCH_BYTES_INLINE_MAX;
 use Long::{Above, Always, IfLargeOrManyPartitions, Never};
 use Observed::{AsProducer, Nothing};
 use Overlaps::{AnyApi, SameApi};
 
-pub(crate) struct Api {
-    key: ApiKey,
-    /// The rights that its guard checks. The guard decides which of them a request needs, and what each of them allows. If a type is
-    /// listed twice, the first right is the one that the request itself needs.
-    pub rights: &'static [Right],
-    long: Long,
-    pub serve: Serve,
-    /// The quota that it may be charged to, besides that of request time.
-    pub quota: QuotaKind,
-    pub observed: Observed,
-    pub overlaps: Overlaps,
-    /// Answers a version that is not served. With `None` the connection is closed.
-    pub unsupported: Unsupported,
-}
-
-impl Api {
-    const fn quota(self, quota: QuotaKind) -> Self {
-        Self { quota, ..self }
-    }
-
-    const fn observed(self, observed: Observed) -> Self {
-        Self { observed, ..self }
-    }
-
-    const fn overlaps(self, overlaps: Overlaps) -> Self {
-        Self { overlaps, ..self }
-    }
-
-    const fn unsupported(self, unsupported: Unsupported) -> Self {
-        Self { unsupported, ..self }
-    }
-}
-
-/// What is noted about the sender of each request, for ExplainClients.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Observed {
-    /// The API is too frequent for that. The fetches of consumers are sampled by their handlers.
-    Nothing,
-    AsClient,
-    AsProducer,
-}
-
-type Unsupported = fn(&Call, &mut Reader) -> Option<Result<Reply, String>>;
-
-/// Behind which unanswered requests of its connection a client's request is carried out. Behind all others it waits, as every request does
-/// in Kafka. Otherwise ListOffsets behind a waiting Fetch could find the end at 5, and be answered after that Fetch has delivered offset 5.
-///
-/// The requests of other brokers always overlap: a follower ends the wait of its Fetch with the next one, and `peers` pipelines.
-#[derive(Clone, Copy)]
-pub(crate) enum Overlaps {
-    Never,
-    /// The handler has to keep the order of their effects.
-    SameApi,
-    AnyApi,
-}
-
-/// When a request may occupy a thread for long, and has to wait for its client's turn on another thread than its connection's.
-#[derive(Clone, Copy)]
-enum Long {
-    Never,
-    /// With more bytes than this, since it can name a million things.
-    Above(usize),
-    /// Also where this broker has many partitions, since a few bytes may request all topics.
-    IfLargeOrManyPartitions,
-    /// It reads all things of a kind, or names things with long answers. Only administrators send it, and they can wait.
-    Always,
-}
-
 const LARGE: Long = Above(REQUEST_BYTES_INLINE_MAX);
 
-const fn row(key: ApiKey, rights: &'static [Right], long: Long, serve: Serve) -> Api {
-    let (quota, observed) = (QuotaKind::ControllerMutation, Observed::AsClient);
-    Api { key, rights, long, serve, quota, observed, overlaps: Overlaps::Never, unsupported: |_, _| None }
-}
+pub(crate) static ROUTES: Routes = Routes {
+    apis: TABLE,
+    bare_sasl: security::sasl_authenticate::handle_bare,
+    inject_fault: faults::injection::intercept,
+};
 
 /// The most frequent ones come first.
 #[rustfmt::skip]
 const TABLE: &[Api] = &[
     // Batches of records have limits of their own. Requests overlap so that they share a sync; each has appended before the next begins.
-    row(ApiKey::Produce, &[(Topic, Write), (TransactionalId, Write)], Never, records::produce::serve)
+    row(ApiKey::Produce, &[(Topic, Write), (TransactionalId, Write)], Never, produce::serve)
         .quota(QuotaKind::Produce).observed(Nothing).overlaps(SameApi).unsupported(produce_too_old),
-    row(ApiKey::Fetch, &[(Topic, Read), (Cluster, ClusterAction)], Never, records::fetch::serve).quota(QuotaKind::Fetch).observed(Nothing),
-    row(ApiKey::ShareFetch, &[(Group, Read), (Topic, Read)], LARGE, records::share_fetch::serve).quota(QuotaKind::Fetch).observed(Nothing),
-    row(ApiKey::ShareAcknowledge, &[(Group, Read), (Topic, Read)], LARGE, records::share_acknowledge::serve),
+    row(ApiKey::Fetch, &[(Topic, Read), (Cluster, ClusterAction)], Never, fetch::serve).quota(QuotaKind::Fetch).observed(Nothing),
+    row(ApiKey::ShareFetch, &[(Group, Read), (Topic, Read)], LARGE, share_fetch::serve).quota(QuotaKind::Fetch).observed(Nothing),
+    row(ApiKey::ShareAcknowledge, &[(Group, Read), (Topic, Read)], LARGE, share_acknowledge::serve),
     // It must not wait, because it releases acknowledgements. Followers send it behind their waiting Fetch.
-    row(ApiKey::ReportDurable, &[(Cluster, ClusterAction)], Never, records::report_durable::serve).observed(Nothing).overlaps(AnyApi),
+    row(ApiKey::ReportDurable, &[(Cluster, ClusterAction)], Never, report_durable::serve).observed(Nothing).overlaps(AnyApi),
     row(ApiKey::ListOffsets, &[(Topic, Describe)], LARGE, records::list_offsets::serve),
     row(ApiKey::Metadata, &[(Topic, Describe), (Topic, Create), (Cluster, Create), (Cluster, Describe)],
         IfLargeOrManyPartitions, topics::metadata::serve),
@@ -236,33 +173,18 @@ const TABLE: &[Api] = &[
 
 fn produce_too_old(call: &Call, reader: &mut Reader) -> Option<Result<Reply, String>> {
     let (oldest, _newest) = call.key.served_versions()?;
-    (0..oldest).contains(&call.version).then(|| records::produce_old::handle(call, reader))
-}
-
-pub(crate) fn find(key: ApiKey) -> Option<&'static Api> {
-    TABLE.iter().find(|api| api.key == key)
+    (0..oldest).contains(&call.version).then(|| produce_old::handle(call, reader))
 }
 
 #[cfg(test)]
-pub(crate) fn rights(key: ApiKey) -> &'static [Right] {
-    find(key).expect("an API that is served").rights
-}
-
-/// Whether the request in `frame` may occupy a thread for long, on a broker with so many partitions.
-pub(crate) fn takes_long(frame: &[u8], partition_count: usize) -> bool {
-    let key = frame.first_chunk().and_then(|key| ApiKey::from_i16(i16::from_be_bytes(*key)));
-    match key.and_then(find).map_or(Never, |api| api.long) {
-        Never => false,
-        Above(bytes) => frame.len() > bytes,
-        IfLargeOrManyPartitions => {
-            frame.len() > REQUEST_BYTES_INLINE_MAX || partition_count > PARTITIONS_INLINE_MAX
-        }
-        Always => true,
-    }
+pub(crate) fn rights(key: ApiKey) -> &'static [ottla_broker_clients::security::authorization::Right] {
+    ROUTES.find(key).expect("an API that is served").rights
 }
 
 #[cfg(test)]
 mod tests {
+    use ottla_broker_records::limits::PARTITIONS_INLINE_MAX;
+
     use super::*;
 
     #[test]
@@ -291,7 +213,7 @@ mod tests {
         let takes_long = |key: ApiKey, bytes: usize| {
             let mut frame = vec![0; bytes];
             frame[..2].copy_from_slice(&key.code().to_be_bytes());
-            takes_long(&frame, PARTITIONS_INLINE_MAX)
+            ROUTES.takes_long(&frame, PARTITIONS_INLINE_MAX)
         };
         assert!(takes_long(ApiKey::ListGroups, 20));
         assert!(takes_long(ApiKey::DescribeConfigs, 20) && takes_long(ApiKey::ExplainGroups, 20));
@@ -300,7 +222,7 @@ mod tests {
         assert!(!takes_long(ApiKey::Produce, REQUEST_BYTES_INLINE_MAX + 1));
         assert!(!takes_long(ApiKey::OffsetFetch, OFFSET_FETCH_BYTES_INLINE_MAX));
         assert!(takes_long(ApiKey::OffsetFetch, OFFSET_FETCH_BYTES_INLINE_MAX + 1));
-        let of_many = |key: ApiKey| super::takes_long(&key.code().to_be_bytes(), PARTITIONS_INLINE_MAX + 1);
+        let of_many = |key: ApiKey| ROUTES.takes_long(&key.code().to_be_bytes(), PARTITIONS_INLINE_MAX + 1);
         assert_eq!([ApiKey::Metadata, ApiKey::Heartbeat].map(of_many), [true, false]);
     }
 }

@@ -3,10 +3,62 @@
 use std::sync::Arc;
 
 use anyhow::Context;
+use ottla_broker_clients::admission::connection_limits::ConnectionLimits;
+use ottla_broker_clients::admission::quotas::Quotas;
+use ottla_broker_clients::admission::work_queues::WorkQueues;
+use ottla_broker_clients::metrics::Metrics;
+use ottla_broker_clients::observations::Observations;
+use ottla_broker_clients::observations::errors::Errors;
+use ottla_broker_clients::observations::history::History;
+use ottla_broker_clients::observations::writers::Writers;
+use ottla_broker_clients::security::authorization;
+use ottla_broker_clients::security::authorization::Authorization;
+use ottla_broker_clients::shell::Shell;
+use ottla_broker_coordination::limits::DRAIN_MAX;
+use ottla_broker_coordination::peers::Peers;
+use ottla_broker_coordination::shards::groups::Groups;
+use ottla_broker_coordination::shards::share_state::ShareStates;
+use ottla_broker_coordination::shards::transactions::Transactions;
+use ottla_broker_coordination::share::cache::SharePartitions;
+use ottla_broker_coordination::share::high_watermarks::HighWatermarks;
+use ottla_broker_coordination::share::jobs::ShareJobs;
+use ottla_broker_coordination::share::persister::Persister;
+use ottla_broker_coordination::transactions::markers::{self, LocalMarkers};
+use ottla_broker_coordination::transactions::verification::Verifier;
+use ottla_broker_node::config::BrokerConfig;
+use ottla_broker_node::config::effective::{DynamicConfig, warn_of_ignored};
+use ottla_broker_node::limits::{FETCH_SESSIONS_BYTES_MAX, OBSERVATIONS_BYTES_MAX};
+use ottla_broker_node::membership::controller_client::ControllerClient;
+use ottla_broker_node::membership::lifecycle::{HeartbeatContext, Heartbeats, Lifecycle};
+use ottla_broker_node::membership::producer_ids::ProducerIds;
+use ottla_broker_node::membership::reachable;
+use ottla_broker_records::api::dispatch::Dispatch;
+use ottla_broker_records::api::old_clients::OldClients;
+use ottla_broker_records::api::records::early_batches::EarlyBatches;
+use ottla_broker_records::api::records::fetch_sessions::FetchSessions;
+use ottla_broker_records::api::state::State;
+use ottla_broker_replicas::disks::logs::Logs;
+use ottla_broker_replicas::disks::observer::LogObserver;
+use ottla_broker_replicas::partitions::Partitions;
+use ottla_broker_replicas::partitions::directory_assignments::DirectoryAssignments;
+use ottla_broker_replicas::partitions::reconciler::Reconciler;
+use ottla_broker_replicas::partitions::replication::Replication;
+use ottla_broker_replicas::partitions::tiering::Remote;
+use ottla_broker_replicas::partitions::tiering::reads::TieredReads;
+use ottla_broker_replicas::partitions::topics::Topics;
+use ottla_broker_replicas::partitions::{disk_monitor, maintenance, mover, recovery, tiering};
+use ottla_broker_services::faults::Faults;
+use ottla_broker_services::registry::SchemaRegistry;
+use ottla_broker_services::registry::http::BoundRegistry;
+use ottla_broker_services::security::authentication::{Authentication, ReservedNames, check_key_files};
+use ottla_broker_services::security::listener_reconciler::{ListenerParts, ListenerReconciler};
+use ottla_broker_services::security::listener_security::ListenerSecurity;
 use ottla_cluster::features::Features;
 use ottla_cluster::image::{MetadataDelta, MetadataImage};
 use ottla_coordinator::{Coordinator, ImageReplica, MetadataFeed};
+use ottla_process::audit::{AUDIT_PERIOD, Audit};
 use ottla_process::random;
+use ottla_process::shutdown::Reason;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_storage::directory::LockedDirectory;
 use ottla_storage::files::Files;
@@ -15,65 +67,15 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::admission::connection_limits::ConnectionLimits;
-use crate::admission::quotas::Quotas;
-use crate::admission::work_queues::WorkQueues;
-use crate::api::dispatch::Dispatch;
-use crate::api::old_clients::OldClients;
-use crate::api::records::early_batches::EarlyBatches;
-use crate::api::records::fetch_sessions::FetchSessions;
-use crate::api::state::State;
-use crate::config::BrokerConfig;
-use crate::config::effective::{DynamicConfig, warn_of_ignored};
-use crate::disks::logs::Logs;
-use crate::disks::observer::LogObserver;
-use crate::faults::Faults;
+use crate::api::table::ROUTES;
 use crate::limits::{
-    DRAIN_MAX, EARLY_EXPIRY_PERIOD, FETCH_SESSIONS_BYTES_MAX, FETCH_SESSIONS_SWEEP_PERIOD,
-    OBSERVATION_SWEEP_PERIOD, OBSERVATIONS_BYTES_MAX, QUOTA_SWEEP_PERIOD, SHARE_STATE_SWEEP_PERIOD,
-    SHARE_SWEEP_PERIOD,
+    EARLY_EXPIRY_PERIOD, FETCH_SESSIONS_SWEEP_PERIOD, OBSERVATION_SWEEP_PERIOD, QUOTA_SWEEP_PERIOD,
+    SHARE_STATE_SWEEP_PERIOD, SHARE_SWEEP_PERIOD,
 };
-use crate::membership::controller_client::ControllerClient;
-use crate::membership::lifecycle::{HeartbeatContext, Heartbeats, Lifecycle};
-use crate::membership::producer_ids::ProducerIds;
-use crate::membership::reachable;
-use crate::metrics::Metrics;
-use crate::observations::Observations;
-use crate::observations::errors::Errors;
-use crate::observations::history::History;
-use crate::observations::writers::Writers;
-use crate::partitions::Partitions;
-use crate::partitions::directory_assignments::DirectoryAssignments;
-use crate::partitions::reconciler::Reconciler;
-use crate::partitions::replication::Replication;
-use crate::partitions::tiering::Remote;
-use crate::partitions::tiering::reads::TieredReads;
-use crate::partitions::topics::Topics;
-use crate::partitions::{disk_monitor, maintenance, mover, recovery, tiering};
-use crate::peers::Peers;
-use crate::registry::SchemaRegistry;
-use crate::registry::http::BoundRegistry;
-use crate::security::authentication::{Authentication, ReservedNames, check_key_files};
-use crate::security::authorization;
-use crate::security::authorization::Authorization;
-use crate::security::listener_reconciler::{ListenerParts, ListenerReconciler};
-use crate::security::listener_security::ListenerSecurity;
-use crate::shards::groups::Groups;
-use crate::shards::share_state::ShareStates;
-use crate::shards::transactions::Transactions;
-use crate::share::cache::SharePartitions;
-use crate::share::high_watermarks::HighWatermarks;
-use crate::share::jobs::ShareJobs;
-use crate::share::persister::Persister;
-use crate::shell::Shell;
 use crate::startup::faults::FaultControl;
 use crate::startup::joining::{BoundListeners, check_place, credentials, join};
 use crate::startup::metrics_sources;
 use crate::startup::{first_users, wanted_topics};
-use crate::transactions::markers::{self, LocalMarkers};
-use crate::transactions::verification::Verifier;
-use ottla_process::audit::{AUDIT_PERIOD, Audit};
-use ottla_process::shutdown::Reason;
 
 /// A running broker.
 pub(crate) struct Broker {
@@ -192,7 +194,7 @@ impl Broker {
             ..Default::default()
         };
         let stop = CancellationToken::new();
-        let service = Dispatch::new(state.clone());
+        let service = Arc::new(Dispatch::new(&ROUTES, state.clone()));
         let clients = bound.handed_over().await;
         let server = Arc::new(Server::start(options, clients, service, stop.child_token())?);
 

@@ -4,11 +4,10 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use anyhow::Context as _;
+use ottla_broker_node::config::{BrokerConfig, SecurityProtocol};
 use ottla_console::{Admission, Client, Console, Tls};
 use ottla_process::config::Mechanism;
 use ottla_process::http::HttpServer;
-
-use crate::config::{BrokerConfig, SecurityProtocol};
 
 const PATH: &str = "/console";
 
@@ -96,8 +95,9 @@ fn reachable(address: SocketAddr) -> SocketAddr {
 
 #[cfg(test)]
 mod tests {
+    use ottla_broker_node::config::StaticSettings;
+
     use super::*;
-    use crate::config::StaticSettings;
 
     const SASL: &str = "listeners=PLAINTEXT://127.0.0.1:1,SASL_PLAINTEXT://127.0.0.1:2 sasl.enabled.mechanisms=SCRAM-SHA-512";
     const TLS: &str = "listeners=PLAINTEXT://127.0.0.1:1,SSL://127.0.0.1:2 ssl.keystore.location=node.p12 ssl.keystore.password=x";

@@ -7,14 +7,14 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
+use ottla_broker_clients::shell::Shell;
+use ottla_broker_node::config::{BrokerConfig, StaticSettings};
 use ottla_process::config::notices::{self, Notice};
 use ottla_process::runner::{self, RUNTIME_STOP_MAX};
 use ottla_process::shutdown::Reason;
 use ottla_storage::files::Files;
 use ottla_storage::files::real::RealFiles;
 
-use crate::config::{BrokerConfig, StaticSettings};
-use crate::shell::Shell;
 use crate::startup::broker::Broker;
 use crate::startup::faults::FaultControl;
 use crate::startup::process::{main_runtime, run_broker};

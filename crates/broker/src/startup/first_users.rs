@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use ottla_broker_node::config::first_users::FirstUser;
+use ottla_broker_node::membership::registration::{RetryDelay, is_passing};
 use ottla_cluster::image::MetadataImage;
 use ottla_coordinator::{Committed, CoordinatorHandle, RequestError};
 use ottla_process::random;
@@ -12,9 +14,6 @@ use ottla_protocol::generated::alter_user_scram_credentials::{
 };
 use ottla_protocol::sasl::scram_salt;
 use tokio::sync::watch;
-
-use crate::config::first_users::FirstUser;
-use crate::membership::registration::{RetryDelay, is_passing};
 
 /// Creates the users, and waits until they can log in. To be called when the broker serves: while it recovered its logs, other brokers may
 /// have created them, and passwords may have been changed.

@@ -5,6 +5,21 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use ottla_broker_clients::limits::descriptor_capacity;
+use ottla_broker_clients::metrics::Metrics;
+use ottla_broker_clients::security::authorization;
+use ottla_broker_clients::shell::Shell;
+use ottla_broker_node::config::BrokerConfig;
+use ottla_broker_node::config::Listener as Configured;
+use ottla_broker_node::limits::WAIT_NOTICE_INTERVAL;
+use ottla_broker_node::membership::lifecycle::Lifecycle;
+use ottla_broker_node::membership::reachable;
+use ottla_broker_node::membership::registration;
+use ottla_broker_node::membership::registration::RetryDelay;
+use ottla_broker_node::membership::stale_directories;
+use ottla_broker_replicas::disks::directories::{LockedDirectories, OpenDirectories};
+use ottla_broker_replicas::disks::logs::Logs;
+use ottla_broker_services::security::listener_security::bind;
 use ottla_cluster::features::Features;
 use ottla_cluster::image::{MetadataImage, Resource};
 use ottla_coordinator::{
@@ -12,6 +27,7 @@ use ottla_coordinator::{
     OpenError, RemoteOptions, check_foreign, settings,
 };
 use ottla_process::config::{Listeners, listeners};
+use ottla_process::health::{Health, State};
 use ottla_process::runner;
 use ottla_protocol::generated::broker_registration::BrokerRegistrationRequest;
 use ottla_protocol::ids::{BrokerId, Uuid};
@@ -23,22 +39,7 @@ use ottla_transport::server::{ConnectionRejector, Listener};
 use ottla_transport::tls::ClientTls;
 use tokio::sync::watch;
 
-use crate::config::BrokerConfig;
-use crate::config::Listener as Configured;
-use crate::disks::directories::{LockedDirectories, OpenDirectories};
-use crate::disks::logs::Logs;
-use crate::limits::descriptor_capacity;
-use crate::limits::{ADVERTISED_REACHABLE_MAX, EARLY_CLIENTS_WAIT, OTHERS_REACH_MAX, WAIT_NOTICE_INTERVAL};
-use crate::membership::lifecycle::Lifecycle;
-use crate::membership::reachable;
-use crate::membership::registration;
-use crate::membership::registration::RetryDelay;
-use crate::membership::stale_directories;
-use crate::metrics::Metrics;
-use crate::security::authorization;
-use crate::security::listener_security::bind;
-use crate::shell::Shell;
-use ottla_process::health::{Health, State};
+use crate::limits::{ADVERTISED_REACHABLE_MAX, EARLY_CLIENTS_WAIT, OTHERS_REACH_MAX};
 
 /// Listeners that are bound, but do not serve yet.
 pub(crate) struct BoundListeners {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
+use ottla_broker_node::config::BrokerConfig;
 use ottla_process::runner;
 use ottla_protocol::ids::Offset;
 use ottla_storage::checkpoint::{OffsetCheckpoint, RECOVERY_POINT_FILE};
@@ -17,8 +18,6 @@ use ottla_storage::log::LogError;
 use ottla_storage::mending::{self, Findings};
 use ottla_storage::meta::{META_PROPERTIES_FILE, PartitionMetadata};
 use ottla_storage::names::{DirKind, TopicPartition, dir_kind};
-
-use crate::config::BrokerConfig;
 
 /// Arguments of `check`.
 #[derive(Clone, Debug, Args)]

@@ -2,22 +2,24 @@
 
 use std::sync::Arc;
 
+use ottla_broker_clients::clock::now_ms;
+use ottla_broker_clients::limits::METRICS_SERIES_MAX;
+use ottla_broker_clients::metrics::budgets::{Level, Limit};
+use ottla_broker_clients::metrics::cluster::replicas_behind;
+use ottla_broker_clients::metrics::{
+    ClusterView, DirectorySpace, LedPartition, LogSize, LogsView, NetworkView,
+};
+use ottla_broker_clients::shell::Shell;
+use ottla_broker_coordination::shards::groups::Groups;
+use ottla_broker_node::config::effective;
+use ottla_broker_records::api::state::State;
+use ottla_broker_services::limits::FAULT_RULES_MAX;
 use ottla_cluster::image::TopicImage;
 use ottla_cluster::limits::{QUOTAS_BYTES_MAX, SETTINGS_BYTES_MAX};
 use ottla_coordinator::CoordinatorHandle;
 use ottla_partition::PartitionKey;
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_transport::server::{Occupancy, Scarce, Server};
-
-use crate::api::state::State;
-use crate::clock::now_ms;
-use crate::config::effective;
-use crate::limits::{FAULT_RULES_MAX, METRICS_SERIES_MAX};
-use crate::metrics::budgets::{Level, Limit};
-use crate::metrics::cluster::replicas_behind;
-use crate::metrics::{ClusterView, DirectorySpace, LedPartition, LogSize, LogsView, NetworkView};
-use crate::shards::groups::Groups;
-use crate::shell::Shell;
 
 /// Makes the process's health and metrics read the server, the groups, the transactions, the metadata, the logs and the coordinator.
 pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle: &CoordinatorHandle) {
@@ -47,7 +49,7 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
             let config = effective::topic(&config, &image, &topic.name);
             usize::try_from(config.min_insync_replicas).unwrap_or(1)
         };
-        ClusterView::of(&image, BrokerId(config.node_id), crate::clock::now_ms(), min_isr)
+        ClusterView::of(&image, BrokerId(config.node_id), ottla_broker_clients::clock::now_ms(), min_isr)
     });
     let (images, me) = (state.partitions.images.clone(), BrokerId(state.config.node_id));
     shell.metrics.tiering.set_sizes(move || {

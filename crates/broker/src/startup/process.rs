@@ -11,28 +11,28 @@ use std::time::Instant;
 
 use anyhow::Context as _;
 use clap::Parser as _;
+use ottla_broker_clients::admission::connection_limits;
+use ottla_broker_clients::metrics::exposition;
+use ottla_broker_clients::shell::Shell;
+use ottla_broker_node::config::BrokerConfig;
 use ottla_coordinator::process::CoordinatorConfig;
 use ottla_coordinator::recover_quorum;
 use ottla_process::config::{Reader, Roles, quorum};
+use ottla_process::health;
+use ottla_process::health::State;
 use ottla_process::options::ConfigArgs;
 use ottla_process::runner::{self, RUNTIME_STOP_MAX, outcome};
+use ottla_process::shutdown::{Reason, listen_for_signals};
 use ottla_process::{http, logging};
 use ottla_storage::files::Files;
 use ottla_storage::files::real::RealFiles;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
-use crate::admission::connection_limits;
-use crate::config::BrokerConfig;
 use crate::limits::FATAL_STOP_MAX;
-use crate::metrics::exposition;
-use crate::shell::Shell;
 use crate::startup::broker::Broker;
 use crate::startup::options::{Command, Options};
 use crate::startup::{cgroup, console, faults, mending};
-use ottla_process::health;
-use ottla_process::health::State;
-use ottla_process::shutdown::{Reason, listen_for_signals};
 
 /// After polling this many tasks, a worker thread checks for I/O events. Where clients keep every thread busy, all other connections wait
 /// until then.
@@ -65,7 +65,7 @@ pub fn main() -> ExitCode {
         Some(Command::RecoverQuorum(recover)) => runner::gather(&options.sources.with(recover))
             .and_then(|settings| recover_quorum::run(&settings, &recover.args)),
         Some(Command::PrintConfigDocs) => print(&ottla_cluster::config::docs::render()),
-        Some(Command::PrintMetricsDocs) => print(&crate::metrics::docs::render()),
+        Some(Command::PrintMetricsDocs) => print(&ottla_broker_clients::metrics::docs::render()),
         Some(Command::Manual(manual)) => manual.run::<Options>(),
     };
     runner::exit_code(PROGRAM, done)

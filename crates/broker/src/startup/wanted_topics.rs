@@ -3,12 +3,11 @@
 
 use std::time::Duration;
 
+use ottla_broker_node::membership::controller_client::ControllerClient;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreateTopicsRequest};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-
-use crate::membership::controller_client::ControllerClient;
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 

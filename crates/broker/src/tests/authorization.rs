@@ -3,6 +3,11 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use ottla_broker_clients::metrics::budgets::Budgets;
+use ottla_broker_clients::observations::Observations;
+use ottla_broker_clients::security::authorization::*;
+use ottla_broker_node::config::BrokerConfig;
+use ottla_broker_node::config::StaticSettings;
 use ottla_cluster::acl::{CLUSTER_NAME, Operation, Principal, ResourceType};
 use ottla_cluster::acl::{PatternType, Permission};
 use ottla_cluster::image::MetadataDelta;
@@ -27,11 +32,6 @@ use ottla_transport::server::ConnectionInfo;
 
 use crate::api::guard::{Guarded, Verdict};
 use crate::api::table;
-use crate::config::BrokerConfig;
-use crate::config::StaticSettings;
-use crate::metrics::budgets::Budgets;
-use crate::observations::Observations;
-use crate::security::authorization::*;
 
 /// A connection with this principal, as the transport reports it.
 fn connection(principal: Option<&str>) -> ConnectionInfo {

@@ -34,24 +34,24 @@ pub fn dated(offset: i64, timestamp: i64, value: &[u8]) -> Vec<u8> {
 }
 
 pub fn plain(offset: i64) -> Vec<u8> {
-    dated(offset, crate::clock::now_ms(), b"v")
+    dated(offset, ottla_broker_clients::clock::now_ms(), b"v")
 }
 
 /// A record of an idempotent producer in epoch 5.
 pub fn idempotent(offset: i64, producer: i64, sequence: i32) -> Vec<u8> {
     let builder = Builder::new(Compression::None).producer(ProducerId(producer), 5, sequence);
-    one_record(builder, offset, crate::clock::now_ms(), b"v")
+    one_record(builder, offset, ottla_broker_clients::clock::now_ms(), b"v")
 }
 
 /// The first record of a producer's transaction in epoch 5.
 pub fn transactional(offset: i64, producer: i64) -> Vec<u8> {
     let builder = Builder::new(Compression::None).producer(ProducerId(producer), 5, 0).transactional();
-    one_record(builder, offset, crate::clock::now_ms(), b"v")
+    one_record(builder, offset, ottla_broker_clients::clock::now_ms(), b"v")
 }
 
 pub fn marker(offset: i64, producer: i64, is_abort: bool) -> Vec<u8> {
     let marker = EndMarker { coordinator_epoch: 90, is_abort };
-    let mut batch = marker.to_batch(ProducerId(producer), 5, crate::clock::now_ms());
+    let mut batch = marker.to_batch(ProducerId(producer), 5, ottla_broker_clients::clock::now_ms());
     batch[..8].copy_from_slice(&offset.to_be_bytes());
     batch
 }

@@ -7,7 +7,6 @@ mod copies;
 mod hardening;
 mod replicas;
 mod share;
-pub mod signer;
 mod sweep;
 mod tiering;
 pub mod tiering_support;

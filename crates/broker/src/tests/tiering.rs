@@ -1,5 +1,7 @@
 //! What a broker writes to its bucket, and deletes there and on its disk.
 
+use ottla_broker_clients::metrics::tiering::Operation;
+use ottla_broker_replicas::partitions::maintenance;
 use ottla_cluster::image::PartitionTier;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::create_topics::{
@@ -11,8 +13,6 @@ use ottla_test_support::InTime as _;
 
 use super::hardening::support::{DEADLINE, NONE, TestBroker, batch, code, until};
 use super::tiering_support::{EVERYTHING, LARGE_BYTES, TIERED, TestBucket};
-use crate::metrics::tiering::Operation;
-use crate::partitions::maintenance;
 
 async fn started(overrides: &[&str]) -> (TestBucket, TestBroker) {
     let bucket = TestBucket::new();

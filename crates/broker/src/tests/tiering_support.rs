@@ -3,17 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_broker_clients::clock::now_ms;
+use ottla_broker_clients::metrics::exposition;
+use ottla_broker_clients::metrics::tiering::Operation;
+use ottla_broker_replicas::partitions::tiering::Remote;
+use ottla_broker_replicas::partitions::tiering::faults::BucketFaults;
 use ottla_protocol::records::Compression;
 use ottla_storage::files::faulty::FaultyFiles;
-use ottla_tier::StoreError;
 use tempfile::TempDir;
-use tokio::sync::watch;
 
 use super::hardening::support::{NONE, TestBroker, batch_of, until};
-use crate::clock::now_ms;
-use crate::metrics::exposition;
-use crate::metrics::tiering::Operation;
-use crate::partitions::tiering::Remote;
 
 /// But for the owner mark, which is read once a second.
 pub const EVERYTHING: &[Operation] =
@@ -29,46 +28,6 @@ pub const TIERED: [(&str, &str); 4] = [
 
 /// Two of these do not fit into one segment.
 pub const LARGE_BYTES: usize = 530_000;
-
-#[derive(Clone, Copy, Default)]
-enum Fault {
-    #[default]
-    None,
-    Fails(&'static [Operation]),
-    Hangs(&'static [Operation]),
-}
-
-/// What happens to requests before they reach the bucket.
-#[derive(Default)]
-pub struct BucketFaults(watch::Sender<Fault>);
-
-impl BucketFaults {
-    pub fn fail(&self, operations: &'static [Operation]) {
-        self.0.send_replace(Fault::Fails(operations));
-    }
-
-    /// Until the next fault is set, or none.
-    pub fn hang(&self, operations: &'static [Operation]) {
-        self.0.send_replace(Fault::Hangs(operations));
-    }
-
-    pub fn heal(&self) {
-        self.0.send_replace(Fault::None);
-    }
-
-    pub async fn before<T>(
-        &self,
-        operation: Operation,
-        request: impl Future<Output = Result<T, StoreError>>,
-    ) -> Result<T, StoreError> {
-        let goes_on = |fault: &Fault| !matches!(fault, Fault::Hangs(all) if all.contains(&operation));
-        let fault = *self.0.subscribe().wait_for(goes_on).await.unwrap();
-        if matches!(fault, Fault::Fails(all) if all.contains(&operation)) {
-            return Err(StoreError::Failed("the bucket is out of order".to_owned()));
-        }
-        request.await
-    }
-}
 
 pub struct TestBucket(TempDir);
 

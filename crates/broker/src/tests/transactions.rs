@@ -35,7 +35,7 @@ impl TestProducer {
     pub fn request(&self, topic: &str, sequence: i32, value: &str) -> ProduceRequest {
         let Producer { id, epoch } = self.producer;
         let mut builder = Builder::new(Compression::None).producer(id, epoch, sequence).transactional();
-        builder.append(crate::clock::now_ms(), None, Some(value.as_bytes()), &[]).unwrap();
+        builder.append(ottla_broker_clients::clock::now_ms(), None, Some(value.as_bytes()), &[]).unwrap();
         let records = Records::Bytes(builder.finish().unwrap().into());
         let partition_data = vec![PartitionProduceData { records, ..Default::default() }];
         ProduceRequest {

@@ -157,7 +157,9 @@ impl Loggers {
         }
         self.set = set;
         if let Some(handle) = &self.handle {
-            handle.reload(self.filter()).expect("the log lasts as long as the process");
+            handle
+                .reload(super::with_broker_layers(&self.filter()))
+                .expect("the log lasts as long as the process");
         }
         let levels: Vec<_> = self.set.iter().map(|(name, (level, _))| format!("{name}={level}")).collect();
         tracing::info!(target: AUDIT, levels = levels.join(","), "log levels were changed");

@@ -3,6 +3,9 @@
 
 use std::path::Path;
 
+use ottla_broker_records::api::request::Context;
+use ottla_broker_records::api::state::State;
+use ottla_broker_replicas::limits::PREFERRED_DIRECTORIES_MAX;
 use ottla_cluster::controller::validate_topic_name;
 use ottla_cluster::features::{DIRECTORY_MOVES_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::MetadataImage;
@@ -14,9 +17,6 @@ use ottla_protocol::generated::alter_replica_log_dirs::{
 };
 
 use super::describe_log_dirs::absolute;
-use crate::api::request::Context;
-use crate::api::state::State;
-use crate::limits::PREFERRED_DIRECTORIES_MAX;
 
 /// Answers AlterReplicaLogDirs when it is the client's turn, since a look at the directories may wait for a disk.
 pub(crate) async fn handle(

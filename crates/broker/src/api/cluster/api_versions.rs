@@ -1,16 +1,15 @@
 //! ApiVersions: lists the API versions that this broker serves, plus the oldest Produce versions because librdkafka looks for them, the
 //! feature levels that it supports, and those that the cluster has finalized.
 
+use ottla_broker_records::api::call::Call;
+use ottla_broker_records::api::request::RawRequest;
+use ottla_broker_records::api::request::decode;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::features;
 use ottla_protocol::generated::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode, ResponseHeader};
 use ottla_protocol::wire::Writer;
 use ottla_transport::server::{Reply, ReplyFrame};
-
-use crate::api::call::Call;
-use crate::api::request::RawRequest;
-use crate::api::request::decode;
-use crate::api::state::State;
 
 /// First ApiVersions version in which clients send their software's name and version (KIP-511).
 const SOFTWARE_SINCE: i16 = 3;

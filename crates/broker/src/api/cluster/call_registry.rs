@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_records::api::request::{RawRequest, decode};
+use ottla_broker_services::registry::{Request, SchemaRegistry};
 use ottla_process::audit::{ClientIdentity, principal_called};
 use ottla_protocol::generated::call_registry::{CallRegistryRequest, CallRegistryResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_registry::Response;
 use ottla_transport::server::Reply;
-
-use crate::api::request::{RawRequest, decode};
-use crate::handler_response::HandlerResponse;
-use crate::registry::{Request, SchemaRegistry};
 
 /// The registry checks its client's rights itself, since they depend on its state.
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {

@@ -1,13 +1,12 @@
 //! DescribeClientQuotas and AlterClientQuotas (KIP-546).
 
+use ottla_broker_records::api::request::Context;
 use ottla_cluster::quotas::{check_quotas_level, describe_client_quotas};
 use ottla_coordinator::ErrorResponse as _;
 use ottla_protocol::generated::alter_client_quotas::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 use ottla_protocol::generated::describe_client_quotas::{
     DescribeClientQuotasRequest, DescribeClientQuotasResponse,
 };
-
-use crate::api::request::Context;
 
 pub(crate) fn describe(
     context: &Context,

@@ -1,12 +1,11 @@
 //! DescribeCluster: lists the brokers, on request also fenced ones (KIP-1073), the controller and the cluster's id.
 
+use ottla_broker_clients::security::authorized_operations;
+use ottla_broker_records::api::request::Context;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::describe_cluster::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
 };
-
-use crate::api::request::Context;
-use crate::security::authorized_operations;
 
 /// `EndpointType`: brokers.
 const BROKERS: i8 = 1;

@@ -3,16 +3,15 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
+use ottla_broker_clients::clock::now_ms;
+use ottla_broker_records::api::request::Context;
+use ottla_broker_records::api::state::State;
+use ottla_broker_replicas::disks::logs::Move;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeLogDirsResult,
     DescribeLogDirsTopic,
 };
-
-use crate::api::request::Context;
-use crate::api::state::State;
-use crate::clock::now_ms;
-use crate::disks::logs::Move;
 
 /// Answers DescribeLogDirs when it is the client's turn. Logs that have not been used since the start are opened to determine their size.
 pub(crate) async fn handle(context: Context, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {

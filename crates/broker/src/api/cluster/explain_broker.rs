@@ -7,6 +7,15 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use ottla_broker_clients::admission::response_budget::ResponseBudget;
+use ottla_broker_clients::metrics::budgets::BudgetView;
+use ottla_broker_clients::observations::recent::{Sender, cut};
+use ottla_broker_clients::security::authorization::Access;
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_records::api::request::RawRequest;
+use ottla_broker_records::api::state::State;
+use ottla_broker_replicas::partitions::tiering::NO_BUCKET;
+use ottla_broker_replicas::partitions::{Partitions, repair};
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_cluster::features::{BUCKET_OWNER_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::MetadataImage;
@@ -18,16 +27,8 @@ use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::wire::{Str, Writer};
 use ottla_transport::server::Reply;
 
-use crate::admission::response_budget::ResponseBudget;
 use crate::api::guard::{Guarded, Verdict, code, text};
-use crate::api::request::RawRequest;
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
-use crate::metrics::budgets::BudgetView;
-use crate::observations::recent::{Sender, cut};
-use crate::partitions::tiering::NO_BUCKET;
-use crate::partitions::{Partitions, repair};
-use crate::security::authorization::Access;
+use crate::api::respond::Respond as _;
 
 /// What the caller may see. It is applied before the conditions and limits, which would otherwise tell of the rest.
 struct View {

@@ -1,14 +1,13 @@
 //! ManageTiers, an API of Ottla's own: describes and claims the bucket of tiered storage, and checks and repairs a partition's files there.
 
+use ottla_broker_records::api::request::Context;
+use ottla_broker_replicas::partitions::Partitions;
+use ottla_broker_replicas::partitions::tiering::Remote;
+use ottla_broker_replicas::partitions::tiering::operations::TierOperation;
 use ottla_drivers::tiering::{Flaw, Inspection, Report};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::manage_tiers::{FoundTierFlaw, ManageTiersRequest, ManageTiersResponse};
 use ottla_protocol::wire::Str;
-
-use crate::api::request::Context;
-use crate::partitions::Partitions;
-use crate::partitions::tiering::Remote;
-use crate::partitions::tiering::operations::TierOperation;
 
 const DESCRIBE: i8 = 0;
 const CLAIM: i8 = 1;

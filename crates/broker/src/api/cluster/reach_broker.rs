@@ -4,17 +4,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker_node::membership::reachable;
+use ottla_broker_records::api::request::RawRequest;
+use ottla_broker_records::api::request::decode;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::image::MetadataImage;
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::reach_broker::{ReachBrokerRequest, ReachBrokerResponse};
 use ottla_protocol::ids::BrokerId;
 use ottla_transport::server::Reply;
-
-use crate::api::request::RawRequest;
-use crate::api::request::decode;
-use crate::api::state::State;
-use crate::membership::reachable;
 
 /// How long the other broker's registration may take to arrive here.
 const KNOWN_MAX: Duration = Duration::from_secs(3);

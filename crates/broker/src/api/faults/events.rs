@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use ottla_broker_coordination::shards;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::controller::{NEXT_IN_SYNC, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_cluster::groups::{self, Client, Disturbance, Refusal};
 use ottla_cluster::image::TopicImage;
@@ -14,10 +16,8 @@ use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::Str;
 use tokio::time::{Instant, sleep};
 
-use crate::api::state::State;
 use crate::api::transactions::next_producer;
 use crate::limits::{FAULT_EVENT_PAUSE, FAULT_EVENT_WAIT_MAX};
-use crate::shards;
 
 const ALL_PARTITIONS: i32 = -1;
 

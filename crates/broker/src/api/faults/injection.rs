@@ -5,6 +5,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use ottla_broker_clients::observations::errors::Occurrence;
+use ottla_broker_records::api::call::{Call, InjectedError};
+use ottla_broker_records::api::dispatch::Dispatch;
+use ottla_broker_records::api::records::produce;
+use ottla_broker_records::api::state::State;
+use ottla_broker_records::limits::RESPONSE_ERRORS_MAX;
+use ottla_broker_services::faults::rule::{Action, Rule};
 use ottla_protocol::error_response::Request;
 use ottla_protocol::generated::produce::ProduceRequest;
 use ottla_protocol::generated::{ApiKey, ErrorCode, ResponseHeader};
@@ -14,13 +21,7 @@ use ottla_transport::server::{Answer, ConnectionInfo, Reply, ReplyFrame};
 
 use super::matching::Matched;
 use super::split::{Failure, Split, split};
-use crate::api::call::{Call, InjectedError};
-use crate::api::dispatch::Dispatch;
-use crate::api::records::produce;
-use crate::api::state::State;
-use crate::faults::rule::{Action, Rule};
-use crate::limits::RESPONSE_ERRORS_MAX;
-use crate::observations::errors::Occurrence;
+use crate::api::table::ROUTES;
 
 /// What is remembered of a connection that a rule has closed. Kafka has no code for that.
 const INJECTED_DISCONNECT: &str = "INJECTED_DISCONNECT";
@@ -75,7 +76,12 @@ impl Injection {
     }
 
     fn serve(&self, frame: Bytes, error: Option<Box<InjectedError>>) -> Reply {
-        Dispatch::of(&self.call.state).serve(&self.call.connection, frame, self.call.received, error)
+        Dispatch::new(&ROUTES, self.call.state.clone()).serve(
+            &self.call.connection,
+            frame,
+            self.call.received,
+            error,
+        )
     }
 
     fn close(&self, rule: &Rule, what: &str) -> Reply {

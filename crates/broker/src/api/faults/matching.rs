@@ -3,21 +3,20 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_broker_clients::observations::recent::is_id_of_broker;
+use ottla_broker_records::api::dispatch::key_and_version;
+use ottla_broker_records::api::metering::is_from_broker;
+use ottla_broker_records::api::records::fetch_sessions::TopicRef;
+use ottla_broker_records::api::request::decode;
+use ottla_broker_records::api::state::State;
+use ottla_broker_records::limits::DECODED_BYTES_MAX;
+use ottla_broker_services::faults::rule::{Action, Rule};
 use ottla_protocol::error_response::{Named, Request};
 use ottla_protocol::generated::fetch::FetchRequest;
 use ottla_protocol::generated::share_fetch::ShareFetchRequest;
 use ottla_protocol::generated::{ApiKey, RequestHeader};
 use ottla_protocol::wire::{Reader, Str};
 use ottla_transport::server::ConnectionInfo;
-
-use crate::api::dispatch::key_and_version;
-use crate::api::metering::is_from_broker;
-use crate::api::records::fetch_sessions::TopicRef;
-use crate::api::request::decode;
-use crate::api::state::State;
-use crate::faults::rule::{Action, Rule};
-use crate::limits::DECODED_BYTES_MAX;
-use crate::observations::recent::is_id_of_broker;
 
 /// The client id of whoever manages faults (`Fault::CLIENT_ID` in the client crate).
 const MANAGING_CLIENT_ID: &str = "ottla-faults";

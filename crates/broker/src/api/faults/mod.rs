@@ -7,16 +7,16 @@ mod split;
 
 use std::sync::Arc;
 
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_records::api::request::{RawRequest, decode};
+use ottla_broker_records::api::state::State;
+use ottla_broker_services::faults::{self, EVENT, refusal};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::manage_faults::{ManageFaultsRequest, ManageFaultsResponse};
 use ottla_protocol::ids::BrokerId;
 use ottla_transport::server::Reply;
 
 use crate::api::guard::{Guarded as _, Verdict};
-use crate::api::request::{RawRequest, decode};
-use crate::api::state::State;
-use crate::faults::{self, EVENT, refusal};
-use crate::handler_response::HandlerResponse;
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let RawRequest { state, mut call, connection, reader, .. } = raw;

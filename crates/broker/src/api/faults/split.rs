@@ -1,13 +1,13 @@
 //! Lets one topic of a request fail, while its other topics are served as usual.
 
 use bytes::Bytes;
+use ottla_broker_records::api::request::decode;
 use ottla_protocol::error_response::Request;
 use ottla_protocol::generated::{self as wire, ApiKey, ErrorCode};
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::{Message, Reader};
 
 use super::matching::{Matched, reader};
-use crate::api::request::decode;
 
 /// The topic that fails, and how.
 pub(super) struct Failure<'a> {

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use ottla_broker_clients::security::authorization::Access;
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::acl::ResourceType::{Group, Topic};
 use ottla_cluster::groups::{Client, Request};
 use ottla_protocol::generated::commit_copied_offsets::{
@@ -15,9 +18,6 @@ use ottla_protocol::wire::Str;
 
 use super::offset_commit::commit_existing;
 use crate::api::guard::{Guarded, Verdict, code, take_out};
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
-use crate::security::authorization::Access;
 
 pub(crate) fn handle(
     state: &Arc<State>,

@@ -3,6 +3,12 @@
 
 use std::sync::Arc;
 
+use ottla_broker_clients::clock::now_ms;
+use ottla_broker_clients::security::authorization::Right;
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::shards;
+use ottla_broker_coordination::shards::groups::unexpected_reply;
+use ottla_broker_records::api::request::{Context, RawRequest};
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_cluster::controller::OFFSETS_TOPIC;
 use ottla_cluster::groups::{Client, RegexMatch, Reply, Request};
@@ -17,12 +23,7 @@ use ottla_protocol::wire::Str;
 use ottla_transport::server;
 
 use crate::api::pattern::{MatchError, matching};
-use crate::api::request::{Context, RawRequest, with_internal_topic};
-use crate::clock::now_ms;
-use crate::handler_response::HandlerResponse;
-use crate::security::authorization::Right;
-use crate::shards;
-use crate::shards::groups::unexpected_reply;
+use crate::api::respond::{Respond as _, with_internal_topic};
 
 type Response = ConsumerGroupHeartbeatResponse;
 

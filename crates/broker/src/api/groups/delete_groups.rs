@@ -3,16 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::shards::groups::unexpected_reply;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::groups::{Client, Reply, Request, ShareTask};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::delete_groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse,
 };
 use ottla_protocol::wire::Str;
-
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
-use crate::shards::groups::unexpected_reply;
 
 /// Sends one request to each group, and responds when all are deleted or refused.
 pub(crate) fn handle(

@@ -3,17 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_broker_clients::admission::response_budget::ResponseBudget;
+use ottla_broker_clients::security::authorized_operations;
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::groups::Client;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup,
 };
 use ottla_protocol::wire::Str;
-
-use crate::admission::response_budget::ResponseBudget;
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
-use crate::security::authorized_operations;
 
 /// Responds immediately. A group that is named repeatedly is described once: otherwise a few bytes could request any number of copies.
 pub(crate) fn handle(

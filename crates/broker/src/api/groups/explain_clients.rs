@@ -2,11 +2,12 @@
 
 use std::time::Instant;
 
+use ottla_broker_clients::admission::response_budget::ResponseBudget;
+use ottla_broker_clients::limits::OBSERVED_NAME_BYTES_MAX;
+use ottla_broker_records::api::request::Context;
 use ottla_protocol::generated::explain_clients::{ExplainClientsRequest, ExplainClientsResponse};
 
-use crate::admission::response_budget::ResponseBudget;
-use crate::api::request::Context;
-use crate::limits::{EXPLAINED_CLIENTS_MAX, OBSERVED_NAME_BYTES_MAX};
+use crate::limits::EXPLAINED_CLIENTS_MAX;
 
 /// Any broker answers, whether or not it coordinates the group. The guard removes what the caller may not see.
 pub(crate) fn handle(context: &Context, request: &ExplainClientsRequest) -> ExplainClientsResponse {

@@ -3,16 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_broker_clients::admission::response_budget::ResponseBudget;
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::groups::{Client, GroupExplanation};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::explain_groups::{
     ExplainGroupsRequest, ExplainGroupsResponse, ExplainedEvent, ExplainedGroup, ExplainedPartition,
 };
 use ottla_protocol::wire::Str;
-
-use crate::admission::response_budget::ResponseBudget;
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
 
 /// Responds immediately. A group that is named repeatedly is explained once, since its events are stored compactly but take much text.
 pub(crate) fn handle(

@@ -3,6 +3,14 @@
 use std::collections::HashSet;
 use std::slice;
 
+use ottla_broker_clients::limits::OBSERVED_GROUPS_MAX;
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::shards::{groups, share_state, transactions};
+use ottla_broker_records::api::leaders::LeaderView;
+use ottla_broker_records::api::request::Context;
+use ottla_broker_records::api::request::RawRequest;
+use ottla_broker_records::api::state::{NodeEndpoint, State};
+use ottla_broker_replicas::partitions::replication::leader::has_stale_leaders;
 use ottla_cluster::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_protocol::generated::find_coordinator::{
@@ -12,15 +20,7 @@ use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::wire::Str;
 use ottla_transport::server::Reply;
 
-use crate::api::leaders::LeaderView;
-use crate::api::request::Context;
-use crate::api::request::RawRequest;
-use crate::api::request::with_internal_topic;
-use crate::api::state::{NodeEndpoint, State};
-use crate::handler_response::HandlerResponse;
-use crate::limits::OBSERVED_GROUPS_MAX;
-use crate::partitions::replication::leader::has_stale_leaders;
-use crate::shards::{groups, share_state, transactions};
+use crate::api::respond::{Respond as _, with_internal_topic};
 
 /// First version with several keys in a request.
 const BATCHED_SINCE: i16 = 4;

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::shards::groups::unexpected_reply;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::groups::{Client, Reply, Request};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::heartbeat::{HeartbeatRequest, HeartbeatResponse};
-
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
-use crate::shards::groups::unexpected_reply;
 
 /// Sends the heartbeat to the group. While the group is being loaded every heartbeat succeeds, as in Kafka: sessions start when it is
 /// loaded, and some clients (aiokafka) fail if they receive COORDINATOR_LOAD_IN_PROGRESS here.

@@ -3,6 +3,9 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::shards::groups::unexpected_reply;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::groups::{Client, Reply, Request};
 use ottla_process::random;
 use ottla_protocol::generated::ErrorCode;
@@ -10,10 +13,7 @@ use ottla_protocol::generated::join_group::{JoinGroupRequest, JoinGroupResponse}
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;
 
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
 use crate::limits::{MEMBER_ID_PREFIX_BYTES_MAX, PUT_OFF_PAUSE};
-use crate::shards::groups::unexpected_reply;
 
 /// First version in which the protocol name may be null.
 const NULL_PROTOCOL_SINCE: i16 = 7;

@@ -2,11 +2,10 @@
 
 use std::collections::HashSet;
 
+use ottla_broker_records::api::request::Context;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 use ottla_protocol::wire::Str;
-
-use crate::api::request::Context;
 
 /// Answers ListGroups, sorted by group id. Filters ignore case. A filter that is no known state or type matches nothing.
 pub(crate) fn handle(Context { state, .. }: &Context, request: &ListGroupsRequest) -> ListGroupsResponse {

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::shards::groups::unexpected_reply;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::groups::{Client, Reply, Request};
 use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_protocol::generated::ErrorCode;
@@ -9,10 +12,6 @@ use ottla_protocol::generated::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponsePartition,
     OffsetCommitResponseTopic,
 };
-
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
-use crate::shards::groups::unexpected_reply;
 
 /// First version that names topics by id (KIP-848).
 const TOPIC_IDS_SINCE: i16 = 10;

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::shards::groups::unexpected_reply;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::groups::{Client, Reply, Request};
 use ottla_cluster::image::MetadataImage;
 use ottla_protocol::generated::ErrorCode;
@@ -9,10 +12,6 @@ use ottla_protocol::generated::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestTopic, OffsetDeleteResponse, OffsetDeleteResponsePartition,
     OffsetDeleteResponseTopic,
 };
-
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
-use crate::shards::groups::unexpected_reply;
 
 /// Responds with errors for topics that do not exist, and sends the others to the group. The response comes when the deletion is on disk.
 pub(crate) fn handle(

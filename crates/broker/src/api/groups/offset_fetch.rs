@@ -12,6 +12,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_broker_clients::admission::response_budget::ResponseBudget;
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_records::api::request::RawRequest;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::groups::{Client, GroupShard};
 use ottla_cluster::image::MetadataImage;
 use ottla_protocol::generated::ErrorCode;
@@ -25,10 +29,7 @@ use ottla_protocol::wire::Str;
 use ottla_transport::server::ConnectionInfo;
 use ottla_transport::server::Reply;
 
-use crate::admission::response_budget::ResponseBudget;
-use crate::api::request::RawRequest;
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
+use crate::api::respond::Respond as _;
 
 /// First version with several groups in a request.
 const GROUPS_SINCE: i16 = 8;

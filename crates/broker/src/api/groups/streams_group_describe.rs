@@ -3,17 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_broker_clients::admission::response_budget::ResponseBudget;
+use ottla_broker_clients::security::authorized_operations;
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::groups::Client;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::streams_group_describe::{
     DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
 };
 use ottla_protocol::wire::Str;
-
-use crate::admission::response_budget::ResponseBudget;
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
-use crate::security::authorized_operations;
 
 /// The status of a topology's description for which the broker has no storage (KIP-1331).
 const DESCRIPTION_NOT_STORED: i8 = 1;

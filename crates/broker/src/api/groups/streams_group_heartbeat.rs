@@ -3,6 +3,12 @@
 
 use std::sync::Arc;
 
+use ottla_broker_clients::security::authorization::{Access, Right};
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::shards;
+use ottla_broker_coordination::shards::groups::unexpected_reply;
+use ottla_broker_node::limits::IMPLICIT_LEADER_WAIT_MAX;
+use ottla_broker_records::api::request::{Context, RawRequest};
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_cluster::controller::{OFFSETS_TOPIC, error_text};
 use ottla_cluster::groups::streams_group::{StatusCode, StreamsHeartbeat, summary};
@@ -17,13 +23,8 @@ use ottla_protocol::wire::Str;
 use ottla_transport::server;
 
 use crate::api::guard::text;
-use crate::api::request::{Context, RawRequest, with_internal_topic};
+use crate::api::respond::{Respond as _, with_internal_topic};
 use crate::api::topics::create_topics::create_on_the_way;
-use crate::handler_response::HandlerResponse;
-use crate::limits::IMPLICIT_LEADER_WAIT_MAX;
-use crate::security::authorization::{Access, Right};
-use crate::shards;
-use crate::shards::groups::unexpected_reply;
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<server::Reply, String> {
     let (client, rights) = (shards::client(raw.client_id, raw.connection), raw.call.rights);

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::shards::groups::unexpected_reply;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::groups::{Client, Reply, Request};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::sync_group::{SyncGroupRequest, SyncGroupResponse};
-
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
-use crate::shards::groups::unexpected_reply;
 
 /// Sends the request to the group; the response comes when the leader's assignment is on disk. While the group is being loaded, members
 /// have to rejoin, as in Kafka: Java's client fails if it receives COORDINATOR_LOAD_IN_PROGRESS here, but retries after it when it joins.

@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::shards::transactions::are_served;
+use ottla_broker_coordination::transactions::codes::CodesSince;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::groups::{Client, Request};
 use ottla_cluster::transactions::{Producer, TransactionVersion};
 use ottla_protocol::generated::ErrorCode;
@@ -15,10 +19,6 @@ use ottla_protocol::generated::txn_offset_commit::{
 use ottla_protocol::ids::ProducerId;
 
 use super::offset_commit::commit_existing;
-use crate::api::state::State;
-use crate::api::transactions::codes::CodesSince;
-use crate::handler_response::HandlerResponse;
-use crate::shards::transactions::are_served;
 
 /// First version whose clients retry after COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
 const LOAD_IN_PROGRESS_SINCE: i16 = 2;

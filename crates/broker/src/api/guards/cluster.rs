@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_broker_clients::security::authorization::Access;
 use ottla_cluster::acl::ResourceType;
 use ottla_cluster::changes::Changes;
 use ottla_coordinator::{ErrorResponse as _, LeaderRequest};
@@ -38,7 +39,6 @@ use ottla_protocol::generated::update_features::UpdateFeaturesRequest;
 
 use crate::api::cluster::alter_replica_log_dirs;
 use crate::api::guard::{Guarded, Verdict, code, refusal, text};
-use crate::security::authorization::Access;
 
 const CLUSTER: ResourceType = ResourceType::Cluster;
 

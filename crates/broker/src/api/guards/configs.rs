@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_broker_clients::security::authorization::Access;
 use ottla_cluster::acl::ResourceType;
 use ottla_cluster::changes::Changes;
 use ottla_protocol::generated::alter_configs::{
@@ -16,7 +17,6 @@ use ottla_protocol::generated::incremental_alter_configs::{
 };
 
 use crate::api::guard::{Guarded, Verdict, code, take_out, text};
-use crate::security::authorization::Access;
 
 /// Codes of resource types.
 const OF_TOPIC: i8 = 2;

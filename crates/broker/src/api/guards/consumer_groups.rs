@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use ottla_broker_clients::security::authorization::Access;
+use ottla_broker_clients::security::authorized_operations;
 use ottla_cluster::acl::Operation;
 use ottla_cluster::acl::ResourceType::{Group, Topic};
 use ottla_protocol::generated::consumer_group_describe::{
@@ -14,8 +16,6 @@ use ottla_protocol::wire::Str;
 
 use crate::api::groups::{consumer_group_describe, consumer_group_heartbeat};
 use crate::api::guard::{Guarded, Verdict, refusal, take_out, text};
-use crate::security::authorization::Access;
-use crate::security::authorized_operations;
 
 impl Guarded for ConsumerGroupHeartbeatRequest {
     type Response = ConsumerGroupHeartbeatResponse;

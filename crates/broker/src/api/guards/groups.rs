@@ -3,6 +3,8 @@
 use std::mem::replace;
 use std::sync::Arc;
 
+use ottla_broker_clients::security::authorization::Access;
+use ottla_broker_clients::security::authorized_operations;
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_protocol::generated::delete_groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse,
@@ -26,8 +28,6 @@ use ottla_protocol::wire::{Str, Subject};
 
 use crate::api::groups::join_group;
 use crate::api::guard::{Guarded, Verdict, code, refusal, take_out, text};
-use crate::security::authorization::Access;
-use crate::security::authorized_operations;
 
 const GROUP: ResourceType = ResourceType::Group;
 

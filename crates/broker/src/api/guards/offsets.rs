@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_broker_clients::security::authorization::Access;
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_protocol::generated::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponsePartition,
@@ -24,7 +25,6 @@ use ottla_protocol::wire::Str;
 
 use crate::api::groups::txn_offset_commit;
 use crate::api::guard::{Guarded, Verdict, code, take_out};
-use crate::security::authorization::Access;
 
 const GROUP: ResourceType = ResourceType::Group;
 const TOPIC: ResourceType = ResourceType::Topic;

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use ottla_broker_clients::security::authorization::Access;
+use ottla_broker_clients::security::authorized_operations;
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::create_partitions::{
@@ -24,8 +26,6 @@ use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;
 
 use crate::api::guard::{Guarded, Verdict, code, take_out, text};
-use crate::security::authorization::Access;
-use crate::security::authorized_operations;
 
 const TOPIC: ResourceType = ResourceType::Topic;
 

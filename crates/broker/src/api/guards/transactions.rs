@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_broker_clients::security::authorization::Access;
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_protocol::generated::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use ottla_protocol::generated::add_partitions_to_txn::{
@@ -16,7 +17,6 @@ use ottla_protocol::generated::list_transactions::{ListTransactionsRequest, List
 
 use crate::api::guard::{Guarded, Verdict, code, refusal, take_out};
 use crate::api::transactions::{add_partitions_to_txn, describe_transactions};
-use crate::security::authorization::Access;
 
 const ID: ResourceType = ResourceType::TransactionalId;
 const TOPIC: ResourceType = ResourceType::Topic;

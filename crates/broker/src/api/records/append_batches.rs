@@ -8,6 +8,13 @@ use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
+use ottla_broker_clients::clock::now_ms;
+use ottla_broker_clients::observations::history::Traffic;
+use ottla_broker_records::api::call::Call;
+use ottla_broker_records::api::records::produce::NOT_IN_TIME;
+use ottla_broker_records::api::request::{RawRequest, decode};
+use ottla_broker_records::api::state::State;
+use ottla_broker_replicas::disks::slow::{ReadTurn, blocking, write_turn};
 use ottla_cluster::features::check_copies_level;
 use ottla_cluster::image::MetadataImage;
 use ottla_partition::append::Appended;
@@ -21,16 +28,9 @@ use ottla_protocol::wire::Records;
 use ottla_transport::server::Reply;
 use tokio::time::{Instant, timeout_at};
 
-use crate::api::call::Call;
 use crate::api::guard::{Guarded as _, Verdict};
 use crate::api::records::delete_records::wait_for_replicas;
-use crate::api::records::produce::NOT_IN_TIME;
-use crate::api::request::{RawRequest, decode};
-use crate::api::state::State;
 use crate::api::topics::alter_copies::own_records_text;
-use crate::clock::now_ms;
-use crate::disks::slow::{ReadTurn, blocking, write_turn};
-use crate::observations::history::Traffic;
 
 /// A code for the client, and its text.
 struct Refusal(ErrorCode, Option<String>);

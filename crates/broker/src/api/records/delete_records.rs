@@ -7,6 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker_clients::clock::now_ms;
+use ottla_broker_records::api::request::Context;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::limits::TIER_CHANGES_PER_REQUEST_MAX;
 use ottla_cluster::tiering::{TierChange, TierRequest};
 use ottla_partition::Partition;
@@ -18,10 +21,6 @@ use ottla_protocol::generated::delete_records::{
 };
 use ottla_protocol::ids::Offset;
 use tokio::time::Instant;
-
-use crate::api::request::Context;
-use crate::api::state::State;
-use crate::clock::now_ms;
 
 /// A partition and the new start offset of its log.
 type Deleted = Result<(Arc<Partition>, Offset), ErrorCode>;

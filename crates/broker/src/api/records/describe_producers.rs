@@ -3,6 +3,9 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use ottla_broker_clients::clock::now_ms;
+use ottla_broker_clients::security::authorization::Access;
+use ottla_broker_records::api::request::Context;
 use ottla_cluster::acl::ResourceType;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::describe_producers::{
@@ -12,10 +15,7 @@ use ottla_protocol::generated::describe_producers::{
 use ottla_storage::producers::ProducerView;
 
 use crate::api::guard::{Guarded, Verdict, refusal, take_out};
-use crate::api::request::Context;
-use crate::clock::now_ms;
 use crate::limits::DESCRIBED_PRODUCERS_MAX;
-use crate::security::authorization::Access;
 
 impl Guarded for DescribeProducersRequest {
     type Response = DescribeProducersResponse;

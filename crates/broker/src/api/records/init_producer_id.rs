@@ -1,5 +1,9 @@
 //! InitProducerId: assigns ids to idempotent producers, and an id and an epoch to transactional ones, which fences their predecessors.
 
+use ottla_broker_clients::observations::history::Traffic;
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::transactions::codes::CodesSince;
+use ottla_broker_records::api::request::{Context, RawRequest};
 use ottla_cluster::transactions::{Producer, Request};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
@@ -8,11 +12,8 @@ use ottla_protocol::ids::ProducerId;
 use ottla_protocol::wire::Str;
 use ottla_transport::server::{ClientKey, Reply};
 
-use crate::api::request::{Context, RawRequest};
-use crate::api::transactions::codes::CodesSince;
+use crate::api::respond::Respond as _;
 use crate::api::transactions::next_producer;
-use crate::handler_response::HandlerResponse;
-use crate::observations::history::Traffic;
 
 const CODES: CodesSince = CodesSince { fenced: 4, abortable: 5 };
 

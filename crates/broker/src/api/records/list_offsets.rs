@@ -3,6 +3,12 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_records::api::records::fetch::{DEBUGGING_REPLICA_ID, READ_COMMITTED};
+use ottla_broker_records::api::request::RawRequest;
+use ottla_broker_records::api::state::State;
+use ottla_broker_replicas::partitions::Partitions;
+use ottla_broker_replicas::partitions::reading::{LogBounds, LogReader, TimeLookup};
 use ottla_partition::append::PendingCommit;
 use ottla_partition::read::ReadFrom;
 use ottla_protocol::generated::ErrorCode;
@@ -14,12 +20,7 @@ use ottla_protocol::wire::Str;
 use ottla_storage::log::TimestampOffset;
 use ottla_transport::server::Reply;
 
-use crate::api::records::fetch::{DEBUGGING_REPLICA_ID, READ_COMMITTED};
-use crate::api::request::RawRequest;
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
-use crate::partitions::Partitions;
-use crate::partitions::reading::{LogBounds, LogReader, TimeLookup};
+use crate::api::respond::Respond as _;
 
 /// The offset after the last visible record.
 const LATEST: i64 = -1;

@@ -1,14 +1,13 @@
 //! OffsetForLeaderEpoch: finds where an epoch ends in this log, so that consumers can detect that it was truncated (KIP-320).
 
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_records::api::request::Context;
+use ottla_broker_replicas::partitions::reading::{EpochAnswer, EpochEnd, LogReader};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
 use ottla_protocol::ids::LeaderEpoch;
-
-use crate::api::request::Context;
-use crate::handler_response::HandlerResponse;
-use crate::partitions::reading::{EpochAnswer, EpochEnd, LogReader};
 
 /// Answers OffsetForLeaderEpoch: at once, unless only the bucket knows an epoch.
 pub(crate) fn handle(

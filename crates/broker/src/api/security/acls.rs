@@ -1,12 +1,11 @@
 //! DescribeAcls, CreateAcls and DeleteAcls. Without an authorizer they are refused, as in Kafka.
 
+use ottla_broker_records::api::request::Context;
 use ottla_cluster::acl::describe_acls;
 use ottla_coordinator::ErrorResponse;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
 use ottla_protocol::wire::Str;
-
-use crate::api::request::Context;
 
 const NO_AUTHORIZER: &str = "No Authorizer is configured.";
 

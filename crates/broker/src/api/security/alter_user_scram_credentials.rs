@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use ottla_broker_records::api::request::Context;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, AlterUserScramCredentialsResult,
 };
 use ottla_protocol::wire::Str;
-
-use crate::api::request::Context;
 
 /// Forwards the request to the controller, and responds when the users can log in here with their new passwords. Users with reserved names,
 /// who could not log in by SCRAM, are refused.

@@ -4,17 +4,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_broker_clients::observations::errors::Occurrence;
+use ottla_broker_clients::observations::recent::Sender;
+use ottla_broker_records::api::call::Call;
+use ottla_broker_records::api::request::RawRequest;
+use ottla_broker_records::api::request::decode;
+use ottla_broker_records::api::state::State;
+use ottla_broker_services::security::authentication::LoginReply;
 use ottla_protocol::generated::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_transport::server::{Answer, ConnectionInfo, Reply, ReplyFrame};
-
-use crate::api::call::Call;
-use crate::api::request::RawRequest;
-use crate::api::request::decode;
-use crate::api::state::State;
-use crate::observations::errors::Occurrence;
-use crate::observations::recent::Sender;
-use crate::security::authentication::LoginReply;
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let request = decode(raw.reader, raw.call.version)?;

@@ -1,13 +1,12 @@
 //! SaslHandshake: the client selects a login mechanism. After version 0 the messages of the login are frames of their own, after version 1
 //! they are sent in SaslAuthenticate (KIP-152).
 
+use ottla_broker_records::api::request::RawRequest;
+use ottla_broker_records::api::request::decode;
+use ottla_broker_records::api::state::State;
 use ottla_protocol::generated::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ottla_transport::server::ConnectionInfo;
 use ottla_transport::server::Reply;
-
-use crate::api::request::RawRequest;
-use crate::api::request::decode;
-use crate::api::state::State;
 
 pub(crate) fn serve(mut raw: RawRequest<'_>) -> Result<Reply, String> {
     let request: SaslHandshakeRequest = decode(raw.reader, raw.call.version)?;

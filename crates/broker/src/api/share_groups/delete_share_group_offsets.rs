@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use ottla_broker_clients::security::authorization::Access;
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::acl::ResourceType::{Group, Topic};
 use ottla_cluster::groups::{Client, Refusal, ShareTask};
 use ottla_protocol::generated::ErrorCode;
@@ -13,9 +16,6 @@ use ottla_protocol::wire::Str;
 
 use super::{UNKNOWN_PARTITION, check_served, denied};
 use crate::api::guard::{Guarded, Verdict, take_out};
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
-use crate::security::authorization::Access;
 
 pub(crate) fn handle(
     state: &Arc<State>,

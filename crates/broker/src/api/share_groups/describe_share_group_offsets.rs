@@ -3,6 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_broker_clients::admission::response_budget::ResponseBudget;
+use ottla_broker_clients::security::authorization::Access;
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::limits::SHARE_STATE_RETRY_MAX;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::acl;
 use ottla_cluster::acl::ResourceType::{Group, Topic};
 use ottla_cluster::groups::{Client, Refusal};
@@ -20,12 +25,7 @@ use ottla_protocol::wire::Str;
 use tokio::time::Instant;
 
 use super::{check_served, denied};
-use crate::admission::response_budget::ResponseBudget;
 use crate::api::guard::{Guarded, Verdict, take_out};
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
-use crate::limits::SHARE_STATE_RETRY_MAX;
-use crate::security::authorization::Access;
 
 /// First version with the lag.
 const LAG_SINCE: i16 = 1;

@@ -6,12 +6,12 @@ pub(crate) mod describe_share_group_offsets;
 pub(crate) mod share_group_describe;
 pub(crate) mod share_group_heartbeat;
 
+use ottla_broker_records::api::state::State;
 use ottla_cluster::acl::ResourceType;
 use ottla_cluster::groups::Refusal;
 use ottla_protocol::generated::ErrorCode;
 
 use crate::api::guard::refusal;
-use crate::api::state::State;
 
 /// Kafka's text, which its tools print.
 const UNKNOWN_PARTITION: &str = "This server does not host this topic-partition.";

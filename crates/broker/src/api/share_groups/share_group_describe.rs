@@ -3,6 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_broker_clients::admission::response_budget::ResponseBudget;
+use ottla_broker_clients::security::authorization::Access;
+use ottla_broker_clients::security::authorized_operations;
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::acl::Operation;
 use ottla_cluster::acl::ResourceType::{Group, Topic};
 use ottla_cluster::groups::{Client, Refusal};
@@ -13,12 +18,7 @@ use ottla_protocol::generated::share_group_describe::{
 use ottla_protocol::wire::Str;
 
 use super::{check_served, denied};
-use crate::admission::response_budget::ResponseBudget;
 use crate::api::guard::{Guarded, Verdict, take_out};
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
-use crate::security::authorization::Access;
-use crate::security::authorized_operations;
 
 /// Responds immediately. A group that is named repeatedly is described once.
 pub(crate) fn handle(

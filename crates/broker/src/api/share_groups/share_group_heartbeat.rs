@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use ottla_broker_clients::security::authorization::Access;
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::shards::groups::unexpected_reply;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::acl::ResourceType::{Group, Topic};
 use ottla_cluster::groups::{Client, Refusal, Reply, Request, ShareTask};
 use ottla_protocol::generated::share_group_heartbeat::{
@@ -10,11 +14,7 @@ use ottla_protocol::generated::share_group_heartbeat::{
 
 use super::{check_served, denied};
 use crate::api::guard::{Guarded, Verdict};
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
 use crate::limits::SHARE_JOIN_WAIT_MAX;
-use crate::security::authorization::Access;
-use crate::shards::groups::unexpected_reply;
 
 /// A member that joins waits briefly for the state of new partitions, and so gets them a heartbeat interval earlier.
 pub(crate) fn handle(

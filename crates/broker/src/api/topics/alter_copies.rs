@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_broker_clients::clock::now_ms;
+use ottla_broker_clients::security::authorization::Access;
+use ottla_broker_records::api::request::Context;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::acl::Operation::{Describe, DescribeConfigs};
 use ottla_cluster::acl::ResourceType::Cluster;
 use ottla_cluster::controller::{CopyAction, protection_text};
@@ -12,10 +16,6 @@ use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesRes
 use ottla_protocol::wire::Str;
 
 use crate::api::guard::{Guarded, Verdict, refusal, text};
-use crate::api::request::Context;
-use crate::api::state::State;
-use crate::clock::now_ms;
-use crate::security::authorization::Access;
 
 pub(crate) async fn handle(context: Context, mut request: AlterCopiesRequest) -> AlterCopiesResponse {
     if request.action == CopyAction::Claim as i8

@@ -1,5 +1,6 @@
 //! CreatePartitions: adds partitions to topics. They exist on this broker when the response is sent.
 
+use ottla_broker_records::api::request::Context;
 use ottla_cluster::controller::protection_text;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::create_partitions::{
@@ -8,7 +9,6 @@ use ottla_protocol::generated::create_partitions::{
 
 use super::mutations::{EXCEEDED, EXCEEDED_TEXT, Mutations};
 use crate::api::guard::take_out;
-use crate::api::request::Context;
 
 /// First version whose clients know THROTTLING_QUOTA_EXCEEDED.
 const STRICT_SINCE: i16 = 3;

@@ -1,5 +1,7 @@
 //! CreateTopics, and the topics that other requests create on the way. They exist on this broker when the response is sent.
 
+use ottla_broker_records::api::reasons::remember_refused;
+use ottla_broker_records::api::request::Context;
 use ottla_cluster::controller::OFFSETS_TOPIC;
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::create_topics::{
@@ -9,8 +11,6 @@ use ottla_protocol::wire::Str;
 
 use super::mutations::{EXCEEDED, EXCEEDED_TEXT, Mutations};
 use crate::api::guard::take_out;
-use crate::api::reasons::remember_refused;
-use crate::api::request::Context;
 
 /// First version whose clients know THROTTLING_QUOTA_EXCEEDED.
 const STRICT_SINCE: i16 = 6;

@@ -1,5 +1,6 @@
 //! DeleteTopics: deletes topics by name or id. They no longer exist on this broker when the response is sent.
 
+use ottla_broker_records::api::request::Context;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::delete_topics::{
     DeletableTopicResult, DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse,
@@ -8,7 +9,6 @@ use ottla_protocol::ids::Uuid;
 
 use super::mutations::{EXCEEDED, EXCEEDED_TEXT, Mutations};
 use crate::api::guard::take_out;
-use crate::api::request::Context;
 
 /// First version whose clients know TOPIC_DELETION_DISABLED.
 const DISABLED_SINCE: i16 = 3;

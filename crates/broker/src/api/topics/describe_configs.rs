@@ -1,13 +1,12 @@
 //! DescribeConfigs: lists the settings of topics, brokers and groups, with their values and sources, and whether they can be changed.
 
+use ottla_broker_clients::admission::response_budget::ResponseBudget;
+use ottla_broker_records::api::request::Context;
 use ottla_cluster::config::describe::{Describer, distinct, refused};
 use ottla_process::logging::loggers;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse};
 use ottla_protocol::ids::BrokerId;
-
-use crate::admission::response_budget::ResponseBudget;
-use crate::api::request::Context;
 
 /// Answers DescribeConfigs.
 pub(crate) fn handle(context: &Context, request: &DescribeConfigsRequest) -> DescribeConfigsResponse {

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use ottla_broker_clients::security::authorized_operations;
+use ottla_broker_records::api::leaders::LeaderView;
+use ottla_broker_records::api::request::Context;
 use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_protocol::generated::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
@@ -9,10 +12,7 @@ use ottla_protocol::generated::describe_topic_partitions::{
 };
 use ottla_protocol::wire::Str;
 
-use crate::api::leaders::LeaderView;
-use crate::api::request::Context;
 use crate::api::topics::metadata::{code_of_unknown, is_internal};
-use crate::security::authorized_operations;
 
 /// Answers DescribeTopicPartitions: topics in the order of their names, starting at the cursor. The number of partitions is limited by the
 /// request and by `max.request.partition.size.limit`.

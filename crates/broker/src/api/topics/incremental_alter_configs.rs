@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use ottla_broker_node::membership::controller_client::ControllerClient;
+use ottla_broker_records::api::request::Context;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::config::concerns_listeners;
 use ottla_cluster::controller::{error_text, named_twice};
 use ottla_cluster::image::Resource;
@@ -13,10 +16,6 @@ use ottla_protocol::generated::incremental_alter_configs::{
 };
 use ottla_protocol::ids::BrokerId;
 use ottla_transport::server::ClientKey;
-
-use crate::api::request::Context;
-use crate::api::state::State;
-use crate::membership::controller_client::ControllerClient;
 
 /// Changes this broker's log levels, and has the controller change everything else.
 pub(crate) async fn handle(

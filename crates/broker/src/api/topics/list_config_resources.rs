@@ -1,11 +1,10 @@
 //! ListConfigResources: lists everything that has settings, according to this broker's metadata image (KIP-1142).
 
+use ottla_broker_records::api::request::Context;
 use ottla_cluster::controller::list_config_resources;
 use ottla_protocol::generated::list_config_resources::{
     ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
-
-use crate::api::request::Context;
 
 /// Answers ListConfigResources.
 pub(crate) fn handle(context: &Context, request: &ListConfigResourcesRequest) -> ListConfigResourcesResponse {

@@ -2,6 +2,14 @@
 
 use std::collections::HashSet;
 
+use ottla_broker_clients::limits::OBSERVED_REFUSALS_MAX;
+use ottla_broker_clients::security::authorized_operations;
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_records::api::leaders::LeaderView;
+use ottla_broker_records::api::request::{Context, RawRequest};
+use ottla_broker_records::api::state::{NodeEndpoint, State};
+use ottla_broker_replicas::partitions::replication::leader::has_stale_leaders;
+use ottla_broker_replicas::partitions::topics::ServedTopic;
 use ottla_cluster::controller::{INTERNAL_TOPICS, OFFSETS_TOPIC, validate_topic_name};
 use ottla_cluster::image::{MetadataImage, PartitionImage, TopicImage};
 use ottla_protocol::generated::metadata::{
@@ -13,15 +21,8 @@ use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::Str;
 use ottla_transport::server::Reply;
 
-use crate::api::leaders::LeaderView;
-use crate::api::request::{Context, RawRequest};
-use crate::api::state::{NodeEndpoint, State};
+use crate::api::respond::Respond as _;
 use crate::api::topics::create_topics::auto_create;
-use crate::handler_response::HandlerResponse;
-use crate::limits::OBSERVED_REFUSALS_MAX;
-use crate::partitions::replication::leader::has_stale_leaders;
-use crate::partitions::topics::ServedTopic;
-use crate::security::authorized_operations;
 
 /// First version in which topics may be requested by id.
 const TOPIC_IDS_SINCE: i16 = 10;

@@ -3,13 +3,12 @@
 
 use std::collections::HashMap;
 
+use ottla_broker_clients::admission::quotas::Meter;
+use ottla_broker_records::api::request::Context;
 use ottla_cluster::limits::PARTITIONS_PER_REQUEST_MAX;
 use ottla_cluster::quotas::QuotaKind::ControllerMutation;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::wire::Str;
-
-use crate::admission::quotas::Meter;
-use crate::api::request::Context;
 
 pub(super) const EXCEEDED: i16 = ErrorCode::ThrottlingQuotaExceeded.code();
 pub(super) const EXCEEDED_TEXT: Option<Str> = Some(Str::from_static(

@@ -1,16 +1,17 @@
 //! AddOffsetsToTxn: adds a group's partition of `__consumer_offsets` to a transaction.
 
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::shards::groups::partition_in;
+use ottla_broker_coordination::shards::transactions::unexpected_reply;
+use ottla_broker_coordination::transactions::codes::CodesSince;
+use ottla_broker_records::api::request::Context;
 use ottla_cluster::controller::OFFSETS_TOPIC;
 use ottla_cluster::transactions::{Partitions, Producer, Reply, Request, TransactionVersion};
 use ottla_protocol::generated::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::ProducerId;
 
-use super::codes::CodesSince;
-use crate::api::request::{Context, with_internal_topic};
-use crate::handler_response::HandlerResponse;
-use crate::shards::groups::partition_in;
-use crate::shards::transactions::unexpected_reply;
+use crate::api::respond::with_internal_topic;
 
 const CODES: CodesSince = CodesSince { fenced: 2, abortable: 4 };
 

@@ -1,6 +1,11 @@
 //! AddPartitionsToTxn: adds partitions to a transaction, all or none. Clients send the versions up to 3. The later ones are for leaders,
 //! which ask about the transactions of many producers at a time (KIP-890).
 
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::shards::transactions::{exists, unexpected_reply};
+use ottla_broker_coordination::transactions::codes::CodesSince;
+use ottla_broker_records::api::request::{Context, RawRequest, decode};
+use ottla_broker_records::api::state::State;
 use ottla_cluster::controller::{INTERNAL_TOPICS, OFFSETS_TOPIC};
 use ottla_cluster::transactions::{Partitions, Producer, Reply, Request, TransactionVersion};
 use ottla_protocol::generated::add_partitions_to_txn::{
@@ -13,11 +18,7 @@ use ottla_protocol::ids::ProducerId;
 use ottla_protocol::wire::Str;
 use ottla_transport::server;
 
-use super::codes::CodesSince;
-use crate::api::request::{Context, RawRequest, decode};
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
-use crate::shards::transactions::{exists, unexpected_reply};
+use crate::api::respond::Respond as _;
 
 const CODES: CodesSince = CodesSince { fenced: 2, abortable: 5 };
 const BROKERS_SINCE: i16 = 4;

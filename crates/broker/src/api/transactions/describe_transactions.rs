@@ -2,16 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use ottla_broker_clients::admission::response_budget::ResponseBudget;
+use ottla_broker_records::api::request::Context;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::transactions::TransactionView;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
 use ottla_protocol::wire::Str;
-
-use crate::admission::response_budget::ResponseBudget;
-use crate::api::request::Context;
-use crate::api::state::State;
 
 /// An id that is named repeatedly is described once: otherwise a few bytes could request any number of copies.
 pub(crate) fn handle(

@@ -1,13 +1,13 @@
 //! EndTxn: commits or aborts a transaction.
 
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::transactions::codes::CodesSince;
+use ottla_broker_records::api::request::Context;
 use ottla_cluster::transactions::{Producer, Request, TransactionVersion};
 use ottla_protocol::generated::end_txn::{EndTxnRequest, EndTxnResponse};
 use ottla_protocol::ids::ProducerId;
 
-use super::codes::CodesSince;
 use super::next_producer;
-use crate::api::request::Context;
-use crate::handler_response::HandlerResponse;
 
 const CODES: CodesSince = CodesSince { fenced: 2, abortable: 4 };
 /// First version whose producer gets a new epoch with the response (KIP-890).

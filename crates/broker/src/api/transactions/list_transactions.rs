@@ -2,6 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use ottla_broker_clients::clock::now_ms;
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::shards::transactions::Transactions;
+use ottla_broker_records::api::request::Context;
 use ottla_cluster::transactions::{State, TransactionView};
 use ottla_pattern::Alphabet;
 use ottla_protocol::generated::ErrorCode;
@@ -11,10 +15,6 @@ use ottla_protocol::generated::list_transactions::{
 use ottla_protocol::wire::Str;
 
 use crate::api::pattern::{MatchError, matching};
-use crate::api::request::Context;
-use crate::clock::now_ms;
-use crate::handler_response::HandlerResponse;
-use crate::shards::transactions::Transactions;
 
 /// Answers with the ids that pass all filters, sorted. A state that is not known matches nothing.
 pub(crate) fn handle(

@@ -2,7 +2,6 @@
 
 pub(crate) mod add_offsets_to_txn;
 pub(crate) mod add_partitions_to_txn;
-pub(crate) mod codes;
 pub(crate) mod describe_transactions;
 pub(crate) mod end_txn;
 pub(crate) mod list_transactions;

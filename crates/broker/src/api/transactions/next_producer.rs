@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::shards::transactions::unexpected_reply;
+use ottla_broker_records::api::state::State;
 use ottla_cluster::transactions::{Producer, Reply, Request};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::ProducerId;
-
-use crate::api::state::State;
-use crate::handler_response::HandlerResponse;
-use crate::shards::transactions::unexpected_reply;
 
 /// Asks the coordinator, and if it needs one, again with a spare id. Returns the producer of the next transaction.
 pub(crate) fn ask(

@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use ottla_broker_clients::security::authorization::Access;
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_coordination::limits::MARKER_COMMIT_MAX;
+use ottla_broker_records::api::request::Context;
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_cluster::transactions::{Marker, Producer, TransactionVersion};
 use ottla_protocol::generated::ErrorCode;
@@ -13,10 +17,6 @@ use ottla_protocol::ids::ProducerId;
 use tokio::time::Instant;
 
 use crate::api::guard::{Guarded, Verdict, refusal};
-use crate::api::request::Context;
-use crate::handler_response::HandlerResponse;
-use crate::limits::MARKER_COMMIT_MAX;
-use crate::security::authorization::Access;
 
 /// Appends all markers before it waits for the first, so that they share their syncs, and stay ahead of the connection's next request.
 pub(crate) fn handle(

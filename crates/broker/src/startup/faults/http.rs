@@ -12,6 +12,9 @@ use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
+use ottla_broker_clients::admission::work_queues::WorkQueue;
+use ottla_broker_records::api::state::State;
+use ottla_broker_services::security::authentication::{HttpRefusal, HttpSession};
 use ottla_cluster::acl::Principal;
 use ottla_console::guard::{self, Policy, Rejection};
 use ottla_process::audit::ClientIdentity;
@@ -22,10 +25,7 @@ use ottla_transport::server::ConnectionInfo;
 use serde_json::{Value, json};
 
 use super::{FaultCall, FaultControl, json};
-use crate::admission::work_queues::WorkQueue;
-use crate::api::state::State;
 use crate::limits::FAULT_BODY_BYTES_MAX;
-use crate::security::authentication::{HttpRefusal, HttpSession};
 
 const PATH: &str = "/faults";
 const JSON: &str = "application/json";

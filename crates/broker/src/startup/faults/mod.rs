@@ -5,6 +5,8 @@ mod json;
 
 use std::sync::{Arc, Weak, mpsc};
 
+use ottla_broker_records::api::state::State;
+use ottla_broker_services::faults::{ADD, CLEAR, EVENT, LIST, REMOVE};
 use ottla_process::random;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::manage_faults::{
@@ -14,8 +16,6 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
 use crate::api::faults::manage;
-use crate::api::state::State;
-use crate::faults::{ADD, CLEAR, EVENT, LIST, REMOVE};
 use crate::limits::{FAULT_CALL_MAX, FAULT_CALL_PAUSE};
 
 /// What is to be done about faults.

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::limits::RECORD_FAULTS_MAX;
-use crate::metrics::exposition;
 use bytes::Bytes;
+use ottla_broker_clients::metrics::exposition;
+use ottla_broker_records::limits::RECORD_FAULTS_MAX;
 use ottla_protocol::generated::ErrorCode::{
     InvalidTimestamp, MessageTooLarge, NotLeaderOrFollower, OffsetOutOfRange, UnknownTopicOrPartition,
 };
@@ -34,7 +34,7 @@ async fn a_log_that_starts_inside_a_batch() {
     let files = FaultyFiles::new();
     let mut broker = TestBroker::start(&files).await;
     assert_eq!(broker.create("t", 1, &[]).await, NONE);
-    let now = crate::clock::now_ms();
+    let now = ottla_broker_clients::clock::now_ms();
     let records: Vec<_> = (0..10).map(|i| (now + 100 - i, "v")).collect();
     assert_eq!(broker.produce("t", batch_of(&records, Compression::Lz4), -1).await, (NONE, 0));
     assert_eq!(broker.produce("t", batch_of(&records, Compression::None), -1).await, (NONE, 10));
@@ -168,7 +168,7 @@ async fn who_asks_by_time_keeps_no_producer_waiting() {
     let gated = GatedFiles::new(files.clone());
     let broker = TestBroker::start_on(&files, Arc::new(gated.clone()), &["log.dirs=/data"]).await;
     assert_eq!(broker.create("t", 1, &[]).await, NONE);
-    let (now, value) = (crate::clock::now_ms(), "v".repeat(200_000));
+    let (now, value) = (ottla_broker_clients::clock::now_ms(), "v".repeat(200_000));
     assert_eq!(broker.produce("t", batch_of(&[(now, &value)], Compression::None), -1).await, (NONE, 0));
     gated.close(Gate::ReadRecords, "t-0");
     let other = Client::connect(broker.broker.addresses()[0]).await.unwrap();
@@ -186,7 +186,7 @@ async fn who_asks_by_time_after_a_start_keeps_no_producer_waiting() {
     let files = FaultyFiles::new();
     let broker = TestBroker::start(&files).await;
     assert_eq!(broker.create("t", 1, &[("segment.bytes", "1048576")]).await, NONE);
-    let (now, value) = (crate::clock::now_ms(), "v".repeat(700_000));
+    let (now, value) = (ottla_broker_clients::clock::now_ms(), "v".repeat(700_000));
     for offset in [0, 1] {
         let one = batch_of(&[(now + offset, &value)], Compression::None);
         assert_eq!(broker.produce("t", one, -1).await, (NONE, offset));
@@ -209,7 +209,7 @@ async fn who_asks_by_time_after_a_start_keeps_no_producer_waiting() {
 async fn a_fetch_waits_for_its_least_bytes_only_where_there_is_no_more() {
     let broker = TestBroker::start(&FaultyFiles::new()).await.overlapping().await;
     assert_eq!(broker.create("t", 1, &[]).await, NONE);
-    let one = batch_of(&[(crate::clock::now_ms(), &"v".repeat(100_000))], Compression::None);
+    let one = batch_of(&[(ottla_broker_clients::clock::now_ms(), &"v".repeat(100_000))], Compression::None);
     for offset in 0..3 {
         assert_eq!(broker.produce("t", one.clone(), -1).await, (NONE, offset));
     }
@@ -357,7 +357,7 @@ async fn a_partition_is_fetched_once_however_often_it_is_named() {
 async fn batches_that_grow_large_are_taken_in_order() {
     let broker = TestBroker::start(&FaultyFiles::new()).await;
     assert_eq!(broker.create("t", 1, &[]).await, NONE);
-    let (now, value) = (crate::clock::now_ms(), "v".repeat(3_000_000));
+    let (now, value) = (ottla_broker_clients::clock::now_ms(), "v".repeat(3_000_000));
     let large = batch_of(&[(now, &value), (now, "w")], Compression::Zstd(3));
     assert!(large.len() < 64 * 1024, "{} bytes would go aside by their size", large.len());
     let produced = tokio::join!(
@@ -391,7 +391,7 @@ async fn records_at_fault_are_named_up_to_a_number() {
     const EACH: usize = 100;
     let broker = TestBroker::start(&FaultyFiles::new()).await;
     assert_eq!(broker.create("t", 1, &[]).await, NONE);
-    let tomorrow = crate::clock::now_ms() + 24 * 3_600_000;
+    let tomorrow = ottla_broker_clients::clock::now_ms() + 24 * 3_600_000;
     let batch = Bytes::from(batch_of(&[(tomorrow, "v"); EACH], Compression::Lz4));
     let data = PartitionProduceData { records: Records::Bytes(batch), ..Default::default() };
     let partition_data = vec![data; RECORD_FAULTS_MAX / EACH + 1];

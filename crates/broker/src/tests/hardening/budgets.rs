@@ -1,6 +1,10 @@
 //! Clients that leave much behind: old transactional ids expire early, and share groups obey their client's share.
 
 use bytes::Bytes;
+use ottla_broker_clients::clock::now_ms;
+use ottla_broker_clients::metrics::budgets::{Level, Limit};
+use ottla_broker_clients::metrics::exposition;
+use ottla_broker_clients::metrics::refusals::BudgetKind;
 use ottla_cluster::machine::{self, Action, Machine, Now, RequestId};
 use ottla_cluster::transactions::{Request, TransactionConfig, TransactionShard};
 use ottla_partition::append::Acks;
@@ -13,10 +17,6 @@ use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_transport::client::Client;
 
-use crate::clock::now_ms;
-use crate::metrics::budgets::{Level, Limit};
-use crate::metrics::exposition;
-use crate::metrics::refusals::BudgetKind;
 use crate::tests::hardening::registry::{call, schema};
 use crate::tests::hardening::rights::{self, log_in};
 use crate::tests::hardening::support::{NONE, TestBroker, code, until};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::clock::now_ms;
+use ottla_broker_clients::clock::now_ms;
 use ottla_protocol::generated::ErrorCode::InvalidRecord;
 use ottla_protocol::records::{Batches, Builder, Compression, DecompressLimit};
 use ottla_protocol::wire::Records;
@@ -138,7 +138,7 @@ async fn a_consumer_gets_the_last_value_of_every_key_also_after_a_restart() {
         assert_eq!(seen, expected.iter().copied().filter(|&offset| offset >= from).collect::<Vec<_>>());
     }
     assert_eq!(broker.bounds("t").await, (0, 11));
-    let text = crate::metrics::exposition::text(&broker.shell.metrics);
+    let text = ottla_broker_clients::metrics::exposition::text(&broker.shell.metrics);
     for name in [
         "ottla_cleaner_runs_total",
         "ottla_cleaner_cleaned_bytes_total",

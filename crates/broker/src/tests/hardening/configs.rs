@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::clock::now_ms;
+use ottla_broker_clients::clock::now_ms;
 use ottla_partition::REFUSED_AGAIN_MS;
 use ottla_protocol::generated::ErrorCode::{
     CorruptMessage, InvalidRecord, InvalidTimestamp, MessageTooLarge, NotLeaderOrFollower,

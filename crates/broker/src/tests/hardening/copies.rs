@@ -2,6 +2,8 @@
 
 mod standby;
 
+use ottla_broker_clients::metrics::exposition;
+use ottla_broker_replicas::partitions::replication::connection::{decoded, encoded};
 use ottla_cluster::controller::CopyAction;
 use ottla_protocol::generated::ErrorCode::{
     CorruptMessage, InvalidRecord, NotLeaderOrFollower, OutOfOrderSequenceNumber, PolicyViolation,
@@ -26,8 +28,6 @@ use ottla_protocol::wire::Records;
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
 use ottla_test_support::InTime as _;
 
-use crate::metrics::exposition;
-use crate::partitions::replication::connection::{decoded, encoded};
 use crate::tests::copies::{
     LONG_AGO_MS, TestCopy, aborts_of, bounds_of, committed_fetch, dated, idempotent, marker, offsets_of,
     plain, read_committed, records_of, send, transactional,

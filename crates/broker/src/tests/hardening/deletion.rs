@@ -144,7 +144,7 @@ async fn partitions_that_nobody_knows_are_set_aside() {
 
 /// Partitions set aside in the log directory, and their bytes, as `/metrics` has them.
 fn told_strays(broker: &TestBroker) -> [u64; 2] {
-    let text = crate::metrics::exposition::text(&broker.shell.metrics);
+    let text = ottla_broker_clients::metrics::exposition::text(&broker.shell.metrics);
     ["partitions", "bytes"].map(|unit| {
         let name = format!("ottla_log_dir_stray_{unit}{{path=\"/data\"}} ");
         text.lines().find_map(|line| line.strip_prefix(&name)).expect(&name).parse().unwrap()

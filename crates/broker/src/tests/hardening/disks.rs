@@ -426,7 +426,7 @@ async fn a_checkpoint_that_cannot_be_written_is_not_promised() {
 
 /// Index of the last metadata entry that the broker has applied.
 fn metadata_index(broker: &TestBroker) -> u64 {
-    let text = crate::metrics::exposition::text(&broker.shell.metrics);
+    let text = ottla_broker_clients::metrics::exposition::text(&broker.shell.metrics);
     let index = text.lines().find_map(|line| line.strip_prefix("ottla_metadata_index "));
     index.expect("it is told").parse().unwrap()
 }
@@ -477,7 +477,7 @@ async fn the_only_replica_leads_without_its_first_segment_and_with_a_damaged_top
     let broker = TestBroker::start(&files).await;
     assert_eq!(broker.create("t", 1, &[("segment.bytes", "1048576")]).await, NONE);
     let mut builder = ottla_protocol::records::Builder::new(ottla_protocol::records::Compression::None);
-    builder.append(crate::clock::now_ms(), None, Some(&vec![7; 600_000]), &[]).unwrap();
+    builder.append(ottla_broker_clients::clock::now_ms(), None, Some(&vec![7; 600_000]), &[]).unwrap();
     let large = builder.finish().unwrap();
     for offset in 0..3 {
         assert_eq!(broker.produce("t", large.clone(), -1).await, (NONE, offset));

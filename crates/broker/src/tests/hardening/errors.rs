@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use ottla_broker_records::limits::RESPONSE_ERRORS_MAX;
 use ottla_cluster::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_protocol::generated::explain_broker::{
     ExplainBrokerRequest, ExplainBrokerResponse, ExplainedError, WantedErrors,
@@ -22,7 +23,6 @@ use ottla_protocol::wire::{Message as _, Records, Str};
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_transport::client::{Client, ClientOptions, RawConnection};
 
-use crate::limits::RESPONSE_ERRORS_MAX;
 use crate::tests::hardening::rights::{allow, log_in, started};
 use crate::tests::hardening::support::{NONE, TestBroker, batch, code, until};
 

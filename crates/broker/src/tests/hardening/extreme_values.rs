@@ -2,6 +2,9 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use ottla_broker_node::config::effective::{self, DynamicConfig};
+use ottla_broker_node::config::{BrokerConfig, StaticSettings};
+use ottla_broker_node::limits::PERIOD_MIN;
 use ottla_cluster::config::{Check, Key, Type, broker_keys, topic_keys};
 use ottla_cluster::controller::Settings;
 use ottla_cluster::image::MetadataImage;
@@ -10,9 +13,6 @@ use ottla_protocol::generated::consumer_group_heartbeat::ConsumerGroupHeartbeatR
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_transport::client::Client;
 
-use crate::config::effective::{self, DynamicConfig};
-use crate::config::{BrokerConfig, StaticSettings};
-use crate::limits::PERIOD_MIN;
 use crate::tests::hardening::consumer_groups::joining;
 use crate::tests::hardening::support::{NONE, TestBroker, batch, code, numbered, until};
 use crate::tests::share::{ShareConsumer, initialize};

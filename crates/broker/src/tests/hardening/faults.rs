@@ -1,5 +1,8 @@
 //! Rules of faults on one broker: what each action does, what the conditions choose, and what is refused.
 
+use ottla_broker_clients::metrics::refusals::BudgetKind;
+use ottla_broker_services::faults::{ADD, CLEAR, LIST};
+use ottla_broker_services::limits::{FAULT_DELAY_MAX, FAULT_NAME_BYTES_MAX, FAULT_RULES_MAX};
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_cluster::controller::NEXT_IN_SYNC;
 use ottla_protocol::generated::api_versions::ApiVersionsResponse;
@@ -17,9 +20,6 @@ use ottla_protocol::wire::{Message as _, Records};
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_transport::client::{Client, ClientOptions};
 
-use crate::faults::{ADD, CLEAR, LIST};
-use crate::limits::{FAULT_DELAY_MAX, FAULT_NAME_BYTES_MAX, FAULT_RULES_MAX};
-use crate::metrics::refusals::BudgetKind;
 use crate::tests::hardening::support::{NONE, TestBroker, batch, code, numbered, until, versions_for};
 use crate::tests::hardening::{errors, rights};
 

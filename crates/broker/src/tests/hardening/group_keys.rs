@@ -1,6 +1,6 @@
 //! Settings of groups: each test shows what another value changes.
 
-use crate::shards::placement::partition_of;
+use ottla_broker_coordination::shards::placement::partition_of;
 use ottla_protocol::generated::ErrorCode::{
     GroupMaxSizeReached, InvalidRequest, InvalidSessionTimeout, MemberIdRequired, OffsetMetadataTooLarge,
 };

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::limits::SUMMARIES_AT_ONCE_MAX;
-use crate::shards::placement::partition_of;
+use ottla_broker_coordination::limits::SUMMARIES_AT_ONCE_MAX;
+use ottla_broker_coordination::shards::placement::partition_of;
 use ottla_process::shutdown::Reason;
 use ottla_protocol::generated::ErrorCode::{
     CoordinatorLoadInProgress, CoordinatorNotAvailable, GroupIdNotFound, InvalidRequest,

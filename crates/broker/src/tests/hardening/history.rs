@@ -1,5 +1,6 @@
 //! The history in ExplainBroker: what counts, and who may see it.
 
+use ottla_broker_clients::metrics::exposition;
 use ottla_cluster::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::consumer_group_heartbeat::{
@@ -17,7 +18,6 @@ use ottla_protocol::history::{Kind, Measure};
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_transport::client::Client;
 
-use crate::metrics::exposition;
 use crate::tests::hardening::consumer_groups::joining;
 use crate::tests::hardening::group_requests::{join, new_member};
 use crate::tests::hardening::rights::{self, allow, log_in};
@@ -139,7 +139,7 @@ async fn offsets_move_by_commits_resets_and_committed_transactions_and_a_new_gro
     assert_eq!(all(&broker, Kind::Group, &[], &[]).await, ["Commits 1, Members 0"]);
     broker.stop().await;
 
-    let restarted_ms = crate::clock::now_ms();
+    let restarted_ms = ottla_broker_clients::clock::now_ms();
     let broker = TestBroker::start_with(&files, &SETTINGS).await;
     until("the group is loaded", || async { broker.fetch_group("g", "t").await.0 == NONE }).await;
     assert!(all(&broker, Kind::GroupPartition, &[], &[]).await.is_empty());

@@ -1,5 +1,6 @@
 //! What ExplainClients tells of consumers, and to whom.
 
+use ottla_broker_clients::limits::OBSERVED_REFUSALS_MAX;
 use ottla_cluster::acl::Operation::{Describe, Read};
 use ottla_cluster::acl::{CLUSTER_NAME, ResourceType};
 use ottla_protocol::generated::ErrorCode::{
@@ -17,7 +18,7 @@ use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_transport::client::Client;
 
-use crate::limits::{EXPLAINED_CLIENTS_MAX, OBSERVED_REFUSALS_MAX};
+use crate::limits::EXPLAINED_CLIENTS_MAX;
 use crate::tests::hardening::rights::{allow, log_in, started};
 use crate::tests::hardening::support::{NONE, TestBroker, batch, list_offsets, until, versions_for};
 use crate::tests::hardening::throttling::{connect, set};

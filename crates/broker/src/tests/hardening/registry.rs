@@ -1,6 +1,10 @@
 //! The schema registry in a broker: its topic, its listener, logins and rights. `ottla_registry` has the tests of its answers.
 
 use base64::Engine as _;
+use ottla_broker_clients::admission::work_queues::WorkQueue;
+use ottla_broker_clients::clock::now_ms;
+use ottla_broker_clients::metrics::exposition;
+use ottla_broker_services::security::authentication::{HttpRefusal, HttpSession};
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::call_registry::{CallRegistryRequest, CallRegistryResponse, ForwardedCall};
@@ -10,6 +14,7 @@ use ottla_protocol::records::{Batch, Builder, Compression};
 use ottla_registry::{GROUP, TOPIC};
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_test_support::InTime as _;
+use ottla_test_support::signer::Signer;
 use ottla_transport::client::Client;
 use ottla_transport::server::ConnectionInfo;
 use serde_json::{Value, json};
@@ -19,11 +24,6 @@ use tokio::net::TcpStream;
 use super::logins::give_password;
 use super::rights::{allow, disallow, log_in, started};
 use super::support::{DEADLINE, NONE, TestBroker, code, until};
-use crate::admission::work_queues::WorkQueue;
-use crate::clock::now_ms;
-use crate::metrics::exposition;
-use crate::security::authentication::{HttpRefusal, HttpSession};
-use crate::tests::signer::Signer;
 
 const LISTENER: &str = "ottla.registry.listener=127.0.0.1:0";
 const NO_DELAY: &str = "connection.failed.authentication.delay.ms=0";

@@ -437,7 +437,7 @@ async fn clients_are_told_what_they_may_do() {
     let reply: MetadataResponse = alice.call(&older, 10).await.unwrap();
     assert_eq!(reply.cluster_authorized_operations, bits(&[Operation::Alter, Operation::Describe]));
     let all = seen(&broker.client, Some("orders")).await[0].topic_authorized_operations;
-    assert_eq!(all, crate::security::authorized_operations::TOPIC, "a super user");
+    assert_eq!(all, ottla_broker_clients::security::authorized_operations::TOPIC, "a super user");
     broker.stop().await;
 }
 

@@ -10,7 +10,7 @@ mod unguarded;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
-use crate::api::guard::Guarded;
+use ottla_broker_clients::security::authorization::Right;
 use ottla_cluster::acl::CLUSTER_NAME;
 use ottla_cluster::acl::Operation::{
     Alter, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
@@ -25,8 +25,8 @@ use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::{Message, Str};
 use ottla_transport::client::Client;
 
+use crate::api::guard::Guarded;
 use crate::api::table;
-use crate::security::authorization::Right;
 use crate::tests::hardening::errors;
 use crate::tests::hardening::rights::{allow, disallow, log_in, started};
 use crate::tests::hardening::support::{NONE, TestBroker, until};
@@ -223,7 +223,7 @@ fn is_authorization(code: i16) -> bool {
 async fn check_remembered(broker: &TestBroker, client: &Client) {
     unguarded::get_refused(broker, client).await;
     let remembered = errors::all(&broker.client).await;
-    for api in ApiKey::ALL.iter().filter(|api| table::find(**api).is_some()) {
+    for api in ApiKey::ALL.iter().filter(|api| table::ROUTES.find(**api).is_some()) {
         let is_remembered = remembered.iter().any(|it| it.api == api.name() && !it.reason.is_empty());
         assert_eq!(is_remembered, !OMITTING.contains(api), "{}", api.name());
     }

@@ -1,5 +1,7 @@
 //! Topics that validate records against schemas, on a broker without a registry listener: the schemas are written into `_schemas`.
 
+use ottla_broker_clients::clock::now_ms;
+use ottla_broker_records::limits::BATCH_SCHEMAS_MAX;
 use ottla_protocol::generated::ErrorCode::{InvalidRecord, NotEnoughReplicas, OutOfOrderSequenceNumber};
 use ottla_protocol::ids::ProducerId;
 use ottla_protocol::records::{Builder, Compression, RecordHeader};
@@ -7,8 +9,6 @@ use ottla_schema::wire::{Guid, SchemaId, VALUE_HEADER};
 use ottla_storage::files::faulty::FaultyFiles;
 use serde_json::json;
 
-use crate::clock::now_ms;
-use crate::limits::BATCH_SCHEMAS_MAX;
 use crate::tests::hardening::support::{NONE, TestBroker, code};
 
 const ORDER: &str =

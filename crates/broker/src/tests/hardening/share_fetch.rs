@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_broker_clients::clock::now_ms;
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::delete_share_group_state::{
@@ -15,7 +16,6 @@ use ottla_protocol::records::Compression;
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
 use ottla_transport::client::Client;
 
-use crate::clock::now_ms;
 use crate::tests::hardening::rights::{self, allow, disallow, log_in};
 use crate::tests::hardening::support::{NONE, TestBroker, batch, batch_of, until};
 use crate::tests::hardening::transaction_traffic::init;

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use ottla_broker_clients::metrics::exposition;
 use ottla_protocol::generated::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
 use ottla_storage::files::faulty::FaultyFiles;
 
-use crate::metrics::exposition;
 use crate::tests::hardening::support::{NONE, TestBroker, until};
 
 #[tokio::test(flavor = "multi_thread")]

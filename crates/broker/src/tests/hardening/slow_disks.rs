@@ -5,6 +5,8 @@ use std::sync::mpsc::channel;
 use std::time::Instant;
 
 use bytes::Bytes;
+use ottla_broker_replicas::limits::SLOW_DISK_TURNS;
+use ottla_broker_replicas::partitions::replication::connection::{decoded, encoded};
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_protocol::generated::produce::{
@@ -16,8 +18,6 @@ use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_transport::client::Client;
 
-use crate::limits::SLOW_DISK_TURNS;
-use crate::partitions::replication::connection::{decoded, encoded};
 use crate::tests::copies::{bounds_of, plain};
 use crate::tests::hardening::gates::{Gate, GatedFiles};
 use crate::tests::hardening::support::{DEADLINE, NONE, TestBroker, batch};

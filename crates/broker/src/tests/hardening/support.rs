@@ -3,11 +3,10 @@
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
-use crate::config::BrokerConfig;
-use crate::config::StaticSettings;
-use crate::shell::Shell;
-use crate::startup::broker::Broker;
 use bytes::Bytes;
+use ottla_broker_clients::shell::Shell;
+use ottla_broker_node::config::BrokerConfig;
+use ottla_broker_node::config::StaticSettings;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::api_versions::ApiVersionsRequest;
 use ottla_protocol::generated::create_topics::{
@@ -43,6 +42,8 @@ use ottla_test_support::TimedOut;
 use ottla_transport::client::{Client, ClientError, ClientOptions};
 use tokio::runtime::Runtime;
 
+use crate::startup::broker::Broker;
+
 /// Whoever waits longer has waited for nothing.
 pub const DEADLINE: Duration = Duration::from_secs(20);
 
@@ -73,7 +74,7 @@ pub struct TestBroker {
 
 /// One partition's batch of records `0..count`, dated now.
 pub fn batch(count: usize) -> Vec<u8> {
-    batch_of(&vec![(crate::clock::now_ms(), "some value"); count], Compression::None)
+    batch_of(&vec![(ottla_broker_clients::clock::now_ms(), "some value"); count], Compression::None)
 }
 
 pub fn batch_of(records: &[(i64, &str)], compression: Compression) -> Vec<u8> {
@@ -92,7 +93,7 @@ pub fn numbered(sequence: i32) -> Vec<u8> {
 /// One record of that producer.
 pub fn numbered_of(producer: i64, sequence: i32) -> Vec<u8> {
     let mut builder = Builder::new(Compression::None).producer(ProducerId(producer), 0, sequence);
-    builder.append(crate::clock::now_ms(), Some(b"k"), Some(b"v"), &[]).unwrap();
+    builder.append(ottla_broker_clients::clock::now_ms(), Some(b"k"), Some(b"v"), &[]).unwrap();
     builder.finish().unwrap()
 }
 

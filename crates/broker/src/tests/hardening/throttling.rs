@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use ottla_broker_clients::metrics::exposition;
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_protocol::generated::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, OpData, RequestEntityData, RequestEntryData,
@@ -26,7 +27,6 @@ use ottla_storage::files::faulty::FaultyFiles;
 use ottla_transport::client::{Client, ClientOptions};
 use tokio::task::JoinSet;
 
-use crate::metrics::exposition;
 use crate::tests::copies::plain;
 use crate::tests::hardening::rights::{self, allow};
 use crate::tests::hardening::support::{NONE, TestBroker, batch, code, until, versions_for};

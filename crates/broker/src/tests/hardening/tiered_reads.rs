@@ -2,6 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use ottla_broker_clients::clock::now_ms;
+use ottla_broker_clients::metrics::tiering::Operation;
+use ottla_broker_replicas::limits::{TIERED_CURSOR_IDLE_MAX, TIERED_CURSOR_OWED_MAX};
 use ottla_cluster::controller::CopyAction;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_copies::AlterCopiesResponse;
@@ -17,9 +20,6 @@ use ottla_protocol::records::Compression;
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_transport::client::Client;
 
-use crate::clock::now_ms;
-use crate::limits::{TIERED_CURSOR_IDLE_MAX, TIERED_CURSOR_OWED_MAX};
-use crate::metrics::tiering::Operation;
 use crate::tests::copies::{
     aborts_of, committed_fetch, dated, marker, offsets_of, plain, read_committed, records_of, transactional,
 };

@@ -10,12 +10,12 @@ use ottla_protocol::generated::metadata::{MetadataRequest, MetadataResponse};
 use ottla_protocol::generated::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ottla_protocol::generated::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ottla_storage::files::faulty::FaultyFiles;
+use ottla_test_support::signer::{Signer, now_s};
 use ottla_transport::client::{Client, ClientError};
 use serde_json::json;
 use tempfile::NamedTempFile;
 
 use crate::tests::hardening::support::{NONE, TestBroker, code, until};
-use crate::tests::signer::{Signer, now_s};
 
 /// Brokers log in on the same listener.
 async fn started(keys: &NamedTempFile, overrides: &[&str]) -> TestBroker {

@@ -4,6 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker_clients::metrics::exposition;
+use ottla_broker_coordination::limits::SUMMARIES_AT_ONCE_MAX;
 use ottla_cluster::acl::Operation::{Describe, Write};
 use ottla_cluster::acl::ResourceType::{Topic, TransactionalId};
 use ottla_cluster::transactions::{self, TransactionVersion};
@@ -29,8 +31,6 @@ use ottla_transport::client::Client;
 use ottla_transport::server::ClientKey;
 use tokio::time::timeout;
 
-use crate::limits::SUMMARIES_AT_ONCE_MAX;
-use crate::metrics::exposition;
 use crate::tests::hardening::gates::{Gate, GatedFiles};
 use crate::tests::hardening::rights::{self, allow, log_in};
 use crate::tests::hardening::support::{NONE, TestBroker, code, until};

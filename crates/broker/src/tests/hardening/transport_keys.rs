@@ -3,9 +3,8 @@
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-use crate::config::BrokerConfig;
-use crate::config::StaticSettings;
-use crate::startup::joining::BoundListeners;
+use ottla_broker_node::config::BrokerConfig;
+use ottla_broker_node::config::StaticSettings;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
@@ -18,6 +17,7 @@ use socket2::SockRef;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
+use crate::startup::joining::BoundListeners;
 use crate::tests::hardening::support::{DEADLINE, TestBroker, code, until};
 
 /// How long a request is watched that must not be answered.
@@ -44,7 +44,7 @@ async fn parts_of_frames(broker: &TestBroker) -> Vec<TcpStream> {
         connection.write_all(&[0; PART_BYTES]).await.unwrap();
         connections.push(connection);
         until("the part is read", || {
-            let exposition = crate::metrics::exposition::text(&broker.shell.metrics);
+            let exposition = ottla_broker_clients::metrics::exposition::text(&broker.shell.metrics);
             let held = exposition.lines().find_map(|line| line.strip_prefix("ottla_request_memory_bytes "));
             let held: usize = held.expect("the gauge is there").parse().unwrap();
             let readable = (connections.len() * PART_BYTES).min(PART_BYTES + UNFINISHED_BYTES_MAX);

@@ -1,5 +1,7 @@
 //! Consumers that read from the replica in their rack (KIP-392). Broker N is in rack rN, and broker 1 leads the topic `t`.
 
+use ottla_broker_records::api::records::fetch::READ_COMMITTED;
+use ottla_broker_replicas::partitions::maintenance;
 use ottla_cluster::controller::TRANSACTIONS_TOPIC;
 use ottla_cluster::features::TRANSACTIONS_LEVEL;
 use ottla_cluster::transactions::TransactionVersion;
@@ -18,8 +20,6 @@ use ottla_test_support::{InTime as _, TimedOut};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-use crate::api::records::fetch::READ_COMMITTED;
-use crate::partitions::maintenance;
 use crate::tests::replicas::cluster::Cluster;
 use crate::tests::replicas::support::{
     DEADLINE, batch, batch_of, pause, produce, produce_until_acknowledged, until,

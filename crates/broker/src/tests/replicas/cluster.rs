@@ -6,19 +6,18 @@ use std::fmt::Write as _;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use crate::api::dispatch::Dispatch;
-use crate::api::state::State;
-use crate::config::BrokerConfig;
-use crate::config::StaticSettings;
-use crate::disks::logs::Logs;
-use crate::membership::controller_client::ControllerClient;
-use crate::membership::lifecycle::Lifecycle;
-use crate::membership::registration;
-use crate::metrics::Metrics;
-use crate::partitions::reconciler::Reconciler;
-use crate::partitions::repair;
-use crate::partitions::replication::isr::{IsrAnswer, IsrController};
-use crate::startup::broker::assemble;
+use ottla_broker_clients::metrics::Metrics;
+use ottla_broker_node::config::BrokerConfig;
+use ottla_broker_node::config::StaticSettings;
+use ottla_broker_node::membership::controller_client::ControllerClient;
+use ottla_broker_node::membership::lifecycle::Lifecycle;
+use ottla_broker_node::membership::registration;
+use ottla_broker_records::api::dispatch::Dispatch;
+use ottla_broker_records::api::state::State;
+use ottla_broker_replicas::disks::logs::Logs;
+use ottla_broker_replicas::partitions::reconciler::Reconciler;
+use ottla_broker_replicas::partitions::repair;
+use ottla_broker_replicas::partitions::replication::isr::{IsrAnswer, IsrController};
 use ottla_cluster::config::ConfigMap;
 use ottla_cluster::controller::{Context, Controller, Outcome, Settings, SoftState};
 use ottla_cluster::features::OTTLA_FEATURE;
@@ -53,6 +52,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use crate::api::table::ROUTES;
+use crate::startup::broker::assemble;
 use crate::tests::replicas::support::{DEADLINE, pause, until};
 
 pub const CLUSTER: &str = "replicas";
@@ -424,7 +425,7 @@ impl Node {
         let controller = ControllerClient::new(handle, images, id, lifecycle.clone(), Shutdown::new());
         let (state, reconciler) =
             assemble(&config, &metrics, logs, controller, &lifecycle, CLUSTER.to_owned(), &[]).unwrap();
-        let (stop, service) = (CancellationToken::new(), Dispatch::new(state.clone()));
+        let (stop, service) = (CancellationToken::new(), Arc::new(Dispatch::new(&ROUTES, state.clone())));
         let server = Server::start(ServerOptions::default(), vec![listener], service, stop.child_token());
         let server = Arc::new(server.unwrap());
         let feeding = tokio::spawn(follow(metadata.feed(id), reconciler, publish, epoch));

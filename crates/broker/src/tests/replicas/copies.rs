@@ -1,12 +1,12 @@
 //! A copied log on several replicas: whichever leads next has its offsets, and none of its producers.
 
+use ottla_broker_clients::clock::now_ms;
 use ottla_cluster::controller::CopyAction;
 use ottla_cluster::features::COPIES_LEVEL;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::append_batches::{AppendBatchesRequest, AppendBatchesResponse};
 use ottla_protocol::ids::ProducerId;
 
-use crate::clock::now_ms;
 use crate::tests::copies::{
     TestCopy, aborts_of, dated, idempotent, marker, offsets_of, plain, read_committed, send, transactional,
 };

@@ -160,7 +160,7 @@ async fn a_leader_that_does_not_know_what_is_committed_finds_what_it_knows_to_be
         let image = cluster.metadata.partition("t");
         let epoch = LeaderEpoch(image.leader_epoch.0 + epochs);
         let leadership = Leadership { epoch, min_insync_replicas: 2, ..Leadership::of(&image, 1) };
-        crate::disks::logs::fixtures::lead(&partition, leadership);
+        ottla_broker_replicas::disks::logs::fixtures::lead(&partition, leadership);
     };
     lead(1);
     assert_eq!(produce(&client, "t", batch_of(&["b".into()], PRODUCER, 0, 1), 1).await.0, ErrorCode::None);

@@ -1,5 +1,6 @@
 //! Events of ManageFaults reach their coordinator from any broker.
 
+use ottla_broker_services::faults::EVENT;
 use ottla_cluster::controller::{NEXT_IN_SYNC, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_cluster::features::GROUP_TYPES_LEVEL;
 use ottla_protocol::generated::ErrorCode;
@@ -9,7 +10,6 @@ use ottla_protocol::generated::manage_faults::{FaultEvent, ManageFaultsRequest, 
 
 use super::cluster::{Cluster, Node};
 use super::transaction_coordinator::{ask, init, loaded};
-use crate::faults::EVENT;
 use crate::tests::hardening::consumer_groups::joining;
 use crate::tests::hardening::support::until;
 

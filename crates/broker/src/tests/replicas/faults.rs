@@ -1,5 +1,6 @@
 //! Rules of faults on three brokers.
 
+use ottla_broker_services::faults::LIST;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::api_versions::ApiVersionsResponse;
 use ottla_protocol::generated::manage_faults::FaultRule;
@@ -7,7 +8,6 @@ use ottla_storage::files::faulty::FaultyFiles;
 use ottla_transport::client::Client;
 use tokio::task::JoinSet;
 
-use crate::faults::LIST;
 use crate::tests::hardening::faults::{add, error, manage, try_add};
 use crate::tests::hardening::support::versions_for;
 use crate::tests::replicas::cluster::Cluster;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use crate::partitions::reconciler::{InternalPartition, InternalTopic as _};
-use crate::shards::placement::partition_of;
+use ottla_broker_coordination::shards::placement::partition_of;
+use ottla_broker_replicas::partitions::reconciler::{InternalPartition, InternalTopic as _};
 use ottla_cluster::controller::TRANSACTIONS_TOPIC;
 use ottla_cluster::features::{ELIGIBLE_LEADERS_LEVEL, TRANSACTIONS_LEVEL};
 use ottla_cluster::transactions::{Producer, TransactionVersion};

@@ -4,14 +4,13 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 
-use crate::api::cluster::describe_log_dirs;
-use crate::api::groups::offset_fetch;
-use crate::api::records::produce;
-use crate::api::records::produce::ProduceReply;
-use crate::api::topics::metadata;
-use crate::handler_response::HandlerResponse;
-use crate::limits::{DECOMPRESSED_INLINE_BYTES, DESCRIPTIONS_MAX, REQUEST_INLINE_BYTES_MAX};
 use bytes::Bytes;
+use ottla_broker_clients::limits::DESCRIPTIONS_MAX;
+use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_records::api::records::produce;
+use ottla_broker_records::api::records::produce::ProduceReply;
+use ottla_broker_records::api::request::Context;
+use ottla_broker_records::limits::{DECOMPRESSED_INLINE_BYTES, REQUEST_INLINE_BYTES_MAX};
 use ottla_cluster::groups::Client;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::describe_log_dirs::DescribeLogDirsRequest;
@@ -23,14 +22,16 @@ use ottla_protocol::records::{Builder, Compression};
 use ottla_protocol::wire::Records;
 use ottla_transport::server::{ClientKey, ConnectionInfo};
 
-use crate::api::request::Context;
+use crate::api::cluster::describe_log_dirs;
+use crate::api::groups::offset_fetch;
+use crate::api::topics::metadata;
 use crate::tests::replicas::cluster::Cluster;
 use crate::tests::replicas::support::until;
 
 /// So many compressed batches of one record for partition 0 of `t`, or of the topic with that id.
 fn batches(topic_id: Uuid, count: usize) -> ProduceRequest {
     let mut builder = Builder::new(Compression::Lz4);
-    builder.append(crate::clock::now_ms(), None, Some(b"v"), &[]).unwrap();
+    builder.append(ottla_broker_clients::clock::now_ms(), None, Some(b"v"), &[]).unwrap();
     let records = Records::Bytes(Bytes::from(builder.finish().unwrap()));
     let partition_data = vec![PartitionProduceData { records, ..Default::default() }; count];
     let topic = TopicProduceData { name: "t".into(), topic_id, partition_data, ..Default::default() };

@@ -1,9 +1,9 @@
 //! The history of a partition whose leader changes.
 
+use ottla_broker_clients::clock::now_ms;
 use ottla_protocol::history::Kind;
 use ottla_protocol::ids::ProducerId;
 
-use crate::clock::now_ms;
 use crate::tests::hardening::history::{ask, shown};
 use crate::tests::replicas::cluster::Cluster;
 use crate::tests::replicas::support::{batch_of, produce_until_acknowledged};

@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 
-use crate::api::leaders::CurrentLeaders;
+use ottla_broker_records::api::leaders::CurrentLeaders;
 use ottla_cluster::image::TopicImage;
 use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use ottla_protocol::generated::produce::{

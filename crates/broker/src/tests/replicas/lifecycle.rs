@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::membership::lifecycle::{HeartbeatContext, Heartbeats, Lifecycle};
-use crate::membership::registration;
+use ottla_broker_node::membership::lifecycle::{HeartbeatContext, Heartbeats, Lifecycle};
+use ottla_broker_node::membership::registration;
 use ottla_cluster::image::MetadataImage;
 use ottla_coordinator::{Coordinator, CoordinatorHandle, CoordinatorOptions, RemoteOptions, VoterEndpoint};
 use ottla_protocol::generated::ErrorCode;

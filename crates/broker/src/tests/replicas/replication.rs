@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::clock::now_ms;
+use ottla_broker_clients::clock::now_ms;
 use ottla_partition::spec::{ReplicaSpec, Role};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::explain_broker::{ExplainBrokerRequest, ExplainBrokerResponse};

@@ -1,6 +1,6 @@
 //! How followers ask their leader (`replica.*`). Each test waits for what would not come in time with the default.
 
-use crate::metrics::exposition;
+use ottla_broker_clients::metrics::exposition;
 use ottla_protocol::generated::ErrorCode;
 use ottla_test_support::InTime as _;
 use tokio::net::TcpListener;

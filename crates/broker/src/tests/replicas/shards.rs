@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_broker_coordination::shards::{Host, Shards};
+use ottla_broker_replicas::partitions::reconciler::{InternalPartition, InternalTopic as _};
 use ottla_cluster::machine::*;
 use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
@@ -11,8 +13,6 @@ use ottla_protocol::records::Compression;
 
 use super::cluster::Cluster;
 use super::support::until;
-use crate::partitions::reconciler::{InternalPartition, InternalTopic as _};
-use crate::shards::{Host, Shards};
 
 /// Stores the keys that it is sent, knows those that it has replayed, and lets a request without a key wait.
 struct Keys(Vec<u8>);

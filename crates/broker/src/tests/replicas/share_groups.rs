@@ -1,5 +1,6 @@
 //! Share groups whose coordinator, share coordinator and leader are three different brokers.
 
+use ottla_broker_coordination::share::persister::Persister;
 use ottla_cluster::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use ottla_cluster::features::GROUP_TYPES_LEVEL;
 use ottla_cluster::share::state::ShareStateShard;
@@ -16,7 +17,6 @@ use ottla_protocol::generated::share_group_heartbeat::{
 use ottla_protocol::wire::Message;
 use tokio::task::JoinSet;
 
-use crate::share::persister::Persister;
 use crate::tests::replicas::cluster::Cluster;
 use crate::tests::replicas::support::{batch, produce_until_acknowledged, until};
 use crate::tests::replicas::transactions::fence_the_dead;

@@ -45,7 +45,7 @@ pub fn batch(values: &[String]) -> Vec<u8> {
 pub fn batch_of(values: &[String], id: ProducerId, epoch: i16, sequence: i32) -> Vec<u8> {
     let mut builder = Builder::new(Compression::None).producer(id, epoch, sequence);
     for value in values {
-        builder.append(crate::clock::now_ms(), None, Some(value.as_bytes()), &[]).unwrap();
+        builder.append(ottla_broker_clients::clock::now_ms(), None, Some(value.as_bytes()), &[]).unwrap();
     }
     builder.finish().unwrap()
 }

@@ -1,5 +1,6 @@
 //! Transactions whose coordinator and leaders are different brokers.
 
+use ottla_broker_coordination::limits::VERIFICATION_CONNECTIONS;
 use ottla_cluster::controller::TRANSACTIONS_TOPIC;
 use ottla_cluster::features::TRANSACTIONS_LEVEL;
 use ottla_cluster::transactions::TransactionVersion::{self, V1, V2};
@@ -18,7 +19,6 @@ use ottla_transport::client::Client;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::limits::VERIFICATION_CONNECTIONS;
 use crate::tests::replicas::cluster::Cluster;
 use crate::tests::replicas::support::{self, latest, until};
 use crate::tests::transactions::{TestProducer, assert_log, known, produce, retried, until_ok};

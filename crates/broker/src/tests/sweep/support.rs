@@ -5,13 +5,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, ensure};
+use ottla_broker_node::config::{BrokerConfig, StaticSettings};
 use ottla_client_sdk::{Admin, Client, Election, TopicPartition};
 use ottla_coordinator::SnapshotLimits;
 use ottla_storage::files::faulty::FaultyFiles;
 use socket2::{Domain, Socket, Type};
 
 use crate::Embedded;
-use crate::config::{BrokerConfig, StaticSettings};
 
 pub const IDS: [i32; 3] = [1, 2, 3];
 pub const LOG_DIR: &str = "/data";

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use ottla_broker_clients::clock::now_ms;
 use ottla_client_sdk::{
     Client, ConsumerRecord, Delivery, Isolation, Position, Producer, Record, StartAt, TopicPartition,
     TransactionalProducer,
@@ -12,7 +13,6 @@ use ottla_client_sdk::{
 use tokio::time::{Instant, timeout_at};
 
 use super::support::{DEADLINE, Late, pause, retry};
-use crate::clock::now_ms;
 
 pub const PLAIN: &str = "plain";
 pub const COMPACTED: &str = "compacted";

@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_broker_clients::admission::response_budget::ResponseBudget;
+use ottla_broker_clients::observations::history::{Key, Present, Question, Source};
+use ottla_broker_records::api::state::State;
 use ottla_cluster::acl::ResourceType;
 use ottla_cluster::image::MetadataImage;
 use ottla_cluster::share::SharePartitionKey;
@@ -11,10 +14,7 @@ use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;
 
 use super::View;
-use crate::admission::response_budget::ResponseBudget;
-use crate::api::state::State;
 use crate::limits::HISTORY_IDLE_SERIES_MAX;
-use crate::observations::history::{Key, Present, Question, Source};
 
 /// Chooses the series of an answer.
 struct Selection<'a> {

@@ -1,5 +1,6 @@
 //! What a standby stores, and how an old primary becomes one.
 
+use ottla_broker_clients::clock::now_ms;
 use ottla_cluster::acl::Operation::{Describe, DescribeConfigs};
 use ottla_cluster::acl::{CLUSTER_NAME, ResourceType};
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, WantedNote};
@@ -8,7 +9,6 @@ use ottla_registry::TOPIC;
 use serde_json::json;
 
 use super::*;
-use crate::clock::now_ms;
 use crate::tests::hardening::registry::{call, foreign, schema};
 use crate::tests::hardening::{group_requests, rights};
 use crate::tests::transactions::assert_log;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
+use ottla_broker_services::faults::CLEAR;
 use ottla_protocol::error_response::Request;
 use ottla_protocol::generated::api_versions::ApiVersionsResponse;
 use ottla_protocol::generated::manage_faults::FaultRule;
@@ -12,7 +13,6 @@ use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::wire::{Message, Reader};
 
 use super::{Matrix, THERE, Target, requests, share_groups};
-use crate::faults::CLEAR;
 use crate::tests::hardening::faults::{connect, error, manage, started, try_add};
 use crate::tests::hardening::support::{NONE, versions_for};
 

@@ -1,10 +1,15 @@
 //! What is asked about a target: each API at least once, in every version.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
+use ottla_broker_clients::security::authorization::Access;
+use ottla_broker_records::api::records::produce_guard;
 use ottla_protocol::generated::*;
 use ottla_protocol::wire::{Records, Str};
 
 use super::{Matrix, Target};
+use crate::api::guard::{Guarded, Verdict};
 
 const fn never(_version: i16) -> bool {
     false
@@ -644,4 +649,13 @@ async fn deletions(matrix: &mut Matrix<'_>) {
             }
         })
         .await;
+}
+
+/// Lets tests treat Produce like other requests. Its handler calls the guard directly.
+impl Guarded for produce::ProduceRequest {
+    type Response = produce::ProduceResponse;
+
+    fn guard(&mut self, access: &Arc<Access>, version: i16) -> Verdict<Self::Response> {
+        produce_guard::guard(self, access, version)
+    }
 }

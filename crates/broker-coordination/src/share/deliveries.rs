@@ -1,0 +1,329 @@
+//! Drives one [`SharePartition`] for one leadership: members' fetches and acknowledgements, and those who wait for them. A task exists only
+//! while its state is read or written (`storing`).
+
+mod storing;
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+
+use ottla_broker_clients::admission::budget::Reservation;
+use ottla_broker_replicas::disks::slow::lock_held_in_reads;
+use ottla_broker_replicas::partitions::reading::{LogReader, ReadPass};
+use ottla_cluster::share::SharePartitionKey;
+use ottla_cluster::share::partition::{
+    AcknowledgeError, AcknowledgeType, Acknowledgement, Delivery, Demand, SharePartition,
+};
+use ottla_cluster::share::settings::ShareSettings;
+use ottla_partition::read::{Read, ReadLimits};
+use ottla_partition::wait::Waiter;
+use ottla_partition::{Partition, PartitionError};
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_protocol::wire::Str;
+use ottla_storage::log::LogSlice;
+use tokio::sync::oneshot;
+
+use super::batches::BatchWalk;
+use super::cache::Services;
+use super::sessions::Member;
+use crate::limits::SHARE_PARTITION_IDLE_MS;
+
+/// Tells whether a change was stored. Its sender is dropped if this broker stops delivering the partition.
+pub type Stored = oneshot::Receiver<Result<(), ErrorCode>>;
+
+/// See the module.
+pub struct Deliveries {
+    pub(super) key: SharePartitionKey,
+    pub(super) partition: Arc<Partition>,
+    pub(super) leader_epoch: LeaderEpoch,
+    services: Arc<Services>,
+    /// Held while the log is read, so that members do not read the same records only to find them taken.
+    inner: Mutex<Inner>,
+}
+
+struct Inner {
+    /// `None` until the stored state is read, and after [`Deliveries::retire`].
+    machine: Option<SharePartition>,
+    is_retired: bool,
+    /// As of the latest request.
+    settings: Arc<ShareSettings>,
+    used_at_ms: i64,
+    memory: Reservation,
+    /// Whether `memory` covers the machine.
+    may_grow: bool,
+    /// Fetches that found nothing.
+    waiters: Vec<Weak<Waiter>>,
+    storing: storing::Progress,
+}
+
+/// What a fetch may still take.
+#[derive(Clone, Copy)]
+pub struct Wanted<'a> {
+    pub pass: &'a ReadPass<'a>,
+    pub member: &'a Member,
+    pub settings: &'a Arc<ShareSettings>,
+    pub records_max: i64,
+    pub is_strict: bool,
+    /// The number of records, at least 1, from which a range of acquired ones ends with its batch.
+    pub batch_size: i64,
+    pub limits: ReadLimits,
+    /// It is woken when a fetch that got nothing should try again.
+    pub waiter: &'a Arc<Waiter>,
+    /// It is set if records are on their way from the bucket.
+    pub awaits_bucket: &'a AtomicBool,
+    /// It is lowered to the time until the next delay of a record ends. Nothing wakes the waiter then.
+    pub due_in_ms: &'a AtomicU64,
+}
+
+/// Records that were locked for a member, and the batches that hold them.
+pub struct Acquired {
+    pub deliveries: Vec<Delivery>,
+    pub slice: LogSlice,
+}
+
+impl Deliveries {
+    /// Memory with a few spans, and a place in the cache.
+    pub(super) const EMPTY_BYTES: usize = 2048;
+
+    pub(super) fn new(
+        key: SharePartitionKey,
+        partition: Arc<Partition>,
+        leader_epoch: LeaderEpoch,
+        settings: Arc<ShareSettings>,
+        memory: Reservation,
+        services: Arc<Services>,
+    ) -> Arc<Self> {
+        let inner = Inner {
+            machine: None,
+            is_retired: false,
+            settings,
+            used_at_ms: services.now_ms(),
+            memory,
+            may_grow: true,
+            waiters: Vec::new(),
+            storing: storing::Progress::new(),
+        };
+        Arc::new(Self { key, partition, leader_epoch, services, inner: Mutex::new(inner) })
+    }
+
+    /// Whether new records have to wait for memory.
+    pub fn lacks_room(&self) -> bool {
+        !self.lock().may_grow
+    }
+
+    /// Locks records for a member.
+    ///
+    /// # Errors
+    /// Those of reading the log, or the stored state.
+    pub fn acquire(self: &Arc<Self>, wanted: Wanted<'_>) -> Result<Option<Acquired>, ErrorCode> {
+        let Wanted { member, settings, records_max, is_strict, waiter, .. } = wanted;
+        let mut inner = self.lock();
+        let Some((from, slice, read)) = self.read_next(&mut inner, wanted)? else { return Ok(None) };
+        let demand = Demand { member: &member.id, records_max, is_strict, may_grow: inner.may_grow };
+        let machine = inner.machine.as_mut().expect("it has told where to read");
+        let mut walk = BatchWalk::new(&slice, &read.aborted);
+        let deliveries = machine.acquire(demand, from, &mut walk, settings, self.services.now_ms());
+        self.settle(&mut inner);
+        drop(inner);
+        match walk.bytes_of(&deliveries) {
+            Ok(Some(bytes)) => {
+                let deliveries = walk.divide(deliveries, wanted.batch_size);
+                Ok(Some(Acquired { slice: slice.narrowed(bytes), deliveries }))
+            }
+            Ok(None) => {
+                // There were only markers or aborted records. Others may follow.
+                waiter.wake();
+                Ok(None)
+            }
+            Err(error) => {
+                tracing::warn!(partition = %self.partition.key(), %error, "cannot read batches for a share group");
+                Err(ErrorCode::KafkaStorageError)
+            }
+        }
+    }
+
+    /// How many bytes [`Deliveries::acquire`] could choose from; `usize::MAX` if waiting would not add any. The waiter is woken if that
+    /// may have changed.
+    ///
+    /// # Errors
+    /// As [`Deliveries::acquire`].
+    pub fn available_bytes(self: &Arc<Self>, wanted: Wanted<'_>) -> Result<usize, ErrorCode> {
+        let mut inner = self.lock();
+        let Some((from, slice, read)) = self.read_next(&mut inner, wanted)? else { return Ok(0) };
+        inner.add_waiter(wanted.waiter);
+        self.reader(wanted.settings).watch(wanted.pass, Offset(from), read.high_watermark, wanted.waiter);
+        Ok(if read.has_more { usize::MAX } else { slice.len_bytes() })
+    }
+
+    fn reader(&self, settings: &ShareSettings) -> LogReader<'_> {
+        let (partition, source) = (&self.partition, self.leader_epoch.into());
+        LogReader { partition, source, is_read_committed: settings.is_read_committed }
+    }
+
+    /// Reads from the first record that can be delivered. If there is none, the waiter is registered.
+    fn read_next(
+        self: &Arc<Self>,
+        inner: &mut Inner,
+        wanted: Wanted<'_>,
+    ) -> Result<Option<(i64, LogSlice, Read)>, ErrorCode> {
+        let Wanted { pass, member, settings, limits, waiter, .. } = wanted;
+        if inner.is_retired {
+            waiter.wake();
+            return Ok(None);
+        }
+        self.used(inner, settings);
+        if let Some(due_in_ms) = inner.end_delays(inner.used_at_ms) {
+            wanted.due_in_ms.fetch_min(due_in_ms, Ordering::Relaxed);
+        }
+        let is_ready = self.is_ready(inner).inspect_err(|_| inner.add_waiter(waiter))?;
+        let machine = inner.machine.as_ref().filter(|_| is_ready && !member.is_gone());
+        let Some(from) = machine.and_then(|machine| machine.next_offset(settings, inner.may_grow)) else {
+            inner.add_waiter(waiter);
+            return Ok(None);
+        };
+        let reader = self.reader(settings);
+        let high_watermark = match reader.read(pass, Offset(from), limits) {
+            Ok((_, Some(awaited))) => {
+                inner.add_waiter(waiter);
+                reader.watch_awaited(pass, &awaited, waiter);
+                wanted.awaits_bucket.store(true, Ordering::Relaxed);
+                return Ok(None);
+            }
+            Ok((mut read, None)) => match read.slice.take() {
+                Some(slice) => return Ok(Some((from, slice, read))),
+                None => read.high_watermark,
+            },
+            Err(PartitionError::OffsetOutOfRange { asked, start, .. }) if asked < start => {
+                inner.machine.iter_mut().for_each(|machine| machine.skip_to(start.0));
+                self.settle(inner);
+                // The next offset is in the log now, unless its start moves again.
+                return self.read_next(inner, wanted);
+            }
+            // The group's offset was set beyond the end of the log.
+            Err(PartitionError::OffsetOutOfRange { end, .. }) => end,
+            Err(error) => return Err(error.code()),
+        };
+        inner.add_waiter(waiter);
+        reader.watch(pass, Offset(from), high_watermark, waiter);
+        Ok(None)
+    }
+
+    /// Applies acknowledgements. The member may be told when the result is stored; `None` if there is nothing to store.
+    ///
+    /// # Errors
+    /// Nothing was applied.
+    pub fn acknowledge(
+        self: &Arc<Self>,
+        member_id: &Str,
+        acknowledgements: &[Acknowledgement],
+        settings: &Arc<ShareSettings>,
+    ) -> Result<Option<Stored>, AcknowledgeError> {
+        let mut inner = self.lock();
+        self.used(&mut inner, settings);
+        let now_ms = inner.used_at_ms;
+        let first = acknowledgements.first().map_or(0, |first| first.offsets.start);
+        let applied = inner
+            .change(|machine, settings| machine.acknowledge(member_id, acknowledgements, settings, now_ms));
+        let applied = applied.unwrap_or(Err(AcknowledgeError::NotLocked(first)));
+        let is_lasting = acknowledgements.iter().any(|it| it.kind != AcknowledgeType::Renew);
+        let stored = applied.map(|()| is_lasting.then(|| inner.storing.next_write()));
+        self.settle(&mut inner);
+        stored
+    }
+
+    pub(super) fn release(self: &Arc<Self>, member_id: &Str) {
+        let mut inner = self.lock();
+        inner.change(|machine, settings| machine.release(member_id, settings));
+        self.settle(&mut inner);
+    }
+
+    /// Does what is due. Returns the number of locks; `None` if it has retired.
+    pub(super) fn sweep(self: &Arc<Self>) -> Option<u64> {
+        let (mut inner, now_ms) = (self.lock(), self.services.now_ms());
+        inner.change(|machine, settings| machine.expire(settings, now_ms));
+        inner.storing.resume();
+        self.settle(&mut inner);
+        let locked = inner.machine.as_ref().map_or(0, SharePartition::locked);
+        let is_unused = now_ms - inner.used_at_ms > SHARE_PARTITION_IDLE_MS && !inner.has_waiters();
+        if is_unused && locked == 0 && inner.storing.is_idle() && inner.end_delays(now_ms).is_none() {
+            inner.retire();
+        }
+        (!inner.is_retired).then_some(locked)
+    }
+
+    /// Gives up all locks and all that is not stored. The next fetch starts from the stored state.
+    pub(super) fn retire(&self) {
+        self.lock().retire();
+    }
+
+    pub(super) fn is_retired(&self) -> bool {
+        self.lock().is_retired
+    }
+
+    fn used(&self, inner: &mut Inner, settings: &Arc<ShareSettings>) {
+        inner.used_at_ms = self.services.now_ms();
+        if inner.settings != *settings {
+            inner.settings = settings.clone();
+        }
+    }
+
+    /// Follows every change of the machine: counts it, and has it stored.
+    fn settle(self: &Arc<Self>, inner: &mut Inner) {
+        if let Some(machine) = &mut inner.machine {
+            self.services.partitions.metrics.share.count(machine.take_counts());
+            let may_grow = inner.memory.resize(Self::EMPTY_BYTES.max(machine.size_bytes()));
+            if std::mem::replace(&mut inner.may_grow, may_grow) && !may_grow {
+                self.services.note_no_room(&self.key.group_id, inner.memory.client());
+            }
+        }
+        self.store(inner);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        lock_held_in_reads(&self.inner).expect("no code panics while it holds a share partition")
+    }
+}
+
+impl Inner {
+    /// Changes the machine, if there is one, and wakes the fetches if they would find something else than before, or at another time.
+    fn change<T>(&mut self, change: impl FnOnce(&mut SharePartition, &ShareSettings) -> T) -> Option<T> {
+        let machine = self.machine.as_mut()?;
+        let outlook = |machine: &SharePartition| {
+            (machine.next_offset(&self.settings, self.may_grow), machine.next_due_ms(&self.settings))
+        };
+        let before = outlook(machine);
+        let result = change(machine, &self.settings);
+        if outlook(machine) != before || !self.may_grow {
+            self.wake();
+        }
+        Some(result)
+    }
+
+    /// Returns the milliseconds until the next of the remaining delays ends.
+    fn end_delays(&mut self, now_ms: i64) -> Option<u64> {
+        let machine = self.machine.as_mut()?;
+        machine.end_delays(&self.settings, now_ms);
+        machine.next_due_ms(&self.settings).map(|due_ms| due_ms.abs_diff(now_ms))
+    }
+
+    fn add_waiter(&mut self, waiter: &Arc<Waiter>) {
+        if self.waiters.len() == self.waiters.capacity() {
+            self.waiters.retain(|waiter| waiter.strong_count() > 0);
+        }
+        self.waiters.push(Arc::downgrade(waiter));
+    }
+
+    fn has_waiters(&self) -> bool {
+        self.waiters.iter().any(|waiter| waiter.strong_count() > 0)
+    }
+
+    fn wake(&mut self) {
+        self.waiters.drain(..).filter_map(|waiter| waiter.upgrade()).for_each(|waiter| waiter.wake());
+    }
+
+    fn retire(&mut self) {
+        (self.is_retired, self.machine) = (true, None);
+        self.storing.abandon();
+        self.wake();
+    }
+}

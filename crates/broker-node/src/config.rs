@@ -1,0 +1,323 @@
+//! The broker's configuration: `server.properties`, `KAFKA_*` environment variables and `--override`, merged under Kafka's names and
+//! converted to typed values. Types, defaults and validators are those of the registry in `ottla_cluster::config`.
+
+pub mod console;
+pub mod create_topics;
+pub mod effective;
+pub mod first_users;
+pub mod groups;
+mod memory;
+pub mod quotas;
+pub mod registry;
+pub mod replication;
+pub mod tiering;
+pub mod transactions;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use console::ConsoleConfig;
+use first_users::FirstUser;
+use groups::GroupsConfig;
+use ottla_cluster::acl::Authorizer;
+use ottla_cluster::config::ConfigMap;
+use ottla_coordinator::SnapshotLimits;
+pub use ottla_process::config::{
+    AdvertisedListener, ConfigError, HttpListener, Listener, LogFormat, NodesConfig, QuorumConfig, Reader,
+    Roles, SaslConfig, SecurityProtocol, Source, StaticSettings, TlsConfig,
+};
+use ottla_process::config::{
+    authorizer, http_listener, listeners, log_dirs, log_format, metadata_log_dir, node_id, nodes, quorum,
+    sasl, tls,
+};
+use ottla_protocol::generated::create_topics::CreatableTopic;
+use ottla_protocol::ids::BrokerId;
+use ottla_transport::server::ListenerLimits;
+use quotas::QuotasConfig;
+use registry::RegistryConfig;
+use replication::ReplicationConfig;
+use tiering::TieringConfig;
+use transactions::TransactionsConfig;
+
+use crate::limits::{PERIOD_MIN, QUEUED_REQUEST_BYTES_MAX};
+
+/// Limit of the memory for requests if `queued.max.request.bytes` is not set.
+pub(crate) const QUEUED_REQUEST_BYTES_DEFAULT: u64 = 256 * 1024 * 1024;
+
+/// The validated configuration that is fixed from start to stop. Settings that can be changed while the broker runs are in [`effective`].
+#[derive(Clone, Debug)]
+pub struct BrokerConfig {
+    /// `node.id`, or `broker.id`.
+    pub node_id: i32,
+    /// `process.roles`; always a broker.
+    pub roles: Roles,
+    /// `controller.quorum.*`.
+    pub quorum: QuorumConfig,
+    /// `broker.rack`.
+    pub rack: Option<String>,
+    /// Listeners for clients, at least one. Controller listeners are not included.
+    pub listeners: Vec<Listener>,
+    /// Addresses for clients. A listener without one is not advertised.
+    pub advertised_listeners: Vec<AdvertisedListener>,
+    /// `inter.broker.listener.name`: the listener on which brokers reach each other.
+    pub inter_broker_listener: String,
+    /// Listeners for coordinators and brokers; empty without the role controller, or if this node is the whole quorum.
+    pub controller_listeners: Vec<Listener>,
+    /// Addresses of these listeners for coordinators and brokers, in the same order.
+    pub advertised_controllers: Vec<AdvertisedListener>,
+    /// Logins of clients, and of brokers at each other.
+    pub sasl: SaslConfig,
+    /// TLS on the listeners, between brokers, and to coordinators.
+    pub tls: TlsConfig,
+    /// How nodes prove to coordinators that they are nodes.
+    pub nodes: NodesConfig,
+    /// The access rules; `None` if everybody may do everything.
+    pub authorizer: Option<Authorizer>,
+    /// `ottla.first.users`
+    pub first_users: Vec<FirstUser>,
+    /// `ottla.create.topics`
+    pub create_topics: Vec<CreatableTopic>,
+    /// `broker.heartbeat.interval.ms`.
+    pub heartbeat_interval: Duration,
+    /// `broker.session.timeout.ms` on this broker. The controller's value decides.
+    pub session_timeout: Duration,
+    /// `controlled.shutdown.enable`.
+    pub controlled_shutdown_enable: bool,
+    /// `log.dirs`, or `log.dir`: at least one, each once.
+    pub log_dirs: Vec<PathBuf>,
+    /// `metadata.log.dir`, by default the first of `log_dirs`.
+    pub metadata_log_dir: PathBuf,
+    /// When the embedded coordinator writes snapshots. This is not a setting; tests lower the limits.
+    pub metadata_snapshots: SnapshotLimits,
+    /// `auto.create.topics.enable`.
+    pub auto_create_topics_enable: bool,
+    /// `ottla.faults.enable`.
+    pub faults_enable: bool,
+    /// `socket.*`.
+    pub socket: SocketConfig,
+    /// `connections.max.idle.ms`; `None` (negative) for no limit.
+    pub connections_idle_max: Option<Duration>,
+    /// `queued.max.request.bytes`.
+    pub queued_max_request_bytes: u64,
+    /// How much of their defaults the budgets have that are not set; see [`BrokerConfig::fitted_to`].
+    pub budgets_percent: usize,
+    /// `fetch.max.bytes`.
+    pub fetch_max_bytes: u32,
+    /// `max.incremental.fetch.session.cache.slots`.
+    pub max_incremental_fetch_session_cache_slots: usize,
+    /// `group.share.max.share.sessions`.
+    pub share_sessions_max: usize,
+    /// `ottla.partitions.max`, which coordinators enforce.
+    pub partitions_max: usize,
+    /// `max.request.partition.size.limit`.
+    pub max_request_partition_size_limit: usize,
+    /// `log.retention.check.interval.ms`.
+    pub log_retention_check_interval: Duration,
+    /// `log.flush.offset.checkpoint.interval.ms`.
+    pub log_flush_offset_checkpoint_interval: Duration,
+    /// `producer.id.expiration.check.interval.ms`.
+    pub producer_id_expiration_check_interval: Duration,
+    /// `ottla.history.bytes.max`.
+    pub history_bytes_max: usize,
+    /// `ottla.scrub.interval.ms`; zero for never.
+    pub scrub_interval: Duration,
+    /// `log.cleaner.enable`.
+    pub log_cleaner_enable: bool,
+    /// `replica.*`.
+    pub replication: ReplicationConfig,
+    pub quotas: QuotasConfig,
+    pub tiering: TieringConfig,
+    /// `group.*` and `offsets.*`.
+    pub groups: GroupsConfig,
+    /// `transaction*`.
+    pub transactions: TransactionsConfig,
+    /// `share.coordinator.load.buffer.size`.
+    pub share_state_load_buffer_bytes: usize,
+    /// `ottla.http.listener`.
+    pub http_listener: HttpListener,
+    pub console: ConsoleConfig,
+    pub registry: RegistryConfig,
+    /// `ottla.log.format`.
+    pub log_format: LogFormat,
+    /// All settings that were given, by key, with their sources; without defaults.
+    pub settings: Arc<StaticSettings>,
+    /// The same settings without sources, for the registry's layers: `Layers::fixed`.
+    pub fixed: Arc<ConfigMap>,
+}
+
+/// `socket.*`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SocketConfig {
+    /// `socket.send.buffer.bytes`; `None` (-1) for the system's default.
+    pub send_buffer_bytes: Option<usize>,
+    /// `socket.receive.buffer.bytes`; `None` (-1) for the system's default.
+    pub receive_buffer_bytes: Option<usize>,
+    /// `socket.listen.backlog.size`.
+    pub listen_backlog_size: u32,
+    /// `socket.request.max.bytes`.
+    pub request_max_bytes: u32,
+}
+
+/// `max.connections*`; a part of [`effective::DynamicConfig`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConnectionLimits {
+    /// `max.connections`, over all listeners.
+    pub max: usize,
+    /// `max.connection.creation.rate`, per second.
+    pub creation_rate_max: usize,
+    /// `ottla.connection.creation.rate.per.ip.max`, per second.
+    pub creation_rate_max_per_ip: usize,
+    /// `max.connections.per.ip`.
+    pub max_per_ip: usize,
+    /// `max.connections.per.ip.overrides`, by address or host name.
+    pub max_per_ip_overrides: BTreeMap<String, usize>,
+    /// `listener.name.NAME.max.connections` and `listener.name.NAME.max.connection.creation.rate`, by the listener's name.
+    pub listeners: BTreeMap<String, ListenerLimits>,
+}
+
+impl BrokerConfig {
+    /// Validates each setting by the registry, then all of them together.
+    ///
+    /// # Errors
+    /// The first invalid value, with its source and a remedy.
+    pub fn from_settings(settings: StaticSettings) -> Result<BrokerConfig, ConfigError> {
+        let r = Reader::new(&settings)?;
+        let node_id = node_id(&r)?;
+        let roles = roles(&r)?;
+        let quorum = quorum::read(&r, node_id, roles)?;
+        let listeners = listeners::read(&r, roles)?;
+        quorum::check_listeners(&r, roles, &quorum, &listeners)?;
+        check_listener_limits(&r, &listeners.clients)?;
+        let log_dirs = log_dirs(&r)?;
+        let socket = socket(&r);
+        let sasl = match sasl::read(&r, &listeners.clients, Some(&listeners.inter_broker)) {
+            // A broker needs no login for itself. Whether others have joined it is checked when it has the metadata.
+            Err(_) if quorum::is_founded_alone(&r, &listeners) => sasl::read(&r, &listeners.clients, None)?,
+            read => read?,
+        };
+        let tls = tls::read(&r, &listeners)?;
+        Ok(BrokerConfig {
+            node_id,
+            roles,
+            quorum,
+            rack: r.text("broker.rack"),
+            authorizer: authorizer::read(&r)?,
+            first_users: first_users::read(&r)?,
+            create_topics: create_topics::read(&r)?,
+            sasl,
+            console: console::read(&r, &listeners.clients, &tls)?,
+            registry: registry::read(&r, &listeners, &tls)?,
+            tls,
+            nodes: nodes::read(&r, &listeners)?,
+            listeners: listeners.clients,
+            advertised_listeners: listeners.advertised,
+            inter_broker_listener: listeners.inter_broker,
+            controller_listeners: listeners.controllers,
+            advertised_controllers: listeners.advertised_controllers,
+            heartbeat_interval: r.millis("broker.heartbeat.interval.ms").max(PERIOD_MIN),
+            session_timeout: r.millis("broker.session.timeout.ms"),
+            controlled_shutdown_enable: r.boolean("controlled.shutdown.enable"),
+            metadata_log_dir: metadata_log_dir(&r, &log_dirs)?,
+            metadata_snapshots: SnapshotLimits::default(),
+            log_dirs,
+            auto_create_topics_enable: r.boolean("auto.create.topics.enable"),
+            faults_enable: r.boolean("ottla.faults.enable"),
+            socket,
+            connections_idle_max: r.limit("connections.max.idle.ms").map(Duration::from_millis),
+            queued_max_request_bytes: queued_max_request_bytes(&r, socket.request_max_bytes)?,
+            budgets_percent: 100,
+            fetch_max_bytes: r.number("fetch.max.bytes"),
+            max_incremental_fetch_session_cache_slots: r.number("max.incremental.fetch.session.cache.slots"),
+            share_sessions_max: r.number("group.share.max.share.sessions"),
+            partitions_max: r.number("ottla.partitions.max"),
+            max_request_partition_size_limit: r.number("max.request.partition.size.limit"),
+            log_retention_check_interval: r.millis("log.retention.check.interval.ms"),
+            log_flush_offset_checkpoint_interval: r.millis("log.flush.offset.checkpoint.interval.ms"),
+            producer_id_expiration_check_interval: r.millis("producer.id.expiration.check.interval.ms"),
+            history_bytes_max: r.number("ottla.history.bytes.max"),
+            scrub_interval: r.millis("ottla.scrub.interval.ms"),
+            log_cleaner_enable: r.boolean("log.cleaner.enable"),
+            replication: replication::read(&r),
+            quotas: quotas::read(&r),
+            tiering: tiering::read(&r)?,
+            groups: groups::read(&r, BrokerId(node_id)),
+            transactions: transactions::read(&r),
+            share_state_load_buffer_bytes: r.number("share.coordinator.load.buffer.size"),
+            http_listener: http_listener(&r)?,
+            log_format: log_format(&r),
+            fixed: Arc::new(r.fixed()),
+            settings: Arc::new(settings.clone()),
+        })
+    }
+
+    /// A memory limit for clients: `least`, multiplied by how many times `queued.max.request.bytes` is its default.
+    #[must_use]
+    pub fn by_memory(&self, least: usize) -> usize {
+        let times = self.queued_max_request_bytes / QUEUED_REQUEST_BYTES_DEFAULT;
+        least.saturating_mul(usize::try_from(times).unwrap_or(usize::MAX).max(1))
+    }
+
+    /// Whether the listener between brokers requires a login, and this broker has none.
+    pub fn must_stay_alone(&self) -> bool {
+        self.sasl.inter_broker.is_none() && self.sasl.listeners.contains_key(&self.inter_broker_listener)
+    }
+
+    /// The address of a listener for its clients; `None` if it is not advertised.
+    pub fn advertised(&self, listener_name: &str) -> Option<&AdvertisedListener> {
+        self.advertised_listeners.iter().find(|advertised| advertised.name == listener_name)
+    }
+}
+
+fn roles(r: &Reader<'_>) -> Result<Roles, ConfigError> {
+    let roles = quorum::roles(r, Roles { broker: true, controller: true })?;
+    if !roles.broker {
+        let advice = "run this on a node with the role broker";
+        return Err(r.bad(
+            "process.roles",
+            "a node that only has the role controller has no partitions",
+            advice,
+        ));
+    }
+    Ok(roles)
+}
+
+fn socket(r: &Reader<'_>) -> SocketConfig {
+    let buffer = |key| r.limit(key).map(|bytes| usize::try_from(bytes).expect("checked to be an int"));
+    SocketConfig {
+        send_buffer_bytes: buffer("socket.send.buffer.bytes"),
+        receive_buffer_bytes: buffer("socket.receive.buffer.bytes"),
+        listen_backlog_size: r.number("socket.listen.backlog.size"),
+        request_max_bytes: r.number("socket.request.max.bytes"),
+    }
+}
+
+/// Validates the limits of single listeners at the start. Later they count as unset if they are invalid, like all settings that can be
+/// changed while the broker runs.
+fn check_listener_limits(r: &Reader<'_>, listeners: &[Listener]) -> Result<(), ConfigError> {
+    for listener in listeners {
+        for key in [effective::LISTENER_MAX, effective::LISTENER_RATE] {
+            r.scoped::<u32>(&listener.name, key)?;
+        }
+    }
+    Ok(())
+}
+
+/// As in Kafka, a positive limit must have room for the largest request, which would wait forever otherwise.
+fn queued_max_request_bytes(r: &Reader<'_>, request_max_bytes: u32) -> Result<u64, ConfigError> {
+    let key = "queued.max.request.bytes";
+    let set = r.limit(key).filter(|&bytes| bytes > 0);
+    match set {
+        Some(bytes) if bytes < u64::from(request_max_bytes) => Err(r.bad(
+            key,
+            format!("it is below socket.request.max.bytes ({request_max_bytes}), so that large requests would never fit"),
+            "raise it or lower socket.request.max.bytes",
+        )),
+        Some(bytes) => Ok(bytes.min(QUEUED_REQUEST_BYTES_MAX)),
+        None => Ok(QUEUED_REQUEST_BYTES_DEFAULT.max(u64::from(request_max_bytes))),
+    }
+}

@@ -1,0 +1,83 @@
+//! The settings of the web console.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+use ottla_protocol::acl::Hosts;
+use ottla_transport::tls::ClientAuth;
+
+use super::{ConfigError, Listener, Reader, TlsConfig};
+
+const LISTENER: &str = "ottla.console.listener";
+const PROXIES: &str = "ottla.console.trusted.proxies";
+
+/// `ottla.console.*`.
+#[derive(Clone, Debug)]
+pub struct ConsoleConfig {
+    pub enable: bool,
+    /// The named listener's place among those for clients.
+    pub listener_index: Option<usize>,
+    pub hosts: Vec<String>,
+    pub trusted_proxies: Vec<Hosts>,
+    pub read_only: bool,
+    pub authorities: Option<PathBuf>,
+}
+
+impl ConsoleConfig {
+    /// Whether the peer is a trusted proxy.
+    pub fn trusts(&self, address: IpAddr) -> bool {
+        let peer = Hosts::Network { address, bits: if address.is_ipv4() { 32 } else { 128 } };
+        self.trusted_proxies.iter().any(|network| network.contains(peer))
+    }
+}
+
+pub(super) fn read(
+    r: &Reader<'_>,
+    listeners: &[Listener],
+    tls: &TlsConfig,
+) -> Result<ConsoleConfig, ConfigError> {
+    let given = |key| r.text(key).filter(|text| !text.is_empty());
+    let enable = r.boolean("ottla.console.enable");
+    let name = given(LISTENER).filter(|_| enable);
+    let hosts = host_names(r, "ottla.console.hosts")?;
+    let proxy = |text: &String| {
+        let advice = "write for example 172.17.0.1 or 10.0.0.0/24, without host names and ports";
+        let network = Hosts::parse(text).filter(|hosts| *hosts != Hosts::All);
+        network.ok_or_else(|| r.bad(PROXIES, format!("{text} is not an address or a network"), advice))
+    };
+    Ok(ConsoleConfig {
+        enable,
+        listener_index: name
+            .map(|name| listener_index(r, &name.to_uppercase(), listeners, tls))
+            .transpose()?,
+        hosts,
+        trusted_proxies: r.list(PROXIES).iter().map(proxy).collect::<Result<_, _>>()?,
+        read_only: r.boolean("ottla.console.read.only"),
+        authorities: given("ottla.console.ssl.truststore.location").map(PathBuf::from),
+    })
+}
+
+pub(super) fn host_names(r: &Reader<'_>, key: &str) -> Result<Vec<String>, ConfigError> {
+    let hosts = r.list(key);
+    if hosts.iter().any(|host| host.contains([':', '/', '*'])) {
+        let advice = "give each name in full, without scheme and port";
+        return Err(r.bad(key, "it is not a list of host names", advice));
+    }
+    Ok(hosts)
+}
+
+fn listener_index(
+    r: &Reader<'_>,
+    name: &str,
+    listeners: &[Listener],
+    tls: &TlsConfig,
+) -> Result<usize, ConfigError> {
+    if tls.listeners.get(name).is_some_and(|tls| tls.options.client_auth == ClientAuth::Required) {
+        let reason = "that listener requires a certificate, and the console has none of its visitors'";
+        return Err(r.bad(LISTENER, reason, "name a listener with logins, or use \"ottla console\""));
+    }
+    listeners.iter().position(|listener| listener.name == name).ok_or_else(|| {
+        let names: Vec<&str> = listeners.iter().map(|listener| listener.name.as_str()).collect();
+        r.bad(LISTENER, "no listener for clients has this name", format!("name one of {}", names.join(", ")))
+    })
+}

@@ -1,0 +1,436 @@
+//! Manages this broker's registration with the controller: it sends heartbeats, serves when the controller admits it, is fenced when nobody
+//! receives its heartbeats, registers again when its registration is gone, and hands its leadership over before it stops.
+//!
+//! Runs on the control runtime, so that a hanging disk does not stop the heartbeats.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use ottla_cluster::image::MetadataImage;
+use ottla_coordinator::CoordinatorHandle;
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+use ottla_protocol::generated::broker_registration::BrokerRegistrationRequest;
+use ottla_protocol::ids::{BrokerId, Uuid};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::limits::{
+    CONFIRM_MAX, CONTROLLED_SHUTDOWN_MAX, HEARTBEAT_NOTICE_INTERVAL, HEARTBEAT_SLACK, RESIGN_MAX,
+    STOPPING_HEARTBEAT_INTERVAL,
+};
+use crate::membership::registration;
+use ottla_process::health;
+
+/// The state that the broker requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum TargetState {
+    /// It is starting: it sends heartbeats, but leads nothing yet.
+    Starting,
+    /// It serves.
+    Serving,
+    /// It is about to stop.
+    Stopping,
+    /// It has a fatal error: others have to lead immediately.
+    Resigning,
+}
+
+/// The broker's state according to the controller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum BrokerState {
+    /// Others lead.
+    Fenced,
+    /// It may lead.
+    Serving,
+    /// No coordinator responds. The followers still do, so this broker continues to lead.
+    Disconnected,
+    /// No coordinator responds, and the followers are gone: others may lead.
+    Isolated,
+    /// It leads nothing, and all brokers know.
+    MayStop,
+}
+
+/// State shared by the heartbeats and tasks that query it.
+#[derive(Debug)]
+pub struct Lifecycle {
+    id: BrokerId,
+    epoch: AtomicI64,
+    target: watch::Sender<TargetState>,
+    state: watch::Sender<BrokerState>,
+    /// Index of the metadata that includes the effects of the last answered heartbeat; -1 before the first.
+    answered_index: AtomicI64,
+    last_heartbeat: watch::Sender<LastHeartbeat>,
+    /// The log directories in which `epoch` is stored.
+    current_dirs: watch::Sender<Vec<Uuid>>,
+}
+
+/// The last heartbeat that was answered.
+#[derive(Clone, Copy, Debug)]
+struct LastHeartbeat {
+    sent: Instant,
+    /// Until then the next one is answered, unless the process was suspended or no coordinator responds.
+    next_by: Instant,
+}
+
+/// What heartbeats need, and callbacks for their results.
+pub struct HeartbeatContext {
+    /// Sends requests to the coordinators.
+    pub handle: CoordinatorHandle,
+    /// The request for registering again. It changes with the broker's listeners.
+    pub registration: watch::Receiver<BrokerRegistrationRequest>,
+    /// The metadata that this broker has applied.
+    pub image: watch::Receiver<Arc<MetadataImage>>,
+    /// Returns the ids of the offline log directories.
+    pub offline_dirs: Box<dyn Fn() -> Vec<Uuid> + Send>,
+    /// Called with each new epoch of the broker.
+    pub on_registered: Box<dyn Fn(i64) + Send>,
+    /// Called when the controller's view of the broker changes.
+    pub on_membership: Box<dyn Fn(health::Membership) + Send>,
+    /// Whether the followers of this broker have left it, or none has fetched for the given time. Called while no coordinator responds.
+    pub is_isolated: Box<dyn Fn(Duration) -> bool + Send>,
+    /// `broker.heartbeat.interval.ms`.
+    pub interval: Duration,
+    /// `broker.session.timeout.ms`: the controller considers this broker dead after this time without a heartbeat.
+    pub session: Duration,
+}
+
+/// The running heartbeats.
+#[derive(Debug)]
+pub struct Heartbeats {
+    task: JoinHandle<()>,
+    stop: DropGuard,
+}
+
+impl Heartbeats {
+    /// Stops sending heartbeats.
+    pub async fn stop(self) {
+        drop(self.stop);
+        // The panic itself has been logged already.
+        self.task.await.ok();
+    }
+}
+
+impl Lifecycle {
+    /// The lifecycle of a broker that was registered with `epoch`.
+    #[must_use]
+    pub fn new(id: BrokerId, epoch: i64) -> Arc<Self> {
+        let (target, state) =
+            (watch::channel(TargetState::Starting).0, watch::channel(BrokerState::Fenced).0);
+        let (epoch, answered_index, now) = (AtomicI64::new(epoch), AtomicI64::new(-1), Instant::now());
+        let last_heartbeat = watch::channel(LastHeartbeat { sent: now, next_by: now }).0;
+        let current_dirs = watch::Sender::default();
+        Arc::new(Self { id, epoch, target, state, answered_index, last_heartbeat, current_dirs })
+    }
+
+    /// Has heartbeats report that these log directories have stored the present epoch.
+    pub fn set_current_dirs(&self, ids: Vec<Uuid>) {
+        self.current_dirs.send_replace(ids);
+    }
+
+    /// The epoch of the broker's last registration.
+    #[must_use]
+    pub fn epoch(&self) -> i64 {
+        self.epoch.load(Ordering::Relaxed)
+    }
+
+    /// Whether no coordinator responds and other brokers have replaced this one.
+    #[must_use]
+    pub fn is_isolated(&self) -> bool {
+        *self.state.borrow() == BrokerState::Isolated
+    }
+
+    /// Whether others may lead the partitions that this broker leads according to `image`: it is fenced, or was and has not applied the
+    /// decisions made meanwhile. Then records may exist that its logs do not have.
+    #[must_use]
+    pub fn may_be_deposed(&self, image: &MetadataImage) -> bool {
+        let answered_index = self.answered_index.load(Ordering::Relaxed);
+        match *self.state.borrow() {
+            // Before the first response it leads nothing, unless it is alone with the controller in its process: then it leads as soon as
+            // it is registered.
+            BrokerState::Fenced | BrokerState::Isolated => answered_index >= 0,
+            BrokerState::Serving => {
+                image.index() < answered_index || self.last_heartbeat.borrow().next_by < Instant::now()
+            }
+            BrokerState::Disconnected | BrokerState::MayStop => false,
+        }
+    }
+
+    /// Waits until the controller has answered a heartbeat that was sent after this call, or has not responded for long. After that,
+    /// [`Lifecycle::may_be_deposed`] is right about everything known before the call. Cancel-safe.
+    pub async fn confirm_leadership(&self, mut image: watch::Receiver<Arc<MetadataImage>>) {
+        let (asked, mut heard, mut state) =
+            (Instant::now(), self.last_heartbeat.subscribe(), self.state.subscribe());
+        let is_replaced = |state: &BrokerState| matches!(state, BrokerState::Fenced | BrokerState::Isolated);
+        // The senders exist as long as `self`, and that of the images as long as the server.
+        let is_heard = tokio::select! {
+            heard = heard.wait_for(|heard| heard.sent > asked) => heard.is_ok(),
+            _ = state.wait_for(is_replaced) => false,
+            () = tokio::time::sleep(CONFIRM_MAX) => false,
+        };
+        if is_heard {
+            let answered_index = self.answered_index.load(Ordering::Relaxed);
+            tokio::time::timeout(CONFIRM_MAX, image.wait_for(|image| image.index() >= answered_index))
+                .await
+                .ok();
+        }
+    }
+
+    /// Asks the controller to admit this broker, and waits until it has and this broker has applied that. Cancel-safe.
+    pub async fn serve(&self, mut image: watch::Receiver<Arc<MetadataImage>>) {
+        self.target.send_replace(TargetState::Serving);
+        let mut state = self.state.subscribe();
+        // Both senders exist while this is used.
+        if state.wait_for(|state| *state == BrokerState::Serving).await.is_ok() {
+            let serves = |image: &Arc<MetadataImage>| image.broker(self.id).is_some_and(|own| !own.fenced);
+            image.wait_for(serves).await.ok();
+        }
+    }
+
+    /// Hands leadership over to other brokers, if there are any, and waits for that, but not forever.
+    pub async fn controlled_shutdown(&self, image: &MetadataImage) {
+        if !self.has_others(image) || *self.state.borrow() != BrokerState::Serving {
+            return;
+        }
+        let started = Instant::now();
+        self.target.send_replace(TargetState::Stopping);
+        let mut state = self.state.subscribe();
+        // If all coordinators stop, too, none of them will give permission.
+        let is_told = |state: &BrokerState| !matches!(state, BrokerState::Serving | BrokerState::Fenced);
+        let told = state.wait_for(is_told);
+        let took_ms = |started: Instant| started.elapsed().as_millis();
+        match tokio::time::timeout(CONTROLLED_SHUTDOWN_MAX, told).await {
+            Ok(Ok(state)) if *state != BrokerState::MayStop => {
+                tracing::warn!(
+                    waited_ms = took_ms(started),
+                    "no coordinator responds to move leadership to other brokers; stopping anyway"
+                );
+            }
+            Ok(_) => tracing::info!(took_ms = took_ms(started), "other brokers lead now"),
+            Err(_) => tracing::warn!(
+                waited_ms = took_ms(started),
+                "the controller did not move all leadership to other brokers in time; stopping anyway"
+            ),
+        }
+    }
+
+    /// Has the controller elect other leaders immediately after a fatal error, if there are other brokers. Returns when the controller has
+    /// done so, or after a timeout.
+    pub async fn resign(&self, image: &MetadataImage) {
+        if !self.has_others(image) {
+            return;
+        }
+        self.target.send_replace(TargetState::Resigning);
+        let mut state = self.state.subscribe();
+        let fenced = state.wait_for(|state| *state == BrokerState::Fenced);
+        if tokio::time::timeout(RESIGN_MAX, fenced).await.is_err() {
+            tracing::warn!(
+                "no coordinator has confirmed that other brokers take over the leadership; stopping anyway"
+            );
+        }
+    }
+
+    /// Whether there are brokers that could lead.
+    fn has_others(&self, image: &MetadataImage) -> bool {
+        image.brokers().any(|broker| broker.id != self.id && !broker.fenced)
+    }
+
+    /// Sends heartbeats on `runtime` until they are stopped or dropped.
+    #[must_use]
+    pub fn start_heartbeats(self: Arc<Self>, context: HeartbeatContext, runtime: &Handle) -> Heartbeats {
+        let stop = CancellationToken::new();
+        let task = runtime.spawn(self.run(context, stop.clone()));
+        Heartbeats { task, stop: stop.drop_guard() }
+    }
+
+    async fn run(self: Arc<Self>, mut context: HeartbeatContext, stop: CancellationToken) {
+        let mut target = self.target.subscribe();
+        let mut answered = Instant::now();
+        // When failing heartbeats were last logged; `None` after a successful one.
+        let mut told: Option<Instant> = None;
+        loop {
+            let wanted = *target.borrow_and_update();
+            if wanted == TargetState::Starting && self.is_admitted(&context) {
+                // A heartbeat would have to request fencing, and the broker would lose its leadership.
+                tokio::select! {
+                    _ = target.changed() => continue,
+                    () = stop.cancelled() => return,
+                }
+            }
+            // Cancel-safe: the response to the next heartbeat includes the effects of a cancelled one.
+            let beat = tokio::select! {
+                beat = self.send_heartbeat(&mut context, wanted) => beat,
+                () = stop.cancelled() => return,
+            };
+            match beat {
+                Ok(()) => (answered, told) = (Instant::now(), None),
+                Err(why) => {
+                    if told.is_none_or(|told| told.elapsed() >= HEARTBEAT_NOTICE_INTERVAL) {
+                        told = Some(Instant::now());
+                        tracing::warn!(why, "a heartbeat to the controller has failed");
+                    }
+                    if answered.elapsed() > context.session {
+                        self.handle_disconnect(&context);
+                    }
+                }
+            }
+            let pause =
+                if wanted == TargetState::Stopping { STOPPING_HEARTBEAT_INTERVAL } else { context.interval };
+            // All branches are cancel-safe.
+            tokio::select! {
+                () = tokio::time::sleep(pause) => {}
+                () = context.handle.control_connection_ended() => {}
+                _ = target.changed() => {}
+                Ok(()) = context.registration.changed() => {}
+                () = stop.cancelled() => return,
+            }
+        }
+    }
+
+    /// Whether the controller has admitted the broker already. A broker that is alone with the controller in its process leads as soon as
+    /// it is registered, and counts as alive until its first heartbeat.
+    fn is_admitted(&self, context: &HeartbeatContext) -> bool {
+        context.image.borrow().broker(self.id).is_some_and(|own| !own.fenced)
+    }
+
+    /// Sends one heartbeat. Returns the reason if it has failed.
+    async fn send_heartbeat(
+        &self,
+        context: &mut HeartbeatContext,
+        target: TargetState,
+    ) -> Result<(), String> {
+        let index = context.image.borrow_and_update().index();
+        let request = BrokerHeartbeatRequest {
+            broker_id: self.id.0,
+            broker_epoch: self.epoch(),
+            current_metadata_offset: index,
+            want_fence: matches!(target, TargetState::Starting | TargetState::Resigning),
+            want_shut_down: target == TargetState::Stopping,
+            offline_log_dirs: (context.offline_dirs)(),
+            current_log_dirs: self.current_dirs.borrow().clone(),
+            ..BrokerHeartbeatRequest::default()
+        };
+        let sent = Instant::now();
+        // A broker without heartbeats for a session is fenced, and has to know that by then.
+        let asked = tokio::time::timeout(context.session, context.handle.broker_heartbeat(request));
+        let response = match asked.await {
+            Ok(Ok(decided)) => {
+                self.answered_index.store(decided.index, Ordering::Relaxed);
+                decided.response
+            }
+            Ok(Err(error)) => return Err(error.to_string()),
+            Err(_) => return Err(format!("no answer within {:?}", context.session)),
+        };
+        match ErrorCode::from_code(response.error_code) {
+            Some(ErrorCode::None) => {
+                self.handle_response(context, &response, target);
+                self.last_heartbeat
+                    .send_replace(LastHeartbeat { sent, next_by: sent + context.interval + HEARTBEAT_SLACK });
+                self.update_listeners(context).await;
+                Ok(())
+            }
+            Some(code @ (ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered)) => {
+                self.register_again(context, code).await;
+                Ok(())
+            }
+            code => Err(format!("the controller rejected it: {}", code.map_or("unknown", ErrorCode::name))),
+        }
+    }
+
+    fn handle_response(
+        &self,
+        context: &HeartbeatContext,
+        response: &BrokerHeartbeatResponse,
+        target: TargetState,
+    ) {
+        if response.should_shut_down {
+            self.state.send_replace(BrokerState::MayStop);
+        } else if response.is_fenced {
+            self.set_state(context, BrokerState::Fenced);
+        } else if target == TargetState::Serving {
+            self.set_state(context, BrokerState::Serving);
+        }
+    }
+
+    /// Handles the loss of all coordinators. Either the quorum is lost, and all brokers continue as before; or only this broker cannot
+    /// reach it, and others replace it. Its followers show which is the case.
+    fn handle_disconnect(&self, context: &HeartbeatContext) {
+        let before = *self.state.borrow();
+        match before {
+            BrokerState::Serving | BrokerState::Disconnected | BrokerState::Isolated => {
+                let is_isolated = (context.is_isolated)(context.session);
+                self.set_state(
+                    context,
+                    if is_isolated { BrokerState::Isolated } else { BrokerState::Disconnected },
+                );
+            }
+            BrokerState::Fenced | BrokerState::MayStop => {}
+        }
+    }
+
+    fn set_state(&self, context: &HeartbeatContext, now: BrokerState) {
+        let before = self.state.send_replace(now);
+        if before == now || before == BrokerState::MayStop {
+            return;
+        }
+        match now {
+            BrokerState::Serving => {
+                tracing::info!(epoch = self.epoch(), "this broker serves");
+                (context.on_membership)(health::Membership::Admitted);
+            }
+            BrokerState::Disconnected => {
+                tracing::warn!("no coordinator responds: this broker continues with the last known metadata");
+                (context.on_membership)(health::Membership::Disconnected);
+            }
+            BrokerState::Fenced | BrokerState::Isolated => {
+                tracing::warn!(
+                    "this broker is fenced: others lead its partitions until the controller receives its heartbeats again"
+                );
+                (context.on_membership)(health::Membership::Fenced);
+            }
+            BrokerState::MayStop => {}
+        }
+    }
+
+    /// Registers again when the metadata has outdated listeners of this broker. It keeps its identity and epoch. After an error, this is
+    /// retried after the next heartbeat.
+    async fn update_listeners(&self, context: &mut HeartbeatContext) {
+        let is_known = {
+            let (image, wanted) = (context.image.borrow(), context.registration.borrow());
+            image.broker(self.id).is_none_or(|own| registration::is_at(own, &wanted.listeners))
+        };
+        // This must not delay the next heartbeat.
+        if !is_known && tokio::time::timeout(context.session / 2, self.register(context)).await.is_err() {
+            tracing::warn!("cannot register this broker's new addresses yet; retrying");
+        }
+    }
+
+    /// Registers again after the registration is gone: an administrator removed it, or another process has registered with this id.
+    async fn register_again(&self, context: &mut HeartbeatContext, code: ErrorCode) {
+        tracing::warn!(
+            code = code.name(),
+            "the controller does not know this broker's registration: registering anew"
+        );
+        self.set_state(context, BrokerState::Fenced);
+        self.register(context).await;
+    }
+
+    async fn register(&self, context: &mut HeartbeatContext) {
+        let mut request = context.registration.borrow().clone();
+        // The epochs that were found on disk are only valid for a process that has just started.
+        request.previous_broker_epoch = -1;
+        request.directory_epochs.clear();
+        match registration::register(&context.handle, &request, context.session).await {
+            Ok(epoch) => {
+                if self.epoch.swap(epoch, Ordering::Relaxed) != epoch {
+                    self.set_current_dirs(Vec::new());
+                }
+                (context.on_registered)(epoch);
+            }
+            Err(error) => tracing::error!("cannot register this broker: {error:#}"),
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! This broker and the controller: registration, heartbeats and requests.
+
+pub mod controller_client;
+pub mod lifecycle;
+pub mod producer_ids;
+pub mod reachable;
+pub mod registration;
+pub mod stale_directories;

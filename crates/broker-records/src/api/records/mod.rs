@@ -1,0 +1,14 @@
+//! Writing and reading records.
+
+pub mod early_batches;
+pub mod fetch;
+pub mod fetch_sessions;
+pub mod produce;
+pub mod produce_guard;
+pub mod produce_old;
+mod produce_schemas;
+mod produce_transactional;
+mod replica_selector;
+pub mod report_durable;
+pub mod share_acknowledge;
+pub mod share_fetch;

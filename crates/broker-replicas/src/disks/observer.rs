@@ -1,0 +1,179 @@
+//! Passes what partitions report and request on to the part of the broker that deals with it.
+
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ottla_broker_clients::metrics::Metrics;
+use ottla_partition::error::Fault;
+use ottla_partition::observers::{
+    DiskObserver, HealthObserver, Observers, ReplicationObserver, SyncObserver,
+};
+use ottla_partition::{Partition, PartitionKey};
+use ottla_protocol::ids::Offset;
+use ottla_storage::directory::LogDirectory;
+use ottla_storage::journal::Journal;
+use ottla_storage::log::RecoveryReport;
+
+use crate::disks::hangs::{HangWatch, RunningFlush};
+use crate::disks::lock;
+use crate::disks::logs::Logs;
+use crate::disks::outbox::Outbox;
+use crate::disks::slow::blocking;
+use crate::disks::syncs::Syncs;
+
+pub struct LogObserver {
+    pub logs: Arc<Logs>,
+    pub syncs: Syncs,
+    /// Messages of partitions to other brokers and to the controller.
+    pub outbox: Arc<Outbox>,
+    hangs: HangWatch,
+    metrics: Arc<Metrics>,
+}
+
+impl LogObserver {
+    /// Fails when the flusher's threads cannot be started.
+    pub fn start(logs: Arc<Logs>, metrics: Arc<Metrics>) -> std::io::Result<Arc<Self>> {
+        let (syncs, outbox, hangs) = (Syncs::start(&logs)?, Arc::default(), HangWatch::default());
+        Ok(Arc::new(Self { logs, syncs, outbox, hangs, metrics }))
+    }
+
+    /// See [`Logs::fence_hung`]. Time before `awake_since` does not count.
+    pub fn fence_hung(&self, limit: Duration, awake_since: Instant) -> Option<String> {
+        self.logs.fence_hung(&self.hangs.late(limit, awake_since, self.logs.excused().as_ref())?, limit)
+    }
+}
+
+impl Observers for LogObserver {
+    fn syncs(&self) -> &dyn SyncObserver {
+        &self.syncs
+    }
+
+    fn disk(&self) -> &dyn DiskObserver {
+        self
+    }
+
+    fn health(&self) -> &dyn HealthObserver {
+        &*self.logs
+    }
+
+    fn replication(&self) -> &dyn ReplicationObserver {
+        &*self.outbox
+    }
+}
+
+impl DiskObserver for LogObserver {
+    fn flush_begins(&self, key: &PartitionKey) {
+        lock(&self.hangs.flushes).push(RunningFlush {
+            key: key.clone(),
+            since: Instant::now(),
+            size_bytes: 0,
+        });
+    }
+
+    fn sync_begins(&self, key: &PartitionKey, size_bytes: u64) {
+        if let Some(flush) = lock(&self.hangs.flushes).iter_mut().find(|flush| flush.key == *key) {
+            flush.size_bytes = size_bytes;
+        }
+    }
+
+    fn flush_ends(&self, key: &PartitionKey) {
+        // A flush of many partitions goes by the name of its first, which may have one of its own, too.
+        let mut flushes = lock(&self.hangs.flushes);
+        if let Some(at) = flushes.iter().position(|flush| flush.key == *key) {
+            flushes.remove(at);
+        }
+    }
+
+    fn watch_writes(&self, partition: &Arc<Partition>) {
+        self.hangs.watch_writes(partition);
+    }
+
+    fn wait_for_disk(&self, work: &mut dyn FnMut()) {
+        blocking(work);
+    }
+
+    fn synced(&self, took: Duration, sample: Option<(&Journal, u64)>) {
+        sample.inspect(|(journal, size_bytes)| journal.note_sync(*size_bytes, took));
+        self.metrics.fdatasync.observe(took);
+    }
+}
+
+impl HealthObserver for Logs {
+    fn opened(&self, key: &PartitionKey, report: &RecoveryReport) {
+        if let Some(damage) = &report.damage {
+            tracing::warn!(
+                partition = %key,
+                %damage,
+                cut_bytes = report.cut_bytes,
+                "truncated the damaged end of a log; the missing records are fetched from the leader"
+            );
+        } else if report.cut_bytes > 0 {
+            tracing::warn!(
+                partition = %key,
+                cut_bytes = report.cut_bytes,
+                cut_at = ?report.cut_at,
+                "truncated an incomplete write at the end of a log; none of it had been acknowledged as durable"
+            );
+        }
+    }
+
+    fn damaged(&self, key: &PartitionKey, why: &str) {
+        tracing::error!(partition = %key, why, "a log is damaged: another in-sync replica takes over the leadership, if there is one, and this replica copies the damaged records from another one");
+        self.damage.notify_one();
+        self.trouble.notify_one();
+    }
+
+    fn discarded(&self, key: &PartitionKey, kept: Option<&Path>) {
+        let kept = kept.map(|path| path.display().to_string());
+        tracing::warn!(partition = %key, kept, "set aside a damaged log that could not be repaired in place; its records are fetched again from the leader. Remove the directory when the replica is in sync again");
+    }
+
+    fn repaired(&self, key: &PartitionKey) {
+        tracing::warn!(partition = %key, "repaired a damaged log");
+        lock(&self.mended).push((key.topic_id, key.index));
+        self.trouble.notify_one();
+    }
+
+    fn set_aside(&self, key: &PartitionKey, offsets: Range<Offset>, dir: &Path) {
+        tracing::warn!(
+            partition = %key,
+            from = offsets.start.0,
+            until = offsets.end.0,
+            directory = %dir.display(),
+            "set aside records before truncating committed ones; read them with `ottla dump file`, and remove the directory to free the space"
+        );
+    }
+
+    fn refetching(&self, key: &PartitionKey, end: Offset, dir: &Path) {
+        tracing::warn!(
+            partition = %key,
+            end = end.0,
+            directory = %dir.display(),
+            "fetching a compacted log again, because the leader may have removed tombstones that it lacks; the old log is kept until the replica is in sync"
+        );
+    }
+
+    fn failed(&self, key: &PartitionKey, fault: Fault, reason: &str) {
+        match fault {
+            Fault::Open => tracing::error!(
+                partition = %key,
+                reason,
+                "partition is offline, others are not affected; damage is repaired automatically from other replicas. Otherwise repair its directory, or accept the loss of its records by replacing the directory with one that only contains an empty file accept-loss; then restart the broker"
+            ),
+            Fault::Write => {
+                tracing::error!(partition = %key, reason, "partition is offline: a write failed");
+                if let Some(directory) = self.directory(key) {
+                    directory.fence(reason);
+                }
+            }
+        }
+        self.damage.notify_one();
+        self.trouble.notify_one();
+    }
+
+    fn no_room(&self, directory: &Arc<LogDirectory>, size_bytes: usize) {
+        self.handle_no_room(directory, size_bytes);
+    }
+}

@@ -1,0 +1,269 @@
+//! Periodic work: retention, checkpoints, compaction, `flush.ms`. There are a few timers for the whole broker and none per partition. A
+//! broker without data does nothing.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use ottla_broker_clients::clock::now_ms;
+use ottla_broker_clients::metrics::budgets::{Level, Limit};
+use ottla_broker_node::config::effective::DynamicConfig;
+use ottla_broker_node::limits::PERIOD_MIN;
+use ottla_partition::Partition;
+use ottla_partition::partition::SyncUrgency;
+use ottla_storage::log::ResumeThreshold;
+use ottla_storage::producers::ACTIVE_MS;
+use tokio::task::JoinHandle;
+use tokio::time::{MissedTickBehavior, interval_at};
+use tokio_util::sync::CancellationToken;
+
+use crate::limits::PRODUCERS_MAX;
+use crate::partitions::Partitions;
+use crate::partitions::cleaner;
+use crate::partitions::{repair, scrubber};
+
+/// How long syncs that nobody waits for are gathered.
+const NOTED_GATHER: Duration = Duration::from_millis(500);
+/// Bounds of the interval in which `flush.ms` is checked while a topic has it.
+const FLUSH_TICK_MIN: Duration = Duration::from_millis(10);
+const FLUSH_TICK_MAX: Duration = Duration::from_secs(1);
+/// How often segments are removed whose `file.delete.delay.ms` is over.
+const REMOVAL_CHECK: Duration = Duration::from_secs(10);
+/// How often the segments behind the journals are synced, at least. By then the system has written most of them by itself.
+const JOURNAL_AGE: Duration = Duration::from_secs(60);
+/// The write buffer of a partition that has been idle for one or two of these is written to its segment.
+const SYNCS_TICK: Duration = Duration::from_secs(2);
+
+/// Starts the timers; they end when `stop` is cancelled.
+pub fn start(partitions: &Arc<Partitions>, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
+    let (config, producers) = (&partitions.config, Arc::new(AtomicU64::new(0)));
+    let level = |count: &AtomicU64| Level::of(count.load(Ordering::Relaxed), PRODUCERS_MAX as u64);
+    partitions.metrics.budgets.watch_part(Limit::PRODUCERS, &producers, level);
+    let recovered = partitions.clone();
+    vec![
+        // A second crash should not have to read again what this start has read.
+        tokio::task::spawn_blocking(move || advance_resume_points(&recovered)),
+        every(config.log_retention_check_interval, partitions, stop, retain),
+        every(config.log_flush_offset_checkpoint_interval, partitions, stop, |partitions| {
+            checkpoint(partitions);
+            advance_resume_points(partitions);
+        }),
+        every(JOURNAL_AGE, partitions, stop, |partitions| partitions.observer.syncs.expire_entries()),
+        tokio::spawn(tick_syncs(partitions.clone(), stop.clone())),
+        every(REMOVAL_CHECK, partitions, stop, remove_deleted),
+        every(config.producer_id_expiration_check_interval, partitions, stop, expire_producers),
+        every(REMOVAL_CHECK, partitions, stop, move |partitions| {
+            producers.store(bound_producers(partitions, PRODUCERS_MAX) as u64, Ordering::Relaxed);
+        }),
+        tokio::spawn(flush_by_time(partitions.clone(), stop.clone())),
+        tokio::spawn(flush_noted(partitions.clone(), stop.clone())),
+        tokio::spawn(cleaner::run(partitions.clone(), stop.clone())),
+        tokio::spawn(repair::run(partitions.clone(), stop.clone())),
+        tokio::spawn(scrubber::run(partitions.clone(), stop.clone())),
+    ]
+}
+
+/// Runs `work` on a blocking thread once per `period`; missed runs are not made up for.
+pub fn every<T: Send + Sync + 'static>(
+    period: Duration,
+    part: &Arc<T>,
+    stop: &CancellationToken,
+    work: impl Fn(&T) + Clone + Send + 'static,
+) -> JoinHandle<()> {
+    let (part, stop) = (part.clone(), stop.clone());
+    let period = period.max(PERIOD_MIN);
+    tokio::spawn(async move {
+        let mut ticks = interval_at(tokio::time::Instant::now() + period, period);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            // Both branches are cancel-safe.
+            tokio::select! {
+                _ = ticks.tick() => {}
+                () = stop.cancelled() => return,
+            }
+            let (part, work) = (part.clone(), work.clone());
+            if let Err(error) = tokio::task::spawn_blocking(move || work(&part)).await {
+                tracing::error!(%error, "log maintenance panicked");
+            }
+        }
+    })
+}
+
+/// Applies retention by time and size, and removes segments whose delay is over. Also notices what an operator has removed by hand.
+pub fn retain(partitions: &Partitions) {
+    let mut start_moved = false;
+    for topic in partitions.topics.all() {
+        for (_, partition) in topic.partitions() {
+            if partitions.logs.directory_of(partition.key()).is_none() {
+                continue;
+            }
+            let before = partition.published_bounds();
+            match partition.maintain(now_ms()) {
+                Ok(done) => {
+                    start_moved |= done.start_moved;
+                    if done.start_moved {
+                        partitions.history.tallies.start_moved(partition, before);
+                        tell_start(partitions, partition);
+                    }
+                    if done.removed_segments > 0 {
+                        let removed = done.removed_segments;
+                        tracing::info!(partition = %partition.key(), removed, "retention removed segments");
+                    }
+                }
+                Err(error) => tracing::error!(partition = %partition.key(), %error, "retention failed"),
+            }
+        }
+    }
+    if start_moved {
+        checkpoint(partitions);
+    }
+    for directory in partitions.logs.online() {
+        directory.forget_removed_strays();
+        if !directory.is_full() {
+            // A start without room for the reserve has warned of that, and the next round retries.
+            drop(directory.keep_reserve());
+        }
+    }
+}
+
+/// Has a follower whose start has moved tell its leader, which then no longer sends consumers here for these records. It does so after a sync.
+pub(super) fn tell_start(partitions: &Partitions, partition: &Arc<Partition>) {
+    if partitions.config.replication.served_rack.is_some() {
+        partitions.observer.syncs.request(partition, SyncUrgency::Soon);
+    }
+}
+
+/// Removes the files of segments that retention, DeleteRecords or compaction released `file.delete.delay.ms` ago.
+pub(crate) fn remove_deleted(partitions: &Partitions) {
+    let now_ms = now_ms();
+    for topic in partitions.topics.all() {
+        for (_, partition) in topic.partitions() {
+            if let Err(error) = partition.remove_deleted(now_ms) {
+                tracing::error!(partition = %partition.key(), %error, "removing segments failed");
+            }
+            // Unsynced files stay open. After a sync, logs without new writes release them when descriptors are scarce.
+            if partition.with_open_log(|log| log.is_crowded() && log.is_dirty()) == Some(true) {
+                partitions.observer.syncs.request(partition, SyncUrgency::Soon);
+            }
+        }
+    }
+}
+
+pub(super) fn checkpoint(partitions: &Partitions) {
+    // Errors have been logged, and the next round retries.
+    let _written = partitions.checkpoint();
+}
+
+/// Writes resume points, and then the recovery points that make them count.
+fn advance_resume_points(partitions: &Partitions) {
+    if partitions.write_resume_points(ResumeThreshold::RUNNING) {
+        checkpoint(partitions);
+    }
+}
+
+/// Forgets idempotent producers that have been inactive for `producer.id.expiration.ms`.
+pub fn expire_producers(partitions: &Partitions) {
+    let expiration = DynamicConfig::resolve(&partitions.config, &partitions.image()).producer_id_expiration;
+    let silent_ms = i64::try_from(expiration.as_millis()).unwrap_or(i64::MAX);
+    for topic in partitions.topics.all() {
+        for (_, partition) in topic.partitions() {
+            partition.with_open_log(|log| log.expire_producers(now_ms(), silent_ms));
+        }
+    }
+}
+
+/// Forgets producers while all partitions together remember more than `count_max`. Each partition has a limit of its own, but a client with
+/// many partitions could reach it in all of them. So the partitions that remember most forget some, and the others lose none. Recently
+/// active producers are forgotten only beyond twice `count_max`. Returns how many there were before.
+pub fn bound_producers(partitions: &Partitions, count_max: usize) -> usize {
+    let counts = producer_counts(partitions);
+    let sum = counts.iter().sum();
+    if forget_beyond(partitions, counts, count_max, now_ms() - ACTIVE_MS).is_some()
+        && let Some(forgotten) =
+            forget_beyond(partitions, producer_counts(partitions), 2 * count_max, i64::MAX)
+    {
+        tracing::warn!(
+            forgotten,
+            "too many idempotent producers: the state of some was discarded, so that records which they send again may be duplicated"
+        );
+    }
+    sum
+}
+
+fn producer_counts(partitions: &Partitions) -> Vec<usize> {
+    let count = |(_, partition): (i32, &Arc<Partition>)| partition.with_open_log(|log| log.producers().len());
+    partitions.topics.all().iter().flat_map(|topic| topic.partitions()).filter_map(count).collect()
+}
+
+/// Forgets producers beyond `count_max`, except those that have written since `before_ms`. Returns how many; `None` if there were not more.
+fn forget_beyond(
+    partitions: &Partitions,
+    counts: Vec<usize>,
+    count_max: usize,
+    before_ms: i64,
+) -> Option<usize> {
+    let each_max = bound_of_each(counts, count_max)?;
+    let topics = partitions.topics.all();
+    let forgotten = topics
+        .iter()
+        .flat_map(|topic| topic.partitions())
+        .filter_map(|(_, partition)| partition.with_open_log(|log| log.bound_producers(each_max, before_ms)));
+    Some(forgotten.sum())
+}
+
+/// The limit for each, with which all together have at most `sum_max`; `None` if they do not have more anyway.
+fn bound_of_each(mut counts: Vec<usize>, sum_max: usize) -> Option<usize> {
+    counts.sort_unstable();
+    let mut left = sum_max;
+    for (index, count) in counts.iter().enumerate() {
+        // What the smaller ones do not need is left for the others.
+        let share = left / (counts.len() - index);
+        if *count > share {
+            return Some(share);
+        }
+        left -= count;
+    }
+    None
+}
+
+/// Syncs partitions for which nobody waits, some time after they were written to. Sleeps while there are none.
+async fn flush_noted(partitions: Arc<Partitions>, stop: CancellationToken) {
+    // Cancel-safe: a cancelled wait loses nothing.
+    while stop.run_until_cancelled(partitions.observer.syncs.noted.notified()).await.is_some() {
+        if stop.run_until_cancelled(tokio::time::sleep(NOTED_GATHER)).await.is_none() {
+            return;
+        }
+        partitions.observer.syncs.flush_noted();
+    }
+}
+
+async fn tick_syncs(partitions: Arc<Partitions>, stop: CancellationToken) {
+    while stop.run_until_cancelled(tokio::time::sleep(SYNCS_TICK)).await.is_some() {
+        partitions.observer.syncs.tick();
+    }
+}
+
+/// Applies `flush.ms`, for topics that are not synced otherwise. Sleeps while no topic has it.
+async fn flush_by_time(partitions: Arc<Partitions>, stop: CancellationToken) {
+    loop {
+        let smallest =
+            partitions.topics.with_flush_ms.all().iter().map(|topic| topic.settings.flush_ms).min();
+        let pause = smallest.map(|ms| {
+            Duration::from_millis(u64::try_from(ms).unwrap_or(0)).clamp(FLUSH_TICK_MIN, FLUSH_TICK_MAX)
+        });
+        // All branches are cancel-safe.
+        tokio::select! {
+            () = tokio::time::sleep(pause.unwrap_or(FLUSH_TICK_MAX)), if pause.is_some() => {}
+            () = partitions.topics.with_flush_ms.changed() => continue,
+            () = stop.cancelled() => return,
+        }
+        for topic in partitions.topics.with_flush_ms.all() {
+            for (_, partition) in topic.partitions() {
+                if partition.unsynced_for_ms(now_ms()).is_some_and(|for_ms| for_ms >= topic.settings.flush_ms)
+                {
+                    partitions.observer.syncs.request(partition, SyncUrgency::Soon);
+                }
+            }
+        }
+    }
+}

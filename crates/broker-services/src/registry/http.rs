@@ -1,0 +1,272 @@
+//! The registry's listener: HTTP/1 with the TLS and logins of a listener for clients.
+
+use std::convert::Infallible;
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use axum::body::{Body, HttpBody as _, to_bytes};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
+use axum::http::{self, HeaderValue, StatusCode};
+use bytes::Bytes;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use ottla_broker_clients::admission::budget::{Budget, Reservation};
+use ottla_broker_clients::metrics::budgets::Limit;
+use ottla_broker_node::config::BrokerConfig;
+use ottla_broker_node::limits::REGISTRY_BODIES_BYTES_MAX;
+use ottla_cluster::acl::Principal;
+use ottla_process::audit::ClientIdentity;
+use ottla_process::http::{LimitedListener, LimitedStream};
+use ottla_process::runner::descriptors_max;
+use ottla_registry::{BODY_BYTES_MAX, Response};
+use ottla_transport::server::{ClientKey, ConnectionInfo, Listener};
+use ottla_transport::tls::ServerTls;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::{Request, SchemaRegistry, browsers, key_of};
+use crate::limits::{
+    REGISTRY_CONNECTIONS_MAX, REGISTRY_CONNECTIONS_SHARE, REGISTRY_HEAD_BYTES_MAX, REGISTRY_IDLE_MAX,
+    REGISTRY_RECEIVE_MAX,
+};
+use crate::security::authentication::{Authentication, HttpRefusal, HttpSession};
+
+/// The listener, bound but not serving yet.
+pub struct BoundRegistry {
+    listener: TcpListener,
+    address: SocketAddr,
+    tls: Option<Arc<ServerTls>>,
+}
+
+struct Server {
+    registry: Arc<SchemaRegistry>,
+    authentication: Arc<Authentication>,
+    tls: Option<Arc<ServerTls>>,
+    bodies: Arc<Budget>,
+}
+
+/// A response that counts as memory until it is sent.
+struct ReservedBody {
+    text: String,
+    _reservation: Option<Reservation>,
+}
+
+impl AsRef<[u8]> for ReservedBody {
+    fn as_ref(&self) -> &[u8] {
+        self.text.as_bytes()
+    }
+}
+
+impl BoundRegistry {
+    /// `None` if there is to be no listener. `clients` are the listeners for clients.
+    pub fn new(config: &BrokerConfig, clients: &[Listener]) -> anyhow::Result<Option<Self>> {
+        let Some(address) = config.registry.address else { return Ok(None) };
+        let listener = match ottla_process::http::bind(address) {
+            Err(error) if error.kind() == ErrorKind::AddrInUse && !config.registry.is_required => {
+                tracing::warn!(%address, "the schema registry has no listener: its address is in use; set ottla.registry.listener to another");
+                return Ok(None);
+            }
+            bound => bound.with_context(|| {
+                format!("cannot listen on {address} for the schema registry (ottla.registry.listener)")
+            })?,
+        };
+        socket2::SockRef::from(&listener).set_tcp_nodelay(true)?;
+        let secured = clients.iter().find(|it| **it.name() == *config.registry.security.name);
+        Ok(Some(Self {
+            address: listener.local_addr()?,
+            listener,
+            tls: secured.and_then(Listener::tls).cloned(),
+        }))
+    }
+
+    /// Serves until the broker stops. Returns the address.
+    pub fn serve(self, registry: &Arc<SchemaRegistry>, authentication: Arc<Authentication>) -> SocketAddr {
+        let (config, address) = (&registry.partitions.config, self.address);
+        let budgets = &registry.partitions.metrics.budgets;
+        let bodies = Budget::new(budgets, Limit::REGISTRY_BODIES, config.budget(REGISTRY_BODIES_BYTES_MAX));
+        let server = Arc::new(Server { registry: registry.clone(), authentication, tls: self.tls, bodies });
+        if !server.needs_login() && server.tls.is_none() && !address.ip().to_canonical().is_loopback() {
+            tracing::warn!(%address, "the schema registry has no logins: whoever reaches it may change schemas");
+        }
+        tracing::info!(
+            "the schema registry is at http{}://{address}",
+            if server.tls.is_some() { "s" } else { "" }
+        );
+        let connections_max = (descriptors_max() / REGISTRY_CONNECTIONS_SHARE).min(REGISTRY_CONNECTIONS_MAX);
+        let mut listener = LimitedListener::with(self.listener, connections_max, REGISTRY_IDLE_MAX);
+        let name: Arc<str> = config.registry.security.name.as_str().into();
+        registry.follow();
+        registry.peers.spawn(async move {
+            let mut connections = JoinSet::new();
+            loop {
+                let (stream, peer) = listener.accept().await;
+                while connections.try_join_next().is_some() {}
+                if connections.len() >= connections_max {
+                    let why = format!("it has {connections_max} connections: the oldest is closed");
+                    server.registry.partitions.metrics.registry.refused("connections", &peer.ip(), &why);
+                }
+                // The id is that of no connection of Kafka's protocol.
+                connections
+                    .spawn(server.clone().admit(stream, ConnectionInfo::new(0, peer, address, name.clone())));
+            }
+        });
+        address
+    }
+}
+
+impl Server {
+    fn needs_login(&self) -> bool {
+        let config = &self.registry.partitions.config;
+        config.authorizer.is_some() || config.registry.security.protocol.has_logins()
+    }
+
+    async fn admit(self: Arc<Self>, stream: LimitedStream, connection: ConnectionInfo) {
+        let Some(tls) = &self.tls else { return self.converse(stream, &connection).await };
+        let why = match timeout(REGISTRY_RECEIVE_MAX, tls.accept(stream, &connection)).await {
+            Ok(Ok(stream)) => match self.authentication.identified(&connection) {
+                Ok(()) => return self.converse(stream, &connection).await,
+                Err(why) => why,
+            },
+            // A probe of the port.
+            Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => return,
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "it took too long".to_owned(),
+        };
+        let why = format!("{}: {why}", connection.peer().ip());
+        self.registry.warn("a TLS handshake with the schema registry has failed", &why);
+    }
+
+    async fn converse(&self, stream: impl AsyncRead + AsyncWrite + Unpin, connection: &ConnectionInfo) {
+        let session = &HttpSession::default();
+        let service = service_fn(move |request| async move {
+            Ok::<_, Infallible>(self.respond(connection, session, request).await)
+        });
+        let mut builder = http1::Builder::new();
+        builder
+            .timer(TokioTimer::new())
+            .header_read_timeout(REGISTRY_IDLE_MAX)
+            .max_buf_size(REGISTRY_HEAD_BYTES_MAX);
+        // Clients that leave or send nonsense are not worth a line.
+        builder.serve_connection(TokioIo::new(stream), service).await.ok();
+    }
+
+    async fn respond(
+        &self,
+        connection: &ConnectionInfo,
+        session: &HttpSession,
+        request: http::Request<Incoming>,
+    ) -> http::Response<Body> {
+        let began = std::time::Instant::now();
+        let answered = async {
+            let (request, _reservation) = self.receive(connection, session, request).await?;
+            let client = key_of(&request.client);
+            let response = self.registry.call(request).await;
+            let reservation = self.reserve(&client, response.body.len());
+            Ok::<_, Response>(
+                reservation.map_or_else(|refusal| (refusal, None), |reservation| (response, reservation)),
+            )
+        };
+        let (Response { status, body }, reservation) = answered.await.unwrap_or_else(|refusal| {
+            self.registry.partitions.metrics.registry.answered("refused", refusal.status, began.elapsed());
+            (refusal, None)
+        });
+        let mut response = http::Response::new(Body::from(Bytes::from_owner(ReservedBody {
+            text: body,
+            _reservation: reservation,
+        })));
+        *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let headers = response.headers_mut();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static(ottla_registry::CONTENT_TYPE));
+        headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+        if status == StatusCode::UNAUTHORIZED {
+            headers.insert(
+                WWW_AUTHENTICATE,
+                HeaderValue::from_static("Basic realm=\"schema registry\", charset=\"UTF-8\""),
+            );
+        }
+        response
+    }
+
+    /// Nothing of the body is read before the login.
+    async fn receive(
+        &self,
+        connection: &ConnectionInfo,
+        session: &HttpSession,
+        request: http::Request<Incoming>,
+    ) -> Result<(Request, Option<Reservation>), Response> {
+        let (head, body) = request.into_parts();
+        // Browsers send it with every change, also after DNS rebinding, and no page is ours.
+        if !head.method.is_safe() && head.headers.contains_key(ORIGIN) {
+            let why = "web pages may not change schemas: the request has the header Origin";
+            return Err(self.refuse("origin", &connection.client(), 40301, why));
+        }
+        let config = &self.registry.partitions.config.registry;
+        let is_open = connection.principal().is_none() && !self.needs_login();
+        let is_local = config.address.is_some_and(|it| it.ip().to_canonical().is_loopback());
+        if is_open && is_local && browsers::is_under_foreign_name(&head.headers, &config.hosts) {
+            let why = "browsers must use localhost, an IP address, or a host name that is listed in ottla.registry.hosts";
+            return Err(self.refuse("host", &connection.client(), 40301, why));
+        }
+        let header =
+            |name| head.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
+        let mut client = ClientIdentity::of(connection);
+        if connection.principal().is_none() && self.needs_login() {
+            let (image, header) = (self.registry.partitions.image(), header(AUTHORIZATION));
+            let login = self.authentication.log_in_by_http(
+                (connection, session),
+                header.as_deref(),
+                &image,
+                &self.registry.turns,
+            );
+            client.principal = Principal::user(&login.await.map_err(|why| match why {
+                HttpRefusal::Missing | HttpRefusal::Password | HttpRefusal::Token(_) => {
+                    Response::error(401, why)
+                }
+                HttpRefusal::Busy(text) => self.refuse("logins", &connection.client(), 42901, text),
+            })?);
+        }
+        let key = key_of(&client);
+        let too_large = || {
+            let why =
+                format!("the body of the request is incomplete, or has more than {BODY_BYTES_MAX} bytes");
+            self.refuse("body", &key, 413, &why)
+        };
+        let announced = body.size_hint().exact().map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+        // What is too large is read up to the limit, too, since most clients read no answer before they have sent all.
+        let reservation = self.reserve(&key, announced.unwrap_or(usize::MAX).min(BODY_BYTES_MAX))?;
+        let body = timeout(REGISTRY_RECEIVE_MAX, to_bytes(Body::new(body), BODY_BYTES_MAX)).await;
+        let body = body
+            .map_err(|_| self.refuse("time", &key, 408, "the body of the request has not arrived in time"))?
+            .map_err(|_| too_large())?;
+        let target = head.uri.path_and_query().map_or("/", |it| it.as_str()).to_owned();
+        Ok((
+            Request {
+                method: head.method.to_string(),
+                target,
+                content_type: header(CONTENT_TYPE),
+                body,
+                client,
+            },
+            reservation,
+        ))
+    }
+
+    fn reserve(&self, client: &ClientKey, bytes: usize) -> Result<Option<Reservation>, Response> {
+        if bytes <= REGISTRY_HEAD_BYTES_MAX {
+            return Ok(None);
+        }
+        let why = "too many large requests and responses are under way: try again, or ask for less at once";
+        self.bodies.reserve(client, bytes).map(Some).ok_or_else(|| self.refuse("memory", client, 42901, why))
+    }
+
+    fn refuse(&self, limit: &'static str, client: &ClientKey, code: u32, why: &str) -> Response {
+        self.registry.partitions.metrics.registry.refused(limit, client, why);
+        Response::error(code, why)
+    }
+}
