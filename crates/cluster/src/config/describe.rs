@@ -11,8 +11,9 @@ use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::Str;
 
 use super::{ConfigEntry, ConfigMap, DescribeOptions, Layers, Source};
-use crate::controller::{error_text, validate_topic_name};
+use crate::error_text::error_text;
 use crate::image::{MetadataImage, Resource};
+use crate::topic_name::validate_topic_name;
 
 /// `ConfigResource.Type` of a node's log levels. They belong to its process, and are not in the metadata.
 pub const BROKER_LOGGER: i8 = 8;

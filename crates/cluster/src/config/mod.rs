@@ -5,6 +5,7 @@
 mod group;
 mod key;
 mod keys;
+mod offset_reset;
 mod resolve;
 mod schema_validation;
 mod throttled_replicas;
@@ -16,6 +17,7 @@ pub mod docs;
 
 pub use crate::replica::Durability;
 pub use key::{Key, Scope, Source, Status, Synonym, Type};
+pub use offset_reset::OffsetReset;
 pub use resolve::{ConfigEntry, ConfigMap, ConfigSynonym, DescribeOptions, EMPTY_CONFIG, Layers};
 pub use schema_validation::{NameStrategy, SchemaValidation};
 pub use throttled_replicas::ThrottledReplicas;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::key::{Key, Type};
-use crate::share::settings::OffsetReset;
+use super::offset_reset::OffsetReset;
 
 /// The values that a key accepts, beyond its type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

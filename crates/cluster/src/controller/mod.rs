@@ -32,7 +32,6 @@ mod soft_state;
 mod stale_directories;
 mod tick;
 mod tier_switch;
-mod topic_name;
 mod unregister_broker;
 mod update_features;
 
@@ -45,7 +44,7 @@ use ottla_protocol::wire::Str;
 use crate::config::{ConfigMap, Layers};
 use crate::features::Features;
 use crate::image::{MetadataDelta, MetadataImage, MetadataRecord};
-use crate::limits::{ERROR_TEXT_BYTES_MAX, PERIOD_MS_MAX, SETTINGS_BYTES_MAX};
+use crate::limits::{PERIOD_MS_MAX, SETTINGS_BYTES_MAX};
 
 pub use alter_client_quotas::quota_result;
 pub use alter_copies::CopyAction;
@@ -61,7 +60,9 @@ pub use partition_change::{FULL_DIRECTORY, LOST_DIRECTORY};
 pub use soft_state::{RECONNECT_MS, SoftState};
 pub use stale_directories::stale_directories;
 pub use tick::TickEvent;
-pub use topic_name::{
+
+pub use crate::error_text::error_text;
+pub use crate::topic_name::{
     INTERNAL_TOPICS, METADATA_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,
     validate_topic_name,
 };
@@ -234,17 +235,6 @@ pub fn named_twice<T: Ord>(named: impl Iterator<Item = T>) -> BTreeSet<T> {
 /// A refusal as the error code and message of a response.
 fn code_and_message(refusal: Refusal) -> (i16, Option<Str>) {
     (refusal.0.code(), Some(error_text(&refusal.1)))
-}
-
-/// An error message that fits into every version of a response. If it repeats long names, its middle is omitted.
-#[must_use]
-pub fn error_text(text: &str) -> Str {
-    if text.len() <= ERROR_TEXT_BYTES_MAX {
-        return Str::from(text);
-    }
-    let head = &text[..text.floor_char_boundary(ERROR_TEXT_BYTES_MAX / 2)];
-    let tail = &text[text.ceil_char_boundary(text.len() - ERROR_TEXT_BYTES_MAX / 2)..];
-    Str::from(format!("{head} ... {tail}"))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use ottla_protocol::wire::Str;
 
 use super::entity::{CLIENT_ID, IP, USER, canonical_address};
 use super::{ClientQuotas, Entity, QuotaKind};
-use crate::controller::error_text;
+use crate::error_text::error_text;
 
 /// `ComponentData::match_type`: the entity with the given name.
 const EXACT: i8 = 0;

@@ -2,7 +2,7 @@
 
 use ottla_protocol::generated::streams_group_heartbeat::Status;
 
-use crate::controller::error_text;
+use crate::error_text::error_text;
 
 /// Kafka's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

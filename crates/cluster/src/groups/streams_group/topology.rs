@@ -11,9 +11,10 @@ use ottla_protocol::generated::streams_group_heartbeat as wire;
 use ottla_protocol::wire::Str;
 
 use super::request::invalid;
-use crate::controller::{INTERNAL_TOPICS, error_text, validate_topic_name};
+use crate::error_text::error_text;
 use crate::groups::Refusal;
 use crate::groups::limits::{SUBTOPOLOGY_ID_BYTES_MAX, TOPOLOGY_BYTES_MAX, TOPOLOGY_PART_BYTES};
+use crate::topic_name::{INTERNAL_TOPICS, validate_topic_name};
 
 /// The topics that an application reads and keeps its state in (KIP-1071).
 #[derive(Clone, Debug, PartialEq)]
