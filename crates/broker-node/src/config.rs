@@ -26,6 +26,7 @@ use first_users::FirstUser;
 use groups::GroupsConfig;
 use ottla_cluster::acl::Authorizer;
 use ottla_cluster::config::ConfigMap;
+use ottla_cluster::config::keys::broker;
 use ottla_coordinator::SnapshotLimits;
 pub use ottla_process::config::{
     AdvertisedListener, ConfigError, HttpListener, Listener, LogFormat, NodesConfig, QuorumConfig, Reader,
@@ -205,7 +206,7 @@ impl BrokerConfig {
             node_id,
             roles,
             quorum,
-            rack: r.text("broker.rack"),
+            rack: r.get(broker::BROKER_RACK),
             authorizer: authorizer::read(&r)?,
             first_users: first_users::read(&r)?,
             create_topics: create_topics::read(&r)?,
@@ -219,35 +220,38 @@ impl BrokerConfig {
             inter_broker_listener: listeners.inter_broker,
             controller_listeners: listeners.controllers,
             advertised_controllers: listeners.advertised_controllers,
-            heartbeat_interval: r.millis("broker.heartbeat.interval.ms").max(PERIOD_MIN),
-            session_timeout: r.millis("broker.session.timeout.ms"),
-            controlled_shutdown_enable: r.boolean("controlled.shutdown.enable"),
+            heartbeat_interval: r.get(broker::BROKER_HEARTBEAT_INTERVAL_MS).max(PERIOD_MIN),
+            session_timeout: r.get(broker::BROKER_SESSION_TIMEOUT_MS),
+            controlled_shutdown_enable: r.get(broker::CONTROLLED_SHUTDOWN_ENABLE),
             metadata_log_dir: metadata_log_dir(&r, &log_dirs)?,
             metadata_snapshots: SnapshotLimits::default(),
             log_dirs,
-            auto_create_topics_enable: r.boolean("auto.create.topics.enable"),
-            faults_enable: r.boolean("ottla.faults.enable"),
+            auto_create_topics_enable: r.get(broker::AUTO_CREATE_TOPICS_ENABLE),
+            faults_enable: r.get(broker::OTTLA_FAULTS_ENABLE),
             socket,
-            connections_idle_max: r.limit("connections.max.idle.ms").map(Duration::from_millis),
+            connections_idle_max: u64::try_from(r.get(broker::CONNECTIONS_MAX_IDLE_MS))
+                .ok()
+                .map(Duration::from_millis),
             queued_max_request_bytes: queued_max_request_bytes(&r, socket.request_max_bytes)?,
             budgets_percent: 100,
-            fetch_max_bytes: r.number("fetch.max.bytes"),
-            max_incremental_fetch_session_cache_slots: r.number("max.incremental.fetch.session.cache.slots"),
-            share_sessions_max: r.number("group.share.max.share.sessions"),
-            partitions_max: r.number("ottla.partitions.max"),
-            max_request_partition_size_limit: r.number("max.request.partition.size.limit"),
-            log_retention_check_interval: r.millis("log.retention.check.interval.ms"),
-            log_flush_offset_checkpoint_interval: r.millis("log.flush.offset.checkpoint.interval.ms"),
-            producer_id_expiration_check_interval: r.millis("producer.id.expiration.check.interval.ms"),
-            history_bytes_max: r.number("ottla.history.bytes.max"),
-            scrub_interval: r.millis("ottla.scrub.interval.ms"),
-            log_cleaner_enable: r.boolean("log.cleaner.enable"),
+            fetch_max_bytes: r.get(broker::FETCH_MAX_BYTES),
+            max_incremental_fetch_session_cache_slots: r
+                .get(broker::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS),
+            share_sessions_max: r.get(broker::GROUP_SHARE_MAX_SHARE_SESSIONS),
+            partitions_max: r.get(broker::OTTLA_PARTITIONS_MAX),
+            max_request_partition_size_limit: r.get(broker::MAX_REQUEST_PARTITION_SIZE_LIMIT),
+            log_retention_check_interval: r.get(broker::LOG_RETENTION_CHECK_INTERVAL_MS),
+            log_flush_offset_checkpoint_interval: r.get(broker::LOG_FLUSH_OFFSET_CHECKPOINT_INTERVAL_MS),
+            producer_id_expiration_check_interval: r.get(broker::PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS),
+            history_bytes_max: r.get(broker::OTTLA_HISTORY_BYTES_MAX),
+            scrub_interval: r.get(broker::OTTLA_SCRUB_INTERVAL_MS),
+            log_cleaner_enable: r.get(broker::LOG_CLEANER_ENABLE),
             replication: replication::read(&r),
             quotas: quotas::read(&r),
             tiering: tiering::read(&r)?,
             groups: groups::read(&r, BrokerId(node_id)),
             transactions: transactions::read(&r),
-            share_state_load_buffer_bytes: r.number("share.coordinator.load.buffer.size"),
+            share_state_load_buffer_bytes: r.get(broker::SHARE_COORDINATOR_LOAD_BUFFER_SIZE),
             http_listener: http_listener(&r)?,
             log_format: log_format(&r),
             fixed: Arc::new(r.fixed()),
@@ -278,7 +282,7 @@ fn roles(r: &Reader<'_>) -> Result<Roles, ConfigError> {
     if !roles.broker {
         let advice = "run this on a node with the role broker";
         return Err(r.bad(
-            "process.roles",
+            broker::PROCESS_ROLES.name,
             "a node that only has the role controller has no partitions",
             advice,
         ));
@@ -287,12 +291,12 @@ fn roles(r: &Reader<'_>) -> Result<Roles, ConfigError> {
 }
 
 fn socket(r: &Reader<'_>) -> SocketConfig {
-    let buffer = |key| r.limit(key).map(|bytes| usize::try_from(bytes).expect("checked to be an int"));
+    let buffer = |key| usize::try_from(r.get::<i32>(key)).ok();
     SocketConfig {
-        send_buffer_bytes: buffer("socket.send.buffer.bytes"),
-        receive_buffer_bytes: buffer("socket.receive.buffer.bytes"),
-        listen_backlog_size: r.number("socket.listen.backlog.size"),
-        request_max_bytes: r.number("socket.request.max.bytes"),
+        send_buffer_bytes: buffer(broker::SOCKET_SEND_BUFFER_BYTES),
+        receive_buffer_bytes: buffer(broker::SOCKET_RECEIVE_BUFFER_BYTES),
+        listen_backlog_size: r.get(broker::SOCKET_LISTEN_BACKLOG_SIZE),
+        request_max_bytes: r.get(broker::SOCKET_REQUEST_MAX_BYTES),
     }
 }
 
@@ -300,8 +304,8 @@ fn socket(r: &Reader<'_>) -> SocketConfig {
 /// changed while the broker runs.
 fn check_listener_limits(r: &Reader<'_>, listeners: &[Listener]) -> Result<(), ConfigError> {
     for listener in listeners {
-        for key in [effective::LISTENER_MAX, effective::LISTENER_RATE] {
-            r.scoped::<u32>(&listener.name, key)?;
+        for key in [broker::MAX_CONNECTIONS, broker::MAX_CONNECTION_CREATION_RATE] {
+            r.for_listener(&listener.name, key)?;
         }
     }
     Ok(())
@@ -309,11 +313,11 @@ fn check_listener_limits(r: &Reader<'_>, listeners: &[Listener]) -> Result<(), C
 
 /// As in Kafka, a positive limit must have room for the largest request, which would wait forever otherwise.
 fn queued_max_request_bytes(r: &Reader<'_>, request_max_bytes: u32) -> Result<u64, ConfigError> {
-    let key = "queued.max.request.bytes";
-    let set = r.limit(key).filter(|&bytes| bytes > 0);
+    let key = broker::QUEUED_MAX_REQUEST_BYTES;
+    let set = Some(r.get(key)).filter(|&bytes| bytes > 0);
     match set {
         Some(bytes) if bytes < u64::from(request_max_bytes) => Err(r.bad(
-            key,
+            key.name,
             format!("it is below socket.request.max.bytes ({request_max_bytes}), so that large requests would never fit"),
             "raise it or lower socket.request.max.bytes",
         )),

@@ -28,6 +28,8 @@ mod tests_of_sources;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 
+use ottla_cluster::config::keys::broker;
+
 pub use error::ConfigError;
 pub use listeners::{AdvertisedListener, Listener, Listeners, SecurityProtocol, is_local_host};
 pub use nodes::{NodeUsers, NodesConfig};
@@ -62,14 +64,14 @@ pub enum LogFormat {
 /// # Errors
 /// Both are set, and differ.
 pub fn node_id(r: &Reader<'_>) -> Result<i32, ConfigError> {
-    let old: i32 = r.number("broker.id");
-    match (r.is_set("node.id"), old) {
+    let old = r.get(broker::BROKER_ID);
+    match (r.is_set(broker::NODE_ID.name), old) {
         (false, 0..) => Ok(old),
-        (true, 0..) if old != r.number::<i32>("node.id") => {
-            let reason = format!("node.id is {}", r.number::<i32>("node.id"));
-            Err(r.bad("broker.id", reason, "set only node.id; broker.id is its old name"))
+        (true, 0..) if old != r.get(broker::NODE_ID) => {
+            let reason = format!("node.id is {}", r.get(broker::NODE_ID));
+            Err(r.bad(broker::BROKER_ID.name, reason, "set only node.id; broker.id is its old name"))
         }
-        _ => Ok(r.number("node.id")),
+        _ => Ok(r.get(broker::NODE_ID)),
     }
 }
 
@@ -78,18 +80,18 @@ pub fn node_id(r: &Reader<'_>) -> Result<i32, ConfigError> {
 /// # Errors
 /// There is none, or one is repeated.
 pub fn log_dirs(r: &Reader<'_>) -> Result<Vec<PathBuf>, ConfigError> {
-    let key = if r.is_set("log.dirs") { "log.dirs" } else { "log.dir" };
+    let key = if r.is_set(broker::LOG_DIRS.name) { broker::LOG_DIRS } else { broker::LOG_DIR };
     let mut dirs: Vec<PathBuf> = Vec::new();
-    for dir in r.list(key) {
+    for dir in r.get(key) {
         let dir = PathBuf::from(dir);
         if dirs.contains(&dir) {
             let reason = format!("{} is named twice", dir.display());
-            return Err(r.bad(key, reason, "name each directory once"));
+            return Err(r.bad(key.name, reason, "name each directory once"));
         }
         dirs.push(dir);
     }
     if dirs.is_empty() {
-        return Err(r.bad(key, "no directory is named", "name one, for example /var/lib/ottla"));
+        return Err(r.bad(key.name, "no directory is named", "name one, for example /var/lib/ottla"));
     }
     Ok(dirs)
 }
@@ -99,9 +101,13 @@ pub fn log_dirs(r: &Reader<'_>) -> Result<Vec<PathBuf>, ConfigError> {
 /// # Errors
 /// The value is empty.
 pub fn metadata_log_dir(r: &Reader<'_>, log_dirs: &[PathBuf]) -> Result<PathBuf, ConfigError> {
-    match r.text("metadata.log.dir") {
+    match r.get(broker::METADATA_LOG_DIR) {
         Some(dir) if !dir.is_empty() => Ok(PathBuf::from(dir)),
-        Some(_) => Err(r.bad("metadata.log.dir", "no directory is named", "name one or leave the key out")),
+        Some(_) => Err(r.bad(
+            broker::METADATA_LOG_DIR.name,
+            "no directory is named",
+            "name one or leave the key out",
+        )),
         None => Ok(log_dirs[0].clone()),
     }
 }
@@ -111,16 +117,16 @@ pub fn metadata_log_dir(r: &Reader<'_>, log_dirs: &[PathBuf]) -> Result<PathBuf,
 /// # Errors
 /// It is not an address.
 pub fn http_listener(r: &Reader<'_>) -> Result<HttpListener, ConfigError> {
-    let key = "ottla.http.listener";
-    let text = r.text(key).expect("it has a default");
-    let explicit = r.settings().get(key).is_some_and(|setting| setting.source != Source::Default);
+    let key = broker::OTTLA_HTTP_LISTENER;
+    let text = r.get(key);
+    let explicit = r.settings().get(key.name).is_some_and(|setting| setting.source != Source::Default);
     if text.is_empty() {
         return Ok(HttpListener { address: None, explicit });
     }
     match http_address(r, text.strip_prefix("http://").unwrap_or(&text)) {
         Some(address) => Ok(HttpListener { address: Some(address), explicit }),
         None => Err(r.bad(
-            key,
+            key.name,
             "not a valid address to listen on",
             "write host:port, for example 127.0.0.1:9095 or 0.0.0.0:9095, or leave it empty to switch HTTP off",
         )),
@@ -143,8 +149,8 @@ pub fn http_address(r: &Reader<'_>, text: &str) -> Option<SocketAddr> {
 /// `ottla.log.format`.
 #[must_use]
 pub fn log_format(r: &Reader<'_>) -> LogFormat {
-    match r.text("ottla.log.format").as_deref() {
-        Some("json") => LogFormat::Json,
+    match r.get(broker::OTTLA_LOG_FORMAT).as_str() {
+        "json" => LogFormat::Json,
         _ => LogFormat::Human,
     }
 }

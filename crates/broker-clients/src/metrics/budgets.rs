@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Error;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use ottla_cluster::config::keys::broker;
 use ottla_cluster::ownership::Owned;
 use ottla_process::metrics::{gauges, signed};
 use prometheus_client::encoding::DescriptorEncoder;
@@ -19,47 +20,49 @@ pub struct Limit {
     pub refuses: bool,
 }
 
-const BY_MEMORY: Option<&str> = Some("queued.max.request.bytes");
-const OF_GROUPS: Option<&str> = Some("ottla.groups.bytes.max");
-const OF_TRANSACTIONS: Option<&str> = Some("ottla.transactions.bytes.max");
+const BY_MEMORY: Option<&str> = Some(broker::QUEUED_MAX_REQUEST_BYTES.name);
+const OF_GROUPS: Option<&str> = Some(broker::OTTLA_GROUPS_BYTES_MAX.name);
+const OF_TRANSACTIONS: Option<&str> = Some(broker::OTTLA_TRANSACTIONS_BYTES_MAX.name);
 
 impl Limit {
-    pub const CONNECTIONS: Self = Self::refusing("connections", Some("max.connections"));
+    pub const CONNECTIONS: Self = Self::refusing("connections", Some(broker::MAX_CONNECTIONS.name));
     pub const LISTENER_CONNECTIONS: Self =
         Self::refusing("listener_connections", Some("listener.name.NAME.max.connections"));
     pub const ADDRESS_CONNECTIONS: Self =
-        Self::refusing("address_connections", Some("max.connections.per.ip"));
+        Self::refusing("address_connections", Some(broker::MAX_CONNECTIONS_PER_IP.name));
     pub const HANDSHAKES: Self = Self::refusing("handshakes", None);
     pub const REQUEST_BYTES: Self = Self::refusing("request_bytes", BY_MEMORY);
     pub const LOGIN_BYTES: Self = Self::refusing("login_bytes", None);
-    pub const PARTITIONS: Self = Self::refusing("partitions", Some("ottla.partitions.max"));
+    pub const PARTITIONS: Self = Self::refusing("partitions", Some(broker::OTTLA_PARTITIONS_MAX.name));
     pub const TOPIC_SETTINGS: Self = Self::refusing("topic_settings", None);
     pub const QUOTAS: Self = Self::refusing("quotas", None);
     pub(crate) const QUOTA_BUCKETS: Self = Self::refusing("quota_buckets", None);
     pub const FETCH_SESSIONS: Self =
-        Self::refusing("fetch_sessions", Some("max.incremental.fetch.session.cache.slots"));
+        Self::refusing("fetch_sessions", Some(broker::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS.name));
     pub const FETCH_SESSION_BYTES: Self = Self::refusing("fetch_session_bytes", BY_MEMORY);
     pub const WAITING_FETCHES: Self = Self::refusing("waiting_fetches", BY_MEMORY);
     pub const GROUPS: Self = Self::refusing("groups", OF_GROUPS);
     pub const GROUPS_PER_PARTITION: Self = Self::refusing("groups_per_partition", None);
     pub const SHARE_STATE: Self = Self::refusing("share_state", OF_GROUPS);
-    pub const SHARE_SESSIONS: Self = Self::refusing("share_sessions", Some("group.share.max.share.sessions"));
+    pub const SHARE_SESSIONS: Self =
+        Self::refusing("share_sessions", Some(broker::GROUP_SHARE_MAX_SHARE_SESSIONS.name));
     pub const SHARE_SESSION_BYTES: Self = Self::refusing("share_session_bytes", BY_MEMORY);
     pub const SHARE_DELIVERIES: Self = Self::refusing("share_deliveries", BY_MEMORY);
     pub const TRANSACTIONAL_IDS: Self = Self::refusing("transactional_ids", OF_TRANSACTIONS);
     pub const OPEN_TRANSACTIONS: Self = Self::refusing("open_transactions", OF_TRANSACTIONS);
     pub const REGISTRY_BODIES: Self = Self::refusing("registry_bodies", BY_MEMORY);
     pub const REGISTRY_VERSIONS: Self =
-        Self::refusing("registry_versions", Some("ottla.registry.versions.max"));
+        Self::refusing("registry_versions", Some(broker::OTTLA_REGISTRY_VERSIONS_MAX.name));
     pub const REGISTRY_SUBJECTS: Self =
-        Self::refusing("registry_subjects", Some("ottla.registry.subjects.max"));
-    pub const REGISTRY_BYTES: Self = Self::refusing("registry_bytes", Some("ottla.registry.bytes.max"));
+        Self::refusing("registry_subjects", Some(broker::OTTLA_REGISTRY_SUBJECTS_MAX.name));
+    pub const REGISTRY_BYTES: Self =
+        Self::refusing("registry_bytes", Some(broker::OTTLA_REGISTRY_BYTES_MAX.name));
     pub const FAULT_RULES: Self = Self::refusing("fault_rules", None);
     pub const REMOTE_READS: Self = Self::forgetting("remote_reads", BY_MEMORY);
     pub const PRODUCERS: Self = Self::forgetting("idempotent_producers", None);
     pub(crate) const OBSERVED_OPEN: Self = Self::forgetting("observed_open_connections", BY_MEMORY);
     pub(crate) const OBSERVED_CLOSED: Self = Self::forgetting("observed_closed_connections", BY_MEMORY);
-    pub(crate) const HISTORY: Self = Self::forgetting("history", Some("ottla.history.bytes.max"));
+    pub(crate) const HISTORY: Self = Self::forgetting("history", Some(broker::OTTLA_HISTORY_BYTES_MAX.name));
     pub(crate) const REMEMBERED_ERRORS: Self = Self::forgetting("remembered_errors", None);
     pub(crate) const REMEMBERED_WRITERS: Self = Self::forgetting("remembered_writers", None);
 

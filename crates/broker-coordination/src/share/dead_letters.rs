@@ -12,7 +12,8 @@ use ottla_broker_clients::observations::history::Traffic;
 use ottla_broker_node::membership::controller_client::ControllerClient;
 use ottla_broker_replicas::disks::slow::{blocking, write_turn};
 use ottla_broker_replicas::partitions::Partitions;
-use ottla_cluster::config::topic_key;
+use ottla_cluster::config::keys::{broker, topic};
+use ottla_cluster::config::{Key, Value};
 use ottla_cluster::image::{MetadataImage, Resource, TopicImage};
 use ottla_cluster::share::SharePartitionKey;
 use ottla_cluster::share::partition::DeadLetters;
@@ -38,7 +39,7 @@ use crate::limits::{
 use crate::peers::{Item, Peers, Queues};
 use batch::Letters;
 
-const ENABLE: &str = "errors.deadletterqueue.group.enable";
+const ENABLE: Key<bool> = topic::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE;
 /// The pause after the first attempt. It doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 
@@ -127,8 +128,8 @@ impl DeadLetterWriter {
         letters: &mut Letters,
     ) -> Result<(), WriteError> {
         let topic = retried(|| self.topic(name)).await?;
-        let bytes_max =
-            self.topic_value(&self.partitions.image(), name, "max.message.bytes").parse().unwrap_or(0);
+        let bytes_max = self.topic_value(&self.partitions.image(), name, topic::MAX_MESSAGE_BYTES);
+        let bytes_max = usize::try_from(bytes_max).expect("the key is at least 0");
         let batch = loop {
             let (waiter, turn) = (Waiter::new(), self.readers.acquire().await.expect("never closed"));
             let begun = self.partitions.begin_reads(&mut letters.to_read().into_iter());
@@ -150,32 +151,33 @@ impl DeadLetterWriter {
     async fn topic(&self, name: &str) -> Result<Arc<TopicImage>, WriteError> {
         let (config, image) = (&self.partitions.config, self.partitions.image());
         let layers = image.layers(&Resource::Topic(name.into()), BrokerId(config.node_id), &config.fixed);
-        let value = |key| layers.broker_value(key).unwrap_or_default().trim().to_owned();
-        let prefix = value("errors.deadletterqueue.topic.name.prefix");
+        let prefix = layers.get(broker::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX);
         if !name.starts_with(&prefix) || name.starts_with("__") {
             return Err(WriteError::Name(prefix));
         }
         if image.topic_by_name(name).is_none() {
-            if !value("errors.deadletterqueue.auto.create.topics.enable").eq_ignore_ascii_case("true") {
+            if !layers.get(broker::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE) {
                 return Err(WriteError::Missing);
             }
             self.create(name).await?;
         }
         let image = self.partitions.image();
         let topic = image.topic_by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let is_enabled = self.topic_value(&image, name, ENABLE).eq_ignore_ascii_case("true");
+        let is_enabled = self.topic_value(&image, name, ENABLE);
         if is_enabled { Ok(topic.clone()) } else { Err(WriteError::NotEnabled) }
     }
 
-    fn topic_value(&self, image: &MetadataImage, topic: &str, key: &str) -> String {
+    fn topic_value<T: Value>(&self, image: &MetadataImage, topic: &str, key: Key<T>) -> T {
         let config = &self.partitions.config;
-        let layers = image.topic_layers(topic, BrokerId(config.node_id), &config.fixed);
-        layers.value(topic_key(key).expect("the key is registered")).unwrap_or_default().trim().to_owned()
+        image.topic_layers(topic, BrokerId(config.node_id), &config.fixed).get(key)
     }
 
     async fn create(&self, name: &str) -> Result<(), ErrorCode> {
-        let enable =
-            CreatableTopicConfig { name: ENABLE.into(), value: Some("true".into()), ..Default::default() };
+        let enable = CreatableTopicConfig {
+            name: ENABLE.name.into(),
+            value: Some("true".into()),
+            ..Default::default()
+        };
         let topic = CreatableTopic {
             name: name.to_owned().into(),
             num_partitions: -1,

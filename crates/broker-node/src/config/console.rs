@@ -3,13 +3,12 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use ottla_cluster::config::Key;
+use ottla_cluster::config::keys::broker::{self, OTTLA_CONSOLE_LISTENER, OTTLA_CONSOLE_TRUSTED_PROXIES};
 use ottla_protocol::acl::Hosts;
 use ottla_transport::tls::ClientAuth;
 
 use super::{ConfigError, Listener, Reader, TlsConfig};
-
-const LISTENER: &str = "ottla.console.listener";
-const PROXIES: &str = "ottla.console.trusted.proxies";
 
 /// `ottla.console.*`.
 #[derive(Clone, Debug)]
@@ -36,14 +35,20 @@ pub(super) fn read(
     listeners: &[Listener],
     tls: &TlsConfig,
 ) -> Result<ConsoleConfig, ConfigError> {
-    let given = |key| r.text(key).filter(|text| !text.is_empty());
-    let enable = r.boolean("ottla.console.enable");
-    let name = given(LISTENER).filter(|_| enable);
-    let hosts = host_names(r, "ottla.console.hosts")?;
+    let given = |key: Key<Option<String>>| r.get(key).filter(|text| !text.is_empty());
+    let enable = r.get(broker::OTTLA_CONSOLE_ENABLE);
+    let name = given(OTTLA_CONSOLE_LISTENER).filter(|_| enable);
+    let hosts = host_names(r, broker::OTTLA_CONSOLE_HOSTS)?;
     let proxy = |text: &String| {
         let advice = "write for example 172.17.0.1 or 10.0.0.0/24, without host names and ports";
         let network = Hosts::parse(text).filter(|hosts| *hosts != Hosts::All);
-        network.ok_or_else(|| r.bad(PROXIES, format!("{text} is not an address or a network"), advice))
+        network.ok_or_else(|| {
+            r.bad(
+                OTTLA_CONSOLE_TRUSTED_PROXIES.name,
+                format!("{text} is not an address or a network"),
+                advice,
+            )
+        })
     };
     Ok(ConsoleConfig {
         enable,
@@ -51,17 +56,17 @@ pub(super) fn read(
             .map(|name| listener_index(r, &name.to_uppercase(), listeners, tls))
             .transpose()?,
         hosts,
-        trusted_proxies: r.list(PROXIES).iter().map(proxy).collect::<Result<_, _>>()?,
-        read_only: r.boolean("ottla.console.read.only"),
-        authorities: given("ottla.console.ssl.truststore.location").map(PathBuf::from),
+        trusted_proxies: r.get(OTTLA_CONSOLE_TRUSTED_PROXIES).iter().map(proxy).collect::<Result<_, _>>()?,
+        read_only: r.get(broker::OTTLA_CONSOLE_READ_ONLY),
+        authorities: given(broker::OTTLA_CONSOLE_SSL_TRUSTSTORE_LOCATION).map(PathBuf::from),
     })
 }
 
-pub(super) fn host_names(r: &Reader<'_>, key: &str) -> Result<Vec<String>, ConfigError> {
-    let hosts = r.list(key);
+pub(super) fn host_names(r: &Reader<'_>, key: Key<Vec<String>>) -> Result<Vec<String>, ConfigError> {
+    let hosts = r.get(key);
     if hosts.iter().any(|host| host.contains([':', '/', '*'])) {
         let advice = "give each name in full, without scheme and port";
-        return Err(r.bad(key, "it is not a list of host names", advice));
+        return Err(r.bad(key.name, "it is not a list of host names", advice));
     }
     Ok(hosts)
 }
@@ -74,10 +79,18 @@ fn listener_index(
 ) -> Result<usize, ConfigError> {
     if tls.listeners.get(name).is_some_and(|tls| tls.options.client_auth == ClientAuth::Required) {
         let reason = "that listener requires a certificate, and the console has none of its visitors'";
-        return Err(r.bad(LISTENER, reason, "name a listener with logins, or use \"ottla console\""));
+        return Err(r.bad(
+            OTTLA_CONSOLE_LISTENER.name,
+            reason,
+            "name a listener with logins, or use \"ottla console\"",
+        ));
     }
     listeners.iter().position(|listener| listener.name == name).ok_or_else(|| {
         let names: Vec<&str> = listeners.iter().map(|listener| listener.name.as_str()).collect();
-        r.bad(LISTENER, "no listener for clients has this name", format!("name one of {}", names.join(", ")))
+        r.bad(
+            OTTLA_CONSOLE_LISTENER.name,
+            "no listener for clients has this name",
+            format!("name one of {}", names.join(", ")),
+        )
     })
 }

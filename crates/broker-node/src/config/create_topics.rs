@@ -1,23 +1,23 @@
 //! `ottla.create.topics`: topics that a broker creates at its start.
 
+use ottla_cluster::config::keys::broker::OTTLA_CREATE_TOPICS;
+use ottla_cluster::config::keys::topic;
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicConfig};
 
 use super::{ConfigError, Reader};
-
-const KEY: &str = "ottla.create.topics";
 
 /// Reads the topics. The controller judges their names and settings.
 ///
 /// # Errors
 /// The first format error.
 pub fn read(r: &Reader<'_>) -> Result<Vec<CreatableTopic>, ConfigError> {
-    let text = r.text(KEY).unwrap_or_default();
+    let text = r.get(OTTLA_CREATE_TOPICS).unwrap_or_default();
     let mut topics: Vec<CreatableTopic> = Vec::new();
     for item in text.split(';').map(str::trim).filter(|item| !item.is_empty()) {
         let topic = topic(item).ok_or_else(|| {
             let advice =
                 "write NAME:PARTITIONS:REPLICAS, optionally followed by :compact or ::KEY=VALUE KEY=VALUE";
-            r.bad(KEY, format!("{item} does not describe a topic"), advice)
+            r.bad(OTTLA_CREATE_TOPICS.name, format!("{item} does not describe a topic"), advice)
         })?;
         // The controller refuses a name that a request has twice.
         if !topics.iter().any(|earlier| earlier.name == topic.name) {
@@ -41,7 +41,8 @@ fn topic(item: &str) -> Option<CreatableTopic> {
         ..Default::default()
     };
     let policy = fields.next().filter(|policy| !policy.is_empty());
-    let mut configs: Vec<_> = policy.map(|policy| config(("cleanup.policy", policy))).into_iter().collect();
+    let mut configs: Vec<_> =
+        policy.map(|policy| config((topic::CLEANUP_POLICY.name, policy))).into_iter().collect();
     // Spaces separate them, since values may have commas and colons. The controller refuses a key without a value.
     let settings = fields.next().unwrap_or_default().split_whitespace();
     configs.extend(settings.map(|setting| match setting.split_once('=') {

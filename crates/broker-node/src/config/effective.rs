@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_cluster::config::{Layers, TopicConfig, broker_key, listener_key, parse_host_counts};
+use ottla_cluster::config::keys::broker;
+use ottla_cluster::config::{Layers, TopicConfig, broker_key, listener_key};
 use ottla_cluster::image::{MetadataImage, Resource};
 use ottla_drivers::reconcile::{BrokerView, topic_config};
 use ottla_process::config::reader::scoped;
@@ -46,27 +47,23 @@ impl DynamicConfig {
     /// The effective values on this broker. An invalid stored value counts as unset, so that a broker always starts.
     pub fn resolve(config: &BrokerConfig, image: &MetadataImage) -> DynamicConfig {
         let layers = &layers(config, image, &Resource::Broker(BrokerId(config.node_id)));
-        let number = |name| usize::try_from(number(layers, name)).unwrap_or(0);
         DynamicConfig {
             connections: ConnectionLimits {
-                max: number("max.connections"),
-                creation_rate_max: number("max.connection.creation.rate"),
-                creation_rate_max_per_ip: number("ottla.connection.creation.rate.per.ip.max"),
-                max_per_ip: number("max.connections.per.ip"),
-                max_per_ip_overrides: parse_host_counts(&text(layers, OVERRIDES))
-                    .expect("a valid value of this key is a list of counts"),
+                max: layers.get(broker::MAX_CONNECTIONS),
+                creation_rate_max: layers.get(broker::MAX_CONNECTION_CREATION_RATE),
+                creation_rate_max_per_ip: layers.get(broker::OTTLA_CONNECTION_CREATION_RATE_PER_IP_MAX),
+                max_per_ip: layers.get(broker::MAX_CONNECTIONS_PER_IP),
+                max_per_ip_overrides: layers.get(broker::MAX_CONNECTIONS_PER_IP_OVERRIDES),
                 listeners: listener_limits(layers),
             },
-            producer_id_expiration: Duration::from_millis(
-                u64::try_from(self::number(layers, "producer.id.expiration.ms")).unwrap_or(0),
-            ),
-            recovery_threads_per_dir: number("num.recovery.threads.per.data.dir"),
+            producer_id_expiration: layers.get(broker::PRODUCER_ID_EXPIRATION_MS),
+            recovery_threads_per_dir: layers.get(broker::NUM_RECOVERY_THREADS_PER_DATA_DIR),
             cleaner: CleanerConfig {
-                backoff: Duration::from_millis(number("log.cleaner.backoff.ms") as u64),
-                dedupe_buffer_bytes: number("log.cleaner.dedupe.buffer.size") as u64,
-                load_factor: real(layers, "log.cleaner.io.buffer.load.factor"),
-                io_buffer_bytes: number("log.cleaner.io.buffer.size").min(CLEANER_BUFFER_BYTES_MAX),
-                bytes_per_second: real(layers, "log.cleaner.io.max.bytes.per.second"),
+                backoff: layers.get(broker::LOG_CLEANER_BACKOFF_MS),
+                dedupe_buffer_bytes: layers.get(broker::LOG_CLEANER_DEDUPE_BUFFER_SIZE),
+                load_factor: layers.get(broker::LOG_CLEANER_IO_BUFFER_LOAD_FACTOR),
+                io_buffer_bytes: layers.get(broker::LOG_CLEANER_IO_BUFFER_SIZE).min(CLEANER_BUFFER_BYTES_MAX),
+                bytes_per_second: layers.get(broker::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND),
             },
         }
     }
@@ -87,22 +84,19 @@ impl RemoteReadLimits {
     /// The effective values on this broker.
     pub fn resolve(config: &BrokerConfig, image: &MetadataImage) -> Self {
         let layers = &layers(config, image, &Resource::Broker(BrokerId(config.node_id)));
-        let wait =
-            |name| Duration::from_millis(number(layers, name).clamp(0, i32::MAX.into()).unsigned_abs());
-        let rate = number(layers, "remote.log.manager.fetch.max.bytes.per.second");
+        let wait_max = Duration::from_millis(i32::MAX as u64);
         Self {
-            fetch_wait: wait("remote.fetch.max.wait.ms"),
-            lookup_wait: wait("remote.list.offsets.request.timeout.ms"),
-            bytes_per_second: (rate < i64::MAX).then_some(rate.unsigned_abs()),
+            fetch_wait: layers.get(broker::REMOTE_FETCH_MAX_WAIT_MS),
+            lookup_wait: layers.get(broker::REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS).min(wait_max),
+            bytes_per_second: layers.get(broker::REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND).per_second,
         }
     }
 }
 
-const OVERRIDES: &str = "max.connections.per.ip.overrides";
 /// Limit of connections on one listener.
-pub(crate) const LISTENER_MAX: &str = "max.connections";
+const LISTENER_MAX: &str = broker::MAX_CONNECTIONS.name;
 /// Limit of new connections per second on one listener.
-pub(crate) const LISTENER_RATE: &str = "max.connection.creation.rate";
+const LISTENER_RATE: &str = broker::MAX_CONNECTION_CREATION_RATE.name;
 
 /// Limits of single listeners, by name, whether or not they are open.
 fn listener_limits(layers: &Layers<'_>) -> BTreeMap<String, ListenerLimits> {
@@ -112,7 +106,7 @@ fn listener_limits(layers: &Layers<'_>) -> BTreeMap<String, ListenerLimits> {
         [LISTENER_MAX, LISTENER_RATE].into_iter().find_map(|key| own.strip_suffix(key)?.strip_suffix('.'))
     });
     let limits = |name: &str| {
-        let own = |key| layers.broker_value(&scoped(name, key))?.trim().parse::<u32>().ok();
+        let own = |key| layers.listener_value(&scoped(name, key))?.trim().parse::<u32>().ok();
         let total_max = own(LISTENER_MAX).and_then(|max| usize::try_from(max).ok());
         ListenerLimits { total_max, creation_rate_max: own(LISTENER_RATE) }
     };
@@ -127,13 +121,13 @@ pub fn layers<'a>(config: &'a BrokerConfig, image: &'a MetadataImage, resource: 
 /// Bytes per second that all moves between log directories may copy.
 pub fn directory_move_rate(config: &BrokerConfig, image: &MetadataImage) -> f64 {
     let layers = layers(config, image, &Resource::Broker(BrokerId(config.node_id)));
-    number(&layers, "replica.alter.log.dirs.io.max.bytes.per.second") as f64
+    layers.get(broker::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND) as f64
 }
 
 /// Bytes per second that all uploads to the bucket may copy.
 pub fn upload_rate(config: &BrokerConfig, image: &MetadataImage) -> f64 {
     let layers = layers(config, image, &Resource::Broker(BrokerId(config.node_id)));
-    number(&layers, "remote.log.manager.copy.max.bytes.per.second") as f64
+    layers.get(broker::REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND) as f64
 }
 
 /// The metadata as this broker sees it.
@@ -144,22 +138,6 @@ pub fn view<'a>(config: &'a BrokerConfig, image: &'a MetadataImage) -> BrokerVie
 /// The configuration of a topic on this broker.
 pub fn topic(config: &BrokerConfig, image: &MetadataImage, topic: &str) -> TopicConfig {
     topic_config(view(config, image), topic)
-}
-
-/// A numeric broker setting that has a default. An invalid stored value counts as unset.
-fn number(layers: &Layers<'_>, name: &str) -> i64 {
-    text(layers, name).trim().parse().expect("a valid value of a numeric key is a number")
-}
-
-/// [`number`] for a decimal setting.
-fn real(layers: &Layers<'_>, name: &str) -> f64 {
-    text(layers, name).trim().parse().expect("a valid value of a decimal key is a number")
-}
-
-fn text(layers: &Layers<'_>, name: &str) -> String {
-    let key = broker_key(name).expect("the broker asks for keys of the registry");
-    let valid = layers.broker_value(name).filter(|value| key.validate(value).is_ok());
-    valid.or_else(|| key.default.map(str::to_owned)).expect("the key has a default")
 }
 
 /// Warns of the settings without effect that this broker has got at run time since `before`, by whichever request and node.
@@ -268,7 +246,7 @@ mod tests {
         let image = image(&[
             (Resource::Brokers, "max.connections", "20"),
             (OWN, "max.connections.per.ip", "many"),
-            (OWN, OVERRIDES, "[::1]:3,localhost:4"),
+            (OWN, "max.connections.per.ip.overrides", "[::1]:3,localhost:4"),
             (OWN, "producer.id.expiration.ms", "5"),
             (Resource::Brokers, "num.recovery.threads.per.data.dir", "7"),
         ]);

@@ -3,11 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use ottla_cluster::config::keys::broker::OTTLA_FIRST_USERS;
 use ottla_protocol::sasl::{ITERATIONS_MAX, ITERATIONS_MIN, ScramMechanism};
 
 use super::{ConfigError, Reader};
-
-const KEY: &str = "ottla.first.users";
 
 /// A user to be created.
 #[derive(Clone, PartialEq, Eq)]
@@ -34,11 +33,11 @@ impl std::fmt::Debug for FirstUser {
 /// # Errors
 /// The first format error, without the text, which contains passwords.
 pub fn read(r: &Reader<'_>) -> Result<Vec<FirstUser>, ConfigError> {
-    let text = r.text(KEY).unwrap_or_default();
+    let text = r.get(OTTLA_FIRST_USERS).unwrap_or_default();
     let parts = text.split(';').map(str::trim).filter(|part| !part.is_empty());
     parts.map(user).collect::<Result<_, _>>().map_err(|why| {
         r.bad(
-            KEY,
+            OTTLA_FIRST_USERS.name,
             why,
             "write SCRAM-SHA-512=[name=NAME,password=PASSWORD], and separate several users by semicolons",
         )

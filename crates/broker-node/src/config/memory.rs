@@ -3,6 +3,8 @@
 //! A budget only refuses growth, so that stored state loads whatever its size. Nothing shrinks that would forget what matters, such as
 //! idempotent producers, or that bounds a single request or response.
 
+use ottla_cluster::config::keys::broker;
+
 use super::{BrokerConfig, QUEUED_REQUEST_BYTES_DEFAULT, Reader};
 use crate::limits::{
     BUDGETS_MEMORY_PERCENT, BUDGETS_PERCENT_MIN, FETCH_SESSIONS_BYTES_MAX, OBSERVATIONS_BYTES_MAX,
@@ -60,16 +62,16 @@ impl BrokerConfig {
     fn shrunk_to(&self, r: &Reader<'_>, percent: usize) -> Self {
         let mut config = Self { budgets_percent: percent, ..self.clone() };
         for (key, bytes) in [
-            ("ottla.groups.bytes.max", &mut config.groups.bytes_max),
-            ("ottla.transactions.bytes.max", &mut config.transactions.bytes_max),
-            ("ottla.registry.bytes.max", &mut config.registry.limits.bytes),
-            ("ottla.history.bytes.max", &mut config.history_bytes_max),
+            (broker::OTTLA_GROUPS_BYTES_MAX, &mut config.groups.bytes_max),
+            (broker::OTTLA_TRANSACTIONS_BYTES_MAX, &mut config.transactions.bytes_max),
+            (broker::OTTLA_REGISTRY_BYTES_MAX, &mut config.registry.limits.bytes),
+            (broker::OTTLA_HISTORY_BYTES_MAX, &mut config.history_bytes_max),
         ] {
-            if !r.is_set(key) {
+            if !r.is_set(key.name) {
                 *bytes = *bytes * percent / 100;
             }
         }
-        if r.limit("queued.max.request.bytes").is_none_or(|bytes| bytes == 0) {
+        if r.get(broker::QUEUED_MAX_REQUEST_BYTES) == 0 {
             let bytes = QUEUED_REQUEST_BYTES_DEFAULT * percent as u64 / 100;
             config.queued_max_request_bytes = bytes.max(self.socket.request_max_bytes.into());
         }
@@ -96,8 +98,8 @@ impl BrokerConfig {
         // Requests may take half as much again, and brokers with a listener of their own have the same amount.
         let halves = if self.listeners.len() > 1 { 6 } else { 3 };
         let requests = (self.queued_max_request_bytes / 2).saturating_mul(halves);
-        let cleaner = r.limit("log.cleaner.dedupe.buffer.size");
-        budgets.into_iter().map(|bytes| bytes as u64).chain(cleaner).fold(requests, u64::saturating_add)
+        let cleaner = r.get(broker::LOG_CLEANER_DEDUPE_BUFFER_SIZE);
+        budgets.into_iter().map(|bytes| bytes as u64).chain([cleaner]).fold(requests, u64::saturating_add)
     }
 }
 

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use ottla_cluster::config::Key;
+use ottla_cluster::config::keys::broker;
+
 use super::Reader;
 
 /// `quota.window.*` and `controller.quota.window.*`.
@@ -18,18 +21,19 @@ pub struct QuotasConfig {
 
 pub(super) fn read(r: &Reader<'_>) -> QuotasConfig {
     let mut warnings = Vec::new();
-    let mut positive = |key: &str, default: u32| {
-        u32::try_from(r.number::<i32>(key)).ok().filter(|value| *value > 0).unwrap_or_else(|| {
+    let mut positive = |key: Key<u32>| {
+        Some(r.get(key)).filter(|value| *value > 0).unwrap_or_else(|| {
+            let default = key.default_value();
             warnings.push(format!("{key} has to be at least 1, so {default} is used"));
             default
         })
     };
     let seconds = |count: u32| Duration::from_secs(count.into());
-    let window = seconds(positive("quota.window.size.seconds", 1));
+    let window = seconds(positive(broker::QUOTA_WINDOW_SIZE_SECONDS));
     // Kafka's last window is always in progress.
-    let burst = window * (positive("quota.window.num", 11) - 1).max(1);
-    let mutations_burst = seconds(positive("controller.quota.window.size.seconds", 1))
-        * positive("controller.quota.window.num", 11);
+    let burst = window * (positive(broker::QUOTA_WINDOW_NUM) - 1).max(1);
+    let mutations_burst = seconds(positive(broker::CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS))
+        * positive(broker::CONTROLLER_QUOTA_WINDOW_NUM);
     QuotasConfig { window, burst, mutations_burst, warnings }
 }
 

@@ -2,14 +2,13 @@
 
 use std::net::SocketAddr;
 
+use ottla_cluster::config::Key;
+use ottla_cluster::config::keys::broker::{self, OTTLA_REGISTRY_LISTENER, OTTLA_REGISTRY_SECURITY_LISTENER};
 use ottla_process::config::{Listeners, http_address};
 use ottla_registry::Limits;
 use ottla_transport::tls::ClientAuth;
 
 use super::{ConfigError, Listener, Reader, TlsConfig};
-
-const LISTENER: &str = "ottla.registry.listener";
-const SECURITY: &str = "ottla.registry.security.listener";
 
 /// `ottla.registry.*`.
 #[derive(Clone, Debug)]
@@ -29,24 +28,28 @@ pub(super) fn read(
     listeners: &Listeners,
     tls: &TlsConfig,
 ) -> Result<RegistryConfig, ConfigError> {
-    let given = |key| r.text(key).filter(|text| !text.is_empty());
-    let security = match given(SECURITY) {
+    let given = |key: Key<Option<String>>| r.get(key).filter(|text| !text.is_empty());
+    let security = match given(OTTLA_REGISTRY_SECURITY_LISTENER) {
         Some(name) => listeners.clients.iter().find(|it| it.name.eq_ignore_ascii_case(&name)),
         None => strictest(listeners, tls),
     };
     let security = security.cloned().ok_or_else(|| {
         let names: Vec<&str> = listeners.clients.iter().map(|it| it.name.as_str()).collect();
-        r.bad(SECURITY, "no listener for clients has this name", format!("name one of {}", names.join(", ")))
+        r.bad(
+            OTTLA_REGISTRY_SECURITY_LISTENER.name,
+            "no listener for clients has this name",
+            format!("name one of {}", names.join(", ")),
+        )
     })?;
     Ok(RegistryConfig {
-        address: given(LISTENER).map(|text| address(r, &text, &security)).transpose()?,
-        is_required: r.boolean("ottla.registry.listener.required"),
+        address: given(OTTLA_REGISTRY_LISTENER).map(|text| address(r, &text, &security)).transpose()?,
+        is_required: r.get(broker::OTTLA_REGISTRY_LISTENER_REQUIRED),
         security,
-        hosts: super::console::host_names(r, "ottla.registry.hosts")?,
+        hosts: super::console::host_names(r, broker::OTTLA_REGISTRY_HOSTS)?,
         limits: Limits {
-            schemas: r.number("ottla.registry.versions.max"),
-            subjects: r.number("ottla.registry.subjects.max"),
-            bytes: r.number("ottla.registry.bytes.max"),
+            schemas: r.get(broker::OTTLA_REGISTRY_VERSIONS_MAX),
+            subjects: r.get(broker::OTTLA_REGISTRY_SUBJECTS_MAX),
+            bytes: r.get(broker::OTTLA_REGISTRY_BYTES_MAX),
         },
     })
 }
@@ -68,13 +71,17 @@ fn address(r: &Reader<'_>, text: &str, security: &Listener) -> Result<SocketAddr
         let reason =
             format!("the registry speaks {spoken}, since it is secured like the listener {}", security.name);
         return Err(r.bad(
-            LISTENER,
+            OTTLA_REGISTRY_LISTENER.name,
             reason,
-            format!("write only host:port, or name another listener in {SECURITY}"),
+            format!("write only host:port, or name another listener in {OTTLA_REGISTRY_SECURITY_LISTENER}"),
         ));
     }
     http_address(r, place).ok_or_else(|| {
-        r.bad(LISTENER, "not a valid address to listen on", "write host:port, for example 127.0.0.1:8081")
+        r.bad(
+            OTTLA_REGISTRY_LISTENER.name,
+            "not a valid address to listen on",
+            "write host:port, for example 127.0.0.1:8081",
+        )
     })
 }
 

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use ottla_cluster::config::keys::broker::{self, REPLICA_SELECTOR_CLASS};
 use ottla_partition::sessions::follower::FetchLimits;
 
 use super::Reader;
 use crate::limits::PERIOD_MIN;
 
-const SELECTOR: &str = "replica.selector.class";
 /// The only replica selector that Kafka comes with.
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
@@ -52,28 +52,28 @@ impl ReplicationConfig {
         if !self.is_rack_aware {
             tracing::warn!(
                 ?class,
-                "{SELECTOR} is ignored, so consumers read from leaders: Ottla only has {RACK_AWARE}"
+                "{REPLICA_SELECTOR_CLASS} is ignored, so consumers read from leaders: Ottla only has {RACK_AWARE}"
             );
         } else if self.served_rack.is_none() {
             tracing::warn!(
-                "{SELECTOR} is set, but broker.rack is not: no consumer reads from this broker's followers"
+                "{REPLICA_SELECTOR_CLASS} is set, but broker.rack is not: no consumer reads from this broker's followers"
             );
         }
     }
 }
 
 pub(super) fn read(r: &Reader<'_>) -> ReplicationConfig {
-    let selector = r.text(SELECTOR).filter(|class| !class.is_empty());
+    let selector = r.get(REPLICA_SELECTOR_CLASS).filter(|class| !class.is_empty());
     let is_rack_aware = selector.as_deref() == Some(RACK_AWARE);
     ReplicationConfig {
-        fetch_wait_max: r.millis("replica.fetch.wait.max.ms").max(PERIOD_MIN),
-        partition_bytes_max: r.number("replica.fetch.max.bytes"),
-        response_bytes_max: r.number("replica.fetch.response.max.bytes"),
-        backoff_max: r.millis("replica.fetch.backoff.ms").max(PERIOD_MIN),
-        request_max: r.millis("replica.socket.timeout.ms"),
-        lag_ms_max: r.number("replica.lag.time.max.ms"),
+        fetch_wait_max: r.get(broker::REPLICA_FETCH_WAIT_MAX_MS).max(PERIOD_MIN),
+        partition_bytes_max: r.get(broker::REPLICA_FETCH_MAX_BYTES),
+        response_bytes_max: r.get(broker::REPLICA_FETCH_RESPONSE_MAX_BYTES),
+        backoff_max: r.get(broker::REPLICA_FETCH_BACKOFF_MS).max(PERIOD_MIN),
+        request_max: r.get(broker::REPLICA_SOCKET_TIMEOUT_MS),
+        lag_ms_max: r.get(broker::REPLICA_LAG_TIME_MAX_MS),
         selector,
         is_rack_aware,
-        served_rack: r.text("broker.rack").filter(|rack| is_rack_aware && !rack.is_empty()),
+        served_rack: r.get(broker::BROKER_RACK).filter(|rack| is_rack_aware && !rack.is_empty()),
     }
 }

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use ottla_bucket::Place;
+use ottla_cluster::config::keys::broker::{self, OTTLA_REMOTE_STORAGE, REMOTE_LOG_STORAGE_SYSTEM_ENABLE};
 
 use super::{ConfigError, Reader};
 use crate::limits::PERIOD_MIN;
 
-const SWITCH: &str = "remote.log.storage.system.enable";
-const PLACE: &str = "ottla.remote.storage";
 const FORMS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIR";
 
 #[derive(Clone, Debug)]
@@ -28,22 +27,23 @@ impl TieringConfig {
     /// What to tell an operator who has set only one of the two settings that tiered storage needs.
     pub fn half_set(&self) -> Option<String> {
         match (self.is_enabled, &self.place) {
-            (true, None) => {
-                Some(format!("tiered storage is off, although {SWITCH} is true: set {PLACE} to {FORMS}"))
-            }
-            (false, Some(_)) => {
-                Some(format!("tiered storage is off, although {PLACE} is set: set {SWITCH} to true"))
-            }
+            (true, None) => Some(format!(
+                "tiered storage is off, although {REMOTE_LOG_STORAGE_SYSTEM_ENABLE} is true: set {OTTLA_REMOTE_STORAGE} to {FORMS}"
+            )),
+            (false, Some(_)) => Some(format!(
+                "tiered storage is off, although {OTTLA_REMOTE_STORAGE} is set: set {REMOTE_LOG_STORAGE_SYSTEM_ENABLE} to true"
+            )),
             (true, Some(_)) | (false, None) => None,
         }
     }
 }
 
 pub(super) fn read(r: &Reader<'_>) -> Result<TieringConfig, ConfigError> {
-    let place = r.text(PLACE).filter(|text| !text.is_empty()).map(|text| Place::parse(&text));
-    let place = place.transpose().map_err(|why| r.bad(PLACE, why, format!("write {FORMS}")))?;
-    let task_interval = r.millis("remote.log.manager.task.interval.ms").max(PERIOD_MIN);
-    Ok(TieringConfig { is_enabled: r.boolean(SWITCH), place, task_interval })
+    let place = r.get(OTTLA_REMOTE_STORAGE).filter(|text| !text.is_empty()).map(|text| Place::parse(&text));
+    let place =
+        place.transpose().map_err(|why| r.bad(OTTLA_REMOTE_STORAGE.name, why, format!("write {FORMS}")))?;
+    let task_interval = r.get(broker::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS).max(PERIOD_MIN);
+    Ok(TieringConfig { is_enabled: r.get(REMOTE_LOG_STORAGE_SYSTEM_ENABLE), place, task_interval })
 }
 
 #[cfg(test)]
@@ -72,6 +72,9 @@ mod tests {
             assert_eq!(told, advice.map(|_| true), "{settings:?}");
         }
         let refused = read(&[switch, "ottla.remote.storage=ftp://b"]).unwrap_err();
-        assert!(refused.contains(PLACE) && refused.contains("s3://BUCKET/PREFIX"), "{refused}");
+        assert!(
+            refused.contains(OTTLA_REMOTE_STORAGE.name) && refused.contains("s3://BUCKET/PREFIX"),
+            "{refused}"
+        );
     }
 }

@@ -1,5 +1,7 @@
 //! Settings of the transaction coordinator, which are fixed from start to stop.
 
+use ottla_cluster::config::Layers;
+use ottla_cluster::config::keys::broker;
 use ottla_cluster::transactions::TransactionConfig;
 
 use super::Reader;
@@ -16,11 +18,8 @@ pub struct TransactionsConfig {
 
 pub(super) fn read(r: &Reader<'_>) -> TransactionsConfig {
     TransactionsConfig {
-        machine: TransactionConfig {
-            timeout_ms_max: r.number("transaction.max.timeout.ms"),
-            id_expiration_ms: r.number("transactional.id.expiration.ms"),
-        },
-        bytes_max: r.number("ottla.transactions.bytes.max"),
-        load_buffer_bytes: r.number("transaction.state.log.load.buffer.size"),
+        machine: TransactionConfig::resolve(&Layers { fixed: &r.fixed(), ..Layers::default() }),
+        bytes_max: r.get(broker::OTTLA_TRANSACTIONS_BYTES_MAX),
+        load_buffer_bytes: r.get(broker::TRANSACTION_STATE_LOG_LOAD_BUFFER_SIZE),
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_broker_coordination::shards::groups::partition_in;
-use ottla_cluster::config::DELETION_PROTECTION;
+use ottla_cluster::config::keys::{broker, topic};
 use ottla_cluster::controller::OFFSETS_TOPIC;
 use ottla_cluster::features::{OTTLA_FEATURE, SCHEMAS_LEVEL};
 use ottla_cluster::image::{MetadataImage, Resource, TopicImage};
@@ -25,9 +25,9 @@ const TOPIC_RESOURCE: i8 = 2;
 
 /// With these no id that was given is lost, whatever the brokers' defaults are.
 const SETTINGS: [(&str, &str); 3] = [
-    ("cleanup.policy", "compact"),
-    ("ottla.durability", "durable"),
-    ("unclean.leader.election.enable", "false"),
+    (topic::CLEANUP_POLICY.name, "compact"),
+    (topic::OTTLA_DURABILITY.name, "durable"),
+    (topic::UNCLEAN_LEADER_ELECTION_ENABLE.name, "false"),
 ];
 
 impl SchemaRegistry {
@@ -60,13 +60,12 @@ impl SchemaRegistry {
     pub(super) async fn create_topic(&self) -> Result<(), Unavailable> {
         let (config, image) = (&self.partitions.config, self.partitions.image());
         let layers = image.layers(&Resource::Topic(TOPIC.into()), BrokerId(config.node_id), &config.fixed);
-        let wanted =
-            layers.broker_value("offsets.topic.replication.factor").and_then(|it| it.trim().parse().ok());
+        let wanted = layers.get(broker::OFFSETS_TOPIC_REPLICATION_FACTOR);
         let live =
             i16::try_from(image.brokers().filter(|it| !it.fenced && !it.in_controlled_shutdown).count())
                 .unwrap_or(i16::MAX);
         let bytes_max = BATCH_BYTES_MAX.to_string();
-        let configs = lacking(&image).into_iter().chain([("max.message.bytes", &*bytes_max)]);
+        let configs = lacking(&image).into_iter().chain([(topic::MAX_MESSAGE_BYTES.name, &*bytes_max)]);
         let configs = configs.map(|(name, value)| CreatableTopicConfig {
             name: name.into(),
             value: Some(value.into()),
@@ -75,7 +74,7 @@ impl SchemaRegistry {
         let topic = CreatableTopic {
             name: TOPIC.into(),
             num_partitions: 1,
-            replication_factor: wanted.unwrap_or(live).min(live).max(1),
+            replication_factor: wanted.min(live).max(1),
             configs: configs.collect(),
             ..Default::default()
         };
@@ -158,10 +157,11 @@ impl SchemaRegistry {
 /// The settings that the topic should have and has not. An operator who has lifted the protection is left alone.
 fn lacking(image: &MetadataImage) -> Vec<(&'static str, &'static str)> {
     let set = image.config(&Resource::Topic(TOPIC.into()));
-    if set.get(DELETION_PROTECTION).is_some() && !image.is_protected(TOPIC) {
+    if set.get(topic::OTTLA_DELETION_PROTECTION.name).is_some() && !image.is_protected(TOPIC) {
         return Vec::new();
     }
-    let protection = (image.feature(OTTLA_FEATURE) >= SCHEMAS_LEVEL).then_some((DELETION_PROTECTION, "true"));
+    let protection = (image.feature(OTTLA_FEATURE) >= SCHEMAS_LEVEL)
+        .then_some((topic::OTTLA_DELETION_PROTECTION.name, "true"));
     let is_lacking =
         |(key, value): &(&str, &str)| !set.get(*key).is_some_and(|set| set.eq_ignore_ascii_case(value));
     SETTINGS.into_iter().chain(protection).filter(is_lacking).collect()

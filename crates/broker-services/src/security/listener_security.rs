@@ -12,7 +12,8 @@ use ottla_broker_node::config::{
 };
 use ottla_broker_replicas::disks::logs::Logs;
 use ottla_cluster::acl::Acls;
-use ottla_cluster::config::{ConfigMap, EMPTY_CONFIG, Key, concerns_listeners, listener_key};
+use ottla_cluster::config::keys::broker;
+use ottla_cluster::config::{ConfigMap, EMPTY_CONFIG, KeyDef, concerns_listeners, listener_key};
 use ottla_cluster::controller::{Controller, Settings};
 use ottla_cluster::image::{MetadataImage, Resource};
 use ottla_coordinator::settings::{of_controllers, server_tls};
@@ -35,8 +36,8 @@ use tokio::sync::watch;
 use crate::security::authentication::Authentication;
 use crate::security::secrets::Secrets;
 
-const JAAS: &str = "sasl.jaas.config";
-const HOST_CHECK: &str = "ssl.endpoint.identification.algorithm";
+const JAAS: &str = broker::SASL_JAAS_CONFIG.name;
+const HOST_CHECK: &str = broker::SSL_ENDPOINT_IDENTIFICATION_ALGORITHM.name;
 /// Operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -500,7 +501,7 @@ impl ListenerSecurity {
     }
 
     /// The key that a setting of this name sets for this listener; `None` if it has no effect there.
-    fn key_of(&self, name: &str, listener: &Listener) -> Option<&'static Key> {
+    fn key_of(&self, name: &str, listener: &Listener) -> Option<&'static KeyDef> {
         let key = listener_key(name).filter(|_| concerns_listeners(name))?;
         let is_wanted = match key.name {
             // Only TLS clients check it: this broker, when it connects to others.

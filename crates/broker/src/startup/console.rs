@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use anyhow::Context as _;
 use ottla_broker_node::config::{BrokerConfig, SecurityProtocol};
+use ottla_cluster::config::keys::broker;
 use ottla_console::{Admission, Client, Console, Tls};
 use ottla_process::config::Mechanism;
 use ottla_process::http::HttpServer;
@@ -15,7 +16,7 @@ const PATH: &str = "/console";
 pub(super) fn check(config: &BrokerConfig) -> anyhow::Result<()> {
     match (&config.console.authorities, config.console.listener_index) {
         (Some(file), Some(_)) => {
-            Tls::new().authorities(file).check().context("ottla.console.ssl.truststore.location")
+            Tls::new().authorities(file).check().context(broker::OTTLA_CONSOLE_SSL_TRUSTSTORE_LOCATION.name)
         }
         _ => Ok(()),
     }

@@ -10,6 +10,7 @@ use ottla_protocol::generated::describe_configs::{
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::Str;
 
+use super::keys::broker;
 use super::{ConfigEntry, ConfigMap, DescribeOptions, Layers, Source};
 use crate::error_text::error_text;
 use crate::image::{MetadataImage, Resource};
@@ -93,7 +94,10 @@ impl Describer<'_> {
             Resource::Broker(id) if id == self.node => {
                 // Both names of the id show it, whichever was set.
                 let mut fixed = self.fixed.clone();
-                fixed.extend(["broker.id", "node.id"].map(|key| (key.to_owned(), id.to_string())));
+                fixed.extend(
+                    [broker::BROKER_ID.name, broker::NODE_ID.name]
+                        .map(|key| (key.to_owned(), id.to_string())),
+                );
                 Ok(Layers { fixed: &fixed, ..layers }.describe_broker(names, options))
             }
             Resource::Broker(id) => Err(invalid(format!(

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::key::{Key, Scope, Status};
+use super::definition::{KeyDef, Scope, Status};
 use super::{broker_keys, group_keys, topic_keys};
 
 /// The page, in Markdown.
@@ -17,7 +17,7 @@ pub fn render() -> String {
 
 /// What a key does, or why it has no effect.
 #[must_use]
-pub(super) fn sentence(key: &Key) -> String {
+pub(super) fn sentence(key: &KeyDef) -> String {
     match key.status {
         Status::Honoured(text) => text.to_owned(),
         Status::NotUsed(why) => format!("Not used: {why}."),
@@ -53,7 +53,7 @@ const TOPIC: &str = "Topic keys can be set when a topic is created, or later. A 
                      broker key in the column *set*.";
 const GROUP: &str = "A group's value overrides the broker's, within the broker's minimum and maximum. Keys without effect are refused.";
 
-fn section(page: &mut String, title: &str, text: &str, keys: Vec<&Key>) {
+fn section(page: &mut String, title: &str, text: &str, keys: Vec<&KeyDef>) {
     let header = "| key | type | default | set | meaning |\n| --- | --- | --- | --- | --- |";
     page.extend(["\n## ", title, "\n\n", text, "\n\n", header, "\n"]);
     let mut unused: BTreeMap<&str, Vec<String>> = BTreeMap::new();
@@ -79,7 +79,7 @@ fn row(page: &mut String, cells: &[&str]) {
     page.extend(["| ", &cells.join(" | "), " |\n"]);
 }
 
-fn default(key: &Key) -> String {
+fn default(key: &KeyDef) -> String {
     let shown = |value: Option<&str>| match value {
         None => "unset".to_owned(),
         Some("") => "empty".to_owned(),
@@ -91,10 +91,10 @@ fn default(key: &Key) -> String {
     }
 }
 
-fn scope(key: &Key) -> String {
+fn scope(key: &KeyDef) -> String {
     match key.scope {
         Scope::Topic | Scope::Group => match key.synonyms.first() {
-            Some(synonym) => format!("broker key `{}`", synonym.name),
+            Some(synonym) => format!("broker key `{}`", synonym.key.name),
             None => "—".to_owned(),
         },
         Scope::ReadOnly => "start".to_owned(),

@@ -1,28 +1,55 @@
-//! Rules across the settings of groups. Kafka's names carry them: the group key `TYPE.NAME` has its default in the broker key
-//! `group.TYPE.NAME`, and its bounds in `group.TYPE.min.NAME` and `group.TYPE.max.NAME`.
+//! Rules across the settings of groups: the broker's bounds, and the values that must be greater than others.
 
 use std::ops::RangeInclusive;
 
-use super::{ConfigError, ConfigMap, Key, Layers, Type, group_key, group_keys};
+use super::keys::{broker, group};
+use super::{ConfigError, ConfigMap, Key, KeyDef, Layers, Type, group_keys};
 
-/// The types of groups whose members get their session timeout from the coordinator.
-const TYPES: [&str; 3] = ["consumer", "share", "streams"];
+/// The keys that consumer, share and streams groups each have under their own names.
+pub struct GroupTypeKeys {
+    pub session_timeout_ms: Key<i32>,
+    pub heartbeat_interval_ms: Key<i32>,
+    pub assignment_interval_ms: Key<i32>,
+    /// The broker key that `assignment_interval_ms` overrides. Unlike the other defaults, it can be changed at run time.
+    pub default_assignment_interval_ms: Key<i32>,
+    pub size_max: Key<usize>,
+}
 
-const BACKOFF: &str = "ottla.share.retry.backoff.ms";
-const BACKOFF_MAX: &str = "ottla.share.retry.backoff.max.ms";
+impl GroupTypeKeys {
+    pub const CONSUMER: Self = Self {
+        session_timeout_ms: group::CONSUMER_SESSION_TIMEOUT_MS,
+        heartbeat_interval_ms: group::CONSUMER_HEARTBEAT_INTERVAL_MS,
+        assignment_interval_ms: group::CONSUMER_ASSIGNMENT_INTERVAL_MS,
+        default_assignment_interval_ms: broker::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS,
+        size_max: broker::GROUP_CONSUMER_MAX_SIZE,
+    };
+    pub const SHARE: Self = Self {
+        session_timeout_ms: group::SHARE_SESSION_TIMEOUT_MS,
+        heartbeat_interval_ms: group::SHARE_HEARTBEAT_INTERVAL_MS,
+        assignment_interval_ms: group::SHARE_ASSIGNMENT_INTERVAL_MS,
+        default_assignment_interval_ms: broker::GROUP_SHARE_ASSIGNMENT_INTERVAL_MS,
+        size_max: broker::GROUP_SHARE_MAX_SIZE,
+    };
+    pub const STREAMS: Self = Self {
+        session_timeout_ms: group::STREAMS_SESSION_TIMEOUT_MS,
+        heartbeat_interval_ms: group::STREAMS_HEARTBEAT_INTERVAL_MS,
+        assignment_interval_ms: group::STREAMS_ASSIGNMENT_INTERVAL_MS,
+        default_assignment_interval_ms: broker::GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS,
+        size_max: broker::GROUP_STREAMS_MAX_SIZE,
+    };
+    const ALL: &[Self] = &[Self::CONSUMER, Self::SHARE, Self::STREAMS];
+}
+
+const BACKOFF: Key<i32> = group::OTTLA_SHARE_RETRY_BACKOFF_MS;
+const BACKOFF_MAX: Key<i32> = group::OTTLA_SHARE_RETRY_BACKOFF_MAX_MS;
 
 impl Layers<'_> {
     /// The effective value of a numeric group key. It is kept within this broker's bounds, which may be others than those with which it
     /// was accepted.
-    ///
-    /// # Panics
-    /// If there is no such key with a default.
     #[must_use]
-    pub fn group_number(&self, name: &str) -> i32 {
-        let key = group_key(name).expect("a key of the registry");
-        let value =
-            self.number(key).or_else(|| key.default?.parse().ok()).expect("a numeric key with a default");
-        let bounds = self.bounds(name);
+    pub fn within_bounds(&self, key: Key<i32>) -> i32 {
+        let value = self.number(key.definition).unwrap_or_else(|| key.default_value());
+        let bounds = self.bounds(key.definition);
         value.min(*bounds.end()).max(*bounds.start())
     }
 
@@ -35,12 +62,12 @@ impl Layers<'_> {
         for key in group_keys().filter(|key| is_changed(key.name) && self.resource.contains_key(key.name)) {
             self.check_bounds(key, "")?;
         }
-        for kind in TYPES {
-            if is_changed(&session_timeout(kind)) || is_changed(&heartbeat_interval(kind)) {
+        for kind in GroupTypeKeys::ALL {
+            if is_changed(kind.session_timeout_ms.name) || is_changed(kind.heartbeat_interval_ms.name) {
                 self.check_heartbeats(kind, "")?;
             }
         }
-        let [backoff_ms, max_ms] = [BACKOFF, BACKOFF_MAX].map(|name| self.group_number(name));
+        let [backoff_ms, max_ms] = [BACKOFF, BACKOFF_MAX].map(|key| self.within_bounds(key));
         if backoff_ms > max_ms {
             return Err(ConfigError(format!(
                 "{BACKOFF} ({backoff_ms}) must not exceed {BACKOFF_MAX} ({max_ms})"
@@ -57,11 +84,11 @@ impl Layers<'_> {
         for key in group_keys().filter(|key| key.is_honoured()) {
             self.check_bounds(key, "group.")?;
         }
-        TYPES.into_iter().try_for_each(|kind| self.check_heartbeats(kind, "group."))
+        GroupTypeKeys::ALL.iter().try_for_each(|kind| self.check_heartbeats(kind, "group."))
     }
 
-    fn check_bounds(&self, key: &Key, prefix: &str) -> Result<(), ConfigError> {
-        let (name, bounds) = (key.name, self.bounds(key.name));
+    fn check_bounds(&self, key: &KeyDef, prefix: &str) -> Result<(), ConfigError> {
+        let (name, bounds) = (key.name, self.bounds(key));
         if self.number(key).is_none_or(|value| bounds.contains(&value)) {
             return Ok(());
         }
@@ -71,33 +98,24 @@ impl Layers<'_> {
         }))
     }
 
-    fn check_heartbeats(&self, kind: &str, prefix: &str) -> Result<(), ConfigError> {
-        let (session, heartbeat) = (session_timeout(kind), heartbeat_interval(kind));
-        if self.group_number(&session) > self.group_number(&heartbeat) {
+    fn check_heartbeats(&self, kind: &GroupTypeKeys, prefix: &str) -> Result<(), ConfigError> {
+        let (session, heartbeat) = (kind.session_timeout_ms, kind.heartbeat_interval_ms);
+        if self.within_bounds(session) > self.within_bounds(heartbeat) {
             return Ok(());
         }
         Err(ConfigError(format!("{prefix}{session} must be greater than {prefix}{heartbeat}")))
     }
 
-    fn number(&self, key: &Key) -> Option<i32> {
+    fn number(&self, key: &KeyDef) -> Option<i32> {
         self.value(key).filter(|_| key.kind == Type::Int)?.trim().parse().ok()
     }
 
-    fn bounds(&self, name: &str) -> RangeInclusive<i32> {
-        let (kind, name) = name.split_once('.').unwrap_or_default();
-        // The bound of `streams.num.standby.replicas` is `group.streams.max.standby.replicas`.
-        let name = name.strip_prefix("num.").unwrap_or(name);
-        let bound = |end: &str| self.broker_value(&format!("group.{kind}.{end}.{name}"))?.trim().parse().ok();
-        bound("min").unwrap_or(i32::MIN)..=bound("max").unwrap_or(i32::MAX)
+    /// The values of a group key that this broker allows.
+    #[must_use]
+    pub fn bounds(&self, key: &KeyDef) -> RangeInclusive<i32> {
+        let bound = |end: Option<&KeyDef>| self.number(end?);
+        bound(key.min).unwrap_or(i32::MIN)..=bound(key.max).unwrap_or(i32::MAX)
     }
-}
-
-fn session_timeout(kind: &str) -> String {
-    format!("{kind}.session.timeout.ms")
-}
-
-fn heartbeat_interval(kind: &str) -> String {
-    format!("{kind}.heartbeat.interval.ms")
 }
 
 #[cfg(test)]
@@ -114,7 +132,8 @@ mod tests {
     fn a_groups_value_counts_within_the_brokers_bounds() {
         let fixed = map(&[("group.consumer.session.timeout.ms", "50000")]);
         let effective = |own: &[(&str, &str)]| {
-            Layers { resource: &map(own), fixed: &fixed, ..Layers::default() }.group_number(SESSION)
+            Layers { resource: &map(own), fixed: &fixed, ..Layers::default() }
+                .within_bounds(group::CONSUMER_SESSION_TIMEOUT_MS)
         };
         assert_eq!(effective(&[]), 50_000);
         assert_eq!(effective(&[(SESSION, "55000")]), 55_000);
@@ -139,9 +158,9 @@ mod tests {
             judged(SESSION, "5000", &[]).ends_with("must be greater than consumer.heartbeat.interval.ms")
         );
         assert!(judged("streams.num.standby.replicas", "3", &[]).ends_with("less than or equal to 2"));
-        assert_eq!(judged(BACKOFF, "60000", &[]), "");
+        assert_eq!(judged(BACKOFF.name, "60000", &[]), "");
         assert_eq!(
-            judged(BACKOFF, "60001", &[]),
+            judged(BACKOFF.name, "60001", &[]),
             format!("{BACKOFF} (60001) must not exceed {BACKOFF_MAX} (60000)")
         );
     }

@@ -1,261 +1,207 @@
-//! One row of the registry: a configuration key.
+//! Keys with the Rust type of their value. The generic code only calls the parser of that type: lookup and validation work on [`KeyDef`].
 
-use super::value::Check;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::marker::PhantomData;
+use std::time::Duration;
 
-/// Type of a key's value, as DescribeConfigs names it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Type {
-    /// `true` or `false`.
-    Boolean,
-    /// Any text.
-    Text,
-    /// 32 bits.
-    Int,
-    /// 16 bits.
-    Short,
-    /// 64 bits.
-    Long,
-    /// A decimal number.
-    Double,
-    /// Comma-separated texts.
-    List,
-    /// Name of a Java class.
-    Class,
-    /// A secret.
-    Password,
-}
+use super::value::{parse_host_counts, parse_list};
+use super::{ConfigMap, KeyDef, Type};
 
-impl Type {
-    /// `ConfigType` of DescribeConfigs (KIP-569).
-    #[must_use]
-    pub const fn code(self) -> i8 {
-        match self {
-            Self::Boolean => 1,
-            Self::Text => 2,
-            Self::Int => 3,
-            Self::Short => 4,
-            Self::Long => 5,
-            Self::Double => 6,
-            Self::List => 7,
-            Self::Class => 8,
-            Self::Password => 9,
-        }
-    }
-
-    /// Kafka's name of the type in capitals, as in its error messages.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Boolean => "BOOLEAN",
-            Self::Text => "STRING",
-            Self::Int => "INT",
-            Self::Short => "SHORT",
-            Self::Long => "LONG",
-            Self::Double => "DOUBLE",
-            Self::List => "LIST",
-            Self::Class => "CLASS",
-            Self::Password => "PASSWORD",
-        }
-    }
-}
-
-/// Where a key may be set.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
-    /// On a topic.
-    Topic,
-    /// On a group.
-    Group,
-    /// Only when a broker starts.
-    ReadOnly,
-    /// Also at run time, for one broker.
-    PerBroker,
-    /// Also at run time, for one broker or for all.
-    ClusterWide,
-    /// Also at run time, but only for all brokers: the controller uses the value, and does not look at single brokers.
-    AllBrokers,
-    /// Also at run time, for one listener of one broker, with the prefix `listener.name.NAME.`.
-    Listener,
-    /// Also at run time, for one broker or for all, and in both cases for one listener or for all.
-    ClusterOrListener,
-}
-
-impl Scope {
-    /// Whether a value for one listener can be set at run time.
-    #[must_use]
-    pub const fn is_of_listeners(self) -> bool {
-        matches!(self, Self::Listener | Self::ClusterOrListener)
-    }
-}
-
-/// What Ottla does with a key; the text is one sentence for the documentation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Status {
-    /// It does what the text says.
-    Honoured(&'static str),
-    /// It is known but has no effect, for the reason given.
-    NotUsed(&'static str),
-}
-
-/// A broker key that provides the default of a topic or group key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Synonym {
-    /// Name of the broker key.
+/// A configuration key whose value is read as a `T`. All keys are constants in [`keys`](super::keys). It is displayed as its name.
+pub struct Key<T> {
     pub name: &'static str,
-    /// Factor for the broker key's value: 3,600,000 when it is in hours and the topic key in milliseconds.
-    pub unit: i64,
+    pub definition: &'static KeyDef,
+    value: PhantomData<fn() -> T>,
 }
 
-/// Where a value comes from: `ConfigSource` of DescribeConfigs (KIP-226).
+impl<T: Value> Key<T> {
+    /// Does not compile if `T` cannot hold the values of the key.
+    pub(super) const fn new(definition: &'static KeyDef) -> Self {
+        assert!(definition.kind.is_among(T::TYPES), "the Rust type does not match the key's type");
+        assert!(
+            definition.default.is_some() || T::UNSET.is_some(),
+            "a key without a default needs an Option or a Vec"
+        );
+        Self { name: definition.name, definition, value: PhantomData }
+    }
+
+    /// Converts a text that has passed [`KeyDef::validate`]. `None` gives the default.
+    ///
+    /// # Panics
+    /// If the text is not of the key's type.
+    #[must_use]
+    pub fn read(self, valid: Option<&str>) -> T {
+        let value = match valid.or(self.definition.default) {
+            Some(text) => T::from_text(text),
+            None => T::UNSET.map(|unset| unset()),
+        };
+        value.expect("valid values and defaults have the type of their key")
+    }
+
+    /// The value if the key is set nowhere.
+    #[must_use]
+    pub fn default_value(self) -> T {
+        self.read(None)
+    }
+
+    /// The value in one layer of settings; `None` if the key is not set there, or its value cannot be parsed.
+    #[must_use]
+    pub fn value_in(self, layer: &ConfigMap) -> Option<T> {
+        T::from_text(layer.get(self.name)?)
+    }
+}
+
+// Deriving these would require `T: Copy`.
+impl<T> Copy for Key<T> {}
+
+impl<T> Clone for Key<T> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<T> fmt::Display for Key<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+/// A Rust type that a key can have.
+pub trait Value: Sized {
+    /// The types of keys whose values it can hold.
+    const TYPES: &[Type];
+    /// Makes the value of a key that is not set and has no default, if the type has such a value.
+    const UNSET: Option<fn() -> Self> = None;
+
+    /// Converts a value. It must succeed for every text that the key accepts, but need not reject the others.
+    fn from_text(text: &str) -> Option<Self>;
+}
+
+impl<T: Value> Value for Option<T> {
+    const TYPES: &[Type] = T::TYPES;
+    const UNSET: Option<fn() -> Self> = Some(|| None);
+
+    fn from_text(text: &str) -> Option<Self> {
+        T::from_text(text).map(Some)
+    }
+}
+
+impl Value for bool {
+    const TYPES: &[Type] = &[Type::Boolean];
+
+    fn from_text(text: &str) -> Option<Self> {
+        Some(text.eq_ignore_ascii_case("true"))
+    }
+}
+
+impl Value for i16 {
+    const TYPES: &[Type] = &[Type::Short];
+
+    fn from_text(text: &str) -> Option<Self> {
+        text.trim().parse().ok()
+    }
+}
+
+impl Value for i32 {
+    const TYPES: &[Type] = &[Type::Short, Type::Int];
+
+    fn from_text(text: &str) -> Option<Self> {
+        text.trim().parse().ok()
+    }
+}
+
+impl Value for i64 {
+    const TYPES: &[Type] = &[Type::Int, Type::Long];
+
+    fn from_text(text: &str) -> Option<Self> {
+        text.trim().parse().ok()
+    }
+}
+
+impl Value for f64 {
+    const TYPES: &[Type] = &[Type::Double];
+
+    fn from_text(text: &str) -> Option<Self> {
+        text.trim().parse().ok()
+    }
+}
+
+/// A negative value is read as 0.
+impl Value for u32 {
+    const TYPES: &[Type] = &[Type::Int];
+
+    fn from_text(text: &str) -> Option<Self> {
+        Some(i32::from_text(text)?.max(0).unsigned_abs())
+    }
+}
+
+/// A negative value is read as 0.
+impl Value for u64 {
+    const TYPES: &[Type] = &[Type::Int, Type::Long];
+
+    fn from_text(text: &str) -> Option<Self> {
+        Some(i64::from_text(text)?.max(0).unsigned_abs())
+    }
+}
+
+/// A negative value is read as 0.
+impl Value for usize {
+    const TYPES: &[Type] = &[Type::Int, Type::Long];
+
+    fn from_text(text: &str) -> Option<Self> {
+        Some(Self::try_from(u64::from_text(text)?).unwrap_or(Self::MAX))
+    }
+}
+
+/// For keys in milliseconds. A negative value is read as 0.
+impl Value for Duration {
+    const TYPES: &[Type] = &[Type::Int, Type::Long];
+
+    fn from_text(text: &str) -> Option<Self> {
+        u64::from_text(text).map(Self::from_millis)
+    }
+}
+
+impl Value for String {
+    const TYPES: &[Type] = &[Type::Text, Type::List, Type::Class, Type::Password];
+
+    fn from_text(text: &str) -> Option<Self> {
+        Some(text.to_owned())
+    }
+}
+
+/// The items between commas, without empty ones.
+impl Value for Vec<String> {
+    const TYPES: &[Type] = &[Type::Text, Type::List];
+    const UNSET: Option<fn() -> Self> = Some(Self::new);
+
+    fn from_text(text: &str) -> Option<Self> {
+        Some(parse_list(text).map(str::to_owned).collect())
+    }
+}
+
+/// For keys with [`Check::HostCounts`](super::Check::HostCounts).
+impl Value for BTreeMap<String, usize> {
+    const TYPES: &[Type] = &[Type::Text];
+
+    fn from_text(text: &str) -> Option<Self> {
+        parse_host_counts(text).ok()
+    }
+}
+
+/// A limit on throughput.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
-    /// Set on the topic.
-    Topic,
-    /// Set at run time on one broker.
-    DynamicBroker,
-    /// Set at run time for all brokers.
-    DynamicDefaultBroker,
-    /// Set in the broker's file, on its command line or in its environment.
-    StaticBroker,
-    /// Set nowhere.
-    Default,
-    /// The level of a logger.
-    BrokerLogger,
-    /// Set on the group.
-    Group,
+pub struct ByteRate {
+    /// `None` is no limit, which is written as the largest `LONG`.
+    pub per_second: Option<u64>,
 }
 
-impl Source {
-    /// The number on the wire.
-    #[must_use]
-    pub const fn code(self) -> i8 {
-        match self {
-            Self::Topic => 1,
-            Self::DynamicBroker => 2,
-            Self::DynamicDefaultBroker => 3,
-            Self::StaticBroker => 4,
-            Self::Default => 5,
-            Self::BrokerLogger => 6,
-            Self::Group => 8,
-        }
-    }
-}
+impl Value for ByteRate {
+    const TYPES: &[Type] = &[Type::Long];
 
-/// One configuration key.
-#[derive(Clone, Debug)]
-pub struct Key {
-    /// Kafka's name, or Ottla's own that begins with `ottla.`.
-    pub name: &'static str,
-    /// Type of its value.
-    pub kind: Type,
-    /// Default; `None` when an unset key has a meaning of its own.
-    pub default: Option<&'static str>,
-    /// Kafka's default where Ottla's differs.
-    pub kafka_default: Option<Option<&'static str>>,
-    /// Where it may be set.
-    pub scope: Scope,
-    /// Which values are allowed.
-    pub check: Check,
-    /// What Ottla does with it.
-    pub status: Status,
-    /// Whether its value is never shown.
-    pub sensitive: bool,
-    /// Whether it is honoured only at the start, although it can be set at run time as in Kafka.
-    pub is_read_at_start: bool,
-    /// Whether it is a throttle, which Kafka's tools set as part of other operations.
-    pub is_throttle: bool,
-    /// For a topic or group key: the level of `ottla.version` from which all nodes honour it.
-    pub level: i16,
-    /// For a topic or group key: the broker keys that provide its default. The first one that is set counts.
-    pub synonyms: &'static [Synonym],
-}
-
-impl Key {
-    /// A row of the table.
-    pub(super) const fn new(
-        name: &'static str,
-        kind: Type,
-        default: Option<&'static str>,
-        scope: Scope,
-        check: Check,
-        status: Status,
-    ) -> Self {
-        Self {
-            name,
-            kind,
-            default,
-            kafka_default: None,
-            scope,
-            check,
-            status,
-            sensitive: false,
-            is_read_at_start: false,
-            is_throttle: false,
-            level: 0,
-            synonyms: &[],
-        }
-    }
-
-    /// Adds the broker keys that provide the default.
-    pub(super) const fn synonyms(mut self, synonyms: &'static [Synonym]) -> Self {
-        self.synonyms = synonyms;
-        self
-    }
-
-    /// Notes Kafka's default, which is `default`, where Ottla's differs.
-    pub(super) const fn differs_from_kafka(mut self, default: Option<&'static str>) -> Self {
-        self.kafka_default = Some(default);
-        self
-    }
-
-    /// Marks the value as one that is never shown.
-    pub(super) const fn sensitive(mut self) -> Self {
-        self.sensitive = true;
-        self
-    }
-
-    /// Marks the key as one that is honoured only at the start.
-    pub(super) const fn read_at_start(mut self) -> Self {
-        self.is_read_at_start = true;
-        self
-    }
-
-    /// Marks the key as a throttle.
-    pub(super) const fn throttle(mut self) -> Self {
-        self.is_throttle = true;
-        self
-    }
-
-    /// Notes the level of `ottla.version` that the key needs.
-    pub(super) const fn since(mut self, level: i16) -> Self {
-        self.level = level;
-        self
-    }
-
-    /// Whether a change of it has an effect.
-    #[must_use]
-    pub const fn is_honoured(&self) -> bool {
-        matches!(self.status, Status::Honoured(_))
-    }
-
-    /// Why a value that is set at run time has no effect; `None` if it has one.
-    #[must_use]
-    pub const fn why_ignored(&self) -> Option<&'static str> {
-        match self.status {
-            Status::Honoured(_) if self.is_read_at_start => Some("it is read only at the start"),
-            Status::Honoured(_) => None,
-            Status::NotUsed(why) => Some(why),
-        }
-    }
-
-    /// Whether it cannot be changed while brokers run, as DescribeConfigs shows it. Keys that can only be changed for single listeners
-    /// cannot be changed under their own name.
-    #[must_use]
-    pub fn is_read_only(&self) -> bool {
-        match self.scope {
-            Scope::ReadOnly | Scope::Listener => true,
-            Scope::Topic | Scope::Group => !self.is_honoured(),
-            Scope::PerBroker | Scope::ClusterWide | Scope::AllBrokers | Scope::ClusterOrListener => false,
-        }
+    fn from_text(text: &str) -> Option<Self> {
+        let rate = i64::from_text(text)?;
+        Some(Self { per_second: (rate < i64::MAX).then_some(rate.unsigned_abs()) })
     }
 }

@@ -2,9 +2,9 @@
 //!
 //! It is the one source for `server.properties`, for DescribeConfigs and the alter requests, and for `docs/configuration.md`.
 
+mod definition;
 mod group;
 mod key;
-mod keys;
 mod offset_reset;
 mod resolve;
 mod schema_validation;
@@ -14,40 +14,37 @@ mod value;
 
 pub mod describe;
 pub mod docs;
+pub mod keys;
 
 pub use crate::replica::Durability;
-pub use key::{Key, Scope, Source, Status, Synonym, Type};
+pub use definition::{KeyDef, Scope, Source, Status, Synonym, Type};
+pub use group::GroupTypeKeys;
+pub use key::{ByteRate, Key, Value};
 pub use offset_reset::OffsetReset;
 pub use resolve::{ConfigEntry, ConfigMap, ConfigSynonym, DescribeOptions, EMPTY_CONFIG, Layers};
 pub use schema_validation::{NameStrategy, SchemaValidation};
 pub use throttled_replicas::ThrottledReplicas;
 pub use topic::{CleanupPolicy, CompressionType, TopicConfig};
-pub use value::{Check, ConfigError, parse_host_counts};
+pub use value::{Check, ConfigError};
 
 use crate::features::OTTLA_FEATURE;
-
-/// The topic key that keeps a topic from being deleted or purged.
-pub const DELETION_PROTECTION: &str = "ottla.deletion.protection";
 
 /// Whether the values that are set on a topic protect it from deletion. No broker key provides a default.
 #[must_use]
 pub fn is_protected(set: &ConfigMap) -> bool {
-    is_set(set, DELETION_PROTECTION)
+    is_set(set, keys::topic::OTTLA_DELETION_PROTECTION)
 }
 
-/// The topic key that switches tiering on. No broker key provides a default.
-pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
-
 /// Whether the key is among the values, as `true`.
-pub(crate) fn is_set(set: &ConfigMap, key: &str) -> bool {
-    set.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+pub(crate) fn is_set(set: &ConfigMap, key: Key<bool>) -> bool {
+    key.value_in(set) == Some(true)
 }
 
 /// Refuses values for those `keys` that some node may not know at this `level` of `ottla.version`. Their defaults, which tools send back
 /// with every change, are left out: an older controller would refuse to alter a topic that has them.
 pub(crate) fn known_at_level(
     mut set: ConfigMap,
-    keys: impl Iterator<Item = &'static Key>,
+    keys: impl Iterator<Item = &'static KeyDef>,
     level: i16,
 ) -> Result<ConfigMap, ConfigError> {
     for key in keys.filter(|key| key.level > level) {
@@ -64,22 +61,20 @@ pub(crate) fn known_at_level(
 
 /// The topic key of that name.
 #[must_use]
-pub fn topic_key(name: &str) -> Option<&'static Key> {
-    keys::TOPIC.binary_search_by(|key| key.name.cmp(name)).ok().map(|i| &keys::TOPIC[i])
+pub fn topic_key(name: &str) -> Option<&'static KeyDef> {
+    find(keys::topic::ALL, name)
 }
 
 /// The broker key of that name.
 #[must_use]
-pub fn broker_key(name: &str) -> Option<&'static Key> {
-    keys::BROKER
-        .iter()
-        .find_map(|family| family.binary_search_by(|key| key.name.cmp(name)).ok().map(|i| &family[i]))
+pub fn broker_key(name: &str) -> Option<&'static KeyDef> {
+    keys::BROKER.iter().find_map(|family| find(family, name))
 }
 
 /// The broker key behind a name with which it is set for one listener (`listener.name.NAME.KEY`) or for one mechanism of it
 /// (`listener.name.NAME.MECHANISM.KEY`). It is the longest key at the end of the name, since a listener's name may contain dots.
 #[must_use]
-pub fn listener_key(name: &str) -> Option<&'static Key> {
+pub fn listener_key(name: &str) -> Option<&'static KeyDef> {
     let rest = name.strip_prefix("listener.name.")?;
     rest.match_indices('.').find_map(|(dot, _)| broker_key(&rest[dot + 1..]))
 }
@@ -88,7 +83,12 @@ pub fn listener_key(name: &str) -> Option<&'static Key> {
 /// broker has to check it first.
 #[must_use]
 pub fn concerns_listeners(name: &str) -> bool {
-    matches!(name, "listeners" | "advertised.listeners" | "listener.security.protocol.map")
+    [
+        keys::broker::LISTENERS.name,
+        keys::broker::ADVERTISED_LISTENERS.name,
+        keys::broker::LISTENER_SECURITY_PROTOCOL_MAP.name,
+    ]
+    .contains(&name)
         || listener_key(name).is_some_and(|key| key.scope == Scope::Listener)
 }
 
@@ -97,26 +97,30 @@ pub const SEALED: &str = "sealed:";
 
 /// The group key of that name.
 #[must_use]
-pub fn group_key(name: &str) -> Option<&'static Key> {
-    keys::GROUP.binary_search_by(|key| key.name.cmp(name)).ok().map(|i| &keys::GROUP[i])
+pub fn group_key(name: &str) -> Option<&'static KeyDef> {
+    find(keys::group::ALL, name)
 }
 
 /// All topic keys, by name.
-pub fn topic_keys() -> impl Iterator<Item = &'static Key> {
-    keys::TOPIC.iter()
+pub fn topic_keys() -> impl Iterator<Item = &'static KeyDef> {
+    keys::topic::ALL.iter().copied()
 }
 
 /// All group keys, by name.
-pub fn group_keys() -> impl Iterator<Item = &'static Key> {
-    keys::GROUP.iter()
+pub fn group_keys() -> impl Iterator<Item = &'static KeyDef> {
+    keys::group::ALL.iter().copied()
 }
 
 /// All broker keys, by name.
 #[must_use]
-pub fn broker_keys() -> Vec<&'static Key> {
-    let mut all: Vec<_> = keys::BROKER.iter().copied().flatten().collect();
+pub fn broker_keys() -> Vec<&'static KeyDef> {
+    let mut all: Vec<_> = keys::BROKER.iter().copied().flatten().copied().collect();
     all.sort_by_key(|key| key.name);
     all
+}
+
+fn find(sorted: &[&'static KeyDef], name: &str) -> Option<&'static KeyDef> {
+    sorted.binary_search_by(|key| key.name.cmp(name)).ok().map(|i| sorted[i])
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! The values of `share.auto.offset.reset`.
 
+use super::{Type, Value};
+
 /// Where a group begins in a partition for which it has no state: `share.auto.offset.reset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetReset {
@@ -9,10 +11,10 @@ pub enum OffsetReset {
     ByDuration(i64),
 }
 
-impl OffsetReset {
-    /// `None` if the text is not a value of the setting.
-    #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
+impl Value for OffsetReset {
+    const TYPES: &[Type] = &[Type::Text];
+
+    fn from_text(text: &str) -> Option<Self> {
         match text {
             "earliest" => Some(Self::Earliest),
             "latest" => Some(Self::Latest),
@@ -55,7 +57,7 @@ mod tests {
 
     #[test]
     fn durations_are_those_of_iso_8601() {
-        let parse = |text| OffsetReset::parse(&format!("by_duration:{text}"));
+        let parse = |text| OffsetReset::from_text(&format!("by_duration:{text}"));
         for (text, ms) in [("PT1H", 3_600_000), ("p2dt3m", 172_980_000), ("PT1.5S", 1500), ("PT0.0019S", 1)] {
             assert_eq!(parse(text), Some(OffsetReset::ByDuration(ms)), "{text}");
         }

@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::key::{Key, Scope, Source};
+use super::definition::{KeyDef, Scope, Source};
+use super::key::{Key, Value};
+use super::keys::{broker, topic};
 use super::{broker_key, broker_keys, group_key, group_keys, listener_key, topic_key, topic_keys};
 
 /// Values set in one place, by key.
@@ -24,7 +26,7 @@ pub struct Layers<'a> {
 
 /// With eligible leader replicas, Kafka always has a value of this key for all brokers, and tools show it as such. So where none is set,
 /// the node's own is described as that value.
-const MIN_INSYNC: &str = "min.insync.replicas";
+const MIN_INSYNC: &str = broker::MIN_INSYNC_REPLICAS.name;
 
 /// An empty layer.
 pub static EMPTY_CONFIG: ConfigMap = BTreeMap::new();
@@ -78,30 +80,39 @@ impl Default for Layers<'_> {
 }
 
 impl<'a> Layers<'a> {
-    /// The effective value of any key, in that key's unit. `None` when it is unset and has no default.
+    /// The effective value of a key. If a stored value is no longer valid, the default applies, so that a broker can always start.
     #[must_use]
-    pub fn value(&self, key: &Key) -> Option<String> {
+    pub fn get<T: Value>(&self, key: Key<T>) -> T {
+        key.read(self.valid_text(key.definition).as_deref())
+    }
+
+    fn valid_text(&self, key: &KeyDef) -> Option<String> {
+        self.value(key).filter(|text| key.validate(text).is_ok()).map(|text| text.trim().to_owned())
+    }
+
+    /// The effective text of any key, in that key's unit. `None` when it is unset and has no default.
+    #[must_use]
+    pub fn value(&self, key: &KeyDef) -> Option<String> {
         if let Some(value) = self.own(key) {
             return Some(value.clone());
         }
         let set = key.synonyms.iter().find_map(|synonym| {
-            let (value, _) = self.broker_values(synonym.name).next()?;
+            let (value, _) = self.broker_values(synonym.key.name).next()?;
             Some(as_value_of(key, value, synonym.unit))
         });
         set.or_else(|| key.default.map(str::to_owned))
     }
 
-    /// The effective value of a broker key. `None` when the key is unknown, or unset without a default.
+    /// The text that is set under a name with the prefix `listener.name.NAME.`.
     #[must_use]
-    pub fn broker_value(&self, name: &str) -> Option<String> {
-        let set = self.broker_values(name).next().map(|(value, _)| value.to_owned());
-        set.or_else(|| broker_key(name)?.default.map(str::to_owned))
+    pub fn listener_value(&self, name: &str) -> Option<String> {
+        self.broker_values(name).next().map(|(value, _)| value.to_owned())
     }
 
     /// The entries of DescribeConfigs for a topic: all keys, or those of `names` that exist.
     #[must_use]
     pub fn describe_topic(&self, names: Option<&[String]>, options: DescribeOptions) -> Vec<ConfigEntry> {
-        let entry = |key: &'static Key| self.entry(key, options);
+        let entry = |key: &'static KeyDef| self.entry(key, options);
         match names {
             None => topic_keys().map(entry).collect(),
             Some(names) => names.iter().filter_map(|name| topic_key(name)).map(entry).collect(),
@@ -111,7 +122,7 @@ impl<'a> Layers<'a> {
     /// The entries of DescribeConfigs for a group.
     #[must_use]
     pub fn describe_group(&self, names: Option<&[String]>, options: DescribeOptions) -> Vec<ConfigEntry> {
-        let entry = |key: &'static Key| self.entry(key, options);
+        let entry = |key: &'static KeyDef| self.entry(key, options);
         match names {
             None => group_keys().map(entry).collect(),
             Some(names) => names.iter().filter_map(|name| group_key(name)).map(entry).collect(),
@@ -123,7 +134,7 @@ impl<'a> Layers<'a> {
     #[must_use]
     pub fn describe_broker(&self, names: Option<&[String]>, options: DescribeOptions) -> Vec<ConfigEntry> {
         let of_listener = |name: &String| self.entry_of_listener(name, options);
-        let is_there = |key: &&Key| !key.is_throttle || self.broker_values(key.name).next().is_some();
+        let is_there = |key: &&KeyDef| !key.is_throttle || self.broker_values(key.name).next().is_some();
         match names {
             None => {
                 let all = broker_keys().into_iter().filter(is_there).map(|key| self.entry(key, options));
@@ -156,7 +167,7 @@ impl<'a> Layers<'a> {
 
     /// The entry of one key with its effective value.
     #[must_use]
-    pub fn entry(&self, key: &Key, options: DescribeOptions) -> ConfigEntry {
+    pub fn entry(&self, key: &KeyDef, options: DescribeOptions) -> ConfigEntry {
         let mut synonyms = Vec::new();
         let mut could_apply = |name: &str, value: &str, source| {
             if options.synonyms {
@@ -186,9 +197,9 @@ impl<'a> Layers<'a> {
             }
         }
         for synonym in key.synonyms {
-            for (value, source) in self.broker_values(synonym.name) {
+            for (value, source) in self.broker_values(synonym.key.name) {
                 in_force.get_or_insert_with(|| (as_value_of(key, value, synonym.unit), source));
-                could_apply(synonym.name, value, source);
+                could_apply(synonym.key.name, value, source);
             }
         }
         if options.synonyms {
@@ -231,7 +242,7 @@ impl<'a> Layers<'a> {
         Some(ConfigEntry { name, value, source, read_only, ..entry })
     }
 
-    fn own(&self, key: &Key) -> Option<&'a String> {
+    fn own(&self, key: &KeyDef) -> Option<&'a String> {
         match key.scope {
             Scope::Topic | Scope::Group => self.resource.get(key.name),
             Scope::ReadOnly | Scope::Listener => self.fixed.get(key.name),
@@ -256,7 +267,7 @@ impl<'a> Layers<'a> {
     pub(crate) fn for_all_brokers(&self, name: &str) -> Option<&'a str> {
         match self.cluster.get(name) {
             None if name == MIN_INSYNC => {
-                self.fixed.get(name).map(String::as_str).or_else(|| broker_key(name)?.default)
+                self.fixed.get(name).map(String::as_str).or(broker::MIN_INSYNC_REPLICAS.definition.default)
             }
             set => set.map(String::as_str),
         }
@@ -264,10 +275,10 @@ impl<'a> Layers<'a> {
 }
 
 /// The defaults that could apply: those of the broker keys that provide the default, else the key's own.
-fn defaults(key: &Key) -> Vec<(&'static str, &'static str)> {
+fn defaults(key: &KeyDef) -> Vec<(&'static str, &'static str)> {
     let broker = key.synonyms.iter().filter_map(|synonym| {
-        let default = broker_key(synonym.name)?.default?;
-        Some((synonym.name, default))
+        let default = synonym.key.default?;
+        Some((synonym.key.name, default))
     });
     let broker: Vec<_> = broker.collect();
     if broker.is_empty() {
@@ -277,10 +288,10 @@ fn defaults(key: &Key) -> Vec<(&'static str, &'static str)> {
 }
 
 /// Converts a broker key's value to the unit of the topic key. A negative value means no limit, which `retention.ms` only knows as -1.
-fn as_value_of(key: &Key, value: &str, unit: i64) -> String {
+fn as_value_of(key: &KeyDef, value: &str, unit: i64) -> String {
     match value.trim().parse::<i64>() {
         Ok(count) if unit != 1 && count >= 0 => count.saturating_mul(unit).to_string(),
-        Ok(..0) if key.name == "retention.ms" => "-1".to_owned(),
+        Ok(..0) if key.name == topic::RETENTION_MS.name => "-1".to_owned(),
         Ok(_) | Err(_) => value.to_owned(),
     }
 }

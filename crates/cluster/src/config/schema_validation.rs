@@ -1,5 +1,8 @@
 //! What a topic demands of its records' schemas.
 
+use super::keys::topic;
+use super::{Layers, Type, Value};
+
 pub(super) const TOPIC_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
 const RECORD_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.RecordNameStrategy";
 const TOPIC_RECORD_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy";
@@ -17,6 +20,19 @@ pub enum NameStrategy {
     TopicRecord,
 }
 
+impl Value for NameStrategy {
+    const TYPES: &[Type] = &[Type::Text];
+
+    fn from_text(text: &str) -> Option<Self> {
+        match text {
+            TOPIC_NAME_STRATEGY => Some(Self::Topic),
+            RECORD_NAME_STRATEGY => Some(Self::Record),
+            TOPIC_RECORD_NAME_STRATEGY => Some(Self::TopicRecord),
+            _ => None,
+        }
+    }
+}
+
 /// The settings of a topic that validates keys, values or both.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchemaValidation {
@@ -31,24 +47,20 @@ pub struct SchemaValidation {
 }
 
 impl SchemaValidation {
-    /// `text` gives the valid value of a topic key. `None` for a topic that validates nothing.
-    pub(super) fn resolve(text: impl Fn(&str) -> String) -> Option<Self> {
-        let is_on = |name| text(name).eq_ignore_ascii_case("true");
-        let strategy = |name| match text(name).as_str() {
-            RECORD_NAME_STRATEGY => NameStrategy::Record,
-            TOPIC_RECORD_NAME_STRATEGY => NameStrategy::TopicRecord,
-            _ => NameStrategy::Topic,
-        };
-        let decodes = text("ottla.schema.validation") == "records";
-        let key =
-            is_on("confluent.key.schema.validation").then(|| strategy("confluent.key.subject.name.strategy"));
-        let value = (decodes || is_on("confluent.value.schema.validation"))
-            .then(|| strategy("confluent.value.subject.name.strategy"));
+    /// `None` for a topic that validates nothing.
+    pub(super) fn resolve(layers: &Layers<'_>) -> Option<Self> {
+        let decodes = layers.get(topic::OTTLA_SCHEMA_VALIDATION) == "records";
+        let key = layers
+            .get(topic::CONFLUENT_KEY_SCHEMA_VALIDATION)
+            .then(|| layers.get(topic::CONFLUENT_KEY_SUBJECT_NAME_STRATEGY));
+        let value = (decodes || layers.get(topic::CONFLUENT_VALUE_SCHEMA_VALIDATION))
+            .then(|| layers.get(topic::CONFLUENT_VALUE_SUBJECT_NAME_STRATEGY));
         key.or(value)?;
-        let context_prefix = match text("confluent.schema.validation.context.name").trim_matches(':') {
-            "default" | "." | "" => String::new(),
-            name => format!(":.{}:", name.strip_prefix('.').unwrap_or(name)),
-        };
+        let context_prefix =
+            match layers.get(topic::CONFLUENT_SCHEMA_VALIDATION_CONTEXT_NAME).trim_matches(':') {
+                "default" | "." | "" => String::new(),
+                name => format!(":.{}:", name.strip_prefix('.').unwrap_or(name)),
+            };
         Some(Self { key, value, context_prefix, decodes })
     }
 }

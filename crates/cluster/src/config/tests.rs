@@ -9,8 +9,9 @@ fn map(pairs: &[(&str, &str)]) -> ConfigMap {
 
 #[test]
 fn tables_are_sorted_and_their_defaults_valid() {
-    let families =
-        std::iter::once(keys::TOPIC).chain(std::iter::once(keys::GROUP)).chain(keys::BROKER.iter().copied());
+    let families = std::iter::once(keys::topic::ALL)
+        .chain(std::iter::once(keys::group::ALL))
+        .chain(keys::BROKER.iter().copied());
     for family in families {
         for pair in family.windows(2) {
             assert!(pair[0].name < pair[1].name, "{} and {}", pair[0].name, pair[1].name);
@@ -20,10 +21,36 @@ fn tables_are_sorted_and_their_defaults_valid() {
                 assert_eq!(key.validate(default), Ok(()), "{}", key.name);
             }
             for synonym in key.synonyms {
-                assert!(broker_key(synonym.name).is_some(), "{} of {}", synonym.name, key.name);
+                assert!(broker_key(synonym.key.name).is_some(), "{} of {}", synonym.key.name, key.name);
             }
         }
     }
+}
+
+/// A key with several synonyms states its own default, because theirs may be in another unit.
+#[test]
+fn topic_and_group_defaults_equal_those_of_the_broker() {
+    for key in topic_keys().chain(group_keys()) {
+        for synonym in key.synonyms {
+            let Some(default) = synonym.key.default else { continue };
+            let fixed = map(&[(synonym.key.name, default)]);
+            let inherited = Layers { fixed: &fixed, ..Layers::default() }.value(key);
+            assert_eq!(inherited.as_deref(), key.default, "{}", key.name);
+        }
+    }
+}
+
+#[test]
+fn negative_sizes_and_durations_are_read_as_zero() {
+    let fixed = map(&[
+        ("offset.metadata.max.bytes", "-5"),
+        ("replica.fetch.wait.max.ms", "-5"),
+        ("quota.window.num", "-5"),
+    ]);
+    let layers = Layers { fixed: &fixed, ..Layers::default() };
+    assert_eq!(layers.get(keys::broker::OFFSET_METADATA_MAX_BYTES), 0);
+    assert_eq!(layers.get(keys::broker::QUOTA_WINDOW_NUM), 0);
+    assert!(layers.get(keys::broker::REPLICA_FETCH_WAIT_MAX_MS).is_zero());
 }
 
 #[test]
@@ -185,7 +212,7 @@ fn what_kafka_can_change_is_not_read_only() {
 #[test]
 fn classes_without_effect_are_missing_protections_unless_they_protect_nothing() {
     let is_found =
-        |key: &Key, value| ottla_protocol::settings::protections::missing(key.name, value).is_some();
+        |key: &KeyDef, value| ottla_protocol::settings::protections::missing(key.name, value).is_some();
     for key in broker_keys() {
         assert!(!is_found(key, key.default.unwrap_or_default()), "{}", key.name);
         assert!(!(key.is_honoured() && is_found(key, "our.Class")), "{}", key.name);
@@ -234,19 +261,19 @@ fn the_brokers_value_is_the_topics_default() {
         let resource = codec.map_or_else(ConfigMap::new, |codec| map(&[("compression.type", codec)]));
         let before = TopicConfig::resolve(&Layers { resource: &resource, ..Layers::default() });
         for synonym in key.synonyms {
-            let broker = broker_key(synonym.name).expect("checked above");
+            let broker = synonym.key;
             let valid = candidates.iter().filter(|value| broker.validate(value).is_ok());
             let changes = |layers: &dyn Fn(&ConfigMap) -> TopicConfig| {
-                valid.clone().any(|value| layers(&map(&[(synonym.name, value)])) != before)
+                valid.clone().any(|value| layers(&map(&[(synonym.key.name, value)])) != before)
             };
             let at_start = |fixed: &ConfigMap| {
                 TopicConfig::resolve(&Layers { resource: &resource, fixed, ..Layers::default() })
             };
-            assert!(changes(&at_start), "{} does not change {}", synonym.name, key.name);
+            assert!(changes(&at_start), "{} does not change {}", synonym.key.name, key.name);
             let at_run_time = |cluster: &ConfigMap| {
                 TopicConfig::resolve(&Layers { resource: &resource, cluster, ..Layers::default() })
             };
-            assert!(broker.is_read_only() || changes(&at_run_time), "{} at run time", synonym.name);
+            assert!(broker.is_read_only() || changes(&at_run_time), "{} at run time", synonym.key.name);
             shown += 1;
         }
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use ottla_protocol::ids::BrokerId;
 
 use super::value::parse_list;
+use super::{Type, Value};
 
 /// `leader.replication.throttled.replicas` or `follower.replication.throttled.replicas`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,8 +18,7 @@ pub enum ThrottledReplicas {
 
 impl ThrottledReplicas {
     /// Reads a valid value. Numbers that are too large name no replica.
-    #[must_use]
-    pub fn parse(value: &str) -> Self {
+    fn parse(value: &str) -> Self {
         if value.trim() == "*" {
             return Self::All;
         }
@@ -36,6 +36,14 @@ impl ThrottledReplicas {
             Self::All => true,
             Self::Listed(replicas) => replicas.contains(&(partition, broker)),
         }
+    }
+}
+
+impl Value for ThrottledReplicas {
+    const TYPES: &[Type] = &[Type::List];
+
+    fn from_text(text: &str) -> Option<Self> {
+        Some(Self::parse(text))
     }
 }
 

@@ -1,15 +1,16 @@
 //! The honoured topic keys as typed values.
 
-use super::key::Key;
+use super::key::{Key, Value};
+use super::keys::topic;
 use super::resolve::{ConfigMap, Layers};
 use super::schema_validation::SchemaValidation;
 use super::value::{ConfigError, parse_list};
-use super::{REMOTE_STORAGE_ENABLE, is_set, known_at_level, topic_key, topic_keys};
+use super::{Type, is_set, known_at_level, topic_key, topic_keys};
 use crate::replica::Durability;
 use crate::tiering::TierSettings;
 
-const DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
-const COPY_DISABLE: &str = "remote.log.copy.disable";
+const DEAD_LETTERS: Key<bool> = topic::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE;
+const COPY_DISABLE: Key<bool> = topic::REMOTE_LOG_COPY_DISABLE;
 /// The value of a local retention that is the same as the total one.
 const LIKE_TOTAL: i64 = -2;
 /// The value of a lag of copies that is the same as the local retention.
@@ -106,39 +107,36 @@ impl TopicConfig {
     /// The effective values. A stored value that is no longer valid counts as unset, so that a broker can always start.
     #[must_use]
     pub fn resolve(layers: &Layers<'_>) -> Self {
-        let values = Values(layers);
-        let mut cleanup_policy = values.cleanup_policy();
+        let mut cleanup_policy = layers.get(topic::CLEANUP_POLICY);
         // A broker's default may have changed since the topic's values were checked.
-        cleanup_policy.compact &= !is_set(layers.resource, REMOTE_STORAGE_ENABLE);
-        let (time, size) = (values.retention("ms"), values.retention("bytes"));
+        cleanup_policy.compact &= !is_set(layers.resource, topic::REMOTE_STORAGE_ENABLE);
+        let (time, size) = (Retention::by_time(layers), Retention::by_size(layers));
         Self {
             cleanup_policy,
-            compression: values.compression(),
+            compression: CompressionType::resolve(layers),
             retention_ms: not_negative(time.total),
             retention_bytes: not_negative(size.total),
-            segment_bytes: values.int("segment.bytes"),
-            segment_ms: values.long("segment.ms"),
-            segment_jitter_ms: values.long("segment.jitter.ms"),
-            segment_index_bytes: values.int("segment.index.bytes"),
-            index_interval_bytes: values.int("index.interval.bytes"),
-            min_cleanable_dirty_ratio: values.real("min.cleanable.dirty.ratio"),
-            min_compaction_lag_ms: values.long("min.compaction.lag.ms"),
-            max_compaction_lag_ms: values.long("max.compaction.lag.ms"),
-            delete_retention_ms: values.long("delete.retention.ms"),
-            file_delete_delay_ms: values.long("file.delete.delay.ms"),
-            flush_messages: not_endless(values.long("flush.messages")),
-            flush_ms: not_endless(values.long("flush.ms")),
-            max_decompressed_message_bytes: values.int("max.decompressed.message.bytes"),
-            max_message_bytes: values.int("max.message.bytes"),
-            log_append_time: values.text("message.timestamp.type") == "LogAppendTime",
-            timestamp_before_max_ms: not_endless(values.long("message.timestamp.before.max.ms")),
-            timestamp_after_max_ms: not_endless(values.long("message.timestamp.after.max.ms")),
-            min_insync_replicas: values.int("min.insync.replicas"),
-            unclean_leader_election: values
-                .text("unclean.leader.election.enable")
-                .eq_ignore_ascii_case("true"),
-            durability: values.durability(),
-            schema_validation: SchemaValidation::resolve(|name| values.text(name)),
+            segment_bytes: layers.get(topic::SEGMENT_BYTES),
+            segment_ms: layers.get(topic::SEGMENT_MS),
+            segment_jitter_ms: layers.get(topic::SEGMENT_JITTER_MS),
+            segment_index_bytes: layers.get(topic::SEGMENT_INDEX_BYTES),
+            index_interval_bytes: layers.get(topic::INDEX_INTERVAL_BYTES),
+            min_cleanable_dirty_ratio: layers.get(topic::MIN_CLEANABLE_DIRTY_RATIO),
+            min_compaction_lag_ms: layers.get(topic::MIN_COMPACTION_LAG_MS),
+            max_compaction_lag_ms: layers.get(topic::MAX_COMPACTION_LAG_MS),
+            delete_retention_ms: layers.get(topic::DELETE_RETENTION_MS),
+            file_delete_delay_ms: layers.get(topic::FILE_DELETE_DELAY_MS),
+            flush_messages: not_endless(layers.get(topic::FLUSH_MESSAGES)),
+            flush_ms: not_endless(layers.get(topic::FLUSH_MS)),
+            max_decompressed_message_bytes: layers.get(topic::MAX_DECOMPRESSED_MESSAGE_BYTES),
+            max_message_bytes: layers.get(topic::MAX_MESSAGE_BYTES),
+            log_append_time: layers.get(topic::MESSAGE_TIMESTAMP_TYPE) == "LogAppendTime",
+            timestamp_before_max_ms: not_endless(layers.get(topic::MESSAGE_TIMESTAMP_BEFORE_MAX_MS)),
+            timestamp_after_max_ms: not_endless(layers.get(topic::MESSAGE_TIMESTAMP_AFTER_MAX_MS)),
+            min_insync_replicas: layers.get(topic::MIN_INSYNC_REPLICAS),
+            unclean_leader_election: layers.get(topic::UNCLEAN_LEADER_ELECTION_ENABLE),
+            durability: layers.get(topic::OTTLA_DURABILITY),
+            schema_validation: SchemaValidation::resolve(layers),
             local_retention_ms: not_negative(time.local),
             local_retention_bytes: not_negative(size.local),
             tier: TierSettings {
@@ -146,7 +144,7 @@ impl TopicConfig {
                 retention_bytes: if cleanup_policy.delete { size.total } else { -1 },
                 copy_lag_ms: time.copy_lag,
                 copy_lag_bytes: size.copy_lag,
-                file_delete_delay_ms: values.long("file.delete.delay.ms"),
+                file_delete_delay_ms: layers.get(topic::FILE_DELETE_DELAY_MS),
                 is_copy_disabled: is_set(layers.resource, COPY_DISABLE),
             },
         }
@@ -154,13 +152,12 @@ impl TopicConfig {
 
     /// Checks the effective values of a tiered topic, as Kafka does. Other topics may have any, as they could in earlier releases.
     pub(crate) fn validate_tiered(layers: &Layers<'_>) -> Result<(), ConfigError> {
-        let values = Values(layers);
-        if values.cleanup_policy().compact {
+        if layers.get(topic::CLEANUP_POLICY).compact {
             let text = "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an empty list.";
             return Err(ConfigError(text.to_owned()));
         }
-        for unit in ["bytes", "ms"] {
-            let Retention { total, local, copy_lag } = values.retention(unit);
+        for (unit, retention) in [("bytes", Retention::by_size(layers)), ("ms", Retention::by_time(layers))] {
+            let Retention { total, local, copy_lag } = retention;
             let exceeds = |value, limit| limit >= 0 && (value < 0 || value > limit);
             let text = if exceeds(local, total) {
                 format!(
@@ -198,17 +195,15 @@ impl TopicConfig {
                 topic_key(name).ok_or_else(|| ConfigError(format!("Unknown topic config name: {name}")))?;
             key.validate(value)?;
         }
-        let values = Layers { resource: set, ..Layers::default() };
-        let values = Values(&values);
-        let (least, most) = (values.long("min.compaction.lag.ms"), values.long("max.compaction.lag.ms"));
+        let layers = &Layers { resource: set, ..Layers::default() };
+        let (least, most) =
+            (layers.get(topic::MIN_COMPACTION_LAG_MS), layers.get(topic::MAX_COMPACTION_LAG_MS));
         if least > most {
             return Err(ConfigError(format!(
                 "conflict topic config setting min.compaction.lag.ms ({least}) > max.compaction.lag.ms ({most})"
             )));
         }
-        if values.text(DEAD_LETTERS).eq_ignore_ascii_case("true")
-            && SchemaValidation::resolve(|name| values.text(name)).is_some()
-        {
+        if layers.get(DEAD_LETTERS) && SchemaValidation::resolve(layers).is_some() {
             return Err(ConfigError(format!(
                 "A topic with {DEAD_LETTERS}=true cannot validate schemas: the dead letters that it refused would be lost."
             )));
@@ -224,66 +219,62 @@ struct Retention {
     copy_lag: i64,
 }
 
-struct Values<'a>(&'a Layers<'a>);
-
-impl Values<'_> {
-    fn text(&self, name: &str) -> String {
-        let key = key(name);
-        let set = self.0.value(key).filter(|value| key.validate(value).is_ok());
-        set.or_else(|| key.default.map(str::to_owned))
-            .expect("every honoured topic key has a default")
-            .trim()
-            .to_owned()
+impl Retention {
+    fn by_time(layers: &Layers<'_>) -> Self {
+        Self::new(
+            layers.get(topic::RETENTION_MS),
+            layers.get(topic::LOCAL_RETENTION_MS),
+            layers.get(topic::REMOTE_COPY_LAG_MS),
+        )
     }
 
-    fn long(&self, name: &str) -> i64 {
-        self.text(name).parse().expect("a value that passed validation, or a default, is a number")
+    fn by_size(layers: &Layers<'_>) -> Self {
+        Self::new(
+            layers.get(topic::RETENTION_BYTES),
+            layers.get(topic::LOCAL_RETENTION_BYTES),
+            layers.get(topic::REMOTE_COPY_LAG_BYTES),
+        )
     }
 
-    fn real(&self, name: &str) -> f64 {
-        self.text(name).parse().expect("a value that passed validation, or a default, is a number")
-    }
-
-    fn int(&self, name: &str) -> i32 {
-        self.text(name).parse().expect("a value that passed validation, or a default, is a number")
-    }
-
-    fn retention(&self, unit: &str) -> Retention {
-        let total = self.long(&format!("retention.{unit}")).max(-1);
-        let local = self.long(&format!("local.retention.{unit}"));
+    fn new(total: i64, local: i64, copy_lag: i64) -> Self {
+        let total = total.max(-1);
         let local = if local == LIKE_TOTAL { total } else { local };
-        let copy_lag = self.long(&format!("remote.copy.lag.{unit}"));
-        Retention { total, local, copy_lag: if copy_lag == LIKE_LOCAL { local } else { copy_lag } }
+        Self { total, local, copy_lag: if copy_lag == LIKE_LOCAL { local } else { copy_lag } }
     }
+}
 
-    fn cleanup_policy(&self) -> CleanupPolicy {
-        let text = self.text("cleanup.policy");
-        let has = |policy| parse_list(&text).any(|item| item == policy);
-        CleanupPolicy { delete: has("delete"), compact: has("compact") }
-    }
-
-    fn compression(&self) -> CompressionType {
-        match self.text("compression.type").as_str() {
-            "uncompressed" => CompressionType::Uncompressed,
-            "gzip" => CompressionType::Gzip(self.int("compression.gzip.level")),
-            "snappy" => CompressionType::Snappy,
-            "lz4" => CompressionType::Lz4,
-            "zstd" => CompressionType::Zstd(self.int("compression.zstd.level")),
-            _ => CompressionType::Producer,
-        }
-    }
-
-    fn durability(&self) -> Durability {
-        if self.text("ottla.durability") == "replicated" {
-            Durability::Replicated
-        } else {
-            Durability::Durable
+impl CompressionType {
+    fn resolve(layers: &Layers<'_>) -> Self {
+        match layers.get(topic::COMPRESSION_TYPE).as_str() {
+            "uncompressed" => Self::Uncompressed,
+            "gzip" => Self::Gzip(layers.get(topic::COMPRESSION_GZIP_LEVEL)),
+            "snappy" => Self::Snappy,
+            "lz4" => Self::Lz4,
+            "zstd" => Self::Zstd(layers.get(topic::COMPRESSION_ZSTD_LEVEL)),
+            _ => Self::Producer,
         }
     }
 }
 
-fn key(name: &str) -> &'static Key {
-    topic_key(name).expect("the honoured topic keys are in the table")
+impl Value for CleanupPolicy {
+    const TYPES: &[Type] = &[Type::List];
+
+    fn from_text(text: &str) -> Option<Self> {
+        let has = |policy| parse_list(text).any(|item| item == policy);
+        Some(Self { delete: has("delete"), compact: has("compact") })
+    }
+}
+
+impl Value for Durability {
+    const TYPES: &[Type] = &[Type::Text];
+
+    fn from_text(text: &str) -> Option<Self> {
+        match text {
+            "durable" => Some(Self::Durable),
+            "replicated" => Some(Self::Replicated),
+            _ => None,
+        }
+    }
 }
 
 fn not_negative(value: i64) -> Option<i64> {

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::key::{Key, Type};
+use super::definition::{KeyDef, Type};
+use super::key::Value as _;
 use super::offset_reset::OffsetReset;
 
 /// The values that a key accepts, beyond its type.
@@ -39,7 +40,7 @@ pub enum Check {
 #[error("{0}")]
 pub struct ConfigError(pub String);
 
-impl Key {
+impl KeyDef {
     /// Checks a value's type, range and words. The error is the message that a client gets with INVALID_CONFIG.
     pub fn validate(&self, value: &str) -> Result<(), ConfigError> {
         let value = value.trim();
@@ -75,7 +76,7 @@ impl Key {
             Check::ThrottledReplicas => self.require(is_throttled_replicas(value), value, || {
                 "Must be the literal '*' or a list of pairs partition:broker".to_owned()
             }),
-            Check::OffsetReset => self.require(OffsetReset::parse(value).is_some(), value, || {
+            Check::OffsetReset => self.require(OffsetReset::from_text(value).is_some(), value, || {
                 "The value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS.>'.".to_owned()
             }),
             Check::DeadLetterTopic => self.require(!value.starts_with("__"), value, || {
@@ -87,7 +88,7 @@ impl Key {
         }
     }
 
-    /// The first step of [`Key::validate`], for a value without blanks around it.
+    /// The first step of [`KeyDef::validate`], for a value without blanks around it.
     pub fn check_type(&self, value: &str) -> Result<(), ConfigError> {
         let not_a_number = || format!("Not a number of type {}", self.kind.name());
         match self.kind {
@@ -147,7 +148,7 @@ pub(super) fn parse_list(value: &str) -> impl Iterator<Item = &str> {
 ///
 /// # Errors
 /// What is wrong with the first invalid pair.
-pub fn parse_host_counts(value: &str) -> Result<BTreeMap<String, usize>, String> {
+pub(super) fn parse_host_counts(value: &str) -> Result<BTreeMap<String, usize>, String> {
     let mut counts = BTreeMap::new();
     for item in parse_list(value) {
         let (host, count) = item.rsplit_once(':').ok_or_else(|| format!("{item} has no colon"))?;

@@ -14,8 +14,9 @@ use ottla_protocol::wire::Str;
 
 use super::quota::{RequestBudget, settings_growth};
 use super::{Controller, Outcome, Refusal, code_and_message, named_twice};
+use crate::config::keys::{broker, topic};
 use crate::config::{
-    ConfigMap, DELETION_PROTECTION, EMPTY_CONFIG, Key, Layers, SEALED, Scope, TopicConfig, Type, broker_key,
+    ConfigMap, EMPTY_CONFIG, KeyDef, Layers, SEALED, Scope, TopicConfig, Type, broker_key,
     concerns_listeners, group_key, group_keys, is_protected, known_at_level, listener_key, topic_key,
 };
 use crate::features::OTTLA_FEATURE;
@@ -134,7 +135,7 @@ impl Controller<'_> {
             after.retain(|name, _| {
                 name == HAD_USERS
                     || concerns_listeners(name)
-                    || (name == DELETION_PROTECTION && is_protected(before))
+                    || (name == topic::OTTLA_DELETION_PROTECTION.name && is_protected(before))
             });
         }
         let mut seen = BTreeSet::new();
@@ -163,7 +164,7 @@ impl Controller<'_> {
         }
         if let Resource::Broker(_) | Resource::Brokers = &resource {
             // A broker of an earlier release would ignore another negative value, and delete records after the default time.
-            if let Some(value) = after.get_mut("log.retention.ms")
+            if let Some(value) = after.get_mut(broker::LOG_RETENTION_MS.name)
                 && value.trim().parse::<i64>().is_ok_and(|ms| ms < -1)
             {
                 "-1".clone_into(value);
@@ -256,7 +257,7 @@ impl Controller<'_> {
     fn changed_list(
         &self,
         resource: &Resource,
-        key: &Key,
+        key: &KeyDef,
         change: &Change<'_>,
         after: &ConfigMap,
     ) -> Result<String, Refusal> {
@@ -270,7 +271,7 @@ impl Controller<'_> {
             Resource::Broker(_) | Resource::Brokers => Layers { cluster: after, ..self.topic_layers(after) },
         };
         let of_listener = Some(change.name).filter(|name| *name != key.name);
-        let present = of_listener.and_then(|name| layers.broker_value(name)).or_else(|| layers.value(key));
+        let present = of_listener.and_then(|name| layers.listener_value(name)).or_else(|| layers.value(key));
         let present = present.unwrap_or_default();
         let (mut list, asked) = (items(&present), items(change.value.unwrap_or_default()));
         if change.operation == Operation::Append {
@@ -308,7 +309,7 @@ fn once(twice: &BTreeSet<(i8, &str)>, resource: (i8, &str)) -> Result<(), Refusa
 
 /// The key, if it may be set on the resource. Topic and broker keys without effect are accepted, since programs set them as they do with
 /// Kafka; brokers warn of theirs. Group keys without effect are refused.
-fn settable(resource: &Resource, name: &str) -> Result<&'static Key, Refusal> {
+fn settable(resource: &Resource, name: &str) -> Result<&'static KeyDef, Refusal> {
     let unknown = |what: &str| (ErrorCode::InvalidConfig, format!("Unknown {what} config name: {name}"));
     let key = match resource {
         Resource::Topic(_) => return topic_key(name).ok_or_else(|| unknown("topic")),
@@ -331,7 +332,7 @@ fn settable(resource: &Resource, name: &str) -> Result<&'static Key, Refusal> {
 }
 
 /// Why a key cannot be set at run time for one listener or for the broker itself, for one broker or for all, in Kafka's words.
-fn out_of_scope(key: &Key, is_for_listener: bool, is_for_all: bool) -> Option<&'static str> {
+fn out_of_scope(key: &KeyDef, is_for_listener: bool, is_for_all: bool) -> Option<&'static str> {
     const ONE_BROKER: &str =
         "Cannot update these configs at default cluster level, broker id must be specified";
     match key.scope {

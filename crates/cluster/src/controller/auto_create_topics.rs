@@ -6,24 +6,26 @@ use ottla_protocol::generated::create_topics::{CreatableTopic, CreateTopicsReque
 use ottla_protocol::wire::Str;
 
 use super::{Context, Controller, Outcome};
-use crate::config::ConfigMap;
+use crate::config::keys::broker;
+use crate::config::{ConfigMap, Key};
 use crate::limits::PARTITIONS_PER_REQUEST_MAX;
 
 /// The request of a broker that was started with the settings `fixed`. As in Kafka, those that are set there go before the controller's.
 #[must_use]
 pub fn auto_create_request(names: Vec<Str>, fixed: &ConfigMap) -> AutoCreateTopicsRequest {
-    let set = |name: &str| fixed.get(name).and_then(|value| value.trim().parse().ok()).unwrap_or(-1);
+    let set = |key: Key<i32>| key.value_in(fixed).unwrap_or(-1);
+    let factor = |key: Key<i16>| key.value_in(fixed).map_or(-1, i32::from);
     AutoCreateTopicsRequest {
         names,
-        num_partitions: set("num.partitions"),
-        replication_factor: set("default.replication.factor"),
-        offsets_partitions: set("offsets.topic.num.partitions"),
-        offsets_replication_factor: set("offsets.topic.replication.factor"),
-        offsets_segment_bytes: set("offsets.topic.segment.bytes"),
-        transactions_partitions: set("transaction.state.log.num.partitions"),
-        transactions_replication_factor: set("transaction.state.log.replication.factor"),
-        transactions_segment_bytes: set("transaction.state.log.segment.bytes"),
-        transactions_min_isr: set("transaction.state.log.min.isr"),
+        num_partitions: set(broker::NUM_PARTITIONS),
+        replication_factor: set(broker::DEFAULT_REPLICATION_FACTOR),
+        offsets_partitions: set(broker::OFFSETS_TOPIC_NUM_PARTITIONS),
+        offsets_replication_factor: factor(broker::OFFSETS_TOPIC_REPLICATION_FACTOR),
+        offsets_segment_bytes: set(broker::OFFSETS_TOPIC_SEGMENT_BYTES),
+        transactions_partitions: set(broker::TRANSACTION_STATE_LOG_NUM_PARTITIONS),
+        transactions_replication_factor: factor(broker::TRANSACTION_STATE_LOG_REPLICATION_FACTOR),
+        transactions_segment_bytes: set(broker::TRANSACTION_STATE_LOG_SEGMENT_BYTES),
+        transactions_min_isr: set(broker::TRANSACTION_STATE_LOG_MIN_ISR),
         ..AutoCreateTopicsRequest::default()
     }
 }

@@ -13,7 +13,7 @@ use ottla_protocol::wire::Str;
 
 use super::internal_topics::refuse_internal;
 use super::{Controller, Outcome, Refusal, code_and_message, named_twice};
-use crate::config::DELETION_PROTECTION;
+use crate::config::keys::topic::OTTLA_DELETION_PROTECTION;
 use crate::image::TopicImage;
 
 /// Error message for an id that no topic has.
@@ -23,7 +23,7 @@ pub const UNKNOWN_TOPIC_ID: &str = "This server does not host this topic ID.";
 #[must_use]
 pub fn protection_text(topic: &str, what: &str) -> String {
     format!(
-        "The topic {topic} is protected: {what}. To lift that, run `ottla config set topic {topic} {DELETION_PROTECTION}=false`."
+        "The topic {topic} is protected: {what}. To lift that, run `ottla config set topic {topic} {OTTLA_DELETION_PROTECTION}=false`."
     )
 }
 

@@ -7,6 +7,7 @@ use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicCon
 
 use super::placement::active_count;
 use super::{Controller, INTERNAL_TOPICS, OFFSETS_TOPIC, Refusal, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use crate::config::keys::topic;
 
 /// Lowest value of `segment.bytes`; Kafka accepts less for `offsets.topic.segment.bytes`.
 const SEGMENT_BYTES_MIN: i32 = 1 << 20;
@@ -34,10 +35,7 @@ impl Controller<'_> {
     /// The schema registry's topic, which gets as many replicas as that of the offsets. One without protection is another registry's.
     pub(super) fn schemas_topic(&self) -> Option<(&'static str, InternalTopicSettings)> {
         const NAME: &str = "_schemas";
-        let config = self.image.config(&crate::image::Resource::Topic(NAME.into()));
-        let is_ours =
-            config.get("ottla.deletion.protection").is_some_and(|value| value.eq_ignore_ascii_case("true"));
-        is_ours.then_some((NAME, self.settings.offsets_topic))
+        self.image.is_protected(NAME).then_some((NAME, self.settings.offsets_topic))
     }
 
     /// The internal topic of this name as configured on the broker that asks, or else on the controller, with at most as many replicas as
@@ -69,16 +67,16 @@ impl Controller<'_> {
         let factor = i16::try_from(factor).unwrap_or(i16::MAX).max(settings.replication_factor);
         let live = i16::try_from(active_count(&self.image)).unwrap_or(i16::MAX);
         let mut configs = vec![
-            ("cleanup.policy", "compact".to_owned()),
-            ("compression.type", "producer".to_owned()),
-            ("segment.bytes", segment_bytes.max(SEGMENT_BYTES_MIN).to_string()),
+            (topic::CLEANUP_POLICY.name, "compact".to_owned()),
+            (topic::COMPRESSION_TYPE.name, "producer".to_owned()),
+            (topic::SEGMENT_BYTES.name, segment_bytes.max(SEGMENT_BYTES_MIN).to_string()),
             // This must not depend on the brokers' default: an acknowledged offset must not be lost.
-            ("ottla.durability", "durable".to_owned()),
+            (topic::OTTLA_DURABILITY.name, "durable".to_owned()),
         ];
         if let Some(own) = settings.min_isr {
-            configs.push(("min.insync.replicas", asked_or(min_isr, own).to_string()));
+            configs.push((topic::MIN_INSYNC_REPLICAS.name, asked_or(min_isr, own).to_string()));
             // A decision that is lost could be made again, and the other way.
-            configs.push(("unclean.leader.election.enable", "false".to_owned()));
+            configs.push((topic::UNCLEAN_LEADER_ELECTION_ENABLE.name, "false".to_owned()));
         }
         Some(CreatableTopic {
             name: name.into(),

@@ -41,6 +41,7 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_protocol::wire::Str;
 
+use crate::config::keys::broker;
 use crate::config::{ConfigMap, Layers};
 use crate::features::Features;
 use crate::image::{MetadataDelta, MetadataImage, MetadataRecord};
@@ -120,40 +121,37 @@ impl Settings {
     #[must_use]
     pub fn new(cluster_id: String, fixed: ConfigMap) -> Self {
         let layers = Layers { fixed: &fixed, ..Layers::default() };
-        let value = |name| layers.broker_value(name).unwrap_or_default().trim().to_owned();
-        let is_on = |name| !value(name).eq_ignore_ascii_case("false");
-        let rebalance_seconds: i64 = value("leader.imbalance.check.interval.seconds").parse().unwrap_or(300);
+        let rebalance_seconds = layers.get(broker::LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS);
         Self {
             cluster_id,
-            num_partitions: value("num.partitions").parse().unwrap_or(1),
-            partitions_max: value("ottla.partitions.max").parse().unwrap_or(usize::MAX),
+            num_partitions: layers.get(broker::NUM_PARTITIONS),
+            partitions_max: layers.get(broker::OTTLA_PARTITIONS_MAX),
             settings_bytes_max: SETTINGS_BYTES_MAX,
-            default_replication_factor: value("default.replication.factor").parse().unwrap_or(i16::MAX),
-            delete_topic_enable: is_on("delete.topic.enable"),
-            broker_session_ms: value("broker.session.timeout.ms").parse().unwrap_or(4000),
-            leader_rebalance_ms: is_on("auto.leader.rebalance.enable")
+            default_replication_factor: i16::try_from(layers.get(broker::DEFAULT_REPLICATION_FACTOR))
+                .unwrap_or(i16::MAX),
+            delete_topic_enable: layers.get(broker::DELETE_TOPIC_ENABLE),
+            broker_session_ms: i64::try_from(layers.get(broker::BROKER_SESSION_TIMEOUT_MS).as_millis())
+                .expect("the key is an INT"),
+            leader_rebalance_ms: layers
+                .get(broker::AUTO_LEADER_REBALANCE_ENABLE)
                 .then_some(rebalance_seconds.saturating_mul(1000).clamp(1000, PERIOD_MS_MAX)),
             offsets_topic: InternalTopicSettings {
-                num_partitions: value("offsets.topic.num.partitions").parse().unwrap_or(50),
-                replication_factor: value("offsets.topic.replication.factor").parse().unwrap_or(3),
-                segment_bytes: value("offsets.topic.segment.bytes").parse().unwrap_or(100 << 20),
+                num_partitions: layers.get(broker::OFFSETS_TOPIC_NUM_PARTITIONS),
+                replication_factor: layers.get(broker::OFFSETS_TOPIC_REPLICATION_FACTOR),
+                segment_bytes: layers.get(broker::OFFSETS_TOPIC_SEGMENT_BYTES),
                 min_isr: None,
             },
             transactions_topic: InternalTopicSettings {
-                num_partitions: value("transaction.state.log.num.partitions").parse().unwrap_or(50),
-                replication_factor: value("transaction.state.log.replication.factor").parse().unwrap_or(3),
-                segment_bytes: value("transaction.state.log.segment.bytes").parse().unwrap_or(100 << 20),
-                min_isr: Some(value("transaction.state.log.min.isr").parse().unwrap_or(2)),
+                num_partitions: layers.get(broker::TRANSACTION_STATE_LOG_NUM_PARTITIONS),
+                replication_factor: layers.get(broker::TRANSACTION_STATE_LOG_REPLICATION_FACTOR),
+                segment_bytes: layers.get(broker::TRANSACTION_STATE_LOG_SEGMENT_BYTES),
+                min_isr: Some(layers.get(broker::TRANSACTION_STATE_LOG_MIN_ISR)),
             },
             share_state_topic: InternalTopicSettings {
-                num_partitions: value("share.coordinator.state.topic.num.partitions").parse().unwrap_or(50),
-                replication_factor: value("share.coordinator.state.topic.replication.factor")
-                    .parse()
-                    .unwrap_or(3),
-                segment_bytes: value("share.coordinator.state.topic.segment.bytes")
-                    .parse()
-                    .unwrap_or(100 << 20),
-                min_isr: Some(value("share.coordinator.state.topic.min.isr").parse().unwrap_or(2)),
+                num_partitions: layers.get(broker::SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS),
+                replication_factor: layers.get(broker::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR),
+                segment_bytes: layers.get(broker::SHARE_COORDINATOR_STATE_TOPIC_SEGMENT_BYTES),
+                min_isr: Some(layers.get(broker::SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR)),
             },
             features: Features::known(),
             fixed,

@@ -6,11 +6,12 @@ use ottla_protocol::ids::BrokerId;
 
 use super::delete_topics::protection_text;
 use super::{Controller, Refusal};
+use crate::config::keys::{broker, topic};
 use crate::config::{ConfigMap, Layers, TopicConfig, is_protected};
 use crate::image::Resource;
 
-const POLICY: &str = "cleanup.policy";
-const DEFAULT_POLICY: &str = "log.cleanup.policy";
+const POLICY: &str = topic::CLEANUP_POLICY.name;
+const DEFAULT_POLICY: &str = broker::LOG_CLEANUP_POLICY.name;
 
 impl Controller<'_> {
     /// Checks the new values of a topic.

@@ -5,7 +5,8 @@ use ottla_protocol::ids::Uuid;
 
 use super::delete_topics::protection_text;
 use super::{Controller, INTERNAL_TOPICS, Refusal};
-use crate::config::{ConfigMap, REMOTE_STORAGE_ENABLE, TopicConfig, is_protected, is_set};
+use crate::config::keys::topic::{REMOTE_LOG_DELETE_ON_DISABLE, REMOTE_STORAGE_ENABLE};
+use crate::config::{ConfigMap, TopicConfig, is_protected, is_set};
 use crate::features::REMOTE_STORAGE_FEATURE;
 use crate::image::{MetadataRecord, TopicImage, topic_tier_record};
 use crate::limits::RETIRED_TIERS_MAX;
@@ -72,7 +73,7 @@ impl Controller<'_> {
     }
 
     fn check_switching_off(&self, topic: &str, after: &ConfigMap) -> Result<(), Refusal> {
-        if !is_set(after, "remote.log.delete.on.disable") {
+        if !is_set(after, REMOTE_LOG_DELETE_ON_DISABLE) {
             return Err(invalid(
                 "It is invalid to disable remote storage without deleting remote data. To keep it and stop uploads, set \
                  remote.storage.enable=true,remote.log.copy.disable=true. To delete it, set \

@@ -31,6 +31,8 @@ use super::modern::TypeConfig;
 use super::streams_group::{StreamsConfig, StreamsHeartbeat};
 use super::sync::assigned_bytes;
 use super::{Disturbance, Refusal, ShareJob, ShareTask};
+use crate::config::keys::broker;
+use crate::config::{GroupTypeKeys, Layers};
 use crate::transactions::{Marker, Producer};
 
 /// The broker's settings for groups.
@@ -64,23 +66,40 @@ pub struct GroupConfig {
     pub streams_tasks: StreamsConfig,
 }
 
+impl GroupConfig {
+    /// Reads the settings that the broker was started with.
+    #[must_use]
+    pub fn resolve(layers: &Layers<'_>, broker: BrokerId) -> Self {
+        const MS_PER_MINUTE: i64 = 60_000;
+        let known = |names: Vec<String>| -> Vec<_> {
+            names.iter().filter_map(|name| Assignor::named(name)).collect()
+        };
+        let mut consumer_assignors = known(layers.get(broker::GROUP_CONSUMER_ASSIGNORS));
+        if consumer_assignors.is_empty() {
+            consumer_assignors = known(broker::GROUP_CONSUMER_ASSIGNORS.default_value());
+        }
+        Self {
+            initial_rebalance_delay_ms: layers.get(broker::GROUP_INITIAL_REBALANCE_DELAY_MS),
+            session_timeout_ms_min: layers.get(broker::GROUP_MIN_SESSION_TIMEOUT_MS).max(0),
+            session_timeout_ms_max: layers.get(broker::GROUP_MAX_SESSION_TIMEOUT_MS),
+            size_max: layers.get(broker::GROUP_MAX_SIZE),
+            offset_metadata_bytes_max: layers.get(broker::OFFSET_METADATA_MAX_BYTES),
+            offsets_retention_ms: layers.get(broker::OFFSETS_RETENTION_MINUTES).saturating_mul(MS_PER_MINUTE),
+            broker,
+            consumer: TypeConfig::resolve(layers, &GroupTypeKeys::CONSUMER),
+            consumer_assignors,
+            migration_policy: MigrationPolicy::named(&layers.get(broker::GROUP_CONSUMER_MIGRATION_POLICY))
+                .expect("the setting's check allows only these names"),
+            share: TypeConfig::resolve(layers, &GroupTypeKeys::SHARE),
+            streams: TypeConfig::resolve(layers, &GroupTypeKeys::STREAMS),
+            streams_tasks: StreamsConfig::resolve(layers),
+        }
+    }
+}
+
 impl Default for GroupConfig {
     fn default() -> Self {
-        Self {
-            initial_rebalance_delay_ms: 3000,
-            session_timeout_ms_min: 6000,
-            session_timeout_ms_max: 1_800_000,
-            size_max: i32::MAX as usize,
-            offset_metadata_bytes_max: 4096,
-            offsets_retention_ms: 7 * 24 * 60 * 60 * 1000,
-            broker: BrokerId(0),
-            consumer: TypeConfig::default(),
-            consumer_assignors: vec![Assignor::Uniform, Assignor::Range],
-            migration_policy: MigrationPolicy::default(),
-            share: TypeConfig { size_max: 200, ..TypeConfig::default() },
-            streams: TypeConfig::default(),
-            streams_tasks: StreamsConfig::default(),
-        }
+        Self::resolve(&Layers::default(), BrokerId(0))
     }
 }
 

@@ -1,7 +1,8 @@
 //! The settings by which a share group's records are delivered.
 
+use crate::config::Layers;
 pub use crate::config::OffsetReset;
-use crate::config::{Layers, group_key};
+use crate::config::keys::group;
 
 /// The effective settings of one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,23 +26,19 @@ impl ShareSettings {
     /// From the layers of a group.
     #[must_use]
     pub fn resolve(layers: &Layers<'_>) -> Self {
-        let text = |name| {
-            let value = layers.value(group_key(name).expect("the key is registered"));
-            value.unwrap_or_default().trim().to_owned()
-        };
         Self {
-            lock_duration_ms: layers.group_number("share.record.lock.duration.ms").into(),
-            delivery_count_limit: i16::try_from(layers.group_number("share.delivery.count.limit"))
+            lock_duration_ms: layers.within_bounds(group::SHARE_RECORD_LOCK_DURATION_MS).into(),
+            delivery_count_limit: i16::try_from(layers.within_bounds(group::SHARE_DELIVERY_COUNT_LIMIT))
                 .unwrap_or(i16::MAX),
-            backoff_ms: layers.group_number("ottla.share.retry.backoff.ms").into(),
-            backoff_ms_max: layers.group_number("ottla.share.retry.backoff.max.ms").into(),
-            locks_max: layers.group_number("share.partition.max.record.locks").into(),
-            is_renewal_enabled: text("share.renew.acknowledge.enable").eq_ignore_ascii_case("true"),
-            is_read_committed: text("share.isolation.level") == "read_committed",
-            offset_reset: OffsetReset::parse(&text("share.auto.offset.reset")).unwrap_or(OffsetReset::Latest),
-            dead_letter_topic: Some(text("errors.deadletterqueue.topic.name"))
+            backoff_ms: layers.within_bounds(group::OTTLA_SHARE_RETRY_BACKOFF_MS).into(),
+            backoff_ms_max: layers.within_bounds(group::OTTLA_SHARE_RETRY_BACKOFF_MAX_MS).into(),
+            locks_max: layers.within_bounds(group::SHARE_PARTITION_MAX_RECORD_LOCKS).into(),
+            is_renewal_enabled: layers.get(group::SHARE_RENEW_ACKNOWLEDGE_ENABLE),
+            is_read_committed: layers.get(group::SHARE_ISOLATION_LEVEL) == "read_committed",
+            offset_reset: layers.get(group::SHARE_AUTO_OFFSET_RESET),
+            dead_letter_topic: Some(layers.get(group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME))
                 .filter(|name| !name.is_empty()),
-            copies_records: text("errors.deadletterqueue.copy.record.enable").eq_ignore_ascii_case("true"),
+            copies_records: layers.get(group::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE),
         }
     }
 

@@ -6,6 +6,9 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::ProducerId;
 use ottla_protocol::wire::Str;
 
+use crate::config::Layers;
+use crate::config::keys::broker;
+
 /// Partitions by the name of their topic.
 pub type Partitions = BTreeMap<Str, BTreeSet<i32>>;
 
@@ -138,8 +141,19 @@ pub struct TransactionConfig {
     pub id_expiration_ms: i64,
 }
 
+impl TransactionConfig {
+    /// Reads the settings that the broker was started with.
+    #[must_use]
+    pub fn resolve(layers: &Layers<'_>) -> Self {
+        Self {
+            timeout_ms_max: layers.get(broker::TRANSACTION_MAX_TIMEOUT_MS),
+            id_expiration_ms: layers.get(broker::TRANSACTIONAL_ID_EXPIRATION_MS),
+        }
+    }
+}
+
 impl Default for TransactionConfig {
     fn default() -> Self {
-        Self { timeout_ms_max: 900_000, id_expiration_ms: 604_800_000 }
+        Self::resolve(&Layers::default())
     }
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ottla_cluster::config::ConfigMap;
+use ottla_cluster::config::keys::broker;
 use ottla_process::config::{
     self, AdvertisedListener, ConfigError, HttpListener, Listener, LogFormat, NodesConfig, QuorumConfig,
     Reader, Roles, StaticSettings, TlsConfig, listeners, nodes, quorum, tls,
@@ -49,13 +50,17 @@ impl CoordinatorConfig {
         let roles = quorum::roles(&r, Roles { broker: false, controller: true })?;
         if roles.broker {
             let advice = "run ottla-broker, which supports both roles";
-            return Err(r.bad("process.roles", "ottla-coordinator does not support the role broker", advice));
+            return Err(r.bad(
+                broker::PROCESS_ROLES.name,
+                "ottla-coordinator does not support the role broker",
+                advice,
+            ));
         }
         let quorum = quorum::read(&r, node_id, roles)?;
         let listeners = listeners::read(&r, roles)?;
         let mut log_dirs = config::log_dirs(&r)?;
         let metadata_log_dir = config::metadata_log_dir(&r, &log_dirs)?;
-        if !r.is_set("log.dirs") && !r.is_set("log.dir") {
+        if !r.is_set(broker::LOG_DIRS.name) && !r.is_set(broker::LOG_DIR.name) {
             // A coordinator does not use the default directory, so that its contents do not matter.
             log_dirs.clear();
         }

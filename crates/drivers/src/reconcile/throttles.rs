@@ -1,6 +1,7 @@
 //! Determines which replication throttles apply to a replica (KIP-73).
 
-use ottla_cluster::config::{ThrottledReplicas, broker_key};
+use ottla_cluster::config::keys::{broker, topic};
+use ottla_cluster::config::{Key, ThrottledReplicas};
 use ottla_cluster::image::{PartitionImage, Resource};
 use ottla_partition::sessions::throttle::{Throttling, Traffic};
 use ottla_protocol::ids::BrokerId;
@@ -18,14 +19,9 @@ impl ReplicationRates {
     /// The effective values on a broker. An invalid stored value counts as unset.
     pub(super) fn resolve(view: BrokerView<'_>) -> Self {
         let layers = view.image.layers(&Resource::Broker(view.me), view.me, view.fixed);
-        let rate = |name| {
-            let key = broker_key(name).expect("both rates are keys of the registry");
-            let value = layers.broker_value(name).filter(|value| key.validate(value).is_ok())?;
-            value.trim().parse().ok().filter(|rate| *rate < i64::MAX).map(i64::unsigned_abs)
-        };
         Self {
-            leader: rate("leader.replication.throttled.rate"),
-            follower: rate("follower.replication.throttled.rate"),
+            leader: layers.get(broker::LEADER_REPLICATION_THROTTLED_RATE).per_second,
+            follower: layers.get(broker::FOLLOWER_REPLICATION_THROTTLED_RATE).per_second,
         }
     }
 }
@@ -41,12 +37,12 @@ pub(super) struct TopicThrottles {
 impl TopicThrottles {
     pub(super) fn resolve(view: BrokerView<'_>, rates: ReplicationRates, topic: &str) -> Self {
         let set = view.image.config(&Resource::Topic(topic.to_owned()));
-        let list = |name: &str| ThrottledReplicas::parse(set.get(name).map_or("", String::as_str));
+        let list = |key: Key<ThrottledReplicas>| key.value_in(set).unwrap_or_else(|| key.default_value());
         Self {
             me: view.me,
             rates,
-            leaders: list("leader.replication.throttled.replicas"),
-            followers: list("follower.replication.throttled.replicas"),
+            leaders: list(topic::LEADER_REPLICATION_THROTTLED_REPLICAS),
+            followers: list(topic::FOLLOWER_REPLICATION_THROTTLED_REPLICAS),
         }
     }
 

@@ -3,11 +3,9 @@
 use std::collections::BTreeSet;
 
 use ottla_cluster::acl::{Authorizer, Principal};
+use ottla_cluster::config::keys::broker::{self, AUTHORIZER_CLASS_NAME, SUPER_USERS};
 
 use super::{ConfigError, Reader};
-
-pub(super) const CLASS: &str = "authorizer.class.name";
-const SUPER_USERS: &str = "super.users";
 
 /// The authorizer whose rules Ottla implements.
 pub const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -19,15 +17,15 @@ const WITH_ZOOKEEPER: &str = "kafka.security.authorizer.AclAuthorizer";
 /// # Errors
 /// An authorizer that Ottla does not have, since everything would be open without it; or a super user without a type.
 pub fn read(r: &Reader<'_>) -> Result<Option<Authorizer>, ConfigError> {
-    match r.text(CLASS).as_deref().map(str::trim) {
-        None | Some("") => return Ok(None),
-        Some(STANDARD | WITH_ZOOKEEPER) => {}
-        Some(_) => {
+    match r.get(AUTHORIZER_CLASS_NAME).trim() {
+        "" => return Ok(None),
+        STANDARD | WITH_ZOOKEEPER => {}
+        _ => {
             let advice = format!("write {STANDARD}, or leave it out to allow everything to all clients");
-            return Err(r.bad(CLASS, "Ottla cannot load Java classes", advice));
+            return Err(r.bad(AUTHORIZER_CLASS_NAME.name, "Ottla cannot load Java classes", advice));
         }
     }
-    let allow_if_no_acl = r.boolean("allow.everyone.if.no.acl.found");
+    let allow_if_no_acl = r.get(broker::ALLOW_EVERYONE_IF_NO_ACL_FOUND);
     Ok(Some(Authorizer { super_users: super_users(r)?, allow_if_no_acl }))
 }
 
@@ -36,18 +34,18 @@ pub fn read(r: &Reader<'_>) -> Result<Option<Authorizer>, ConfigError> {
 /// # Errors
 /// A user without a type.
 pub fn super_users(r: &Reader<'_>) -> Result<BTreeSet<Principal>, ConfigError> {
-    let read = Authorizer::parse_super_users(&r.text(SUPER_USERS).unwrap_or_default());
+    let read = Authorizer::parse_super_users(&r.get(SUPER_USERS));
     read.map_err(|part| {
         let advice = "write TYPE:NAME with semicolons between them, such as User:admin;User:broker";
-        r.bad(SUPER_USERS, format!("{part:?} is not a principal"), advice)
+        r.bad(SUPER_USERS.name, format!("{part:?} is not a principal"), advice)
     })
 }
 
 /// Warns users of a Kafka with ZooKeeper that their entries there are not read.
 pub fn announce(r: &super::StaticSettings) {
-    if r.get(CLASS).is_some_and(|class| class.value.trim() == WITH_ZOOKEEPER) {
+    if r.get(AUTHORIZER_CLASS_NAME.name).is_some_and(|class| class.value.trim() == WITH_ZOOKEEPER) {
         tracing::warn!(
-            "{CLASS}={WITH_ZOOKEEPER} is treated as {STANDARD}: the rules are the same, but entries in ZooKeeper are not read; create the access control entries again (kafka-acls --add, or any client with CreateAcls)"
+            "{AUTHORIZER_CLASS_NAME}={WITH_ZOOKEEPER} is treated as {STANDARD}: the rules are the same, but entries in ZooKeeper are not read; create the access control entries again (kafka-acls --add, or any client with CreateAcls)"
         );
     }
 }

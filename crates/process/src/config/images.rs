@@ -14,6 +14,8 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use ottla_cluster::config::keys::broker;
+
 use super::error::ConfigError;
 use super::notices::Notice;
 use super::sources::{Source, StaticSettings, read_text};
@@ -65,12 +67,12 @@ const TRANSLATED: [&str; 37] = [
 
 /// Variables that are only other names of keys. Of several for one key, the first counts.
 const SYNONYMS: [(&str, &str); 6] = [
-    ("CLUSTER_ID", "ottla.cluster.id"),
-    ("KAFKA_CLUSTER_ID", "ottla.cluster.id"),
-    ("KAFKA_KRAFT_CLUSTER_ID", "ottla.cluster.id"),
-    ("KAFKA_LOGS_DIRS", "log.dirs"),
-    ("KAFKA_MAX_MESSAGE_BYTES", "message.max.bytes"),
-    ("KAFKA_SEGMENT_BYTES", "log.segment.bytes"),
+    ("CLUSTER_ID", broker::OTTLA_CLUSTER_ID.name),
+    ("KAFKA_CLUSTER_ID", broker::OTTLA_CLUSTER_ID.name),
+    ("KAFKA_KRAFT_CLUSTER_ID", broker::OTTLA_CLUSTER_ID.name),
+    ("KAFKA_LOGS_DIRS", broker::LOG_DIRS.name),
+    ("KAFKA_MAX_MESSAGE_BYTES", broker::MESSAGE_MAX_BYTES.name),
+    ("KAFKA_SEGMENT_BYTES", broker::LOG_SEGMENT_BYTES.name),
 ];
 
 /// Where volumes are mounted for the images' data, and the data directory in each. `deploy/broker.Dockerfile` creates them, so that new
@@ -243,13 +245,14 @@ impl Image {
         if !self.is_container() {
             return Ok(());
         }
-        let is_advertised = given(settings, "advertised.listeners").is_some()
+        let is_advertised = given(settings, broker::ADVERTISED_LISTENERS.name).is_some()
             || self.first_of(&addresses::OLD_HOST).is_some();
-        let has_id = given(settings, "broker.id").or(given(settings, "node.id")).is_some();
+        let has_id =
+            given(settings, broker::BROKER_ID.name).or(given(settings, broker::NODE_ID.name)).is_some();
         for (name, is_needless, advice) in [
             ("HOSTNAME_COMMAND", is_advertised, "set KAFKA_ADVERTISED_HOST_NAME"),
             ("BROKER_ID_COMMAND", has_id, "set KAFKA_NODE_ID"),
-            ("RACK_COMMAND", given(settings, "broker.rack").is_some(), "set KAFKA_BROKER_RACK"),
+            ("RACK_COMMAND", given(settings, broker::BROKER_RACK.name).is_some(), "set KAFKA_BROKER_RACK"),
             ("CUSTOM_INIT_SCRIPT", false, "run it in another container"),
         ] {
             if self.get(name).is_some() && !is_needless {
@@ -269,7 +272,7 @@ impl Image {
         let separators = self.get("KAFKA_CREATE_TOPICS_SEPARATOR").map_or(",", |separator| separator.value);
         let separators = separators.replace("$'\\n'", "\n");
         let listed = topics.value.trim().trim_matches('"').replace(|sign| separators.contains(sign), ";");
-        fill(settings, "ottla.create.topics", &listed, topics.source());
+        fill(settings, broker::OTTLA_CREATE_TOPICS.name, &listed, topics.source());
     }
 
     /// The initial controllers found the cluster, and all other nodes look for it there.
@@ -280,10 +283,17 @@ impl Image {
         })?;
         let (ids, addresses): (Vec<_>, Vec<_>) =
             voters.split(',').filter_map(|it| it.split_once('@')).unzip();
-        if ids.contains(&given(settings, "node.id").or(given(settings, "broker.id")).unwrap_or("1")) {
-            fill(settings, "controller.quorum.voters", &voters, variable.source());
+        let default_id = broker::NODE_ID.default_value().to_string();
+        let id = given(settings, broker::NODE_ID.name).or(given(settings, broker::BROKER_ID.name));
+        if ids.contains(&id.unwrap_or(&default_id)) {
+            fill(settings, broker::CONTROLLER_QUORUM_VOTERS.name, &voters, variable.source());
         } else {
-            fill(settings, "controller.quorum.bootstrap.servers", &addresses.join(","), variable.source());
+            fill(
+                settings,
+                broker::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name,
+                &addresses.join(","),
+                variable.source(),
+            );
         }
         Ok(())
     }
@@ -291,7 +301,7 @@ impl Image {
     /// Puts the data into a volume that is mounted for another image, unless our own directory has some. They would end with the container
     /// otherwise.
     fn data_directory(&self, settings: &mut StaticSettings) {
-        let own = settings.get("log.dir").filter(|dir| is_default(&dir.source));
+        let own = settings.get(broker::LOG_DIR.name).filter(|dir| is_default(&dir.source));
         if !self.is_container()
             || own.is_none_or(|dir| is_there(&Path::new(&dir.value).join("meta.properties")))
         {
@@ -300,7 +310,7 @@ impl Image {
         let mounts = std::fs::read_to_string(self.path("proc/self/mounts")).unwrap_or_default();
         let is_mounted = |place| mounts.lines().any(|line| line.split(' ').nth(1) == Some(place));
         if let Some((_, dir)) = VOLUMES.into_iter().find(|(place, _)| is_mounted(*place)) {
-            settings.set("log.dir", &self.path(dir).display().to_string(), Source::Default);
+            settings.set(broker::LOG_DIR.name, &self.path(dir).display().to_string(), Source::Default);
         }
     }
 }

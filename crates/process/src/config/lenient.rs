@@ -2,29 +2,30 @@
 //! still start, so a value that such a key does not allow causes a warning, and the default applies. Changes at run time are refused.
 //! The same goes for keys that have no lower bound in Kafka, although no cluster works with 0 or less.
 
-use ottla_cluster::config::{Check, Key, broker_key};
+use ottla_cluster::config::keys::broker;
+use ottla_cluster::config::{Check, KeyDef, broker_key};
 
 use super::notices::Notice;
 use super::sources::{Setting, StaticSettings};
 
 /// Their names, or the beginnings of these. A key that protects something does not belong here.
 const KEYS: &[&str] = &[
-    "broker.heartbeat.interval.ms",
-    "broker.session.timeout.ms",
+    broker::BROKER_HEARTBEAT_INTERVAL_MS.name,
+    broker::BROKER_SESSION_TIMEOUT_MS.name,
     "group.consumer.",
-    "group.coordinator.rebalance.protocols",
+    broker::GROUP_COORDINATOR_REBALANCE_PROTOCOLS.name,
     "group.share.",
     "group.streams.",
-    "producer.id.expiration.check.interval.ms",
-    "replica.alter.log.dirs.io.max.bytes.per.second",
-    "replica.lag.time.max.ms",
-    "replica.socket.timeout.ms",
-    "sasl.server.max.receive.size",
+    broker::PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS.name,
+    broker::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND.name,
+    broker::REPLICA_LAG_TIME_MAX_MS.name,
+    broker::REPLICA_SOCKET_TIMEOUT_MS.name,
+    broker::SASL_SERVER_MAX_RECEIVE_SIZE.name,
     "share.coordinator.",
-    "transaction.state.log.load.buffer.size",
-    "transaction.state.log.min.isr",
-    "transaction.state.log.segment.bytes",
-    "transactional.id.expiration.ms",
+    broker::TRANSACTION_STATE_LOG_LOAD_BUFFER_SIZE.name,
+    broker::TRANSACTION_STATE_LOG_MIN_ISR.name,
+    broker::TRANSACTION_STATE_LOG_SEGMENT_BYTES.name,
+    broker::TRANSACTIONAL_ID_EXPIRATION_MS.name,
 ];
 
 /// Removes the values that these keys do not allow, each with a notice.
@@ -46,12 +47,13 @@ pub(super) fn drop_invalid(settings: &mut StaticSettings) {
 fn why_dropped(name: &str, setting: &Setting) -> Option<String> {
     let key = broker_key(name).filter(|_| KEYS.iter().any(|start| name.starts_with(start)))?;
     let error = key.validate(&setting.value).err()?;
-    let of_any_value = Key { check: Check::Any, ..key.clone() };
+    let of_any_value = KeyDef { check: Check::Any, ..key.clone() };
     of_any_value.validate(&setting.value).is_ok().then(|| setting.shown(&error.0))
 }
 
 #[cfg(test)]
 mod tests {
+    use super::{broker, broker_key};
     use crate::config::notices::{self, Notice};
     use crate::config::{Reader, StaticSettings};
 
@@ -70,7 +72,7 @@ mod tests {
             ("transaction.state.log.min.isr", "0", "2"),
         ] {
             let settings = given(name, value);
-            assert_eq!(Reader::new(&settings).unwrap().text(name).as_deref(), Some(default));
+            assert_eq!(Reader::new(&settings).unwrap().value(broker_key(name).unwrap()), Some(default));
             let notices = notices::of(&settings);
             assert!(matches!(&notices[..], [Notice::Invalid { key, .. }] if key == name), "{notices:?}");
         }
@@ -90,7 +92,7 @@ mod tests {
     #[test]
     fn a_valid_value_stays() {
         let settings = given("group.share.max.size", "7");
-        assert_eq!(Reader::new(&settings).unwrap().number::<i32>("group.share.max.size"), 7);
+        assert_eq!(Reader::new(&settings).unwrap().get(broker::GROUP_SHARE_MAX_SIZE), 7);
         assert!(notices::of(&settings).is_empty());
     }
 }

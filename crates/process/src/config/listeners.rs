@@ -5,7 +5,10 @@ use std::fmt;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 
-use ottla_cluster::config::ConfigMap;
+use ottla_cluster::config::keys::broker::{
+    self, ADVERTISED_LISTENERS, CONTROLLER_LISTENER_NAMES, LISTENER_SECURITY_PROTOCOL_MAP, LISTENERS,
+};
+use ottla_cluster::config::{ConfigMap, Key};
 
 use super::error::ConfigError;
 use super::quorum::Roles;
@@ -140,10 +143,6 @@ struct Endpoint {
 
 const FORM: &str =
     "write NAME://host:port, for example PLAINTEXT://0.0.0.0:9092, with commas between several";
-const CONTROLLERS: &str = "controller.listener.names";
-const LISTENERS: &str = "listeners";
-const ADVERTISED: &str = "advertised.listeners";
-const MAP: &str = "listener.security.protocol.map";
 
 /// The listeners of a node, and what it advertises.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -206,7 +205,7 @@ pub fn read(r: &Reader<'_>, roles: Roles) -> Result<Listeners, ConfigError> {
 pub fn changed(settings: &StaticSettings, set: &ConfigMap, roles: Roles) -> Result<Listeners, ConfigError> {
     let r = Reader::new(settings)?;
     let (started, known) = (read(&r, roles)?, protocols(&r)?);
-    let keys = [LISTENERS, ADVERTISED, MAP].into_iter();
+    let keys = [LISTENERS.name, ADVERTISED_LISTENERS.name, LISTENER_SECURITY_PROTOCOL_MAP.name].into_iter();
     let changes: Vec<_> = keys.filter_map(|key| Some((key, set.get(key)?))).collect();
     if changes.is_empty() {
         return Ok(started);
@@ -229,16 +228,16 @@ pub fn changed(settings: &StaticSettings, set: &ConfigMap, roles: Roles) -> Resu
         let reason =
             format!("brokers or coordinators connect to each other at {lost} with {}", lost.protocol.name());
         return Err(r.bad(
-            LISTENERS,
+            LISTENERS.name,
             reason,
             "keep it; it can only be changed in the configuration file, with a restart",
         ));
     }
     if let Some(reason) = controllers.iter().find_map(|new| refusal(&started, &known, new)) {
-        return Err(r.bad(LISTENERS, reason, "set it in the configuration file, and restart"));
+        return Err(r.bad(LISTENERS.name, reason, "set it in the configuration file, and restart"));
     }
     let mut now = Listeners { clients, ..started.clone() };
-    now.advertised = match set.contains_key(ADVERTISED) {
+    now.advertised = match set.contains_key(ADVERTISED_LISTENERS.name) {
         true => advertised(&r, &now.clients, &names)?,
         false => advertised_anew(&r, &started, &now.clients)?,
     };
@@ -273,7 +272,7 @@ fn refusal(
 
 /// The names in `controller.listener.names`, in the form that listeners have.
 fn controller_names(r: &Reader<'_>) -> Vec<String> {
-    r.list(CONTROLLERS).iter().map(|name| name.to_uppercase()).collect()
+    r.get(CONTROLLER_LISTENER_NAMES).iter().map(|name| name.to_uppercase()).collect()
 }
 
 /// The listeners, without advertised addresses.
@@ -311,7 +310,7 @@ fn advertised_anew(
     started: &Listeners,
     listeners: &[Listener],
 ) -> Result<Vec<AdvertisedListener>, ConfigError> {
-    let is_named = !r.list(ADVERTISED).is_empty();
+    let is_named = !r.get(ADVERTISED_LISTENERS).is_empty();
     let told = |name: &str| started.advertised.iter().find(|told| told.name == name);
     let mut advertised = Vec::new();
     for listener in listeners {
@@ -337,19 +336,23 @@ fn check_roles(
 ) -> Result<(), ConfigError> {
     let is_controller = |endpoint: &&Endpoint| controllers.contains(&endpoint.name);
     match (roles.broker, all.iter().find(|endpoint| !is_controller(endpoint))) {
-        (true, None) => return Err(r.bad(LISTENERS, "there is no listener for clients", FORM)),
+        (true, None) => return Err(r.bad(LISTENERS.name, "there is no listener for clients", FORM)),
         (false, Some(Endpoint { name, .. })) => {
             let reason = format!(
-                "a node without the role broker serves no clients, but {name} is not in {CONTROLLERS}"
+                "a node without the role broker serves no clients, but {name} is not in {CONTROLLER_LISTENER_NAMES}"
             );
-            return Err(r.bad(LISTENERS, reason, format!("add {name} to {CONTROLLERS}")));
+            return Err(r.bad(LISTENERS.name, reason, format!("add {name} to {CONTROLLER_LISTENER_NAMES}")));
         }
         (true, Some(_)) | (false, None) => {}
     }
     match all.iter().find(is_controller) {
         Some(Endpoint { name, .. }) if !roles.controller => {
             let reason = format!("a node without the role controller does not serve {name}");
-            Err(r.bad(LISTENERS, reason, format!("remove {name}; it may stay in {CONTROLLERS}")))
+            Err(r.bad(
+                LISTENERS.name,
+                reason,
+                format!("remove {name}; it may stay in {CONTROLLER_LISTENER_NAMES}"),
+            ))
         }
         _ => Ok(()),
     }
@@ -362,12 +365,13 @@ fn advertised_controllers(
     read: &Listeners,
     names: &[String],
 ) -> Result<Vec<AdvertisedListener>, ConfigError> {
-    let told = if r.list(ADVERTISED).is_empty() { Vec::new() } else { endpoints(r, ADVERTISED)? };
+    let told =
+        if r.get(ADVERTISED_LISTENERS).is_empty() { Vec::new() } else { endpoints(r, ADVERTISED_LISTENERS)? };
     let mut advertised = Vec::new();
     for Listener { name, host, port, .. } in &read.controllers {
         let told = told.iter().find(|endpoint| endpoint.name == *name);
         let (key, host, port) = match told {
-            Some(told) => (ADVERTISED, told.host.clone(), told.port),
+            Some(told) => (ADVERTISED_LISTENERS, told.host.clone(), told.port),
             None => (LISTENERS, host.clone(), *port),
         };
         let is_first = names.first() == Some(name);
@@ -392,7 +396,7 @@ fn advertised(
     controllers: &[String],
 ) -> Result<Vec<AdvertisedListener>, ConfigError> {
     // As in Kafka, an empty value counts as unset.
-    let key = if r.list(ADVERTISED).is_empty() { LISTENERS } else { ADVERTISED };
+    let key = if r.get(ADVERTISED_LISTENERS).is_empty() { LISTENERS } else { ADVERTISED_LISTENERS };
     let mut advertised = Vec::new();
     for Endpoint { name, host, port } in endpoints(r, key)? {
         if controllers.contains(&name) {
@@ -400,13 +404,14 @@ fn advertised(
         }
         if !listeners.iter().any(|listener| listener.name == name) {
             let reason = format!("there is no listener {name}");
-            return Err(r.bad(key, reason, "advertise only names that are in listeners"));
+            return Err(r.bad(key.name, reason, "advertise only names that are in listeners"));
         }
         if matches!(host.as_str(), "0.0.0.0" | "::") {
             let reason = format!("clients cannot connect to {host}, it stands for all interfaces");
-            let advice =
-                format!("set {ADVERTISED} to an address they can reach, for example {name}://my.host:{port}");
-            return Err(r.bad(key, reason, advice));
+            let advice = format!(
+                "set {ADVERTISED_LISTENERS} to an address they can reach, for example {name}://my.host:{port}"
+            );
+            return Err(r.bad(key.name, reason, advice));
         }
         let host = if host.is_empty() {
             own_host_name(r, key, super::quorum::names_other_machines(r))?
@@ -432,7 +437,7 @@ pub fn is_local_host(host: &str) -> bool {
 
 /// The host by which others know this node, for a listener on all interfaces: the one that is advertised to brokers, otherwise the
 /// machine's name.
-fn own_host(r: &Reader<'_>, key: &str, told: &Listeners) -> Result<String, ConfigError> {
+fn own_host(r: &Reader<'_>, key: Key<Vec<String>>, told: &Listeners) -> Result<String, ConfigError> {
     match told.told_to_brokers().filter(|told| !is_local_host(&told.host)) {
         Some(told) => Ok(told.host.clone()),
         None => own_host_name(r, key, true),
@@ -440,30 +445,38 @@ fn own_host(r: &Reader<'_>, key: &str, told: &Listeners) -> Result<String, Confi
 }
 
 /// The machine's own name, for an advertised listener without a host.
-fn own_host_name(r: &Reader<'_>, key: &str, for_other_machines: bool) -> Result<String, ConfigError> {
+fn own_host_name(
+    r: &Reader<'_>,
+    key: Key<Vec<String>>,
+    for_other_machines: bool,
+) -> Result<String, ConfigError> {
     let name = super::host_name::own(for_other_machines);
     if name.is_empty() {
         return Err(r.bad(
-            key,
+            key.name,
             "this machine has no host name to advertise",
-            format!("set a host in {ADVERTISED}"),
+            format!("set a host in {ADVERTISED_LISTENERS}"),
         ));
     }
     Ok(name)
 }
 
-fn endpoints(r: &Reader<'_>, key: &str) -> Result<Vec<Endpoint>, ConfigError> {
+fn endpoints(r: &Reader<'_>, key: Key<Vec<String>>) -> Result<Vec<Endpoint>, ConfigError> {
     let mut endpoints: Vec<Endpoint> = Vec::new();
-    for item in r.list(key) {
-        let endpoint = endpoint(&item).map_err(|reason| r.bad(key, reason, FORM))?;
+    for item in r.get(key) {
+        let endpoint = endpoint(&item).map_err(|reason| r.bad(key.name, reason, FORM))?;
         if endpoints.iter().any(|other| other.name == endpoint.name) {
             let reason = format!("the name {} is used twice", endpoint.name);
-            return Err(r.bad(key, reason, format!("give each a name of its own and map it in {MAP}")));
+            return Err(r.bad(
+                key.name,
+                reason,
+                format!("give each a name of its own and map it in {LISTENER_SECURITY_PROTOCOL_MAP}"),
+            ));
         }
         endpoints.push(endpoint);
     }
     if endpoints.is_empty() {
-        return Err(r.bad(key, "no listener is named", FORM));
+        return Err(r.bad(key.name, "no listener is named", FORM));
     }
     Ok(endpoints)
 }
@@ -496,7 +509,7 @@ fn check_ports(r: &Reader<'_>, endpoints: &[Endpoint]) -> Result<(), ConfigError
             let apart = matches!((family(one), family(other)), (Some(a), Some(b)) if a != b);
             if one.port != 0 && one.port == other.port && !apart {
                 let reason = format!("{} and {} have the same port {}", other.name, one.name, one.port);
-                return Err(r.bad(LISTENERS, reason, "give each listener a port of its own"));
+                return Err(r.bad(LISTENERS.name, reason, "give each listener a port of its own"));
             }
         }
     }
@@ -506,11 +519,13 @@ fn check_ports(r: &Reader<'_>, endpoints: &[Endpoint]) -> Result<(), ConfigError
 fn protocols(r: &Reader<'_>) -> Result<BTreeMap<String, SecurityProtocol>, ConfigError> {
     let form = "write NAME:PROTOCOL pairs with commas between them, for example INTERNAL:PLAINTEXT,EXTERNAL:PLAINTEXT";
     let mut map = BTreeMap::new();
-    for item in r.list(MAP) {
-        let (name, protocol) =
-            item.split_once(':').ok_or_else(|| r.bad(MAP, format!("{item} has no colon"), form))?;
-        let protocol = SecurityProtocol::from_name(protocol.trim())
-            .ok_or_else(|| r.bad(MAP, format!("{protocol} is not a security protocol"), form))?;
+    for item in r.get(LISTENER_SECURITY_PROTOCOL_MAP) {
+        let (name, protocol) = item.split_once(':').ok_or_else(|| {
+            r.bad(LISTENER_SECURITY_PROTOCOL_MAP.name, format!("{item} has no colon"), form)
+        })?;
+        let protocol = SecurityProtocol::from_name(protocol.trim()).ok_or_else(|| {
+            r.bad(LISTENER_SECURITY_PROTOCOL_MAP.name, format!("{protocol} is not a security protocol"), form)
+        })?;
         map.insert(name.trim().to_uppercase(), protocol);
     }
     Ok(map)
@@ -523,30 +538,30 @@ fn protocol(
 ) -> Result<SecurityProtocol, ConfigError> {
     protocols.get(name).copied().ok_or_else(|| {
         let reason = format!("the listener name {name} has no security protocol");
-        r.bad(LISTENERS, reason, format!("add {name}:PLAINTEXT to {MAP}"))
+        r.bad(LISTENERS.name, reason, format!("add {name}:PLAINTEXT to {LISTENER_SECURITY_PROTOCOL_MAP}"))
     })
 }
 
 /// `inter.broker.listener.name`, else the first listener with `security.inter.broker.protocol`. A broker that is alone needs no open
 /// listener only because that is the default.
 fn inter_broker(r: &Reader<'_>, listeners: &[Listener]) -> Result<String, ConfigError> {
-    let key = "inter.broker.listener.name";
-    if let Some(name) = r.text(key).map(|name| name.to_uppercase()).filter(|name| !name.is_empty()) {
+    let key = broker::INTER_BROKER_LISTENER_NAME;
+    if let Some(name) = r.get(key).map(|name| name.to_uppercase()).filter(|name| !name.is_empty()) {
         return match listeners.iter().find(|listener| listener.name == name) {
             Some(listener) => Ok(listener.name.clone()),
-            None => Err(r.bad(key, format!("there is no listener {name}"), "name one of listeners")),
+            None => Err(r.bad(key.name, format!("there is no listener {name}"), "name one of listeners")),
         };
     }
-    let key = "security.inter.broker.protocol";
-    let protocol = r.text(key).expect("it has a default");
+    let key = broker::SECURITY_INTER_BROKER_PROTOCOL;
+    let protocol = r.get(key);
     let protocol = SecurityProtocol::from_name(&protocol).ok_or_else(|| {
-        r.bad(key, "this is not a security protocol", "write PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
+        r.bad(key.name, "this is not a security protocol", "write PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
     })?;
     let first = listeners.iter().find(|listener| listener.protocol == protocol);
-    let is_free = !r.is_set(key) && super::quorum::may_be_alone(r.settings());
+    let is_free = !r.is_set(key.name) && super::quorum::may_be_alone(r.settings());
     let first = first.or_else(|| listeners.iter().find(|listener| is_free && listener.protocol.has_logins()));
     first.map(|listener| listener.name.clone()).ok_or_else(|| {
         let reason = format!("no listener has the protocol {}", protocol.name());
-        r.bad(key, reason, "name one of listeners in inter.broker.listener.name")
+        r.bad(key.name, reason, "name one of listeners in inter.broker.listener.name")
     })
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use ottla_cluster::acl::{Authorizer, Principal};
+use ottla_cluster::config::keys::broker;
 use ottla_protocol::sasl::SaslLogin;
 
 use super::authorizer;
@@ -83,5 +84,5 @@ fn refuse_open(r: &Reader<'_>, controllers: &[Listener]) -> Result<(), ConfigErr
     let advice = format!(
         "give {name} the protocol SSL or SASL_SSL in listener.security.protocol.map (see docs/security.md), or add User:ANONYMOUS to super.users if only nodes can reach this node's open listeners"
     );
-    Err(r.bad(authorizer::CLASS, reason, advice))
+    Err(r.bad(broker::AUTHORIZER_CLASS_NAME.name, reason, advice))
 }

@@ -3,6 +3,7 @@
 
 use std::ffi::OsString;
 
+use ottla_cluster::config::keys::broker;
 use ottla_cluster::config::{Status, listener_key};
 use ottla_protocol::sasl::OAUTHBEARER;
 use ottla_protocol::settings::protections;
@@ -12,7 +13,6 @@ use super::error::ConfigError;
 use super::oauth;
 use super::providers::{ALLOWED_PATHS, ALLOWLIST, PROVIDERS};
 use super::reader::{registered, scoped};
-use super::sasl::MECHANISMS;
 use super::sources::{Source, StaticSettings};
 use super::spelling::{self, Names};
 
@@ -198,21 +198,21 @@ const PROTECTION: [&str; 6] = [
     "sasl.",
     "listener.name.",
     "authorizer.",
-    "super.users",
-    "allow.everyone.if.no.acl.found",
+    broker::SUPER_USERS.name,
+    broker::ALLOW_EVERYONE_IF_NO_ACL_FOUND.name,
     "delegation.token.",
 ];
 
 /// Keys without which a node runs, but lets in more than it should. Without the other keys of security it lets in less, or does not start.
 const RESTRICTIONS: [&str; 10] = [
-    "authorizer.class.name",
-    "connections.max.reauth.ms",
-    "listener.security.protocol.map",
-    "ottla.console.enable",
-    "ottla.console.read.only",
-    "ssl.cipher.suites",
-    "ssl.client.auth",
-    "ssl.enabled.protocols",
+    broker::AUTHORIZER_CLASS_NAME.name,
+    broker::CONNECTIONS_MAX_REAUTH_MS.name,
+    broker::LISTENER_SECURITY_PROTOCOL_MAP.name,
+    broker::OTTLA_CONSOLE_ENABLE.name,
+    broker::OTTLA_CONSOLE_READ_ONLY.name,
+    broker::SSL_CIPHER_SUITES.name,
+    broker::SSL_CLIENT_AUTH.name,
+    broker::SSL_ENABLED_PROTOCOLS.name,
     ALLOWED_PATHS,
     ALLOWLIST,
 ];
@@ -226,8 +226,9 @@ pub fn of(settings: &StaticSettings) -> Vec<Notice> {
         let (key, origin) = (name.to_owned(), setting.source.to_string());
         let is_protection = PROTECTION.iter().any(|prefix| name.starts_with(prefix))
             || protections::missing(name, &setting.value).is_some();
-        let is_of_nodes =
-            settings.items("controller.listener.names").any(|listener| name == scoped(listener, MECHANISMS));
+        let is_of_nodes = settings
+            .items(broker::CONTROLLER_LISTENER_NAMES.name)
+            .any(|listener| name == scoped(listener, broker::SASL_ENABLED_MECHANISMS.name));
         if is_of_nodes && setting.value.contains(OAUTHBEARER) {
             notices.push(Notice::TokensAmongNodes { key, origin });
         } else if names.contains(name) {
@@ -246,7 +247,7 @@ pub fn of(settings: &StaticSettings) -> Vec<Notice> {
         } else if let Some(meant) = names.meant(name) {
             notices.push(misspelled(settings, key, &setting.value, &setting.source, &meant));
         } else if listener_key(name).is_some() {
-            notices.push(Notice::Unattached { key, origin, list: "listeners" });
+            notices.push(Notice::Unattached { key, origin, list: broker::LISTENERS.name });
         } else if name.starts_with(PROVIDERS) && name.ends_with(".class") {
             notices.push(Notice::Unattached { key, origin, list: PROVIDERS });
         } else if is_protection {

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use ottla_cluster::config::broker_key;
+use ottla_cluster::config::keys::broker::{self, SASL_OAUTHBEARER_JWKS_ENDPOINT_URL};
+use ottla_cluster::config::{Key, KeyDef, Value};
 use ottla_transport::http::Endpoint;
 use ottla_transport::tls::TlsOptions;
 
@@ -11,15 +12,13 @@ use super::error::ConfigError;
 use super::reader::{Reader, scoped};
 use super::sasl::{Mechanism, jaas_key, login_options};
 
-const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
-
 /// Settings that name Java classes, with those of Kafka's that verify tokens as Ottla does.
-const CLASSES: [(&str, &[&str]); 2] = [
+const CLASSES: [(&KeyDef, &[&str]); 2] = [
     (
-        "sasl.server.callback.handler.class",
+        broker::SASL_SERVER_CALLBACK_HANDLER_CLASS.definition,
         &["OAuthBearerValidatorCallbackHandler", "secured.OAuthBearerValidatorCallbackHandler"],
     ),
-    ("sasl.oauthbearer.jwt.validator.class", &["BrokerJwtValidator", "DefaultJwtValidator"]),
+    (broker::SASL_OAUTHBEARER_JWT_VALIDATOR_CLASS.definition, &["BrokerJwtValidator", "DefaultJwtValidator"]),
 ];
 const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer.";
 
@@ -61,34 +60,49 @@ pub struct JwksConfig {
 pub(super) fn read(r: &Reader<'_>, listener: &str) -> Result<OAuthConfig, ConfigError> {
     let settings = Scoped { r, listener };
     for (key, _) in CLASSES {
-        if settings.text(key)?.is_some_and(|class| !is_built_in(key, &class)) {
-            let advice = format!("leave it out, and set {URL}: signed tokens are verified without a class");
-            return Err(r.bad(&settings.name(key), "Ottla cannot load Java classes", advice));
+        if settings.text(key)?.is_some_and(|class| !is_built_in(key.name, class)) {
+            let advice = format!(
+                "leave it out, and set {SASL_OAUTHBEARER_JWKS_ENDPOINT_URL}: signed tokens are verified without a class"
+            );
+            return Err(r.bad(&settings.name(key.name), "Ottla cannot load Java classes", advice));
         }
     }
-    let pause = |key| Ok(settings.millis(key)?.unwrap_or_default().max(PAUSE_MIN));
+    let pause = |key| Ok(settings.get::<Duration>(key)?.unwrap_or_default().max(PAUSE_MIN));
     let jwks = JwksConfig {
         endpoint: settings.endpoint()?,
-        refresh: pause("sasl.oauthbearer.jwks.endpoint.refresh.ms")?,
-        backoff: pause("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms")?,
-        backoff_max: pause("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms")?,
+        refresh: pause(broker::SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS)?,
+        backoff: pause(broker::SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MS)?,
+        backoff_max: pause(broker::SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MAX_MS)?,
     };
-    let audiences = settings.expected("audience")?.unwrap_or_default();
-    let audiences = audiences.split(',').map(str::trim).filter(|it| !it.is_empty());
-    let skew_s = settings.text("sasl.oauthbearer.clock.skew.seconds")?.and_then(|text| text.parse().ok());
+    let audiences = settings
+        .expected(
+            "audience",
+            broker::SASL_OAUTHBEARER_EXPECTED_AUDIENCE,
+            broker::SASL_OAUTHBEARER_ALLOW_UNVERIFIED_AUDIENCE,
+        )?
+        .unwrap_or_default();
+    let skew_s = settings.get(broker::SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS)?;
     Ok(OAuthConfig {
         jwks,
-        issuer: settings.expected("issuer")?,
-        audiences: audiences.map(str::to_owned).collect(),
+        issuer: settings
+            .expected(
+                "issuer",
+                broker::SASL_OAUTHBEARER_EXPECTED_ISSUER,
+                broker::SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER,
+            )?
+            .flatten(),
+        audiences,
         clock_skew: Duration::from_secs(skew_s.unwrap_or(0)),
-        user_claim: settings.text("sasl.oauthbearer.sub.claim.name")?.unwrap_or_else(|| "sub".to_owned()),
+        user_claim: settings
+            .get(broker::SASL_OAUTHBEARER_SUB_CLAIM_NAME)?
+            .unwrap_or_else(|| broker::SASL_OAUTHBEARER_SUB_CLAIM_NAME.default_value()),
     })
 }
 
 /// Whether the key names a class of Kafka's whose work Ottla does itself.
 pub(super) fn is_built_in(key: &str, class: &str) -> bool {
     let class = class.trim().strip_prefix(PACKAGE).unwrap_or_default();
-    CLASSES.iter().any(|(known, classes)| *known == key && classes.contains(&class))
+    CLASSES.iter().any(|(known, classes)| known.name == key && classes.contains(&class))
 }
 
 /// The settings as OAUTHBEARER on one listener has them.
@@ -105,32 +119,37 @@ impl Scoped<'_> {
     }
 
     /// The value, or the default; `None` if that is empty.
-    fn text(&self, key: &str) -> Result<Option<String>, ConfigError> {
-        let (name, known) = (self.name(key), broker_key(key).expect("it is a key of the registry"));
-        let value = self.r.settings().get(&name).map(|setting| setting.value.trim()).or(known.default);
+    fn get<T: Value>(&self, key: Key<T>) -> Result<Option<T>, ConfigError> {
+        Ok(self.text(key.definition)?.map(|text| key.read(Some(text))))
+    }
+
+    fn text(&self, key: &KeyDef) -> Result<Option<&str>, ConfigError> {
+        let name = self.name(key.name);
+        let value = self.r.settings().get(&name).map(|setting| setting.value.trim()).or(key.default);
         let Some(value) = value.filter(|value| !value.trim_matches([',', ' ']).is_empty()) else {
             return Ok(None);
         };
-        match known.validate(value) {
-            Ok(()) => Ok(Some(value.to_owned())),
-            Err(_) => Err(self.r.bad(&name, "it is not a valid value for this key", format!("see {key}"))),
-        }
+        self.r.validate_prefixed(&name, key, value)?;
+        Ok(Some(value))
     }
 
     /// `None` unless it is positive.
-    fn millis(&self, key: &str) -> Result<Option<Duration>, ConfigError> {
-        Ok(self.text(key)?.and_then(|text| text.parse().ok()).filter(|ms| *ms > 0).map(Duration::from_millis))
+    fn timeout(&self, key: Key<Option<Duration>>) -> Result<Option<Duration>, ConfigError> {
+        Ok(self.get(key)?.flatten().filter(|timeout| !timeout.is_zero()))
     }
 
     /// The expected `issuer` or `audience`. As in Kafka 4.4, it may only be missing if that is allowed explicitly.
-    fn expected(&self, what: &str) -> Result<Option<String>, ConfigError> {
-        let key = format!("sasl.oauthbearer.expected.{what}");
-        let waiver = format!("sasl.oauthbearer.allow.unverified.{what}");
-        let is_waived = self.text(&waiver)?.is_some_and(|text| text.eq_ignore_ascii_case("true"));
-        match self.text(&key)? {
+    fn expected<T: Value>(
+        &self,
+        what: &str,
+        key: Key<T>,
+        waiver: Key<bool>,
+    ) -> Result<Option<T>, ConfigError> {
+        let is_waived = self.get(waiver)? == Some(true);
+        match self.get(key)? {
             None if !is_waived => {
                 let reason = format!("{} would accept tokens of any {what}", self.listener);
-                Err(self.r.bad(&self.name(&key), reason, format!("set it, or set {waiver} to true")))
+                Err(self.r.bad(&self.name(key.name), reason, format!("set it, or set {waiver} to true")))
             }
             expected => Ok(expected),
         }
@@ -139,8 +158,9 @@ impl Scoped<'_> {
     /// As in Kafka, the provider's authorities are named by the options `ssl.truststore.*` of the login configuration.
     fn endpoint(&self) -> Result<Endpoint, ConfigError> {
         let advice = "name the keys of your identity provider, for example https://idp.example.com/jwks.json";
-        let bad = |reason: &str| self.r.bad(&self.name(URL), reason, advice);
-        let Some(url) = self.text(URL)? else {
+        let bad =
+            |reason: &str| self.r.bad(&self.name(SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.name), reason, advice);
+        let Some(url) = self.get(SASL_OAUTHBEARER_JWKS_ENDPOINT_URL)?.flatten() else {
             let listener = self.listener;
             return Err(bad(&format!(
                 "OAUTHBEARER on {listener} needs it: unsigned tokens are not accepted"
@@ -153,8 +173,9 @@ impl Scoped<'_> {
             self.r.bad(&key, format!("{}: {}", error.key, error.reason), error.advice)
         })?;
         endpoint.trust = tls.trust;
-        endpoint.connect_max = self.millis("sasl.login.connect.timeout.ms")?.unwrap_or(endpoint.connect_max);
-        endpoint.read_max = self.millis("sasl.login.read.timeout.ms")?.unwrap_or(endpoint.read_max);
+        endpoint.connect_max =
+            self.timeout(broker::SASL_LOGIN_CONNECT_TIMEOUT_MS)?.unwrap_or(endpoint.connect_max);
+        endpoint.read_max = self.timeout(broker::SASL_LOGIN_READ_TIMEOUT_MS)?.unwrap_or(endpoint.read_max);
         Ok(endpoint)
     }
 }

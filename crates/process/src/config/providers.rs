@@ -6,6 +6,7 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use ottla_cluster::config::keys::broker;
 use ottla_protocol::settings::properties;
 use ottla_transport::tls::java_pattern_matches;
 
@@ -13,7 +14,7 @@ use super::error::ConfigError;
 use super::reader::bad;
 use super::sources::{Setting, StaticSettings, read_text};
 
-pub(super) const PROVIDERS: &str = "config.providers";
+pub(super) const PROVIDERS: &str = broker::CONFIG_PROVIDERS.name;
 pub(super) const ALLOWED_PATHS: &str = "param.allowed.paths";
 pub(super) const ALLOWLIST: &str = "param.allowlist.pattern";
 const CLASS: &str = "class";

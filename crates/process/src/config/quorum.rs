@@ -2,6 +2,10 @@
 
 use std::fmt;
 
+use ottla_cluster::config::keys::broker::{
+    self, CONTROLLER_QUORUM_BOOTSTRAP_SERVERS as BOOTSTRAP, CONTROLLER_QUORUM_VOTERS as VOTERS,
+    OTTLA_CLUSTER_ID, PROCESS_ROLES,
+};
 use ottla_protocol::settings::typed::without_protocol;
 
 use super::error::ConfigError;
@@ -9,10 +13,6 @@ use super::listeners::{Listeners, is_local_host};
 use super::reader::Reader;
 use super::sources::StaticSettings;
 
-const ROLES: &str = "process.roles";
-const VOTERS: &str = "controller.quorum.voters";
-const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
-const CLUSTER_ID: &str = "ottla.cluster.id";
 const ZOOKEEPER: &str = "zookeeper.connect";
 
 /// Most voters that a quorum may have.
@@ -80,7 +80,7 @@ impl QuorumConfig {
     pub fn other_cluster(&self, found: &str) -> Option<String> {
         let named = self.cluster_id.as_ref().filter(|named| *named != found)?;
         Some(format!(
-            "{CLUSTER_ID} (CLUSTER_ID) is {named}, but the cluster has the id {found}, which never changes: correct it or leave it out"
+            "{OTTLA_CLUSTER_ID} (CLUSTER_ID) is {named}, but the cluster has the id {found}, which never changes: correct it or leave it out"
         ))
     }
 }
@@ -91,7 +91,7 @@ impl QuorumConfig {
 /// An unknown role, or one that is repeated.
 pub fn roles(r: &Reader<'_>, unset: Roles) -> Result<Roles, ConfigError> {
     let mut roles = Roles { broker: false, controller: false };
-    let names = r.list(ROLES);
+    let names = r.get(PROCESS_ROLES);
     if names.is_empty() {
         return Ok(unset);
     }
@@ -101,14 +101,14 @@ pub fn roles(r: &Reader<'_>, unset: Roles) -> Result<Roles, ConfigError> {
             "controller" => &mut roles.controller,
             _ => {
                 return Err(r.bad(
-                    ROLES,
+                    PROCESS_ROLES.name,
                     format!("there is no role {name}"),
                     "write broker, controller or both",
                 ));
             }
         };
         if std::mem::replace(role, true) {
-            return Err(r.bad(ROLES, format!("{name} is named twice"), "name each role once"));
+            return Err(r.bad(PROCESS_ROLES.name, format!("{name} is named twice"), "name each role once"));
         }
     }
     Ok(roles)
@@ -124,41 +124,42 @@ pub fn read(r: &Reader<'_>, node_id: i32, roles: Roles) -> Result<QuorumConfig, 
     let is_voter = voters.iter().any(|voter| voter.id == node_id);
     if roles.controller && !voters.is_empty() && !is_voter {
         let reason = format!("node.id {node_id} has the role controller, but is not among them");
-        return Err(r.bad(VOTERS, reason, format!("add {node_id}@host:port, or correct node.id")));
+        return Err(r.bad(VOTERS.name, reason, format!("add {node_id}@host:port, or correct node.id")));
     }
     if !roles.controller && is_voter {
         let reason = format!("node.id {node_id} does not have the role controller, but is among them");
         return Err(r.bad(
-            VOTERS,
+            VOTERS.name,
             reason,
             "give the broker another node.id: brokers and coordinators share one set of ids",
         ));
     }
     let mut bootstrap_servers = Vec::new();
-    for item in r.list(BOOTSTRAP) {
+    for item in r.get(BOOTSTRAP) {
         let form = "write host:port, with commas between several";
         let (host, port) =
-            host_and_port(without_protocol(&item)).map_err(|reason| r.bad(BOOTSTRAP, reason, form))?;
+            host_and_port(without_protocol(&item)).map_err(|reason| r.bad(BOOTSTRAP.name, reason, form))?;
         bootstrap_servers.push(Voter { id: -1, host, port }.to_string());
     }
     if !roles.controller && voters.is_empty() && bootstrap_servers.is_empty() {
         let reason = "a broker without the role controller needs coordinators";
-        let advice = format!("say where they are with {BOOTSTRAP}=host:port,..., or leave {ROLES} out");
-        return Err(r.bad(ROLES, reason, advice));
+        let advice =
+            format!("say where they are with {BOOTSTRAP}=host:port,..., or leave {PROCESS_ROLES} out");
+        return Err(r.bad(PROCESS_ROLES.name, reason, advice));
     }
-    let auto_join = r.boolean("controller.quorum.auto.join.enable");
-    let may_create_cluster = r.boolean("ottla.cluster.create.enable");
+    let auto_join = r.get(broker::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE);
+    let may_create_cluster = r.get(broker::OTTLA_CLUSTER_CREATE_ENABLE);
     Ok(QuorumConfig { voters, bootstrap_servers, auto_join, may_create_cluster, cluster_id: cluster_id(r)? })
 }
 
 /// As in Kafka, the id need not be a UUID. But `meta.properties` has to hold it without escapes.
 fn cluster_id(r: &Reader<'_>) -> Result<Option<String>, ConfigError> {
-    let id = r.text(CLUSTER_ID).filter(|id| !id.is_empty());
+    let id = r.get(OTTLA_CLUSTER_ID).filter(|id| !id.is_empty());
     let is_plain = |sign: char| sign.is_ascii_alphanumeric() || "-_.+/=".contains(sign);
     if id.as_ref().is_some_and(|id| id.len() > 255 || !id.chars().all(is_plain)) {
         let advice =
             "write at most 255 letters, digits and -_.+/= without quotes, or leave it out for a random id";
-        return Err(r.bad(CLUSTER_ID, "this is not a cluster id", advice));
+        return Err(r.bad(OTTLA_CLUSTER_ID.name, "this is not a cluster id", advice));
     }
     Ok(id)
 }
@@ -183,7 +184,7 @@ pub fn initial_voters(controllers: &str) -> Result<String, String> {
 /// Refuses settings for ZooKeeper without those of a quorum: each of the brokers would found a cluster of its own.
 fn refuse_zookeeper(r: &Reader<'_>) -> Result<(), ConfigError> {
     let is_named = r.settings().get(ZOOKEEPER).is_some_and(|setting| !setting.value.is_empty());
-    if !is_named || [ROLES, VOTERS, BOOTSTRAP].iter().any(|key| !r.list(key).is_empty()) {
+    if !is_named || [PROCESS_ROLES, VOTERS, BOOTSTRAP].into_iter().any(|key| !r.get(key).is_empty()) {
         return Ok(());
     }
     let reason = "Ottla does not use ZooKeeper, by which brokers would find each other";
@@ -205,7 +206,7 @@ pub fn check_listeners(
     if roles.controller && !is_alone && listeners.controllers.is_empty() {
         let reason = "each of several coordinators needs a listener for the others, and this one has none";
         let name = listeners.to_controllers.as_ref().map_or("CONTROLLER", |(name, _)| name.as_str());
-        return Err(r.bad("listeners", reason, format!("add {name}://host:port to it")));
+        return Err(r.bad(broker::LISTENERS.name, reason, format!("add {name}://host:port to it")));
     }
     Ok(())
 }
@@ -215,7 +216,7 @@ pub fn check_listeners(
 #[must_use]
 pub(super) fn may_be_alone(settings: &StaticSettings) -> bool {
     let count = |key| settings.items(key).count();
-    count(ROLES) != 1 && count(VOTERS) < 2 && count(BOOTSTRAP) < 2
+    count(PROCESS_ROLES.name) != 1 && count(VOTERS.name) < 2 && count(BOOTSTRAP.name) < 2
 }
 
 /// Whether the settings name no other node. Kafka's example has the node's own address in `controller.quorum.bootstrap.servers`.
@@ -227,7 +228,7 @@ pub fn is_founded_alone(r: &Reader<'_>, listeners: &Listeners) -> bool {
             && (is_local_host(&host) || told.any(|own| own.host.eq_ignore_ascii_case(&host)))
     };
     may_be_alone(r.settings())
-        && r.list(BOOTSTRAP).iter().all(|it| host_and_port(without_protocol(it)).is_ok_and(is_own))
+        && r.get(BOOTSTRAP).iter().all(|it| host_and_port(without_protocol(it)).is_ok_and(is_own))
 }
 
 /// This node's entry in `controller.quorum.voters`.
@@ -239,23 +240,27 @@ pub(super) fn own_voter(r: &Reader<'_>) -> Result<Option<Voter>, ConfigError> {
 fn voters(r: &Reader<'_>) -> Result<Vec<Voter>, ConfigError> {
     let form = "write id@host:port, for example 101@db1:9093, with commas between several";
     let mut voters: Vec<Voter> = Vec::new();
-    for item in r.list(VOTERS) {
+    for item in r.get(VOTERS) {
         let (id, address) =
-            item.split_once('@').ok_or_else(|| r.bad(VOTERS, format!("{item} has no @"), form))?;
+            item.split_once('@').ok_or_else(|| r.bad(VOTERS.name, format!("{item} has no @"), form))?;
         let id: i32 = id
             .trim()
             .parse()
             .ok()
             .filter(|id| *id >= 0)
-            .ok_or_else(|| r.bad(VOTERS, format!("{id} in {item} is not a node.id"), form))?;
-        let (host, port) = host_and_port(address).map_err(|reason| r.bad(VOTERS, reason, form))?;
+            .ok_or_else(|| r.bad(VOTERS.name, format!("{id} in {item} is not a node.id"), form))?;
+        let (host, port) = host_and_port(address).map_err(|reason| r.bad(VOTERS.name, reason, form))?;
         if voters.iter().any(|voter| voter.id == id) {
-            return Err(r.bad(VOTERS, format!("{id} is named twice"), "give each node an id of its own"));
+            return Err(r.bad(
+                VOTERS.name,
+                format!("{id} is named twice"),
+                "give each node an id of its own",
+            ));
         }
         voters.push(Voter { id, host, port });
     }
     if !voters.is_empty() {
-        check_voter_count(voters.len()).map_err(|(reason, advice)| r.bad(VOTERS, reason, advice))?;
+        check_voter_count(voters.len()).map_err(|(reason, advice)| r.bad(VOTERS.name, reason, advice))?;
     }
     Ok(voters)
 }
@@ -283,7 +288,7 @@ pub fn check_voter_count(count: usize) -> Result<(), (String, String)> {
 
 /// Whether a coordinator is named by another address than one that always means this machine.
 pub(super) fn names_other_machines(r: &Reader<'_>) -> bool {
-    let items = [r.list(VOTERS), r.list(BOOTSTRAP)].concat();
+    let items = [r.get(VOTERS), r.get(BOOTSTRAP)].concat();
     let mut addresses =
         items.iter().filter_map(|item| host_and_port(without_protocol(item.rsplit('@').next()?)).ok());
     addresses.any(|(host, _)| !super::is_local_host(&host))

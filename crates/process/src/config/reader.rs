@@ -1,10 +1,6 @@
 //! Reads settings with the registry's types and defaults. All settings are validated first, so that reading cannot fail.
 
-use std::fmt::Debug;
-use std::str::FromStr;
-use std::time::Duration;
-
-use ottla_cluster::config::{ConfigMap, Key, Type, broker_key, listener_key};
+use ottla_cluster::config::{ConfigMap, Key, KeyDef, Scope, Type, Value, broker_key, listener_key};
 
 use super::error::{BadValue, ConfigError};
 use super::providers::has_placeholder;
@@ -49,52 +45,32 @@ impl<'a> Reader<'a> {
         self.settings.get(name).is_some()
     }
 
-    /// The value, or the default; `None` if there is neither.
-    pub fn text(&self, name: &str) -> Option<String> {
-        let key = broker_key(name).expect("the broker asks for keys of the registry");
-        self.settings.get(name).map(|setting| setting.value.as_str()).or(key.default).map(str::to_owned)
+    /// The value of a broker key, or its default.
+    pub fn get<T: Value>(&self, key: Key<T>) -> T {
+        key.read(self.value(key.definition))
     }
 
-    /// The value of a numeric key with a default, or of one whose validator ensures that the value fits `T`.
-    pub fn number<T: FromStr<Err: Debug>>(&self, name: &str) -> T {
-        let text = self.text(name).expect("the key has a default");
-        text.parse().expect("the key's check makes sure that the value fits")
-    }
-
-    /// A number; `None` if it is negative, which means no limit.
-    pub fn limit(&self, name: &str) -> Option<u64> {
-        u64::try_from(self.number::<i64>(name)).ok()
-    }
-
-    /// A number of milliseconds; zero if it is negative.
-    pub fn millis(&self, name: &str) -> Duration {
-        Duration::from_millis(self.limit(name).unwrap_or(0))
+    /// The text of a broker key, or its default; `None` if there is neither.
+    pub(super) fn value(&self, key: &KeyDef) -> Option<&'a str> {
+        assert!(!matches!(key.scope, Scope::Topic | Scope::Group), "{} is not a broker key", key.name);
+        self.settings.get(key.name).map(|setting| setting.value.as_str()).or(key.default)
     }
 
     /// The value of a key for one listener, which is set with the prefix `listener.name.NAME.`.
     ///
     /// # Errors
-    /// The key does not accept the value, or it does not fit `T`.
-    pub fn scoped<T: FromStr>(&self, listener: &str, key: &str) -> Result<Option<T>, ConfigError> {
-        let name = scoped(listener, key);
+    /// The key does not accept the value.
+    pub fn for_listener<T: Value>(&self, listener: &str, key: Key<T>) -> Result<Option<T>, ConfigError> {
+        let name = scoped(listener, key.name);
         let Some(setting) = self.settings.get(&name) else { return Ok(None) };
-        let known = broker_key(key).expect("the broker asks for keys of the registry");
-        let valid = known.validate(&setting.value).is_ok().then(|| setting.value.trim().parse().ok());
-        match valid.flatten() {
-            Some(value) => Ok(Some(value)),
-            None => Err(self.bad(&name, "it is not a valid value for this key", format!("see {key}"))),
-        }
+        self.validate_prefixed(&name, key.definition, &setting.value)?;
+        Ok(Some(key.read(Some(&setting.value))))
     }
 
-    /// The value of a boolean key.
-    pub fn boolean(&self, name: &str) -> bool {
-        self.text(name).is_some_and(|text| text.eq_ignore_ascii_case("true"))
-    }
-
-    /// The items in the value of a list key, without empty ones.
-    pub fn list(&self, name: &str) -> Vec<String> {
-        let text = self.text(name).unwrap_or_default();
-        text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
+    /// Validates a value that is set under `name`, which is the key with a listener's prefix. [`Reader::new`] skips those.
+    pub(super) fn validate_prefixed(&self, name: &str, key: &KeyDef, value: &str) -> Result<(), ConfigError> {
+        key.validate(value)
+            .map_err(|_| self.bad(name, "it is not a valid value for this key", format!("see {}", key.name)))
     }
 
     /// An error about the value of a key, whether it was set or is the default.
@@ -124,12 +100,12 @@ pub fn scoped(listener: &str, key: &str) -> String {
 }
 
 /// The registered key of this name, with or without the prefix for one listener.
-pub(super) fn registered(name: &str) -> Option<&'static Key> {
+pub(super) fn registered(name: &str) -> Option<&'static KeyDef> {
     broker_key(name).or_else(|| listener_key(name))
 }
 
 /// Rewords an error of the registry, whose texts are Kafka's, for operators: they get a clearer one if the type is wrong.
-fn in_our_words(key: &Key, value: &str, reason: &str) -> String {
+fn in_our_words(key: &KeyDef, value: &str, reason: &str) -> String {
     match (key.kind, key.check_type(value.trim())) {
         (Type::Int, Err(_)) => "not a whole number of 32 bits".to_owned(),
         (Type::Short, Err(_)) => "not a whole number of 16 bits".to_owned(),
@@ -142,7 +118,7 @@ fn in_our_words(key: &Key, value: &str, reason: &str) -> String {
     }
 }
 
-fn advice(key: &Key) -> String {
+fn advice(key: &KeyDef) -> String {
     match key.default {
         Some(default) if !default.is_empty() => {
             format!("correct it, or leave {} out to have the default {default}", key.name)

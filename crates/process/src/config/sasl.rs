@@ -5,6 +5,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use ottla_cluster::config::keys::broker::{
+    self, CONNECTIONS_MAX_REAUTH_MS, SASL_ENABLED_MECHANISMS, SASL_JAAS_CONFIG,
+    SASL_MECHANISM_CONTROLLER_PROTOCOL, SASL_MECHANISM_INTER_BROKER_PROTOCOL,
+};
 use ottla_protocol::sasl::{OAUTHBEARER, SaslLogin, SaslMechanism};
 use ottla_protocol::settings::jaas;
 
@@ -12,12 +16,6 @@ use super::error::ConfigError;
 use super::listeners::Listener;
 use super::oauth::{self, OAuthConfig};
 use super::reader::{Reader, scoped};
-
-pub(super) const MECHANISMS: &str = "sasl.enabled.mechanisms";
-const LIFETIME: &str = "connections.max.reauth.ms";
-pub(super) const JAAS: &str = "sasl.jaas.config";
-const INTER_BROKER: &str = "sasl.mechanism.inter.broker.protocol";
-const CONTROLLER: &str = "sasl.mechanism.controller.protocol";
 
 /// A mechanism that a listener can offer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,8 +92,8 @@ pub fn read(
     inter_broker: Option<&str>,
 ) -> Result<SaslConfig, ConfigError> {
     let mut config = SaslConfig {
-        receive_bytes_max: r.number("sasl.server.max.receive.size"),
-        failure_delay: r.millis("connection.failed.authentication.delay.ms"),
+        receive_bytes_max: r.get(broker::SASL_SERVER_MAX_RECEIVE_SIZE),
+        failure_delay: r.get(broker::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS),
         ..SaslConfig::default()
     };
     for listener in listeners.iter().filter(|listener| listener.protocol.has_logins()) {
@@ -127,26 +125,28 @@ fn lifetimes(
     listener: &str,
     mechanisms: &[Mechanism],
 ) -> Result<BTreeMap<Mechanism, Duration>, ConfigError> {
-    let of_listener = r.scoped(listener, LIFETIME)?;
+    let of_listener = r.for_listener(listener, CONNECTIONS_MAX_REAUTH_MS)?;
     let mut lifetimes = BTreeMap::new();
     for mechanism in mechanisms {
         let scope = format!("{listener}.{}", mechanism.name());
-        let own: Option<i64> = r.scoped(&scope, LIFETIME)?.or(of_listener);
-        let ms = own.unwrap_or_else(|| r.number(LIFETIME));
-        if let Some(ms) = u64::try_from(ms).ok().filter(|ms| *ms > 0) {
-            lifetimes.insert(*mechanism, Duration::from_millis(ms));
+        let lifetime = r
+            .for_listener(&scope, CONNECTIONS_MAX_REAUTH_MS)?
+            .or(of_listener)
+            .unwrap_or_else(|| r.get(CONNECTIONS_MAX_REAUTH_MS));
+        if !lifetime.is_zero() {
+            lifetimes.insert(*mechanism, lifetime);
         }
     }
     Ok(lifetimes)
 }
 
 fn mechanisms(r: &Reader<'_>, listener: &str) -> Result<Vec<Mechanism>, ConfigError> {
-    let own = scoped(listener, MECHANISMS);
-    let key = if r.is_set(&own) { own.as_str() } else { MECHANISMS };
-    let text = r.settings().get(key).map(|setting| setting.value.clone());
-    let text = text.or_else(|| r.text(MECHANISMS)).unwrap_or_default();
+    let own = scoped(listener, SASL_ENABLED_MECHANISMS.name);
+    let key = if r.is_set(&own) { own.as_str() } else { SASL_ENABLED_MECHANISMS.name };
+    let names =
+        r.for_listener(listener, SASL_ENABLED_MECHANISMS)?.unwrap_or_else(|| r.get(SASL_ENABLED_MECHANISMS));
     let mut mechanisms = Vec::new();
-    for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+    for name in names {
         let served = Mechanism::all().map(Mechanism::name).collect::<Vec<_>>().join(", ");
         let mechanism = Mechanism::all()
             .find(|known| known.name() == name)
@@ -162,7 +162,7 @@ fn mechanisms(r: &Reader<'_>, listener: &str) -> Result<Vec<Mechanism>, ConfigEr
 }
 
 pub(super) fn jaas_key(listener: &str, mechanism: Mechanism) -> String {
-    scoped(listener, &format!("{}.{JAAS}", mechanism.name().to_lowercase()))
+    scoped(listener, &format!("{}.{SASL_JAAS_CONFIG}", mechanism.name().to_lowercase()))
 }
 
 /// The options in the listener's login configuration for a mechanism; empty if it is not set.
@@ -192,13 +192,13 @@ fn inter_broker_login(
     enabled: &[Mechanism],
 ) -> Result<SaslLogin, ConfigError> {
     let mechanism = Mechanism::PLAIN;
-    if r.text(INTER_BROKER).as_deref() != Some(mechanism.name()) || !enabled.contains(&mechanism) {
+    if r.get(SASL_MECHANISM_INTER_BROKER_PROTOCOL) != mechanism.name() || !enabled.contains(&mechanism) {
         let advice = format!(
-            "write PLAIN, and add it to {MECHANISMS}; or name a listener without logins in inter.broker.listener.name, preferably one with \
+            "write PLAIN, and add it to {SASL_ENABLED_MECHANISMS}; or name a listener without logins in inter.broker.listener.name, preferably one with \
              SSL"
         );
         return Err(r.bad(
-            INTER_BROKER,
+            SASL_MECHANISM_INTER_BROKER_PROTOCOL.name,
             format!("brokers log in to each other by PLAIN on {listener}"),
             advice,
         ));
@@ -220,9 +220,9 @@ fn own_login(r: &Reader<'_>, listener: &str) -> Result<Option<SaslLogin>, Config
 /// The login of nodes at coordinators, which is always by PLAIN.
 pub(super) fn node_login(r: &Reader<'_>, listener: &str) -> Result<SaslLogin, ConfigError> {
     let mechanism = Mechanism::PLAIN;
-    if r.text(CONTROLLER).as_deref() != Some(mechanism.name()) {
+    if r.get(SASL_MECHANISM_CONTROLLER_PROTOCOL) != mechanism.name() {
         let reason = format!("nodes log in by PLAIN on {listener}");
-        return Err(r.bad(CONTROLLER, reason, "write PLAIN"));
+        return Err(r.bad(SASL_MECHANISM_CONTROLLER_PROTOCOL.name, reason, "write PLAIN"));
     }
     own_login(r, listener)?.ok_or_else(|| {
         let advice = "write org.apache.kafka.common.security.plain.PlainLoginModule required username=\"NAME\" password=\"PASSWORD\";";

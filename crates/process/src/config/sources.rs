@@ -7,12 +7,13 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_cluster::config::keys::broker;
 use ottla_protocol::settings::{jaas, properties};
 
 use super::error::ConfigError;
 use super::images::Image;
 use super::notices::{self, Notice};
-use super::{env, lenient, providers, sasl, typed};
+use super::{env, lenient, providers, typed};
 
 /// Where a setting comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,7 +139,7 @@ impl StaticSettings {
     /// Resolves the escapes of a properties file in those login configurations that `is_new` selects, where they are in the way.
     fn unescape_logins(&mut self, is_new: fn(&Setting) -> bool) {
         for (key, setting) in &mut self.by_key {
-            if key.ends_with(sasl::JAAS)
+            if key.ends_with(broker::SASL_JAAS_CONFIG.name)
                 && is_new(setting)
                 && let Some(value) = jaas::unescaped(&setting.value)
             {

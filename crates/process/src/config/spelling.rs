@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use ottla_cluster::config::{Key, broker_key, broker_keys, listener_key, topic_key};
+use ottla_cluster::config::keys::broker;
+use ottla_cluster::config::{KeyDef, broker_key, broker_keys, listener_key, topic_key};
 use ottla_protocol::settings::typed::{distance, letters, misspelling};
 
 use super::providers;
@@ -24,12 +25,12 @@ pub(super) struct Names {
 impl Names {
     pub(super) fn of(settings: &StaticSettings) -> Names {
         let keys = [
-            "listeners",
-            "advertised.listeners",
-            "listener.security.protocol.map",
-            "controller.listener.names",
+            broker::LISTENERS.definition,
+            broker::ADVERTISED_LISTENERS.definition,
+            broker::LISTENER_SECURITY_PROTOCOL_MAP.definition,
+            broker::CONTROLLER_LISTENER_NAMES.definition,
         ];
-        let value = |key| settings.get(key).map(|it| it.value.as_str()).or_else(|| broker_key(key)?.default);
+        let value = |key: &KeyDef| settings.get(key.name).map(|it| it.value.as_str()).or(key.default);
         let items = keys.into_iter().filter_map(value).flat_map(|list| list.split(','));
         let listeners =
             items.filter_map(|item| item.split(':').next()).map(|name| name.trim().to_lowercase());
@@ -48,7 +49,7 @@ impl Names {
     /// The name that was probably meant by one that [is not known](Names::contains).
     pub(super) fn meant(&self, name: &str) -> Option<String> {
         if let Some(broker) = topic_key(name).and_then(|key| key.synonyms.first()) {
-            return Some(broker.name.to_owned());
+            return Some(broker.key.name.to_owned());
         }
         match listener_key(name) {
             Some(key) if !is_for_listeners(key) => Some(key.name.to_owned()),
@@ -79,7 +80,7 @@ impl Names {
 
     /// For a name that ends with the right key. Names of listeners resemble each other (INTERNAL and EXTERNAL, SSL and SASL, NET1 and
     /// NET2), so that less may differ than in a key.
-    fn with_known_listener(&self, name: &str, key: &'static Key) -> Option<String> {
+    fn with_known_listener(&self, name: &str, key: &'static KeyDef) -> Option<String> {
         let (written, fixed) = (letters(name), letters(&format!("listener.name.{}", key.name)).len());
         let digits = |text: &str| text.replace(|sign: char| !sign.is_ascii_digit(), "");
         let similar =
@@ -96,7 +97,7 @@ impl Names {
         let mut listeners = self.listeners.clone();
         let named = name.strip_prefix("listener.name.").and_then(|rest| rest.split('.').next());
         listeners.extend(named.map(str::to_lowercase));
-        let names = move |key: &'static Key| {
+        let names = move |key: &'static KeyDef| {
             let scoped: Vec<String> =
                 listeners.iter().flat_map(|listener| for_listener(listener, key)).collect();
             scoped.into_iter().chain([key.name.to_owned()])
@@ -121,14 +122,14 @@ pub(super) fn variable(key: &str, like: &str) -> String {
 }
 
 /// Whether a key may have the prefix of a listener. For keys without effect it makes no difference.
-fn is_for_listeners(key: &Key) -> bool {
+fn is_for_listeners(key: &KeyDef) -> bool {
     let has_family = ["ssl.", "sasl.", "connections.max.reauth."].iter().any(|it| key.name.starts_with(it));
     key.scope.is_of_listeners() || has_family || !key.is_honoured()
 }
 
 /// The names with which a key is set for a listener, or for a mechanism on it.
-fn for_listener(listener: &str, key: &'static Key) -> impl Iterator<Item = String> {
-    let has_mechanism = key.name.starts_with("sasl.") || key.name == "connections.max.reauth.ms";
+fn for_listener(listener: &str, key: &'static KeyDef) -> impl Iterator<Item = String> {
+    let has_mechanism = key.name.starts_with("sasl.") || key.name == broker::CONNECTIONS_MAX_REAUTH_MS.name;
     let mechanisms = MECHANISMS.iter().filter(move |_| has_mechanism);
     let keys = mechanisms.map(|mechanism| format!("{mechanism}.{}", key.name)).chain([key.name.to_owned()]);
     keys.filter(|_| is_for_listeners(key)).map(move |key| scoped(listener, &key))

@@ -3,16 +3,17 @@
 
 use std::collections::BTreeMap;
 
+use ottla_cluster::config::keys::broker;
 use ottla_transport::tls::{ClientAuth, PrincipalRules, Store, TlsOptions};
 
 use super::error::ConfigError;
 use super::listeners::{Listener, Listeners, SecurityProtocol};
 use super::reader::{Reader, scoped};
 
-const CLIENT_AUTH: &str = "ssl.client.auth";
-const KEY_STORE: &str = "ssl.keystore.location";
-const TRUST_STORE: &str = "ssl.truststore.location";
-const RULES: &str = "ssl.principal.mapping.rules";
+const CLIENT_AUTH: &str = broker::SSL_CLIENT_AUTH.name;
+const KEY_STORE: &str = broker::SSL_KEYSTORE_LOCATION.name;
+const TRUST_STORE: &str = broker::SSL_TRUSTSTORE_LOCATION.name;
+const RULES: &str = broker::SSL_PRINCIPAL_MAPPING_RULES.name;
 
 /// TLS settings of a node. Files are not read yet.
 #[derive(Clone, Debug, Default)]

@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use ottla_cluster::config::Type;
+use ottla_cluster::config::keys::broker;
 use ottla_protocol::settings::typed::{QUOTES, in_home, plain, unquoted, without_remark};
 
 use super::notices::Notice;
@@ -12,7 +13,8 @@ use super::reader::registered;
 use super::sources::{Setting, StaticSettings};
 
 /// Keys in whose values a blank and `#` may be meant: `User:CN=Gate #2` must not become another user.
-const FREE_TEXT: [&str; 3] = ["broker.rack", "ssl.principal.mapping.rules", "super.users"];
+const FREE_TEXT: [&str; 3] =
+    [broker::BROKER_RACK.name, broker::SSL_PRINCIPAL_MAPPING_RULES.name, broker::SUPER_USERS.name];
 
 /// Takes the values of the settings that `is_new` selects as they are meant. `home` is the variable HOME.
 pub(super) fn understand(settings: &mut StaticSettings, home: Option<&str>, is_new: fn(&Setting) -> bool) {
@@ -69,8 +71,8 @@ fn oddity(name: &str, setting: &Setting) -> Option<&'static str> {
     let (key, value) = (registered(name)?, setting.shown(&setting.value));
     // `${NAME}`, unlike a placeholder, has no colon. Only the mapping rules have a use for it.
     let mut braces = value.split("${").skip(1).filter_map(|rest| rest.split_once('}'));
-    let has_variable =
-        braces.any(|(inside, _)| !inside.contains(':')) && key.name != "ssl.principal.mapping.rules";
+    let has_variable = braces.any(|(inside, _)| !inside.contains(':'))
+        && key.name != broker::SSL_PRINCIPAL_MAPPING_RULES.name;
     let begins_with =
         |sign: char| is_path(name) && value.split(',').any(|path| path.trim().starts_with(sign));
     if has_variable || begins_with('$') {
@@ -92,7 +94,7 @@ fn oddity(name: &str, setting: &Setting) -> Option<&'static str> {
 }
 
 fn is_path(name: &str) -> bool {
-    matches!(name, "log.dir" | "log.dirs" | "metadata.log.dir")
+    [broker::LOG_DIR.name, broker::LOG_DIRS.name, broker::METADATA_LOG_DIR.name].contains(&name)
         || name.ends_with("store.location")
         || name.ends_with(ALLOWED_PATHS)
 }

@@ -21,15 +21,16 @@ impl Hosted for GroupShard {
 
     fn initial(_: LeaderEpoch) -> Self {
         let fixed = |ms| Bounded { default: ms, min: ms, max: ms };
+        let defaults = GroupConfig::default();
         Self::new(GroupConfig {
             consumer: TypeConfig {
                 session_timeout_ms: fixed(CONSUMER_SESSION_MS),
                 assignment_interval_ms: fixed(200),
-                ..TypeConfig::default()
+                ..defaults.consumer
             },
             initial_rebalance_delay_ms: 200,
             session_timeout_ms_min: 1000,
-            ..GroupConfig::default()
+            ..defaults
         })
     }
 

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_cluster::config::keys::topic;
 use ottla_cluster::image::{MetadataImage, Resource, TopicImage};
 use ottla_protocol::ids::Uuid;
 use ottla_tier::TopicDescription;
@@ -13,7 +14,7 @@ use crate::partitions::Partitions;
 
 /// They name the brokers of this cluster, and change with each move.
 const THROTTLES: [&str; 2] =
-    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+    [topic::LEADER_REPLICATION_THROTTLED_REPLICAS.name, topic::FOLLOWER_REPLICATION_THROTTLED_REPLICAS.name];
 
 pub(super) fn describe(image: &MetadataImage, topic: &TopicImage) -> TopicDescription {
     let own = image.config(&Resource::Topic(topic.name.to_string())).iter();

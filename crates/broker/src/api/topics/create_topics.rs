@@ -2,6 +2,8 @@
 
 use ottla_broker_records::api::reasons::remember_refused;
 use ottla_broker_records::api::request::Context;
+use ottla_cluster::config::Layers;
+use ottla_cluster::config::keys::broker;
 use ottla_cluster::controller::OFFSETS_TOPIC;
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::create_topics::{
@@ -77,5 +79,6 @@ fn correct(mutations: &mut Mutations<'_>, results: &[CreatableTopicResult]) {
 
 /// An estimate: the controller may have another default.
 fn default_partitions(context: &Context) -> usize {
-    context.state.config.fixed.get("num.partitions").and_then(|count| count.trim().parse().ok()).unwrap_or(1)
+    let layers = Layers { fixed: &context.state.config.fixed, ..Layers::default() };
+    usize::try_from(layers.get(broker::NUM_PARTITIONS)).expect("the key is at least 1")
 }

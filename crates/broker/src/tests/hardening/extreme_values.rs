@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use ottla_broker_node::config::effective::{self, DynamicConfig};
 use ottla_broker_node::config::{BrokerConfig, StaticSettings};
 use ottla_broker_node::limits::PERIOD_MIN;
-use ottla_cluster::config::{Check, Key, Type, broker_keys, topic_keys};
+use ottla_cluster::config::{Check, KeyDef, Type, broker_keys, topic_keys};
 use ottla_cluster::controller::Settings;
 use ottla_cluster::image::MetadataImage;
 use ottla_protocol::generated::ErrorCode::InvalidReplicationFactor;
@@ -48,7 +48,7 @@ const REFUSING: [&[&str]; 2] = [
     &["num.partitions"],
 ];
 
-fn extremes(key: &Key) -> Option<[String; 2]> {
+fn extremes(key: &KeyDef) -> Option<[String; 2]> {
     let (lowest, highest) = match key.kind {
         Type::Short => (i16::MIN.into(), i16::MAX.into()),
         Type::Int => (i32::MIN.into(), i32::MAX.into()),
@@ -67,7 +67,7 @@ fn extremes(key: &Key) -> Option<[String; 2]> {
 }
 
 /// The keys with their lowest (`end` is 0) or highest values, except those that would refuse.
-fn serving(keys: impl IntoIterator<Item = &'static Key>, end: usize) -> Vec<(&'static str, String)> {
+fn serving(keys: impl IntoIterator<Item = &'static KeyDef>, end: usize) -> Vec<(&'static str, String)> {
     let keys = keys.into_iter().filter(|key| !REFUSING[end].iter().any(|part| key.name.contains(part)));
     keys.filter_map(|key| Some((key.name, extremes(key)?[end].clone()))).collect()
 }

@@ -1,407 +1,191 @@
 //! Keys of a topic.
 
-use super::super::Check::{Any, AtLeast, Between, Fraction, GzipLevel, Lists, OneOf, ThrottledReplicas};
+use super::super::Check::{Any, AtLeast, OneOf};
 use super::super::Scope::Topic;
 use super::super::Status::{Honoured, NotUsed};
-use super::super::Type::{Boolean, Double, Int, List, Long, Text};
+use super::super::Type::{Boolean, List, Long, Text};
 use super::reasons::NO_PREALLOCATION;
-use super::{CODECS, hours, minutes, same};
+use super::{broker, hours, minutes, same};
 use crate::config::schema_validation::{NAME_STRATEGIES, TOPIC_NAME_STRATEGY};
-use crate::config::{DELETION_PROTECTION, Key, REMOTE_STORAGE_ENABLE};
+use crate::config::{Check, CleanupPolicy, Durability, Key, KeyDef, NameStrategy, ThrottledReplicas};
 use crate::features::{SCHEMAS_LEVEL, TIERING_LEVEL};
 
-/// The keys, sorted by name.
-pub(super) const TOPIC: &[Key] = &[
-    Key::new(
-        "cleanup.policy",
-        List,
-        Some("delete"),
-        Topic,
-        Lists(&["compact", "delete"]),
+keys! {
+    pub const CLEANUP_POLICY: Key<CleanupPolicy> = KeyDef::overriding(
+        "cleanup.policy", Topic, &[same(broker::LOG_CLEANUP_POLICY)],
         Honoured("delete: old segments are deleted. compact: only the last record of each key is kept, and records without a key are refused. A topic can have both."),
-    )
-    .synonyms(&[same("log.cleanup.policy")]),
-    Key::new(
-        "compression.gzip.level",
-        Int,
-        Some("-1"),
-        Topic,
-        GzipLevel,
+    );
+    pub const COMPRESSION_GZIP_LEVEL: Key<i32> = KeyDef::overriding(
+        "compression.gzip.level", Topic, &[same(broker::COMPRESSION_GZIP_LEVEL)],
         Honoured("Compression level when the broker recompresses batches with gzip (compression.type)."),
-    )
-    .synonyms(&[same("compression.gzip.level")]),
-    Key::new(
-        "compression.lz4.level",
-        Int,
-        Some("9"),
-        Topic,
-        Between(1, 17),
+    );
+    pub const COMPRESSION_LZ4_LEVEL: Key<i32> = KeyDef::overriding(
+        "compression.lz4.level", Topic, &[same(broker::COMPRESSION_LZ4_LEVEL)],
         NotUsed("Ottla's LZ4 compressor has only one level"),
-    )
-    .synonyms(&[same("compression.lz4.level")]),
-    Key::new(
-        "compression.type",
-        Text,
-        Some("producer"),
-        Topic,
-        OneOf(CODECS),
+    );
+    pub const COMPRESSION_TYPE: Key<String> = KeyDef::overriding(
+        "compression.type", Topic, &[same(broker::COMPRESSION_TYPE)],
         Honoured("Compression of stored batches. producer: batches are stored as the producer has compressed them."),
-    )
-    .synonyms(&[same("compression.type")]),
-    Key::new(
-        "compression.zstd.level",
-        Int,
-        Some("3"),
-        Topic,
-        Between(-131_072, 22),
+    );
+    pub const COMPRESSION_ZSTD_LEVEL: Key<i32> = KeyDef::overriding(
+        "compression.zstd.level", Topic, &[same(broker::COMPRESSION_ZSTD_LEVEL)],
         Honoured("Compression level when the broker recompresses batches with zstd (compression.type)."),
-    )
-    .synonyms(&[same("compression.zstd.level")]),
-    Key::new(
-        "confluent.key.schema.validation",
-        Boolean,
-        Some("false"),
-        Topic,
-        Any,
+    );
+    pub const CONFLUENT_KEY_SCHEMA_VALIDATION: Key<bool> = KeyDef::new(
+        "confluent.key.schema.validation", Boolean, Some("false"), Topic, Any,
         Honoured("Whether the key of each record must name a schema that is registered under its subject. Other records are refused, unless the key is null."),
-    )
-    .since(SCHEMAS_LEVEL),
-    Key::new(
-        "confluent.key.subject.name.strategy",
-        Text,
-        Some(TOPIC_NAME_STRATEGY),
-        Topic,
-        OneOf(NAME_STRATEGIES),
+    ).since(SCHEMAS_LEVEL);
+    pub const CONFLUENT_KEY_SUBJECT_NAME_STRATEGY: Key<NameStrategy> = KeyDef::new(
+        "confluent.key.subject.name.strategy", Text, Some(TOPIC_NAME_STRATEGY), Topic, OneOf(NAME_STRATEGIES),
         Honoured("The subject under which the schemas of keys must be registered, by one of three classes in that package. TopicNameStrategy: TOPIC-key. RecordNameStrategy: the full name of the record. TopicRecordNameStrategy: TOPIC-NAME."),
-    )
-    .since(SCHEMAS_LEVEL),
-    Key::new(
-        "confluent.schema.validation.context.name",
-        Text,
-        Some("default"),
-        Topic,
-        Any,
+    ).since(SCHEMAS_LEVEL);
+    pub const CONFLUENT_SCHEMA_VALIDATION_CONTEXT_NAME: Key<String> = KeyDef::new(
+        "confluent.schema.validation.context.name", Text, Some("default"), Topic, Any,
         Honoured("The context of the schema registry in which the subjects of validated keys and values are."),
-    )
-    .since(SCHEMAS_LEVEL),
-    Key::new(
-        "confluent.value.schema.validation",
-        Boolean,
-        Some("false"),
-        Topic,
-        Any,
+    ).since(SCHEMAS_LEVEL);
+    pub const CONFLUENT_VALUE_SCHEMA_VALIDATION: Key<bool> = KeyDef::new(
+        "confluent.value.schema.validation", Boolean, Some("false"), Topic, Any,
         Honoured("Whether the value of each record must name a schema that is registered under its subject. Other records are refused, unless the value is null."),
-    )
-    .since(SCHEMAS_LEVEL),
-    Key::new(
-        "confluent.value.subject.name.strategy",
-        Text,
-        Some(TOPIC_NAME_STRATEGY),
-        Topic,
-        OneOf(NAME_STRATEGIES),
+    ).since(SCHEMAS_LEVEL);
+    pub const CONFLUENT_VALUE_SUBJECT_NAME_STRATEGY: Key<NameStrategy> = KeyDef::new(
+        "confluent.value.subject.name.strategy", Text, Some(TOPIC_NAME_STRATEGY), Topic, OneOf(NAME_STRATEGIES),
         Honoured("The subject under which the schemas of values must be registered, by one of three classes in that package. TopicNameStrategy: TOPIC-value. RecordNameStrategy: the full name of the record. TopicRecordNameStrategy: TOPIC-NAME."),
-    )
-    .since(SCHEMAS_LEVEL),
-    Key::new(
-        "delete.retention.ms",
-        Long,
-        Some("86400000"),
-        Topic,
-        AtLeast(0),
+    ).since(SCHEMAS_LEVEL);
+    pub const DELETE_RETENTION_MS: Key<i64> = KeyDef::overriding(
+        "delete.retention.ms", Topic, &[same(broker::LOG_CLEANER_DELETE_RETENTION_MS)],
         Honoured("How long a tombstone is kept after the first compaction that has processed it."),
-    )
-        .synonyms(&[same("log.cleaner.delete.retention.ms")]),
-    Key::new(
-        "errors.deadletterqueue.group.enable",
-        Boolean,
-        Some("false"),
-        Topic,
-        Any,
+    );
+    pub const ERRORS_DEADLETTERQUEUE_GROUP_ENABLE: Key<bool> = KeyDef::new(
+        "errors.deadletterqueue.group.enable", Boolean, Some("false"), Topic, Any,
         Honoured("Whether share groups may write dead letters to this topic."),
-    ),
-    Key::new(
-        "file.delete.delay.ms",
-        Long,
-        Some("60000"),
-        Topic,
-        AtLeast(0),
+    );
+    pub const FILE_DELETE_DELAY_MS: Key<i64> = KeyDef::overriding(
+        "file.delete.delay.ms", Topic, &[same(broker::LOG_SEGMENT_DELETE_DELAY_MS)],
         Honoured("How long the files of a deleted segment stay on disk, under another name."),
-    )
-    .synonyms(&[same("log.segment.delete.delay.ms")]),
-    Key::new(
-        "flush.messages",
-        Long,
-        Some("9223372036854775807"),
-        Topic,
-        AtLeast(1),
+    );
+    pub const FLUSH_MESSAGES: Key<i64> = KeyDef::overriding(
+        "flush.messages", Topic, &[same(broker::LOG_FLUSH_INTERVAL_MESSAGES)],
         Honoured("A partition is synced to disk (fdatasync) when this many records have not been synced yet."),
-    )
-    .synonyms(&[same("log.flush.interval.messages")]),
-    Key::new(
-        "flush.ms",
-        Long,
-        Some("9223372036854775807"),
-        Topic,
-        AtLeast(0),
+    );
+    pub const FLUSH_MS: Key<i64> = KeyDef::new(
+        "flush.ms", Long, Some("9223372036854775807"), Topic, AtLeast(0),
         Honoured("Maximum time until a record is synced to disk (fdatasync)."),
-    )
-    .synonyms(&[same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")]),
-    Key::new(
-        "follower.replication.throttled.replicas",
-        List,
-        Some(""),
-        Topic,
-        ThrottledReplicas,
+    ).synonyms(&[same(broker::LOG_FLUSH_INTERVAL_MS), same(broker::LOG_FLUSH_SCHEDULER_INTERVAL_MS)]);
+    pub const FOLLOWER_REPLICATION_THROTTLED_REPLICAS: Key<ThrottledReplicas> = KeyDef::new(
+        "follower.replication.throttled.replicas", List, Some(""), Topic, Check::ThrottledReplicas,
         Honoured("The replicas to which their broker's follower.replication.throttled.rate applies: pairs partition:broker, or * for all."),
-    ),
-    Key::new(
-        "index.interval.bytes",
-        Int,
-        Some("4096"),
-        Topic,
-        AtLeast(0),
+    );
+    pub const INDEX_INTERVAL_BYTES: Key<i32> = KeyDef::overriding(
+        "index.interval.bytes", Topic, &[same(broker::LOG_INDEX_INTERVAL_BYTES)],
         Honoured("Number of bytes in a log between two entries of its index. Values above 1 MiB count as 1 MiB."),
-    )
-    .synonyms(&[same("log.index.interval.bytes")]),
-    Key::new(
-        "leader.replication.throttled.replicas",
-        List,
-        Some(""),
-        Topic,
-        ThrottledReplicas,
+    );
+    pub const LEADER_REPLICATION_THROTTLED_REPLICAS: Key<ThrottledReplicas> = KeyDef::new(
+        "leader.replication.throttled.replicas", List, Some(""), Topic, Check::ThrottledReplicas,
         Honoured("The replicas to which their broker's leader.replication.throttled.rate applies: pairs partition:broker, or * for all."),
-    ),
-    Key::new(
-        "local.retention.bytes",
-        Long,
-        Some("-2"),
-        Topic,
-        AtLeast(-2),
+    );
+    pub const LOCAL_RETENTION_BYTES: Key<i64> = KeyDef::overriding(
+        "local.retention.bytes", Topic, &[same(broker::LOG_LOCAL_RETENTION_BYTES)],
         Honoured("Size above which a tiered partition removes its oldest uploaded segments from the disk; -2 for retention.bytes, -1 for no limit."),
-    )
-    .synonyms(&[same("log.local.retention.bytes")]),
-    Key::new(
-        "local.retention.ms",
-        Long,
-        Some("-2"),
-        Topic,
-        AtLeast(-2),
+    );
+    pub const LOCAL_RETENTION_MS: Key<i64> = KeyDef::overriding(
+        "local.retention.ms", Topic, &[same(broker::LOG_LOCAL_RETENTION_MS)],
         Honoured("Age at which a tiered partition removes an uploaded segment from the disk; -2 for retention.ms, -1 for no limit."),
-    )
-    .synonyms(&[same("log.local.retention.ms")]),
-    Key::new(
-        "max.compaction.lag.ms",
-        Long,
-        Some("9223372036854775807"),
-        Topic,
-        AtLeast(1),
+    );
+    pub const MAX_COMPACTION_LAG_MS: Key<i64> = KeyDef::overriding(
+        "max.compaction.lag.ms", Topic, &[same(broker::LOG_CLEANER_MAX_COMPACTION_LAG_MS)],
         Honoured("Maximum time that a record stays uncompacted. Then its log is compacted regardless of min.cleanable.dirty.ratio."),
-    )
-        .synonyms(&[same("log.cleaner.max.compaction.lag.ms")]),
-    Key::new(
-        "max.decompressed.message.bytes",
-        Int,
-        Some("2147483639"),
-        Topic,
-        Between(1, 2_147_483_639),
+    );
+    pub const MAX_DECOMPRESSED_MESSAGE_BYTES: Key<i32> = KeyDef::overriding(
+        "max.decompressed.message.bytes", Topic, &[same(broker::MAX_DECOMPRESSED_MESSAGE_BYTES)],
         Honoured("Maximum size in bytes of each record in a compressed batch, after decompression. Larger ones are refused."),
-    )
-    .synonyms(&[same("max.decompressed.message.bytes")]),
-    Key::new(
-        "max.message.bytes",
-        Int,
-        Some("1048588"),
-        Topic,
-        AtLeast(0),
+    );
+    pub const MAX_MESSAGE_BYTES: Key<i32> = KeyDef::overriding(
+        "max.message.bytes", Topic, &[same(broker::MESSAGE_MAX_BYTES)],
         Honoured("Maximum size of a record batch in bytes, after compression."),
-    )
-    .synonyms(&[same("message.max.bytes")]),
-    Key::new(
-        "message.timestamp.after.max.ms",
-        Long,
-        Some("3600000"),
-        Topic,
-        AtLeast(0),
+    );
+    pub const MESSAGE_TIMESTAMP_AFTER_MAX_MS: Key<i64> = KeyDef::overriding(
+        "message.timestamp.after.max.ms", Topic, &[same(broker::LOG_MESSAGE_TIMESTAMP_AFTER_MAX_MS)],
         Honoured("How far the timestamp of a record may be ahead of the broker's clock. Other records are refused."),
-    )
-    .synonyms(&[same("log.message.timestamp.after.max.ms")]),
-    Key::new(
-        "message.timestamp.before.max.ms",
-        Long,
-        Some("9223372036854775807"),
-        Topic,
-        AtLeast(0),
+    );
+    pub const MESSAGE_TIMESTAMP_BEFORE_MAX_MS: Key<i64> = KeyDef::overriding(
+        "message.timestamp.before.max.ms", Topic, &[same(broker::LOG_MESSAGE_TIMESTAMP_BEFORE_MAX_MS)],
         Honoured("How far the timestamp of a record may be behind the broker's clock. Other records are refused."),
-    )
-    .synonyms(&[same("log.message.timestamp.before.max.ms")]),
-    Key::new(
-        "message.timestamp.type",
-        Text,
-        Some("CreateTime"),
-        Topic,
-        OneOf(&["CreateTime", "LogAppendTime"]),
+    );
+    pub const MESSAGE_TIMESTAMP_TYPE: Key<String> = KeyDef::overriding(
+        "message.timestamp.type", Topic, &[same(broker::LOG_MESSAGE_TIMESTAMP_TYPE)],
         Honoured("CreateTime: records keep the timestamps that their producer has set. LogAppendTime: they get the time at which the broker appends them."),
-    )
-    .synonyms(&[same("log.message.timestamp.type")]),
-    Key::new(
-        "min.cleanable.dirty.ratio",
-        Double,
-        Some("0.5"),
-        Topic,
-        Fraction,
+    );
+    pub const MIN_CLEANABLE_DIRTY_RATIO: Key<f64> = KeyDef::overriding(
+        "min.cleanable.dirty.ratio", Topic, &[same(broker::LOG_CLEANER_MIN_CLEANABLE_RATIO)],
         Honoured("A log is compacted when the share of its bytes that has not been compacted yet exceeds this (0 to 1)."),
-    )
-        .synonyms(&[same("log.cleaner.min.cleanable.ratio")]),
-    Key::new(
-        "min.compaction.lag.ms",
-        Long,
-        Some("0"),
-        Topic,
-        AtLeast(0),
+    );
+    pub const MIN_COMPACTION_LAG_MS: Key<i64> = KeyDef::overriding(
+        "min.compaction.lag.ms", Topic, &[same(broker::LOG_CLEANER_MIN_COMPACTION_LAG_MS)],
         Honoured("Minimum age of a record before it is compacted."),
-    )
-        .synonyms(&[same("log.cleaner.min.compaction.lag.ms")]),
-    Key::new(
-        "min.insync.replicas",
-        Int,
-        Some("1"),
-        Topic,
-        AtLeast(1),
+    );
+    pub const MIN_INSYNC_REPLICAS: Key<i32> = KeyDef::overriding(
+        "min.insync.replicas", Topic, &[same(broker::MIN_INSYNC_REPLICAS)],
         Honoured("Minimum number of replicas in sync. With fewer, writes with acks=all are refused, and no new records are committed."),
-    )
-    .synonyms(&[same("min.insync.replicas")]),
-    Key::new(
-        DELETION_PROTECTION,
-        Boolean,
-        Some("false"),
-        Topic,
-        Any,
+    );
+    pub const OTTLA_DELETION_PROTECTION: Key<bool> = KeyDef::new(
+        "ottla.deletion.protection", Boolean, Some("false"), Topic, Any,
         Honoured("Whether the topic is kept from being deleted or purged: DeleteTopics and DeleteRecords are refused, and cleanup.policy can neither gain delete nor lose compact. Retention and compaction go on."),
-    )
-    .since(SCHEMAS_LEVEL),
-    Key::new(
-        "ottla.durability",
-        Text,
-        Some("durable"),
-        Topic,
-        OneOf(&["durable", "replicated"]),
+    ).since(SCHEMAS_LEVEL);
+    pub const OTTLA_DURABILITY: Key<Durability> = KeyDef::overriding(
+        "ottla.durability", Topic, &[same(broker::OTTLA_DURABILITY)],
         Honoured("When writes with acks=all are acknowledged. durable: when the records are on disk on all replicas in sync. replicated: when they are in the memory of all replicas in sync, as in Kafka. Then set min.insync.replicas to 2 or more, so that a power failure of one broker loses nothing."),
-    )
-    .synonyms(&[same("ottla.durability")]),
-    Key::new(
-        "ottla.schema.validation",
-        Text,
-        Some("none"),
-        Topic,
-        OneOf(&["none", "records"]),
+    );
+    pub const OTTLA_SCHEMA_VALIDATION: Key<String> = KeyDef::new(
+        "ottla.schema.validation", Text, Some("none"), Topic, OneOf(&["none", "records"]),
         Honoured("records: values are validated as with confluent.value.schema.validation, and must also be decodable with their schemas; so must keys, with confluent.key.schema.validation. none: nothing is decoded."),
-    )
-    .since(SCHEMAS_LEVEL),
-    Key::new("preallocate", Boolean, Some("false"), Topic, Any, NO_PREALLOCATION)
-        .synonyms(&[same("log.preallocate")]),
-    Key::new(
-        "remote.copy.lag.bytes",
-        Long,
-        Some("-1"),
-        Topic,
-        AtLeast(-1),
+    ).since(SCHEMAS_LEVEL);
+    pub const PREALLOCATE: Key<bool> = KeyDef::overriding("preallocate", Topic, &[same(broker::LOG_PREALLOCATE)], NO_PREALLOCATION);
+    pub const REMOTE_COPY_LAG_BYTES: Key<i64> = KeyDef::overriding(
+        "remote.copy.lag.bytes", Topic, &[same(broker::LOG_REMOTE_COPY_LAG_BYTES)],
         Honoured("A closed segment of a tiered topic is uploaded when this many newer bytes follow it, or earlier by remote.copy.lag.ms; -1 for the local retention."),
-    )
-    .synonyms(&[same("log.remote.copy.lag.bytes")])
-    .since(TIERING_LEVEL),
-    Key::new(
-        "remote.copy.lag.ms",
-        Long,
-        Some("0"),
-        Topic,
-        AtLeast(-1),
+    ).since(TIERING_LEVEL);
+    pub const REMOTE_COPY_LAG_MS: Key<i64> = KeyDef::overriding(
+        "remote.copy.lag.ms", Topic, &[same(broker::LOG_REMOTE_COPY_LAG_MS)],
         Honoured("A closed segment of a tiered topic is uploaded when its newest record is this old, or earlier by remote.copy.lag.bytes; -1 for the local retention."),
-    )
-    .synonyms(&[same("log.remote.copy.lag.ms")])
-    .since(TIERING_LEVEL),
-    Key::new(
-        "remote.log.copy.disable",
-        Boolean,
-        Some("false"),
-        Topic,
-        Any,
+    ).since(TIERING_LEVEL);
+    pub const REMOTE_LOG_COPY_DISABLE: Key<bool> = KeyDef::new(
+        "remote.log.copy.disable", Boolean, Some("false"), Topic, Any,
         Honoured("Stops the uploads of a tiered topic. What is in the bucket can still be read, and expires; the local retention has to equal the total one."),
-    ),
-    Key::new(
-        "remote.log.delete.on.disable",
-        Boolean,
-        Some("false"),
-        Topic,
-        Any,
+    );
+    pub const REMOTE_LOG_DELETE_ON_DISABLE: Key<bool> = KeyDef::new(
+        "remote.log.delete.on.disable", Boolean, Some("false"), Topic, Any,
         Honoured("Allows remote.storage.enable to be switched off, which deletes the records that are only in the bucket."),
-    ),
-    Key::new(
-        REMOTE_STORAGE_ENABLE,
-        Boolean,
-        Some("false"),
-        Topic,
-        Any,
+    );
+    pub const REMOTE_STORAGE_ENABLE: Key<bool> = KeyDef::new(
+        "remote.storage.enable", Boolean, Some("false"), Topic, Any,
         Honoured("Uploads closed segments to the bucket in ottla.remote.storage, so that the disks only need the local retention. Not for compacted topics."),
-    )
-    .since(TIERING_LEVEL),
-    Key::new(
-        "retention.bytes",
-        Long,
-        Some("-1"),
-        Topic,
-        Any,
+    ).since(TIERING_LEVEL);
+    pub const RETENTION_BYTES: Key<i64> = KeyDef::overriding(
+        "retention.bytes", Topic, &[same(broker::LOG_RETENTION_BYTES)],
         Honoured("Size in bytes above which the oldest segments of a partition are deleted. At least this much is kept. -1: no limit."),
-    )
-    .synonyms(&[same("log.retention.bytes")]),
-    Key::new(
-        "retention.ms",
-        Long,
-        Some("604800000"),
-        Topic,
-        AtLeast(-1),
+    );
+    pub const RETENTION_MS: Key<i64> = KeyDef::new(
+        "retention.ms", Long, Some("604800000"), Topic, AtLeast(-1),
         Honoured("Segments are deleted when all their records are older than this. -1: no limit."),
-    )
-    .synonyms(&[
-        same("log.retention.ms"),
-        minutes("log.retention.minutes"),
-        hours("log.retention.hours"),
-    ]),
-    Key::new(
-        "segment.bytes",
-        Int,
-        Some("1073741824"),
-        Topic,
-        AtLeast(1_048_576),
+    ).synonyms(&[same(broker::LOG_RETENTION_MS), minutes(broker::LOG_RETENTION_MINUTES), hours(broker::LOG_RETENTION_HOURS)]);
+    pub const SEGMENT_BYTES: Key<i32> = KeyDef::overriding(
+        "segment.bytes", Topic, &[same(broker::LOG_SEGMENT_BYTES)],
         Honoured("Size in bytes at which a segment is closed and a new one begins."),
-    )
-    .synonyms(&[same("log.segment.bytes")]),
-    Key::new(
-        "segment.index.bytes",
-        Int,
-        Some("10485760"),
-        Topic,
-        AtLeast(4),
+    );
+    pub const SEGMENT_INDEX_BYTES: Key<i32> = KeyDef::overriding(
+        "segment.index.bytes", Topic, &[same(broker::LOG_INDEX_SIZE_MAX_BYTES)],
         Honoured("Size in bytes of an index at which its segment is closed and a new one begins."),
-    )
-    .synonyms(&[same("log.index.size.max.bytes")]),
-    Key::new(
-        "segment.jitter.ms",
-        Long,
-        Some("0"),
-        Topic,
-        AtLeast(0),
+    );
+    pub const SEGMENT_JITTER_MS: Key<i64> = KeyDef::new(
+        "segment.jitter.ms", Long, Some("0"), Topic, AtLeast(0),
         Honoured("Up to this much is subtracted from segment.ms, at random, so that partitions do not all begin new segments simultaneously."),
-    )
-    .synonyms(&[same("log.roll.jitter.ms"), hours("log.roll.jitter.hours")]),
-    Key::new(
-        "segment.ms",
-        Long,
-        Some("604800000"),
-        Topic,
-        AtLeast(1),
+    ).synonyms(&[same(broker::LOG_ROLL_JITTER_MS), hours(broker::LOG_ROLL_JITTER_HOURS)]);
+    pub const SEGMENT_MS: Key<i64> = KeyDef::new(
+        "segment.ms", Long, Some("604800000"), Topic, AtLeast(1),
         Honoured("Age at which a segment is closed and a new one begins."),
-    )
-    .synonyms(&[same("log.roll.ms"), hours("log.roll.hours")]),
-    Key::new("unclean.leader.election.enable", Boolean, Some("false"), Topic, Any, Honoured("Whether a replica that is not in sync may become the leader if no other can. Records may be lost then."))
-        .synonyms(&[same("unclean.leader.election.enable")]),
-];
+    ).synonyms(&[same(broker::LOG_ROLL_MS), hours(broker::LOG_ROLL_HOURS)]);
+    pub const UNCLEAN_LEADER_ELECTION_ENABLE: Key<bool> = KeyDef::overriding(
+        "unclean.leader.election.enable", Topic, &[same(broker::UNCLEAN_LEADER_ELECTION_ENABLE)],
+        Honoured("Whether a replica that is not in sync may become the leader if no other can. Records may be lost then."),
+    );
+}

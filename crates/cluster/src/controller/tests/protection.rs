@@ -1,7 +1,7 @@
 //! Topics that are protected from deletion, and the level that such settings need.
 
 use super::*;
-use crate::config::DELETION_PROTECTION;
+use crate::config::keys::topic::OTTLA_DELETION_PROTECTION;
 use crate::features::{SCHEMAS_LEVEL, SHARE_BACKOFF_LEVEL};
 
 fn at_level(feature_level: i16) -> Script {
@@ -15,14 +15,14 @@ fn at_level(feature_level: i16) -> Script {
 fn a_protected_topic_is_deleted_only_after_that_is_lifted() {
     let mut s = at_level(SCHEMAS_LEVEL);
     let compacted = with(topic("a", 1, 1), "cleanup.policy", Some("compact"));
-    s.create(vec![with(compacted, DELETION_PROTECTION, Some(" True")), topic("b", 1, 1)], false);
+    s.create(vec![with(compacted, OTTLA_DELETION_PROTECTION.name, Some(" True")), topic("b", 1, 1)], false);
     s.delete(&["a", "b"]);
     let topic_id = s.image().topic_by_name("a").unwrap().id;
     let topics = vec![DeleteTopicState { name: None, topic_id, ..Default::default() }];
     s.delete_as(&DeleteTopicsRequest { topics, ..DeleteTopicsRequest::default() });
     s.alter(2, "a", &[("cleanup.policy", 1, None)]);
     s.alter(2, "a", &[("segment.ms", 0, Some("5"))]);
-    s.alter(2, "a", &[(DELETION_PROTECTION, 0, Some("false"))]);
+    s.alter(2, "a", &[(OTTLA_DELETION_PROTECTION.name, 0, Some("false"))]);
     s.delete(&["a"]);
     let lift = "To lift that, run `ottla config set topic a ottla.deletion.protection=false`.";
     s.check(&format!(
@@ -41,7 +41,7 @@ fn a_protected_topic_is_deleted_only_after_that_is_lifted() {
 #[test]
 fn while_a_node_may_not_know_a_key_it_is_refused_and_its_default_not_stored() {
     let mut s = at_level(SCHEMAS_LEVEL - 1);
-    let protected = |name, value| with(topic(name, 1, 1), DELETION_PROTECTION, Some(value));
+    let protected = |name, value| with(topic(name, 1, 1), OTTLA_DELETION_PROTECTION.name, Some(value));
     s.create(vec![protected("a", "true"), protected("b", "false")], false);
     s.alter(2, "b", &[("confluent.value.schema.validation", 0, Some("true"))]);
     s.replace("b", &[("ottla.schema.validation", "none"), ("segment.ms", "5")]);
@@ -80,11 +80,11 @@ fn check_policy_refused(s: &mut Script, count: usize) {
 #[test]
 fn only_naming_the_protection_lifts_it() {
     let mut s = at_level(SCHEMAS_LEVEL);
-    s.create(vec![with(topic("a", 1, 1), DELETION_PROTECTION, Some("true"))], false);
+    s.create(vec![with(topic("a", 1, 1), OTTLA_DELETION_PROTECTION.name, Some("true"))], false);
     s.replace("a", &[("segment.ms", "5")]);
     s.check("a NONE\na NONE");
     assert!(s.image().is_protected("a"));
-    s.replace("a", &[(DELETION_PROTECTION, "false")]);
+    s.replace("a", &[(OTTLA_DELETION_PROTECTION.name, "false")]);
     assert!(!s.image().is_protected("a"));
 }
 
@@ -93,7 +93,7 @@ fn the_compaction_of_a_protected_topic_does_not_end() {
     for policy in ["compact", "compact,delete"] {
         let mut s = at_level(SCHEMAS_LEVEL);
         let compacted = with(topic("a", 1, 1), "cleanup.policy", Some(policy));
-        s.create(vec![with(compacted, DELETION_PROTECTION, Some("true"))], false);
+        s.create(vec![with(compacted, OTTLA_DELETION_PROTECTION.name, Some("true"))], false);
         for (operation, value) in [(0, Some("delete")), (0, Some("")), (1, None), (3, Some("compact"))] {
             s.alter(2, "a", &[("cleanup.policy", operation, value)]);
         }
@@ -111,7 +111,7 @@ fn a_default_does_not_end_the_compaction_of_a_protected_topic() {
     for compacting in ["", "1"] {
         let mut s = at_level(SCHEMAS_LEVEL);
         s.alter(4, compacting, &[("log.cleanup.policy", 0, Some("compact"))]);
-        s.create(vec![with(topic("a", 1, 1), DELETION_PROTECTION, Some("true"))], false);
+        s.create(vec![with(topic("a", 1, 1), OTTLA_DELETION_PROTECTION.name, Some("true"))], false);
         s.alter(4, compacting, &[("log.cleanup.policy", 1, None)]);
         s.alter(4, "1", &[("log.cleanup.policy", 0, Some("compact,delete"))]);
         s.alter(2, "a", &[("cleanup.policy", 0, Some("delete"))]);

@@ -3,7 +3,8 @@
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 
 use super::*;
-use crate::config::{DELETION_PROTECTION, REMOTE_STORAGE_ENABLE, TopicConfig};
+use crate::config::TopicConfig;
+use crate::config::keys::topic::{OTTLA_DELETION_PROTECTION, REMOTE_STORAGE_ENABLE};
 use crate::features::{REMOTE_STORAGE_FEATURE, TIERING_LEVEL};
 use crate::image::{PartitionTier, Uploaded, retired_tier_record};
 use crate::limits::{RETIRED_TIERS_MAX, TIER_CHANGES_PER_REQUEST_MAX};
@@ -266,13 +267,13 @@ fn check_refused(script: &mut Script, refusal: &str) {
 fn records_in_the_bucket_are_not_deleted_by_accident() {
     let mut s = Script::with_tiered_topic();
     s.set_values("a", "remote.storage.enable=false");
-    s.alter(2, "a", &[(REMOTE_STORAGE_ENABLE, 1, None)]);
+    s.alter(2, "a", &[(REMOTE_STORAGE_ENABLE.name, 1, None)]);
     s.replace("a", &[("segment.ms", "5")]);
     check_refused(&mut s, "INVALID_CONFIG: It is invalid to disable remote storage without deleting");
     s.validate_only = true;
     s.set_values("a", OFF);
     s.validate_only = false;
-    s.set_values("a", &format!("{DELETION_PROTECTION}=true"));
+    s.set_values("a", &format!("{OTTLA_DELETION_PROTECTION}=true"));
     s.check("2 'a' NONE\n2 'a' NONE");
     s.set_values("a", OFF);
     check_refused(&mut s, "POLICY_VIOLATION: The topic a is protected");
@@ -302,7 +303,7 @@ fn retired_tiers_that_nobody_empties_are_limited() {
     let mut controller = Controller::new(s.image.clone(), &s.settings);
     let retired = (0..).map(|generation| retired_tier_record(Uuid([9; 16]), generation, false));
     let retired = Vec::from_iter(retired.take(RETIRED_TIERS_MAX));
-    let set = ConfigMap::from([(REMOTE_STORAGE_ENABLE.to_owned(), "true".to_owned())]);
+    let set = ConfigMap::from([(REMOTE_STORAGE_ENABLE.name.to_owned(), "true".to_owned())]);
     controller.apply_records(&retired[1..]);
     assert_eq!(controller.check_new_tier("b", &set), Ok(true));
     controller.apply_records(&retired[..1]);

@@ -22,6 +22,7 @@ use super::context::Context;
 use super::limits::{NAME_BYTES, PROTOCOL_BYTES};
 use super::modern::{Counts, GroupType, Key, KeyTags, Member, ModernGroup, Profile};
 use super::{GroupConfig, Refusal, ReplayError, StateRecord, TypeConfig, conversion};
+use crate::config::GroupTypeKeys;
 use crate::image::MetadataImage;
 
 pub(super) type ConsumerGroup = ModernGroup<Consumer>;
@@ -55,6 +56,7 @@ impl GroupType for Consumer {
     type Resource = Partition;
 
     const NAME: &'static str = "consumer";
+    const CONFIG_KEYS: GroupTypeKeys = GroupTypeKeys::CONSUMER;
     const KEYS: KeyTags = records::KEYS;
 
     fn config(config: &GroupConfig) -> &TypeConfig {

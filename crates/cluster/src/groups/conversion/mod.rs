@@ -15,10 +15,9 @@ use super::limits::CONVERSION_BYTES_MAX;
 use super::modern::{GroupType, Key};
 
 /// `group.consumer.migration.policy`: in which directions a group with members may change its protocol.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MigrationPolicy {
     /// Both.
-    #[default]
     Bidirectional,
     /// From classic to consumer.
     Upgrade,

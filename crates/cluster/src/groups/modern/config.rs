@@ -1,7 +1,7 @@
 //! The settings that every type of group has.
 
 use super::GroupType;
-use crate::config::ConfigMap;
+use crate::config::{ConfigMap, GroupTypeKeys, Key, Layers};
 use crate::groups::context::Context;
 use crate::image::Resource;
 
@@ -19,9 +19,8 @@ pub struct Bounded {
 impl Bounded {
     /// The value for a group with these settings. The bounds may have changed since they were set.
     #[must_use]
-    pub fn of(self, group: &ConfigMap, name: &str) -> i32 {
-        let own = group.get(name).and_then(|value| value.trim().parse::<i32>().ok());
-        own.map_or(self.default, |own| own.min(self.max).max(self.min))
+    pub fn of(self, group: &ConfigMap, key: Key<i32>) -> i32 {
+        key.value_in(group).map_or(self.default, |own| own.min(self.max).max(self.min))
     }
 }
 
@@ -38,13 +37,18 @@ pub struct TypeConfig {
     pub size_max: usize,
 }
 
-impl Default for TypeConfig {
-    fn default() -> Self {
+impl TypeConfig {
+    /// Reads the settings that the broker was started with.
+    pub(in crate::groups) fn resolve(layers: &Layers<'_>, keys: &GroupTypeKeys) -> Self {
+        let bounded = |key: Key<i32>| {
+            let (min, max) = layers.bounds(key.definition).into_inner();
+            Bounded { default: layers.within_bounds(key), min, max }
+        };
         Self {
-            session_timeout_ms: Bounded { default: 45_000, min: 45_000, max: 60_000 },
-            heartbeat_interval_ms: Bounded { default: 5000, min: 5000, max: 15_000 },
-            assignment_interval_ms: Bounded { default: 1000, min: 0, max: 15_000 },
-            size_max: i32::MAX as usize,
+            session_timeout_ms: bounded(keys.session_timeout_ms),
+            heartbeat_interval_ms: bounded(keys.heartbeat_interval_ms),
+            assignment_interval_ms: bounded(keys.assignment_interval_ms),
+            size_max: layers.get(keys.size_max),
         }
     }
 }
@@ -60,17 +64,17 @@ pub(in crate::groups) struct Settings {
 impl Settings {
     pub fn of<T: GroupType>(cx: &Context<'_>, group_id: &str) -> Self {
         let (config, own) = (T::config(cx.config), cx.image.config(&Resource::Group(group_id.to_owned())));
-        let value = |setting: Bounded, name: &str| setting.of(own, &format!("{}.{name}", T::NAME));
+        let keys = T::CONFIG_KEYS;
         // Of the broker's settings only this one can be changed while it runs: for all brokers, and for this one.
-        let name = format!("group.{}.assignment.interval.ms", T::NAME);
         let mut assignment_interval_ms = config.assignment_interval_ms;
         for resource in [Resource::Brokers, Resource::Broker(cx.config.broker)] {
-            assignment_interval_ms.default = assignment_interval_ms.of(cx.image.config(&resource), &name);
+            assignment_interval_ms.default =
+                assignment_interval_ms.of(cx.image.config(&resource), keys.default_assignment_interval_ms);
         }
         Self {
-            session_timeout_ms: value(config.session_timeout_ms, "session.timeout.ms"),
-            heartbeat_interval_ms: value(config.heartbeat_interval_ms, "heartbeat.interval.ms"),
-            assignment_interval_ms: value(assignment_interval_ms, "assignment.interval.ms"),
+            session_timeout_ms: config.session_timeout_ms.of(own, keys.session_timeout_ms),
+            heartbeat_interval_ms: config.heartbeat_interval_ms.of(own, keys.heartbeat_interval_ms),
+            assignment_interval_ms: assignment_interval_ms.of(own, keys.assignment_interval_ms),
         }
     }
 }

@@ -37,6 +37,7 @@ use super::classic::ClassicGroup;
 use super::context::Context;
 use super::limits::{FIRST_MEMBER_BYTES, GROUP_BYTES};
 use super::{GroupConfig, ReplayError, StateRecord};
+use crate::config::GroupTypeKeys;
 use crate::image::MetadataImage;
 
 /// The epoch of a new group and of its empty target assignment. Members that join before the first assignment get it.
@@ -51,8 +52,9 @@ pub(super) trait GroupType: Debug + Default + Send + Sized + 'static {
     /// What items compete for.
     type Resource: Debug + Ord + Send;
 
-    /// The type in ListGroups, its protocol type, and the prefix of its groups' settings.
+    /// The type in ListGroups, and its protocol type.
     const NAME: &'static str;
+    const CONFIG_KEYS: GroupTypeKeys;
     const KEYS: KeyTags;
     /// Whether its groups commit offsets. Those that do not neither expire nor change their type.
     const HAS_OFFSETS: bool = true;

@@ -22,6 +22,7 @@ use super::context::Context;
 use super::limits::NAME_BYTES;
 use super::modern::{Counts, GroupType, Key, KeyTags, ModernGroup};
 use super::{GroupConfig, Refusal, ReplayError, StateRecord, TypeConfig};
+use crate::config::GroupTypeKeys;
 use crate::image::MetadataImage;
 use crate::share::state::SHARE_PARTITION_BYTES;
 
@@ -101,6 +102,7 @@ impl GroupType for Share {
     type Resource = Infallible;
 
     const NAME: &'static str = "share";
+    const CONFIG_KEYS: GroupTypeKeys = GroupTypeKeys::SHARE;
     const KEYS: KeyTags = KeyTags {
         member: 10,
         epoch: 11,

@@ -1,6 +1,7 @@
 //! The settings that only streams groups have.
 
-use crate::config::ConfigMap;
+use crate::config::keys::{broker, group};
+use crate::config::{ConfigMap, Layers};
 use crate::groups::Bounded;
 
 /// The broker's settings `group.streams.*`, besides those that every type of group has.
@@ -14,14 +15,23 @@ pub struct StreamsConfig {
     pub required_tags: String,
 }
 
-impl Default for StreamsConfig {
-    fn default() -> Self {
+impl StreamsConfig {
+    /// Reads the settings that the broker was started with.
+    pub(in crate::groups) fn resolve(layers: &Layers<'_>) -> Self {
         Self {
-            initial_rebalance_delay_ms: 3000,
-            standby_replicas: Bounded { default: 0, min: 0, max: 2 },
-            task_offset_interval_ms: Bounded { default: 60_000, min: 15_000, max: i32::MAX },
-            acceptable_recovery_lag: 10_000,
-            required_tags: String::new(),
+            initial_rebalance_delay_ms: layers.get(broker::GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS),
+            standby_replicas: Bounded {
+                default: layers.get(broker::GROUP_STREAMS_NUM_STANDBY_REPLICAS),
+                min: 0,
+                max: layers.get(broker::GROUP_STREAMS_MAX_STANDBY_REPLICAS),
+            },
+            task_offset_interval_ms: Bounded {
+                default: layers.get(broker::GROUP_STREAMS_TASK_OFFSET_INTERVAL_MS),
+                min: layers.get(broker::GROUP_STREAMS_MIN_TASK_OFFSET_INTERVAL_MS),
+                max: i32::MAX,
+            },
+            acceptable_recovery_lag: layers.get(broker::GROUP_STREAMS_ACCEPTABLE_RECOVERY_LAG),
+            required_tags: layers.get(broker::GROUP_STREAMS_RACK_AWARE_ASSIGNMENT_TAGS).join(","),
         }
     }
 }
@@ -39,18 +49,17 @@ pub(super) struct Settings {
 impl Settings {
     pub(super) fn of(broker: &StreamsConfig, group: &ConfigMap) -> Self {
         let delay = Bounded { default: broker.initial_rebalance_delay_ms, min: 0, max: i32::MAX };
-        let lag = group.get("streams.acceptable.recovery.lag").and_then(|lag| lag.trim().parse().ok());
+        let lag = group::STREAMS_ACCEPTABLE_RECOVERY_LAG.value_in(group);
         Self {
-            initial_rebalance_delay_ms: delay.of(group, "streams.initial.rebalance.delay.ms"),
-            standby_replicas: broker.standby_replicas.of(group, "streams.num.standby.replicas"),
+            initial_rebalance_delay_ms: delay.of(group, group::STREAMS_INITIAL_REBALANCE_DELAY_MS),
+            standby_replicas: broker.standby_replicas.of(group, group::STREAMS_NUM_STANDBY_REPLICAS),
             task_offset_interval_ms: broker
                 .task_offset_interval_ms
-                .of(group, "streams.task.offset.interval.ms"),
+                .of(group, group::STREAMS_TASK_OFFSET_INTERVAL_MS),
             acceptable_recovery_lag: lag.unwrap_or(broker.acceptable_recovery_lag),
-            required_tags: group
-                .get("streams.rack.aware.assignment.tags")
-                .unwrap_or(&broker.required_tags)
-                .clone(),
+            required_tags: group::STREAMS_RACK_AWARE_ASSIGNMENT_TAGS
+                .value_in(group)
+                .unwrap_or_else(|| broker.required_tags.clone()),
         }
     }
 }

@@ -28,6 +28,7 @@ use super::context::Context;
 use super::limits::TOPOLOGY_PART_BYTES;
 use super::modern::{GroupType, Key, KeyTags, ModernGroup, TypeConfig};
 use super::{GroupConfig, ReplayError, StateRecord};
+use crate::config::GroupTypeKeys;
 use crate::image::Resource;
 use assignor::AssignorMember;
 use config::Settings;
@@ -88,6 +89,7 @@ impl GroupType for Streams {
     type Resource = TaskId;
 
     const NAME: &'static str = "streams";
+    const CONFIG_KEYS: GroupTypeKeys = GroupTypeKeys::STREAMS;
     const KEYS: KeyTags = KeyTags {
         epoch: 17,
         member: 19,

@@ -35,8 +35,8 @@ fn expire_surplus(script: &mut Script) -> Vec<String> {
 
 #[test]
 fn a_million_ids_of_one_client_fit_by_default() {
-    let default = crate::config::broker_key("ottla.transactions.bytes.max").unwrap().default.unwrap();
-    let mut account = Account::new(TransactionMemory::new(default.parse().unwrap()));
+    let default = crate::config::keys::broker::OTTLA_TRANSACTIONS_BYTES_MAX.default_value();
+    let mut account = Account::new(TransactionMemory::new(default));
     let million = Usage { ids_bytes: 1_000_000 * (ID_BYTES + 100), open_bytes: 0 };
     assert_eq!(account.memory.check_growth("flink", Usage::default(), million), Ok(()));
     account.change(&"flink".into(), Usage::default(), million);

@@ -1,13 +1,15 @@
 //! Listeners and advertised addresses that the images derive from each other. Derived listeners have the host of the default one: all
 //! interfaces in our image, and only this machine elsewhere.
 
+use ottla_cluster::config::keys::broker;
+
 use super::{Image, Variable, fill, given};
 use crate::config::listeners::{self, Listeners};
 use crate::config::{ConfigError, Reader, Roles, SecurityProtocol, Source, StaticSettings, quorum};
 
-const LISTENERS: &str = "listeners";
-const ADVERTISED: &str = "advertised.listeners";
-const MAP: &str = "listener.security.protocol.map";
+const LISTENERS: &str = broker::LISTENERS.name;
+const ADVERTISED: &str = broker::ADVERTISED_LISTENERS.name;
+const MAP: &str = broker::LISTENER_SECURITY_PROTOCOL_MAP.name;
 
 /// Variables with which wurstmeister's image, like Kafka before 3.0, is told its address.
 pub(super) const OLD_HOST: [&str; 2] = ["KAFKA_ADVERTISED_HOST_NAME", "KAFKA_CFG_ADVERTISED_HOST_NAME"];
@@ -49,8 +51,8 @@ pub(super) fn protocols(listeners: &Listeners) -> impl Iterator<Item = (&str, Se
 fn derive_listeners(image: &Image, settings: &mut StaticSettings) {
     let default = value(settings, LISTENERS);
     let [("PLAINTEXT", host, default_port)] = endpoints(&default)[..] else { return };
-    if given(settings, "process.roles") == Some("controller") {
-        let names = value(settings, "controller.listener.names");
+    if given(settings, broker::PROCESS_ROLES.name) == Some("controller") {
+        let names = value(settings, broker::CONTROLLER_LISTENER_NAMES.name);
         let name = names.split(',').next().unwrap_or_default();
         return settings.set(LISTENERS, &format!("{name}://{host}:9093"), Source::Default);
     }
@@ -94,7 +96,8 @@ fn derive_listeners(image: &Image, settings: &mut StaticSettings) {
 }
 
 fn derive_advertised(image: &Image, settings: &mut StaticSettings) {
-    let (listeners, controllers) = (value(settings, LISTENERS), value(settings, "controller.listener.names"));
+    let (listeners, controllers) =
+        (value(settings, LISTENERS), value(settings, broker::CONTROLLER_LISTENER_NAMES.name));
     let mut served = endpoints(&listeners);
     served.retain(|(name, ..)| !controllers.split(',').any(|it| it.trim().eq_ignore_ascii_case(name)));
     if let Some(variable) = old_address(image) {

@@ -2,23 +2,25 @@
 
 use std::path::{Path, PathBuf};
 
+use ottla_cluster::config::keys::broker;
+
 use super::addresses::protocols;
 use super::{Image, fill, given, is_there, read_file, read_value, refused, replace, warn_of_idle};
 use crate::config::notices::Notice;
 use crate::config::reader::scoped;
 use crate::config::{ConfigError, Listeners, Source, StaticSettings};
 
-const CLIENT_AUTH: &str = "ssl.client.auth";
-const KEYS: &str = "ssl.keystore.location";
-const TRUST: &str = "ssl.truststore.location";
+const CLIENT_AUTH: &str = broker::SSL_CLIENT_AUTH.name;
+const KEYS: &str = broker::SSL_KEYSTORE_LOCATION.name;
+const TRUST: &str = broker::SSL_TRUSTSTORE_LOCATION.name;
 
 /// Variables of apache/kafka and Confluent's image that name files in `/etc/kafka/secrets`, with their keys.
 const SECRETS: [(&str, &str); 5] = [
     ("KAFKA_SSL_KEYSTORE_FILENAME", KEYS),
-    ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
-    ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
+    ("KAFKA_SSL_KEYSTORE_CREDENTIALS", broker::SSL_KEYSTORE_PASSWORD.name),
+    ("KAFKA_SSL_KEY_CREDENTIALS", broker::SSL_KEY_PASSWORD.name),
     ("KAFKA_SSL_TRUSTSTORE_FILENAME", TRUST),
-    ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
+    ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", broker::SSL_TRUSTSTORE_PASSWORD.name),
 ];
 
 pub(super) fn translate(
@@ -75,7 +77,7 @@ fn strictness(value: &str) -> usize {
 fn secrets(image: &Image, settings: &mut StaticSettings) -> Result<(), ConfigError> {
     // The images' condition. With other names of listeners they leave the keys alone.
     let goes_first = image.get("KAFKA_ADVERTISED_LISTENERS").is_some()
-        && given(settings, "advertised.listeners").is_some_and(|told| told.contains("SSL://"));
+        && given(settings, broker::ADVERTISED_LISTENERS.name).is_some_and(|told| told.contains("SSL://"));
     let asks = |(key, value): (&str, &str)| key.ends_with(CLIENT_AUTH) && value != "none";
     let needs_trust = settings.iter().map(|(key, setting)| (key, setting.value.as_str())).any(asks);
     for (name, key) in SECRETS {
@@ -112,19 +114,24 @@ fn bitnami(image: &Image, listeners: &Listeners, settings: &mut StaticSettings) 
     };
     let named_trust = image.get("KAFKA_TLS_TRUSTSTORE_FILE").map(|file| PathBuf::from(file.value));
     if let Some(trust) = named_trust.or_else(|| find(&format!("kafka.truststore.{extension}")))
-        && given(settings, "ssl.truststore.certificates").is_none()
+        && given(settings, broker::SSL_TRUSTSTORE_CERTIFICATES.name).is_none()
     {
         set_path(settings, TRUST, &trust);
     }
     if let Some(password) = image.get("KAFKA_CERTIFICATE_PASSWORD") {
-        for key in ["ssl.key.password", "ssl.keystore.password", "ssl.truststore.password"] {
+        for key in [
+            broker::SSL_KEY_PASSWORD.name,
+            broker::SSL_KEYSTORE_PASSWORD.name,
+            broker::SSL_TRUSTSTORE_PASSWORD.name,
+        ] {
             fill(settings, key, password.value, password.source());
         }
     }
     let name = format!("kafka.keystore.{extension}");
     let Some(keys) = find(&name) else {
-        let has_keys =
-            settings.iter().any(|(key, _)| key.ends_with(KEYS) || key.ends_with("ssl.keystore.key"));
+        let has_keys = settings
+            .iter()
+            .any(|(key, _)| key.ends_with(KEYS) || key.ends_with(broker::SSL_KEYSTORE_KEY.name));
         let needs_keys =
             listeners.clients.iter().chain(&listeners.controllers).any(|it| it.protocol.is_encrypted());
         if image.is_bitnami() && needs_keys && !has_keys {
@@ -142,7 +149,9 @@ fn bitnami(image: &Image, listeners: &Listeners, settings: &mut StaticSettings) 
         set_path(settings, KEYS, &keys);
     } else if given(settings, KEYS).is_none() {
         let key = keys.with_extension("key");
-        for (setting, path) in [("ssl.keystore.certificate.chain", &keys), ("ssl.keystore.key", &key)] {
+        for (setting, path) in
+            [(broker::SSL_KEYSTORE_CERTIFICATE_CHAIN.name, &keys), (broker::SSL_KEYSTORE_KEY.name, &key)]
+        {
             fill(settings, setting, &read_file("KAFKA_TLS_TYPE", path)?, Source::Default);
         }
     }

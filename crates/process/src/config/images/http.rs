@@ -1,12 +1,14 @@
 //! The address for HTTP where the user has chosen none. It gives way to a listener on its port, which many compose files have.
 
+use ottla_cluster::config::keys::broker;
+
 use super::addresses::{endpoints, value};
 use super::{Image, is_default};
 use crate::config::listeners::{is_any, is_local_host};
 use crate::config::notices::Notice;
 use crate::config::{Source, StaticSettings};
 
-const KEY: &str = "ottla.http.listener";
+const KEY: &str = broker::OTTLA_HTTP_LISTENER.name;
 /// Our images' addresses, of which the first free one counts. They go before a file, since the health check may not read that.
 const OF_IMAGE: &str = "OTTLA_IMAGE_HTTP_LISTENERS";
 /// What follows the key's default outside of our images.
@@ -21,7 +23,7 @@ pub(super) fn translate(image: &Image, settings: &mut StaticSettings) {
         (None, Some(_)) => return,
     };
     let addresses: Vec<&str> = list.split(',').map(str::trim).collect();
-    let (first, listeners) = (addresses[0], value(settings, "listeners"));
+    let (first, listeners) = (addresses[0], value(settings, broker::LISTENERS.name));
     let is_asked_for = set.is_some_and(|set| port(&set.value) == port(first));
     let mut free = addresses.iter().copied().filter(|address| holder(&listeners, address).is_none());
     let address = if is_asked_for { first } else { free.next().unwrap_or(first) };

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_cluster::config::keys::broker;
+
 use super::addresses::protocols;
 use super::{Image, Variable};
 use crate::config::{ConfigError, Listeners, StaticSettings};
@@ -71,7 +73,8 @@ impl<'a> Properties<'a> {
         }
         // Kafka only falls back on Java's trust store.
         let has_trust = settings.iter().any(|(key, _)| {
-            key.ends_with("ssl.truststore.location") || key.ends_with("ssl.truststore.certificates")
+            key.ends_with(broker::SSL_TRUSTSTORE_LOCATION.name)
+                || key.ends_with(broker::SSL_TRUSTSTORE_CERTIFICATES.name)
         });
         for (property, advice) in TLS_PROTECTIONS {
             let is_idle = property.ends_with("trustStore") && has_trust;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use ottla_cluster::config::keys::broker;
 use ottla_protocol::sasl::SaslMechanism;
 use ottla_protocol::settings::jaas;
 
@@ -14,7 +15,7 @@ use crate::config::reader::scoped;
 use crate::config::sasl::{Mechanism, jaas_key};
 use crate::config::{ConfigError, Listeners, Source, StaticSettings, quorum};
 
-const MECHANISMS: &str = "sasl.enabled.mechanisms";
+const MECHANISMS: &str = broker::SASL_ENABLED_MECHANISMS.name;
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 /// Modules whose entries concern other mechanisms than PLAIN. Those that are not supported are refused where they are enabled.
 const OTHER_MODULES: [&str; 3] = [".ScramLoginModule", ".Krb5LoginModule", ".OAuthBearerLoginModule"];
@@ -201,7 +202,7 @@ fn scram_users(
         }
     }
     if !first_users.is_empty() {
-        fill(settings, "ottla.first.users", &first_users.join(";"), source);
+        fill(settings, broker::OTTLA_FIRST_USERS.name, &first_users.join(";"), source);
     }
 }
 
