@@ -423,16 +423,20 @@ fn clients_that_only_promise_requests() {
 #[test]
 fn clients_that_finish_no_request_without_end() {
     raise_descriptor_limit();
-    // glibc would keep freed buffers for each thread, so that the peak would depend on which threads have read the requests.
-    let broker = BrokerOptions::default().environment("MALLOC_MMAP_THRESHOLD_", "131072").start();
+    // glibc would keep freed buffers for each thread, so that the peak would depend on which threads have read the requests. That
+    // includes the small buffers that requests outgrow: a broker that falls behind has one for every connection at the same time.
+    let broker = BrokerOptions::default().environment("MALLOC_MMAP_THRESHOLD_", "16384").start();
     let healthy = HealthyClient::start(broker.address());
+    healthy.assert_progress();
+    // Most of this is the program's code, whose resident part depends on the build and on the page cache.
+    let before = process::rss_bytes(broker.pid());
     for _ in 0..5 {
         let clients = floods::unfinished(broker.address(), 2_000, 512 * 1024);
         healthy.assert_progress();
         healthy.assert_progress();
         drop(clients);
     }
-    let held = process::rss_peak_bytes(broker.pid());
+    let held = process::rss_peak_bytes(broker.pid()) - before;
     assert!(held < 384 * MIB, "2,000 connections cost {held} bytes, with a budget of 256 MiB");
     healthy.finish();
 }
