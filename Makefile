@@ -24,9 +24,10 @@ SEEDS ?= 2000
 help: ## list the commands
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' Makefile
 
-run: tools ## build the broker and run it on 127.0.0.1:9092, with the schema registry on port 8081, data in ./ottla-data
-	cargo build --locked --profile quick -p ottla-broker
-	OTTLA_DEFAULT_OTTLA_REGISTRY_LISTENER=127.0.0.1:8081 OTTLA_DEFAULT_OTTLA_REGISTRY_LISTENER_REQUIRED=false \
+run: tools ## build the broker and the ottla command, and run the broker on 127.0.0.1:9092, with the schema registry on port 8081, data in ./ottla-data
+	cargo build --locked --profile quick -p ottla-broker -p ottla
+	@printf '\nThe ottla command is %q/quick/ottla. To use it in another terminal, run:\n    export PATH=%q/quick:"$$PATH"\n\n' "$$(scripts/target-directory)"{,}
+	@OTTLA_DEFAULT_OTTLA_REGISTRY_LISTENER=127.0.0.1:8081 OTTLA_DEFAULT_OTTLA_REGISTRY_LISTENER_REQUIRED=false \
 	exec "$$(scripts/target-directory)/quick/ottla-broker" $(ARGS)
 
 test: test-build ## the tests that need only Rust and a C compiler: all crates, real brokers with our own client, some seeds; ARGS=WORD selects
