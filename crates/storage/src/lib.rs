@@ -18,7 +18,6 @@ pub mod meta;
 pub mod names;
 pub mod planted;
 pub mod producers;
-mod recovery;
 pub mod repair;
 mod resume_point;
 mod segment;

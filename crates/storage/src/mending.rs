@@ -13,11 +13,10 @@ use std::path::{Path, PathBuf};
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::BatchHeader;
 
-use crate::checksums::{CheckedFile, are_in_use, read_checked, write_checked};
+use crate::checksums::{read_checked, write_checked};
 use crate::files::{Entry, Files, Open, copy_part, remove_if_there};
 use crate::log::{
-    CLEANED_SUFFIX, DamagedRange, Log, LogError, OnDamage, RecoveryReport, SIDE_EXTENSIONS, SegmentList,
-    UNSYNCED_MARK, read_gaps_below, write_gaps_below,
+    CLEANED_SUFFIX, LogError, SIDE_EXTENSIONS, SegmentList, UNSYNCED_MARK, read_gaps_below, write_gaps_below,
 };
 use crate::names::{DAMAGED_EXTENSION, MENDED_FILE, RESUME_FILES, base_offset_of, segment_path};
 use crate::segment::{BatchScanner, RELATIVE_MAX};
@@ -336,7 +335,7 @@ pub fn mend(files: &dyn Files, dir: &Path, found: &Findings) -> Result<(), LogEr
 
 /// The offset of the first hole that was repaired, if any; 0 if the file is damaged, or its version is unknown: then all records are
 /// fetched again, and none is lost.
-fn read_mended_from(files: &dyn Files, dir: &Path) -> io::Result<Option<Offset>> {
+pub(crate) fn read_mended_from(files: &dyn Files, dir: &Path) -> io::Result<Option<Offset>> {
     let bytes = match read_checked(files, dir, MENDED_FILE) {
         Ok(Some(bytes)) => bytes,
         Ok(None) => return Ok(None),
@@ -349,69 +348,6 @@ fn read_mended_from(files: &dyn Files, dir: &Path) -> io::Result<Option<Offset>>
         Some(_) => None,
     };
     Ok(Some(from.map_or(Offset(0), Offset)))
-}
-
-/// A repaired log lacks records that a leader may have, so it counts as damaged. With [`OnDamage::Cut`] it is cut at its first hole.
-pub(crate) fn cut_mended(
-    log: &mut Log,
-    on_damage: OnDamage,
-    report: &mut RecoveryReport,
-    now_ms: i64,
-) -> Result<(), LogError> {
-    let path = log.dir.join(MENDED_FILE);
-    let failed = |error| LogError::io(format!("cannot read or remove {}", path.display()), error);
-    let Some(from) = read_mended_from(log.files(), &log.dir).map_err(failed)? else { return Ok(()) };
-    let damage = |log: &Log| {
-        let segment = log.segments.get(log.segments.index_of(from));
-        let file = segment.map_or(log.dir.clone(), |it| segment_path(&log.dir, it.base_offset, "log"));
-        DamagedRange {
-            file: file.display().to_string(),
-            position: segment.map_or(0, |it| it.size_bytes),
-            from,
-            until: None,
-            why: "records were lost here when the log was repaired".to_owned(),
-        }
-    };
-    if from < log.end_offset() {
-        if on_damage != OnDamage::Cut {
-            return Err(LogError::Damaged(Box::new(damage(log))));
-        }
-        log.truncate_to(from, now_ms)?;
-        report.cut_at = Some(log.end_offset());
-        report.damage.get_or_insert_with(|| damage(log));
-    }
-    let file = CheckedFile::find(log.files(), &log.dir, MENDED_FILE);
-    file.and_then(|mut file| file.remove(log.files()))
-        .and_then(|()| log.files().sync_dir(&log.dir))
-        .map_err(failed)
-}
-
-/// Lets a repaired log that has other replicas end behind its last batch, if its end was lost. Otherwise it would look as long as theirs,
-/// and a follower that has the records would not take over. Followers do that from the feature level on that has checksums.
-pub(crate) fn cut_mended_end(
-    log: &mut Log,
-    report: &mut RecoveryReport,
-    now_ms: i64,
-) -> Result<(), LogError> {
-    let Some(index) = log.segments.len().checked_sub(2) else { return Ok(()) };
-    let (before, last) = (&log.segments[index], &log.segments[index + 1]);
-    if last.size_bytes > 0 || !are_in_use(log.files(), &log.dir) {
-        return Ok(());
-    }
-    let (end, _) = before.read_end().map_err(|error| log.segment_error(before, before.base_offset, error))?;
-    if (log.start_offset()..last.base_offset).contains(&end) {
-        let damage = DamagedRange {
-            file: segment_path(&log.dir, before.base_offset, "log").display().to_string(),
-            position: before.size_bytes,
-            from: end,
-            until: None,
-            why: "records were lost here when the log was repaired".to_owned(),
-        };
-        log.truncate_to(end, now_ms)?;
-        report.cut_at = Some(log.end_offset());
-        report.damage.get_or_insert(damage);
-    }
-    Ok(())
 }
 
 /// Creates an empty segment, durably, and removes the indexes that a lost one has left.

@@ -25,7 +25,7 @@ use ottla_protocol::records::{BatchError, DecompressLimit, HEADER_BYTES, rewrite
 
 use crate::files::is_no_space;
 use crate::log::producer_history::newest_snapshot;
-use crate::log::{CleaningPlan, IndexSource, Indexing, Log, LogError, SourceSegment, Swapped, read_error};
+use crate::log::{CleaningPlan, Indexing, Log, LogError, SourceSegment, Swapped, read_error};
 use crate::names::segment_path;
 use crate::segment::{RELATIVE_MAX, Segment, SegmentError};
 
@@ -283,7 +283,7 @@ impl Cleaning {
     /// Takes out of a group what retention has removed since the plan was made, so that the rest can be copied. False if that is
     /// nothing, or if the log was truncated.
     pub fn leave_out_removed(&mut self, log: &Log, index: usize) -> bool {
-        let start = log.segments.first_base();
+        let start = log.first_stored_offset();
         let group = &mut self.groups[index];
         let count = group.iter().take_while(|source| source.base_offset < start).count();
         if count == 0 || log.is_stale(&self.plan) {
@@ -310,7 +310,7 @@ impl Cleaning {
         let has_transactions = segment.has_transactions;
         let swapped = log.swap(&self.plan, &self.groups[index], segment, self.filter.now_ms);
         if !matches!(swapped, Ok(Swapped::Done)) {
-            writer::remove(log.files(), &self.plan.dir, base_offset);
+            writer::remove(&**self.plan.descriptors.files(), &self.plan.dir, base_offset);
         }
         if matches!(swapped, Err(LogError::NoSpace)) {
             return Err(CleaningError::NoSpace);
@@ -321,7 +321,7 @@ impl Cleaning {
                 self.stats.replaced_bytes += replaced.iter().map(|source| source.size_bytes).sum::<u64>();
                 self.stats.kept_bytes += size_bytes;
                 self.released.extend(replaced);
-                let rebuild = || log.indexing_begin(log.segments.index_of(base_offset), IndexSource::Batches);
+                let rebuild = || log.reindexing_begin(base_offset);
                 self.indexing = has_transactions.then(rebuild);
                 Ok(())
             }

@@ -1,14 +1,13 @@
 //! What a move between log directories leaves in them: the copy that is being filled, with Kafka's name, and the marks that tell which of
-//! two logs counts. Also the order of the steps that hand a log to its new directory.
+//! two logs counts.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-use ottla_protocol::ids::{Offset, Uuid};
+use ottla_protocol::ids::Uuid;
 
-use super::{CheckpointOffsets, LogDirectory};
+use super::LogDirectory;
 use crate::files::Entry;
-use crate::log::{Log, LogCopy, MoveError};
 use crate::meta::PartitionMetadata;
 use crate::names::{COPY_MARK, MOVED_PREFIX, TopicPartition, discarded_future_name};
 
@@ -67,40 +66,4 @@ impl LogDirectory {
     pub fn move_marks(&self, partition: &TopicPartition) -> MoveMarks {
         MoveMarks::of(&self.files.list(&self.partition_dir(partition)).unwrap_or_default())
     }
-}
-
-impl Log {
-    /// Completes `copy`, which is in `target`, and continues there. No ticket may be outstanding. Slices keep their old files.
-    pub fn move_to(
-        &mut self,
-        copy: &mut LogCopy,
-        target: &LogDirectory,
-        name: &TopicPartition,
-        high_watermark: Offset,
-    ) -> Result<(), MoveError> {
-        self.check_movable()?;
-        check_online(target)?;
-        self.complete_copy(copy)?;
-        let dir = target.partition_dir(name);
-        if self.files().exists(&dir).map_err(MoveError::Copy)? {
-            return Err(MoveError::Copy(io::Error::other(format!("{} exists", dir.display()))));
-        }
-        target.prepare_open(name).map_err(MoveError::Target)?;
-        self.files().rename(&copy.dir, &dir).map_err(MoveError::Copy)?;
-        copy.dir = dir;
-        self.files().sync_dir(target.path()).map_err(MoveError::Target)?;
-        let offsets = CheckpointOffsets::of(self, high_watermark);
-        target.write_checkpoints([(name.clone(), offsets)]).map_err(MoveError::Target)?;
-        // Another log may have found it broken meanwhile.
-        check_online(target)?;
-        self.mark_moved(target.meta().directory_id)?;
-        self.continue_in(copy, target.journal());
-        self.assert_invariants();
-        Ok(())
-    }
-}
-
-fn check_online(target: &LogDirectory) -> Result<(), MoveError> {
-    let offline = |why| MoveError::Target(io::Error::other(format!("the log directory is offline: {why}")));
-    target.fenced().map(offline).map_or(Ok(()), Err)
 }

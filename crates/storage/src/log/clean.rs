@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::{Offset, ProducerId};
 
+use super::abort_indexes::{IndexSource, Indexing};
 use super::shared_files::SharedFiles;
 use super::trim::newest_ms;
 use super::{Log, LogConfig, LogError};
@@ -402,6 +403,11 @@ impl Log {
     /// Whether a gap right before `offset` is possible without data loss.
     pub(crate) fn may_have_gap_before(&self, offset: Offset) -> bool {
         self.config.compact_enabled || offset <= self.gaps_below
+    }
+
+    /// Begins to rebuild the index of aborted transactions of a segment that was swapped in.
+    pub(crate) fn reindexing_begin(&self, base_offset: Offset) -> Indexing {
+        self.indexing_begin(self.segments.index_of(base_offset), IndexSource::Batches)
     }
 }
 

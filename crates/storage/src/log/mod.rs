@@ -20,6 +20,7 @@ mod journaled;
 mod moving;
 pub(crate) mod producer_history;
 mod read;
+mod recovery;
 mod removal_offset;
 mod repair;
 mod resume_files;
@@ -61,7 +62,7 @@ use shared_files::SharedFiles;
 use snapshots::Snapshots;
 use stable::Unstable;
 
-pub(crate) use abort_indexes::{IndexSource, Indexing};
+pub(crate) use abort_indexes::Indexing;
 pub(crate) use clean::{
     CLEANED_SUFFIX, GAPS_FILE, SWAP_SUFFIX, SWAPPED_EXTENSIONS, SourceSegment, read_gaps_below,
     write_gaps_below,
@@ -92,31 +93,31 @@ pub(crate) use trim::SIDE_EXTENSIONS;
 /// One partition's log. All offsets are absolute, and end offsets are exclusive.
 #[derive(Debug)]
 pub struct Log {
-    pub(crate) descriptors: Arc<Descriptors>,
-    pub(crate) dir: PathBuf,
-    pub(crate) config: LogConfig,
+    descriptors: Arc<Descriptors>,
+    dir: PathBuf,
+    config: LogConfig,
     /// Content of the directory's `partition.metadata`, if it is to have one.
     metadata: Option<PartitionMetadata>,
-    pub(crate) segments: Segments,
-    pub(crate) listed: ListedSegments,
-    pub(crate) durability: Durability,
+    segments: Segments,
+    listed: ListedSegments,
+    durability: Durability,
     journaled: Journaled,
     /// Where compaction continues. Below, each key occurs at most once, not counting records that DeleteRecords has hidden.
-    pub(crate) cleaned_to: Offset,
+    cleaned_to: Offset,
     /// Below this offset there may be gaps, whatever the cleanup policy is now. A file beside the segments holds it.
-    pub(crate) gaps_below: Offset,
+    gaps_below: Offset,
     removal_offset: RemovalOffset,
-    pub(crate) epochs: EpochFile,
-    pub(crate) producers: ProducerStates,
-    pub(crate) snapshots: Snapshots,
-    pub(crate) resume_files: ResumeFiles,
+    epochs: EpochFile,
+    producers: ProducerStates,
+    snapshots: Snapshots,
+    resume_files: ResumeFiles,
     unstable: Unstable,
-    pub(crate) deleted: DeletedFiles,
+    deleted: DeletedFiles,
     shared_files: Arc<SharedFiles>,
     /// Counts truncations and moves. A sync that began before one says nothing about data appended after it.
     truncations: u64,
     /// Whether anything was written since the log was opened as clean.
-    pub(crate) is_changed: bool,
+    is_changed: bool,
     fenced: Option<String>,
 }
 

@@ -10,13 +10,14 @@ mod tests;
 use std::io;
 use std::sync::Arc;
 
-use ottla_protocol::ids::Uuid;
+use ottla_protocol::ids::{Offset, Uuid};
 
 use super::deleted::DeletedFiles;
 use super::{Log, LogCopy, LogError};
+use crate::directory::{CheckpointOffsets, LogDirectory};
 use crate::files::{Open, is_passing};
 use crate::journal::Journal;
-use crate::names::{COPY_MARK, moved_mark};
+use crate::names::{COPY_MARK, TopicPartition, moved_mark};
 
 /// Why a log was not moved. Unless it is `Undecided`, the copy is not needed; see [`LogCopy::dir`] for its name.
 #[derive(Debug, thiserror::Error)]
@@ -39,13 +40,42 @@ pub enum MoveError {
 }
 
 impl Log {
-    pub(crate) fn check_movable(&self) -> Result<(), LogError> {
+    /// Completes `copy`, which is in `target`, and continues there. No ticket may be outstanding. Slices keep their old files.
+    pub fn move_to(
+        &mut self,
+        copy: &mut LogCopy,
+        target: &LogDirectory,
+        name: &TopicPartition,
+        high_watermark: Offset,
+    ) -> Result<(), MoveError> {
+        self.check_movable()?;
+        check_online(target)?;
+        self.complete_copy(copy)?;
+        let dir = target.partition_dir(name);
+        if self.files().exists(&dir).map_err(MoveError::Copy)? {
+            return Err(MoveError::Copy(io::Error::other(format!("{} exists", dir.display()))));
+        }
+        target.prepare_open(name).map_err(MoveError::Target)?;
+        self.files().rename(&copy.dir, &dir).map_err(MoveError::Copy)?;
+        copy.dir = dir;
+        self.files().sync_dir(target.path()).map_err(MoveError::Target)?;
+        let offsets = CheckpointOffsets::of(self, high_watermark);
+        target.write_checkpoints([(name.clone(), offsets)]).map_err(MoveError::Target)?;
+        // Another log may have found it broken meanwhile.
+        check_online(target)?;
+        self.mark_moved(target.meta().directory_id)?;
+        self.continue_in(copy, target.journal());
+        self.assert_invariants();
+        Ok(())
+    }
+
+    fn check_movable(&self) -> Result<(), LogError> {
         assert!(!self.durability.is_in_flight(), "a ticket would sync the old files");
         self.check_usable()
     }
 
     /// Syncs the log, and makes `copy` equal to it.
-    pub(crate) fn complete_copy(&mut self, copy: &mut LogCopy) -> Result<(), MoveError> {
+    fn complete_copy(&mut self, copy: &mut LogCopy) -> Result<(), MoveError> {
         if self.segments.is_empty() {
             // The mark needs a directory.
             self.make_dir()?;
@@ -58,7 +88,7 @@ impl Log {
     }
 
     /// Commits the move to the log directory with the id `target`.
-    pub(crate) fn mark_moved(&mut self, target: Uuid) -> Result<(), MoveError> {
+    fn mark_moved(&mut self, target: Uuid) -> Result<(), MoveError> {
         let mark = self.dir.join(moved_mark(target));
         let marked = match self.descriptors.with_reclaim(|| self.files().open(&mark, Open::Create).map(drop))
         {
@@ -70,7 +100,7 @@ impl Log {
         marked.map_err(|error| MoveError::Undecided(self.fence("cannot mark the log as moved", &error)))
     }
 
-    pub(crate) fn continue_in(&mut self, copy: &LogCopy, journal: &Arc<Journal>) {
+    fn continue_in(&mut self, copy: &LogCopy, journal: &Arc<Journal>) {
         self.dir.clone_from(&copy.dir);
         self.segments.iter_mut().for_each(|segment| segment.copied_to(&copy.dir));
         // Cleanings and readers of indexes that are under way use the old directory.
@@ -84,4 +114,9 @@ impl Log {
         drop(self.files().remove_file(&self.dir.join(COPY_MARK)));
         self.durability.note_names();
     }
+}
+
+fn check_online(target: &LogDirectory) -> Result<(), MoveError> {
+    let offline = |why| MoveError::Target(io::Error::other(format!("the log directory is offline: {why}")));
+    target.fenced().map(offline).map_or(Ok(()), Err)
 }

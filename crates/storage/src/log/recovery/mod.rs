@@ -13,6 +13,7 @@
 //! the same, so this rule applies only after the recovery point, to what was written in about the last minute.
 
 mod completeness;
+mod mended;
 mod missing;
 mod opening;
 mod producers;
@@ -37,12 +38,12 @@ use crate::log::{
     CLEANED_SUFFIX, DamagedRange, GAPS_FILE, Log, LogError, OnDamage, OpenFrom, RecoveryReport,
     SIDE_EXTENSIONS, SWAP_SUFFIX, UNSYNCED_MARK, read_error, read_gaps_below, write_gaps_below,
 };
-use crate::mending::{cut_mended, cut_mended_end};
 use crate::meta::PartitionMetadata;
 use crate::names::{MENDED_FILE, base_offset_of, segment_path};
 use crate::planted::{Bug, planted};
 use crate::repair::{Headers, SegmentView};
 use crate::segment::{BatchScanner, RELATIVE_MAX, Segment, SegmentError};
+use mended::{cut_mended, cut_mended_end};
 
 use missing::{recover_moved, recover_without_directory, recover_without_segments};
 use producers::{rebuild, remove_snapshots_above};
