@@ -333,7 +333,7 @@ impl Cleaning {
     pub fn end_indexing(&mut self, log: &mut Log) {
         if let Some(indexing) = self.indexing.take() {
             // The first reader that needs the index tries again.
-            drop(log.indexing_end(indexing));
+            drop(log.reindexing_end(indexing));
         }
     }
 

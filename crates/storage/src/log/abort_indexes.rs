@@ -10,6 +10,7 @@ use ottla_protocol::ids::Offset;
 
 use super::producer_history::{each_header, newest_snapshot, snapshot_offsets};
 use super::segments::Segments;
+use super::store::SegmentStore;
 use super::{Log, LogError, read_error};
 use crate::aborts::{
     AbortIndex, Extent, INDEX_EXTENSION, SEAL_EXTENSION, SEGMENT_ABORTS_MAX, SealedIndex, remove_index,
@@ -18,7 +19,7 @@ use crate::descriptors::Descriptors;
 use crate::files::Entry;
 use crate::names::{base_offset_of, segment_path};
 use crate::planted::{Bug, planted};
-use crate::producers::Replay;
+use crate::producers::{ProducerStates, Replay};
 use crate::resume_point::ResumePoint;
 use crate::segment::{HeaderReader, SegmentError, SegmentFile};
 
@@ -32,7 +33,7 @@ pub(crate) enum IndexSource {
     Batches,
 }
 
-/// The reading of one segment's index. Made under the owner's lock, run without it, and handed to [`Log::indexing_end`].
+/// The reading of one segment's index. Made under the owner's lock, run without it, and handed to [`SegmentStore::indexing_end`].
 #[derive(Debug)]
 pub(crate) struct Indexing {
     descriptors: Arc<Descriptors>,
@@ -128,14 +129,108 @@ impl Segments {
 }
 
 impl Log {
+    pub(crate) fn indexing_begin(&self, index: usize, source: IndexSource) -> Indexing {
+        let first = if source == IndexSource::Files { index } else { 0 };
+        Indexing {
+            descriptors: Arc::clone(&self.store.descriptors),
+            dir: self.store.dir.clone(),
+            source,
+            segments: (first..=index)
+                .map(|i| (self.store.segments.extent(i), Arc::clone(&self.store.segments[i].log)))
+                .collect(),
+            copied: self.copied(),
+            truncations: self.store.truncations,
+            done: None,
+        }
+    }
+
+    /// Sets the indexes of the active segment and of those that recovery has scanned. `entries` is what the directory held, and
+    /// `resumed` where the scan began.
+    pub(crate) fn recover_abort_indexes(
+        &mut self,
+        entries: &[Entry],
+        resumed: Option<&ResumePoint>,
+    ) -> Result<(), LogError> {
+        let of = |extension| entries.iter().filter_map(move |entry| base_offset_of(&entry.name, extension));
+        let mut is_removed = false;
+        let failed = |error| LogError::io("cannot remove an index of aborted transactions", error);
+        // The seal of a clean stop at the resume point is still true, and removing it would take a sync for each log.
+        let kept = resumed.map(|point| point.scan.extent).filter(|&extent| {
+            of(SEAL_EXTENSION).any(|sealed| sealed == extent.base_offset)
+                && AbortIndex::read(self.store.files(), &self.store.dir, extent)
+                    .is_ok_and(|read| read.complete_from < extent.end)
+        });
+        let may_be_stale = |base_offset: &Offset| kept.is_none_or(|kept| kept.base_offset != *base_offset);
+        for base_offset in of(SEAL_EXTENSION).chain(of(INDEX_EXTENSION)).filter(may_be_stale) {
+            let segment = self.store.segments.holding(base_offset);
+            if segment.is_some_and(|segment| segment.base_offset == base_offset && segment.was_scanned()) {
+                is_removed |=
+                    remove_index(self.store.files(), &self.store.dir, base_offset).map_err(failed)?;
+            }
+        }
+        if is_removed {
+            self.store.files().sync_dir(&self.store.dir).map_err(failed)?;
+        }
+        for index in 0..self.store.segments.len() {
+            let Extent { base_offset, end, .. } = self.store.segments.extent(index);
+            let is_active = index + 1 == self.store.segments.len();
+            let segment = self.store.segments.at_mut(index);
+            if segment.was_scanned() && (!segment.has_transactions || planted(Bug::AbortForgotten)) {
+                segment.aborts = Some(AbortIndex::empty_from(base_offset));
+                self.store.keep_abort_index(index);
+            } else if let Some(point) = resumed.filter(|point| point.scan.extent.base_offset == base_offset) {
+                self.resume_abort_index(index, point)?;
+            } else if segment.was_scanned() {
+                segment.aborts = Some(AbortIndex::empty_from(end));
+                self.index_now(index, IndexSource::Batches)?;
+            } else if is_active && of(SEAL_EXTENSION).any(|sealed| sealed == base_offset) {
+                self.index_now(index, IndexSource::Files)?;
+            } else if is_active {
+                segment.aborts = Some(AbortIndex::empty_from(end));
+            }
+        }
+        Ok(())
+    }
+
+    /// Sets the index of the segment at `index` from its resume point and the batches after that.
+    fn resume_abort_index(&mut self, index: usize, point: &ResumePoint) -> Result<(), LogError> {
+        let (mut aborts, end) = (point.aborts.clone(), self.store.segments.extent(index).end);
+        let mut replay = Replay::new(point.producers.clone(), point.end(), &self.copied());
+        each_header(self, point.end(), end, |header, marker| {
+            if header.attributes.is_transactional() {
+                aborts.note(replay.take(header, marker, 0));
+            }
+        })?;
+        aborts.open_from = replay.finish(end).first_open_offset().unwrap_or(end);
+        self.store.segments.at_mut(index).aborts = Some(aborts);
+        self.store.keep_abort_index(index);
+        Ok(())
+    }
+
+    fn index_now(&mut self, index: usize, source: IndexSource) -> Result<(), LogError> {
+        let mut indexing = self.indexing_begin(index, source);
+        indexing.run();
+        match self.store.indexing_end(indexing) {
+            // It lies in an earlier segment, and matters only to readers that need this index.
+            Err(LogError::Damaged(_)) => Ok(()),
+            ended => ended,
+        }
+    }
+}
+
+impl SegmentStore {
     /// The contents of the index files of the segment at `index`; `None` if it needs none.
     pub(super) fn sealed_index(&self, index: usize) -> Option<SealedIndex> {
         self.segments[index].aborts.as_ref()?.sealed(&self.dir, self.segments.extent(index))
     }
 
     /// Completes the index of the segment at `index`, which ends where the log does, and returns what is to be written.
-    pub(super) fn close_abort_index(&mut self, index: usize) -> Option<SealedIndex> {
-        let open_from = self.producers.first_open_offset().unwrap_or(self.end_offset());
+    pub(super) fn close_abort_index(
+        &mut self,
+        producers: &ProducerStates,
+        index: usize,
+    ) -> Option<SealedIndex> {
+        let open_from = producers.first_open_offset().unwrap_or(self.end_offset());
         let aborts = self.segments.at_mut(index).aborts.as_mut()?;
         aborts.open_from = open_from;
         if !aborts.entries.is_empty() {
@@ -144,18 +239,13 @@ impl Log {
         self.sealed_index(index)
     }
 
-    pub(crate) fn indexing_begin(&self, index: usize, source: IndexSource) -> Indexing {
-        let first = if source == IndexSource::Files { index } else { 0 };
-        Indexing {
-            descriptors: Arc::clone(&self.descriptors),
-            dir: self.dir.clone(),
-            source,
-            segments: (first..=index)
-                .map(|i| (self.segments.extent(i), Arc::clone(&self.segments[i].log)))
-                .collect(),
-            copied: self.copied(),
-            truncations: self.truncations,
-            done: None,
+    /// Writes an index that was rebuilt, or has that done when the log is closed. Without a sync, since others wait for the lock.
+    pub(super) fn keep_abort_index(&mut self, index: usize) {
+        if index + 1 == self.segments.len() {
+            self.is_changed = true;
+        } else if let Some(sealed) = self.sealed_index(index).filter(|_| self.fenced.is_none()) {
+            // If it cannot be written, it is rebuilt once more.
+            drop(sealed.write(self.files(), false));
         }
     }
 
@@ -163,7 +253,7 @@ impl Log {
     ///
     /// # Errors
     /// `Io`, `Damaged`: it could not be read.
-    pub(crate) fn indexing_end(&mut self, indexing: Indexing) -> Result<(), LogError> {
+    pub(super) fn indexing_end(&mut self, indexing: Indexing) -> Result<(), LogError> {
         let Indexing { source, segments, truncations, done, .. } = indexing;
         let is_there = |(extent, slot): &(Extent, Arc<SegmentFile>)| {
             let segment = self.segments.holding(extent.base_offset);
@@ -191,87 +281,5 @@ impl Log {
             self.keep_abort_index(index);
         }
         Ok(())
-    }
-
-    /// Writes an index that was rebuilt, or has that done when the log is closed. Without a sync, since others wait for the lock.
-    pub(super) fn keep_abort_index(&mut self, index: usize) {
-        if index + 1 == self.segments.len() {
-            self.is_changed = true;
-        } else if let Some(sealed) = self.sealed_index(index).filter(|_| self.fenced.is_none()) {
-            // If it cannot be written, it is rebuilt once more.
-            drop(sealed.write(self.files(), false));
-        }
-    }
-
-    /// Sets the indexes of the active segment and of those that recovery has scanned. `entries` is what the directory held, and
-    /// `resumed` where the scan began.
-    pub(crate) fn recover_abort_indexes(
-        &mut self,
-        entries: &[Entry],
-        resumed: Option<&ResumePoint>,
-    ) -> Result<(), LogError> {
-        let of = |extension| entries.iter().filter_map(move |entry| base_offset_of(&entry.name, extension));
-        let mut is_removed = false;
-        let failed = |error| LogError::io("cannot remove an index of aborted transactions", error);
-        // The seal of a clean stop at the resume point is still true, and removing it would take a sync for each log.
-        let kept = resumed.map(|point| point.scan.extent).filter(|&extent| {
-            of(SEAL_EXTENSION).any(|sealed| sealed == extent.base_offset)
-                && AbortIndex::read(self.files(), &self.dir, extent)
-                    .is_ok_and(|read| read.complete_from < extent.end)
-        });
-        let may_be_stale = |base_offset: &Offset| kept.is_none_or(|kept| kept.base_offset != *base_offset);
-        for base_offset in of(SEAL_EXTENSION).chain(of(INDEX_EXTENSION)).filter(may_be_stale) {
-            let segment = self.segments.holding(base_offset);
-            if segment.is_some_and(|segment| segment.base_offset == base_offset && segment.was_scanned()) {
-                is_removed |= remove_index(self.files(), &self.dir, base_offset).map_err(failed)?;
-            }
-        }
-        if is_removed {
-            self.files().sync_dir(&self.dir).map_err(failed)?;
-        }
-        for index in 0..self.segments.len() {
-            let Extent { base_offset, end, .. } = self.segments.extent(index);
-            let is_active = index + 1 == self.segments.len();
-            let segment = self.segments.at_mut(index);
-            if segment.was_scanned() && (!segment.has_transactions || planted(Bug::AbortForgotten)) {
-                segment.aborts = Some(AbortIndex::empty_from(base_offset));
-                self.keep_abort_index(index);
-            } else if let Some(point) = resumed.filter(|point| point.scan.extent.base_offset == base_offset) {
-                self.resume_abort_index(index, point)?;
-            } else if segment.was_scanned() {
-                segment.aborts = Some(AbortIndex::empty_from(end));
-                self.index_now(index, IndexSource::Batches)?;
-            } else if is_active && of(SEAL_EXTENSION).any(|sealed| sealed == base_offset) {
-                self.index_now(index, IndexSource::Files)?;
-            } else if is_active {
-                segment.aborts = Some(AbortIndex::empty_from(end));
-            }
-        }
-        Ok(())
-    }
-
-    /// Sets the index of the segment at `index` from its resume point and the batches after that.
-    fn resume_abort_index(&mut self, index: usize, point: &ResumePoint) -> Result<(), LogError> {
-        let (mut aborts, end) = (point.aborts.clone(), self.segments.extent(index).end);
-        let mut replay = Replay::new(point.producers.clone(), point.end(), &self.copied());
-        each_header(self, point.end(), end, |header, marker| {
-            if header.attributes.is_transactional() {
-                aborts.note(replay.take(header, marker, 0));
-            }
-        })?;
-        aborts.open_from = replay.finish(end).first_open_offset().unwrap_or(end);
-        self.segments.at_mut(index).aborts = Some(aborts);
-        self.keep_abort_index(index);
-        Ok(())
-    }
-
-    fn index_now(&mut self, index: usize, source: IndexSource) -> Result<(), LogError> {
-        let mut indexing = self.indexing_begin(index, source);
-        indexing.run();
-        match self.indexing_end(indexing) {
-            // It lies in an earlier segment, and matters only to readers that need this index.
-            Err(LogError::Damaged(_)) => Ok(()),
-            ended => ended,
-        }
     }
 }

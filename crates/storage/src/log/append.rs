@@ -1,44 +1,27 @@
 //! The end of the log: appending, and closing one segment to begin the next.
 
 use std::io::{self, IoSlice};
-use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{Batch, BatchHeader, HEADER_BYTES};
-use rustix::io::Errno;
 
-use super::journaled::{Acknowledged, watched};
+use super::journaled::Acknowledged;
 use super::rolled::{Rolled, UNSYNCED_MARK};
 use super::snapshots::Snapshot;
 use super::{Log, LogConfig, LogError};
-use crate::aborts::{AbortIndex, SEGMENT_ABORTS_MAX, SealedIndex};
-use crate::files::{File, Open, is_no_space};
+use crate::aborts::{SEGMENT_ABORTS_MAX, SealedIndex};
+use crate::files::Open;
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
 use crate::names::segment_path;
 use crate::producers::EndMarker;
-use crate::segment::{FILLER, RELATIVE_MAX, Segment};
+use crate::segment::{RELATIVE_MAX, Segment};
 
 /// Batches that one call writes at most. Each takes two pieces, the filler behind them one; the system accepts 1,024 pieces.
 const TOGETHER_MAX: usize = 511;
 /// Bytes that one call writes, unless one batch alone is larger. For larger writes the page cache looks for such large pages that
 /// it becomes expensive.
 const TOGETHER_BYTES_MAX: u64 = 1 << 20;
-/// Disk space reserved ahead of a segment's end, since allocating it for each write takes a fifth of what writing costs. What is
-/// unused when the segment is closed stays allocated, unless filler is cut off there.
-const RESERVED_BYTES: u64 = 1 << 20;
-/// Smaller segments reserve nothing, so that many small partitions take no more disk space than their records.
-const RESERVED_FROM_BYTES: u64 = 8 * RESERVED_BYTES;
-
-/// A write is padded with filler to the next multiple of this. Batches begin anywhere, and without filler the page cache uses small pages
-/// for each. With it the pages are large, and batches of 16 KiB cost the broker a quarter less. Readers know where the log ends, recovery
-/// takes filler for the end, and a closed segment has none. Small pages make writes and syncs up to twice as expensive.
-const FILLER_BLOCK_BYTES: usize = 64 << 10;
-static FILLER_BLOCK: [u8; FILLER_BLOCK_BYTES] = [FILLER; FILLER_BLOCK_BYTES];
-/// The first and the last 1/128 of a segment get no filler. Many small partitions should take no more space than their records, and
-/// a full segment should be closed with nothing to cut: some file systems write all delayed data before they shorten a file.
-const PART_WITHOUT_FILLER: u64 = 128;
 
 /// While copied batches come faster than their segments are synced, `segment.bytes` counts as at least this.
 const HURRIED_SEGMENT_BYTES_MIN: u64 = 1 << 20;
@@ -102,11 +85,12 @@ impl Log {
         payload: &[u8],
         now_ms: i64,
     ) -> Result<(), LogError> {
-        self.check_usable()?;
-        self.check_descriptors()?;
+        self.store.check_usable()?;
+        self.store.check_descriptors()?;
         check_batch(self.end_offset(), self.config.segment_bytes, header, payload)?;
         self.make_room(header, acknowledged, now_ms)?;
-        self.write(
+        self.store.write(
+            self.config.segment_bytes,
             &mut [IoSlice::new(&header.encode()), IoSlice::new(payload), IoSlice::new(&[])],
             acknowledged,
         )?;
@@ -127,60 +111,44 @@ impl Log {
         gaps_below: Offset,
         now_ms: i64,
     ) -> Result<(), LogError> {
-        self.check_usable()?;
-        self.check_descriptors()?;
+        self.store.check_usable()?;
+        self.store.check_descriptors()?;
         let mut rest = batches;
         while let Some(first) = rest.first() {
             let header = first.header();
             check_batch(self.end_offset(), u64::MAX, header, first.payload())?;
             if header.base_offset > self.end_offset() {
-                self.begin_before_gap(header)?;
+                self.store.begin_before_gap(header)?;
                 self.write_buffer()?;
-                self.allow_gaps(header.base_offset, gaps_below.max(self.copied_gaps_below(rest)))?;
+                self.store.allow_gaps(header.base_offset, gaps_below.max(self.copied_gaps_below(rest)))?;
             }
             self.make_room(header, acknowledged, now_ms)?;
             let (together, behind) = rest.split_at(self.writable_together(rest, now_ms)?);
             let heads: Vec<_> = together.iter().map(|batch| batch.header().encode()).collect();
             let parts = heads.iter().zip(together);
             let parts = parts.flat_map(|(head, batch)| [IoSlice::new(head), IoSlice::new(batch.payload())]);
-            self.write(&mut parts.chain([IoSlice::new(&[])]).collect::<Vec<_>>(), acknowledged)?;
+            self.store.write(
+                self.config.segment_bytes,
+                &mut parts.chain([IoSlice::new(&[])]).collect::<Vec<_>>(),
+                acknowledged,
+            )?;
             together.iter().for_each(|batch| self.note(batch.header(), batch.payload(), now_ms));
             rest = behind;
         }
         Ok(())
     }
 
-    /// Files with unsynced data stay open, so their number is limited. At the limit a log without such files has to wait until
-    /// others are synced. The limit is well below that of the process, since a sync needs descriptors, too, for directories.
-    fn check_descriptors(&self) -> Result<(), LogError> {
-        let has_some = self.durability.has_unsynced_data() || self.has_unsynced_segments();
-        if has_some || !self.descriptors.is_full() {
-            return Ok(());
-        }
-        Err(LogError::io("no file descriptor is free until other logs are synced", Errno::MFILE.into()))
-    }
-
-    /// An empty log begins where its leader's does, not at the first batch that it gets: compaction may have removed the first
-    /// records, and once this replica leads, a fetch from the start must not be refused.
-    fn begin_before_gap(&mut self, header: &BatchHeader) -> Result<(), LogError> {
-        if !self.segments.is_empty() {
-            return Ok(());
-        }
-        let does_fit = header.last_offset().0 - self.end_offset().0 <= RELATIVE_MAX;
-        self.begin_first_segment(if does_fit { self.end_offset() } else { header.base_offset })
-    }
-
     /// How many of the batches certainly fit the active segment one after the other. The first one does, so at least 1; where it is
     /// not certain, the next write decides.
     fn writable_together(&self, batches: &[Batch<'_>], now_ms: i64) -> Result<usize, LogError> {
-        let (Some(active), Some(first)) = (self.segments.back(), batches.first()) else { return Ok(1) };
+        let (Some(active), Some(first)) = (self.store.segments.back(), batches.first()) else { return Ok(1) };
         let mut fill = Fill::of(active);
         fill.take(first.header());
         let mut end = first.header().next_offset();
         let mut count = 1;
         for batch in batches.iter().skip(1).take(TOGETHER_MAX - 1) {
             let header = batch.header();
-            let is_next = (header.base_offset == end || header.base_offset <= self.gaps_below)
+            let is_next = (header.base_offset == end || header.base_offset <= self.store.gaps_below)
                 && check_batch(end, u64::MAX, header, batch.payload()).is_ok()
                 && fill.size_bytes - active.size_bytes + header.size_bytes() as u64 <= TOGETHER_BYTES_MAX;
             if !is_next || self.is_roll_due(active, &fill, header, now_ms)? {
@@ -200,16 +168,16 @@ impl Log {
         acknowledged: Acknowledged,
         now_ms: i64,
     ) -> Result<(), LogError> {
-        match self.segments.back() {
-            None if self.journaled.may_buffer(header.size_bytes() as u64, acknowledged) => {
-                self.defer_first_segment(header.base_offset)
+        match self.store.segments.back() {
+            None if self.store.journaled.may_buffer(header.size_bytes() as u64, acknowledged) => {
+                self.store.defer_first_segment(header.base_offset)
             }
-            None => self.begin_first_segment(header.base_offset),
+            None => self.store.begin_first_segment(header.base_offset),
             Some(active) if self.is_roll_due(active, &Fill::of(active), header, now_ms)? => {
                 // If the segment began behind a gap, a crash could leave a log that ends there without a batch. As the leader's, its
                 // end would never be committed. And after a failed write, the next batch may be one from within the gap.
                 let does_fit = header.last_offset().0 - self.end_offset().0 <= RELATIVE_MAX;
-                let is_gap_known = self.is_below_mark() || header.base_offset <= self.gaps_below;
+                let is_gap_known = self.is_below_mark() || header.base_offset <= self.store.gaps_below;
                 self.roll_at(if does_fit && is_gap_known { self.end_offset() } else { header.base_offset })
             }
             Some(_) => Ok(()),
@@ -219,109 +187,26 @@ impl Log {
     /// Updates the log's state after a batch was written at the end.
     pub(super) fn note(&mut self, header: &BatchHeader, payload: &[u8], now_ms: i64) {
         let (end, mark) = (self.end_offset(), self.copied().end);
-        self.segments.note(header, self.config.index_interval_bytes, now_ms);
+        self.store.segments.note(header, self.config.index_interval_bytes, now_ms);
         self.epochs.assign(header.partition_leader_epoch, header.base_offset);
-        if self.journaled.journal().is_some_and(|it| header.size_bytes() as u64 > it.limits().large_bytes()) {
-            self.durability.require_direct_sync();
+        if self
+            .store
+            .journaled
+            .journal()
+            .is_some_and(|it| header.size_bytes() as u64 > it.limits().large_bytes())
+        {
+            self.store.durability.require_direct_sync();
         }
         // A marker that cannot be read ends its transaction all the same.
         let marker = EndMarker::of(header, payload).unwrap_or_default();
         let ended = self.producers.replay_after(end, header, marker, mark, now_ms);
         if header.attributes.is_transactional() {
             self.unstable.note(header, ended);
-            if let Some(aborts) = self.segments.active_mut().and_then(|active| active.aborts.as_mut()) {
+            if let Some(aborts) = self.store.segments.active_mut().and_then(|active| active.aborts.as_mut()) {
                 aborts.note(ended);
             }
         }
-        self.assert_ends();
-    }
-
-    /// Writes at the end of the active segment. The last of `parts` is empty: filler may take its place.
-    fn write(&mut self, parts: &mut [IoSlice<'_>], acknowledged: Acknowledged) -> Result<(), LogError> {
-        assert!(self.fenced.is_none(), "a fenced log is not written to");
-        let active = self.segments.back().expect("there is room for the batch");
-        let position = active.size_bytes;
-        // Before the batch is in the buffer, from which it may be written at once.
-        active.log.pin_unopened();
-        let buffered = self.journaled.buffer(active, parts, acknowledged);
-        if matches!(buffered, Ok(true)) {
-            self.durability.pin(active);
-        }
-        active.log.unpin();
-        let is_buffered = buffered.map_err(|error| self.write_error("write failed", error))?;
-        let file = if is_buffered { None } else { Some(self.unsynced_file()?) };
-        self.is_changed = true;
-        if position == 0 {
-            // A killed process may have left the segment, or only the directory, without syncing their names.
-            self.durability.note_names();
-            if self.size_bytes() == 0 {
-                self.durability.note_directory();
-            }
-        }
-        let Some(file) = file else { return Ok(()) };
-        let end = position + parts.iter().map(|part| part.len() as u64).sum::<u64>();
-        self.reserve(&*file, position..end);
-        parts[parts.len() - 1] = IoSlice::new(&FILLER_BLOCK[..self.filler_bytes(position..end)]);
-        match file.write_all_at(parts, position) {
-            Ok(()) => Ok(()),
-            Err(error) if is_no_space(&error) => self.cut_behind().and(Err(LogError::NoSpace)),
-            Err(error) => Err(self.fence("write failed", &error)),
-        }
-    }
-
-    /// The active segment's file, with all batches in it. The next ticket will sync it.
-    fn unsynced_file(&mut self) -> Result<Arc<dyn File>, LogError> {
-        self.write_buffer()?;
-        let Some(active) = self.segments.back() else {
-            return Err(LogError::InvalidAppend("there is no segment".into()));
-        };
-        let file = active.log.pin().map_err(|error| LogError::io("cannot open the active segment", error))?;
-        self.durability.pin(active);
-        active.log.unpin();
-        Ok(file)
-    }
-
-    /// How much filler has to follow what is written; see [`FILLER_BLOCK_BYTES`].
-    fn filler_bytes(&mut self, written: Range<u64>) -> usize {
-        let segment_bytes = self.config.segment_bytes;
-        let Some(active) = self.segments.active_mut() else { return 0 };
-        let part = segment_bytes / PART_WITHOUT_FILLER;
-        // The segment is full when the next batch does not fit, which is most likely as large as this one.
-        let full_from = segment_bytes.saturating_sub(part.max(written.end - written.start));
-        let to = written.end.next_multiple_of(FILLER_BLOCK_BYTES as u64).min(full_from);
-        if written.start < part || written.end <= active.filled_to || to <= written.end {
-            return 0;
-        }
-        active.filled_to = to;
-        (to - written.end) as usize
-    }
-
-    /// Makes the active segment's file end with its last batch: all other modules expect a file without filler or buffer.
-    pub(super) fn cut_filler(&mut self) -> Result<(), LogError> {
-        self.write_buffer()?;
-        let has_filler = self.segments.back().is_some_and(|active| active.filled_to > active.size_bytes);
-        if has_filler { self.cut_behind() } else { Ok(()) }
-    }
-
-    /// Cuts off what follows the last batch in the active segment's file. To be synced before another segment counts as durable:
-    /// recovery would take filler between them for data loss.
-    fn cut_behind(&mut self) -> Result<(), LogError> {
-        let file = self.unsynced_file()?;
-        let Some(active) = self.segments.active_mut() else { return Ok(()) };
-        (active.reserved_bytes, active.filled_to) = (0, 0);
-        self.durability.require_direct_sync();
-        let cut = file.set_len(active.size_bytes);
-        cut.map_err(|error| self.fence("cannot truncate the segment after the last batch", &error))
-    }
-
-    /// Reserves disk space for a write to the active segment; see [`RESERVED_BYTES`].
-    fn reserve(&mut self, file: &dyn File, written: Range<u64>) {
-        let segment_bytes = self.config.segment_bytes;
-        let Some(active) = self.segments.active_mut() else { return };
-        if written.start >= RESERVED_FROM_BYTES && written.end > active.reserved_bytes {
-            active.reserved_bytes = (written.end + RESERVED_BYTES).min(segment_bytes).max(written.end);
-            file.reserve(written.start..active.reserved_bytes);
-        }
+        self.store.assert_ends(&self.snapshots);
     }
 
     /// Whether the batch needs a new segment by Kafka's rules: size, time by the batches' timestamps (or by the clock, if the first
@@ -356,7 +241,7 @@ impl Log {
         }
         let age_ms = match fill.first_timestamp {
             Some(first) if first >= 0 => header.max_timestamp.saturating_sub(first),
-            Some(_) | None => self.segments.begun_ms().map_or(0, |begun| now_ms.saturating_sub(begun)),
+            Some(_) | None => self.store.segments.begun_ms().map_or(0, |begun| now_ms.saturating_sub(begun)),
         };
         if age_ms > self.segment_ms() - self.jitter_ms() {
             return Ok(true);
@@ -382,35 +267,9 @@ impl Log {
         if jitter <= 0 {
             return 0;
         }
-        let base = self.segments.back().map_or(0, |active| active.base_offset.0);
-        let name = self.dir.as_os_str().as_encoded_bytes();
+        let base = self.store.segments.back().map_or(0, |active| active.base_offset.0);
+        let name = self.store.dir.as_os_str().as_encoded_bytes();
         i64::from(crc_fast::crc32_iscsi(name) ^ crc_fast::crc32_iscsi(&base.to_be_bytes())) % jitter
-    }
-
-    /// Like [`Log::begin_first_segment`], but a new log gets its directory only when its buffer is written.
-    fn defer_first_segment(&mut self, base_offset: Offset) -> Result<(), LogError> {
-        let is_new = base_offset == Offset(0) && matches!(self.files().exists(&self.dir), Ok(false));
-        let Some(metadata) = self.metadata.filter(|_| is_new) else {
-            return self.begin_first_segment(base_offset);
-        };
-        let mut segment = Segment::new(&self.descriptors, &self.dir, base_offset, true);
-        segment.aborts = Some(AbortIndex::empty_from(base_offset));
-        segment.log.defer_directory(metadata);
-        self.segments.begin(segment);
-        self.journaled.note_made_dir();
-        self.durability.note_directory();
-        Ok(())
-    }
-
-    fn begin_first_segment(&mut self, base_offset: Offset) -> Result<(), LogError> {
-        self.make_dir()?;
-        self.add_segment(base_offset)?;
-        // The directory may be new.
-        self.durability.note_directory();
-        if self.end_offset() != base_offset || self.start_offset() > base_offset {
-            self.segments.set_start(base_offset);
-        }
-        Ok(())
     }
 
     /// Gives a log without files its first segment, unless it begins at 0. Only that file's name tells the next opening where the log
@@ -420,44 +279,11 @@ impl Log {
     /// # Errors
     /// `Failed`. `NoSpace`, and `Io` if too many files are open: no segment was made.
     pub fn keep_start(&mut self) -> Result<(), LogError> {
-        self.check_usable()?;
-        if !self.segments.is_empty() || self.end_offset() == Offset(0) {
+        self.store.check_usable()?;
+        if !self.store.segments.is_empty() || self.end_offset() == Offset(0) {
             return Ok(());
         }
-        self.begin_first_segment(self.end_offset())
-    }
-
-    /// Makes the log's directory, which names the topic before there is any record. Otherwise records of a deleted topic would be
-    /// taken for those of a new topic of the same name.
-    pub(super) fn make_dir(&mut self) -> Result<(), LogError> {
-        if matches!(self.files().exists(&self.dir), Ok(false)) {
-            self.journaled.note_made_dir();
-        }
-        let made = self.descriptors.with_reclaim(|| {
-            self.files().create_dir_all(&self.dir)?;
-            self.metadata.map_or(Ok(()), |metadata| metadata.begin(self.files(), &self.dir))
-        });
-        made.map_err(|error| self.creation_error("cannot create the log's directory", error))
-    }
-
-    pub(super) fn creation_error(&self, what: &str, error: io::Error) -> LogError {
-        if is_no_space(&error) {
-            LogError::NoSpace
-        } else {
-            LogError::io(format!("{what} {}", self.dir.display()), error)
-        }
-    }
-
-    pub(crate) fn add_segment(&mut self, base_offset: Offset) -> Result<(), LogError> {
-        let mut segment = Segment::new(&self.descriptors, &self.dir, base_offset, true);
-        segment.aborts = Some(AbortIndex::empty_from(base_offset));
-        if let Err(error) = segment.log.make() {
-            return Err(self.creation_error("cannot create a segment in", error));
-        }
-        self.durability.note_names();
-        self.is_changed = true;
-        self.segments.begin(segment);
-        Ok(())
+        self.store.begin_first_segment(self.end_offset())
     }
 
     /// Closes the active segment and begins a new one; does nothing if the active one is empty.
@@ -465,66 +291,55 @@ impl Log {
     /// # Errors
     /// `NoSpace` (the active segment stays), `Failed`, `Io`.
     pub fn roll(&mut self) -> Result<(), LogError> {
-        self.check_usable()?;
+        self.store.check_usable()?;
         self.roll_at(self.end_offset())
     }
 
     fn roll_at(&mut self, base_offset: Offset) -> Result<(), LogError> {
         if self
+            .store
             .segments
             .back()
             .is_none_or(|active| active.size_bytes == 0 && active.base_offset == base_offset)
         {
             return self.write_buffer();
         }
-        self.cut_filler()?;
-        self.sync_cut()?;
-        if base_offset > self.end_offset().max(self.listed.unbroken_from) {
-            self.remove_segment_list()
-                .map_err(|error| self.creation_error("cannot create a segment in", error))?;
-            self.listed.unbroken_from = base_offset;
+        self.store.cut_filler()?;
+        self.store.sync_cut()?;
+        if base_offset > self.end_offset().max(self.store.listed.unbroken_from) {
+            self.store
+                .remove_segment_list()
+                .map_err(|error| self.store.creation_error("cannot create a segment in", error))?;
+            self.store.listed.unbroken_from = base_offset;
         }
-        let is_synced = !self.durability.has_unsynced_data();
+        let is_synced = !self.store.durability.has_unsynced_data();
         let mark = if is_synced { None } else { Some(self.make_mark(base_offset)?) };
-        if let Err(error) = self.add_segment(base_offset) {
+        if let Err(error) = self.store.add_segment(base_offset) {
             self.unmake_mark(mark.as_deref())?;
             return Err(error);
         }
-        let (index, end) = (self.segments.len() - 2, self.end_offset());
-        let aborts = self.close_abort_index(index);
-        let closed = self.segments.at_mut(index);
+        let (index, end) = (self.store.segments.len() - 2, self.end_offset());
+        let aborts = self.store.close_abort_index(&self.producers, index);
+        let closed = self.store.segments.at_mut(index);
         closed.complete();
         let is_wanted = self.snapshots.note_rolled(closed.size_bytes, end, &self.producers);
-        let snapshot = is_wanted.then(|| Snapshot::of(&self.producers, &self.dir, end));
+        let snapshot = is_wanted.then(|| Snapshot::of(&self.producers, &self.store.dir, end));
         let indexes = closed.indexes.clone();
-        self.durability.note_rolled(|data| Rolled::new(base_offset, data, indexes, mark, aborts, snapshot));
+        self.store
+            .durability
+            .note_rolled(|data| Rolled::new(base_offset, data, indexes, mark, aborts, snapshot));
         self.epochs.make_due();
-        self.write_segment_list();
-        self.assert_ends();
-        Ok(())
-    }
-
-    /// Syncs the active segment if recovery did not: a power loss would bring back what was cut off in memory only. Needed before
-    /// another segment begins and before the log counts as clean. Runs at most once after an unclean opening, and seldom, since the
-    /// first ticket with data has the same effect.
-    fn sync_cut(&mut self) -> Result<(), LogError> {
-        if self.durability.is_cut_unsynced()
-            && let Some(active) = self.segments.back()
-        {
-            let file =
-                active.log.get().map_err(|error| LogError::io("cannot open the active segment", error))?;
-            file.sync_data().map_err(|error| self.fence("sync failed", &error))?;
-            self.durability.set_cut_unsynced(false);
-        }
+        self.store.write_segment_list();
+        self.store.assert_ends(&self.snapshots);
         Ok(())
     }
 
     /// Makes the marker file of a segment that is about to begin. Without it, recovery would take filler or a hole before the
     /// segment for data loss.
     fn make_mark(&self, base_offset: Offset) -> Result<PathBuf, LogError> {
-        let mark = segment_path(&self.dir, base_offset, UNSYNCED_MARK);
-        let made = self.descriptors.with_reclaim(|| self.files().open(&mark, Open::Create));
-        made.map_err(|error| self.creation_error("cannot create a segment's marker in", error))?;
+        let mark = segment_path(&self.store.dir, base_offset, UNSYNCED_MARK);
+        let made = self.store.descriptors.with_reclaim(|| self.store.files().open(&mark, Open::Create));
+        made.map_err(|error| self.store.creation_error("cannot create a segment's marker in", error))?;
         Ok(mark)
     }
 
@@ -532,41 +347,31 @@ impl Log {
     fn unmake_mark(&mut self, mark: Option<&Path>) -> Result<(), LogError> {
         let Some(mark) = mark else { return Ok(()) };
         // The next ticket makes this durable.
-        self.durability.note_names();
-        self.files().remove_file(mark).map_err(|error| self.fence("cannot remove a segment's marker", &error))
-    }
-
-    /// Syncs the data of all segments, but not their names.
-    pub(super) fn sync_all_data(&mut self) -> Result<(), LogError> {
-        if self.durability.has_unsynced_data() {
-            self.write_buffer()?;
-        }
-        let sync = || self.durability.sync_data(self.files());
-        if let Err(error) = watched(self.journaled.journal(), &self.dir, sync) {
-            return Err(self.fence("sync failed", &error));
-        }
-        self.durability.unpin();
-        Ok(())
+        self.store.durability.note_names();
+        self.store
+            .files()
+            .remove_file(mark)
+            .map_err(|error| self.store.fence("cannot remove a segment's marker", &error))
     }
 
     /// Writes the active segment's indexes. With `is_synced`, that of aborted transactions is synced if it matters.
     pub(super) fn seal_active(&mut self, is_synced: bool) -> Result<(), LogError> {
-        let Some(active) = self.segments.active_mut() else { return Ok(()) };
+        let Some(active) = self.store.segments.active_mut() else { return Ok(()) };
         let sealed = active.seal();
-        let aborts = self.close_abort_index(self.segments.len() - 1);
+        let aborts = self.store.close_abort_index(&self.producers, self.store.segments.len() - 1);
         let is_synced = is_synced && aborts.as_ref().is_some_and(SealedIndex::has_transactions);
         if is_synced {
-            self.durability.note_names();
+            self.store.durability.note_names();
         }
-        let write = |()| aborts.map_or(Ok(()), |aborts| aborts.write(self.files(), is_synced));
-        sealed.and_then(write).map_err(|error| self.fence("cannot write an index", &error))
+        let write = |()| aborts.map_or(Ok(()), |aborts| aborts.write(self.store.files(), is_synced));
+        sealed.and_then(write).map_err(|error| self.store.fence("cannot write an index", &error))
     }
 
     /// Writes the producer snapshot for the end of the log.
     fn write_snapshot(&mut self) -> io::Result<()> {
         if !self.snapshots.has_one_at(self.end_offset()) {
-            let snapshot = Snapshot::of(&self.producers, &self.dir, self.end_offset());
-            if snapshot.write(self.files())? {
+            let snapshot = Snapshot::of(&self.producers, &self.store.dir, self.end_offset());
+            if snapshot.write(self.store.files())? {
                 self.snapshots.set_last(Some(self.end_offset()));
             }
         }
@@ -579,13 +384,13 @@ impl Log {
     /// # Errors
     /// `Failed`; `Io` if too many files are open, or there is no room for the leader epochs.
     pub fn close(&mut self) -> Result<(), LogError> {
-        self.check_usable()?;
-        self.cut_filler()?;
-        self.write_segment_list();
-        if self.is_changed && !self.segments.is_empty() {
+        self.store.check_usable()?;
+        self.store.cut_filler()?;
+        self.store.write_segment_list();
+        if self.store.is_changed && !self.store.segments.is_empty() {
             self.seal_active(true)?;
             if let Err(error) = self.write_snapshot() {
-                return Err(self.fence("cannot write a producer snapshot", &error));
+                return Err(self.store.fence("cannot write a producer snapshot", &error));
             }
             self.epochs.make_due();
         }
@@ -597,10 +402,10 @@ impl Log {
             let error = io::Error::other("no space left, or no free file descriptor");
             return Err(LogError::io("cannot write leader epochs", error));
         }
-        self.sync_cut()?;
+        self.store.sync_cut()?;
         assert!(!self.is_dirty(), "a clean log has nothing left to sync");
-        self.assert_invariants();
-        self.fenced = Some("it is closed".into());
+        self.store.assert_invariants(&self.epochs, &self.snapshots);
+        self.store.fenced = Some("it is closed".into());
         Ok(())
     }
 }
@@ -613,6 +418,7 @@ mod tests {
     use crate::descriptors::Descriptors;
     use crate::files::Files as _;
     use crate::files::faulty::{Fault, FaultyFiles, Operation};
+    use crate::log::active::FILLER_BLOCK_BYTES;
     use crate::log::{OpenFrom, RecoveryReport};
 
     const DIR: &str = "/t-0";

@@ -11,6 +11,7 @@ use std::path::Path;
 
 use ottla_protocol::ids::Offset;
 
+use super::store::SegmentStore;
 use super::{Log, LogError};
 use crate::files::{Open, copy_part, remove_if_there};
 use crate::names::segment_path;
@@ -32,38 +33,42 @@ impl Log {
         empties: bool,
         target: &Path,
     ) -> Result<Offset, LogError> {
-        self.check_usable()?;
+        self.store.check_usable()?;
         self.write_buffer()?;
-        self.sync_all_data()?;
+        self.store.sync_all_data()?;
         let failed = |error| LogError::io(format!("cannot set records aside in {}", target.display()), error);
         let first = from.max(self.start_offset());
         let mut saved_from = from;
-        for segment in self.segments.range(self.segments.index_of(first)..).rev() {
+        for segment in self.store.segments.range(self.store.segments.index_of(first)..).rev() {
             // A truncation to a segment's base offset empties its file, so that one cannot be shared either.
             let is_removed_whole = empties || segment.base_offset > first;
-            if segment.size_bytes == 0 || (is_removed_whole && self.link_into(segment, target).is_ok()) {
+            if segment.size_bytes == 0 || (is_removed_whole && self.store.link_into(segment, target).is_ok())
+            {
                 continue;
             }
             // Linking fails if the log is on another file system, or on one without hard links.
-            let room_bytes = self.files().available_bytes(target).map_err(failed)?;
+            let room_bytes = self.store.files().available_bytes(target).map_err(failed)?;
             let copy_bytes = (room_bytes / 2).clamp(COPY_BYTES_MIN, COPY_BYTES_MAX);
             let step = segment.offset_before(segment.size_bytes.saturating_sub(copy_bytes));
             let step = step.filter(|step| *step < segment.next_offset).unwrap_or(segment.base_offset);
             let step = step.max(first);
-            let located = segment.locate(step).map_err(|error| self.segment_error(segment, step, error))?;
+            let located =
+                segment.locate(step).map_err(|error| self.store.segment_error(segment, step, error))?;
             if let Some(batch) = located {
                 let path = segment_path(target, batch.base_offset, "log");
-                self.copy_into(segment, batch.position..segment.size_bytes, &path).map_err(failed)?;
+                self.store.copy_into(segment, batch.position..segment.size_bytes, &path).map_err(failed)?;
             }
             if step > first {
                 saved_from = step;
             }
             break;
         }
-        self.descriptors.with_reclaim(|| self.files().sync_dir(target)).map_err(failed)?;
+        self.store.descriptors.with_reclaim(|| self.store.files().sync_dir(target)).map_err(failed)?;
         Ok(saved_from)
     }
+}
 
+impl SegmentStore {
     fn link_into(&self, segment: &Segment, target: &Path) -> io::Result<()> {
         let path = |dir| segment_path(dir, segment.base_offset, "log");
         // An earlier attempt may have got this far.

@@ -20,7 +20,7 @@ use super::{Log, LogConfig, LogError};
 use crate::aborts::{AbortIndex, remove_index};
 use crate::checksums::{read_checked, write_checked};
 use crate::descriptors::Descriptors;
-use crate::files::{Files, is_no_space};
+use crate::files::Files;
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
 use crate::names::segment_path;
 use crate::segment::{Segment, SegmentFile};
@@ -187,13 +187,13 @@ impl Log {
         let first_dirty = self.cleaned_to.max(self.start_offset());
         let mut found =
             Cleanable { first_dirty, end: first_dirty, clean_bytes: 0, dirty_bytes: 0, is_overdue: false };
-        let is_clean = self.segments.back().is_none_or(|active| active.base_offset <= first_dirty);
+        let is_clean = self.store.segments.back().is_none_or(|active| active.base_offset <= first_dirty);
         if is_clean || !self.may_be_compacted() || self.has_uncommitted_mark(upper) {
             return Ok(found);
         }
         let limit = self.cleaning_limit(upper);
         let LogConfig { min_compaction_lag_ms, max_compaction_lag_ms, .. } = self.config;
-        for (segment, next) in self.segments.iter().zip(self.segments.iter().skip(1)) {
+        for (segment, next) in self.store.segments.iter().zip(self.store.segments.iter().skip(1)) {
             if next.base_offset > limit {
                 break;
             }
@@ -201,7 +201,7 @@ impl Log {
                 found.clean_bytes += segment.size_bytes;
                 continue;
             }
-            let damaged = |error| self.segment_error(segment, segment.base_offset, error);
+            let damaged = |error| self.store.segment_error(segment, segment.base_offset, error);
             if min_compaction_lag_ms > 0
                 && newest_ms(segment).map_err(damaged)? > now_ms.saturating_sub(min_compaction_lag_ms)
             {
@@ -222,12 +222,16 @@ impl Log {
     /// waits for its first sync.
     fn cleaning_limit(&self, upper: Offset) -> Offset {
         let unsynced = self
+            .store
             .durability
             .rolled()
             .iter()
             .find(|rolled| rolled.is_unsynced())
             .map(|rolled| rolled.end.plus(-1));
-        upper.min(self.durability.end()).min(unsynced.unwrap_or(upper)).min(self.last_stable_offset(upper))
+        upper
+            .min(self.store.durability.end())
+            .min(unsynced.unwrap_or(upper))
+            .min(self.last_stable_offset(upper))
     }
 
     /// Closes the active segment of a compacted log if its first record is older than `max.compaction.lag.ms`, so that it can be
@@ -237,10 +241,10 @@ impl Log {
     /// As [`Log::roll`].
     pub fn roll_overdue(&mut self, now_ms: i64) -> Result<bool, LogError> {
         let LogConfig { compact_enabled, max_compaction_lag_ms, .. } = self.config;
-        let Some(active) = self.segments.back().filter(|active| active.size_bytes > 0) else {
+        let Some(active) = self.store.segments.back().filter(|active| active.size_bytes > 0) else {
             return Ok(false);
         };
-        let first = active.first_timestamp.filter(|&first| first >= 0).or(self.segments.begun_ms());
+        let first = active.first_timestamp.filter(|&first| first >= 0).or(self.store.segments.begun_ms());
         let age_ms = first.map_or(0, |first| now_ms.saturating_sub(first));
         if !compact_enabled || !self.may_be_compacted() || age_ms <= max_compaction_lag_ms {
             return Ok(false);
@@ -253,20 +257,21 @@ impl Log {
     /// # Errors
     /// As [`Log::cleanable`]; `Failed`.
     pub fn plan_cleaning(&self, upper: Offset, now_ms: i64) -> Result<Option<CleaningPlan>, LogError> {
-        self.check_usable()?;
+        self.store.check_usable()?;
         let cleanable = self.cleanable(upper, now_ms)?;
         if cleanable.dirty_bytes == 0 || !self.config.compact_enabled {
             return Ok(None);
         }
-        let source = |index| SourceSegment::of(&self.segments[index], self.segments.extent(index).end);
-        let sources: io::Result<Vec<SourceSegment>> = (0..self.segments.len()).map(source).collect();
+        let source =
+            |index| SourceSegment::of(&self.store.segments[index], self.store.segments.extent(index).end);
+        let sources: io::Result<Vec<SourceSegment>> = (0..self.store.segments.len()).map(source).collect();
         let mut sources = sources.map_err(|error| LogError::io("cannot read an index", error))?;
         let count = sources.iter().take_while(|source| source.next_offset <= cleanable.end).count();
         let rest = sources.split_off(count);
         let last_batches = self.producers.last_batches().map(|(id, epoch, last)| (id, (epoch, last)));
         Ok(Some(CleaningPlan {
-            descriptors: Arc::clone(&self.descriptors),
-            dir: self.dir.clone(),
+            descriptors: Arc::clone(&self.store.descriptors),
+            dir: self.store.dir.clone(),
             config: self.config.clone(),
             sources,
             rest,
@@ -276,23 +281,23 @@ impl Log {
             epoch_changes: self.epochs().entries().iter().skip(1).map(|epoch| epoch.start_offset).collect(),
             keeps_markers: false,
             removal_offset: Offset(i64::MAX),
-            gaps_below: self.gaps_below,
-            shared_files: Arc::clone(&self.shared_files),
-            truncations: self.truncations,
+            gaps_below: self.store.gaps_below,
+            shared_files: Arc::clone(&self.store.shared_files),
+            truncations: self.store.truncations,
         }))
     }
 
     /// Whether the log was truncated since the plan was made, so that what was read for it is invalid.
     pub(crate) fn is_stale(&self, plan: &CleaningPlan) -> bool {
-        self.truncations != plan.truncations
+        self.store.truncations != plan.truncations
     }
 
     /// Whether the log was truncated, or lost segments at its start, since the plan with that stamp was made. The plan's files may
     /// be shorter or gone then.
     #[must_use]
     pub fn is_cut_since(&self, stamp: PlanStamp) -> bool {
-        let first = self.segments.front().map(|segment| segment.base_offset);
-        (self.truncations, first) != (stamp.truncations, stamp.first)
+        let first = self.store.segments.front().map(|segment| segment.base_offset);
+        (self.store.truncations, first) != (stamp.truncations, stamp.first)
     }
 
     /// Replaces the segments in `group` by `cleaned`, which covers their offsets. Mostly this only renames files; the names are
@@ -307,48 +312,50 @@ impl Log {
         mut cleaned: Segment,
         now_ms: i64,
     ) -> Result<Swapped, LogError> {
-        self.check_usable()?;
-        let first = self.segments.iter().position(|segment| group.first().is_some_and(|s| s.is(segment)));
+        self.store.check_usable()?;
+        let first =
+            self.store.segments.iter().position(|segment| group.first().is_some_and(|s| s.is(segment)));
         let is_same = |first: usize| {
-            let here = self.segments.iter().skip(first).take(group.len());
-            first + group.len() < self.segments.len()
+            let here = self.store.segments.iter().skip(first).take(group.len());
+            first + group.len() < self.store.segments.len()
                 && group.iter().zip(here).all(|(source, segment)| source.is(segment))
         };
         let Some(first) = first.filter(|&first| !self.is_stale(plan) && is_same(first)) else {
             return Ok(Swapped::Stale);
         };
-        let (base_offset, end) = (cleaned.base_offset, self.segments[first + group.len()].base_offset);
-        self.leave_journal(end)?;
+        let (base_offset, end) = (cleaned.base_offset, self.store.segments[first + group.len()].base_offset);
+        self.store.leave_journal(end)?;
         self.keep_producers(end, now_ms)?;
-        let removed = self.remove_resume_points(|at| at <= end);
+        let removed = self.store.remove_resume_points(|at| at <= end);
         removed.map_err(|error| LogError::io("cannot remove a resume point", error))?;
         if cleaned.has_transactions {
             // The snapshot of a clean stop may hold an open transaction whose marker a later cleaning removes. Those at the
             // beginnings of segments go with them.
             let bases: Vec<Offset> = group.iter().map(|source| source.base_offset).collect();
-            let removed = self.remove_snapshots(|at| base_offset < at && at < end && !bases.contains(&at));
+            let removed =
+                self.store.remove_snapshots(|at| base_offset < at && at < end && !bases.contains(&at));
             removed.map_err(|error| LogError::io("cannot remove producer snapshots", error))?;
         }
-        let removed = remove_index(self.files(), &self.dir, base_offset);
+        let removed = remove_index(self.store.files(), &self.store.dir, base_offset);
         removed.map_err(|error| LogError::io("cannot remove an index of aborted transactions", error))?;
         for extension in SWAPPED_EXTENSIONS {
             let renamed = self.rename_suffixed(base_offset, extension, CLEANED_SUFFIX, SWAP_SUFFIX);
             renamed.map_err(|error| LogError::io("cannot rename a compacted segment", error))?;
         }
         if let Err(error) = self.replace(first, group.len(), &cleaned, now_ms) {
-            return Err(self.fence("cannot replace segments by a compacted one", &error));
+            return Err(self.store.fence("cannot replace segments by a compacted one", &error));
         }
-        cleaned.moved_to(&self.dir);
+        cleaned.moved_to(&self.store.dir);
         // With transactions, the cleaning has it rebuilt.
         cleaned.aborts =
             Some(AbortIndex::empty_from(if cleaned.has_transactions { end } else { base_offset }));
-        self.segments.replace(first..first + group.len(), cleaned);
-        self.keep_abort_index(first);
-        self.gaps_below = self.gaps_below.max(plan.end);
-        self.is_changed = true;
-        self.write_segment_list();
-        self.durability.note_names();
-        self.assert_invariants();
+        self.store.segments.replace(first..first + group.len(), cleaned);
+        self.store.keep_abort_index(first);
+        self.store.gaps_below = self.store.gaps_below.max(plan.end);
+        self.store.is_changed = true;
+        self.store.write_segment_list();
+        self.store.durability.note_names();
+        self.store.assert_invariants(&self.epochs, &self.snapshots);
         Ok(Swapped::Done)
     }
 
@@ -357,18 +364,18 @@ impl Log {
     /// never reach the disk, or be removed when the log is truncated. Mostly the snapshot is there already.
     fn keep_producers(&mut self, end: Offset, now_ms: i64) -> Result<(), LogError> {
         // A ticket may be about to write it, and two writers would interfere.
-        for rolled in self.durability.rolled().into_iter().filter(|rolled| rolled.end == end) {
-            let written = rolled.write_side_files(self.files());
-            written.map_err(|error| self.fence("cannot write a producer snapshot", &error))?;
+        for rolled in self.store.durability.rolled().into_iter().filter(|rolled| rolled.end == end) {
+            let written = rolled.write_side_files(self.store.files());
+            written.map_err(|error| self.store.fence("cannot write a producer snapshot", &error))?;
         }
         super::producer_history::keep_snapshot(self, end, now_ms)
     }
 
     fn replace(&mut self, first: usize, count: usize, cleaned: &Segment, now_ms: i64) -> io::Result<()> {
         // Nothing more may be written to the old indexes, whose names the new ones are about to get.
-        self.segments[first].retire();
+        self.store.segments[first].retire();
         for index in (first + 1..first + count).rev() {
-            self.rename_deleted(index, now_ms)?;
+            self.store.rename_deleted(&self.config, index, now_ms)?;
         }
         SWAPPED_EXTENSIONS
             .iter()
@@ -376,8 +383,8 @@ impl Log {
     }
 
     fn rename_suffixed(&self, base_offset: Offset, extension: &str, from: &str, to: &str) -> io::Result<()> {
-        let path = |suffix: &str| segment_path(&self.dir, base_offset, &format!("{extension}{suffix}"));
-        self.files().rename(&path(from), &path(to))
+        let path = |suffix: &str| segment_path(&self.store.dir, base_offset, &format!("{extension}{suffix}"));
+        self.store.files().rename(&path(from), &path(to))
     }
 
     /// Records that a cleaning has reached `offset`.
@@ -387,27 +394,14 @@ impl Log {
         }
     }
 
-    /// Records durably that there may be gaps below `offset`, if that is not known; below `further` instead, if that is higher.
-    pub(crate) fn allow_gaps(&mut self, offset: Offset, further: Offset) -> Result<(), LogError> {
-        if offset <= self.gaps_below {
-            return Ok(());
-        }
-        match self.shared_files.raise_gaps_below(self.files(), &self.dir, offset.max(further)) {
-            Ok(below) => self.gaps_below = below,
-            Err(error) if is_no_space(&error) => return Err(LogError::NoSpace),
-            Err(error) => return Err(LogError::io(format!("cannot write {GAPS_FILE}"), error)),
-        }
-        Ok(())
-    }
-
-    /// Whether a gap right before `offset` is possible without data loss.
-    pub(crate) fn may_have_gap_before(&self, offset: Offset) -> bool {
-        self.config.compact_enabled || offset <= self.gaps_below
-    }
-
     /// Begins to rebuild the index of aborted transactions of a segment that was swapped in.
     pub(crate) fn reindexing_begin(&self, base_offset: Offset) -> Indexing {
-        self.indexing_begin(self.segments.index_of(base_offset), IndexSource::Batches)
+        self.indexing_begin(self.store.segments.index_of(base_offset), IndexSource::Batches)
+    }
+
+    /// Takes the index of [`Log::reindexing_begin`], unless its segments have changed meanwhile.
+    pub(crate) fn reindexing_end(&mut self, indexing: Indexing) -> Result<(), LogError> {
+        self.store.indexing_end(indexing)
     }
 }
 

@@ -81,12 +81,12 @@ impl CommittedRead {
         upper: Offset,
     ) -> Result<Option<(LogSlice, Vec<AbortedTransaction>)>, LogError> {
         if let Some(indexing) = self.indexing.take() {
-            log.indexing_end(indexing)?;
+            log.store.indexing_end(indexing)?;
         }
         let upper = upper.min(log.end_offset());
         let Some((index, first)) = log.locate(self.from, upper)? else { return Ok(Some(Default::default())) };
         let slice_to = |end: Offset| {
-            let (segment, at_least_one) = (&log.segments[index], self.at_least_one_batch);
+            let (segment, at_least_one) = (&log.store.segments[index], self.at_least_one_batch);
             let slice = log.slice(Borrower::Consumer, segment, &first, end, self.max_bytes, at_least_one)?;
             Ok::<_, LogError>(if end < upper { slice.with_more() } else { slice })
         };
@@ -95,22 +95,22 @@ impl CommittedRead {
         {
             return Ok(Some((slice_to(upper)?, Vec::new())));
         }
-        let probe = self.probe.as_ref().filter(|probe| probe.truncations == log.truncations);
+        let probe = self.probe.as_ref().filter(|probe| probe.truncations == log.store.truncations);
         let plain_to = probe.and_then(|probe| probe.plain_to);
         if let Some(plain_to) = plain_to.filter(|plain_to| *plain_to >= first.next_offset()) {
             return Ok(Some((slice_to(plain_to.min(upper))?, Vec::new())));
         }
         let last_position = first.position.saturating_add(self.max_bytes.max(1) as u64);
-        match log.segments.aborted(index, &first, last_position, upper) {
+        match log.store.segments.aborted(index, &first, last_position, upper) {
             Ok((end, aborted)) => return Ok(Some((slice_to(end)?, aborted))),
             Err((_, IndexSource::Batches)) if plain_to.is_none() => {
-                let segment = &log.segments[index];
+                let segment = &log.store.segments[index];
                 self.probe = Some(Probe {
                     file: segment.log.get().map_err(|error| LogError::io("cannot read a segment", error))?,
-                    path: segment_path(&log.dir, segment.base_offset, "log"),
+                    path: segment_path(&log.store.dir, segment.base_offset, "log"),
                     positions: first.position..last_position,
                     size_bytes: segment.size_bytes,
-                    truncations: log.truncations,
+                    truncations: log.store.truncations,
                     plain_to: None,
                 });
             }

@@ -67,7 +67,7 @@ impl Log {
     /// [`LogDirectory::make_future`]: crate::directory::LogDirectory::make_future
     #[must_use]
     pub fn begin_copy(&self, dir: PathBuf) -> LogCopy {
-        let (files, source_dir) = (Arc::clone(self.descriptors.files()), self.dir.clone());
+        let (files, source_dir) = (Arc::clone(self.store.descriptors.files()), self.store.dir.clone());
         LogCopy { files, source_dir, dir, segments: Vec::new(), next: None, is_begun: false }
     }
 }
@@ -84,10 +84,11 @@ impl LogCopy {
     /// # Errors
     /// What has kept the last round from copying a segment.
     pub fn plan(&mut self, log: &Log) -> io::Result<()> {
-        let unsettled_end = log.durability.rolled().first().map_or(Offset(i64::MAX), |rolled| rolled.end);
+        let unsettled_end =
+            log.store.durability.rolled().first().map_or(Offset(i64::MAX), |rolled| rolled.end);
         let mut earlier = std::mem::take(&mut self.segments).into_iter().peekable();
         self.next = None;
-        for (index, segment) in log.segments.iter().enumerate() {
+        for (index, segment) in log.store.segments.iter().enumerate() {
             while earlier.next_if(|copy| copy.base_offset < segment.base_offset).is_some() {}
             let mut copy =
                 earlier.next_if(|copy| copy.is_of(segment)).unwrap_or_else(|| SegmentCopy::of(segment));
@@ -96,7 +97,7 @@ impl LogCopy {
             }
             (copy.next_offset, copy.size_bytes) = (segment.next_offset, segment.size_bytes);
             copy.is_settled =
-                log.segments.get(index + 1).is_some_and(|next| next.base_offset < unsettled_end);
+                log.store.segments.get(index + 1).is_some_and(|next| next.base_offset < unsettled_end);
             self.segments.push(copy);
         }
         Ok(())

@@ -32,7 +32,7 @@ impl Log {
     /// Ends the copied transactions that have no record left in any tier.
     pub(super) fn end_deleted_transactions(&mut self) {
         if self.is_below_mark() {
-            self.producers.end_transactions_below(self.lowest_start());
+            self.producers.end_transactions_below(self.store.lowest_start(&self.config));
         }
     }
 
@@ -59,7 +59,7 @@ impl Log {
 
     /// From the log's start to its mark; empty unless it holds copied batches, or is about to.
     pub(crate) fn copied(&self) -> Range<Offset> {
-        self.lowest_start()..self.config.copy.mark()
+        self.store.lowest_start(&self.config)..self.config.copy.mark()
     }
 
     /// How far to allow gaps if these batches are copies. No high watermark tells where the gaps end that are yet to come.
@@ -92,7 +92,7 @@ impl Log {
     /// retention does with an idle one, while this one would keep those records until it is full.
     pub(super) fn has_copied_start_in_active(&self) -> bool {
         self.is_being_filled()
-            && self.segments.back().is_some_and(|active| active.base_offset < self.start_offset())
+            && self.store.segments.back().is_some_and(|active| active.base_offset < self.start_offset())
     }
 
     /// Whether the copy is under way, so that retention removes nothing.

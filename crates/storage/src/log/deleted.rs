@@ -91,22 +91,22 @@ impl Log {
     /// When [`Log::removal_begin`] next returns something, in ms.
     #[must_use]
     pub fn next_removal_ms(&self) -> Option<i64> {
-        let DeletedFiles { files, skips_delay } = &self.deleted;
+        let DeletedFiles { files, skips_delay } = &self.store.deleted;
         files.iter().map(|deleted| if *skips_delay { i64::MIN } else { deleted.due_ms }).min()
     }
 
     /// The files of removed segments whose delay is over. If another file gets one of their names meanwhile, it also belongs to a
     /// removed segment.
     pub fn removal_begin(&mut self, now_ms: i64) -> Removal {
-        let DeletedFiles { files, skips_delay } = &mut self.deleted;
+        let DeletedFiles { files, skips_delay } = &mut self.store.deleted;
         let takes_all = !files.is_empty() && std::mem::take(skips_delay);
         let deleted = files.extract_if(.., |item| takes_all || item.due_ms <= now_ms).collect();
-        Removal { files: Arc::clone(self.descriptors.files()), deleted }
+        Removal { files: Arc::clone(self.store.descriptors.files()), deleted }
     }
 
     /// Takes back what could not be deleted, to be retried next time.
     pub fn removal_end(&mut self, removal: Removal) {
-        self.deleted.files.extend(removal.deleted);
+        self.store.deleted.files.extend(removal.deleted);
     }
 
     /// Begins, runs and ends a removal, for owners whose lock nobody waits for.

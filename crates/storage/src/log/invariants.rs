@@ -7,16 +7,18 @@
 
 use ottla_protocol::ids::Offset;
 
-use super::Log;
+use super::epoch_file::EpochFile;
+use super::snapshots::Snapshots;
+use super::store::SegmentStore;
 use crate::planted::{Bug, planted};
 
-impl Log {
+impl SegmentStore {
     fn is_checked(&self) -> bool {
         cfg!(any(debug_assertions, feature = "planted-bugs")) && self.fenced.is_none()
     }
 
     /// Takes constant time: for appends and syncs.
-    pub(super) fn assert_ends(&self) {
+    pub(super) fn assert_ends(&self, snapshots: &Snapshots) {
         if !self.is_checked() {
             return;
         }
@@ -36,20 +38,20 @@ impl Log {
             "the durable offset {durable} is not above the end {end}"
         );
         self.durability.assert_active(active);
-        self.snapshots.assert_not_above(end);
+        snapshots.assert_not_above(end);
     }
 
     /// Walks all segments and epochs: for operations that remove or replace segments.
-    pub(crate) fn assert_invariants(&self) {
+    pub(super) fn assert_invariants(&self, epochs: &EpochFile, snapshots: &Snapshots) {
         if !self.is_checked() {
             return;
         }
-        self.assert_ends();
+        self.assert_ends(snapshots);
         self.durability.assert_rolled();
         for closed in self.segments.iter().rev().skip(1) {
             assert!(closed.filled_to <= closed.size_bytes, "a closed segment has no filler");
         }
-        let epochs = self.epochs().entries();
+        let epochs = epochs.current().entries();
         let do_ascend = epochs.is_sorted_by(|a, b| a.epoch < b.epoch && a.start_offset < b.start_offset);
         assert!(do_ascend, "leader epochs and their starts ascend: {epochs:?}");
     }
@@ -59,10 +61,9 @@ impl Log {
 mod tests {
     use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
 
-    use super::*;
     use crate::descriptors::Descriptors;
     use crate::files::faulty::FaultyFiles;
-    use crate::log::{LogConfig, OpenFrom};
+    use crate::log::{Log, LogConfig, OpenFrom};
 
     #[test]
     #[should_panic(expected = "the durable offset 1 is not above the end 0")]

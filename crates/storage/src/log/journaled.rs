@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
 
+use super::store::SegmentStore;
 use super::{Log, LogError};
 use crate::directory::RESERVE_BYTES;
-use crate::files::is_passing;
 use crate::journal::{BufferedSegment, Journal, SPARED_BYTES, Tail};
 use crate::meta::PartitionMetadata;
 use crate::planted::{Bug, planted};
@@ -131,9 +131,11 @@ impl Log {
     /// Lets the log's tickets be written to the journal of its log directory. It needs [`Log::set_metadata`] for that. A log on
     /// another file system stays out: a start before that is mounted would drop its entries.
     pub fn set_journal(&mut self, journal: Arc<Journal>) {
-        let name = journal.name_of(&self.dir).filter(|_| !self.files().is_on_other_file_system(&self.dir));
+        let name = journal
+            .name_of(&self.store.dir)
+            .filter(|_| !self.store.files().is_on_other_file_system(&self.store.dir));
         let name = name.map(Arc::from);
-        self.journaled.link = name.map(|name| (journal, name));
+        self.store.journaled.link = name.map(|name| (journal, name));
     }
 
     /// The bytes of the entry that can stand for the next sync, if nothing is unsynced but a short tail of the active segment.
@@ -144,44 +146,24 @@ impl Log {
 
     /// The active segment, where that tail begins, and whether the log's directory is new.
     pub(super) fn short_tail(&self) -> Option<(&Segment, u64, bool)> {
-        let (journal, active) = (self.journaled.journal()?, self.segments.back()?);
+        let (journal, active) = (self.store.journaled.journal()?, self.store.segments.back()?);
         // Replay makes a new directory with a topic id and a first segment, and nothing else.
-        let is_bare = self.journaled.has_made_dir
+        let is_bare = self.store.journaled.has_made_dir
             && active.base_offset == Offset(0)
-            && self.gaps_below == Offset(0)
-            && self.truncations == 0;
-        let (from, is_new) = self.durability.tail(is_bare)?;
+            && self.store.gaps_below == Offset(0)
+            && self.store.truncations == 0;
+        let (from, is_new) = self.store.durability.tail(is_bare)?;
         let fits = !self.epochs.is_due()
-            && self.metadata.is_some()
+            && self.store.metadata.is_some()
             && active.size_bytes > from
             && journal.takes(active.size_bytes - from);
         fits.then_some((active, from, is_new))
     }
 
-    /// Gives the last segment that recovery has found, or a log without a directory, the buffer that a replay has left.
-    pub(crate) fn adopt_buffer(
-        &mut self,
-        BufferedSegment { base_offset, file }: BufferedSegment,
-    ) -> io::Result<()> {
-        let size_bytes = file.get()?.size_bytes()?;
-        if !file.is_made() {
-            self.journaled.note_made_dir();
-            self.durability.note_lazy_names();
-        }
-        let found = self.segments.pop_last();
-        let mut last = found.unwrap_or_else(|| Segment::new(&self.descriptors, &self.dir, base_offset, true));
-        if last.base_offset != base_offset {
-            return Err(io::Error::other("the segments have changed since the journal was replayed"));
-        }
-        last.log = file;
-        self.segments.push(last.existing(size_bytes, base_offset));
-        Ok(())
-    }
-
     /// Whether the log's directory is known to name its topic, since this process makes it.
     #[must_use]
     pub fn names_its_topic(&self) -> bool {
-        self.journaled.has_made_dir && self.metadata.is_some()
+        self.store.journaled.has_made_dir && self.store.metadata.is_some()
     }
 
     /// Writes the batches that wait in the active segment's buffer, and makes the directory if that has waited, too.
@@ -189,6 +171,12 @@ impl Log {
     /// # Errors
     /// `NoSpace`, and `Io` if too many files are open: they stay in the buffer. `Failed`.
     pub fn write_buffer(&mut self) -> Result<(), LogError> {
+        self.store.write_buffer()
+    }
+}
+
+impl SegmentStore {
+    pub(super) fn write_buffer(&mut self) -> Result<(), LogError> {
         let written =
             self.segments.back().map_or(Ok(()), |active| write_out(self.journaled.journal(), &active.log));
         written.map_err(|error| self.write_error("write failed", error))
@@ -221,15 +209,6 @@ impl Log {
         Ok(())
     }
 
-    /// Fences the log, unless the error is a passing one.
-    pub(super) fn write_error(&mut self, what: &str, error: io::Error) -> LogError {
-        if is_passing(&error) {
-            self.creation_error(&format!("{what} in"), error)
-        } else {
-            self.fence(what, &error)
-        }
-    }
-
     /// To be called before a segment that begins below `below` is cut, replaced or removed: no replay writes to it afterwards.
     ///
     /// # Errors
@@ -239,5 +218,25 @@ impl Log {
         let Some((journal, name)) = &self.journaled.link else { return Ok(()) };
         let voided = journal.void(&[name], below);
         voided.map_err(|error| self.write_error("cannot cancel entries of the journal", error))
+    }
+
+    /// Gives the last segment that recovery has found, or a log without a directory, the buffer that a replay has left.
+    pub(super) fn adopt_buffer(
+        &mut self,
+        BufferedSegment { base_offset, file }: BufferedSegment,
+    ) -> io::Result<()> {
+        let size_bytes = file.get()?.size_bytes()?;
+        if !file.is_made() {
+            self.journaled.note_made_dir();
+            self.durability.note_lazy_names();
+        }
+        let found = self.segments.pop_last();
+        let mut last = found.unwrap_or_else(|| Segment::new(&self.descriptors, &self.dir, base_offset, true));
+        if last.base_offset != base_offset {
+            return Err(io::Error::other("the segments have changed since the journal was replayed"));
+        }
+        last.log = file;
+        self.segments.push(last.existing(size_bytes, base_offset));
+        Ok(())
     }
 }

@@ -5,6 +5,7 @@
 //! loss. A roll does not sync, since it is on the hot path.
 
 mod abort_indexes;
+mod active;
 mod append;
 mod aside;
 mod clean;
@@ -32,11 +33,11 @@ mod snapshots;
 mod stable;
 mod staged;
 mod start_producers;
+mod store;
 mod sync;
 mod tiered;
 mod trim;
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -45,22 +46,16 @@ use ottla_protocol::records::BatchHeader;
 
 use crate::descriptors::Descriptors;
 use crate::epochs::LeaderEpochs;
-use crate::files::{Files, is_unreadable};
+use crate::files::is_unreadable;
 use crate::meta::PartitionMetadata;
-use crate::names::segment_path;
 use crate::planted::{Bug, planted};
 use crate::producers::{ProducerError, ProducerStates, SequenceCheck};
-use crate::segment::{Segment, SegmentError};
+use crate::segment::SegmentError;
 
-use deleted::DeletedFiles;
-use durability::Durability;
 use epoch_file::EpochFile;
-use journaled::Journaled;
-use segment_list::ListedSegments;
-use segments::Segments;
-use shared_files::SharedFiles;
 use snapshots::Snapshots;
 use stable::Unstable;
+use store::SegmentStore;
 
 pub(crate) use abort_indexes::Indexing;
 pub(crate) use clean::{
@@ -93,32 +88,15 @@ pub(crate) use trim::SIDE_EXTENSIONS;
 /// One partition's log. All offsets are absolute, and end offsets are exclusive.
 #[derive(Debug)]
 pub struct Log {
-    descriptors: Arc<Descriptors>,
-    dir: PathBuf,
+    store: SegmentStore,
     config: LogConfig,
-    /// Content of the directory's `partition.metadata`, if it is to have one.
-    metadata: Option<PartitionMetadata>,
-    segments: Segments,
-    listed: ListedSegments,
-    durability: Durability,
-    journaled: Journaled,
     /// Where compaction continues. Below, each key occurs at most once, not counting records that DeleteRecords has hidden.
     cleaned_to: Offset,
-    /// Below this offset there may be gaps, whatever the cleanup policy is now. A file beside the segments holds it.
-    gaps_below: Offset,
     removal_offset: RemovalOffset,
     epochs: EpochFile,
     producers: ProducerStates,
     snapshots: Snapshots,
-    resume_files: ResumeFiles,
     unstable: Unstable,
-    deleted: DeletedFiles,
-    shared_files: Arc<SharedFiles>,
-    /// Counts truncations and moves. A sync that began before one says nothing about data appended after it.
-    truncations: u64,
-    /// Whether anything was written since the log was opened as clean.
-    is_changed: bool,
-    fenced: Option<String>,
 }
 
 impl Log {
@@ -130,58 +108,45 @@ impl Log {
         from: OpenFrom,
     ) -> Self {
         Self {
-            descriptors: Arc::clone(descriptors),
-            dir,
+            store: SegmentStore::empty_at(descriptors, dir, from.log_start_offset),
             config,
-            metadata: None,
-            segments: Segments::empty_at(from.log_start_offset),
-            listed: ListedSegments::default(),
-            durability: Durability::at(from.log_start_offset),
-            journaled: Journaled::default(),
             cleaned_to: from.cleaned_to,
-            gaps_below: Offset(0),
             removal_offset: RemovalOffset::default(),
             epochs: EpochFile::default(),
             producers: ProducerStates::default(),
             snapshots: Snapshots::default(),
-            resume_files: ResumeFiles::default(),
             unstable: Unstable::default(),
-            deleted: DeletedFiles::default(),
-            shared_files: Arc::default(),
-            truncations: 0,
-            is_changed: false,
-            fenced: None,
         }
     }
 
     /// The log's directory.
     #[must_use]
     pub fn dir(&self) -> &Path {
-        &self.dir
+        &self.store.dir
     }
 
     /// First offset that can be read here.
     #[must_use]
     pub fn start_offset(&self) -> Offset {
-        self.segments.start()
+        self.store.start_offset()
     }
 
     /// The next record's offset.
     #[must_use]
     pub fn end_offset(&self) -> Offset {
-        self.segments.end()
+        self.store.end_offset()
     }
 
     /// Everything below is deleted durably. At most [`Log::start_offset`].
     #[must_use]
     pub fn durable_start(&self) -> Offset {
-        self.durability.start()
+        self.store.durability.start()
     }
 
     /// Everything below is on disk.
     #[must_use]
     pub fn durable_offset(&self) -> Offset {
-        if planted(Bug::AckBeforeSync) { self.end_offset() } else { self.durability.end() }
+        if planted(Bug::AckBeforeSync) { self.end_offset() } else { self.store.durability.end() }
     }
 
     /// The recovery point to checkpoint. Recovery learns leader epochs from the segments that it reads, which begin at the recovery
@@ -189,8 +154,9 @@ impl Log {
     /// disk, or a crash before the next roll; if it were lost, replicas would truncate at different offsets.
     #[must_use]
     pub fn recovery_point(&self) -> Offset {
-        let durable = self.durability.end();
-        let is_behind = |start: &Offset| self.segments.index_of(*start) < self.segments.index_of(durable);
+        let durable = self.store.durability.end();
+        let is_behind =
+            |start: &Offset| self.store.segments.index_of(*start) < self.store.segments.index_of(durable);
         let missing = self.epochs.first_unwritten(self.start_offset());
         missing.filter(is_behind).map_or(durable, |start| start.min(durable))
     }
@@ -198,47 +164,47 @@ impl Log {
     /// Whether something waits for a sync.
     #[must_use]
     pub fn is_dirty(&self) -> bool {
-        self.durability.is_dirty() || self.epochs.is_due()
+        self.store.durability.is_dirty() || self.epochs.is_due()
     }
 
     /// Whether a sync would change what is known to be on disk.
     #[must_use]
     pub fn wants_sync(&self) -> bool {
         let is_ahead =
-            self.durable_offset() < self.end_offset() || self.durability.start() < self.start_offset();
+            self.durable_offset() < self.end_offset() || self.store.durability.start() < self.start_offset();
         // A log without files has nothing to sync.
-        self.is_dirty() || (is_ahead && !self.segments.is_empty())
+        self.is_dirty() || (is_ahead && !self.store.segments.is_empty())
     }
 
     /// Whether closed segments wait for a sync. Their files stay open until then, even if the segments are deleted.
     #[must_use]
     pub fn has_unsynced_segments(&self) -> bool {
-        self.durability.has_unsynced_segments()
+        self.store.durability.has_unsynced_segments()
     }
 
     /// Whether this log should be synced soon to free file descriptors: files with unsynced data stay open, and all logs together
     /// have too many.
     #[must_use]
     pub fn is_crowded(&self) -> bool {
-        self.descriptors.is_crowded()
+        self.store.descriptors.is_crowded()
     }
 
     /// Why nothing can be appended any more: a write or sync failed, or the log is closed.
     #[must_use]
     pub fn fenced(&self) -> Option<&str> {
-        self.fenced.as_deref()
+        self.store.fenced.as_deref()
     }
 
     /// Bytes of all segments, without indexes.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
-        self.segments.size_bytes()
+        self.store.size_bytes()
     }
 
     /// How many segments there are.
     #[must_use]
     pub fn segment_count(&self) -> usize {
-        self.segments.len()
+        self.store.segments.len()
     }
 
     /// The start offsets of the leader epochs.
@@ -266,8 +232,8 @@ impl Log {
         now_ms: i64,
     ) -> Result<SequenceCheck, ProducerError> {
         // The producer state is complete for what this leader has appended itself, since its leadership began.
-        let led_from = self.epochs().latest().map_or(self.gaps_below, |latest| latest.start_offset);
-        self.producers.check_behind_gaps(header, self.gaps_below.min(led_from), now_ms)
+        let led_from = self.epochs().latest().map_or(self.store.gaps_below, |latest| latest.start_offset);
+        self.producers.check_behind_gaps(header, self.store.gaps_below.min(led_from), now_ms)
     }
 
     /// Forgets producers that have not written for `expiration_ms`; see [`ProducerStates::expire`].
@@ -282,7 +248,7 @@ impl Log {
 
     /// Sets the topic that the log's directory will name if it has to be made.
     pub fn set_metadata(&mut self, metadata: PartitionMetadata) {
-        self.metadata = Some(metadata);
+        self.store.metadata = Some(metadata);
     }
 
     /// The log's settings.
@@ -291,28 +257,10 @@ impl Log {
         &self.config
     }
 
-    pub(crate) fn files(&self) -> &dyn Files {
-        &**self.descriptors.files()
-    }
-
     /// Base offset of the segment that holds `offset`.
     #[must_use]
     pub fn segment_start(&self, offset: Offset) -> Offset {
-        self.segments.holding(offset).map_or(self.start_offset(), |segment| segment.base_offset)
-    }
-
-    fn check_usable(&self) -> Result<(), LogError> {
-        self.fenced.as_ref().map_or(Ok(()), |why| Err(LogError::Failed(why.clone())))
-    }
-
-    /// Makes all further appends fail, since what is on disk is unknown.
-    fn fence(&mut self, what: &str, error: &io::Error) -> LogError {
-        let why = format!("{what} in {}: {error}", self.dir.display());
-        LogError::Failed(self.fenced.get_or_insert(why).clone())
-    }
-
-    pub(crate) fn segment_error(&self, segment: &Segment, from: Offset, error: SegmentError) -> LogError {
-        read_error(&segment_path(&self.dir, segment.base_offset, "log"), from, error)
+        self.store.segment_start(offset)
     }
 }
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::{Offset, Uuid};
 
 use super::deleted::DeletedFiles;
+use super::store::SegmentStore;
 use super::{Log, LogCopy, LogError};
 use crate::directory::{CheckpointOffsets, LogDirectory};
 use crate::files::{Open, is_passing};
@@ -48,43 +49,60 @@ impl Log {
         name: &TopicPartition,
         high_watermark: Offset,
     ) -> Result<(), MoveError> {
-        self.check_movable()?;
+        self.store.check_movable()?;
         check_online(target)?;
         self.complete_copy(copy)?;
         let dir = target.partition_dir(name);
-        if self.files().exists(&dir).map_err(MoveError::Copy)? {
+        if self.store.files().exists(&dir).map_err(MoveError::Copy)? {
             return Err(MoveError::Copy(io::Error::other(format!("{} exists", dir.display()))));
         }
         target.prepare_open(name).map_err(MoveError::Target)?;
-        self.files().rename(&copy.dir, &dir).map_err(MoveError::Copy)?;
+        self.store.files().rename(&copy.dir, &dir).map_err(MoveError::Copy)?;
         copy.dir = dir;
-        self.files().sync_dir(target.path()).map_err(MoveError::Target)?;
+        self.store.files().sync_dir(target.path()).map_err(MoveError::Target)?;
         let offsets = CheckpointOffsets::of(self, high_watermark);
         target.write_checkpoints([(name.clone(), offsets)]).map_err(MoveError::Target)?;
         // Another log may have found it broken meanwhile.
         check_online(target)?;
-        self.mark_moved(target.meta().directory_id)?;
+        self.store.mark_moved(target.meta().directory_id)?;
         self.continue_in(copy, target.journal());
-        self.assert_invariants();
+        self.store.assert_invariants(&self.epochs, &self.snapshots);
         Ok(())
-    }
-
-    fn check_movable(&self) -> Result<(), LogError> {
-        assert!(!self.durability.is_in_flight(), "a ticket would sync the old files");
-        self.check_usable()
     }
 
     /// Syncs the log, and makes `copy` equal to it.
     fn complete_copy(&mut self, copy: &mut LogCopy) -> Result<(), MoveError> {
-        if self.segments.is_empty() {
+        if self.store.segments.is_empty() {
             // The mark needs a directory.
-            self.make_dir()?;
-            self.durability.note_directory();
+            self.store.make_dir()?;
+            self.store.durability.note_directory();
         }
-        self.write_buffer_to_free_space()?;
+        self.store.write_buffer_to_free_space()?;
         self.forget_resume_points().map_err(|error| LogError::io("cannot remove a resume point", error))?;
         self.sync()?;
         copy.complete(self).map_err(MoveError::Copy)
+    }
+
+    fn continue_in(&mut self, copy: &LogCopy, journal: &Arc<Journal>) {
+        self.store.dir.clone_from(&copy.dir);
+        self.store.segments.iter_mut().for_each(|segment| segment.copied_to(&copy.dir));
+        // Cleanings and readers of indexes that are under way use the old directory.
+        self.store.truncations += 1;
+        self.store.durability.note_moved();
+        self.store.deleted = DeletedFiles::default();
+        // Entries in the old journal are cancelled when the old directory is deleted. Until then they apply to that one.
+        self.store.journaled.unlink();
+        self.set_journal(Arc::clone(journal));
+        // If it stays, the next opening removes it. The next sync makes this durable.
+        drop(self.store.files().remove_file(&self.store.dir.join(COPY_MARK)));
+        self.store.durability.note_names();
+    }
+}
+
+impl SegmentStore {
+    fn check_movable(&self) -> Result<(), LogError> {
+        assert!(!self.durability.is_in_flight(), "a ticket would sync the old files");
+        self.check_usable()
     }
 
     /// Commits the move to the log directory with the id `target`.
@@ -98,21 +116,6 @@ impl Log {
             made => made.and_then(|()| self.descriptors.with_reclaim(|| self.files().sync_dir(&self.dir))),
         };
         marked.map_err(|error| MoveError::Undecided(self.fence("cannot mark the log as moved", &error)))
-    }
-
-    fn continue_in(&mut self, copy: &LogCopy, journal: &Arc<Journal>) {
-        self.dir.clone_from(&copy.dir);
-        self.segments.iter_mut().for_each(|segment| segment.copied_to(&copy.dir));
-        // Cleanings and readers of indexes that are under way use the old directory.
-        self.truncations += 1;
-        self.durability.note_moved();
-        self.deleted = DeletedFiles::default();
-        // Entries in the old journal are cancelled when the old directory is deleted. Until then they apply to that one.
-        self.journaled.unlink();
-        self.set_journal(Arc::clone(journal));
-        // If it stays, the next opening removes it. The next sync makes this durable.
-        drop(self.files().remove_file(&self.dir.join(COPY_MARK)));
-        self.durability.note_names();
     }
 }
 

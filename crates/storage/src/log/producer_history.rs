@@ -31,7 +31,8 @@ pub(crate) fn producers_before(
 /// or cleaned. It is missing if the process was killed, or the disk was full, when it was due, or if too little had been written for
 /// another one. After an error, such as `NoSpace`, only the segments before `offset` show their producers.
 pub(crate) fn keep_snapshot(log: &Log, offset: Offset, now_ms: i64) -> Result<(), LogError> {
-    if matches!(ProducerStates::read_snapshot(log.files(), &log.dir, offset, now_ms), Ok(Some(_))) {
+    if matches!(ProducerStates::read_snapshot(log.store.files(), &log.store.dir, offset, now_ms), Ok(Some(_)))
+    {
         return Ok(());
     }
     let mut offsets = snapshot_offsets(&list(log)?);
@@ -42,10 +43,14 @@ pub(crate) fn keep_snapshot(log: &Log, offset: Offset, now_ms: i64) -> Result<()
         Err(LogError::Damaged(_)) => return Ok(()),
         found => found?.0,
     };
-    match log.descriptors.with_reclaim(|| producers.write_snapshot(log.files(), &log.dir, offset)) {
+    match log
+        .store
+        .descriptors
+        .with_reclaim(|| producers.write_snapshot(log.store.files(), &log.store.dir, offset))
+    {
         Ok(()) => Ok(()),
         Err(error) if !is_no_space(&error) => {
-            let path = log.dir.join(snapshot_file_name(offset));
+            let path = log.store.dir.join(snapshot_file_name(offset));
             Err(LogError::io(format!("cannot write {}", path.display()), error))
         }
         Err(_) if producers.is_empty() || planted(Bug::RemovedWithoutSnapshot) => Ok(()),
@@ -57,9 +62,9 @@ pub(crate) fn keep_snapshot(log: &Log, offset: Offset, now_ms: i64) -> Result<()
 pub(crate) fn count_below_snapshot(log: &Log, count: usize, now_ms: i64) -> Result<usize, LogError> {
     let mut offsets = snapshot_offsets(&list(log)?);
     offsets.retain(|&offset| log.segment_start(offset) == offset);
-    let within = log.segments.first_base()..=log.segments[count].base_offset;
-    let (_, found) = newest_snapshot(log.files(), &log.dir, &mut offsets, within, now_ms)?;
-    Ok(found.map_or(0, |offset| log.segments.index_of(offset)))
+    let within = log.store.segments.first_base()..=log.store.segments[count].base_offset;
+    let (_, found) = newest_snapshot(log.store.files(), &log.store.dir, &mut offsets, within, now_ms)?;
+    Ok(found.map_or(0, |offset| log.store.segments.index_of(offset)))
 }
 
 /// The producer state at `end`, where a batch begins or the log ends, and the offset of the snapshot that it is based on. `offsets`
@@ -74,8 +79,9 @@ fn producers_at(
 ) -> Result<(ProducerStates, Option<Offset>), LogError> {
     // Batches in the first segment that DeleteRecords hides still show what their producers wrote. Earlier snapshots do not help:
     // the batches after them are gone, so that the producers' next batches would look out of order.
-    let first = log.segments.first_base();
-    let (producers, found) = newest_snapshot(log.files(), &log.dir, offsets, first..=end, now_ms)?;
+    let first = log.store.segments.first_base();
+    let (producers, found) =
+        newest_snapshot(log.store.files(), &log.store.dir, offsets, first..=end, now_ms)?;
     Ok((replay_producers(log, producers, found.unwrap_or(first), end, read_from, now_ms)?, found))
 }
 
@@ -109,11 +115,11 @@ pub(crate) fn replay_transactions(
     now_ms: i64,
     mut take: impl FnMut(&BatchHeader, Option<CompletedTransaction>),
 ) -> Result<(), LogError> {
-    let (first, mut offsets) = (log.segments.first_base(), snapshot_offsets(&list(log)?));
+    let (first, mut offsets) = (log.store.segments.first_base(), snapshot_offsets(&list(log)?));
     let (producers, found) =
-        newest_snapshot(log.files(), &log.dir, &mut offsets, first..=from.max(first), now_ms)?;
+        newest_snapshot(log.store.files(), &log.store.dir, &mut offsets, first..=from.max(first), now_ms)?;
     let snapshot_at = found.unwrap_or(first);
-    let point = log.resume_point_within(&(snapshot_at.plus(1)..=from), now_ms);
+    let point = log.store.resume_point_within(&(snapshot_at.plus(1)..=from), now_ms);
     let (from, producers) = point.map_or((snapshot_at, producers), |point| (point.end(), point.producers));
     let mut replay = Replay::new(producers, from, &log.copied());
     each_header(log, from, end, |header, marker| {
@@ -164,8 +170,10 @@ pub(crate) fn each_header(
     end: Offset,
     mut take: impl FnMut(&BatchHeader, Option<EndMarker>),
 ) -> Result<(), LogError> {
-    for (i, segment) in log.segments.iter().enumerate().take_while(|(_, segment)| segment.base_offset < end) {
-        if log.segments.get(i + 1).is_some_and(|next| next.base_offset <= from) {
+    for (i, segment) in
+        log.store.segments.iter().enumerate().take_while(|(_, segment)| segment.base_offset < end)
+    {
+        if log.store.segments.get(i + 1).is_some_and(|next| next.base_offset <= from) {
             continue;
         }
         let mut walk = || {
@@ -179,15 +187,15 @@ pub(crate) fn each_header(
             Ok(())
         };
         let walked: Result<(), SegmentError> = walk();
-        walked.map_err(|error| log.segment_error(segment, from.max(segment.base_offset), error))?;
+        walked.map_err(|error| log.store.segment_error(segment, from.max(segment.base_offset), error))?;
     }
     Ok(())
 }
 
 pub(crate) fn list(log: &Log) -> Result<Vec<Entry>, LogError> {
-    if log.segments.back().is_some_and(|active| !active.log.is_made()) {
+    if log.store.segments.back().is_some_and(|active| !active.log.is_made()) {
         return Ok(Vec::new());
     }
-    let listed = log.descriptors.with_reclaim(|| log.files().list(&log.dir));
-    listed.map_err(|error| LogError::io(format!("cannot list {}", log.dir.display()), error))
+    let listed = log.store.descriptors.with_reclaim(|| log.store.files().list(&log.store.dir));
+    listed.map_err(|error| LogError::io(format!("cannot list {}", log.store.dir.display()), error))
 }

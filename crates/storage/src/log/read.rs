@@ -383,7 +383,7 @@ impl Log {
         let upper = upper.min(self.end_offset());
         match self.locate(from, upper)? {
             Some((index, first)) => {
-                self.slice(reader, &self.segments[index], &first, upper, max_bytes, at_least_one_batch)
+                self.slice(reader, &self.store.segments[index], &first, upper, max_bytes, at_least_one_batch)
             }
             None => Ok(LogSlice::default()),
         }
@@ -402,15 +402,19 @@ impl Log {
         if from >= upper {
             return Ok(None);
         }
-        for (index, segment) in self.segments.iter().enumerate().skip(self.segments.index_of(from)) {
+        for (index, segment) in
+            self.store.segments.iter().enumerate().skip(self.store.segments.index_of(from))
+        {
             // A segment may end before `from`, since compaction leaves gaps.
-            let located = segment.locate(from).map_err(|error| self.segment_error(segment, from, error))?;
+            let located =
+                segment.locate(from).map_err(|error| self.store.segment_error(segment, from, error))?;
             let Some(first) = located else { continue };
             // The checksum does not cover the offset. A reader would skip records, or wait for ones that never come.
-            let is_jump = first.base_offset > from && !self.may_have_gap_before(first.base_offset);
-            if is_jump || first.next_offset() > self.segments.extent(index).end {
+            let is_jump =
+                first.base_offset > from && !self.store.may_have_gap_before(&self.config, first.base_offset);
+            if is_jump || first.next_offset() > self.store.segments.extent(index).end {
                 return Err(LogError::Damaged(Box::new(DamagedRange {
-                    file: segment_path(&self.dir, segment.base_offset, "log").display().to_string(),
+                    file: segment_path(&self.store.dir, segment.base_offset, "log").display().to_string(),
                     position: first.position,
                     from,
                     until: None,
@@ -439,7 +443,7 @@ impl Log {
         let mut readable_end = segment.size_bytes;
         if upper < segment.next_offset
             && let Some(bound) =
-                segment.locate(upper).map_err(|error| self.segment_error(segment, upper, error))?
+                segment.locate(upper).map_err(|error| self.store.segment_error(segment, upper, error))?
         {
             readable_end = bound.position;
         }
@@ -493,13 +497,13 @@ impl Log {
     /// `Io`.
     pub fn untimed_segment(&self, timestamp: i64) -> Result<Option<UntimedSegment>, LogError> {
         // The active segment's highest timestamp is always known.
-        for segment in self.segments.iter().take(self.segments.len().saturating_sub(1)) {
+        for segment in self.store.segments.iter().take(self.store.segments.len().saturating_sub(1)) {
             match segment.known_max_timestamp() {
                 Some(max_timestamp) if max_timestamp.timestamp >= timestamp => break,
                 Some(_) => {}
                 None => {
                     segment.log.pin().map_err(|error| LogError::io("cannot open a segment", error))?;
-                    let path = segment_path(&self.dir, segment.base_offset, "log");
+                    let path = segment_path(&self.store.dir, segment.base_offset, "log");
                     return Ok(Some(UntimedSegment { segment: segment.clone(), path }));
                 }
             }
@@ -534,7 +538,9 @@ impl Log {
         from: Offset,
     ) -> Result<Option<ScanRange>, LogError> {
         let from = from.max(self.start_offset());
-        for (index, segment) in self.segments.iter().enumerate().skip(self.segments.index_of(from)) {
+        for (index, segment) in
+            self.store.segments.iter().enumerate().skip(self.store.segments.index_of(from))
+        {
             if self.in_segment(segment, Segment::max_timestamp)?.timestamp < timestamp {
                 continue;
             }
@@ -553,18 +559,18 @@ impl Log {
     pub fn scan_range(&self, from: Offset) -> Result<Option<ScanRange>, LogError> {
         let from = from.clamp(self.start_offset(), self.end_offset());
         let Some((index, first)) = self.locate(from, self.end_offset())? else { return Ok(None) };
-        let file = self.in_segment(&self.segments[index], |segment| Ok(segment.log.get()?))?;
+        let file = self.in_segment(&self.store.segments[index], |segment| Ok(segment.log.get()?))?;
         Ok(Some(self.scan_range_of(index, file, [Some(first.position); 2])))
     }
 
     fn scan_range_of(&self, index: usize, file: Arc<dyn File>, positions: [Option<u64>; 2]) -> ScanRange {
-        let segment = &self.segments[index];
+        let segment = &self.store.segments[index];
         ScanRange {
             file,
-            path: segment_path(&self.dir, segment.base_offset, "log"),
+            path: segment_path(&self.store.dir, segment.base_offset, "log"),
             positions,
             end: segment.size_bytes,
-            next_segment: self.segments.get(index + 1).map(|next| next.base_offset),
+            next_segment: self.store.segments.get(index + 1).map(|next| next.base_offset),
             start: self.start_offset(),
         }
     }
@@ -575,7 +581,7 @@ impl Log {
     /// `Damaged`, `Io`.
     pub fn max_timestamp(&self) -> Result<i64, LogError> {
         let mut highest = -1;
-        for segment in self.segments.iter() {
+        for segment in self.store.segments.iter() {
             highest = highest.max(self.in_segment(segment, Segment::max_timestamp)?.timestamp);
         }
         Ok(highest)
@@ -586,7 +592,7 @@ impl Log {
         segment: &Segment,
         ask: impl FnOnce(&Segment) -> Result<T, SegmentError>,
     ) -> Result<T, LogError> {
-        ask(segment).map_err(|error| self.segment_error(segment, segment.base_offset, error))
+        ask(segment).map_err(|error| self.store.segment_error(segment, segment.base_offset, error))
     }
 }
 

@@ -65,15 +65,16 @@ impl Log {
         if new == self.removal_offset {
             return Ok(());
         }
-        self.check_usable()?;
-        match self.segments.back() {
-            None => self.make_dir()?,
+        self.store.check_usable()?;
+        match self.store.segments.back() {
+            None => self.store.make_dir()?,
             Some(active) if !active.log.is_made() => self.write_buffer()?,
             Some(_) => {}
         }
-        let write = || write_atomically(self.files(), &self.dir.join(FILE), new.encode().as_bytes());
-        let written = self.descriptors.with_reclaim(write);
-        written.map_err(|error| self.creation_error("cannot write the removal offset in", error))?;
+        let write =
+            || write_atomically(self.store.files(), &self.store.dir.join(FILE), new.encode().as_bytes());
+        let written = self.store.descriptors.with_reclaim(write);
+        written.map_err(|error| self.store.creation_error("cannot write the removal offset in", error))?;
         self.removal_offset = new;
         Ok(())
     }
@@ -84,7 +85,11 @@ impl Log {
         if !entries.iter().any(|entry| entry.name == FILE) {
             return Ok(None);
         }
-        let decoded = match self.descriptors.with_reclaim(|| read_whole(self.files(), &self.dir.join(FILE))) {
+        let decoded = match self
+            .store
+            .descriptors
+            .with_reclaim(|| read_whole(self.store.files(), &self.store.dir.join(FILE)))
+        {
             Err(error) if is_passing(&error) => {
                 return Err(LogError::io(format!("cannot read {FILE}"), error));
             }
@@ -92,7 +97,7 @@ impl Log {
         };
         self.removal_offset = decoded.unwrap_or_default();
         Ok(decoded.is_none().then(|| {
-            let path = self.dir.join(FILE);
+            let path = self.store.dir.join(FILE);
             format!(
                 "{} is damaged and is ignored; tombstones are kept until compaction has written it again",
                 path.display()

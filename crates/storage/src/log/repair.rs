@@ -17,30 +17,30 @@ impl Log {
     /// # Errors
     /// `Io` if no file descriptor is left.
     pub fn view(&self, offset: Offset) -> Result<Option<SegmentView>, LogError> {
-        let index = self.segments.index_of(offset);
-        let Some(segment) = self.segments.get(index) else { return Ok(None) };
-        let end = self.segments.extent(index).end;
+        let index = self.store.segments.index_of(offset);
+        let Some(segment) = self.store.segments.get(index) else { return Ok(None) };
+        let end = self.store.segments.extent(index).end;
         let bounds = Bounds {
             end: Some(end),
-            reaches_end: !self.may_have_gap_before(end),
-            gaps_below: if self.config.compact_enabled { Offset(i64::MAX) } else { self.gaps_below },
+            reaches_end: !self.store.may_have_gap_before(&self.config, end),
+            gaps_below: if self.config.compact_enabled { Offset(i64::MAX) } else { self.store.gaps_below },
             epochs: self.epochs().clone(),
-            truncations: self.truncations,
+            truncations: self.store.truncations,
         };
-        SegmentView::new(&self.descriptors, self.dir.clone(), segment.clone(), bounds).map(Some)
+        SegmentView::new(&self.store.descriptors, self.store.dir.clone(), segment.clone(), bounds).map(Some)
     }
 
     /// The first offset of the first segment. Records below [`Log::start_offset`] are deleted, but may still be in that file.
     #[must_use]
     pub fn first_stored_offset(&self) -> Offset {
-        self.segments.first_base()
+        self.store.segments.first_base()
     }
 
     /// Whether the log still has the segment of this view, with the same batches, and perhaps more behind them.
     #[must_use]
     pub fn still_has(&self, view: &SegmentView) -> bool {
-        let segment = self.segments.holding(view.base_offset());
-        self.truncations == view.bounds.truncations
+        let segment = self.store.segments.holding(view.base_offset());
+        self.store.truncations == view.bounds.truncations
             && segment.is_some_and(|segment| Arc::ptr_eq(&segment.log, &view.segment.log))
     }
 
@@ -49,16 +49,25 @@ impl Log {
     /// # Errors
     /// As [`Log::roll`].
     pub fn close_segment_of(&mut self, offset: Offset) -> Result<(), LogError> {
-        if self.segments.index_of(offset) + 1 == self.segments.len() { self.roll() } else { Ok(()) }
+        if self.store.segments.index_of(offset) + 1 == self.store.segments.len() {
+            self.roll()
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether the segment of this view is closed, and no sync has anything left to write for it.
     #[must_use]
     pub fn can_replace(&self, view: &SegmentView) -> bool {
-        let index = self.segments.index_of(view.base_offset());
-        index + 1 < self.segments.len()
-            && self.segments[index].size_bytes == view.segment.size_bytes
-            && self.durability.rolled().iter().all(|rolled| rolled.end > self.segments.extent(index).end)
+        let index = self.store.segments.index_of(view.base_offset());
+        index + 1 < self.store.segments.len()
+            && self.store.segments[index].size_bytes == view.segment.size_bytes
+            && self
+                .store
+                .durability
+                .rolled()
+                .iter()
+                .all(|rolled| rolled.end > self.store.segments.extent(index).end)
     }
 
     /// Replaces a damaged segment by its finished copy, durably. `Stale` unless [`Log::still_has`] and [`Log::can_replace`] hold.
@@ -69,48 +78,48 @@ impl Log {
     /// # Errors
     /// `NoSpace` and `Io` before anything was changed, `Failed` afterwards.
     pub fn replace_repaired(&mut self, rewrite: &mut SegmentRewrite) -> Result<Swapped, LogError> {
-        self.check_usable()?;
+        self.store.check_usable()?;
         if !self.still_has(rewrite.view()) || !self.can_replace(rewrite.view()) {
             return Ok(Swapped::Stale);
         }
         let base_offset = rewrite.view().base_offset();
-        let index = self.segments.index_of(base_offset);
-        let end = self.segments.extent(index).end;
+        let index = self.store.segments.index_of(base_offset);
+        let end = self.store.segments.extent(index).end;
         if rewrite.resized_from().is_some() && self.config.compact_enabled {
-            self.allow_gaps(end, end)?;
+            self.store.allow_gaps(end, end)?;
         }
-        self.leave_journal(end)?;
+        self.store.leave_journal(end)?;
         let prepare = || {
-            self.remove_resume_points(|at| at <= end)?;
-            remove_index(self.files(), &self.dir, base_offset)?;
-            self.descriptors.with_reclaim(|| self.files().sync_dir(&self.dir))
+            self.store.remove_resume_points(|at| at <= end)?;
+            remove_index(self.store.files(), &self.store.dir, base_offset)?;
+            self.store.descriptors.with_reclaim(|| self.store.files().sync_dir(&self.store.dir))
         };
         prepare()
             .map_err(|error| LogError::io("cannot remove the side files of a damaged segment", error))?;
         let mut repaired = rewrite.take_finished().expect("the copy of an open log's segment has indexes");
-        self.segments[index].retire();
+        self.store.segments[index].retire();
         let replace = || {
             // An opening rebuilds indexes that are missing, but may believe those of the old file.
             for extension in ["index", "timeindex"].into_iter().filter(|_| rewrite.resized_from().is_some()) {
-                remove_if_there(self.files(), &segment_path(&self.dir, base_offset, extension))?;
-                self.descriptors.with_reclaim(|| self.files().sync_dir(&self.dir))?;
+                remove_if_there(self.store.files(), &segment_path(&self.store.dir, base_offset, extension))?;
+                self.store.descriptors.with_reclaim(|| self.store.files().sync_dir(&self.store.dir))?;
             }
             ["log", "index", "timeindex"].into_iter().try_for_each(|extension| rewrite.rename(extension))?;
-            self.descriptors.with_reclaim(|| self.files().sync_dir(&self.dir))
+            self.store.descriptors.with_reclaim(|| self.store.files().sync_dir(&self.store.dir))
         };
         if let Err(error) = replace() {
-            return Err(self.fence("cannot replace a damaged segment", &error));
+            return Err(self.store.fence("cannot replace a damaged segment", &error));
         }
-        repaired.moved_to(&self.dir);
+        repaired.moved_to(&self.store.dir);
         // With transactions, the first reader that needs the index has it rebuilt.
         repaired.aborts =
             Some(AbortIndex::empty_from(if repaired.has_transactions { end } else { base_offset }));
-        self.segments.replace(index..index + 1, repaired);
-        self.keep_abort_index(index);
-        self.write_segment_list();
+        self.store.segments.replace(index..index + 1, repaired);
+        self.store.keep_abort_index(index);
+        self.store.write_segment_list();
         self.cleaned_to = rewrite.resized_from().map_or(self.cleaned_to, |from| from.min(self.cleaned_to));
-        self.is_changed = true;
-        self.assert_invariants();
+        self.store.is_changed = true;
+        self.store.assert_invariants(&self.epochs, &self.snapshots);
         Ok(Swapped::Done)
     }
 
@@ -118,16 +127,16 @@ impl Log {
     /// them is copied. The caller then empties the log.
     pub(crate) fn keep_segments(&mut self, target: &Path) -> Result<(), LogError> {
         self.write_buffer()?;
-        self.sync_all_data()?;
+        self.store.sync_all_data()?;
         let failed = |error| LogError::io(format!("cannot set a log aside in {}", target.display()), error);
-        for segment in self.segments.iter() {
+        for segment in self.store.segments.iter() {
             let path = |dir| segment_path(dir, segment.base_offset, "log");
-            if self.files().hard_link(&path(&self.dir), &path(target)).is_err()
+            if self.store.files().hard_link(&path(&self.store.dir), &path(target)).is_err()
                 && let Some(view) = self.view(segment.base_offset)?
             {
                 view.copy_to(&path(target)).map_err(failed)?;
             }
         }
-        self.descriptors.with_reclaim(|| self.files().sync_dir(target)).map_err(failed)
+        self.store.descriptors.with_reclaim(|| self.store.files().sync_dir(target)).map_err(failed)
     }
 }

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use ottla_protocol::ids::Offset;
 
 use super::Log;
+use super::store::SegmentStore;
 use crate::aborts::Extent;
 use crate::files::{Files, Open, is_passing, remove_if_there};
 use crate::index::IndexChecksums;
@@ -131,11 +132,12 @@ impl Log {
     /// Takes a resume point at the log's end, if one is due. The owner checkpoints the recovery point before, since the last point but
     /// one is replaced, and afterwards, so that the new one counts.
     pub fn take_resume_point(&mut self, threshold: ResumeThreshold) -> Option<ResumeWrite> {
-        let active = self.segments.back().filter(|active| active.size_bytes >= threshold.segment_bytes)?;
-        if self.fenced.is_some() || active.next_offset != self.end_offset() {
+        let active =
+            self.store.segments.back().filter(|active| active.size_bytes >= threshold.segment_bytes)?;
+        if self.store.fenced.is_some() || active.next_offset != self.end_offset() {
             return None;
         }
-        let shared = Arc::clone(self.resume_files.0.get_or_insert_default());
+        let shared = Arc::clone(self.store.resume_files.0.get_or_insert_default());
         // If it is locked, another point is being written.
         let mut state = shared.try_lock().ok()?;
         let newest = state.newest.map(|(_, extent)| extent);
@@ -159,8 +161,8 @@ impl Log {
         };
         state.generation += 1;
         Some(ResumeWrite {
-            files: Arc::clone(self.descriptors.files()),
-            dir: self.dir.clone(),
+            files: Arc::clone(self.store.descriptors.files()),
+            dir: self.store.dir.clone(),
             segment: active.clone(),
             point,
             state: Arc::clone(&shared),
@@ -170,12 +172,14 @@ impl Log {
 
     /// Removes the resume points, so that the next recovery checks the whole active segment. For a log with known damage.
     pub fn forget_resume_points(&self) -> io::Result<()> {
-        self.remove_resume_points(|_| true).map(drop)
+        self.store.remove_resume_points(|_| true).map(drop)
     }
+}
 
+impl SegmentStore {
     /// Removes the resume points for whose offset `goes` is true, and cancels one that is yet to be written. True if a file was
     /// removed; the directory is not synced.
-    pub(crate) fn remove_resume_points(&self, goes: impl Fn(Offset) -> bool) -> io::Result<bool> {
+    pub(super) fn remove_resume_points(&self, goes: impl Fn(Offset) -> bool) -> io::Result<bool> {
         let Some(state) = &self.resume_files.0 else { return Ok(false) };
         let mut state = lock(state);
         state.generation += 1;

@@ -9,7 +9,7 @@ use std::io;
 
 use ottla_protocol::ids::Offset;
 
-use super::Log;
+use super::store::SegmentStore;
 use crate::checksums::{CHECKSUM_SUFFIX, are_in_use};
 use crate::files::{Entry, Files, Open, remove_if_there};
 
@@ -63,9 +63,9 @@ pub(crate) struct ListedSegments {
     pub(crate) unbroken_from: Offset,
 }
 
-impl Log {
+impl SegmentStore {
     /// The list of the segments as they are now; `None` if the log needs none.
-    pub(crate) fn segment_list(&self) -> Option<SegmentList> {
+    pub(super) fn segment_list(&self) -> Option<SegmentList> {
         let last = self.segments.back().filter(|_| self.segments.len() > 1)?.base_offset;
         let closed = self.segments.iter().take(self.segments.len() - 1);
         let numbers = closed.flat_map(|segment| [segment.base_offset.0, segment.size_bytes.cast_signed()]);
@@ -75,7 +75,7 @@ impl Log {
     }
 
     /// Removes the list, before a change that would make it wrong. This needs no disk space.
-    pub(crate) fn remove_segment_list(&mut self) -> io::Result<()> {
+    pub(super) fn remove_segment_list(&mut self) -> io::Result<()> {
         if let Some(written) = self.listed.written {
             remove_if_there(self.files(), &self.dir.join(written.file_name()))?;
             self.listed.written = None;
@@ -85,7 +85,7 @@ impl Log {
 
     /// Brings the list up to date. After an error, such as a full disk, the log keeps an older list that is still true, or has none
     /// until its segments change again or it is closed.
-    pub(crate) fn write_segment_list(&mut self) {
+    pub(super) fn write_segment_list(&mut self) {
         let Some(list) = self.segment_list().filter(|list| Some(*list) != self.listed.written) else {
             return;
         };

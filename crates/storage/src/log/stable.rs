@@ -53,7 +53,10 @@ impl Log {
         let ended = self.unstable.ended.get(self.unstable.committed_count(high_watermark));
         let ended = ended.map(|(_, first)| *first).filter(|_| !planted(Bug::StablePassesMarker));
         let open = || self.producers.first_open_offset().filter(|_| !planted(Bug::StableIgnoresOpen));
-        ended.or_else(open).map_or(high_watermark, |first| first.min(high_watermark)).max(self.lowest_start())
+        ended
+            .or_else(open)
+            .map_or(high_watermark, |first| first.min(high_watermark))
+            .max(self.store.lowest_start(&self.config))
     }
 
     /// The offset after the last transactional batch or marker; 0 if there is none. Those that were committed when the log was opened

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use super::store::SegmentStore;
 use super::{Log, LogError};
 use crate::checkpoint::{rename_staged, write_staged};
 use crate::checksums::CheckedFile;
@@ -53,38 +54,43 @@ impl Log {
     /// As [`Log::close`].
     pub fn close_staged(&mut self) -> Result<StagedFiles, LogError> {
         let mut staged = StagedFiles::default();
-        if self.is_dirty() || (!self.segments.is_empty() && self.files().is_on_other_file_system(&self.dir)) {
+        if self.is_dirty()
+            || (!self.store.segments.is_empty()
+                && self.store.files().is_on_other_file_system(&self.store.dir))
+        {
             return self.close().map(|()| staged);
         }
-        self.check_usable()?;
-        self.cut_filler()?;
-        self.write_segment_list();
-        self.durability.unpin();
-        if self.is_changed && !self.segments.is_empty() && !self.is_bare() {
+        self.store.check_usable()?;
+        self.store.cut_filler()?;
+        self.store.write_segment_list();
+        self.store.durability.unpin();
+        if self.store.is_changed && !self.store.segments.is_empty() && !self.store.is_bare() {
             self.seal_active(false)?;
             if !self.snapshots.has_one_at(self.end_offset()) {
-                match self.stage(&snapshot_file_name(self.end_offset()), &self.producers.encode()) {
+                match self.store.stage(&snapshot_file_name(self.end_offset()), &self.producers.encode()) {
                     Ok(path) => staged.snapshots.push(path),
                     // The batches hold the same information.
                     Err(error) if is_passing(&error) => {}
-                    Err(error) => return Err(self.fence("cannot write a producer snapshot", &error)),
+                    Err(error) => return Err(self.store.fence("cannot write a producer snapshot", &error)),
                 }
             }
             if self.epochs.is_changed() {
                 let text = self.epochs().encode();
-                let find = || CheckedFile::find(self.files(), &self.dir, LEADER_EPOCH_FILE);
-                let written = self.stage(LEADER_EPOCH_FILE, text.as_bytes());
-                let file = written.and_then(|_| self.descriptors.with_reclaim(find));
+                let find = || CheckedFile::find(self.store.files(), &self.store.dir, LEADER_EPOCH_FILE);
+                let written = self.store.stage(LEADER_EPOCH_FILE, text.as_bytes());
+                let file = written.and_then(|_| self.store.descriptors.with_reclaim(find));
                 staged
                     .epochs
                     .push((file.map_err(|error| LogError::io("cannot write leader epochs", error))?, text));
             }
         }
-        self.assert_invariants();
-        self.fenced = Some("it is closed".into());
+        self.store.assert_invariants(&self.epochs, &self.snapshots);
+        self.store.fenced = Some("it is closed".into());
         Ok(staged)
     }
+}
 
+impl SegmentStore {
     fn stage(&self, name: &str, contents: &[u8]) -> io::Result<PathBuf> {
         let path = self.dir.join(name);
         self.descriptors.with_reclaim(|| write_staged(self.files(), &path, contents))?;

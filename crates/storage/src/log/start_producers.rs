@@ -3,6 +3,7 @@
 
 use ottla_protocol::ids::Offset;
 
+use super::store::SegmentStore;
 use super::{Log, LogError};
 use crate::files::is_passing;
 use crate::planted::{Bug, planted};
@@ -49,17 +50,17 @@ impl Log {
         if !is_blank || !self.takes_producers() {
             return Ok(());
         }
-        self.check_usable()?;
+        self.store.check_usable()?;
         let end = self.end_offset();
-        if self.segments.is_empty() {
+        if self.store.segments.is_empty() {
             // A log with a segment counts as knowing its producers, and may lead. So the snapshot is on disk first.
-            self.write_beginning(end, producers, &[])?;
+            self.store.write_beginning(end, producers, &[])?;
             if let Err(error) = self.keep_start() {
-                self.remove_beginning(end)?;
+                self.store.remove_beginning(end)?;
                 return Err(error);
             }
         } else {
-            self.write_adopted(producers)?;
+            self.store.write_adopted(producers)?;
         }
         self.producers = producers.clone();
         self.snapshots.set_last(Some(end));
@@ -70,7 +71,9 @@ impl Log {
     pub(super) fn takes_producers(&self) -> bool {
         !self.is_at_mark() && !planted(Bug::DeletedProducersUnknown)
     }
+}
 
+impl SegmentStore {
     /// Writes the leader's producers as the snapshot at the end of a log that has a segment.
     pub(super) fn write_adopted(&mut self, producers: &ProducerStates) -> Result<(), LogError> {
         // Recovery removes a snapshot beyond the log's end, so the segment that shows the end is on disk first.

@@ -179,25 +179,30 @@ impl SyncTicket {
 impl Log {
     /// Begins a sync of everything that is not on disk. There may be only one ticket: hand it back before the next.
     pub fn sync_begin(&mut self) -> SyncTicket {
-        self.assert_ends();
+        self.store.assert_ends(&self.snapshots);
         let offer = Arc::new(());
-        let tail = self.short_tail().and_then(|tail| self.journaled.offer(tail, self.metadata?, &offer));
-        let unsynced = self.durability.begin_ticket(offer);
-        let active = self.segments.back();
+        let tail =
+            self.short_tail().and_then(|tail| self.store.journaled.offer(tail, self.store.metadata?, &offer));
+        let unsynced = self.store.durability.begin_ticket(offer);
+        let active = self.store.segments.back();
         let indexes = active.map(|active| &active.indexes).filter(|indexes| indexes.offsets.wants_flush());
         SyncTicket {
-            descriptors: Arc::clone(&self.descriptors),
-            dir: self.dir.clone(),
+            descriptors: Arc::clone(&self.store.descriptors),
+            dir: self.store.dir.clone(),
             // Without files, nothing on disk shows where the log begins or ends, and a sync does not change that.
-            first: self.segments.front().map_or(self.durability.start(), |first| first.base_offset),
-            up_to: if active.is_some() { self.end_offset() } else { self.durability.end() },
+            first: self
+                .store
+                .segments
+                .front()
+                .map_or(self.store.durability.start(), |first| first.base_offset),
+            up_to: if active.is_some() { self.end_offset() } else { self.store.durability.end() },
             active_bytes: active.map_or(0, |active| active.size_bytes),
-            truncations: self.truncations,
+            truncations: self.store.truncations,
             unsynced,
             epochs: self.epochs.take_due(),
-            shared_files: Arc::clone(&self.shared_files),
+            shared_files: Arc::clone(&self.store.shared_files),
             indexes: indexes.cloned(),
-            journal: self.journaled.journal().cloned(),
+            journal: self.store.journaled.journal().cloned(),
             tail,
             without_directory: active.map(|active| &active.log).filter(|file| !file.is_made()).cloned(),
             done: None,
@@ -211,35 +216,36 @@ impl Log {
     /// report success without having written anything. `Io` if there was no room for the buffer, or no file descriptor: the next
     /// ticket does the rest.
     pub fn sync_end(&mut self, ticket: SyncTicket) -> Result<Offset, LogError> {
-        let is_truncated = ticket.truncations != self.truncations && !planted(Bug::SyncCoversCut);
+        let is_truncated = ticket.truncations != self.store.truncations && !planted(Bug::SyncCoversCut);
         let is_journaled = ticket.is_journaled();
         let mut done = ticket.done.unwrap_or_else(|| Err("it was not run".into()));
         // A truncation syncs all data.
         if let (Ok(Missed { data: Some(_), .. }), Some(file), false) =
             (&done, &ticket.unsynced.data, is_truncated)
         {
-            if let Some(active) = self.segments.back().filter(|active| Arc::ptr_eq(&active.log, file)) {
-                self.durability.note_missed_data(&ticket.unsynced, active);
-            } else if let Err(error) = watched(ticket.journal.as_ref(), &self.dir, || file.sync_data()) {
+            if let Some(active) = self.store.segments.back().filter(|active| Arc::ptr_eq(&active.log, file)) {
+                self.store.durability.note_missed_data(&ticket.unsynced, active);
+            } else if let Err(error) = watched(ticket.journal.as_ref(), &self.store.dir, || file.sync_data())
+            {
                 // A roll has found room for the buffer since, and relies on this ticket for the sync.
                 done = Err(error.to_string());
             }
         }
-        self.durability.release(&ticket.unsynced);
-        let missed = done.map_err(|why| self.fence("sync failed", &io::Error::other(why)))?;
-        self.durability.note_synced(&ticket.unsynced, is_journaled, &missed);
+        self.store.durability.release(&ticket.unsynced);
+        let missed = done.map_err(|why| self.store.fence("sync failed", &io::Error::other(why)))?;
+        self.store.durability.note_synced(&ticket.unsynced, is_journaled, &missed);
         // After a truncation these epochs are out of date, and the truncation has written its own.
         if let Some(epochs) = ticket.epochs.filter(|_| !is_truncated) {
             self.epochs.note_synced(epochs, missed.epochs);
         }
         if let Some(error) = missed.data.or_else(|| missed.names.then(|| Errno::MFILE.into())) {
-            return Err(LogError::io(format!("cannot sync {}", self.dir.display()), error));
+            return Err(LogError::io(format!("cannot sync {}", self.store.dir.display()), error));
         }
         if !is_truncated {
-            self.durability.advance(ticket.first, ticket.up_to);
+            self.store.durability.advance(ticket.first, ticket.up_to);
         }
-        self.assert_ends();
-        Ok(self.durability.end())
+        self.store.assert_ends(&self.snapshots);
+        Ok(self.store.durability.end())
     }
 
     /// Begins, runs and ends a sync, for owners without another thread.

@@ -7,6 +7,7 @@ use std::ops::Range;
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use ottla_protocol::records::{BatchHeader, HEADER_BYTES};
 
+use super::store::SegmentStore;
 use super::trim::file_ms;
 use super::{Log, LogError, RemovedSegment, ScanRange, Unstable};
 use crate::checkpoint::write_atomically;
@@ -74,11 +75,6 @@ impl Log {
         self.config.tiered_start.unwrap_or(self.start_offset())
     }
 
-    /// No tier has records below. A follower may still have some below the log start.
-    pub(super) fn lowest_start(&self) -> Offset {
-        self.log_start_offset().min(self.start_offset())
-    }
-
     /// What the segments have from `offset` on, the oldest first.
     ///
     /// # Errors
@@ -86,8 +82,10 @@ impl Log {
     pub fn segments_behind(&self, offset: Offset) -> Result<Vec<LocalSegment>, LogError> {
         let offset = offset.max(self.start_offset());
         let mut found = Vec::new();
-        for (index, segment) in self.segments.iter().enumerate().skip(self.segments.index_of(offset)) {
-            let end = self.segments.extent(index).end;
+        for (index, segment) in
+            self.store.segments.iter().enumerate().skip(self.store.segments.index_of(offset))
+        {
+            let end = self.store.segments.extent(index).end;
             if segment.size_bytes > 0 && end > offset {
                 // Damage must not keep the segment from expiring. An upload reports it.
                 let first = (offset > segment.base_offset).then(|| segment.locate(offset).ok().flatten());
@@ -96,7 +94,7 @@ impl Log {
                     end,
                     bytes: segment.size_bytes - first.flatten().map_or(0, |first| first.position),
                     newest_ms: self.aged_from_ms(segment)?,
-                    is_closed: index + 1 < self.segments.len(),
+                    is_closed: index + 1 < self.store.segments.len(),
                 });
             }
         }
@@ -116,14 +114,15 @@ impl Log {
         let ms = limit(config.local_retention_ms, config.retention_ms);
         let expired =
             self.expired_count(ms, now_ms, high_watermark, |it| self.locally_aged_from_ms(it, now_ms))?;
-        Ok(self.segments.excess_count(bytes, high_watermark).max(expired))
+        Ok(self.store.segments.excess_count(bytes, high_watermark).max(expired))
     }
 
     /// A segment with a timestamp in the future is as old as its last write: it would keep itself and all later ones on the disk.
     fn locally_aged_from_ms(&self, segment: &Segment, now_ms: i64) -> Result<i64, LogError> {
         match self.aged_from_ms(segment)? {
             newest_ms if newest_ms <= now_ms => Ok(newest_ms),
-            _ => file_ms(segment).map_err(|error| self.segment_error(segment, segment.base_offset, error)),
+            _ => file_ms(segment)
+                .map_err(|error| self.store.segment_error(segment, segment.base_offset, error)),
         }
     }
 
@@ -131,8 +130,9 @@ impl Log {
     fn is_roll_overdue(&self, now_ms: i64) -> bool {
         let is_old = |begun_ms| now_ms.saturating_sub(begun_ms) > self.config.segment_ms;
         // Damage must not stop retention. An upload reports it.
-        let first_ms = || self.segments.back()?.read_first_timestamp().ok()?;
-        self.segments.begun_ms().is_some_and(is_old) && first_ms().is_some_and(|first_ms| first_ms > now_ms)
+        let first_ms = || self.store.segments.back()?.read_first_timestamp().ok()?;
+        self.store.segments.begun_ms().is_some_and(is_old)
+            && first_ms().is_some_and(|first_ms| first_ms > now_ms)
     }
 
     /// Where the last segment ends that [`Log::apply_local_retention`] would remove, apart from those below the start.
@@ -145,8 +145,9 @@ impl Log {
         high_watermark: Offset,
         uploaded: Offset,
     ) -> Result<Option<Offset>, LogError> {
-        let count = self.due_count(now_ms, high_watermark)?.min(self.segments.removable(uploaded).count());
-        Ok(count.checked_sub(1).map(|last| self.segments.extent(last).end))
+        let count =
+            self.due_count(now_ms, high_watermark)?.min(self.store.segments.removable(uploaded).count());
+        Ok(count.checked_sub(1).map(|last| self.store.segments.extent(last).end))
     }
 
     /// [`Log::apply_retention`] by `local.retention.ms` and `local.retention.bytes`, which remove nothing at or above `uploaded`. If
@@ -162,10 +163,10 @@ impl Log {
     ) -> Result<Vec<RemovedSegment>, LogError> {
         let mut removed = self.remove_below_start(now_ms)?;
         let due = self.due_count(now_ms, high_watermark)?;
-        if (due > 0 && due == self.segments.len()) || self.is_roll_overdue(now_ms) {
+        if (due > 0 && due == self.store.segments.len()) || self.is_roll_overdue(now_ms) {
             self.roll_if_room()?;
         }
-        removed.extend(self.remove_first(due.min(self.segments.removable(uploaded).count()), now_ms)?);
+        removed.extend(self.remove_first(due.min(self.store.segments.removable(uploaded).count()), now_ms)?);
         Ok(removed)
     }
 
@@ -219,23 +220,25 @@ impl Log {
         let before = self.start_offset();
         self.truncate_all_and_start_at(before, now_ms)?;
         let batches: Vec<u8> = markers.iter().flat_map(|(_, batch)| batch).copied().collect();
-        self.write_beginning(start, &producers, &batches)?;
-        self.segments.restart_at(start);
+        self.store.write_beginning(start, &producers, &batches)?;
+        self.store.segments.restart_at(start);
         (self.cleaned_to, self.unstable, self.producers) = (start, Unstable::above(start), producers);
         self.snapshots.set_last(Some(start));
-        if let Err(error) = self.add_segment(start) {
+        if let Err(error) = self.store.add_segment(start) {
             self.snapshots.set_last(None);
             self.truncate_all_and_start_at(before, now_ms)?;
-            self.remove_beginning(start)?;
+            self.store.remove_beginning(start)?;
             return Err(error);
         }
         markers.iter().for_each(|(header, batch)| self.note(header, &batch[HEADER_BYTES..], now_ms));
         self.begin_epoch(epoch);
-        self.durability.reset(start, self.end_offset());
-        self.assert_invariants();
+        self.store.durability.reset(start, self.end_offset());
+        self.store.assert_invariants(&self.epochs, &self.snapshots);
         Ok(())
     }
+}
 
+impl SegmentStore {
     /// Writes the files of a log that has none. The segment's name comes last: without it, recovery removes the snapshot.
     pub(super) fn write_beginning(
         &mut self,

@@ -7,7 +7,7 @@ use ottla_protocol::ids::Offset;
 use super::rolled::UNSYNCED_MARK;
 use super::{Log, LogError, Unstable};
 use crate::aborts::{INDEX_EXTENSION, SEAL_EXTENSION, remove_index};
-use crate::producers::{ProducerStates, snapshot_offset};
+use crate::producers::ProducerStates;
 use crate::segment::{Segment, SegmentError};
 
 /// Extensions of the files beside a segment's `.log`.
@@ -41,7 +41,7 @@ impl Log {
         if offset > self.start_offset() {
             self.set_start(offset);
         }
-        self.remove_first(self.segments.count_below_start(), now_ms)
+        self.remove_first(self.store.segments.count_below_start(), now_ms)
     }
 
     /// Removes segments by `retention.ms` and `retention.bytes`, and those below the start, but nothing at or above
@@ -56,7 +56,7 @@ impl Log {
     ) -> Result<Vec<RemovedSegment>, LogError> {
         let mut removed = self.remove_below_start(now_ms)?;
         if self.config.delete_enabled && !self.is_being_filled() {
-            let excess = self.segments.excess_count(self.config.retention_bytes, high_watermark);
+            let excess = self.store.segments.excess_count(self.config.retention_bytes, high_watermark);
             removed.extend(self.remove_oldest(excess, now_ms)?);
             let expired = self.expired_count(self.config.retention_ms, now_ms, high_watermark, |it| {
                 self.aged_from_ms(it)
@@ -76,12 +76,12 @@ impl Log {
         if self.start_offset() == self.end_offset() || self.has_copied_start_in_active() {
             self.roll_if_room()?;
         }
-        self.remove_first(self.segments.count_below_start(), now_ms)
+        self.remove_first(self.store.segments.count_below_start(), now_ms)
     }
 
     /// Removes the first `count` segments, and the active one among them only if there is room for another.
     fn remove_oldest(&mut self, count: usize, now_ms: i64) -> Result<Vec<RemovedSegment>, LogError> {
-        if count > 0 && count == self.segments.len() {
+        if count > 0 && count == self.store.segments.len() {
             self.roll_if_room()?;
         }
         self.remove_first(count, now_ms)
@@ -89,7 +89,7 @@ impl Log {
 
     /// Closes the active segment so that it can be removed. If there is no room for a new one, it stays.
     pub(super) fn roll_if_room(&mut self) -> Result<(), LogError> {
-        match self.write_buffer_to_free_space().and_then(|()| self.roll()) {
+        match self.store.write_buffer_to_free_space().and_then(|()| self.roll()) {
             Err(LogError::NoSpace) => Ok(()),
             rolled => rolled,
         }
@@ -105,12 +105,12 @@ impl Log {
         if retention_ms < 0 {
             return Ok(0);
         }
-        for (index, segment) in self.segments.removable(high_watermark).enumerate() {
+        for (index, segment) in self.store.segments.removable(high_watermark).enumerate() {
             if now_ms.saturating_sub(aged_from_ms(segment)?) <= retention_ms {
                 return Ok(index);
             }
         }
-        Ok(self.segments.removable(high_watermark).count())
+        Ok(self.store.segments.removable(high_watermark).count())
     }
 
     pub(super) fn aged_from_ms(&self, segment: &Segment) -> Result<i64, LogError> {
@@ -119,7 +119,7 @@ impl Log {
             Err(SegmentError::Bad { .. }) => file_ms(segment),
             newest => newest,
         };
-        newest.map_err(|error| self.segment_error(segment, segment.base_offset, error))
+        newest.map_err(|error| self.store.segment_error(segment, segment.base_offset, error))
     }
 
     /// Removes the first `count` segments, the oldest first, but never the last one. On a full disk, segments stay for a while if
@@ -130,13 +130,13 @@ impl Log {
         now_ms: i64,
     ) -> Result<Vec<RemovedSegment>, LogError> {
         let mut removed = Vec::new();
-        let count = count.min(self.segments.len().saturating_sub(1));
+        let count = count.min(self.store.segments.len().saturating_sub(1));
         if count == 0 {
             return Ok(removed);
         }
-        self.leave_journal(self.segments[count].base_offset)?;
+        self.store.leave_journal(self.store.segments[count].base_offset)?;
         // The names of what follows must be on disk before these are removed.
-        self.sync_names()?;
+        self.store.sync_names()?;
         let end = self.end_offset();
         let count = match self.write_snapshots_below(count, now_ms) {
             Err(LogError::NoSpace) => match self.snapshots.note_no_room(end, now_ms) {
@@ -146,27 +146,29 @@ impl Log {
             written => written.map(|()| count)?,
         };
         for _ in 0..count {
-            self.rename_deleted(0, now_ms)
+            self.store
+                .rename_deleted(&self.config, 0, now_ms)
                 .map_err(|error| LogError::io("cannot remove a segment from the log", error))?;
-            let Some(segment) = self.segments.pop_first() else { break };
+            let Some(segment) = self.store.segments.pop_first() else { break };
             removed.push(RemovedSegment { base_offset: segment.base_offset, size_bytes: segment.size_bytes });
         }
-        self.set_start(self.start_offset().max(self.segments.first_base()));
-        self.write_segment_list();
-        self.assert_invariants();
+        self.set_start(self.start_offset().max(self.store.segments.first_base()));
+        self.store.write_segment_list();
+        self.store.assert_invariants(&self.epochs, &self.snapshots);
         Ok(removed)
     }
 
     /// Has the producer state that only the first `count` segments hold written to snapshots, durably, before they are removed.
     /// Mostly it is there already, since the ticket after a segment's end writes it.
     fn write_snapshots_below(&mut self, count: usize, now_ms: i64) -> Result<(), LogError> {
-        let first_kept = self.segments.get(count).map_or(self.end_offset(), |segment| segment.base_offset);
-        let rolled = self.durability.rolled();
+        let first_kept =
+            self.store.segments.get(count).map_or(self.end_offset(), |segment| segment.base_offset);
+        let rolled = self.store.durability.rolled();
         if rolled.iter().any(|rolled| rolled.end <= first_kept) {
-            self.sync_all_data()?;
+            self.store.sync_all_data()?;
             for rolled in rolled {
-                let written = rolled.write_side_files(self.files());
-                written.map_err(|error| self.fence("cannot write a producer snapshot", &error))?;
+                let written = rolled.write_side_files(self.store.files());
+                written.map_err(|error| self.store.fence("cannot write a producer snapshot", &error))?;
             }
         }
         if !self.may_have_had_producers() {
@@ -175,55 +177,32 @@ impl Log {
         super::producer_history::keep_snapshot(self, first_kept, now_ms)
     }
 
-    /// The log is about to be cut at `end`: cancels the snapshots above it that a ticket has yet to write.
-    fn cancel_snapshots_above(&self, end: Offset) {
-        self.durability
-            .rolled()
-            .iter()
-            .filter(|rolled| rolled.end > end)
-            .for_each(|rolled| rolled.cancel_snapshot());
-    }
-
     fn set_start(&mut self, start: Offset) {
         assert!(start >= self.start_offset(), "deleted records do not come back");
-        self.segments.set_start(start);
+        self.store.segments.set_start(start);
         self.end_deleted_transactions();
         self.epochs.truncate_from_start(start);
-        self.is_changed = true;
-    }
-
-    fn sync_names(&mut self) -> Result<(), LogError> {
-        let synced = self.durability.sync_names(&self.descriptors, &self.dir);
-        synced.map_err(|error| LogError::io(format!("cannot sync {}", self.dir.display()), error))
+        self.store.is_changed = true;
     }
 
     /// The log's start, if it lies inside a segment, so that no file name shows it, and is not known to be checkpointed. The owner
     /// checkpoints it and then calls [`Log::start_was_written`].
     #[must_use]
     pub fn unwritten_start(&self) -> Option<Offset> {
-        let is_inside = self.segments.first_base() < self.start_offset();
-        Some(self.start_offset()).filter(|start| is_inside && self.durability.start() < *start)
+        let is_inside = self.store.segments.first_base() < self.start_offset();
+        Some(self.start_offset()).filter(|start| is_inside && self.store.durability.start() < *start)
     }
 
     /// The owner has checkpointed, durably, that the log begins at `start`.
     pub fn start_was_written(&mut self, start: Offset) {
-        self.durability.advance(start, self.durability.end());
-    }
-
-    /// Gives the files of the segment at `index` the names of deleted ones. The caller takes it out of the log.
-    pub(super) fn rename_deleted(&mut self, index: usize, now_ms: i64) -> io::Result<()> {
-        self.remove_segment_list()?;
-        let due_ms = now_ms.saturating_add(self.config.file_delete_delay_ms);
-        self.deleted.add(&**self.descriptors.files(), &self.dir, &self.segments[index], due_ms)?;
-        self.durability.note_names();
-        Ok(())
+        self.store.durability.advance(start, self.store.durability.end());
     }
 
     /// Removes all segments but the first `count`: from the end, so that a crash leaves no gap.
     fn remove_behind(&mut self, count: usize, now_ms: i64) -> io::Result<()> {
-        for index in (count..self.segments.len()).rev() {
-            let renamed = self.rename_deleted(index, now_ms);
-            self.segments.pop_last();
+        for index in (count..self.store.segments.len()).rev() {
+            let renamed = self.store.rename_deleted(&self.config, index, now_ms);
+            self.store.segments.pop_last();
             renamed?;
         }
         Ok(())
@@ -235,7 +214,7 @@ impl Log {
     /// # Errors
     /// `Io`, `Damaged`.
     pub fn truncation_point(&self, offset: Offset) -> Result<Offset, LogError> {
-        if offset >= self.end_offset() || self.segments.is_empty() {
+        if offset >= self.end_offset() || self.store.segments.is_empty() {
             return Ok(offset.min(self.end_offset()));
         }
         let point = self.end_if_cut(offset)?;
@@ -244,13 +223,14 @@ impl Log {
     }
 
     fn end_if_cut(&self, offset: Offset) -> Result<Offset, LogError> {
-        let segment = &self.segments[self.segments.index_of(offset)];
-        segment.end_if_cut(offset).map_err(|error| self.segment_error(segment, offset, error))
+        let segment = &self.store.segments[self.store.segments.index_of(offset)];
+        segment.end_if_cut(offset).map_err(|error| self.store.segment_error(segment, offset, error))
     }
 
     pub(super) fn batch_boundary(&self, offset: Offset) -> Result<Offset, LogError> {
-        let segment = &self.segments[self.segments.index_of(offset)];
-        let located = segment.locate(offset).map_err(|error| self.segment_error(segment, offset, error))?;
+        let segment = &self.store.segments[self.store.segments.index_of(offset)];
+        let located =
+            segment.locate(offset).map_err(|error| self.store.segment_error(segment, offset, error))?;
         Ok(located.map_or(offset, |batch| batch.base_offset.min(offset)))
     }
 
@@ -265,7 +245,7 @@ impl Log {
     /// `Damaged`, `Io`: the remaining part cannot be read, and nothing was changed. `Failed`: the log is fenced after an error in
     /// the middle.
     pub fn truncate_to(&mut self, offset: Offset, now_ms: i64) -> Result<(), LogError> {
-        self.check_usable()?;
+        self.store.check_usable()?;
         if offset >= self.end_offset() {
             self.epochs.truncate_from_end(self.end_offset());
             return Ok(());
@@ -279,71 +259,60 @@ impl Log {
         // what it has.
         let (producers, snapshot_at) = super::producer_history::producers_before(self, end, now_ms)?;
         let unstable = self.unstable_before(end, now_ms)?;
-        self.leave_journal(Offset(i64::MAX))?;
-        self.truncations += 1;
-        self.is_changed = true;
-        self.sync_all_data()?;
+        self.store.leave_journal(Offset(i64::MAX))?;
+        self.store.truncations += 1;
+        self.store.is_changed = true;
+        self.store.sync_all_data()?;
         let truncated = self.cut_files(offset, end, now_ms).and_then(|()| self.cut_epochs());
         // All that is left was synced.
-        self.durability.reset(self.durability.start(), self.end_offset());
-        truncated.map_err(|error| self.fence("truncation failed", &io::Error::other(error.to_string())))?;
+        self.store.durability.reset(self.store.durability.start(), self.end_offset());
+        truncated
+            .map_err(|error| self.store.fence("truncation failed", &io::Error::other(error.to_string())))?;
         self.producers = producers;
         self.snapshots.set_last(snapshot_at);
         self.unstable = unstable;
-        self.write_segment_list();
+        self.store.write_segment_list();
         assert!(self.end_offset() <= offset, "nothing stays at or above the cut");
-        self.assert_invariants();
+        self.store.assert_invariants(&self.epochs, &self.snapshots);
         Ok(())
     }
 
     fn cut_files(&mut self, offset: Offset, end: Offset, now_ms: i64) -> Result<(), LogError> {
-        let index = self.segments.index_of(offset);
+        let index = self.store.segments.index_of(offset);
         let what = |error| LogError::io("cannot truncate the log", error);
-        let segment = &self.segments[index];
-        let located = segment.locate(offset).map_err(|error| self.segment_error(segment, offset, error))?;
-        self.cancel_snapshots_above(end);
-        self.remove_snapshots(|at| at > end).map_err(what)?;
+        let segment = &self.store.segments[index];
+        let located =
+            segment.locate(offset).map_err(|error| self.store.segment_error(segment, offset, error))?;
+        self.store.cancel_snapshots_above(end);
+        self.store.remove_snapshots(|at| at > end).map_err(what)?;
         self.remove_behind(index + 1, now_ms).map_err(what)?;
-        remove_index(self.files(), &self.dir, self.segments[index].base_offset).map_err(what)?;
+        remove_index(self.store.files(), &self.store.dir, self.store.segments[index].base_offset)
+            .map_err(what)?;
         // Names are synced first, so that on disk no cut segment is followed by another.
-        self.durability.sync_all_names(&self.descriptors, &self.dir).map_err(what)?;
-        if let Some(mut segment) = self.segments.pop_last() {
+        self.store.durability.sync_all_names(&self.store.descriptors, &self.store.dir).map_err(what)?;
+        if let Some(mut segment) = self.store.segments.pop_last() {
             segment.cuts += 1;
             let cut = match located {
                 Some(batch) => segment.cut(batch.position),
                 // The offset lies in a gap after this segment's last batch.
                 None => segment.load_end(segment.size_bytes),
             };
-            cut.map_err(|error| self.segment_error(&segment, offset, error))?;
-            self.segments.push(segment);
+            cut.map_err(|error| self.store.segment_error(&segment, offset, error))?;
+            self.store.segments.push(segment);
         }
-        self.segments.set_end(end);
-        self.segments.cut_abort_index();
+        self.store.segments.set_end(end);
+        self.store.segments.cut_abort_index();
         self.cleaned_to = self.cleaned_to.min(end);
         Ok(())
     }
 
     /// Removes the leader epochs that were cut off, and writes their file.
     fn cut_epochs(&mut self) -> Result<(), LogError> {
-        let files = &**self.descriptors.files();
-        let cut = self.epochs.cut(self.segments.end(), |epochs| {
-            self.shared_files.write_epochs(files, &self.dir, epochs, self.truncations)
+        let files = &**self.store.descriptors.files();
+        let cut = self.epochs.cut(self.store.segments.end(), |epochs| {
+            self.store.shared_files.write_epochs(files, &self.store.dir, epochs, self.store.truncations)
         });
         cut.map_err(|error| LogError::io("cannot write leader epochs", error))
-    }
-
-    /// Removes the producer snapshots and resume points for whose offset `goes` is true.
-    pub(super) fn remove_snapshots(&mut self, goes: impl Fn(Offset) -> bool) -> io::Result<()> {
-        if self.remove_resume_points(&goes)? {
-            self.durability.note_names();
-        }
-        for entry in self.descriptors.with_reclaim(|| self.files().list(&self.dir))? {
-            if snapshot_offset(&entry.name).is_some_and(&goes) {
-                self.files().remove_file(&self.dir.join(&entry.name))?;
-                self.durability.note_names();
-            }
-        }
-        Ok(())
     }
 
     /// Empties the log for good; it then starts and ends at `offset`. For a replica whose leader has none of its records. The log
@@ -352,29 +321,30 @@ impl Log {
     /// # Errors
     /// `NoSpace`, `Io`: nothing was changed. `Failed`: the log is fenced after an error in the middle.
     pub fn truncate_all_and_start_at(&mut self, offset: Offset, now_ms: i64) -> Result<(), LogError> {
-        self.check_usable()?;
-        if !self.segments.is_empty() {
-            self.write_buffer_to_free_space()?;
-            self.leave_journal(Offset(i64::MAX))?;
+        self.store.check_usable()?;
+        if !self.store.segments.is_empty() {
+            self.store.write_buffer_to_free_space()?;
+            self.store.leave_journal(Offset(i64::MAX))?;
             // If no file descriptor is left for this, it fails here, before anything is renamed.
-            let synced = self.durability.sync_all_names(&self.descriptors, &self.dir);
-            synced.map_err(|error| LogError::io(format!("cannot sync {}", self.dir.display()), error))?;
+            let synced = self.store.durability.sync_all_names(&self.store.descriptors, &self.store.dir);
+            synced
+                .map_err(|error| LogError::io(format!("cannot sync {}", self.store.dir.display()), error))?;
         }
-        self.truncations += 1;
-        if !self.segments.is_empty() {
-            self.sync_all_data()?;
-            self.remove_all(now_ms).map_err(|error| self.fence("cannot empty the log", &error))?;
+        self.store.truncations += 1;
+        if !self.store.segments.is_empty() {
+            self.store.sync_all_data()?;
+            self.remove_all(now_ms).map_err(|error| self.store.fence("cannot empty the log", &error))?;
         }
-        self.segments.restart_at(offset);
+        self.store.segments.restart_at(offset);
         self.cleaned_to = offset;
         // Nothing on disk shows the new start before the first segment is there.
-        self.durability.reset(Offset(0), Offset(0));
+        self.store.durability.reset(Offset(0), Offset(0));
         self.epochs.clear();
         self.epochs.distrust_file();
         self.producers.clear();
         self.unstable = Unstable::above(offset);
         self.snapshots.set_last(None);
-        self.assert_invariants();
+        self.store.assert_invariants(&self.epochs, &self.snapshots);
         Ok(())
     }
 
@@ -390,34 +360,34 @@ impl Log {
         now_ms: i64,
     ) -> Result<(), LogError> {
         self.roll()?;
-        self.cancel_snapshots_above(Offset(-1));
+        self.store.cancel_snapshots_above(Offset(-1));
         self.snapshots.set_last(None);
         let (end, mut adopted) = (self.end_offset(), start_producers.filter(|_| self.takes_producers()));
-        match adopted.map_or(Ok(()), |producers| self.write_adopted(producers)) {
+        match adopted.map_or(Ok(()), |producers| self.store.write_adopted(producers)) {
             // These records may be all that can free the disk. The empty log adopts the producers once there is room.
             Err(LogError::NoSpace) if self.snapshots.note_no_room(end, now_ms) => adopted = None,
             written => written?,
         }
         let adopted_at = adopted.map(|_| end);
-        let removed = self.remove_snapshots(|at| Some(at) != adopted_at);
+        let removed = self.store.remove_snapshots(|at| Some(at) != adopted_at);
         removed.map_err(|error| LogError::io("cannot remove producer snapshots", error))?;
         // Before the segments are removed, or a snapshot would keep their producers.
         self.producers = adopted.cloned().unwrap_or_default();
         self.unstable = Unstable::above(self.end_offset());
         self.snapshots.set_last(adopted_at);
-        self.remove_first(self.segments.len(), now_ms)?;
-        if self.segments.len() > 1 {
+        self.remove_first(self.store.segments.len(), now_ms)?;
+        if self.store.segments.len() > 1 {
             return Err(LogError::NoSpace);
         }
         self.epochs.clear();
-        self.sync_names()
+        self.store.sync_names()
     }
 
     fn remove_all(&mut self, now_ms: i64) -> io::Result<()> {
-        self.cancel_snapshots_above(Offset(-1));
+        self.store.cancel_snapshots_above(Offset(-1));
         self.remove_behind(0, now_ms)?;
-        self.remove_snapshots(|_| true)?;
-        self.durability.sync_all_names(&self.descriptors, &self.dir)
+        self.store.remove_snapshots(|_| true)?;
+        self.store.durability.sync_all_names(&self.store.descriptors, &self.store.dir)
     }
 }
 

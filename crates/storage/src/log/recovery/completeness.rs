@@ -26,16 +26,16 @@ pub(super) fn check(
     report: &mut RecoveryReport,
 ) -> Result<(), LogError> {
     let list = SegmentList::among(entries);
-    let bases = || log.segments.iter().map(|segment| segment.base_offset);
+    let bases = || log.store.segments.iter().map(|segment| segment.base_offset);
     let unbroken_from = match list {
         Some(list) => list.unbroken_from,
-        None => bases().rfind(|base| log.may_have_gap_before(*base)).unwrap_or_default(),
+        None => bases().rfind(|base| log.store.may_have_gap_before(&log.config, *base)).unwrap_or_default(),
     };
-    (log.listed.written, log.listed.unbroken_from) = (list, unbroken_from);
-    if list.is_some() && log.segment_list() == list {
+    (log.store.listed.written, log.store.listed.unbroken_from) = (list, unbroken_from);
+    if list.is_some() && log.store.segment_list() == list {
         return Ok(());
     }
-    if !log.segments.is_empty() {
+    if !log.store.segments.is_empty() {
         if let Some(damage) = lost_beginning(log, entries, from) {
             tolerate(damage, on_damage, report)?;
         }
@@ -64,16 +64,16 @@ fn damage_at(
     until: Option<Offset>,
     why: String,
 ) -> DamagedRange {
-    let file = segment_path(&log.dir, base_offset, "log").display().to_string();
+    let file = segment_path(&log.store.dir, base_offset, "log").display().to_string();
     DamagedRange { file, position: 0, from, until, why }
 }
 
 fn lost_beginning(log: &Log, entries: &[Entry], from: OpenFrom) -> Option<DamagedRange> {
-    let first = log.segments.first_base();
+    let first = log.store.segments.first_base();
     let of = |extension| entries.iter().filter_map(move |entry| base_offset_of(&entry.name, extension));
     // Retention renames a segment before its indexes.
     let orphan = || of("index").find(|base| *base < first && !of("log.deleted").any(|gone| gone == *base));
-    let expected = log.listed.written.map(|list| list.first).or_else(orphan)?;
+    let expected = log.store.listed.written.map(|list| list.first).or_else(orphan)?;
     let lost_from = expected.max(from.log_start_offset);
     let why = || "the segment is missing, although it was not deleted".to_owned();
     (lost_from < first).then(|| damage_at(log, expected, lost_from, Some(first), why()))
@@ -87,16 +87,16 @@ fn check_gaps(
     on_damage: OnDamage,
     report: &mut RecoveryReport,
 ) -> Result<(), LogError> {
-    let (closed, is_listed) = (log.segments.len() - 1, log.listed.written.is_some());
+    let (closed, is_listed) = (log.store.segments.len() - 1, log.store.listed.written.is_some());
     let unscanned = if from.clean { closed } else { first_to_scan(log, from.recovery_point) };
     // The scan finds gaps, too, but allows all of them in a compacted log, and tolerates none.
     let count = if is_listed || on_damage == OnDamage::Tolerate { closed } else { unscanned };
     for index in 0..count {
-        let (segment, next) = (&log.segments[index], log.segments[index + 1].base_offset);
+        let (segment, next) = (&log.store.segments[index], log.store.segments[index + 1].base_offset);
         if marked.contains(&next) {
             break;
         }
-        if next <= log.listed.unbroken_from.max(from.log_start_offset) {
+        if next <= log.store.listed.unbroken_from.max(from.log_start_offset) {
             continue;
         }
         let base_offset = segment.base_offset;
@@ -115,7 +115,7 @@ fn check_gaps(
             // Damaged and unreadable batches are found by the scan, or when they are read.
             Ok(_) | Err(SegmentError::Bad { .. }) => continue,
             Err(SegmentError::Io(error)) if crate::files::is_unreadable(&error) => continue,
-            Err(error) => return Err(log.segment_error(segment, base_offset, error)),
+            Err(error) => return Err(log.store.segment_error(segment, base_offset, error)),
         };
         tolerate(damage, on_damage, report)?;
         accept_gap(log, next)?;
@@ -130,14 +130,15 @@ fn check_end(
     on_damage: OnDamage,
     report: &mut RecoveryReport,
 ) -> Result<(), LogError> {
-    let found = log.segments.back().map(|segment| segment.base_offset);
-    let Some(SegmentList { last, .. }) = log.listed.written.filter(|list| found < Some(list.last)) else {
+    let found = log.store.segments.back().map(|segment| segment.base_offset);
+    let Some(SegmentList { last, .. }) = log.store.listed.written.filter(|list| found < Some(list.last))
+    else {
         return Ok(());
     };
     let mut damage = damage_at(log, last, last, None, "the last segment is missing".to_owned());
     if on_damage != OnDamage::Tolerate || found.is_none() {
         on_damage.handle(damage, report)?;
-        return log.remove_segment_list().map_err(list_error);
+        return log.store.remove_segment_list().map_err(list_error);
     }
     let end = last.max(from.recovery_point);
     damage.why += &if from.clean {
@@ -149,16 +150,16 @@ fn check_end(
     };
     tolerate(damage, on_damage, report)?;
     accept_gap(log, end)?;
-    log.add_segment(end)
+    log.store.add_segment(end)
 }
 
 fn accept_gap(log: &mut Log, until: Offset) -> Result<(), LogError> {
-    match log.allow_gaps(until, until) {
+    match log.store.allow_gaps(until, until) {
         // A full disk still serves reads. The next start reports the gap again.
-        Err(LogError::NoSpace) => log.gaps_below = until,
+        Err(LogError::NoSpace) => log.store.gaps_below = until,
         allowed => allowed?,
     }
-    log.listed.unbroken_from = log.listed.unbroken_from.max(until);
+    log.store.listed.unbroken_from = log.store.listed.unbroken_from.max(until);
     Ok(())
 }
 

@@ -12,12 +12,15 @@ pub(super) fn cut_mended(
     report: &mut RecoveryReport,
     now_ms: i64,
 ) -> Result<(), LogError> {
-    let path = log.dir.join(MENDED_FILE);
+    let path = log.store.dir.join(MENDED_FILE);
     let failed = |error| LogError::io(format!("cannot read or remove {}", path.display()), error);
-    let Some(from) = read_mended_from(log.files(), &log.dir).map_err(failed)? else { return Ok(()) };
+    let Some(from) = read_mended_from(log.store.files(), &log.store.dir).map_err(failed)? else {
+        return Ok(());
+    };
     let damage = |log: &Log| {
-        let segment = log.segments.get(log.segments.index_of(from));
-        let file = segment.map_or(log.dir.clone(), |it| segment_path(&log.dir, it.base_offset, "log"));
+        let segment = log.store.segments.get(log.store.segments.index_of(from));
+        let file =
+            segment.map_or(log.store.dir.clone(), |it| segment_path(&log.store.dir, it.base_offset, "log"));
         DamagedRange {
             file: file.display().to_string(),
             position: segment.map_or(0, |it| it.size_bytes),
@@ -34,9 +37,9 @@ pub(super) fn cut_mended(
         report.cut_at = Some(log.end_offset());
         report.damage.get_or_insert_with(|| damage(log));
     }
-    let file = CheckedFile::find(log.files(), &log.dir, MENDED_FILE);
-    file.and_then(|mut file| file.remove(log.files()))
-        .and_then(|()| log.files().sync_dir(&log.dir))
+    let file = CheckedFile::find(log.store.files(), &log.store.dir, MENDED_FILE);
+    file.and_then(|mut file| file.remove(log.store.files()))
+        .and_then(|()| log.store.files().sync_dir(&log.store.dir))
         .map_err(failed)
 }
 
@@ -47,15 +50,16 @@ pub(super) fn cut_mended_end(
     report: &mut RecoveryReport,
     now_ms: i64,
 ) -> Result<(), LogError> {
-    let Some(index) = log.segments.len().checked_sub(2) else { return Ok(()) };
-    let (before, last) = (&log.segments[index], &log.segments[index + 1]);
-    if last.size_bytes > 0 || !are_in_use(log.files(), &log.dir) {
+    let Some(index) = log.store.segments.len().checked_sub(2) else { return Ok(()) };
+    let (before, last) = (&log.store.segments[index], &log.store.segments[index + 1]);
+    if last.size_bytes > 0 || !are_in_use(log.store.files(), &log.store.dir) {
         return Ok(());
     }
-    let (end, _) = before.read_end().map_err(|error| log.segment_error(before, before.base_offset, error))?;
+    let (end, _) =
+        before.read_end().map_err(|error| log.store.segment_error(before, before.base_offset, error))?;
     if (log.start_offset()..last.base_offset).contains(&end) {
         let damage = DamagedRange {
-            file: segment_path(&log.dir, before.base_offset, "log").display().to_string(),
+            file: segment_path(&log.store.dir, before.base_offset, "log").display().to_string(),
             position: before.size_bytes,
             from: end,
             until: None,

@@ -56,7 +56,7 @@ pub(super) fn recover_moved(
     report: &mut RecoveryReport,
 ) -> Result<bool, LogError> {
     let Some(target) = MoveMarks::of(entries).moved_to else { return Ok(false) };
-    let (mark, file) = (log.dir.join(moved_mark(target)), log.dir.display().to_string());
+    let (mark, file) = (log.store.dir.join(moved_mark(target)), log.store.dir.display().to_string());
     let why = format!(
         "it was moved to the log directory with id {target}, where it is missing; bring that back, or remove {} to lose what was written since",
         mark.display()
@@ -74,7 +74,7 @@ fn begin_anew(
     now_ms: i64,
     report: &mut RecoveryReport,
 ) -> Result<(), LogError> {
-    let (file, from) = (log.dir.display().to_string(), log.start_offset());
+    let (file, from) = (log.store.dir.display().to_string(), log.start_offset());
     on_damage.handle(DamagedRange { file, position: 0, from, until: None, why }, report)?;
     log.truncate_all_and_start_at(Offset(0), now_ms)
 }

@@ -44,7 +44,6 @@ use crate::planted::{Bug, planted};
 use crate::repair::{Headers, SegmentView};
 use crate::segment::{BatchScanner, RELATIVE_MAX, Segment, SegmentError};
 use mended::{cut_mended, cut_mended_end};
-
 use missing::{recover_moved, recover_without_directory, recover_without_segments};
 use producers::{rebuild, remove_snapshots_above};
 use shortcut::{FoundPoints, Shortcut, remove_points};
@@ -87,7 +86,7 @@ fn recover(
     now_ms: i64,
 ) -> Result<(Log, RecoveryReport), LogError> {
     let mut report = RecoveryReport::default();
-    let entries = match log.files().list(&log.dir) {
+    let entries = match log.store.files().list(&log.store.dir) {
         _ if buffered.as_ref().is_some_and(|last| !last.file.is_made()) => Vec::new(),
         Ok(entries) => swaps::finish(&log, entries, on_damage, &mut report)?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -100,24 +99,24 @@ fn recover(
             )?;
             return Ok((log, report));
         }
-        Err(error) => return Err(LogError::io(format!("cannot list {}", log.dir.display()), error)),
+        Err(error) => return Err(LogError::io(format!("cannot list {}", log.store.dir.display()), error)),
     };
     from.clean &= !recover_moved(&log, &entries, on_damage.at_end(), &mut report)?;
-    log.gaps_below = read_gaps(&log, &entries)?;
+    log.store.gaps_below = read_gaps(&log, &entries)?;
     let epochs = read_epochs(&mut log, &entries, &mut report)?;
     report.warnings.extend(log.load_removal_offset(&entries)?);
     log.epochs.load(epochs.clone());
     add_segments(&mut log, &entries);
     let is_buffered = buffered.is_some();
     if let Some(last) = buffered {
-        log.adopt_buffer(last).map_err(|error| LogError::io("cannot read a segment", error))?;
+        log.store.adopt_buffer(last).map_err(|error| LogError::io("cannot read a segment", error))?;
     }
     let marked = marked_segments(&entries);
     completeness::check(&mut log, &entries, &marked, from, on_damage, &mut report)?;
-    log.deleted.adopt(&log.dir, &entries);
+    log.store.deleted.adopt(&log.store.dir, &entries);
     remove_leftovers(&log, &entries)?;
     let (mut points, mut shortcut) = (FoundPoints::read(&log, &entries, now_ms), Shortcut::None);
-    if log.segments.is_empty() {
+    if log.store.segments.is_empty() {
         recover_without_segments(&mut log, from.recovery_point, on_damage.at_end(), now_ms, &mut report)?;
         // Leftovers of a log that was emptied say nothing about its next records.
         log.epochs.load(LeaderEpochs::default());
@@ -128,7 +127,7 @@ fn recover(
         return Ok((log, report));
     }
     if from.clean && load_end(&mut log) && has_plausible_end(&log, from.recovery_point) {
-        log.durability.reset(log.durable_start(), log.end_offset());
+        log.store.durability.reset(log.durable_start(), log.end_offset());
     } else {
         shortcut = Shortcut::choose(&log, &mut points, &entries, from, now_ms);
         while let Err(error) =
@@ -150,10 +149,10 @@ fn recover(
     if planted(Bug::RecoveryCuts) && log.end_offset() > log.start_offset() {
         log.truncate_to(log.end_offset().plus(-1), now_ms)?;
     }
-    log.durability.reset(log.start_offset(), log.end_offset());
+    log.store.durability.reset(log.start_offset(), log.end_offset());
     rebuild_gaps(&mut log, &mut report);
-    log.write_segment_list();
-    log.assert_invariants();
+    log.store.write_segment_list();
+    log.store.assert_invariants(&log.epochs, &log.snapshots);
     Ok((log, report))
 }
 
@@ -226,10 +225,10 @@ fn complete(
 ) -> Result<(), LogError> {
     check_indexes(log, entries, from.clean, report)?;
     check_bounds(log, from, now_ms)?;
-    if log.segments.is_empty() {
+    if log.store.segments.is_empty() {
         *shortcut = Shortcut::None;
     }
-    if !epochs.entries().is_empty() || log.segments.iter().all(Segment::was_scanned) {
+    if !epochs.entries().is_empty() || log.store.segments.iter().all(Segment::was_scanned) {
         log.epochs.truncate_from_start(log.start_offset());
         log.epochs.truncate_from_end(log.end_offset());
     } else {
@@ -249,21 +248,21 @@ fn complete(
 /// The offset below which there may be gaps: 0 for most logs, which have no file for it.
 fn read_gaps(log: &Log, entries: &[Entry]) -> Result<Offset, LogError> {
     if !entries.iter().any(|entry| entry.name.starts_with(GAPS_FILE)) {
-        return Ok(log.gaps_below);
+        return Ok(log.store.gaps_below);
     }
-    let read = read_gaps_below(log.files(), &log.dir);
+    let read = read_gaps_below(log.store.files(), &log.store.dir);
     read.map_err(|error| LogError::io(format!("cannot read {GAPS_FILE}"), error))
 }
 
 /// Replaces a damaged file of gaps, which would allow them everywhere, by one that allows those that the log has now.
 fn rebuild_gaps(log: &mut Log, report: &mut RecoveryReport) {
-    if log.gaps_below == Offset(i64::MAX) {
+    if log.store.gaps_below == Offset(i64::MAX) {
         report
             .warnings
-            .push(format!("{} is damaged; it is written again", log.dir.join(GAPS_FILE).display()));
+            .push(format!("{} is damaged; it is written again", log.store.dir.join(GAPS_FILE).display()));
         // If that fails, the next opening tries again.
-        if write_gaps_below(log.files(), &log.dir, log.end_offset()).is_ok() {
-            log.gaps_below = log.end_offset();
+        if write_gaps_below(log.store.files(), &log.store.dir, log.end_offset()).is_ok() {
+            log.store.gaps_below = log.end_offset();
         }
     }
 }
@@ -278,18 +277,18 @@ fn read_epochs(
         return Ok(LeaderEpochs::default());
     }
     let failed =
-        |error| LogError::io(format!("cannot check the leader epochs in {}", log.dir.display()), error);
-    let mut file = CheckedFile::among(entries, &log.dir, LEADER_EPOCH_FILE);
-    match LeaderEpochs::read_file(log.files(), &file) {
+        |error| LogError::io(format!("cannot check the leader epochs in {}", log.store.dir.display()), error);
+    let mut file = CheckedFile::among(entries, &log.store.dir, LEADER_EPOCH_FILE);
+    match LeaderEpochs::read_file(log.store.files(), &file) {
         Ok(epochs) if file.has_checksum() || epochs.entries().is_empty() => Ok(epochs),
         Ok(epochs) => {
-            file.set_checksum(log.files(), epochs.encode().as_bytes()).map(|()| epochs).map_err(failed)
+            file.set_checksum(log.store.files(), epochs.encode().as_bytes()).map(|()| epochs).map_err(failed)
         }
         Err(CheckpointError::Io { source, .. }) => Err(failed(source)),
         Err(error @ CheckpointError::Damaged { .. }) => {
             report.warnings.push(format!("{error}; the leader epochs are read from the segments"));
-            file.remove(log.files()).map_err(failed)?;
-            log.is_changed = true;
+            file.remove(log.store.files()).map_err(failed)?;
+            log.store.is_changed = true;
             Ok(LeaderEpochs::default())
         }
     }
@@ -304,14 +303,14 @@ fn marked_segments(entries: &[Entry]) -> BTreeSet<Offset> {
 /// look harmless.
 fn remove_marks(log: &Log, marked: &BTreeSet<Offset>) -> Result<(), LogError> {
     for &base_offset in marked {
-        remove(log, &segment_path(&log.dir, base_offset, UNSYNCED_MARK))?;
+        remove(log, &segment_path(&log.store.dir, base_offset, UNSYNCED_MARK))?;
     }
     if marked.is_empty() { Ok(()) } else { sync_dir(log) }
 }
 
 fn sync_dir(log: &Log) -> Result<(), LogError> {
-    let synced = log.files().sync_dir(&log.dir);
-    synced.map_err(|error| LogError::io(format!("cannot sync {}", log.dir.display()), error))
+    let synced = log.store.files().sync_dir(&log.store.dir);
+    synced.map_err(|error| LogError::io(format!("cannot sync {}", log.store.dir.display()), error))
 }
 
 fn add_segments(log: &mut Log, entries: &[Entry]) {
@@ -333,18 +332,18 @@ fn add_segments(log: &mut Log, entries: &[Entry]) {
     for ((&base_offset, &size_bytes), next) in sizes.iter().zip(nexts) {
         // Most segments are small and have no index entries: no index file has to be opened for them.
         let is_new = !filled.contains(&base_offset);
-        let segment = Segment::new(&log.descriptors, &log.dir, base_offset, is_new);
+        let segment = Segment::new(&log.store.descriptors, &log.store.dir, base_offset, is_new);
         if !indexed.contains(&base_offset) {
             // Reading it would create an empty file, which the next opening would not rebuild.
             segment.indexes.offsets.clear();
         }
-        log.segments.push(segment.existing(size_bytes, next.unwrap_or(base_offset)));
+        log.store.segments.push(segment.existing(size_bytes, next.unwrap_or(base_offset)));
     }
 }
 
 /// Removes unfinished files, and side files without a segment.
 fn remove_leftovers(log: &Log, entries: &[Entry]) -> Result<(), LogError> {
-    let has_segment = |offset| log.segments.iter().any(|segment| segment.base_offset == offset);
+    let has_segment = |offset| log.store.segments.iter().any(|segment| segment.base_offset == offset);
     for entry in entries.iter().filter(|entry| !entry.is_dir) {
         let is_gone = [".tmp", CLEANED_SUFFIX, SWAP_SUFFIX].iter().any(|suffix| entry.name.ends_with(suffix));
         let side = SIDE_EXTENSIONS.iter().filter(|&&extension| extension != "snapshot");
@@ -352,7 +351,7 @@ fn remove_leftovers(log: &Log, entries: &[Entry]) -> Result<(), LogError> {
             .filter_map(|extension| base_offset_of(&entry.name, extension))
             .any(|offset| !has_segment(offset));
         if is_gone || is_orphan {
-            remove(log, &log.dir.join(&entry.name))?;
+            remove(log, &log.store.dir.join(&entry.name))?;
         }
     }
     Ok(())
@@ -360,16 +359,16 @@ fn remove_leftovers(log: &Log, entries: &[Entry]) -> Result<(), LogError> {
 
 /// Removes a file that may be gone already.
 fn remove(log: &Log, path: &Path) -> Result<(), LogError> {
-    let removed = remove_if_there(log.files(), path).map(drop);
+    let removed = remove_if_there(log.store.files(), path).map(drop);
     removed.map_err(|error| LogError::io(format!("cannot remove {}", path.display()), error))
 }
 
 /// Reads only the end of the log, after a clean stop. False if it is not what a clean stop leaves.
 fn load_end(log: &mut Log) -> bool {
-    let Some(active) = log.segments.active_mut() else { return true };
+    let Some(active) = log.store.segments.active_mut() else { return true };
     let is_loaded = active.load_end(active.size_bytes).is_ok();
     let end = active.next_offset;
-    log.segments.set_end(end);
+    log.store.segments.set_end(end);
     is_loaded
 }
 
@@ -385,8 +384,9 @@ fn has_plausible_end(log: &Log, recovery_point: Offset) -> bool {
 /// The segment that holds the recovery point, or the last. A segment that ends exactly there is read, too: what its closing left to the
 /// next sync may be missing.
 fn first_to_scan(log: &Log, recovery_point: Offset) -> usize {
-    let below = log.segments.iter().skip(1).take_while(|next| next.base_offset < recovery_point).count();
-    below.min(log.segments.len() - 1)
+    let below =
+        log.store.segments.iter().skip(1).take_while(|next| next.base_offset < recovery_point).count();
+    below.min(log.store.segments.len() - 1)
 }
 
 fn scan(
@@ -399,15 +399,15 @@ fn scan(
     report: &mut RecoveryReport,
 ) -> Result<(), LogError> {
     let first = first_to_scan(log, recovery_point);
-    log.is_changed = true;
-    let scan_start = log.segments[first].base_offset;
+    log.store.is_changed = true;
+    let scan_start = log.store.segments[first].base_offset;
     log.epochs.truncate_from_end(scan_start);
     let (mut expected, mut is_filler_cut) = (scan_start, false);
-    for index in first..log.segments.len() {
-        let base_offset = log.segments[index].base_offset;
+    for index in first..log.store.segments.len() {
+        let base_offset = log.store.segments[index].base_offset;
         if index > first && is_out_of_line(log, marked, index, expected) {
             let why = format!("expected offset {expected} next, found {base_offset}");
-            let torn = Torn { position: log.segments[index - 1].size_bytes, offset: expected, why };
+            let torn = Torn { position: log.store.segments[index - 1].size_bytes, offset: expected, why };
             if base_offset < expected {
                 on_damage.handle(damaged(log, index - 1, &torn, Some(base_offset)), report)?;
             }
@@ -421,12 +421,12 @@ fn scan(
                 return sync_scanned(log, first);
             }
         }
-        expected = log.segments[index].next_offset;
+        expected = log.store.segments[index].next_offset;
     }
-    log.segments.set_end(expected);
+    log.store.segments.set_end(expected);
     if expected < recovery_point {
-        let last = log.segments.len() - 1;
-        let position = log.segments[last].size_bytes;
+        let last = log.store.segments.len() - 1;
+        let position = log.store.segments[last].size_bytes;
         let why = format!("the log ends here, but was synced up to offset {recovery_point}");
         on_damage
             .at_end()
@@ -437,21 +437,21 @@ fn scan(
     }
     // On disk there may still be filler, or what a killed process has cut off. This is synced only when another segment begins or
     // the log is closed, since there may be thousands of logs like this one.
-    log.durability.set_cut_unsynced(is_filler_cut || found == Found::MaybeUnsynced);
+    log.store.durability.set_cut_unsynced(is_filler_cut || found == Found::MaybeUnsynced);
     Ok(())
 }
 
 /// Cuts off what follows the last batch of the log if that is only filler or zeros. This is not synced: if it is back after a power
 /// loss, it is cut off again.
 fn cut_filler(log: &Log, index: usize, torn: &Torn, recovery_point: Offset) -> Result<bool, LogError> {
-    if index + 1 < log.segments.len() || torn.offset < recovery_point {
+    if index + 1 < log.store.segments.len() || torn.offset < recovery_point {
         return Ok(false);
     }
     let cut = || {
         if blank_from(log, index, torn.position)? > torn.position {
             return Ok(false);
         }
-        log.segments[index].log.get()?.set_len(torn.position).map(|()| true)
+        log.store.segments[index].log.get()?.set_len(torn.position).map(|()| true)
     };
     cut().map_err(|error| LogError::io("cannot truncate an incomplete log", error))
 }
@@ -459,16 +459,17 @@ fn cut_filler(log: &Log, index: usize, torn: &Torn, recovery_point: Offset) -> R
 /// The position from which on a segment's file holds only filler or zeros, at `position` or behind it. What cannot be read counts
 /// as something else.
 fn blank_from(log: &Log, index: usize, position: u64) -> io::Result<u64> {
-    let file = log.segments[index].log.get()?;
+    let file = log.store.segments[index].log.get()?;
     let size_bytes = file.size_bytes()?;
     Ok(BatchScanner::new(&*file, size_bytes).blank_from(position).unwrap_or(size_bytes))
 }
 
 /// Whether the segment at `index` does not continue where the previous one ends.
 fn is_out_of_line(log: &Log, marked: &BTreeSet<Offset>, index: usize, expected: Offset) -> bool {
-    let base_offset = log.segments[index].base_offset;
+    let base_offset = log.store.segments[index].base_offset;
     base_offset < expected || {
-        let may_have_gap = log.may_have_gap_before(base_offset) && !marked.contains(&base_offset);
+        let may_have_gap =
+            log.store.may_have_gap_before(&log.config, base_offset) && !marked.contains(&base_offset);
         base_offset > expected && !may_have_gap
     }
 }
@@ -478,15 +479,15 @@ fn sync_scanned(log: &Log, first: usize) -> Result<(), LogError> {
     let sync = || {
         if first == 0 {
             // This file may never have been synced.
-            PartitionMetadata::sync(log.files(), &log.dir)?;
+            PartitionMetadata::sync(log.store.files(), &log.store.dir)?;
         }
-        for segment in log.segments.iter().skip(first) {
+        for segment in log.store.segments.iter().skip(first) {
             segment.log.get()?.sync_data()?;
         }
-        log.files().sync_dir(&log.dir)?;
-        log.dir.parent().map_or(Ok(()), |parent| log.files().sync_dir(parent))
+        log.store.files().sync_dir(&log.store.dir)?;
+        log.store.dir.parent().map_or(Ok(()), |parent| log.store.files().sync_dir(parent))
     };
-    sync().map_err(|error| LogError::io(format!("cannot sync {}", log.dir.display()), error))
+    sync().map_err(|error| LogError::io(format!("cannot sync {}", log.store.dir.display()), error))
 }
 
 /// Where the whole batches of a segment end, before its file does.
@@ -508,9 +509,9 @@ fn scan_segment(
     if !shortcut.begin_scan(log, index) {
         report.indexes_rebuilt += 2;
     }
-    let dir = log.dir.clone();
-    let gaps_below = if log.config.compact_enabled { Offset(i64::MAX) } else { log.gaps_below };
-    let segment = log.segments.at_mut(index);
+    let dir = log.store.dir.clone();
+    let gaps_below = if log.config.compact_enabled { Offset(i64::MAX) } else { log.store.gaps_below };
+    let segment = log.store.segments.at_mut(index);
     let path = segment_path(&dir, segment.base_offset, "log");
     let base_offset = segment.base_offset;
     let read_error = |error: io::Error| read_error(&path, base_offset, error.into());
@@ -569,24 +570,24 @@ fn end_at(
     let what =
         |error: SegmentError| LogError::io("cannot truncate an incomplete log", io::Error::other(error));
     // Later segments hold nothing whole, or nothing that was durable. They are removed from the end, so that a crash leaves no gap.
-    while log.segments.len() > index + 1 {
-        log.remove_segment_list().map_err(completeness::list_error)?;
-        let Some(segment) = log.segments.pop_last() else { break };
+    while log.store.segments.len() > index + 1 {
+        log.store.remove_segment_list().map_err(completeness::list_error)?;
+        let Some(segment) = log.store.segments.pop_last() else { break };
         report.cut_bytes += segment.size_bytes;
         for extension in std::iter::once("log").chain(SIDE_EXTENSIONS) {
-            remove(log, &segment_path(&log.dir, segment.base_offset, extension))?;
+            remove(log, &segment_path(&log.store.dir, segment.base_offset, extension))?;
         }
     }
     sync_dir(log)?;
     let blank_from = blank_from(log, index, torn.position).map_err(|error| what(error.into()))?;
     report.cut_bytes += blank_from - torn.position;
-    let segment = log.segments.at_mut(index);
+    let segment = log.store.segments.at_mut(index);
     segment.cut(torn.position).map_err(what)?;
     if torn.position == 0 {
         segment.next_offset = segment.base_offset;
     }
     let end = segment.next_offset;
-    log.segments.set_end(end);
+    log.store.segments.set_end(end);
     report.cut_at = Some(end);
     Ok(())
 }
@@ -599,10 +600,10 @@ fn next_whole_batch(
     torn: &Torn,
 ) -> Result<Option<Offset>, LogError> {
     // Nothing in a marked segment, or in any after it, was ever durable.
-    let next = log.segments.get(index + 1);
+    let next = log.store.segments.get(index + 1);
     let is_last = next.is_none_or(|next| marked.contains(&next.base_offset));
     let count = if is_last { 1 } else { usize::MAX };
-    for (i, segment) in log.segments.iter().enumerate().skip(index).take(count) {
+    for (i, segment) in log.store.segments.iter().enumerate().skip(index).take(count) {
         let find = || {
             let file = segment.log.get()?;
             let size_bytes = file.size_bytes()?;
@@ -626,7 +627,7 @@ fn next_whole_batch(
             Ok(found.filter(|_| !is_end))
         };
         let found =
-            find().map_err(|error: io::Error| log.segment_error(segment, torn.offset, error.into()))?;
+            find().map_err(|error: io::Error| log.store.segment_error(segment, torn.offset, error.into()))?;
         if let Some((_, header)) = found {
             return Ok(Some(header.base_offset));
         }
@@ -636,7 +637,9 @@ fn next_whole_batch(
 
 fn damaged(log: &Log, index: usize, torn: &Torn, until: Option<Offset>) -> DamagedRange {
     DamagedRange {
-        file: segment_path(&log.dir, log.segments[index].base_offset, "log").display().to_string(),
+        file: segment_path(&log.store.dir, log.store.segments[index].base_offset, "log")
+            .display()
+            .to_string(),
         position: torn.position,
         from: torn.offset,
         until,
@@ -646,8 +649,8 @@ fn damaged(log: &Log, index: usize, torn: &Torn, until: Option<Offset>) -> Damag
 
 /// Sets the log's start offset, and makes start, end and cleaned offset consistent.
 fn check_bounds(log: &mut Log, from: OpenFrom, now_ms: i64) -> Result<(), LogError> {
-    let first = log.segments.front().map_or(from.log_start_offset, |segment| segment.base_offset);
-    log.segments.set_start(from.log_start_offset.max(first));
+    let first = log.store.segments.front().map_or(from.log_start_offset, |segment| segment.base_offset);
+    log.store.segments.set_start(from.log_start_offset.max(first));
     if log.start_offset() > log.end_offset() {
         // DeleteRecords had deleted everything that is left, and the later records never reached the disk.
         log.truncate_all_and_start_at(from.log_start_offset, now_ms)?;
@@ -674,9 +677,9 @@ fn check_indexes(
         sizes.get(name.as_str()).is_some_and(|size_bytes| size_bytes % entry_bytes as u64 == 0)
     };
     let interval_bytes = log.config.index_interval_bytes;
-    let closed_count = log.segments.len().saturating_sub(1);
+    let closed_count = log.store.segments.len().saturating_sub(1);
     for i in 0..closed_count {
-        let segment = log.segments.at_mut(i);
+        let segment = log.store.segments.at_mut(i);
         let base_offset = segment.base_offset;
         let is_good = segment.was_scanned()
             || has_shape(base_offset, "index", OffsetEntry::BYTES)
@@ -686,8 +689,12 @@ fn check_indexes(
             segment.seal_durably().map_err(|error| LogError::io("cannot write an index", error))?;
         } else if !is_good {
             let rebuilt = segment.rebuild_indexes(interval_bytes);
-            rebuilt.map_err(|error| log.segment_error(&log.segments[i], base_offset, error))?;
-            log.segments.at_mut(i).seal().map_err(|error| LogError::io("cannot write an index", error))?;
+            rebuilt.map_err(|error| log.store.segment_error(&log.store.segments[i], base_offset, error))?;
+            log.store
+                .segments
+                .at_mut(i)
+                .seal()
+                .map_err(|error| LogError::io("cannot write an index", error))?;
             report.indexes_rebuilt += 2;
         }
     }

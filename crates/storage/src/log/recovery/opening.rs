@@ -54,8 +54,11 @@ impl Log {
         now_ms: i64,
     ) -> Result<(Self, RecoveryReport), LogError> {
         let log = Self::without_segments(descriptors, dir, config, from);
-        let found =
-            if log.files().is_on_other_file_system(&log.dir) { Found::MaybeUnsynced } else { Found::Synced };
+        let found = if log.store.files().is_on_other_file_system(&log.store.dir) {
+            Found::MaybeUnsynced
+        } else {
+            Found::Synced
+        };
         recover(log, from, None, found, on_damage, now_ms)
     }
 

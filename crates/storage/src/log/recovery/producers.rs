@@ -19,8 +19,9 @@ pub(super) fn rebuild(
     let mut offsets = snapshot_offsets(entries);
     remove_snapshots_above(log, &offsets, log.end_offset())?;
     let end = log.end_offset();
-    let first = log.segments.first_base();
-    let (of_snapshot, found) = newest_snapshot(log.files(), &log.dir, &mut offsets, first..=end, now_ms)?;
+    let first = log.store.segments.first_base();
+    let (of_snapshot, found) =
+        newest_snapshot(log.store.files(), &log.store.dir, &mut offsets, first..=end, now_ms)?;
     let (from, known) = match shortcut {
         Shortcut::Resume(_, point) if found < Some(point.end()) => (point.end(), point.producers.clone()),
         Shortcut::OnePass { producers, .. } => (end, std::mem::take(producers)),
@@ -29,9 +30,9 @@ pub(super) fn rebuild(
     let producers = replay_producers(log, known, from, end, end, now_ms)?;
     // An older snapshot is useful only if the log may be truncated to it: at the beginning of a segment.
     for offset in offsets {
-        if !log.segments.iter().any(|segment| segment.base_offset == offset) {
+        if !log.store.segments.iter().any(|segment| segment.base_offset == offset) {
             // One that cannot be removed now is removed the next time.
-            drop(log.files().remove_file(&log.dir.join(snapshot_file_name(offset))));
+            drop(log.store.files().remove_file(&log.store.dir.join(snapshot_file_name(offset))));
         }
     }
     log.producers = if planted(Bug::ProducersForgotten) { ProducerStates::default() } else { producers };
@@ -43,8 +44,9 @@ pub(super) fn rebuild(
 pub(super) fn remove_snapshots_above(log: &Log, offsets: &[Offset], end: Offset) -> Result<(), LogError> {
     let mut is_removed = false;
     for &offset in offsets.iter().filter(|&&offset| offset > end) {
-        let path = log.dir.join(snapshot_file_name(offset));
-        log.files()
+        let path = log.store.dir.join(snapshot_file_name(offset));
+        log.store
+            .files()
             .remove_file(&path)
             .map_err(|error| LogError::io(format!("cannot remove {}", path.display()), error))?;
         is_removed = true;

@@ -31,7 +31,7 @@ impl Shortcut {
         from: OpenFrom,
         now_ms: i64,
     ) -> Self {
-        let segment = &log.segments[first_to_scan(log, from.recovery_point)];
+        let segment = &log.store.segments[first_to_scan(log, from.recovery_point)];
         // If a log was closed cleanly and needs a scan all the same, somebody has changed its files.
         while let Some((file, mut point)) = found.whole.pop().filter(|_| !from.clean) {
             if point.end() <= from.recovery_point
@@ -45,8 +45,9 @@ impl Shortcut {
                 return Self::Resume(file, Box::new(point));
             }
         }
-        let is_plain =
-            log.segments.len() == 1 && log.copied().end <= Offset(0) && snapshot_offsets(entries).is_empty();
+        let is_plain = log.store.segments.len() == 1
+            && log.copied().end <= Offset(0)
+            && snapshot_offsets(entries).is_empty();
         if is_plain { Self::OnePass { producers: ProducerStates::default(), now_ms } } else { Self::None }
     }
 
@@ -56,7 +57,7 @@ impl Shortcut {
 
     /// Prepares the segment at `index`, and the log's epochs, for a scan. True if that begins at the resume point.
     pub(super) fn begin_scan(&self, log: &mut Log, index: usize) -> bool {
-        let segment = log.segments.at_mut(index);
+        let segment = log.store.segments.at_mut(index);
         let base_offset = segment.base_offset;
         segment.begin_scan();
         let Some(point) = self.point().filter(|point| point.scan.extent.base_offset == base_offset) else {
@@ -97,7 +98,7 @@ impl FoundPoints {
         let mut found = Self::default();
         for (file, name) in RESUME_FILES.into_iter().enumerate() {
             if entries.iter().any(|entry| entry.name == name) {
-                let point = ResumePoint::read(log.files(), &log.dir.join(name), now_ms);
+                let point = ResumePoint::read(log.store.files(), &log.store.dir.join(name), now_ms);
                 (found.ends[file], found.is_torn[file]) =
                     (point.as_ref().map(ResumePoint::end), point.is_none());
                 found.whole.extend(point.map(|point| (file, point)));
@@ -121,8 +122,8 @@ impl FoundPoints {
         } else {
             None
         };
-        log.resume_files = ResumeFiles::found(ends, newest);
-        let is_all_void = log.segments.is_empty() || report.damage.is_some();
+        log.store.resume_files = ResumeFiles::found(ends, newest);
+        let is_all_void = log.store.segments.is_empty() || report.damage.is_some();
         remove_points(log, |end| is_all_void || end > log.end_offset())
     }
 }
@@ -130,6 +131,6 @@ impl FoundPoints {
 /// Removes resume points durably, before the log grows there again with other batches.
 pub(super) fn remove_points(log: &Log, goes: impl Fn(Offset) -> bool) -> Result<(), LogError> {
     let failed =
-        |error| LogError::io(format!("cannot remove a resume point in {}", log.dir.display()), error);
-    if log.remove_resume_points(goes).map_err(failed)? { sync_dir(log) } else { Ok(()) }
+        |error| LogError::io(format!("cannot remove a resume point in {}", log.store.dir.display()), error);
+    if log.store.remove_resume_points(goes).map_err(failed)? { sync_dir(log) } else { Ok(()) }
 }

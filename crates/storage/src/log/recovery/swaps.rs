@@ -41,14 +41,14 @@ pub(super) fn finish(
         replaced.reverse();
         for base in replaced {
             for extension in std::iter::once("log").chain(SIDE_EXTENSIONS) {
-                remove(log, &segment_path(&log.dir, base, extension))?;
+                remove(log, &segment_path(&log.store.dir, base, extension))?;
             }
         }
-        let removed = remove_index(log.files(), &log.dir, base_offset);
+        let removed = remove_index(log.store.files(), &log.store.dir, base_offset);
         removed.map_err(|error| LogError::io("cannot remove an index of aborted transactions", error))?;
         for extension in SWAPPED_EXTENSIONS {
-            let path = |extension: &str| segment_path(&log.dir, base_offset, extension);
-            match log.files().rename(&path(&format!("{extension}.swap")), &path(extension)) {
+            let path = |extension: &str| segment_path(&log.store.dir, base_offset, extension);
+            match log.store.files().rename(&path(&format!("{extension}.swap")), &path(extension)) {
                 // It was renamed already. An index that is wrong is rebuilt.
                 Err(error) if error.kind() == io::ErrorKind::NotFound && extension != "log" => {}
                 other => other
@@ -62,9 +62,9 @@ pub(super) fn finish(
 
 /// Where the segments end that the cleaned one replaces: at the end of its last batch.
 fn end_of(log: &Log, base_offset: Offset, size_bytes: u64) -> Result<Offset, LogError> {
-    let path = segment_path(&log.dir, base_offset, "log.swap");
+    let path = segment_path(&log.store.dir, base_offset, "log.swap");
     let read = || -> Result<Offset, SegmentError> {
-        let file = log.files().open(&path, Open::Read)?;
+        let file = log.store.files().open(&path, Open::Read)?;
         let mut headers = HeaderReader::new(&*file, 0, size_bytes);
         let mut end = base_offset;
         while let Some(header) = headers.next_header()? {

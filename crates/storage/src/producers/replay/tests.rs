@@ -190,7 +190,8 @@ fn a_copied_transaction_ends_when_the_start_has_passed_all_its_batches() {
 fn a_trimmed_copy_allows_no_gaps_beyond_its_end() {
     let mut log = open(&FaultyFiles::new(), CLOSED);
     append(&mut log, &[data(100, 1, 0), abort(101, 1, 0)]);
-    assert!(log.may_have_gap_before(Offset(100)) && !log.may_have_gap_before(Offset(103)));
+    let gaps_below = log.view(Offset(100)).unwrap().unwrap().gaps_below();
+    assert!((Offset(100)..Offset(103)).contains(&gaps_below), "{gaps_below}");
 }
 
 #[test]
