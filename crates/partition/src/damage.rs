@@ -202,7 +202,7 @@ impl Partition {
     /// Records what a scan has found, unless the log is not open or has changed since the view was made. True if it was recorded.
     pub(crate) fn note_damaged_part(&self, view: &SegmentView, part: &DamagedPart) -> bool {
         let mut inner = self.lock();
-        let Some(log) = inner.slot.log().filter(|log| log.still_has(view)) else { return false };
+        let Some(log) = inner.slot.log().filter(|log| log.reader().still_has(view)) else { return false };
         // The offset only has to lead to the segment.
         let last = view.end().map_or(part.from, |end| end.plus(-1)).max(view.base_offset());
         let offset = part.until.map_or(part.from, |until| until.plus(-1)).clamp(view.base_offset(), last);

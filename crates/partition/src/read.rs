@@ -204,7 +204,7 @@ impl Partition {
             return Ok(read);
         }
         // Without the lock: there may be a hundred thousand batches without records in a row.
-        let next = |from| self.ask_log(source, now_ms, |log| log.scan_range(from));
+        let next = |from| self.ask_log(source, now_ms, |log| log.reader().scan_range(from));
         let Some(records) = first_records(from, next).map_err(|error| self.search_error(from, error))? else {
             return Ok(read);
         };
@@ -364,18 +364,19 @@ impl Partition {
         // These reads run without the lock: of every segment what its highest timestamp needs, once after a start, and whole
         // batches, which are decompressed.
         let highest = timestamp.unwrap_or(i64::MAX);
-        while let Some(segment) = self.ask_log(source, now_ms, |log| log.untimed_segment(highest))? {
+        while let Some(segment) = self.ask_log(source, now_ms, |log| log.reader().untimed_segment(highest))? {
             segment.read()?;
         }
         let find = |timestamp| {
-            let next =
-                |from| self.ask_log(source, now_ms, |log| log.scan_range_by_timestamp(timestamp, from));
+            let next = |from| {
+                self.ask_log(source, now_ms, |log| log.reader().scan_range_by_timestamp(timestamp, from))
+            };
             first_by_timestamp(timestamp, next)
         };
         let found = match timestamp {
             Some(timestamp) => find(timestamp)?,
             None => {
-                let highest = self.ask_log(source, now_ms, Log::max_timestamp)?;
+                let highest = self.ask_log(source, now_ms, |log| log.reader().max_timestamp())?;
                 max_by_timestamp(highest, high_watermark, find)?
             }
         };
@@ -387,7 +388,11 @@ impl Partition {
     pub(crate) fn read_ages(&self, now_ms: i64) {
         let is_tiered = self.tier().is_some();
         let untimed = |log: &mut Log| {
-            if is_tiered { log.untimed_segment(i64::MAX) } else { log.untimed_for_upkeep(now_ms) }
+            if is_tiered {
+                log.reader().untimed_segment(i64::MAX)
+            } else {
+                log.reader().untimed_for_upkeep(now_ms)
+            }
         };
         let next = || self.with_open_log(untimed);
         while let Some(Ok(Some(segment))) = next() {

@@ -140,7 +140,7 @@ impl Partition {
         let slice = if diverging.is_some() || fetch.offset >= end || is_held {
             None
         } else {
-            match log.read_for_follower(fetch.offset, end, limits.max_bytes, at_least_one_batch) {
+            match log.reader().read_for_follower(fetch.offset, end, limits.max_bytes, at_least_one_batch) {
                 Ok(slice) => Some(slice).filter(|slice| slice.len_bytes() > 0),
                 Err(error) => {
                     drop(inner);

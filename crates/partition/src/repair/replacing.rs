@@ -91,7 +91,7 @@ impl Partition {
     pub(super) fn is_still_damaged(&self, target: &Target, rewrite: &SegmentRewrite) -> bool {
         let view = rewrite.view();
         let is_in_log = matches!(target, Target::Closed(_))
-            || self.with_open_log(|log| log.still_has(view)) == Some(true);
+            || self.with_open_log(|log| log.reader().still_has(view)) == Some(true);
         let is_intact = |from| view.scan(from, 1).is_ok_and(|it| it.damage.is_none() && !it.bytes.is_empty());
         is_in_log && !rewrite.part().is_some_and(|(part, _)| is_intact(part.from))
     }
@@ -106,7 +106,8 @@ impl Partition {
     /// Whether a sync has to end before the segment of an open log can be replaced. It is requested then.
     pub(super) fn awaits_sync(self: &Arc<Self>, rewrite: &SegmentRewrite) -> bool {
         let view = rewrite.view();
-        let awaits = self.with_open_log(|log| log.still_has(view) && !log.can_replace(view)) == Some(true);
+        let awaits =
+            self.with_open_log(|log| log.reader().still_has(view) && !log.can_replace(view)) == Some(true);
         if awaits {
             self.observers.syncs().wants_flush(self, SyncUrgency::Now);
         }
@@ -125,7 +126,7 @@ impl Partition {
             return self.replace_closed(target, &rewrite, now_ms);
         };
         let interval =
-            |log: &mut Log| log.still_has(rewrite.view()).then(|| log.config().index_interval_bytes);
+            |log: &mut Log| log.reader().still_has(rewrite.view()).then(|| log.config().index_interval_bytes);
         let Some(index_interval_bytes) = self.with_open_log(interval).flatten() else { return Ok(()) };
         rewrite.finish(Some(index_interval_bytes))?;
         let mut inner = self.lock();

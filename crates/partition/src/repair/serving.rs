@@ -28,7 +28,7 @@ impl Partition {
             }
             response.records = view.read(&scanned)?.into();
             // A truncation may have put other batches there, to which the high watermark does not apply.
-            if self.with_open_log(|log| log.still_has(&view)) == Some(false) {
+            if self.with_open_log(|log| log.reader().still_has(&view)) == Some(false) {
                 return Err(PartitionError::Storage("the log has changed while it was read".to_owned()));
             }
             if !response.records.is_empty() || scanned.next <= next {

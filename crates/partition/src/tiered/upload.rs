@@ -86,7 +86,7 @@ impl Partition {
         let next_range = |from| {
             self.ask_stable(epoch, end, now_ms, |log| match log.start_offset() {
                 start if from < start => Err(LogError::OffsetOutOfRange { asked: from, start, end }),
-                _ => log.scan_range(from),
+                _ => log.reader().scan_range(from),
             })
         };
         let outcomes = first_markers(open().map(|(it, _)| it.producer_id), offsets, next_range)?;

@@ -111,7 +111,7 @@ mod tests {
         assert_eq!((last.len_bytes(), last.has_more()), (0, true), "the client fetches the rest later");
         assert!(read(0, false).len_bytes() > 0, "it is held already");
         let followers =
-            log.read_for_follower(Offset(SEGMENTS - 1), log.end_offset(), 1 << 20, false).unwrap();
+            log.reader().read_for_follower(Offset(SEGMENTS - 1), log.end_offset(), 1 << 20, false).unwrap();
         assert!(followers.len_bytes() > 0 && is_held(&followers));
         drop(slices);
         let last = read(SEGMENTS - 1, false);

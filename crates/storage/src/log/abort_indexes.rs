@@ -11,7 +11,7 @@ use ottla_protocol::ids::Offset;
 use super::producer_history::{each_header, newest_snapshot, snapshot_offsets};
 use super::segments::Segments;
 use super::store::SegmentStore;
-use super::{Log, LogError, read_error};
+use super::{Log, LogError, SegmentReader, read_error};
 use crate::aborts::{
     AbortIndex, Extent, INDEX_EXTENSION, SEAL_EXTENSION, SEGMENT_ABORTS_MAX, SealedIndex, remove_index,
 };
@@ -41,7 +41,7 @@ pub(crate) struct Indexing {
     pub(super) source: IndexSource,
     /// The segments that may have to be read. The index is that of the last one.
     segments: Vec<(Extent, Arc<SegmentFile>)>,
-    /// See [`Log::copied`].
+    /// See [`CopyMark::copied`].
     copied: Range<Offset>,
     truncations: u64,
     done: Option<Result<AbortIndex, LogError>>,
@@ -129,21 +129,6 @@ impl Segments {
 }
 
 impl Log {
-    pub(crate) fn indexing_begin(&self, index: usize, source: IndexSource) -> Indexing {
-        let first = if source == IndexSource::Files { index } else { 0 };
-        Indexing {
-            descriptors: Arc::clone(&self.store.descriptors),
-            dir: self.store.dir.clone(),
-            source,
-            segments: (first..=index)
-                .map(|i| (self.store.segments.extent(i), Arc::clone(&self.store.segments[i].log)))
-                .collect(),
-            copied: self.copied(),
-            truncations: self.store.truncations,
-            done: None,
-        }
-    }
-
     /// Sets the indexes of the active segment and of those that recovery has scanned. `entries` is what the directory held, and
     /// `resumed` where the scan began.
     pub(crate) fn recover_abort_indexes(
@@ -195,8 +180,8 @@ impl Log {
     /// Sets the index of the segment at `index` from its resume point and the batches after that.
     fn resume_abort_index(&mut self, index: usize, point: &ResumePoint) -> Result<(), LogError> {
         let (mut aborts, end) = (point.aborts.clone(), self.store.segments.extent(index).end);
-        let mut replay = Replay::new(point.producers.clone(), point.end(), &self.copied());
-        each_header(self, point.end(), end, |header, marker| {
+        let mut replay = Replay::new(point.producers.clone(), point.end(), &self.copy_mark().copied());
+        each_header(self.reader(), point.end(), end, |header, marker| {
             if header.attributes.is_transactional() {
                 aborts.note(replay.take(header, marker, 0));
             }
@@ -208,7 +193,7 @@ impl Log {
     }
 
     fn index_now(&mut self, index: usize, source: IndexSource) -> Result<(), LogError> {
-        let mut indexing = self.indexing_begin(index, source);
+        let mut indexing = self.reader().indexing_begin(index, source);
         indexing.run();
         match self.store.indexing_end(indexing) {
             // It lies in an earlier segment, and matters only to readers that need this index.
@@ -281,5 +266,22 @@ impl SegmentStore {
             self.keep_abort_index(index);
         }
         Ok(())
+    }
+}
+
+impl SegmentReader<'_> {
+    pub(super) fn indexing_begin(&self, index: usize, source: IndexSource) -> Indexing {
+        let first = if source == IndexSource::Files { index } else { 0 };
+        Indexing {
+            descriptors: Arc::clone(&self.store.descriptors),
+            dir: self.store.dir.clone(),
+            source,
+            segments: (first..=index)
+                .map(|i| (self.store.segments.extent(i), Arc::clone(&self.store.segments[i].log)))
+                .collect(),
+            copied: self.copy_mark().copied(),
+            truncations: self.store.truncations,
+            done: None,
+        }
     }
 }

@@ -120,7 +120,10 @@ impl Log {
             if header.base_offset > self.end_offset() {
                 self.store.begin_before_gap(header)?;
                 self.write_buffer()?;
-                self.store.allow_gaps(header.base_offset, gaps_below.max(self.copied_gaps_below(rest)))?;
+                self.store.allow_gaps(
+                    header.base_offset,
+                    gaps_below.max(self.copy_mark().copied_gaps_below(rest)),
+                )?;
             }
             self.make_room(header, acknowledged, now_ms)?;
             let (together, behind) = rest.split_at(self.writable_together(rest, now_ms)?);
@@ -186,7 +189,7 @@ impl Log {
 
     /// Updates the log's state after a batch was written at the end.
     pub(super) fn note(&mut self, header: &BatchHeader, payload: &[u8], now_ms: i64) {
-        let (end, mark) = (self.end_offset(), self.copied().end);
+        let (end, mark) = (self.end_offset(), self.copy_mark().copied().end);
         self.store.segments.note(header, self.config.index_interval_bytes, now_ms);
         self.epochs.assign(header.partition_leader_epoch, header.base_offset);
         if self

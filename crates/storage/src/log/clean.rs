@@ -188,7 +188,7 @@ impl Log {
         let mut found =
             Cleanable { first_dirty, end: first_dirty, clean_bytes: 0, dirty_bytes: 0, is_overdue: false };
         let is_clean = self.store.segments.back().is_none_or(|active| active.base_offset <= first_dirty);
-        if is_clean || !self.may_be_compacted() || self.has_uncommitted_mark(upper) {
+        if is_clean || !self.copy_mark().may_be_compacted() || self.copy_mark().has_uncommitted_mark(upper) {
             return Ok(found);
         }
         let limit = self.cleaning_limit(upper);
@@ -246,7 +246,7 @@ impl Log {
         };
         let first = active.first_timestamp.filter(|&first| first >= 0).or(self.store.segments.begun_ms());
         let age_ms = first.map_or(0, |first| now_ms.saturating_sub(first));
-        if !compact_enabled || !self.may_be_compacted() || age_ms <= max_compaction_lag_ms {
+        if !compact_enabled || !self.copy_mark().may_be_compacted() || age_ms <= max_compaction_lag_ms {
             return Ok(false);
         }
         self.roll().map(|()| true)
@@ -368,7 +368,7 @@ impl Log {
             let written = rolled.write_side_files(self.store.files());
             written.map_err(|error| self.store.fence("cannot write a producer snapshot", &error))?;
         }
-        super::producer_history::keep_snapshot(self, end, now_ms)
+        super::producer_history::keep_snapshot(self.reader(), end, now_ms)
     }
 
     fn replace(&mut self, first: usize, count: usize, cleaned: &Segment, now_ms: i64) -> io::Result<()> {
@@ -396,7 +396,7 @@ impl Log {
 
     /// Begins to rebuild the index of aborted transactions of a segment that was swapped in.
     pub(crate) fn reindexing_begin(&self, base_offset: Offset) -> Indexing {
-        self.indexing_begin(self.store.segments.index_of(base_offset), IndexSource::Batches)
+        self.reader().indexing_begin(self.store.segments.index_of(base_offset), IndexSource::Batches)
     }
 
     /// Takes the index of [`Log::reindexing_begin`], unless its segments have changed meanwhile.

@@ -84,10 +84,13 @@ impl CommittedRead {
             log.store.indexing_end(indexing)?;
         }
         let upper = upper.min(log.end_offset());
-        let Some((index, first)) = log.locate(self.from, upper)? else { return Ok(Some(Default::default())) };
+        let Some((index, first)) = log.reader().locate(self.from, upper)? else {
+            return Ok(Some(Default::default()));
+        };
         let slice_to = |end: Offset| {
             let (segment, at_least_one) = (&log.store.segments[index], self.at_least_one_batch);
-            let slice = log.slice(Borrower::Consumer, segment, &first, end, self.max_bytes, at_least_one)?;
+            let slice =
+                log.reader().slice(Borrower::Consumer, segment, &first, end, self.max_bytes, at_least_one)?;
             Ok::<_, LogError>(if end < upper { slice.with_more() } else { slice })
         };
         if first.next_offset() > upper
@@ -114,7 +117,7 @@ impl CommittedRead {
                     plain_to: None,
                 });
             }
-            Err((lacking, source)) => self.indexing = Some(log.indexing_begin(lacking, source)),
+            Err((lacking, source)) => self.indexing = Some(log.reader().indexing_begin(lacking, source)),
         }
         Ok(None)
     }

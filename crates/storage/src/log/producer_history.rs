@@ -6,7 +6,7 @@ use std::path::Path;
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::BatchHeader;
 
-use super::{Log, LogError};
+use super::{LogError, SegmentReader};
 use crate::files::{Entry, Files, is_no_space, is_unreadable};
 use crate::planted::{Bug, planted};
 use crate::producers::{
@@ -17,40 +17,43 @@ use crate::segment::{HeaderReader, SegmentError};
 
 /// The producer state for a log that will be cut at `end`, which is a batch boundary, and `end` itself if there is a snapshot for
 /// it. Reads all headers of the segment that will be the last, so that damage in it is found before the log is cut.
-pub(crate) fn producers_before(
-    log: &Log,
+pub(super) fn producers_before(
+    reader: SegmentReader<'_>,
     end: Offset,
     now_ms: i64,
 ) -> Result<(ProducerStates, Option<Offset>), LogError> {
-    let mut offsets = snapshot_offsets(&list(log)?);
-    let (producers, found) = producers_at(log, &mut offsets, end, log.segment_start(end), now_ms)?;
+    let mut offsets = snapshot_offsets(&reader.store.list()?);
+    let (producers, found) =
+        producers_at(reader, &mut offsets, end, reader.store.segment_start(end), now_ms)?;
     Ok((producers, found.filter(|&offset| offset == end)))
 }
 
 /// Makes sure that there is a whole producer snapshot at `offset`, where a segment begins: what lies before it is about to be removed
 /// or cleaned. It is missing if the process was killed, or the disk was full, when it was due, or if too little had been written for
 /// another one. After an error, such as `NoSpace`, only the segments before `offset` show their producers.
-pub(crate) fn keep_snapshot(log: &Log, offset: Offset, now_ms: i64) -> Result<(), LogError> {
-    if matches!(ProducerStates::read_snapshot(log.store.files(), &log.store.dir, offset, now_ms), Ok(Some(_)))
-    {
+pub(super) fn keep_snapshot(reader: SegmentReader<'_>, offset: Offset, now_ms: i64) -> Result<(), LogError> {
+    if matches!(
+        ProducerStates::read_snapshot(reader.store.files(), &reader.store.dir, offset, now_ms),
+        Ok(Some(_))
+    ) {
         return Ok(());
     }
-    let mut offsets = snapshot_offsets(&list(log)?);
+    let mut offsets = snapshot_offsets(&reader.store.list()?);
     // A snapshot that is damaged or cannot be read is written anew.
     offsets.retain(|&other| other != offset);
-    let producers = match producers_at(log, &mut offsets, offset, offset, now_ms) {
+    let producers = match producers_at(reader, &mut offsets, offset, offset, now_ms) {
         // What is damaged says nothing about producers, and must not stay forever because of that.
         Err(LogError::Damaged(_)) => return Ok(()),
         found => found?.0,
     };
-    match log
+    match reader
         .store
         .descriptors
-        .with_reclaim(|| producers.write_snapshot(log.store.files(), &log.store.dir, offset))
+        .with_reclaim(|| producers.write_snapshot(reader.store.files(), &reader.store.dir, offset))
     {
         Ok(()) => Ok(()),
         Err(error) if !is_no_space(&error) => {
-            let path = log.store.dir.join(snapshot_file_name(offset));
+            let path = reader.store.dir.join(snapshot_file_name(offset));
             Err(LogError::io(format!("cannot write {}", path.display()), error))
         }
         Err(_) if producers.is_empty() || planted(Bug::RemovedWithoutSnapshot) => Ok(()),
@@ -59,19 +62,23 @@ pub(crate) fn keep_snapshot(log: &Log, offset: Offset, now_ms: i64) -> Result<()
 }
 
 /// How many of the first `count` segments can be removed without writing anything, since a whole producer snapshot follows them.
-pub(crate) fn count_below_snapshot(log: &Log, count: usize, now_ms: i64) -> Result<usize, LogError> {
-    let mut offsets = snapshot_offsets(&list(log)?);
-    offsets.retain(|&offset| log.segment_start(offset) == offset);
-    let within = log.store.segments.first_base()..=log.store.segments[count].base_offset;
-    let (_, found) = newest_snapshot(log.store.files(), &log.store.dir, &mut offsets, within, now_ms)?;
-    Ok(found.map_or(0, |offset| log.store.segments.index_of(offset)))
+pub(super) fn count_below_snapshot(
+    reader: SegmentReader<'_>,
+    count: usize,
+    now_ms: i64,
+) -> Result<usize, LogError> {
+    let mut offsets = snapshot_offsets(&reader.store.list()?);
+    offsets.retain(|&offset| reader.store.segment_start(offset) == offset);
+    let within = reader.store.segments.first_base()..=reader.store.segments[count].base_offset;
+    let (_, found) = newest_snapshot(reader.store.files(), &reader.store.dir, &mut offsets, within, now_ms)?;
+    Ok(found.map_or(0, |offset| reader.store.segments.index_of(offset)))
 }
 
 /// The producer state at `end`, where a batch begins or the log ends, and the offset of the snapshot that it is based on. `offsets`
 /// are those of all snapshots, ascending; those older than that one stay in it. Headers from `read_from` on are read even if the
 /// snapshot covers them.
 fn producers_at(
-    log: &Log,
+    reader: SegmentReader<'_>,
     offsets: &mut Vec<Offset>,
     end: Offset,
     read_from: Offset,
@@ -79,25 +86,25 @@ fn producers_at(
 ) -> Result<(ProducerStates, Option<Offset>), LogError> {
     // Batches in the first segment that DeleteRecords hides still show what their producers wrote. Earlier snapshots do not help:
     // the batches after them are gone, so that the producers' next batches would look out of order.
-    let first = log.store.segments.first_base();
+    let first = reader.store.segments.first_base();
     let (producers, found) =
-        newest_snapshot(log.store.files(), &log.store.dir, offsets, first..=end, now_ms)?;
-    Ok((replay_producers(log, producers, found.unwrap_or(first), end, read_from, now_ms)?, found))
+        newest_snapshot(reader.store.files(), &reader.store.dir, offsets, first..=end, now_ms)?;
+    Ok((replay_producers(reader, producers, found.unwrap_or(first), end, read_from, now_ms)?, found))
 }
 
 /// Brings `producers`, the state at `from`, up to `end`. See [`producers_at`] for `read_from`.
-pub(crate) fn replay_producers(
-    log: &Log,
+pub(super) fn replay_producers(
+    reader: SegmentReader<'_>,
     producers: ProducerStates,
     from: Offset,
     end: Offset,
     read_from: Offset,
     now_ms: i64,
 ) -> Result<ProducerStates, LogError> {
-    let mut replay = Replay::new(producers, from, &log.copied());
+    let mut replay = Replay::new(producers, from, &reader.copy_mark().copied());
     let read_from = read_from.min(from);
     if read_from < end {
-        each_header(log, read_from, end, |header, marker| {
+        each_header(reader, read_from, end, |header, marker| {
             if header.base_offset >= from {
                 replay.take(header, marker, now_ms);
             }
@@ -108,21 +115,26 @@ pub(crate) fn replay_producers(
 
 /// Calls `take` with each transactional batch and marker up to `end`, and with the transaction that it ends. Begins at the last
 /// snapshot or resume point at or below `from`.
-pub(crate) fn replay_transactions(
-    log: &Log,
+pub(super) fn replay_transactions(
+    reader: SegmentReader<'_>,
     from: Offset,
     end: Offset,
     now_ms: i64,
     mut take: impl FnMut(&BatchHeader, Option<CompletedTransaction>),
 ) -> Result<(), LogError> {
-    let (first, mut offsets) = (log.store.segments.first_base(), snapshot_offsets(&list(log)?));
-    let (producers, found) =
-        newest_snapshot(log.store.files(), &log.store.dir, &mut offsets, first..=from.max(first), now_ms)?;
+    let (first, mut offsets) = (reader.store.segments.first_base(), snapshot_offsets(&reader.store.list()?));
+    let (producers, found) = newest_snapshot(
+        reader.store.files(),
+        &reader.store.dir,
+        &mut offsets,
+        first..=from.max(first),
+        now_ms,
+    )?;
     let snapshot_at = found.unwrap_or(first);
-    let point = log.store.resume_point_within(&(snapshot_at.plus(1)..=from), now_ms);
+    let point = reader.store.resume_point_within(&(snapshot_at.plus(1)..=from), now_ms);
     let (from, producers) = point.map_or((snapshot_at, producers), |point| (point.end(), point.producers));
-    let mut replay = Replay::new(producers, from, &log.copied());
-    each_header(log, from, end, |header, marker| {
+    let mut replay = Replay::new(producers, from, &reader.copy_mark().copied());
+    each_header(reader, from, end, |header, marker| {
         if header.attributes.is_transactional() {
             take(header, replay.take(header, marker, now_ms));
         }
@@ -156,7 +168,7 @@ pub(crate) fn newest_snapshot(
 }
 
 /// The offsets of all producer snapshots, ascending.
-pub(crate) fn snapshot_offsets(entries: &[Entry]) -> Vec<Offset> {
+pub(super) fn snapshot_offsets(entries: &[Entry]) -> Vec<Offset> {
     let mut offsets: Vec<Offset> = entries.iter().filter_map(|entry| snapshot_offset(&entry.name)).collect();
     offsets.sort_unstable();
     offsets
@@ -164,16 +176,16 @@ pub(crate) fn snapshot_offsets(entries: &[Entry]) -> Vec<Offset> {
 
 /// Calls `take` with the header, and the marker if it has one, of every batch that ends at or above `from` and lies before `end`,
 /// which is a batch boundary.
-pub(crate) fn each_header(
-    log: &Log,
+pub(super) fn each_header(
+    reader: SegmentReader<'_>,
     from: Offset,
     end: Offset,
     mut take: impl FnMut(&BatchHeader, Option<EndMarker>),
 ) -> Result<(), LogError> {
     for (i, segment) in
-        log.store.segments.iter().enumerate().take_while(|(_, segment)| segment.base_offset < end)
+        reader.store.segments.iter().enumerate().take_while(|(_, segment)| segment.base_offset < end)
     {
-        if log.store.segments.get(i + 1).is_some_and(|next| next.base_offset <= from) {
+        if reader.store.segments.get(i + 1).is_some_and(|next| next.base_offset <= from) {
             continue;
         }
         let mut walk = || {
@@ -187,15 +199,7 @@ pub(crate) fn each_header(
             Ok(())
         };
         let walked: Result<(), SegmentError> = walk();
-        walked.map_err(|error| log.store.segment_error(segment, from.max(segment.base_offset), error))?;
+        walked.map_err(|error| reader.store.segment_error(segment, from.max(segment.base_offset), error))?;
     }
     Ok(())
-}
-
-pub(crate) fn list(log: &Log) -> Result<Vec<Entry>, LogError> {
-    if log.store.segments.back().is_some_and(|active| !active.log.is_made()) {
-        return Ok(Vec::new());
-    }
-    let listed = log.store.descriptors.with_reclaim(|| log.store.files().list(&log.store.dir));
-    listed.map_err(|error| LogError::io(format!("cannot list {}", log.store.dir.display()), error))
 }

@@ -10,6 +10,8 @@ use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::{Batch, BatchError, BatchHeader, DecompressLimit, HEADER_BYTES};
 use ottla_protocol::wire::Records;
 
+use super::copy_mark::CopyMark;
+use super::store::SegmentStore;
 use super::{DamagedRange, Log, LogConfig, LogError, read_error};
 use crate::descriptors::{Borrower, LentFile};
 use crate::files::{File, read_exact_at};
@@ -266,7 +268,7 @@ impl Drop for UntimedSegment {
 }
 
 /// The first record with at least this timestamp. `next_range` returns where to search from an offset on; see
-/// [`Log::scan_range_by_timestamp`].
+/// [`SegmentReader::scan_range_by_timestamp`].
 ///
 /// # Errors
 /// Those of `next_range`; `Damaged`, `Io`.
@@ -294,7 +296,7 @@ pub fn first_by_timestamp<E: From<LogError>>(
 }
 
 /// The base offset of the first batch with records, from the one that holds `from` on. There may be an empty batch of each producer
-/// and of each segment before it. `next_range` returns where to search from an offset on; see [`Log::scan_range`].
+/// and of each segment before it. `next_range` returns where to search from an offset on; see [`SegmentReader::scan_range`].
 ///
 /// # Errors
 /// Those of `next_range`; `Damaged`, `Io`.
@@ -341,6 +343,13 @@ pub fn max_by_timestamp<E>(
     Ok(best)
 }
 
+/// Finds batches in a log's segments, by offset or by time. Changes nothing.
+#[derive(Clone, Copy, Debug)]
+pub struct SegmentReader<'a> {
+    pub(super) store: &'a SegmentStore,
+    pub(super) config: &'a LogConfig,
+}
+
 impl Log {
     /// Reads batches from the one that holds `from` on. All lie wholly below `upper`, in one segment, and are about `max_bytes` at
     /// most. With `at_least_one_batch` the first comes whole even if it is larger; without, nothing comes then. If other readers
@@ -355,9 +364,17 @@ impl Log {
         max_bytes: usize,
         at_least_one_batch: bool,
     ) -> Result<LogSlice, LogError> {
-        self.read_for(Borrower::Consumer, from, upper, max_bytes, at_least_one_batch)
+        self.reader().read_for(Borrower::Consumer, from, upper, max_bytes, at_least_one_batch)
     }
 
+    /// Reads for followers, and lookups by offset and by time.
+    #[must_use]
+    pub fn reader(&self) -> SegmentReader<'_> {
+        SegmentReader { store: &self.store, config: &self.config }
+    }
+}
+
+impl SegmentReader<'_> {
     /// Like [`Log::read`], for a follower: some files are reserved for followers when consumers hold too many.
     ///
     /// # Errors
@@ -380,7 +397,7 @@ impl Log {
         max_bytes: usize,
         at_least_one_batch: bool,
     ) -> Result<LogSlice, LogError> {
-        let upper = upper.min(self.end_offset());
+        let upper = upper.min(self.store.end_offset());
         match self.locate(from, upper)? {
             Some((index, first)) => {
                 self.slice(reader, &self.store.segments[index], &first, upper, max_bytes, at_least_one_batch)
@@ -395,7 +412,7 @@ impl Log {
         from: Offset,
         upper: Offset,
     ) -> Result<Option<(usize, BatchLocation)>, LogError> {
-        let (start, end) = (self.start_offset(), self.end_offset());
+        let (start, end) = (self.store.start_offset(), self.store.end_offset());
         if from < start || from > end {
             return Err(LogError::OffsetOutOfRange { asked: from, start, end });
         }
@@ -411,7 +428,7 @@ impl Log {
             let Some(first) = located else { continue };
             // The checksum does not cover the offset. A reader would skip records, or wait for ones that never come.
             let is_jump =
-                first.base_offset > from && !self.store.may_have_gap_before(&self.config, first.base_offset);
+                first.base_offset > from && !self.store.may_have_gap_before(self.config, first.base_offset);
             if is_jump || first.next_offset() > self.store.segments.extent(index).end {
                 return Err(LogError::Damaged(Box::new(DamagedRange {
                     file: segment_path(&self.store.dir, segment.base_offset, "log").display().to_string(),
@@ -490,7 +507,7 @@ impl Log {
         first_by_timestamp(timestamp, |from| self.scan_range_by_timestamp(timestamp, from))
     }
 
-    /// The next segment whose highest timestamp has to be read before [`Log::scan_range_by_timestamp`]; `None` if there is none
+    /// The next segment whose highest timestamp has to be read before [`SegmentReader::scan_range_by_timestamp`]; `None` if there is none
     /// left.
     ///
     /// # Errors
@@ -518,7 +535,7 @@ impl Log {
     /// `Io`.
     pub fn untimed_for_upkeep(&self, now_ms: i64) -> Result<Option<UntimedSegment>, LogError> {
         let LogConfig { delete_enabled, retention_ms, min_compaction_lag_ms, compact_enabled, .. } =
-            self.config;
+            *self.config;
         let retention = Some(retention_ms).filter(|ms| delete_enabled && *ms >= 0);
         let lag = Some(min_compaction_lag_ms).filter(|ms| compact_enabled && *ms > 0);
         match retention.into_iter().chain(lag).min() {
@@ -537,7 +554,7 @@ impl Log {
         timestamp: i64,
         from: Offset,
     ) -> Result<Option<ScanRange>, LogError> {
-        let from = from.max(self.start_offset());
+        let from = from.max(self.store.start_offset());
         for (index, segment) in
             self.store.segments.iter().enumerate().skip(self.store.segments.index_of(from))
         {
@@ -557,8 +574,8 @@ impl Log {
     /// # Errors
     /// `Damaged`, `Io`.
     pub fn scan_range(&self, from: Offset) -> Result<Option<ScanRange>, LogError> {
-        let from = from.clamp(self.start_offset(), self.end_offset());
-        let Some((index, first)) = self.locate(from, self.end_offset())? else { return Ok(None) };
+        let from = from.clamp(self.store.start_offset(), self.store.end_offset());
+        let Some((index, first)) = self.locate(from, self.store.end_offset())? else { return Ok(None) };
         let file = self.in_segment(&self.store.segments[index], |segment| Ok(segment.log.get()?))?;
         Ok(Some(self.scan_range_of(index, file, [Some(first.position); 2])))
     }
@@ -571,7 +588,7 @@ impl Log {
             positions,
             end: segment.size_bytes,
             next_segment: self.store.segments.get(index + 1).map(|next| next.base_offset),
-            start: self.start_offset(),
+            start: self.store.start_offset(),
         }
     }
 
@@ -593,6 +610,22 @@ impl Log {
         ask: impl FnOnce(&Segment) -> Result<T, SegmentError>,
     ) -> Result<T, LogError> {
         ask(segment).map_err(|error| self.store.segment_error(segment, segment.base_offset, error))
+    }
+
+    pub(super) fn end_if_cut(&self, offset: Offset) -> Result<Offset, LogError> {
+        let segment = &self.store.segments[self.store.segments.index_of(offset)];
+        segment.end_if_cut(offset).map_err(|error| self.store.segment_error(segment, offset, error))
+    }
+
+    pub(super) fn batch_boundary(&self, offset: Offset) -> Result<Offset, LogError> {
+        let segment = &self.store.segments[self.store.segments.index_of(offset)];
+        let located =
+            segment.locate(offset).map_err(|error| self.store.segment_error(segment, offset, error))?;
+        Ok(located.map_or(offset, |batch| batch.base_offset.min(offset)))
+    }
+
+    pub(super) fn copy_mark(&self) -> CopyMark<'_> {
+        CopyMark { store: self.store, config: self.config }
     }
 }
 

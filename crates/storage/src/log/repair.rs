@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
 
-use super::{Log, LogError, Swapped};
+use super::{Log, LogError, SegmentReader, Swapped};
 use crate::aborts::{AbortIndex, remove_index};
 use crate::files::remove_if_there;
 use crate::names::segment_path;
@@ -36,14 +36,6 @@ impl Log {
         self.store.segments.first_base()
     }
 
-    /// Whether the log still has the segment of this view, with the same batches, and perhaps more behind them.
-    #[must_use]
-    pub fn still_has(&self, view: &SegmentView) -> bool {
-        let segment = self.store.segments.holding(view.base_offset());
-        self.store.truncations == view.bounds.truncations
-            && segment.is_some_and(|segment| Arc::ptr_eq(&segment.log, &view.segment.log))
-    }
-
     /// Closes the segment that holds `offset` if it is the active one, so that it can be replaced after the next sync.
     ///
     /// # Errors
@@ -70,7 +62,7 @@ impl Log {
                 .all(|rolled| rolled.end > self.store.segments.extent(index).end)
     }
 
-    /// Replaces a damaged segment by its finished copy, durably. `Stale` unless [`Log::still_has`] and [`Log::can_replace`] hold.
+    /// Replaces a damaged segment by its finished copy, durably. `Stale` unless [`SegmentReader::still_has`] and [`Log::can_replace`] hold.
     ///
     /// If the copy is [resized](SegmentRewrite::resized_from), it may have records that compaction had removed here. Compaction then
     /// continues at that offset, to which the owner has to lower the checkpoint first.
@@ -79,7 +71,7 @@ impl Log {
     /// `NoSpace` and `Io` before anything was changed, `Failed` afterwards.
     pub fn replace_repaired(&mut self, rewrite: &mut SegmentRewrite) -> Result<Swapped, LogError> {
         self.store.check_usable()?;
-        if !self.still_has(rewrite.view()) || !self.can_replace(rewrite.view()) {
+        if !self.reader().still_has(rewrite.view()) || !self.can_replace(rewrite.view()) {
             return Ok(Swapped::Stale);
         }
         let base_offset = rewrite.view().base_offset();
@@ -138,5 +130,15 @@ impl Log {
             }
         }
         self.store.descriptors.with_reclaim(|| self.store.files().sync_dir(target)).map_err(failed)
+    }
+}
+
+impl SegmentReader<'_> {
+    /// Whether the log still has the segment of this view, with the same batches, and perhaps more behind them.
+    #[must_use]
+    pub fn still_has(&self, view: &SegmentView) -> bool {
+        let segment = self.store.segments.holding(view.base_offset());
+        self.store.truncations == view.bounds.truncations
+            && segment.is_some_and(|segment| Arc::ptr_eq(&segment.log, &view.segment.log))
     }
 }

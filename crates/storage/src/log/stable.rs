@@ -88,7 +88,7 @@ impl Log {
     pub fn recall_uncommitted(&mut self, high_watermark: Offset, now_ms: i64) -> Result<(), LogError> {
         self.unstable = Unstable::above(high_watermark);
         // The producers of copied transactions are not known any more.
-        if !self.producers.has_transactional() && self.copied().is_empty() {
+        if !self.producers.has_transactional() && self.copy_mark().copied().is_empty() {
             return Ok(());
         }
         self.unstable.unseen_end = high_watermark.min(self.end_offset());
@@ -111,10 +111,15 @@ impl Log {
     fn read_unstable(&self, end: Offset, now_ms: i64) -> Result<Unstable, LogError> {
         let committed = self.unstable.committed.min(end);
         let mut unstable = Unstable { unseen_end: committed, ..Unstable::above(committed) };
-        let replayed =
-            super::producer_history::replay_transactions(self, committed, end, now_ms, |header, ended| {
+        let replayed = super::producer_history::replay_transactions(
+            self.reader(),
+            committed,
+            end,
+            now_ms,
+            |header, ended| {
                 unstable.note(header, ended);
-            });
+            },
+        );
         match replayed {
             // What follows the damage is unknown, so that nothing is stable before all of it is committed.
             Err(LogError::Damaged(_)) => unstable.ended = [(end.plus(-1), self.start_offset())].into(),

@@ -6,7 +6,6 @@ use ottla_protocol::ids::Offset;
 use super::store::SegmentStore;
 use super::{Log, LogError};
 use crate::files::is_passing;
-use crate::planted::{Bug, planted};
 use crate::producers::ProducerStates;
 
 impl Log {
@@ -15,7 +14,7 @@ impl Log {
     /// # Errors
     /// `Io`.
     pub fn start_producers(&self, start: Offset, now_ms: i64) -> Result<Option<ProducerStates>, LogError> {
-        if start == Offset(0) || !self.may_have_had_producers() {
+        if start == Offset(0) || !self.copy_mark().may_have_had_producers(&self.producers) {
             return Ok(None);
         }
         match self.producers_before(start, now_ms) {
@@ -38,7 +37,12 @@ impl Log {
         if offset == end {
             return Ok(self.producers.clone());
         }
-        Ok(super::producer_history::producers_before(self, self.batch_boundary(offset)?, now_ms)?.0)
+        Ok(super::producer_history::producers_before(
+            self.reader(),
+            self.reader().batch_boundary(offset)?,
+            now_ms,
+        )?
+        .0)
     }
 
     /// Takes the leader's [`Log::start_producers`], durably, if this log has neither records nor producers of its own.
@@ -47,7 +51,7 @@ impl Log {
     /// `NoSpace`, `Io`: they were not taken. `Failed`.
     pub fn adopt_producers(&mut self, producers: &ProducerStates) -> Result<(), LogError> {
         let is_blank = self.start_offset() == self.end_offset() && self.producers.is_empty();
-        if !is_blank || !self.takes_producers() {
+        if !is_blank || !self.copy_mark().takes_producers() {
             return Ok(());
         }
         self.store.check_usable()?;
@@ -65,11 +69,6 @@ impl Log {
         self.producers = producers.clone();
         self.snapshots.set_last(Some(end));
         Ok(())
-    }
-
-    /// False at the mark of a copy, where all producers end: the leader may have answered before it knew the mark.
-    pub(super) fn takes_producers(&self) -> bool {
-        !self.is_at_mark() && !planted(Bug::DeletedProducersUnknown)
     }
 }
 

@@ -17,7 +17,7 @@ use super::segments::Segments;
 use super::shared_files::SharedFiles;
 use super::{GAPS_FILE, LogConfig, LogError, ResumeFiles, read_error};
 use crate::descriptors::Descriptors;
-use crate::files::{Files, is_no_space, is_passing};
+use crate::files::{Entry, Files, is_no_space, is_passing};
 use crate::meta::PartitionMetadata;
 use crate::names::segment_path;
 use crate::producers::snapshot_offset;
@@ -201,5 +201,14 @@ impl SegmentStore {
             }
         }
         Ok(())
+    }
+
+    /// The entries of the directory; none if it has yet to be made.
+    pub(super) fn list(&self) -> Result<Vec<Entry>, LogError> {
+        if self.segments.back().is_some_and(|active| !active.log.is_made()) {
+            return Ok(Vec::new());
+        }
+        let listed = self.descriptors.with_reclaim(|| self.files().list(&self.dir));
+        listed.map_err(|error| LogError::io(format!("cannot list {}", self.dir.display()), error))
     }
 }

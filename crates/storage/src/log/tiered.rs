@@ -41,7 +41,7 @@ pub struct Outcome {
 }
 
 /// The first marker of each of these producers within `offsets`. `next_range` returns where to search from an offset on; see
-/// [`Log::scan_range`].
+/// [`SegmentReader::scan_range`].
 ///
 /// # Errors
 /// Those of `next_range`; `Damaged`, `Io`.
@@ -105,7 +105,7 @@ impl Log {
     /// it is closed.
     fn due_count(&self, now_ms: i64, high_watermark: Offset) -> Result<usize, LogError> {
         let config = &self.config;
-        let expires = config.delete_enabled && !self.is_being_filled();
+        let expires = config.delete_enabled && !self.copy_mark().is_being_filled();
         let limit = |local: i64, total: i64| {
             let limits = [local, if expires { total } else { -1 }];
             limits.into_iter().filter(|limit| *limit >= 0).min().unwrap_or(-1)
@@ -182,7 +182,7 @@ impl Log {
             return Ok(false);
         }
         // The next epoch may have begun in a gap of offsets before `end`.
-        let next = self.locate(found.end_offset.max(self.start_offset()), end)?;
+        let next = self.reader().locate(found.end_offset.max(self.start_offset()), end)?;
         Ok(next.is_none_or(|(_, batch)| batch.base_offset >= end))
     }
 
@@ -204,7 +204,7 @@ impl Log {
         let mark = self.config.copy.mark();
         // A running copy brings the markers at their own offsets. Behind the mark, its producers must not be known.
         let room = match start <= mark && mark > Offset(0) {
-            true if self.is_being_filled() => 0,
+            true if self.copy_mark().is_being_filled() => 0,
             true => usize::try_from(mark.0 - start.0).unwrap_or(usize::MAX),
             false => usize::MAX,
         };

@@ -55,7 +55,7 @@ impl Log {
         high_watermark: Offset,
     ) -> Result<Vec<RemovedSegment>, LogError> {
         let mut removed = self.remove_below_start(now_ms)?;
-        if self.config.delete_enabled && !self.is_being_filled() {
+        if self.config.delete_enabled && !self.copy_mark().is_being_filled() {
             let excess = self.store.segments.excess_count(self.config.retention_bytes, high_watermark);
             removed.extend(self.remove_oldest(excess, now_ms)?);
             let expired = self.expired_count(self.config.retention_ms, now_ms, high_watermark, |it| {
@@ -73,7 +73,7 @@ impl Log {
     }
 
     pub(super) fn remove_below_start(&mut self, now_ms: i64) -> Result<Vec<RemovedSegment>, LogError> {
-        if self.start_offset() == self.end_offset() || self.has_copied_start_in_active() {
+        if self.start_offset() == self.end_offset() || self.copy_mark().has_copied_start_in_active() {
             self.roll_if_room()?;
         }
         self.remove_first(self.store.segments.count_below_start(), now_ms)
@@ -141,7 +141,7 @@ impl Log {
         let count = match self.write_snapshots_below(count, now_ms) {
             Err(LogError::NoSpace) => match self.snapshots.note_no_room(end, now_ms) {
                 true => count,
-                false => super::producer_history::count_below_snapshot(self, count, now_ms)?,
+                false => super::producer_history::count_below_snapshot(self.reader(), count, now_ms)?,
             },
             written => written.map(|()| count)?,
         };
@@ -171,10 +171,10 @@ impl Log {
                 written.map_err(|error| self.store.fence("cannot write a producer snapshot", &error))?;
             }
         }
-        if !self.may_have_had_producers() {
+        if !self.copy_mark().may_have_had_producers(&self.producers) {
             return Ok(());
         }
-        super::producer_history::keep_snapshot(self, first_kept, now_ms)
+        super::producer_history::keep_snapshot(self.reader(), first_kept, now_ms)
     }
 
     fn set_start(&mut self, start: Offset) {
@@ -217,21 +217,9 @@ impl Log {
         if offset >= self.end_offset() || self.store.segments.is_empty() {
             return Ok(offset.min(self.end_offset()));
         }
-        let point = self.end_if_cut(offset)?;
+        let point = self.reader().end_if_cut(offset)?;
         // What lies below the start does not count: the log becomes empty at the start, or at `offset` if that is lower.
         Ok(if point < self.start_offset() { offset.min(self.start_offset()) } else { point })
-    }
-
-    fn end_if_cut(&self, offset: Offset) -> Result<Offset, LogError> {
-        let segment = &self.store.segments[self.store.segments.index_of(offset)];
-        segment.end_if_cut(offset).map_err(|error| self.store.segment_error(segment, offset, error))
-    }
-
-    pub(super) fn batch_boundary(&self, offset: Offset) -> Result<Offset, LogError> {
-        let segment = &self.store.segments[self.store.segments.index_of(offset)];
-        let located =
-            segment.locate(offset).map_err(|error| self.store.segment_error(segment, offset, error))?;
-        Ok(located.map_or(offset, |batch| batch.base_offset.min(offset)))
     }
 
     /// Cuts everything at and above `offset`, durably; an offset inside a batch cuts the whole batch. Leader epochs that began at
@@ -250,14 +238,14 @@ impl Log {
             self.epochs.truncate_from_end(self.end_offset());
             return Ok(());
         }
-        let end = if offset < self.start_offset() { offset } else { self.end_if_cut(offset)? };
+        let end = if offset < self.start_offset() { offset } else { self.reader().end_if_cut(offset)? };
         if end < self.start_offset() {
             return self.truncate_all_and_start_at(offset.min(self.start_offset()), now_ms);
         }
         self.write_buffer()?;
         // Damage in the remaining part is found here, before anything is changed. The replica may be in the ISR, so that others rely on
         // what it has.
-        let (producers, snapshot_at) = super::producer_history::producers_before(self, end, now_ms)?;
+        let (producers, snapshot_at) = super::producer_history::producers_before(self.reader(), end, now_ms)?;
         let unstable = self.unstable_before(end, now_ms)?;
         self.store.leave_journal(Offset(i64::MAX))?;
         self.store.truncations += 1;
@@ -362,7 +350,8 @@ impl Log {
         self.roll()?;
         self.store.cancel_snapshots_above(Offset(-1));
         self.snapshots.set_last(None);
-        let (end, mut adopted) = (self.end_offset(), start_producers.filter(|_| self.takes_producers()));
+        let (end, mut adopted) =
+            (self.end_offset(), start_producers.filter(|_| self.copy_mark().takes_producers()));
         match adopted.map_or(Ok(()), |producers| self.store.write_adopted(producers)) {
             // These records may be all that can free the disk. The empty log adopts the producers once there is room.
             Err(LogError::NoSpace) if self.snapshots.note_no_room(end, now_ms) => adopted = None,

@@ -394,7 +394,7 @@ fn a_stored_batch_is_read_however_few_bytes_it_takes() {
     append_one(&mut driver, Builder::new(Compression::Zstd(3)), b"k", &vec![0; 16 << 20]);
     driver.log.roll().unwrap();
     driver.log.sync().unwrap();
-    let found = driver.log.find_by_timestamp(driver.now_ms).unwrap();
+    let found = driver.log.reader().find_by_timestamp(driver.now_ms).unwrap();
     assert_eq!(found.map(|found| found.offset), Some(Offset(0)));
     compaction_run::clean(&mut driver.log, &driver.options).unwrap().unwrap();
     assert_eq!(driver.log.cleaned_to(), Offset(1));
@@ -414,7 +414,8 @@ fn the_first_records_are_found_behind_what_compaction_has_emptied() {
     assert_eq!(driver.log.segment_count(), 7, "none became one with the next");
     // The last value that a cleaning has reached.
     let (last, end) = (17, driver.log.end_offset());
-    let records = |from| first_records::<LogError>(from, |from| driver.log.scan_range(from)).unwrap();
+    let records =
+        |from| first_records::<LogError>(from, |from| driver.log.reader().scan_range(from)).unwrap();
     for from in 0..=last {
         let found = if from < 2 { 1 } else { last };
         assert_eq!(records(Offset(from)), Some(Offset(found)), "from {from}");

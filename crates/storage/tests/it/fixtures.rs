@@ -227,16 +227,16 @@ fn check_timestamps(log: &Log, expected: &[Value], name: &str) {
         return;
     }
     for (&timestamp, &offset) in &firsts {
-        let found = log.find_by_timestamp(timestamp).unwrap().unwrap();
+        let found = log.reader().find_by_timestamp(timestamp).unwrap().unwrap();
         assert_eq!(found.offset, Offset(offset), "{name} at {timestamp}");
     }
     let highest = *firsts.keys().last().unwrap();
-    assert_eq!(log.max_timestamp().unwrap(), highest);
+    assert_eq!(log.reader().max_timestamp().unwrap(), highest);
     let first_highest = all.iter().find(|(found, _)| *found == highest).unwrap().1;
-    let find = |timestamp| log.find_by_timestamp(timestamp);
+    let find = |timestamp| log.reader().find_by_timestamp(timestamp);
     let found = max_by_timestamp(highest, log.end_offset(), find).unwrap().unwrap();
     assert_eq!(found.offset, Offset(first_highest), "{name}");
-    assert_eq!(log.find_by_timestamp(highest + 1).unwrap(), None);
+    assert_eq!(log.reader().find_by_timestamp(highest + 1).unwrap(), None);
 }
 
 fn names() -> impl Iterator<Item = &'static str> {

@@ -34,7 +34,7 @@ fn batches_before_a_record_of_some_time_are_passed_over_beside_the_log() {
     let (before, with_log) = (files.read_count(), Cell::new(0));
     let found = first_by_timestamp(2, |from| {
         let before = files.read_count();
-        let range = log.scan_range_by_timestamp(2, from);
+        let range = log.reader().scan_range_by_timestamp(2, from);
         with_log.set(with_log.get() + files.read_count() - before);
         range
     });
@@ -61,7 +61,7 @@ fn a_search_by_time_does_not_run_after_those_who_write() {
     let found = first_by_timestamp(5, |from| {
         asked.set(asked.get() + 1);
         assert!(asked.get() < 10, "it does not end");
-        let range = log.borrow().scan_range_by_timestamp(5, from);
+        let range = log.borrow().reader().scan_range_by_timestamp(5, from);
         write(1);
         range
     });

@@ -73,7 +73,7 @@ fn an_empty_log_makes_nothing_until_the_first_append() {
     let mut log = open(&files, LogConfig::default());
     assert_eq!((log.start_offset(), log.end_offset(), log.is_dirty()), (Offset(0), Offset(0), false));
     assert_eq!(log.read(Offset(0), Offset(9), 9, true).unwrap().len_bytes(), 0);
-    assert_eq!(log.find_by_timestamp(0).unwrap(), None);
+    assert_eq!(log.reader().find_by_timestamp(0).unwrap(), None);
     log.begin_epoch(LeaderEpoch(4));
     assert_eq!(log.sync().unwrap(), Offset(0));
     log.close().unwrap();
@@ -347,7 +347,7 @@ fn how_old_segments_are_is_known_without_walking_through_them() {
     log.close().unwrap();
     let before = files.read_count();
     let mut log = open_from(&files, config, OpenFrom { clean: true, ..OpenFrom::default() });
-    while let Some(segment) = log.untimed_for_upkeep(10_000).unwrap() {
+    while let Some(segment) = log.reader().untimed_for_upkeep(10_000).unwrap() {
         segment.read().unwrap();
     }
     let reads = files.read_count();
@@ -440,16 +440,16 @@ fn records_are_found_by_timestamp() {
             .collect();
         for wanted in -30..420 {
             let expected = all.iter().find(|(offset, timestamp)| *offset >= 1 && *timestamp >= wanted);
-            let found = log.find_by_timestamp(wanted).unwrap();
+            let found = log.reader().find_by_timestamp(wanted).unwrap();
             assert_eq!(found.map(|f| (f.offset.0, f.timestamp)), expected.copied(), "at {wanted}");
         }
         let highest_below = |upper| {
-            let find = |timestamp| log.find_by_timestamp(timestamp);
-            max_by_timestamp(log.max_timestamp().unwrap(), upper, find).unwrap()
+            let find = |timestamp| log.reader().find_by_timestamp(timestamp);
+            max_by_timestamp(log.reader().max_timestamp().unwrap(), upper, find).unwrap()
         };
         let highest = highest_below(log.end_offset()).unwrap();
         assert_eq!((highest.offset.0, highest.timestamp, highest.leader_epoch), (118, 397, LeaderEpoch(1)));
-        assert_eq!(log.max_timestamp().unwrap(), 397);
+        assert_eq!(log.reader().max_timestamp().unwrap(), 397);
         for upper in 1..=120 {
             let below =
                 all.iter().filter(|(offset, timestamp)| (1..upper).contains(offset) && *timestamp >= 0);
@@ -465,11 +465,11 @@ fn records_are_found_by_timestamp() {
     check(&open_from(&files, config.clone(), from));
     // What has to be read of closed segments can be read beside the log.
     let log = open_from(&files, config, from);
-    while let Some(segment) = log.untimed_segment(i64::MAX).unwrap() {
+    while let Some(segment) = log.reader().untimed_segment(i64::MAX).unwrap() {
         segment.read().unwrap();
     }
     let reads = files.read_count();
-    assert_eq!((log.max_timestamp().unwrap(), files.read_count()), (397, reads));
+    assert_eq!((log.reader().max_timestamp().unwrap(), files.read_count()), (397, reads));
     // Segments are told apart from batches at the end of one: there is more in the next.
     assert!(log.read(Offset(1), log.end_offset(), 1 << 20, true).unwrap().has_more());
 }
@@ -601,7 +601,7 @@ fn wrong_indexes_do_not_matter() {
             let mut log = open_from(&files, config.clone(), from);
             assert_eq!(log.end_offset(), Offset(120));
             assert_eq!(read_log(&log), whole);
-            assert!(log.find_by_timestamp(crash_run::now_ms() + 50).unwrap().is_some());
+            assert!(log.reader().find_by_timestamp(crash_run::now_ms() + 50).unwrap().is_some());
             log.roll().unwrap();
             log.close().unwrap();
         }

@@ -169,8 +169,9 @@ fn view(log: &Log) -> String {
         assert_eq!(slice.read_at(&mut bytes, 0).unwrap(), bytes.len());
         Batch::parse(&bytes).unwrap().header().base_offset
     };
-    let by_time =
-        |offset: Offset| log.find_by_timestamp(now_ms() + offset.0).unwrap().map(|found| found.offset);
+    let by_time = |offset: Offset| {
+        log.reader().find_by_timestamp(now_ms() + offset.0).unwrap().map(|found| found.offset)
+    };
     let found: Vec<_> = offsets().map(|offset| (first_batch(offset), by_time(offset))).collect();
     let producers: Vec<_> = log.producers().batches().map(|header| header.base_offset).collect();
     format!("{:?} {found:?} {:?} {producers:?}", log.start_offset(), log.epochs())
@@ -238,7 +239,7 @@ fn a_time_index_that_is_cut_short_does_not_make_a_segment_look_older() {
     directory.close_clean(1).unwrap();
     drop(directory);
     assert!(disk.spoil(&disk.segments()[0].with_extension("timeindex"), Spoil::Cut));
-    let found = disk.open(TOPIC, OnDamage::Refuse).unwrap().log.find_by_timestamp(9).unwrap();
+    let found = disk.open(TOPIC, OnDamage::Refuse).unwrap().log.reader().find_by_timestamp(9).unwrap();
     assert_eq!(found.map(|found| found.offset), Some(Offset(2)));
 }
 
@@ -359,7 +360,7 @@ fn the_only_replica_serves_what_is_left_and_assigns_no_offset_twice() {
             let Opened { log, warnings, directory, .. } = disk.open(TOPIC, OnDamage::Tolerate).unwrap();
             assert_eq!((log.start_offset(), log.end_offset()), (Offset(start), Offset(60)), "{index}");
             assert!(warnings.len() == 1 && warnings[0].contains("is missing"), "{warnings:?}");
-            let found = log.find_by_timestamp(now_ms() + lost).unwrap();
+            let found = log.reader().find_by_timestamp(now_ms() + lost).unwrap();
             assert_eq!(found.map(|found| found.offset.0), next);
             drop((log, directory));
             assert!(disk.open(TOPIC, OnDamage::Refuse).unwrap().warnings.is_empty(), "the loss is recorded");

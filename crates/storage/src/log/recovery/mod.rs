@@ -33,7 +33,7 @@ use crate::epochs::{LEADER_EPOCH_FILE, LeaderEpochs};
 use crate::files::{Entry, remove_if_there};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
 use crate::journal::BufferedSegment;
-use crate::log::producer_history::{each_header, list, snapshot_offsets};
+use crate::log::producer_history::{each_header, snapshot_offsets};
 use crate::log::{
     CLEANED_SUFFIX, DamagedRange, GAPS_FILE, Log, LogError, OnDamage, OpenFrom, RecoveryReport,
     SIDE_EXTENSIONS, SWAP_SUFFIX, UNSYNCED_MARK, read_error, read_gaps_below, write_gaps_below,
@@ -211,7 +211,7 @@ fn complete_or_cut(
             on_damage,
             report,
         )?;
-        side.entries = list(log)?;
+        side.entries = log.store.list()?;
     }
 }
 
@@ -239,7 +239,7 @@ fn complete(
     report.producers_from_snapshot = if report.cut_at.is_none() {
         rebuild(log, entries, shortcut, now_ms)?
     } else {
-        let entries = list(log)?;
+        let entries = log.store.list()?;
         rebuild(log, &entries, shortcut, now_ms)?
     };
     log.recover_abort_indexes(entries, shortcut.point())
@@ -704,7 +704,7 @@ fn check_indexes(
 /// Reads the epochs from all batch headers, if their file is missing or damaged.
 fn collect_epochs(log: &Log) -> Result<LeaderEpochs, LogError> {
     let mut epochs = LeaderEpochs::default();
-    each_header(log, log.start_offset(), log.end_offset(), |header, _| {
+    each_header(log.reader(), log.start_offset(), log.end_offset(), |header, _| {
         epochs.assign(header.partition_leader_epoch, header.base_offset.max(log.start_offset()));
     })?;
     Ok(epochs)

@@ -27,7 +27,7 @@ pub(super) fn rebuild(
         Shortcut::OnePass { producers, .. } => (end, std::mem::take(producers)),
         Shortcut::None | Shortcut::Resume(..) => (found.unwrap_or(first), of_snapshot),
     };
-    let producers = replay_producers(log, known, from, end, end, now_ms)?;
+    let producers = replay_producers(log.reader(), known, from, end, end, now_ms)?;
     // An older snapshot is useful only if the log may be truncated to it: at the beginning of a segment.
     for offset in offsets {
         if !log.store.segments.iter().any(|segment| segment.base_offset == offset) {

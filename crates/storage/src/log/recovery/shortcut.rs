@@ -46,7 +46,7 @@ impl Shortcut {
             }
         }
         let is_plain = log.store.segments.len() == 1
-            && log.copied().end <= Offset(0)
+            && log.copy_mark().copied().end <= Offset(0)
             && snapshot_offsets(entries).is_empty();
         if is_plain { Self::OnePass { producers: ProducerStates::default(), now_ms } } else { Self::None }
     }

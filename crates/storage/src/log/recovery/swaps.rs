@@ -5,7 +5,7 @@ use std::io;
 
 use ottla_protocol::ids::Offset;
 
-use super::{OnDamage, list, remove, sync_dir};
+use super::{OnDamage, remove, sync_dir};
 use crate::aborts::remove_index;
 use crate::files::{Entry, Open};
 use crate::log::{Log, LogError, RecoveryReport, SIDE_EXTENSIONS, SWAPPED_EXTENSIONS, read_error};
@@ -57,7 +57,7 @@ pub(super) fn finish(
         }
     }
     sync_dir(log)?;
-    list(log)
+    log.store.list()
 }
 
 /// Where the segments end that the cleaned one replaces: at the end of its last batch.

@@ -181,13 +181,13 @@ impl Model {
             }
             if let Some(some) = seen.get(random.below(seen.len() as u64) as usize) {
                 let first = seen.iter().find(|record| record.timestamp >= some.timestamp).unwrap();
-                let found = log.find_by_timestamp(some.timestamp).unwrap().unwrap();
+                let found = log.reader().find_by_timestamp(some.timestamp).unwrap().unwrap();
                 assert_eq!((found.offset.0, found.timestamp), (first.offset, first.timestamp));
             }
         }
         let highest = seen.iter().map(|record| record.timestamp).max();
-        let find = |timestamp| log.find_by_timestamp(timestamp);
-        let found = max_by_timestamp(log.max_timestamp().unwrap(), log.end_offset(), find).unwrap();
+        let find = |timestamp| log.reader().find_by_timestamp(timestamp);
+        let found = max_by_timestamp(log.reader().max_timestamp().unwrap(), log.end_offset(), find).unwrap();
         assert_eq!(found.map(|found| found.timestamp), highest);
     }
 }
