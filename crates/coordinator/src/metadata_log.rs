@@ -117,9 +117,9 @@ impl MetadataLog {
             self.segment_bytes = 0;
             self.log.truncate_all_and_start_at(Offset(start), now_ms)?;
         } else {
-            self.log.advance_start_offset(Offset(start), now_ms)?;
+            self.log.retention().advance_start_offset(Offset(start), now_ms)?;
         }
-        if let Err(error) = self.log.remove_deleted(now_ms) {
+        if let Err(error) = self.log.retention().remove_deleted(now_ms) {
             tracing::warn!(%error, "cannot remove purged segments of the metadata log");
         }
         Ok(())

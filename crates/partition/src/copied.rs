@@ -313,8 +313,8 @@ impl Partition {
                 .map_err(|error| PartitionError::Storage(format!("cannot write the log's start: {error}")))?;
         }
         let log = self.log(inner, now_ms)?;
-        let advanced = log.advance_start_offset(start, now_ms);
-        log.start_was_written(start);
+        let advanced = log.retention().advance_start_offset(start, now_ms);
+        log.retention().start_was_written(start);
         inner.waiters.release_followers();
         advanced.map(drop).map_err(|error| self.write_error(inner, error))
     }

@@ -219,7 +219,7 @@ impl Partition {
         if let Some(start) = log.unwritten_start()
             && directory.raise_log_start(&self.name(), start).is_ok()
         {
-            log.start_was_written(start);
+            log.retention().start_was_written(start);
         }
     }
 

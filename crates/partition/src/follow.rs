@@ -440,7 +440,7 @@ impl Partition {
         let (log, replica) = self.log_and_replica(inner, now_ms)?;
         let to = leaders.min(replica.high_watermark()).min(log.end_offset());
         if to > log.start_offset()
-            && let Err(error) = log.advance_start_offset(to, now_ms)
+            && let Err(error) = log.retention().advance_start_offset(to, now_ms)
         {
             return Err(self.write_error(inner, error));
         }

@@ -544,14 +544,14 @@ impl Partition {
         inner.markers.expire(now_ms);
         let apply_retention = |inner: &mut Inner| {
             let removed = match (inner.slot.log(), confirmed_end) {
-                (Some(log), Some(end)) => log.apply_local_retention(now_ms, high_watermark, end),
-                (Some(log), None) => log.apply_retention(now_ms, high_watermark),
+                (Some(log), Some(end)) => log.retention().apply_local_retention(now_ms, high_watermark, end),
+                (Some(log), None) => log.retention().apply_retention(now_ms, high_watermark),
                 (None, _) => Ok(Vec::new()),
             };
             removed.map_err(|error| self.cut_error(inner, error))
         };
         let mut removed = apply_retention(&mut inner)?;
-        if inner.slot.log().is_some_and(|log| log.removal_lacked_room(now_ms))
+        if inner.slot.log().is_some_and(|log| log.retention().removal_lacked_room(now_ms))
             && let Some(directory) = inner.slot.directory().filter(|directory| !directory.is_full())
         {
             // The owner releases the directory's reserve, which makes room for the producer snapshot.

@@ -508,7 +508,7 @@ impl Partition {
             return Err(PartitionError::NotLeader);
         }
         let log = self.log(&mut inner, now_ms)?;
-        let advanced = log.advance_start_offset(to, now_ms).map(|_| log.start_offset());
+        let advanced = log.retention().advance_start_offset(to, now_ms).map(|_| log.start_offset());
         inner.waiters.release_followers();
         advanced.map_err(|error| self.write_error(&mut inner, error))
     }

@@ -14,13 +14,13 @@ impl Partition {
     /// The file system's first error. What failed is retried the next time.
     pub fn remove_deleted(&self, now_ms: i64) -> io::Result<()> {
         let begin = |log: &mut Log| {
-            let is_due = log.next_removal_ms().is_some_and(|due_ms| due_ms <= now_ms);
-            is_due.then(|| log.removal_begin(now_ms))
+            let is_due = log.retention().next_removal_ms().is_some_and(|due_ms| due_ms <= now_ms);
+            is_due.then(|| log.retention().removal_begin(now_ms))
         };
         let Some(mut removal) = self.with_open_log(begin).flatten() else { return Ok(()) };
         let removed = removal.remove();
         // If the log was closed meanwhile, the next opening finds what is left.
-        self.with_open_log(|log| log.removal_end(removal));
+        self.with_open_log(|log| log.retention().removal_end(removal));
         removed
     }
 }

@@ -83,7 +83,7 @@ impl Tiering {
         }
         match self.tier.uploaded.filter(|_| self.uploaded_end() > Some(log.start_offset())) {
             Some(uploaded) if !planted(Bug::BucketIgnored) => {
-                log.has_epoch_before(uploaded.end_epoch, uploaded.end)
+                log.tier().has_epoch_before(uploaded.end_epoch, uploaded.end)
             }
             Some(_) | None => Ok(true),
         }
@@ -211,10 +211,13 @@ impl Partition {
         let uploaded = inner.removable_below(uploaded_end.unwrap_or_default());
         let may_upload = led.is_some() && !inner.is_cut_off();
         let log = inner.slot.usable_log()?;
-        let due_end =
-            if released < uploaded { log.local_excess_end(now_ms, high_watermark, uploaded)? } else { None };
+        let due_end = if released < uploaded {
+            log.tier().local_excess_end(now_ms, high_watermark, uploaded)?
+        } else {
+            None
+        };
         let pending = if may_upload {
-            log.segments_behind(uploaded_end.unwrap_or(tier.log_start))?
+            log.tier().segments_behind(uploaded_end.unwrap_or(tier.log_start))?
         } else {
             Vec::new()
         };
@@ -274,7 +277,7 @@ impl Partition {
         }
         inner.slot.check_online()?;
         let log = inner.slot.usable_log()?;
-        let advanced = self.waiting_for_disk(|| log.advance_start_offset(to, now_ms));
+        let advanced = self.waiting_for_disk(|| log.retention().advance_start_offset(to, now_ms));
         inner.waiters.release_followers();
         inner.waiters.release_started(to);
         // A follower reports its start once that is on disk.

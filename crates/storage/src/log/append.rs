@@ -1,19 +1,15 @@
 //! The end of the log: appending, and closing one segment to begin the next.
 
 use std::io::{self, IoSlice};
-use std::path::{Path, PathBuf};
 
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{Batch, BatchHeader, HEADER_BYTES};
 
 use super::journaled::Acknowledged;
-use super::rolled::{Rolled, UNSYNCED_MARK};
 use super::snapshots::Snapshot;
 use super::{Log, LogConfig, LogError};
 use crate::aborts::{SEGMENT_ABORTS_MAX, SealedIndex};
-use crate::files::Open;
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
-use crate::names::segment_path;
 use crate::producers::EndMarker;
 use crate::segment::{RELATIVE_MAX, Segment};
 
@@ -181,7 +177,9 @@ impl Log {
                 // end would never be committed. And after a failed write, the next batch may be one from within the gap.
                 let does_fit = header.last_offset().0 - self.end_offset().0 <= RELATIVE_MAX;
                 let is_gap_known = self.is_below_mark() || header.base_offset <= self.store.gaps_below;
-                self.roll_at(if does_fit && is_gap_known { self.end_offset() } else { header.base_offset })
+                let base_offset =
+                    if does_fit && is_gap_known { self.end_offset() } else { header.base_offset };
+                self.roller().roll_at(base_offset)
             }
             Some(_) => Ok(()),
         }
@@ -294,67 +292,7 @@ impl Log {
     /// # Errors
     /// `NoSpace` (the active segment stays), `Failed`, `Io`.
     pub fn roll(&mut self) -> Result<(), LogError> {
-        self.store.check_usable()?;
-        self.roll_at(self.end_offset())
-    }
-
-    fn roll_at(&mut self, base_offset: Offset) -> Result<(), LogError> {
-        if self
-            .store
-            .segments
-            .back()
-            .is_none_or(|active| active.size_bytes == 0 && active.base_offset == base_offset)
-        {
-            return self.write_buffer();
-        }
-        self.store.cut_filler()?;
-        self.store.sync_cut()?;
-        if base_offset > self.end_offset().max(self.store.listed.unbroken_from) {
-            self.store
-                .remove_segment_list()
-                .map_err(|error| self.store.creation_error("cannot create a segment in", error))?;
-            self.store.listed.unbroken_from = base_offset;
-        }
-        let is_synced = !self.store.durability.has_unsynced_data();
-        let mark = if is_synced { None } else { Some(self.make_mark(base_offset)?) };
-        if let Err(error) = self.store.add_segment(base_offset) {
-            self.unmake_mark(mark.as_deref())?;
-            return Err(error);
-        }
-        let (index, end) = (self.store.segments.len() - 2, self.end_offset());
-        let aborts = self.store.close_abort_index(&self.producers, index);
-        let closed = self.store.segments.at_mut(index);
-        closed.complete();
-        let is_wanted = self.snapshots.note_rolled(closed.size_bytes, end, &self.producers);
-        let snapshot = is_wanted.then(|| Snapshot::of(&self.producers, &self.store.dir, end));
-        let indexes = closed.indexes.clone();
-        self.store
-            .durability
-            .note_rolled(|data| Rolled::new(base_offset, data, indexes, mark, aborts, snapshot));
-        self.epochs.make_due();
-        self.store.write_segment_list();
-        self.store.assert_ends(&self.snapshots);
-        Ok(())
-    }
-
-    /// Makes the marker file of a segment that is about to begin. Without it, recovery would take filler or a hole before the
-    /// segment for data loss.
-    fn make_mark(&self, base_offset: Offset) -> Result<PathBuf, LogError> {
-        let mark = segment_path(&self.store.dir, base_offset, UNSYNCED_MARK);
-        let made = self.store.descriptors.with_reclaim(|| self.store.files().open(&mark, Open::Create));
-        made.map_err(|error| self.store.creation_error("cannot create a segment's marker in", error))?;
-        Ok(mark)
-    }
-
-    /// Removes the marker of a segment that could not be made: a later one must not find it.
-    fn unmake_mark(&mut self, mark: Option<&Path>) -> Result<(), LogError> {
-        let Some(mark) = mark else { return Ok(()) };
-        // The next ticket makes this durable.
-        self.store.durability.note_names();
-        self.store
-            .files()
-            .remove_file(mark)
-            .map_err(|error| self.store.fence("cannot remove a segment's marker", &error))
+        self.roller().roll()
     }
 
     /// Writes the active segment's indexes. With `is_synced`, that of aborted transactions is synced if it matters.

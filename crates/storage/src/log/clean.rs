@@ -14,8 +14,8 @@ use std::sync::Arc;
 use ottla_protocol::ids::{Offset, ProducerId};
 
 use super::abort_indexes::{IndexSource, Indexing};
+use super::retention::newest_ms;
 use super::shared_files::SharedFiles;
-use super::trim::newest_ms;
 use super::{Log, LogConfig, LogError};
 use crate::aborts::{AbortIndex, remove_index};
 use crate::checksums::{read_checked, write_checked};

@@ -35,14 +35,7 @@ impl Log {
             self.producers.clear();
         }
         self.config = config;
-        self.end_deleted_transactions();
-    }
-
-    /// Ends the copied transactions that have no record left in any tier.
-    pub(super) fn end_deleted_transactions(&mut self) {
-        if self.is_below_mark() {
-            self.producers.end_transactions_below(self.store.lowest_start(&self.config));
-        }
+        self.retention().end_deleted_transactions();
     }
 
     /// Whether the log ends among copied batches, so that its producers are those of another cluster.

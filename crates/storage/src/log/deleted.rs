@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{Log, SIDE_EXTENSIONS};
+use super::{LogRetention, SIDE_EXTENSIONS};
 use crate::files::{Entry, Files, remove_if_there};
 use crate::names::segment_path;
 use crate::segment::Segment;
@@ -27,14 +27,14 @@ struct Deleted {
 
 /// Files of removed segments whose delay is over.
 #[derive(Debug)]
-#[must_use = "hand it to Log::removal_end"]
+#[must_use = "hand it to LogRetention::removal_end"]
 pub struct Removal {
     files: Arc<dyn Files>,
     deleted: Vec<Deleted>,
 }
 
 impl Removal {
-    /// Deletes the files. Runs without the lock of the log's owner, since large files take time. Hand it to [`Log::removal_end`]
+    /// Deletes the files. Runs without the lock of the log's owner, since large files take time. Hand it to [`LogRetention::removal_end`]
     /// whatever the result is.
     ///
     /// # Errors
@@ -87,8 +87,8 @@ impl DeletedFiles {
     }
 }
 
-impl Log {
-    /// When [`Log::removal_begin`] next returns something, in ms.
+impl LogRetention<'_> {
+    /// When [`LogRetention::removal_begin`] next returns something, in ms.
     #[must_use]
     pub fn next_removal_ms(&self) -> Option<i64> {
         let DeletedFiles { files, skips_delay } = &self.store.deleted;
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
     use crate::descriptors::Descriptors;
     use crate::files::faulty::{Fault, FaultyFiles, Operation};
-    use crate::log::{LogConfig, OpenFrom};
+    use crate::log::{Log, LogConfig, OpenFrom};
 
     /// Others wait while a log is opened.
     #[test]
@@ -150,7 +150,7 @@ mod tests {
         let mut log = open();
         log.append(&BatchHeader::parse(&batch).unwrap(), &batch[HEADER_BYTES..], 0).unwrap();
         log.roll().unwrap();
-        assert_eq!(log.advance_start_offset(Offset(1), 0).unwrap().len(), 1);
+        assert_eq!(log.retention().advance_start_offset(Offset(1), 0).unwrap().len(), 1);
         log.close().unwrap();
         let count = left();
         let mut log = open();
@@ -158,10 +158,10 @@ mod tests {
         let (operation, path_suffix) = (Operation::Remove, ".log.deleted".to_owned());
         let error = io::ErrorKind::Other;
         files.fail(Fault { operation, path_suffix, after: 0, error, written_bytes: 0 });
-        log.remove_deleted(0).unwrap_err();
+        log.retention().remove_deleted(0).unwrap_err();
         assert_eq!(left(), 1, "the others are gone");
         files.heal();
-        log.remove_deleted(0).unwrap();
-        assert_eq!((left(), log.next_removal_ms()), (0, None));
+        log.retention().remove_deleted(0).unwrap();
+        assert_eq!((left(), log.retention().next_removal_ms()), (0, None));
     }
 }

@@ -25,6 +25,8 @@ mod recovery;
 mod removal_offset;
 mod repair;
 mod resume_files;
+mod retention;
+mod roll;
 mod rolled;
 mod segment_list;
 mod segments;
@@ -78,12 +80,12 @@ pub use read::{
 pub use removal_offset::RemovalOffset;
 pub(crate) use resume_files::ResumeFiles;
 pub use resume_files::{ResumeThreshold, ResumeWrite};
+pub use retention::{LogRetention, RemovedSegment};
 pub(crate) use rolled::UNSYNCED_MARK;
 pub(crate) use segment_list::SegmentList;
 pub use staged::StagedFiles;
 pub use sync::SyncTicket;
-pub use tiered::{LocalSegment, Outcome, first_markers};
-pub use trim::RemovedSegment;
+pub use tiered::{LocalSegment, LocalTier, Outcome, first_markers};
 pub(crate) use trim::SIDE_EXTENSIONS;
 
 /// One partition's log. All offsets are absolute, and end offsets are exclusive.

@@ -7,9 +7,11 @@ use std::ops::Range;
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use ottla_protocol::records::{BatchHeader, HEADER_BYTES};
 
+use super::copy_mark::CopyMark;
+use super::epoch_file::EpochFile;
+use super::retention::file_ms;
 use super::store::SegmentStore;
-use super::trim::file_ms;
-use super::{Log, LogError, RemovedSegment, ScanRange, Unstable};
+use super::{Log, LogConfig, LogError, ScanRange, SegmentReader, Unstable};
 use crate::checkpoint::write_atomically;
 use crate::files::{is_passing, remove_if_there};
 use crate::names::segment_path;
@@ -68,122 +70,19 @@ pub fn first_markers<E: From<LogError>>(
     Ok(found)
 }
 
+/// The part of a tiered log that is on this disk: what is left to upload, and what is due for removal. Changes nothing.
+#[derive(Clone, Copy, Debug)]
+pub struct LocalTier<'a> {
+    pub(super) store: &'a SegmentStore,
+    pub(super) config: &'a LogConfig,
+    pub(super) epochs: &'a EpochFile,
+}
+
 impl Log {
     /// First offset that clients can read, here or in the bucket.
     #[must_use]
     pub fn log_start_offset(&self) -> Offset {
         self.config.tiered_start.unwrap_or(self.start_offset())
-    }
-
-    /// What the segments have from `offset` on, the oldest first.
-    ///
-    /// # Errors
-    /// `Io`.
-    pub fn segments_behind(&self, offset: Offset) -> Result<Vec<LocalSegment>, LogError> {
-        let offset = offset.max(self.start_offset());
-        let mut found = Vec::new();
-        for (index, segment) in
-            self.store.segments.iter().enumerate().skip(self.store.segments.index_of(offset))
-        {
-            let end = self.store.segments.extent(index).end;
-            if segment.size_bytes > 0 && end > offset {
-                // Damage must not keep the segment from expiring. An upload reports it.
-                let first = (offset > segment.base_offset).then(|| segment.locate(offset).ok().flatten());
-                found.push(LocalSegment {
-                    start: segment.base_offset.max(offset),
-                    end,
-                    bytes: segment.size_bytes - first.flatten().map_or(0, |first| first.position),
-                    newest_ms: self.aged_from_ms(segment)?,
-                    is_closed: index + 1 < self.store.segments.len(),
-                });
-            }
-        }
-        Ok(found)
-    }
-
-    /// How many segments should leave the disk. What total retention would remove counts, too: the active segment can expire only once
-    /// it is closed.
-    fn due_count(&self, now_ms: i64, high_watermark: Offset) -> Result<usize, LogError> {
-        let config = &self.config;
-        let expires = config.delete_enabled && !self.copy_mark().is_being_filled();
-        let limit = |local: i64, total: i64| {
-            let limits = [local, if expires { total } else { -1 }];
-            limits.into_iter().filter(|limit| *limit >= 0).min().unwrap_or(-1)
-        };
-        let bytes = limit(config.local_retention_bytes, config.retention_bytes);
-        let ms = limit(config.local_retention_ms, config.retention_ms);
-        let expired =
-            self.expired_count(ms, now_ms, high_watermark, |it| self.locally_aged_from_ms(it, now_ms))?;
-        Ok(self.store.segments.excess_count(bytes, high_watermark).max(expired))
-    }
-
-    /// A segment with a timestamp in the future is as old as its last write: it would keep itself and all later ones on the disk.
-    fn locally_aged_from_ms(&self, segment: &Segment, now_ms: i64) -> Result<i64, LogError> {
-        match self.aged_from_ms(segment)? {
-            newest_ms if newest_ms <= now_ms => Ok(newest_ms),
-            _ => file_ms(segment)
-                .map_err(|error| self.store.segment_error(segment, segment.base_offset, error)),
-        }
-    }
-
-    /// Whether the active segment has been written to for `segment.ms`, but begins in the future. Appends count its age from there.
-    fn is_roll_overdue(&self, now_ms: i64) -> bool {
-        let is_old = |begun_ms| now_ms.saturating_sub(begun_ms) > self.config.segment_ms;
-        // Damage must not stop retention. An upload reports it.
-        let first_ms = || self.store.segments.back()?.read_first_timestamp().ok()?;
-        self.store.segments.begun_ms().is_some_and(is_old)
-            && first_ms().is_some_and(|first_ms| first_ms > now_ms)
-    }
-
-    /// Where the last segment ends that [`Log::apply_local_retention`] would remove, apart from those below the start.
-    ///
-    /// # Errors
-    /// `Io`.
-    pub fn local_excess_end(
-        &self,
-        now_ms: i64,
-        high_watermark: Offset,
-        uploaded: Offset,
-    ) -> Result<Option<Offset>, LogError> {
-        let count =
-            self.due_count(now_ms, high_watermark)?.min(self.store.segments.removable(uploaded).count());
-        Ok(count.checked_sub(1).map(|last| self.store.segments.extent(last).end))
-    }
-
-    /// [`Log::apply_retention`] by `local.retention.ms` and `local.retention.bytes`, which remove nothing at or above `uploaded`. If
-    /// everything is due, the active segment is closed, so that it can be uploaded.
-    ///
-    /// # Errors
-    /// `Io`, `Failed`.
-    pub fn apply_local_retention(
-        &mut self,
-        now_ms: i64,
-        high_watermark: Offset,
-        uploaded: Offset,
-    ) -> Result<Vec<RemovedSegment>, LogError> {
-        let mut removed = self.remove_below_start(now_ms)?;
-        let due = self.due_count(now_ms, high_watermark)?;
-        if (due > 0 && due == self.store.segments.len()) || self.is_roll_overdue(now_ms) {
-            self.roll_if_room()?;
-        }
-        removed.extend(self.remove_first(due.min(self.store.segments.removable(uploaded).count()), now_ms)?);
-        Ok(removed)
-    }
-
-    /// Whether the log reaches `end`, which lies above its start, and its last batch before that has this epoch. Then it agrees up to
-    /// there with any other log that does.
-    ///
-    /// # Errors
-    /// `Damaged`, `Io`.
-    pub fn has_epoch_before(&self, epoch: LeaderEpoch, end: Offset) -> Result<bool, LogError> {
-        let found = self.epochs().end_offset_for(epoch, self.end_offset());
-        let Some(found) = found.filter(|_| end <= self.end_offset()) else { return Ok(false) };
-        if self.epochs().epoch_at(found.end_offset.min(end).plus(-1)) != Some(epoch) {
-            return Ok(false);
-        }
-        // The next epoch may have begun in a gap of offsets before `end`.
-        let next = self.reader().locate(found.end_offset.max(self.start_offset()), end)?;
-        Ok(next.is_none_or(|(_, batch)| batch.base_offset >= end))
     }
 
     /// Empties the log and begins it at `start`, with these producers and then these markers, which get their offsets and `epoch` here.
@@ -236,6 +135,12 @@ impl Log {
         self.store.assert_invariants(&self.epochs, &self.snapshots);
         Ok(())
     }
+
+    /// What uploads and local retention have to know.
+    #[must_use]
+    pub fn tier(&self) -> LocalTier<'_> {
+        LocalTier { store: &self.store, config: &self.config, epochs: &self.epochs }
+    }
 }
 
 impl SegmentStore {
@@ -272,5 +177,107 @@ impl SegmentStore {
             }
         }
         Ok(())
+    }
+}
+
+impl LocalTier<'_> {
+    /// What the segments have from `offset` on, the oldest first.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn segments_behind(&self, offset: Offset) -> Result<Vec<LocalSegment>, LogError> {
+        let offset = offset.max(self.store.start_offset());
+        let mut found = Vec::new();
+        for (index, segment) in
+            self.store.segments.iter().enumerate().skip(self.store.segments.index_of(offset))
+        {
+            let end = self.store.segments.extent(index).end;
+            if segment.size_bytes > 0 && end > offset {
+                // Damage must not keep the segment from expiring. An upload reports it.
+                let first = (offset > segment.base_offset).then(|| segment.locate(offset).ok().flatten());
+                found.push(LocalSegment {
+                    start: segment.base_offset.max(offset),
+                    end,
+                    bytes: segment.size_bytes - first.flatten().map_or(0, |first| first.position),
+                    newest_ms: self.reader().aged_from_ms(segment)?,
+                    is_closed: index + 1 < self.store.segments.len(),
+                });
+            }
+        }
+        Ok(found)
+    }
+
+    /// How many segments should leave the disk. What total retention would remove counts, too: the active segment can expire only once
+    /// it is closed.
+    pub(super) fn due_count(&self, now_ms: i64, high_watermark: Offset) -> Result<usize, LogError> {
+        let config = self.config;
+        let expires = config.delete_enabled && !self.copy_mark().is_being_filled();
+        let limit = |local: i64, total: i64| {
+            let limits = [local, if expires { total } else { -1 }];
+            limits.into_iter().filter(|limit| *limit >= 0).min().unwrap_or(-1)
+        };
+        let bytes = limit(config.local_retention_bytes, config.retention_bytes);
+        let ms = limit(config.local_retention_ms, config.retention_ms);
+        let expired = self
+            .reader()
+            .expired_count(ms, now_ms, high_watermark, |it| self.locally_aged_from_ms(it, now_ms))?;
+        Ok(self.store.segments.excess_count(bytes, high_watermark).max(expired))
+    }
+
+    /// A segment with a timestamp in the future is as old as its last write: it would keep itself and all later ones on the disk.
+    fn locally_aged_from_ms(&self, segment: &Segment, now_ms: i64) -> Result<i64, LogError> {
+        match self.reader().aged_from_ms(segment)? {
+            newest_ms if newest_ms <= now_ms => Ok(newest_ms),
+            _ => file_ms(segment)
+                .map_err(|error| self.store.segment_error(segment, segment.base_offset, error)),
+        }
+    }
+
+    /// Whether the active segment has been written to for `segment.ms`, but begins in the future. Appends count its age from there.
+    pub(super) fn is_roll_overdue(&self, now_ms: i64) -> bool {
+        let is_old = |begun_ms| now_ms.saturating_sub(begun_ms) > self.config.segment_ms;
+        // Damage must not stop retention. An upload reports it.
+        let first_ms = || self.store.segments.back()?.read_first_timestamp().ok()?;
+        self.store.segments.begun_ms().is_some_and(is_old)
+            && first_ms().is_some_and(|first_ms| first_ms > now_ms)
+    }
+
+    /// Where the last segment ends that [`LogRetention::apply_local_retention`] would remove, apart from those below the start.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn local_excess_end(
+        &self,
+        now_ms: i64,
+        high_watermark: Offset,
+        uploaded: Offset,
+    ) -> Result<Option<Offset>, LogError> {
+        let count =
+            self.due_count(now_ms, high_watermark)?.min(self.store.segments.removable(uploaded).count());
+        Ok(count.checked_sub(1).map(|last| self.store.segments.extent(last).end))
+    }
+
+    /// Whether the log reaches `end`, which lies above its start, and its last batch before that has this epoch. Then it agrees up to
+    /// there with any other log that does.
+    ///
+    /// # Errors
+    /// `Damaged`, `Io`.
+    pub fn has_epoch_before(&self, epoch: LeaderEpoch, end: Offset) -> Result<bool, LogError> {
+        let found = self.epochs.current().end_offset_for(epoch, self.store.end_offset());
+        let Some(found) = found.filter(|_| end <= self.store.end_offset()) else { return Ok(false) };
+        if self.epochs.current().epoch_at(found.end_offset.min(end).plus(-1)) != Some(epoch) {
+            return Ok(false);
+        }
+        // The next epoch may have begun in a gap of offsets before `end`.
+        let next = self.reader().locate(found.end_offset.max(self.store.start_offset()), end)?;
+        Ok(next.is_none_or(|(_, batch)| batch.base_offset >= end))
+    }
+
+    fn reader(&self) -> SegmentReader<'_> {
+        SegmentReader { store: self.store, config: self.config }
+    }
+
+    fn copy_mark(&self) -> CopyMark<'_> {
+        CopyMark { store: self.store, config: self.config }
     }
 }

@@ -116,7 +116,7 @@ fn a_reader_goes_on_reading_the_segment_that_was_replaced() {
     };
     let before = read();
     assert!(driver.clean().unwrap().kept_bytes < before.len() as u64 * 10);
-    driver.log.remove_deleted(driver.now_ms).unwrap();
+    driver.log.retention().remove_deleted(driver.now_ms).unwrap();
     assert_eq!(read(), before);
     driver.model.check(&driver.log, driver.now_ms);
 }
@@ -154,7 +154,10 @@ type Meanwhile = fn(&mut Log, i64);
 fn a_log_that_changes_meanwhile_is_left_as_it_is() {
     let cases: [(&str, Meanwhile); 3] = [
         ("truncated", |log, now_ms| log.truncate_to(log.end_offset().plus(-2), now_ms).unwrap()),
-        ("deleted", |log, now_ms| drop(log.advance_start_offset(log.end_offset(), now_ms).unwrap())),
+        ("deleted", |log, now_ms| {
+            let end = log.end_offset();
+            log.retention().advance_start_offset(end, now_ms).unwrap();
+        }),
         ("emptied", |log, now_ms| log.truncate_all_and_start_at(Offset(5_000), now_ms).unwrap()),
     ];
     for (what, meanwhile) in cases {
@@ -180,7 +183,7 @@ fn what_retention_leaves_of_a_group_is_cleaned_all_the_same() {
     let copied = cleaning.copy(0, &mut |_| true).unwrap();
     assert!(!cleaning.leave_out_removed(&driver.log, 0));
     let middle = driver.log.segment_start(Offset(driver.log.end_offset().0 / 2));
-    driver.log.advance_start_offset(middle, driver.now_ms).unwrap();
+    driver.log.retention().advance_start_offset(middle, driver.now_ms).unwrap();
     let swapped = cleaning.swap(&mut driver.log, 0, copied);
     assert!(matches!(swapped, Err(CleaningError::Stale)), "{swapped:?}");
     assert!(cleaning.leave_out_removed(&driver.log, 0));
@@ -373,7 +376,7 @@ fn what_a_cleaning_has_emptied_expires_with_its_time() {
     compaction_run::clean(&mut driver.log, &driver.options).unwrap().unwrap();
     assert_eq!(driver.log.segment_count(), 3, "none became one with the next");
     for (later_ms, start) in [(1_000, 0), (1_001, 3)] {
-        driver.log.apply_retention(driver.now_ms + later_ms, Offset(3)).unwrap();
+        driver.log.retention().apply_retention(driver.now_ms + later_ms, Offset(3)).unwrap();
         assert_eq!(driver.log.start_offset(), Offset(start));
     }
 }

@@ -37,7 +37,7 @@ fn clean_amid_appends(driver: &mut Driver) -> bool {
         match driver.random.below(3) {
             0 => cleaning.sync_names().unwrap(),
             1 => drop(driver.log.sync().unwrap()),
-            _ => driver.log.remove_deleted(driver.now_ms).unwrap(),
+            _ => driver.log.retention().remove_deleted(driver.now_ms).unwrap(),
         }
     }
     cleaning.sync_names().unwrap();

@@ -225,8 +225,9 @@ fn records_below_the_start_of_a_copy_leave_the_disk_although_its_segment_never_f
         let start = log.end_offset();
         append(&mut log, &batches);
         log.sync().unwrap();
-        log.advance_start_offset(start, 0).unwrap();
-        log.apply_retention(i64::MAX, log.end_offset()).unwrap();
+        log.retention().advance_start_offset(start, 0).unwrap();
+        let log_end = log.end_offset();
+        log.retention().apply_retention(i64::MAX, log_end).unwrap();
         assert_eq!(log.start_offset(), start);
         assert!(log.size_bytes() <= 2 * batches.concat().len() as u64, "round {round}");
     }

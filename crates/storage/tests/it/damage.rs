@@ -123,7 +123,7 @@ fn a_damaged_segment_is_as_old_as_its_file() {
         files.set_modified_ms(&dir().join(LOG), 100).unwrap();
     });
     for (now_ms, start) in [(1100, 0), (1101, 6)] {
-        log.apply_retention(now_ms, Offset(12)).unwrap();
+        log.retention().apply_retention(now_ms, Offset(12)).unwrap();
         assert_eq!(log.start_offset(), Offset(start), "at {now_ms}");
     }
 }
@@ -135,7 +135,7 @@ fn a_segment_that_cannot_be_read_goes_by_its_size() {
         let (operation, error) = (Operation::Read, ErrorKind::Other);
         files.fail(Fault { operation, path_suffix: LOG.into(), after: 0, error, written_bytes: 0 });
     });
-    log.apply_retention(now_ms(), Offset(12)).unwrap();
+    log.retention().apply_retention(now_ms(), Offset(12)).unwrap();
     assert_eq!(log.start_offset(), Offset(6));
 }
 

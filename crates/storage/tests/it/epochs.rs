@@ -91,7 +91,7 @@ fn what_was_deleted_does_not_have_the_whole_log_read_again() {
         log.roll().unwrap();
     }
     log.sync().unwrap();
-    assert_eq!(log.advance_start_offset(Offset(2), 0).unwrap().len(), 1);
+    assert_eq!(log.retention().advance_start_offset(Offset(2), 0).unwrap().len(), 1);
     log.sync().unwrap();
     assert_eq!((epochs(&log), log.recovery_point()), (vec![(1, 2)], Offset(6)));
     assert_eq!(epochs(&after_a_kill(&files, &log)), [(1, 2)]);

@@ -56,7 +56,7 @@ fn a_search_by_time_does_not_run_after_those_who_write() {
     };
     write(9);
     write(1);
-    log.borrow_mut().advance_start_offset(Offset(1), 0).unwrap();
+    log.borrow_mut().retention().advance_start_offset(Offset(1), 0).unwrap();
     let asked = Cell::new(0);
     let found = first_by_timestamp(5, |from| {
         asked.set(asked.get() + 1);

@@ -254,7 +254,7 @@ fn retention_by_time_and_size_stops_at_the_high_watermark() {
         (files, log)
     };
     let (files, mut log) = filled(config.clone());
-    let removed = log.apply_retention(1400, Offset(10)).unwrap();
+    let removed = log.retention().apply_retention(1400, Offset(10)).unwrap();
     assert_eq!(removed.iter().map(|segment| segment.base_offset.0).collect::<Vec<_>>(), [0, 2]);
     assert_eq!((log.start_offset(), log.epochs().earliest().unwrap().start_offset), (Offset(4), Offset(4)));
     assert!(matches!(log.read(Offset(3), Offset(9), 9, true), Err(LogError::OffsetOutOfRange { .. })));
@@ -262,24 +262,24 @@ fn retention_by_time_and_size_stops_at_the_high_watermark() {
     let deleted = |files: &FaultyFiles| {
         files.list(&dir()).unwrap().iter().filter(|entry| entry.name.ends_with(".log.deleted")).count()
     };
-    assert_eq!((deleted(&files), log.next_removal_ms()), (2, Some(61_400)));
-    log.remove_deleted(61_399).unwrap();
+    assert_eq!((deleted(&files), log.retention().next_removal_ms()), (2, Some(61_400)));
+    log.retention().remove_deleted(61_399).unwrap();
     assert_eq!(deleted(&files), 2);
-    log.remove_deleted(61_400).unwrap();
-    assert_eq!((deleted(&files), log.next_removal_ms()), (0, None));
+    log.retention().remove_deleted(61_400).unwrap();
+    assert_eq!((deleted(&files), log.retention().next_removal_ms()), (0, None));
     // All of it, the active segment too; offsets go on.
-    log.apply_retention(1 << 40, Offset(10)).unwrap();
+    log.retention().apply_retention(1 << 40, Offset(10)).unwrap();
     assert_eq!((log.start_offset(), log.end_offset(), log.segment_count()), (Offset(10), Offset(10), 1));
     append_at(&mut log, 5);
     assert_eq!(log.end_offset(), Offset(11));
 
     let (_, mut log) = filled(config.clone());
-    assert_eq!(log.apply_retention(1 << 40, Offset(5)).unwrap().len(), 2);
+    assert_eq!(log.retention().apply_retention(1 << 40, Offset(5)).unwrap().len(), 2);
     let (_, mut log) = filled(LogConfig { delete_enabled: false, ..config.clone() });
-    assert_eq!(log.apply_retention(1 << 40, Offset(10)).unwrap().len(), 0);
+    assert_eq!(log.retention().apply_retention(1 << 40, Offset(10)).unwrap().len(), 0);
     let (_, mut log) = filled(LogConfig { retention_ms: -1, retention_bytes: 1000, ..config });
     let size = log.size_bytes();
-    let removed = log.apply_retention(1 << 40, Offset(10)).unwrap();
+    let removed = log.retention().apply_retention(1 << 40, Offset(10)).unwrap();
     assert!(log.size_bytes() >= 1000 && log.size_bytes() - removed[0].size_bytes < 1000);
     assert_eq!(log.size_bytes() + removed.iter().map(|s| s.size_bytes).sum::<u64>(), size);
 }
@@ -294,10 +294,10 @@ fn a_timestamp_in_the_future_holds_up_total_retention_but_not_the_local_one() {
     for (base_offset, modified_ms) in [(0, 100), (2, 400)] {
         files.set_modified_ms(&dir().join(format!("{base_offset:020}.log")), modified_ms).unwrap();
     }
-    assert_eq!(log.apply_retention(9000, Offset(4)).unwrap(), []);
-    assert_eq!(log.segments_behind(Offset(0)).unwrap()[0].newest_ms, 1 << 50);
+    assert_eq!(log.retention().apply_retention(9000, Offset(4)).unwrap(), []);
+    assert_eq!(log.tier().segments_behind(Offset(0)).unwrap()[0].newest_ms, 1 << 50);
     for (now_ms, uploaded, start, count) in [(200, 2, 0, 2), (201, 2, 2, 1), (501, 2, 2, 2), (501, 4, 4, 1)] {
-        log.apply_local_retention(now_ms, Offset(4), Offset(uploaded)).unwrap();
+        log.retention().apply_local_retention(now_ms, Offset(4), Offset(uploaded)).unwrap();
         assert_eq!((log.start_offset().0, log.segment_count()), (start, count), "at {now_ms}");
     }
 }
@@ -310,7 +310,7 @@ fn a_tiered_segment_that_begins_in_the_future_is_closed_by_the_clock() {
         builder.append(timestamp, None, Some(b"v"), &[]).unwrap();
         let bytes = builder.finish().unwrap();
         log.append(&BatchHeader::parse(&bytes).unwrap(), &bytes[HEADER_BYTES..], 0).unwrap();
-        log.apply_local_retention(now_ms, Offset(1), Offset(0)).unwrap();
+        log.retention().apply_local_retention(now_ms, Offset(1), Offset(0)).unwrap();
         assert_eq!(log.segment_count(), count, "{timestamp} at {now_ms}");
     }
 }
@@ -327,7 +327,7 @@ fn segments_without_timestamps_expire_by_their_files_age() {
         files.set_modified_ms(&dir().join(format!("{base_offset:020}.log")), modified_ms).unwrap();
     }
     let mut start_at = |now_ms| {
-        log.apply_retention(now_ms, Offset(6)).unwrap();
+        log.retention().apply_retention(now_ms, Offset(6)).unwrap();
         log.start_offset().0
     };
     assert_eq!((start_at(1100), start_at(1101), start_at(1400)), (0, 2, 2));
@@ -352,7 +352,8 @@ fn how_old_segments_are_is_known_without_walking_through_them() {
     }
     let reads = files.read_count();
     assert!(reads - before < 150, "{} reads", reads - before);
-    assert!(log.apply_retention(10_000, log.end_offset()).unwrap().is_empty());
+    let log_end = log.end_offset();
+    assert!(log.retention().apply_retention(10_000, log_end).unwrap().is_empty());
     assert_eq!(files.read_count(), reads);
 }
 
@@ -362,12 +363,12 @@ fn a_log_whose_records_are_all_deleted_takes_no_room() {
     let mut log = open(&files, LogConfig { retention_ms: -1, ..LogConfig::default() });
     append(&mut log, 2, 200);
     log.sync().unwrap();
-    log.advance_start_offset(Offset(1), 0).unwrap();
-    assert_eq!(log.apply_retention(0, Offset(2)).unwrap().len(), 0, "a record is left");
-    log.advance_start_offset(Offset(2), 0).unwrap();
-    assert_eq!(log.apply_retention(0, Offset(2)).unwrap().len(), 1);
+    log.retention().advance_start_offset(Offset(1), 0).unwrap();
+    assert_eq!(log.retention().apply_retention(0, Offset(2)).unwrap().len(), 0, "a record is left");
+    log.retention().advance_start_offset(Offset(2), 0).unwrap();
+    assert_eq!(log.retention().apply_retention(0, Offset(2)).unwrap().len(), 1);
     assert_eq!((log.size_bytes(), log.start_offset(), log.end_offset()), (0, Offset(2), Offset(2)));
-    assert_eq!(log.apply_retention(0, Offset(2)).unwrap().len(), 0);
+    assert_eq!(log.retention().apply_retention(0, Offset(2)).unwrap().len(), 0);
     append(&mut log, 1, 200);
     assert_eq!((log.start_offset(), log.end_offset()), (Offset(2), Offset(3)));
 }
@@ -384,8 +385,8 @@ fn deletion_does_not_shorten_a_slice_that_was_given() {
     append(&mut log, 1, 200);
     let slice = log.read(Offset(0), Offset(3), 1 << 20, true).unwrap();
     log.sync().unwrap();
-    assert_eq!(log.advance_start_offset(Offset(2), 0).unwrap().len(), 2);
-    log.remove_deleted(0).unwrap();
+    assert_eq!(log.retention().advance_start_offset(Offset(2), 0).unwrap().len(), 2);
+    log.retention().remove_deleted(0).unwrap();
     assert_eq!(bytes_of(&slice), first.bytes());
     // A truncation does, and says so.
     let slice = log.read(Offset(2), Offset(3), 1 << 20, true).unwrap();
@@ -433,7 +434,7 @@ fn records_are_found_by_timestamp() {
         append_many_at(&mut log, &[base + 3, base + 7, base - 20], Compression::Gzip(-1));
     }
     assert!(log.segment_count() > 2);
-    log.advance_start_offset(Offset(1), 0).unwrap();
+    log.retention().advance_start_offset(Offset(1), 0).unwrap();
     let check = |log: &Log| {
         let all: Vec<(i64, i64)> = (0..40)
             .flat_map(|i| [(i * 3, i * 10 + 3), (i * 3 + 1, i * 10 + 7), (i * 3 + 2, i * 10 - 20)])
@@ -649,7 +650,7 @@ fn a_log_that_is_truncated_to_the_end_of_a_gap_ends_before_it_also_after_a_resta
             0,
         )
         .unwrap();
-        log.advance_start_offset(Offset(start), 0).unwrap();
+        log.retention().advance_start_offset(Offset(start), 0).unwrap();
         log.sync().unwrap();
         let recovery_point = log.truncation_point(Offset(to)).unwrap();
         log.truncate_to(Offset(to), 0).unwrap();

@@ -42,7 +42,10 @@ fn check_second_life(run: &Run, killed_at: usize, first: FirstAction) {
     match first {
         FirstAction::Nothing => {}
         FirstAction::Roll => log.roll().unwrap(),
-        FirstAction::Retention => drop(log.apply_retention(now_ms(), log.durable_offset()).unwrap()),
+        FirstAction::Retention => {
+            let durable = log.durable_offset();
+            drop(log.retention().apply_retention(now_ms(), durable).unwrap());
+        }
     }
     let reopened_end = log.end_offset();
     let next = batch(reopened_end, 99, 3, 400, None);
@@ -178,7 +181,7 @@ fn a_producer_outlives_its_segment_also_after_a_kill() {
     drop(log);
     let killed = files.crash_image(files.operation_count(), Survival::All, 0);
     let mut log = open(&killed, Offset(0));
-    assert_eq!(log.advance_start_offset(Offset(2), now_ms()).unwrap().len(), 1);
+    assert_eq!(log.retention().advance_start_offset(Offset(2), now_ms()).unwrap().len(), 1);
     log.sync().unwrap();
     let log = open(&synced(&killed), Offset(0));
     assert_eq!((log.start_offset(), log.end_offset()), (Offset(2), Offset(4)));
@@ -222,7 +225,7 @@ fn producers_that_were_forgotten_do_not_come_back_as_they_once_were() {
     log.roll().unwrap();
     append(&mut log, None);
     assert_eq!(log.expire_producers(now_ms() + 1, 1), 100);
-    assert_eq!(log.advance_start_offset(Offset(204), now_ms()).unwrap().len(), 2);
+    assert_eq!(log.retention().advance_start_offset(Offset(204), now_ms()).unwrap().len(), 2);
     log.sync().unwrap();
     drop(log);
     let log = open(&files, Offset(0));

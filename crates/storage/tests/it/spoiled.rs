@@ -97,7 +97,7 @@ impl Disk {
                 let batches = [Batch::parse(&bytes).unwrap()];
                 log.append_fetched(Acknowledged::BeforeSync, &batches, Offset(0), now_ms()).unwrap();
             }
-            log.advance_start_offset(start, now_ms()).unwrap();
+            log.retention().advance_start_offset(start, now_ms()).unwrap();
             log.sync().unwrap();
             let closes = is_clean || numbers.start == 0;
             if closes {
@@ -372,8 +372,8 @@ fn the_only_replica_serves_what_is_left_and_assigns_no_offset_twice() {
 fn retention_that_was_never_checkpointed_is_no_damage() {
     let disk = Disk::new(CLEAN);
     let mut opened = disk.open(TOPIC, OnDamage::Refuse).unwrap();
-    assert_eq!(opened.log.advance_start_offset(Offset(20), now_ms()).unwrap().len(), 2);
-    opened.log.remove_deleted(i64::MAX).unwrap();
+    assert_eq!(opened.log.retention().advance_start_offset(Offset(20), now_ms()).unwrap().len(), 2);
+    opened.log.retention().remove_deleted(i64::MAX).unwrap();
     drop(opened);
     assert_eq!(disk.open(TOPIC, OnDamage::Refuse).unwrap().log.start_offset(), Offset(20));
 }

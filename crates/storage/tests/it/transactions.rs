@@ -82,7 +82,7 @@ fn the_last_stable_offset_waits_for_the_commit_of_markers() {
     assert_eq!(log.transactional_end(), Offset(4));
     play(&mut log, "- -");
     assert_eq!(stable(&log), [0, 1, 1, 1, 2, 2, 2, 2], "its transaction is open again");
-    log.advance_start_offset(Offset(5), START_MS).unwrap();
+    log.retention().advance_start_offset(Offset(5), START_MS).unwrap();
     assert_eq!(log.last_stable_offset(Offset(7)), Offset(5));
 }
 
@@ -269,7 +269,7 @@ fn a_new_replica_gets_the_marker_of_each_transaction_that_is_open_at_the_start()
         log.close().unwrap();
         let mut log = open(&files, &config);
         play(&mut log, "1a 1 1c");
-        log.advance_start_offset(Offset(2), START_MS).unwrap();
+        log.retention().advance_start_offset(Offset(2), START_MS).unwrap();
         clean_twice(&mut log, false);
         let is_open = log
             .start_producers(log.start_offset(), START_MS)
@@ -284,7 +284,7 @@ fn a_new_replica_gets_the_marker_of_each_transaction_that_is_open_at_the_start()
 fn a_cleaning_writes_the_index_of_its_segment() {
     let (files, mut log) = played("1 1a | 2 2a 2 2c | -", &compaction_run::config());
     clean(&mut log, &options(1 << 20)).unwrap();
-    log.remove_deleted(START_MS).unwrap();
+    log.retention().remove_deleted(START_MS).unwrap();
     let entries = files.list(&dir()).unwrap().into_iter().filter(|entry| entry.name.contains(".txnindex"));
     // Only the last batch of producer 1 is left of what was aborted, without its records.
     assert_eq!(entries.map(|entry| entry.size_bytes).collect::<Vec<_>>(), [34]);

@@ -140,7 +140,7 @@ fn a_disk_that_fills_behind_the_journal_loses_nothing_and_can_be_freed() {
     (1..3).for_each(|index| assert!(write(directory.journal(), &mut open_partition(&directory, index))));
     set_full(&files, true);
     assert!(directory.journal().retire().is_err() && directory.fenced().is_none());
-    assert_eq!(first.advance_start_offset(Offset(1), 0).unwrap().len(), 1);
+    assert_eq!(first.retention().advance_start_offset(Offset(1), 0).unwrap().len(), 1);
     directory.rename_for_deletion(&[TopicPartition::new("t", 2)]).unwrap();
     for crash in [after_kill, after_power_loss] {
         files = crash(&files);
@@ -176,10 +176,10 @@ fn deleted_records_free_a_full_disk_at_once_although_the_last_ones_are_buffered(
             directory.journal().write_idle_buffers().is_err() && directory.journal().buffered_bytes() > 0
         );
         let end = log.end_offset();
-        log.advance_start_offset(end, 0).unwrap();
-        assert_eq!(log.apply_retention(0, end).unwrap().len(), 1);
-        log.remove_deleted(0).unwrap();
-        assert_eq!((file_bytes(&directory, 0), log.next_removal_ms()), (0, None));
+        log.retention().advance_start_offset(end, 0).unwrap();
+        assert_eq!(log.retention().apply_retention(0, end).unwrap().len(), 1);
+        log.retention().remove_deleted(0).unwrap();
+        assert_eq!((file_bytes(&directory, 0), log.retention().next_removal_ms()), (0, None));
         log.sync().unwrap();
         let log = open_log(&open(&after_power_loss(&files)).unwrap());
         assert_eq!((log.start_offset(), log.end_offset()), (end, Offset(1002)));

@@ -107,7 +107,7 @@ impl Run {
             }
             2 => {
                 let further = self.below((end.0 - start.0) / 2);
-                self.log.advance_start_offset(start.plus(further), 0).unwrap();
+                self.log.retention().advance_start_offset(start.plus(further), 0).unwrap();
             }
             3 => self.compact(),
             4..8 => {

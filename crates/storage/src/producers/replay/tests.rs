@@ -166,7 +166,7 @@ fn a_mark_in_a_gap_holds_for_truncation_start_producers_and_compaction() {
     let first = BatchHeader::parse(&bytes).unwrap();
     assert_eq!((first.base_offset, first.records_count), (Offset(0), 1), "another producer has aborted");
 
-    log.advance_start_offset(Offset(4), 0).unwrap();
+    log.retention().advance_start_offset(Offset(4), 0).unwrap();
     assert_eq!(log.start_producers(log.start_offset(), 0).unwrap(), None);
 }
 
@@ -176,7 +176,7 @@ fn a_copied_transaction_ends_when_the_start_has_passed_all_its_batches() {
     let mut log = open(&files, CLOSED);
     append(&mut log, &[data(0, 1, 0), data(1, 2, 0), data(6, 2, 0)]);
     log.roll().unwrap();
-    log.advance_start_offset(Offset(5), 0).unwrap();
+    log.retention().advance_start_offset(Offset(5), 0).unwrap();
     log.sync().unwrap();
     for mut log in [log, open_at(&files.crash_image(files.operation_count(), Survival::All, 0), CLOSED, 5)] {
         assert_eq!(log.last_stable_offset(Offset(7)), Offset(5), "the second one has a batch left");

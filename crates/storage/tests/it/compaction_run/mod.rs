@@ -413,7 +413,7 @@ impl Driver {
     pub fn delete_records(&mut self) {
         let span = self.log.durable_offset().0 - self.log.start_offset().0;
         let offset = self.log.start_offset().plus(self.random.below(span as u64 / 4 + 1) as i64);
-        self.log.advance_start_offset(offset, self.now_ms).unwrap();
+        self.log.retention().advance_start_offset(offset, self.now_ms).unwrap();
         self.checkpoint(LOG_START_OFFSET_FILE, self.log.start_offset());
     }
 
@@ -436,7 +436,7 @@ impl Driver {
             53 => self.log.roll().unwrap(),
             54 => self.checkpoint(RECOVERY_POINT_FILE, self.log.durable_offset()),
             55 => self.checkpoint(CLEANER_OFFSET_FILE, self.log.cleaned_to()),
-            56 => self.log.remove_deleted(self.now_ms).unwrap(),
+            56 => self.log.retention().remove_deleted(self.now_ms).unwrap(),
             _ => self.now_ms += self.random.below(3_000) as i64,
         }
     }

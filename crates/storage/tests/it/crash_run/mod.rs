@@ -409,11 +409,11 @@ impl Driver {
         let durable = self.log.durable_offset();
         // In every other epoch as a tiered log, whose uploads lag.
         let removed = match self.epoch % 2 {
-            0 => self.log.apply_retention(now_ms(), durable).unwrap(),
-            _ => self.log.apply_local_retention(now_ms(), durable, durable.plus(-5)).unwrap(),
+            0 => self.log.retention().apply_retention(now_ms(), durable).unwrap(),
+            _ => self.log.retention().apply_local_retention(now_ms(), durable, durable.plus(-5)).unwrap(),
         };
         if self.random.below(2) == 0 {
-            self.log.remove_deleted(now_ms() + self.config.file_delete_delay_ms).unwrap();
+            self.log.retention().remove_deleted(now_ms() + self.config.file_delete_delay_ms).unwrap();
         }
         format!("retention removed {removed:?}")
     }
@@ -424,7 +424,7 @@ impl Driver {
             return "nothing to delete".into();
         }
         let offset = self.log.start_offset().plus(self.random.below(span as u64 + 1) as i64);
-        self.log.advance_start_offset(offset, now_ms()).unwrap();
+        self.log.retention().advance_start_offset(offset, now_ms()).unwrap();
         self.write_checkpoint(LOG_STARTS, self.log.start_offset());
         self.state.promised_start = self.log.start_offset();
         format!("delete records below {offset}")

@@ -437,8 +437,9 @@ impl Process {
             return "no retention";
         }
         let log = &mut self.logs[0].log;
-        let removed = log.apply_retention(START_MS, log.durable_offset()).unwrap();
-        log.remove_deleted(i64::MAX).unwrap();
+        let durable = log.durable_offset();
+        let removed = log.retention().apply_retention(START_MS, durable).unwrap();
+        log.retention().remove_deleted(i64::MAX).unwrap();
         if removed.is_empty() { "no retention" } else { "retention" }
     }
 
@@ -448,9 +449,9 @@ impl Process {
         if self.is_full || start <= log.start_offset() {
             return "no records to delete";
         }
-        log.advance_start_offset(start, START_MS).unwrap();
+        log.retention().advance_start_offset(start, START_MS).unwrap();
         self.directory.raise_log_start(&name(index), start).unwrap();
-        log.start_was_written(start);
+        log.retention().start_was_written(start);
         "delete records"
     }
 
