@@ -100,7 +100,7 @@ impl Partition {
         }
         let Some(log) = inner.slot.log() else { return Ok(None) };
         let (cleanable, min_ratio) =
-            (log.cleanable(high_watermark, now_ms), log.config().min_cleanable_dirty_ratio);
+            (log.planner().cleanable(high_watermark, now_ms), log.config().min_cleanable_dirty_ratio);
         drop(inner);
         match cleanable {
             Err(LogError::Damaged(damage)) if self.find_damage(damage.from) => Ok(None),
@@ -127,7 +127,7 @@ impl Partition {
             let mut inner = self.lock();
             let high_watermark = inner.replica.high_watermark();
             let Some(log) = inner.slot.log() else { return Err(CleaningError::Stopped) };
-            log.plan_cleaning(high_watermark, options.now_ms)?
+            log.planner().plan_cleaning(high_watermark, options.now_ms)?
         };
         let Some(mut plan) = plan else { return Ok(None) };
         self.lock().limit_removal(&mut plan);
@@ -138,7 +138,7 @@ impl Partition {
             self.clean_groups(&mut cleaning, &mut throttle)?;
             let mut inner = self.lock();
             let Some(log) = inner.slot.log() else { return Err(CleaningError::Stopped) };
-            let cleaned_to = cleaning.finish(log);
+            let cleaned_to = cleaning.finish(&mut log.cleaner());
             if log.config().coordinates_compaction {
                 // The session then names the partition in its next fetch, even if it is idle.
                 self.report(&inner);
@@ -148,7 +148,7 @@ impl Partition {
         match cleaned {
             Ok(cleaned) => Ok(Some(cleaned)),
             // What was read of a log that was cut meanwhile may look damaged, or be gone.
-            Err(_) if self.lock().slot.log().is_some_and(|log| log.is_cut_since(stamp)) => {
+            Err(_) if self.lock().slot.log().is_some_and(|log| log.planner().is_cut_since(stamp)) => {
                 Err(CleaningError::Stale)
             }
             // Without a repair, this replica would keep deleted values while the others remove their tombstones.
@@ -166,7 +166,7 @@ impl Partition {
     ) -> Result<(), CleaningError> {
         for index in 0..cleaning.group_count() {
             let leave_out_removed = |cleaning: &mut Cleaning| {
-                self.with_open_log(|log| cleaning.leave_out_removed(log, index)) == Some(true)
+                self.with_open_log(|log| cleaning.leave_out_removed(&log.cleaner(), index)) == Some(true)
             };
             leave_out_removed(cleaning);
             while let Err(error) = self.clean_group(cleaning, index, throttle) {
@@ -177,7 +177,7 @@ impl Partition {
             }
             cleaning.sync_names()?;
             // Now, or a reader would build the same index while the next group is copied.
-            self.with_open_log(|log| cleaning.end_indexing(log));
+            self.with_open_log(|log| cleaning.end_indexing(&mut log.cleaner()));
         }
         Ok(())
     }
@@ -198,7 +198,7 @@ impl Partition {
             cleaning.discard(copied);
             return Err(CleaningError::Stopped);
         };
-        let swapped = cleaning.swap(log, index, copied);
+        let swapped = cleaning.swap(&mut log.cleaner(), index, copied);
         if let Some(why) = log.fenced().filter(|_| swapped.is_err()).map(str::to_owned) {
             self.fail(&mut inner, Fault::Write, &why);
         }

@@ -106,8 +106,9 @@ impl Partition {
     /// Whether a sync has to end before the segment of an open log can be replaced. It is requested then.
     pub(super) fn awaits_sync(self: &Arc<Self>, rewrite: &SegmentRewrite) -> bool {
         let view = rewrite.view();
-        let awaits =
-            self.with_open_log(|log| log.reader().still_has(view) && !log.can_replace(view)) == Some(true);
+        let awaits = self
+            .with_open_log(|log| log.reader().still_has(view) && !log.repair().can_replace(view))
+            == Some(true);
         if awaits {
             self.observers.syncs().wants_flush(self, SyncUrgency::Now);
         }
@@ -134,7 +135,7 @@ impl Partition {
         if let Some(directory) = inner.slot.directory() {
             self.compact_again(directory, &rewrite)?;
         }
-        let swapped = self.open_log(&mut inner, now_ms)?.replace_repaired(&mut rewrite);
+        let swapped = self.open_log(&mut inner, now_ms)?.repair().replace_repaired(&mut rewrite);
         match swapped.map_err(|error| self.write_error(&mut inner, error))? {
             Swapped::Done => self.note_repaired(&mut inner, offset),
             Swapped::Stale => {

@@ -47,7 +47,7 @@ impl Partition {
         let mut inner = self.lock();
         let opened = self
             .open_log(&mut inner, now_ms)
-            .map(|log| (log.view(offset), log.first_stored_offset()..log.end_offset()));
+            .map(|log| (log.view(offset), log.reader().first_stored_offset()..log.end_offset()));
         let (view, offsets, high_watermark) = match opened {
             Ok((view, offsets)) => (view?, offsets, inner.replica.high_watermark()),
             Err(error) => {

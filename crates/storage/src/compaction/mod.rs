@@ -25,7 +25,7 @@ use ottla_protocol::records::{BatchError, DecompressLimit, HEADER_BYTES, rewrite
 
 use crate::files::is_no_space;
 use crate::log::producer_history::newest_snapshot;
-use crate::log::{CleaningPlan, Indexing, Log, LogError, SourceSegment, Swapped, read_error};
+use crate::log::{CleaningPlan, Indexing, LogCleaner, LogError, SourceSegment, Swapped, read_error};
 use crate::names::segment_path;
 use crate::segment::{RELATIVE_MAX, Segment, SegmentError};
 
@@ -282,8 +282,8 @@ impl Cleaning {
 
     /// Takes out of a group what retention has removed since the plan was made, so that the rest can be copied. False if that is
     /// nothing, or if the log was truncated.
-    pub fn leave_out_removed(&mut self, log: &Log, index: usize) -> bool {
-        let start = log.first_stored_offset();
+    pub fn leave_out_removed(&mut self, log: &LogCleaner<'_>, index: usize) -> bool {
+        let start = log.reader().first_stored_offset();
         let group = &mut self.groups[index];
         let count = group.iter().take_while(|source| source.base_offset < start).count();
         if count == 0 || log.is_stale(&self.plan) {
@@ -301,7 +301,12 @@ impl Cleaning {
     ///
     /// # Errors
     /// `Stale` if the log has changed meanwhile (see [`Cleaning::leave_out_removed`]), `Log`.
-    pub fn swap(&mut self, log: &mut Log, index: usize, copied: Copied) -> Result<(), CleaningError> {
+    pub fn swap(
+        &mut self,
+        log: &mut LogCleaner<'_>,
+        index: usize,
+        copied: Copied,
+    ) -> Result<(), CleaningError> {
         self.end_indexing(log);
         let Some(segment) = copied.0 else {
             return if log.is_stale(&self.plan) { Err(CleaningError::Stale) } else { Ok(()) };
@@ -330,7 +335,7 @@ impl Cleaning {
     }
 
     /// Gives the log the index that [`Cleaning::sync_names`] has built. The next swap and the end do that, too.
-    pub fn end_indexing(&mut self, log: &mut Log) {
+    pub fn end_indexing(&mut self, log: &mut LogCleaner<'_>) {
         if let Some(indexing) = self.indexing.take() {
             // The first reader that needs the index tries again.
             drop(log.reindexing_end(indexing));
@@ -352,10 +357,9 @@ impl Cleaning {
     }
 
     /// Called when all groups are swapped. Returns the offset up to which the log is clean.
-    pub fn finish(&mut self, log: &mut Log) -> Offset {
+    pub fn finish(&mut self, log: &mut LogCleaner<'_>) -> Offset {
         self.end_indexing(log);
-        log.note_cleaned(&self.plan, self.filter.map_end);
-        log.cleaned_to()
+        log.note_cleaned(&self.plan, self.filter.map_end)
     }
 
     /// Removes a copy that is not swapped in, for example because the log was closed meanwhile.

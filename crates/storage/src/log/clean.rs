@@ -14,15 +14,21 @@ use std::sync::Arc;
 use ottla_protocol::ids::{Offset, ProducerId};
 
 use super::abort_indexes::{IndexSource, Indexing};
+use super::copy_mark::CopyMark;
+use super::epoch_file::EpochFile;
 use super::retention::newest_ms;
 use super::shared_files::SharedFiles;
-use super::{Log, LogConfig, LogError};
+use super::snapshots::Snapshots;
+use super::stable::Unstable;
+use super::store::SegmentStore;
+use super::{Log, LogConfig, LogError, SegmentReader};
 use crate::aborts::{AbortIndex, remove_index};
 use crate::checksums::{read_checked, write_checked};
 use crate::descriptors::Descriptors;
 use crate::files::Files;
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
 use crate::names::segment_path;
+use crate::producers::ProducerStates;
 use crate::segment::{Segment, SegmentFile};
 
 /// Suffixes of a segment that is being written, and of one that is being swapped in.
@@ -129,7 +135,7 @@ pub struct PlanStamp {
 }
 
 impl CleaningPlan {
-    /// The plan's stamp; see [`Log::is_cut_since`].
+    /// The plan's stamp; see [`CleaningPlanner::is_cut_since`].
     #[must_use]
     pub fn stamp(&self) -> PlanStamp {
         let first = self.sources.first().map(|source| source.base_offset);
@@ -172,6 +178,27 @@ pub enum Swapped {
     Stale,
 }
 
+/// Finds what compaction can clean in a log. Changes nothing.
+#[derive(Clone, Copy, Debug)]
+pub struct CleaningPlanner<'a> {
+    store: &'a SegmentStore,
+    cleaned_to: &'a Offset,
+    config: &'a LogConfig,
+    epochs: &'a EpochFile,
+    producers: &'a ProducerStates,
+    unstable: &'a Unstable,
+}
+
+/// Swaps cleaned segments into a log. Offsets, producers and leader epochs stay as they are.
+#[derive(Debug)]
+pub struct LogCleaner<'a> {
+    store: &'a mut SegmentStore,
+    cleaned_to: &'a mut Offset,
+    config: &'a LogConfig,
+    epochs: &'a EpochFile,
+    snapshots: &'a Snapshots,
+}
+
 impl Log {
     /// Where compaction continues, for the checkpoint.
     #[must_use]
@@ -179,12 +206,57 @@ impl Log {
         self.cleaned_to
     }
 
+    /// Closes the active segment of a compacted log if its first record is older than `max.compaction.lag.ms`, so that it can be
+    /// cleaned although nothing is appended any more. True if it was closed.
+    ///
+    /// # Errors
+    /// As [`Log::roll`].
+    pub fn roll_overdue(&mut self, now_ms: i64) -> Result<bool, LogError> {
+        let LogConfig { compact_enabled, max_compaction_lag_ms, .. } = self.config;
+        let Some(active) = self.store.segments.back().filter(|active| active.size_bytes > 0) else {
+            return Ok(false);
+        };
+        let first = active.first_timestamp.filter(|&first| first >= 0).or(self.store.segments.begun_ms());
+        let age_ms = first.map_or(0, |first| now_ms.saturating_sub(first));
+        if !compact_enabled || !self.copy_mark().may_be_compacted() || age_ms <= max_compaction_lag_ms {
+            return Ok(false);
+        }
+        self.roll().map(|()| true)
+    }
+
+    /// The planning of compaction.
+    #[must_use]
+    pub fn planner(&self) -> CleaningPlanner<'_> {
+        CleaningPlanner {
+            store: &self.store,
+            cleaned_to: &self.cleaned_to,
+            config: &self.config,
+            epochs: &self.epochs,
+            producers: &self.producers,
+            unstable: &self.unstable,
+        }
+    }
+
+    /// What a [`Cleaning`](crate::compaction::Cleaning) may change.
+    #[must_use]
+    pub fn cleaner(&mut self) -> LogCleaner<'_> {
+        LogCleaner {
+            store: &mut self.store,
+            cleaned_to: &mut self.cleaned_to,
+            config: &self.config,
+            epochs: &self.epochs,
+            snapshots: &self.snapshots,
+        }
+    }
+}
+
+impl CleaningPlanner<'_> {
     /// What can be cleaned below `upper` (the high watermark). Cheap if there is nothing.
     ///
     /// # Errors
     /// `Io`, `Damaged` when a segment's age cannot be read.
     pub fn cleanable(&self, upper: Offset, now_ms: i64) -> Result<Cleanable, LogError> {
-        let first_dirty = self.cleaned_to.max(self.start_offset());
+        let first_dirty = self.store.start_offset().max(*self.cleaned_to);
         let mut found =
             Cleanable { first_dirty, end: first_dirty, clean_bytes: 0, dirty_bytes: 0, is_overdue: false };
         let is_clean = self.store.segments.back().is_none_or(|active| active.base_offset <= first_dirty);
@@ -192,7 +264,7 @@ impl Log {
             return Ok(found);
         }
         let limit = self.cleaning_limit(upper);
-        let LogConfig { min_compaction_lag_ms, max_compaction_lag_ms, .. } = self.config;
+        let LogConfig { min_compaction_lag_ms, max_compaction_lag_ms, .. } = *self.config;
         for (segment, next) in self.store.segments.iter().zip(self.store.segments.iter().skip(1)) {
             if next.base_offset > limit {
                 break;
@@ -228,34 +300,15 @@ impl Log {
             .iter()
             .find(|rolled| rolled.is_unsynced())
             .map(|rolled| rolled.end.plus(-1));
-        upper
-            .min(self.store.durability.end())
-            .min(unsynced.unwrap_or(upper))
-            .min(self.last_stable_offset(upper))
+        let stable =
+            self.unstable.stable_end(self.producers, upper).max(self.store.lowest_start(self.config));
+        upper.min(self.store.durability.end()).min(unsynced.unwrap_or(upper)).min(stable)
     }
 
-    /// Closes the active segment of a compacted log if its first record is older than `max.compaction.lag.ms`, so that it can be
-    /// cleaned although nothing is appended any more. True if it was closed.
+    /// Plans a cleaning of what [`CleaningPlanner::cleanable`] returns; `None` if there is nothing to clean.
     ///
     /// # Errors
-    /// As [`Log::roll`].
-    pub fn roll_overdue(&mut self, now_ms: i64) -> Result<bool, LogError> {
-        let LogConfig { compact_enabled, max_compaction_lag_ms, .. } = self.config;
-        let Some(active) = self.store.segments.back().filter(|active| active.size_bytes > 0) else {
-            return Ok(false);
-        };
-        let first = active.first_timestamp.filter(|&first| first >= 0).or(self.store.segments.begun_ms());
-        let age_ms = first.map_or(0, |first| now_ms.saturating_sub(first));
-        if !compact_enabled || !self.copy_mark().may_be_compacted() || age_ms <= max_compaction_lag_ms {
-            return Ok(false);
-        }
-        self.roll().map(|()| true)
-    }
-
-    /// Plans a cleaning of what [`Log::cleanable`] returns; `None` if there is nothing to clean.
-    ///
-    /// # Errors
-    /// As [`Log::cleanable`]; `Failed`.
+    /// As [`CleaningPlanner::cleanable`]; `Failed`.
     pub fn plan_cleaning(&self, upper: Offset, now_ms: i64) -> Result<Option<CleaningPlan>, LogError> {
         self.store.check_usable()?;
         let cleanable = self.cleanable(upper, now_ms)?;
@@ -278,7 +331,14 @@ impl Log {
             first_dirty: cleanable.first_dirty,
             end: cleanable.end,
             last_batches: last_batches.collect(),
-            epoch_changes: self.epochs().entries().iter().skip(1).map(|epoch| epoch.start_offset).collect(),
+            epoch_changes: self
+                .epochs
+                .current()
+                .entries()
+                .iter()
+                .skip(1)
+                .map(|epoch| epoch.start_offset)
+                .collect(),
             keeps_markers: false,
             removal_offset: Offset(i64::MAX),
             gaps_below: self.store.gaps_below,
@@ -287,17 +347,23 @@ impl Log {
         }))
     }
 
-    /// Whether the log was truncated since the plan was made, so that what was read for it is invalid.
-    pub(crate) fn is_stale(&self, plan: &CleaningPlan) -> bool {
-        self.store.truncations != plan.truncations
-    }
-
     /// Whether the log was truncated, or lost segments at its start, since the plan with that stamp was made. The plan's files may
     /// be shorter or gone then.
     #[must_use]
     pub fn is_cut_since(&self, stamp: PlanStamp) -> bool {
         let first = self.store.segments.front().map(|segment| segment.base_offset);
         (self.store.truncations, first) != (stamp.truncations, stamp.first)
+    }
+
+    fn copy_mark(&self) -> CopyMark<'_> {
+        CopyMark { store: self.store, config: self.config }
+    }
+}
+
+impl LogCleaner<'_> {
+    /// Whether the log was truncated since the plan was made, so that what was read for it is invalid.
+    pub(crate) fn is_stale(&self, plan: &CleaningPlan) -> bool {
+        self.store.truncations != plan.truncations
     }
 
     /// Replaces the segments in `group` by `cleaned`, which covers their offsets. Mostly this only renames files; the names are
@@ -355,7 +421,7 @@ impl Log {
         self.store.is_changed = true;
         self.store.write_segment_list();
         self.store.durability.note_names();
-        self.store.assert_invariants(&self.epochs, &self.snapshots);
+        self.store.assert_invariants(self.epochs, self.snapshots);
         Ok(Swapped::Done)
     }
 
@@ -375,7 +441,7 @@ impl Log {
         // Nothing more may be written to the old indexes, whose names the new ones are about to get.
         self.store.segments[first].retire();
         for index in (first + 1..first + count).rev() {
-            self.store.rename_deleted(&self.config, index, now_ms)?;
+            self.store.rename_deleted(self.config, index, now_ms)?;
         }
         SWAPPED_EXTENSIONS
             .iter()
@@ -387,11 +453,12 @@ impl Log {
         self.store.files().rename(&path(from), &path(to))
     }
 
-    /// Records that a cleaning has reached `offset`.
-    pub(crate) fn note_cleaned(&mut self, plan: &CleaningPlan, offset: Offset) {
+    /// Records that a cleaning has reached `offset`. Returns where the next one begins.
+    pub(crate) fn note_cleaned(&mut self, plan: &CleaningPlan, offset: Offset) -> Offset {
         if !self.is_stale(plan) {
-            self.cleaned_to = self.cleaned_to.max(offset);
+            *self.cleaned_to = offset.max(*self.cleaned_to);
         }
+        *self.cleaned_to
     }
 
     /// Begins to rebuild the index of aborted transactions of a segment that was swapped in.
@@ -399,9 +466,13 @@ impl Log {
         self.reader().indexing_begin(self.store.segments.index_of(base_offset), IndexSource::Batches)
     }
 
-    /// Takes the index of [`Log::reindexing_begin`], unless its segments have changed meanwhile.
+    /// Takes the index of [`LogCleaner::reindexing_begin`], unless its segments have changed meanwhile.
     pub(crate) fn reindexing_end(&mut self, indexing: Indexing) -> Result<(), LogError> {
         self.store.indexing_end(indexing)
+    }
+
+    pub(crate) fn reader(&self) -> SegmentReader<'_> {
+        SegmentReader { store: self.store, config: self.config }
     }
 }
 

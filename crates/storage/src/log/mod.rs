@@ -64,7 +64,7 @@ pub(crate) use clean::{
     CLEANED_SUFFIX, GAPS_FILE, SWAP_SUFFIX, SWAPPED_EXTENSIONS, SourceSegment, read_gaps_below,
     write_gaps_below,
 };
-pub use clean::{Cleanable, CleaningPlan, PlanStamp, Swapped};
+pub use clean::{Cleanable, CleaningPlan, CleaningPlanner, LogCleaner, PlanStamp, Swapped};
 pub use committed::{CommittedRead, READ_ABORTS_MAX};
 pub use config::{
     COPIED_OFFSET_MAX, CopyState, DamagedRange, LogConfig, LogError, OnDamage, OpenFrom, RecoveryReport,
@@ -78,6 +78,7 @@ pub use read::{
     max_by_timestamp,
 };
 pub use removal_offset::RemovalOffset;
+pub use repair::LogRepair;
 pub(crate) use resume_files::ResumeFiles;
 pub use resume_files::{ResumeThreshold, ResumeWrite};
 pub use retention::{LogRetention, RemovedSegment};

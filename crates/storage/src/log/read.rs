@@ -528,7 +528,7 @@ impl SegmentReader<'_> {
         Ok(None)
     }
 
-    /// The next segment whose highest timestamp has to be read before [`LogRetention::apply_retention`] and [`Log::cleanable`]; `None` if
+    /// The next segment whose highest timestamp has to be read before [`LogRetention::apply_retention`] and [`CleaningPlanner::cleanable`]; `None` if
     /// there is none left.
     ///
     /// # Errors

@@ -5,11 +5,24 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
 
-use super::{Log, LogError, SegmentReader, Swapped};
+use super::epoch_file::EpochFile;
+use super::snapshots::Snapshots;
+use super::store::SegmentStore;
+use super::{Log, LogConfig, LogError, SegmentReader, Swapped};
 use crate::aborts::{AbortIndex, remove_index};
 use crate::files::remove_if_there;
 use crate::names::segment_path;
 use crate::repair::{Bounds, SegmentRewrite, SegmentView};
+
+/// Replaces a damaged segment by its repaired copy. Offsets, producers and leader epochs stay as they are.
+#[derive(Debug)]
+pub struct LogRepair<'a> {
+    store: &'a mut SegmentStore,
+    cleaned_to: &'a mut Offset,
+    config: &'a LogConfig,
+    epochs: &'a EpochFile,
+    snapshots: &'a Snapshots,
+}
 
 impl Log {
     /// The segment that holds `offset`, or the first one; `None` if there is none.
@@ -30,12 +43,6 @@ impl Log {
         SegmentView::new(&self.store.descriptors, self.store.dir.clone(), segment.clone(), bounds).map(Some)
     }
 
-    /// The first offset of the first segment. Records below [`Log::start_offset`] are deleted, but may still be in that file.
-    #[must_use]
-    pub fn first_stored_offset(&self) -> Offset {
-        self.store.segments.first_base()
-    }
-
     /// Closes the segment that holds `offset` if it is the active one, so that it can be replaced after the next sync.
     ///
     /// # Errors
@@ -48,6 +55,53 @@ impl Log {
         }
     }
 
+    /// Gives all segments a second name in the existing directory `target`, durably. Where that is not possible, what can be read of
+    /// them is copied. The caller then empties the log.
+    pub(crate) fn keep_segments(&mut self, target: &Path) -> Result<(), LogError> {
+        self.write_buffer()?;
+        self.store.sync_all_data()?;
+        let failed = |error| LogError::io(format!("cannot set a log aside in {}", target.display()), error);
+        for segment in self.store.segments.iter() {
+            let path = |dir| segment_path(dir, segment.base_offset, "log");
+            if self.store.files().hard_link(&path(&self.store.dir), &path(target)).is_err()
+                && let Some(view) = self.view(segment.base_offset)?
+            {
+                view.copy_to(&path(target)).map_err(failed)?;
+            }
+        }
+        self.store.descriptors.with_reclaim(|| self.store.files().sync_dir(target)).map_err(failed)
+    }
+
+    /// The replacement of damaged segments.
+    #[must_use]
+    pub fn repair(&mut self) -> LogRepair<'_> {
+        LogRepair {
+            store: &mut self.store,
+            cleaned_to: &mut self.cleaned_to,
+            config: &self.config,
+            epochs: &self.epochs,
+            snapshots: &self.snapshots,
+        }
+    }
+}
+
+impl SegmentReader<'_> {
+    /// Whether the log still has the segment of this view, with the same batches, and perhaps more behind them.
+    #[must_use]
+    pub fn still_has(&self, view: &SegmentView) -> bool {
+        let segment = self.store.segments.holding(view.base_offset());
+        self.store.truncations == view.bounds.truncations
+            && segment.is_some_and(|segment| Arc::ptr_eq(&segment.log, &view.segment.log))
+    }
+
+    /// The first offset of the first segment. Records below [`Log::start_offset`] are deleted, but may still be in that file.
+    #[must_use]
+    pub fn first_stored_offset(&self) -> Offset {
+        self.store.segments.first_base()
+    }
+}
+
+impl LogRepair<'_> {
     /// Whether the segment of this view is closed, and no sync has anything left to write for it.
     #[must_use]
     pub fn can_replace(&self, view: &SegmentView) -> bool {
@@ -62,7 +116,7 @@ impl Log {
                 .all(|rolled| rolled.end > self.store.segments.extent(index).end)
     }
 
-    /// Replaces a damaged segment by its finished copy, durably. `Stale` unless [`SegmentReader::still_has`] and [`Log::can_replace`] hold.
+    /// Replaces a damaged segment by its finished copy, durably. `Stale` unless [`SegmentReader::still_has`] and [`LogRepair::can_replace`] hold.
     ///
     /// If the copy is [resized](SegmentRewrite::resized_from), it may have records that compaction had removed here. Compaction then
     /// continues at that offset, to which the owner has to lower the checkpoint first.
@@ -109,36 +163,13 @@ impl Log {
         self.store.segments.replace(index..index + 1, repaired);
         self.store.keep_abort_index(index);
         self.store.write_segment_list();
-        self.cleaned_to = rewrite.resized_from().map_or(self.cleaned_to, |from| from.min(self.cleaned_to));
+        *self.cleaned_to = rewrite.resized_from().map_or(*self.cleaned_to, |from| from.min(*self.cleaned_to));
         self.store.is_changed = true;
-        self.store.assert_invariants(&self.epochs, &self.snapshots);
+        self.store.assert_invariants(self.epochs, self.snapshots);
         Ok(Swapped::Done)
     }
 
-    /// Gives all segments a second name in the existing directory `target`, durably. Where that is not possible, what can be read of
-    /// them is copied. The caller then empties the log.
-    pub(crate) fn keep_segments(&mut self, target: &Path) -> Result<(), LogError> {
-        self.write_buffer()?;
-        self.store.sync_all_data()?;
-        let failed = |error| LogError::io(format!("cannot set a log aside in {}", target.display()), error);
-        for segment in self.store.segments.iter() {
-            let path = |dir| segment_path(dir, segment.base_offset, "log");
-            if self.store.files().hard_link(&path(&self.store.dir), &path(target)).is_err()
-                && let Some(view) = self.view(segment.base_offset)?
-            {
-                view.copy_to(&path(target)).map_err(failed)?;
-            }
-        }
-        self.store.descriptors.with_reclaim(|| self.store.files().sync_dir(target)).map_err(failed)
-    }
-}
-
-impl SegmentReader<'_> {
-    /// Whether the log still has the segment of this view, with the same batches, and perhaps more behind them.
-    #[must_use]
-    pub fn still_has(&self, view: &SegmentView) -> bool {
-        let segment = self.store.segments.holding(view.base_offset());
-        self.store.truncations == view.bounds.truncations
-            && segment.is_some_and(|segment| Arc::ptr_eq(&segment.log, &view.segment.log))
+    fn reader(&self) -> SegmentReader<'_> {
+        SegmentReader { store: self.store, config: self.config }
     }
 }

@@ -7,7 +7,7 @@ use ottla_protocol::records::BatchHeader;
 
 use super::{Log, LogError};
 use crate::planted::{Bug, planted};
-use crate::producers::CompletedTransaction;
+use crate::producers::{CompletedTransaction, ProducerStates};
 
 /// Markers above the high watermark that are told apart; they take 256 KiB. Further ones count as committed together with the last.
 const ENDED_MAX: usize = 16_384;
@@ -44,19 +44,21 @@ impl Unstable {
     fn committed_count(&self, high_watermark: Offset) -> usize {
         self.ended.partition_point(|(marker, _)| *marker < high_watermark)
     }
+
+    /// [`Log::last_stable_offset`], without regard to the log's start.
+    pub(super) fn stable_end(&self, producers: &ProducerStates, high_watermark: Offset) -> Offset {
+        let ended = self.ended.get(self.committed_count(high_watermark));
+        let ended = ended.map(|(_, first)| *first).filter(|_| !planted(Bug::StablePassesMarker));
+        let open = || producers.first_open_offset().filter(|_| !planted(Bug::StableIgnoresOpen));
+        ended.or_else(open).map_or(high_watermark, |first| first.min(high_watermark))
+    }
 }
 
 impl Log {
     /// Below this offset, the outcome of every transaction is committed. At most `high_watermark`, unless the log starts above that.
     #[must_use]
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
-        let ended = self.unstable.ended.get(self.unstable.committed_count(high_watermark));
-        let ended = ended.map(|(_, first)| *first).filter(|_| !planted(Bug::StablePassesMarker));
-        let open = || self.producers.first_open_offset().filter(|_| !planted(Bug::StableIgnoresOpen));
-        ended
-            .or_else(open)
-            .map_or(high_watermark, |first| first.min(high_watermark))
-            .max(self.store.lowest_start(&self.config))
+        self.unstable.stable_end(&self.producers, high_watermark).max(self.store.lowest_start(&self.config))
     }
 
     /// The offset after the last transactional batch or marker; 0 if there is none. Those that were committed when the log was opened

@@ -101,7 +101,8 @@ fn left_behind(driver: &Driver) -> Vec<String> {
 }
 
 fn prepared(driver: &Driver) -> Cleaning {
-    let plan = driver.log.plan_cleaning(driver.log.durable_offset(), driver.now_ms).unwrap().unwrap();
+    let plan =
+        driver.log.planner().plan_cleaning(driver.log.durable_offset(), driver.now_ms).unwrap().unwrap();
     Cleaning::prepare(plan, &driver.options, &mut |_| true).unwrap()
 }
 
@@ -166,7 +167,7 @@ fn a_log_that_changes_meanwhile_is_left_as_it_is() {
         let copied = cleaning.copy(0, &mut |_| true).unwrap();
         meanwhile(&mut driver.log, driver.now_ms);
         let before = read_all(&driver.log).len();
-        let swapped = cleaning.swap(&mut driver.log, 0, copied);
+        let swapped = cleaning.swap(&mut driver.log.cleaner(), 0, copied);
         assert!(matches!(swapped, Err(CleaningError::Stale)), "{what}: {swapped:?}");
         assert_eq!(left_behind(&driver), Vec::<String>::new(), "{what}");
         assert_eq!(read_all(&driver.log).len(), before, "{what}");
@@ -181,16 +182,16 @@ fn what_retention_leaves_of_a_group_is_cleaned_all_the_same() {
     let mut cleaning = prepared(&driver);
     assert_eq!(cleaning.group_count(), 1);
     let copied = cleaning.copy(0, &mut |_| true).unwrap();
-    assert!(!cleaning.leave_out_removed(&driver.log, 0));
+    assert!(!cleaning.leave_out_removed(&driver.log.cleaner(), 0));
     let middle = driver.log.segment_start(Offset(driver.log.end_offset().0 / 2));
     driver.log.retention().advance_start_offset(middle, driver.now_ms).unwrap();
-    let swapped = cleaning.swap(&mut driver.log, 0, copied);
+    let swapped = cleaning.swap(&mut driver.log.cleaner(), 0, copied);
     assert!(matches!(swapped, Err(CleaningError::Stale)), "{swapped:?}");
-    assert!(cleaning.leave_out_removed(&driver.log, 0));
+    assert!(cleaning.leave_out_removed(&driver.log.cleaner(), 0));
     let copied = cleaning.copy(0, &mut |_| true).unwrap();
-    cleaning.swap(&mut driver.log, 0, copied).unwrap();
+    cleaning.swap(&mut driver.log.cleaner(), 0, copied).unwrap();
     cleaning.sync_names().unwrap();
-    cleaning.finish(&mut driver.log);
+    cleaning.finish(&mut driver.log.cleaner());
     driver.note_reached();
     assert_eq!((driver.log.start_offset(), driver.log.segment_count()), (middle, 2));
     driver.model.check(&driver.log, driver.now_ms);
@@ -205,7 +206,7 @@ fn the_files_of_a_replaced_segment_are_closed_before_the_cleaning_is_over() {
     driver.log = Log::open(&descriptors, dir(), driver.config.clone(), from, START_MS).unwrap().0;
     let mut cleaning = prepared(&driver);
     let copied = cleaning.copy(0, &mut |_| true).unwrap();
-    cleaning.swap(&mut driver.log, 0, copied).unwrap();
+    cleaning.swap(&mut driver.log.cleaner(), 0, copied).unwrap();
     let before = descriptors.open_count();
     cleaning.sync_names().unwrap();
     assert!(descriptors.open_count() < before);
@@ -215,7 +216,8 @@ fn the_files_of_a_replaced_segment_are_closed_before_the_cleaning_is_over() {
 #[test]
 fn gaps_that_a_log_gets_while_it_is_read_for_a_cleaning_stay_lawful() {
     let mut driver = filled(5, config());
-    let plan = driver.log.plan_cleaning(driver.log.durable_offset(), driver.now_ms).unwrap().unwrap();
+    let plan =
+        driver.log.planner().plan_cleaning(driver.log.durable_offset(), driver.now_ms).unwrap().unwrap();
     let behind_gap = driver.log.end_offset().plus(5);
     let mut builder = Builder::new(Compression::None).base_offset(behind_gap).leader_epoch(LeaderEpoch(1));
     builder.append(driver.now_ms, Some(b"k"), Some(b"v"), &[]).unwrap();
@@ -230,7 +232,8 @@ fn gaps_that_a_log_gets_while_it_is_read_for_a_cleaning_stay_lawful() {
 
 /// Reads the dirty part and writes the first segment.
 fn begin(driver: &Driver, throttle: &mut ThrottleFn<'_>) -> Result<(), CleaningError> {
-    let plan = driver.log.plan_cleaning(driver.log.durable_offset(), driver.now_ms).unwrap().unwrap();
+    let plan =
+        driver.log.planner().plan_cleaning(driver.log.durable_offset(), driver.now_ms).unwrap().unwrap();
     let mut cleaning = Cleaning::prepare(plan, &driver.options, throttle)?;
     let copied = cleaning.copy(0, throttle)?;
     cleaning.discard(copied);
@@ -241,7 +244,8 @@ fn begin(driver: &Driver, throttle: &mut ThrottleFn<'_>) -> Result<(), CleaningE
 #[test]
 fn a_cleaning_can_be_stopped_from_the_first_header_on() {
     let driver = filled(7, config());
-    let plan = driver.log.plan_cleaning(driver.log.durable_offset(), driver.now_ms).unwrap().unwrap();
+    let plan =
+        driver.log.planner().plan_cleaning(driver.log.durable_offset(), driver.now_ms).unwrap().unwrap();
     let before = driver.files.read_count();
     let stopped = Cleaning::prepare(plan, &driver.options, &mut |_| false);
     assert!(matches!(stopped, Err(CleaningError::Stopped)), "{stopped:?}");
@@ -316,24 +320,24 @@ fn what_is_young_or_not_durable_is_not_cleaned() {
     let mut driver = filled(11, config());
     let durable = driver.log.durable_offset();
     driver.append();
-    let all = driver.log.cleanable(Offset(i64::MAX), driver.now_ms).unwrap();
+    let all = driver.log.planner().cleanable(Offset(i64::MAX), driver.now_ms).unwrap();
     assert!(all.end <= durable && all.dirty_ratio() > 0.99);
     // Neither a segment that was closed before it was synced.
     driver.end_transactions();
     driver.log.roll().unwrap();
     assert!(driver.log.end_offset() > durable && driver.log.durable_offset() == durable);
-    assert_eq!(driver.log.cleanable(Offset(i64::MAX), driver.now_ms).unwrap().end, all.end);
-    let half = driver.log.cleanable(Offset(durable.0 / 2), driver.now_ms).unwrap();
+    assert_eq!(driver.log.planner().cleanable(Offset(i64::MAX), driver.now_ms).unwrap().end, all.end);
+    let half = driver.log.planner().cleanable(Offset(durable.0 / 2), driver.now_ms).unwrap();
     assert!(half.end.0 <= durable.0 / 2 && half.dirty_bytes > 0);
     driver.config.min_compaction_lag_ms = 1_000;
     driver.log.set_config(driver.config.clone());
-    assert_eq!(driver.log.cleanable(durable, driver.now_ms).unwrap().dirty_bytes, 0);
-    let later = driver.log.cleanable(durable, driver.now_ms + 1_011).unwrap();
+    assert_eq!(driver.log.planner().cleanable(durable, driver.now_ms).unwrap().dirty_bytes, 0);
+    let later = driver.log.planner().cleanable(durable, driver.now_ms + 1_011).unwrap();
     assert_eq!(later.dirty_bytes, all.dirty_bytes);
     assert!(!later.is_overdue);
     driver.config.max_compaction_lag_ms = 2_000;
     driver.log.set_config(driver.config.clone());
-    assert!(driver.log.cleanable(durable, driver.now_ms + 2_011).unwrap().is_overdue);
+    assert!(driver.log.planner().cleanable(durable, driver.now_ms + 2_011).unwrap().is_overdue);
 }
 
 #[test]

@@ -27,13 +27,13 @@ const IMAGES_PER_MOMENT: [(Survival, u64); 5] = [
 /// A cleaning, with appends, syncs and deletions of files beside it.
 fn clean_amid_appends(driver: &mut Driver) -> bool {
     driver.options.now_ms = driver.now_ms;
-    let plan = driver.log.plan_cleaning(driver.log.durable_offset(), driver.now_ms).unwrap();
+    let plan = driver.log.planner().plan_cleaning(driver.log.durable_offset(), driver.now_ms).unwrap();
     let Some(plan) = plan else { return false };
     let mut cleaning = Cleaning::prepare(plan, &driver.options, &mut |_| true).unwrap();
     for index in 0..cleaning.group_count() {
         let copied = cleaning.copy(index, &mut |_| true).unwrap();
         driver.append();
-        cleaning.swap(&mut driver.log, index, copied).unwrap();
+        cleaning.swap(&mut driver.log.cleaner(), index, copied).unwrap();
         match driver.random.below(3) {
             0 => cleaning.sync_names().unwrap(),
             1 => drop(driver.log.sync().unwrap()),
@@ -41,7 +41,7 @@ fn clean_amid_appends(driver: &mut Driver) -> bool {
         }
     }
     cleaning.sync_names().unwrap();
-    cleaning.finish(&mut driver.log);
+    cleaning.finish(&mut driver.log.cleaner());
     driver.checkpoint(CLEANER_OFFSET_FILE, driver.log.cleaned_to());
     true
 }

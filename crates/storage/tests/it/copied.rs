@@ -119,17 +119,17 @@ fn table_of(entries: &[(&str, &str)]) -> Table {
 fn clean(log: &mut Log, now_ms: i64) {
     log.roll().unwrap();
     log.sync().unwrap();
-    let Some(plan) = log.plan_cleaning(log.end_offset(), now_ms).unwrap() else { return };
+    let Some(plan) = log.planner().plan_cleaning(log.end_offset(), now_ms).unwrap() else { return };
     let hash = KeyHash::random();
     let options =
         CleaningOptions { dedupe_buffer_bytes: 0, load_factor: 0.2, io_buffer_bytes: 1 << 12, hash, now_ms };
     let mut cleaning = Cleaning::prepare(plan, &options, &mut |_| true).unwrap();
     for index in 0..cleaning.group_count() {
         let copied = cleaning.copy(index, &mut |_| true).unwrap();
-        cleaning.swap(log, index, copied).unwrap();
+        cleaning.swap(&mut log.cleaner(), index, copied).unwrap();
         cleaning.sync_names().unwrap();
     }
-    cleaning.finish(log);
+    cleaning.finish(&mut log.cleaner());
 }
 
 #[test]
@@ -195,7 +195,10 @@ fn a_former_leader_is_not_compacted_while_its_uncommitted_batches_reach_the_mark
     drop(log);
     let mut log = open(&files, LogConfig { copy: CopyState::Opened { mark: Offset(3) }, ..compacted() });
     log.recall_uncommitted(committed, 0).unwrap();
-    assert!(log.plan_cleaning(committed, 0).unwrap().is_none(), "the tombstone would count as committed");
+    assert!(
+        log.planner().plan_cleaning(committed, 0).unwrap().is_none(),
+        "the tombstone would count as committed"
+    );
 
     log.truncate_to(committed, 0).unwrap();
     append(&mut log, &[marker(1, true), record(None, "own", Some("v"))]);

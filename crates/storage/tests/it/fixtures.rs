@@ -348,14 +348,18 @@ fn clean(log: &mut Log, now_ms: i64) {
         hash: KeyHash::random(),
         now_ms,
     };
-    let plan = log.plan_cleaning(log.durable_offset(), now_ms).unwrap().expect("there is something to clean");
+    let plan = log
+        .planner()
+        .plan_cleaning(log.durable_offset(), now_ms)
+        .unwrap()
+        .expect("there is something to clean");
     let mut cleaning = Cleaning::prepare(plan, &options, &mut |_| true).unwrap();
     for index in 0..cleaning.group_count() {
         let copied = cleaning.copy(index, &mut |_| true).unwrap();
-        cleaning.swap(log, index, copied).unwrap();
+        cleaning.swap(&mut log.cleaner(), index, copied).unwrap();
         cleaning.sync_names().unwrap();
     }
-    cleaning.finish(log);
+    cleaning.finish(&mut log.cleaner());
 }
 
 /// A new value of one key and a tombstone of another.

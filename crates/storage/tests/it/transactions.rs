@@ -228,7 +228,10 @@ fn readers_get_the_committed_records_of_a_log_that_is_cleaned_again_and_again() 
 #[test]
 fn compaction_stops_at_a_transaction_whose_marker_is_not_committed() {
     let (_, log) = played("- | 1 | - | 1c", &compaction_run::config());
-    assert_eq!([3, 4].map(|at| log.cleanable(Offset(at), START_MS).unwrap().end), [Offset(1), Offset(3)]);
+    assert_eq!(
+        [3, 4].map(|at| log.planner().cleanable(Offset(at), START_MS).unwrap().end),
+        [Offset(1), Offset(3)]
+    );
 }
 
 /// Cleans until markers have expired.
@@ -237,16 +240,16 @@ fn clean_twice(log: &mut Log, keeps_markers: bool) {
         play(log, "- | -");
         log.sync().unwrap();
         let options = CleaningOptions { now_ms: START_MS + round * 10_000, ..options(1 << 20) };
-        let mut plan = log.plan_cleaning(log.end_offset(), options.now_ms).unwrap().unwrap();
+        let mut plan = log.planner().plan_cleaning(log.end_offset(), options.now_ms).unwrap().unwrap();
         if keeps_markers {
             plan.keep_markers();
         }
         let mut cleaning = Cleaning::prepare(plan, &options, &mut |_| true).unwrap();
         for index in 0..cleaning.group_count() {
             let copied = cleaning.copy(index, &mut |_| true).unwrap();
-            cleaning.swap(log, index, copied).unwrap();
+            cleaning.swap(&mut log.cleaner(), index, copied).unwrap();
         }
-        cleaning.finish(log);
+        cleaning.finish(&mut log.cleaner());
     }
 }
 

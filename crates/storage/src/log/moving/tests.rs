@@ -77,7 +77,7 @@ impl Run {
     }
 
     fn compact(&mut self) {
-        let Some(plan) = self.log.plan_cleaning(self.log.end_offset(), 0).unwrap() else { return };
+        let Some(plan) = self.log.planner().plan_cleaning(self.log.end_offset(), 0).unwrap() else { return };
         let (hash, throttle) = (KeyHash::random(), &mut |_| true);
         let options = CleaningOptions {
             dedupe_buffer_bytes: 4096,
@@ -89,11 +89,11 @@ impl Run {
         let mut cleaning = Cleaning::prepare(plan, &options, throttle).unwrap();
         for group in 0..cleaning.group_count() {
             let copied = cleaning.copy(group, throttle).unwrap();
-            cleaning.swap(&mut self.log, group, copied).unwrap();
+            cleaning.swap(&mut self.log.cleaner(), group, copied).unwrap();
             cleaning.sync_names().unwrap();
-            cleaning.end_indexing(&mut self.log);
+            cleaning.end_indexing(&mut self.log.cleaner());
         }
-        cleaning.finish(&mut self.log);
+        cleaning.finish(&mut self.log.cleaner());
     }
 
     fn change(&mut self) {

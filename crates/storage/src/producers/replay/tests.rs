@@ -156,10 +156,10 @@ fn a_mark_in_a_gap_holds_for_truncation_start_producers_and_compaction() {
         hash,
         now_ms: 0,
     };
-    let plan = log.plan_cleaning(Offset(6), 0).unwrap().unwrap();
+    let plan = log.planner().plan_cleaning(Offset(6), 0).unwrap().unwrap();
     let mut cleaning = Cleaning::prepare(plan, &options, &mut |_| true).unwrap();
     let copied = cleaning.copy(0, &mut |_| true).unwrap();
-    cleaning.swap(&mut log, 0, copied).unwrap();
+    cleaning.swap(&mut log.cleaner(), 0, copied).unwrap();
     let slice = log.read(Offset(0), Offset(6), 1 << 10, true).unwrap();
     let mut bytes = vec![0; slice.len_bytes()];
     slice.read_at(&mut bytes, 0).unwrap();

@@ -250,14 +250,16 @@ pub fn open(files: &FaultyFiles, config: &LogConfig) -> Result<Log, LogError> {
 
 /// A whole cleaning, as an owner does it.
 pub fn clean(log: &mut Log, options: &CleaningOptions) -> Result<Option<CleaningStats>, CleaningError> {
-    let Some(plan) = log.plan_cleaning(log.durable_offset(), options.now_ms)? else { return Ok(None) };
+    let Some(plan) = log.planner().plan_cleaning(log.durable_offset(), options.now_ms)? else {
+        return Ok(None);
+    };
     let mut cleaning = Cleaning::prepare(plan, options, &mut |_| true)?;
     for index in 0..cleaning.group_count() {
         let copied = cleaning.copy(index, &mut |_| true)?;
-        cleaning.swap(log, index, copied)?;
+        cleaning.swap(&mut log.cleaner(), index, copied)?;
         cleaning.sync_names()?;
     }
-    cleaning.finish(log);
+    cleaning.finish(&mut log.cleaner());
     Ok(Some(cleaning.stats()))
 }
 
