@@ -40,13 +40,11 @@ mod sync;
 mod tiered;
 mod trim;
 
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::Path;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::BatchHeader;
 
-use crate::descriptors::Descriptors;
 use crate::epochs::LeaderEpochs;
 use crate::files::is_unreadable;
 use crate::meta::PartitionMetadata;
@@ -104,19 +102,20 @@ pub struct Log {
 }
 
 impl Log {
-    /// The log that recovery begins with.
-    pub(crate) fn without_segments(
-        descriptors: &Arc<Descriptors>,
-        dir: PathBuf,
+    /// Joins the parts that recovery has read from the log's directory. Recovery then finds the log's end and replays its producers.
+    fn new(
+        store: SegmentStore,
         config: LogConfig,
-        from: OpenFrom,
+        epochs: EpochFile,
+        cleaned_to: Offset,
+        removal_offset: RemovalOffset,
     ) -> Self {
         Self {
-            store: SegmentStore::empty_at(descriptors, dir, from.log_start_offset),
+            store,
             config,
-            cleaned_to: from.cleaned_to,
-            removal_offset: RemovalOffset::default(),
-            epochs: EpochFile::default(),
+            cleaned_to,
+            removal_offset,
+            epochs,
             producers: ProducerStates::default(),
             snapshots: Snapshots::default(),
             unstable: Unstable::default(),

@@ -3,6 +3,7 @@
 
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 
+use super::store::SegmentStore;
 use super::{Log, LogError};
 use crate::checkpoint::{read_whole, write_atomically};
 use crate::files::{Entry, is_passing};
@@ -36,6 +37,33 @@ impl RemovalOffset {
             is_copying: fields.next()? == "1",
         };
         (decoded.encode().as_bytes() == contents).then_some(decoded)
+    }
+
+    /// Reads the file, if it is among `entries`. Adds a warning if it is damaged. It then counts as absent: tombstones stay until the
+    /// offset has been learned again from the other replicas.
+    pub(super) fn read(
+        store: &SegmentStore,
+        entries: &[Entry],
+        warnings: &mut Vec<String>,
+    ) -> Result<Self, LogError> {
+        if !entries.iter().any(|entry| entry.name == FILE) {
+            return Ok(Self::default());
+        }
+        let decoded =
+            match store.descriptors.with_reclaim(|| read_whole(store.files(), &store.dir.join(FILE))) {
+                Err(error) if is_passing(&error) => {
+                    return Err(LogError::io(format!("cannot read {FILE}"), error));
+                }
+                read => read.ok().flatten().and_then(|contents| Self::decode(&contents)),
+            };
+        warnings.extend(decoded.is_none().then(|| {
+            let path = store.dir.join(FILE);
+            format!(
+                "{} is damaged and is ignored; tombstones are kept until compaction has written it again",
+                path.display()
+            )
+        }));
+        Ok(decoded.unwrap_or_default())
     }
 }
 
@@ -77,32 +105,6 @@ impl Log {
         written.map_err(|error| self.store.creation_error("cannot write the removal offset in", error))?;
         self.removal_offset = new;
         Ok(())
-    }
-
-    /// Reads the file, if it is among `entries`. Returns a warning if it is damaged. It then counts as absent: tombstones stay until the
-    /// offset has been learned again from the other replicas.
-    pub(crate) fn load_removal_offset(&mut self, entries: &[Entry]) -> Result<Option<String>, LogError> {
-        if !entries.iter().any(|entry| entry.name == FILE) {
-            return Ok(None);
-        }
-        let decoded = match self
-            .store
-            .descriptors
-            .with_reclaim(|| read_whole(self.store.files(), &self.store.dir.join(FILE)))
-        {
-            Err(error) if is_passing(&error) => {
-                return Err(LogError::io(format!("cannot read {FILE}"), error));
-            }
-            read => read.ok().flatten().and_then(|contents| RemovalOffset::decode(&contents)),
-        };
-        self.removal_offset = decoded.unwrap_or_default();
-        Ok(decoded.is_none().then(|| {
-            let path = self.store.dir.join(FILE);
-            format!(
-                "{} is damaged and is ignored; tombstones are kept until compaction has written it again",
-                path.display()
-            )
-        }))
     }
 }
 

@@ -7,6 +7,7 @@ use ottla_protocol::ids::Offset;
 use super::{OnDamage, remove, sync_dir};
 use crate::directory::MoveMarks;
 use crate::files::Entry;
+use crate::log::store::SegmentStore;
 use crate::log::{DamagedRange, Log, LogError, RecoveryReport};
 use crate::names::moved_mark;
 
@@ -50,21 +51,21 @@ pub(super) fn recover_without_segments(
 /// Recovers what a move has left of a log, if its new directory is missing: later records may be there. A follower fetches them again.
 /// False if the log was not moved.
 pub(super) fn recover_moved(
-    log: &Log,
+    store: &SegmentStore,
     entries: &[Entry],
     on_damage: OnDamage,
     report: &mut RecoveryReport,
 ) -> Result<bool, LogError> {
     let Some(target) = MoveMarks::of(entries).moved_to else { return Ok(false) };
-    let (mark, file) = (log.store.dir.join(moved_mark(target)), log.store.dir.display().to_string());
+    let (mark, file) = (store.dir.join(moved_mark(target)), store.dir.display().to_string());
     let why = format!(
         "it was moved to the log directory with id {target}, where it is missing; bring that back, or remove {} to lose what was written since",
         mark.display()
     );
     on_damage
-        .handle(DamagedRange { file, position: 0, from: log.start_offset(), until: None, why }, report)?;
-    remove(log, &mark)?;
-    sync_dir(log).map(|()| true)
+        .handle(DamagedRange { file, position: 0, from: store.start_offset(), until: None, why }, report)?;
+    remove(store, &mark)?;
+    sync_dir(store).map(|()| true)
 }
 
 fn begin_anew(

@@ -33,10 +33,13 @@ use crate::epochs::{LEADER_EPOCH_FILE, LeaderEpochs};
 use crate::files::{Entry, remove_if_there};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
 use crate::journal::BufferedSegment;
+use crate::log::epoch_file::EpochFile;
 use crate::log::producer_history::{each_header, snapshot_offsets};
+use crate::log::store::SegmentStore;
 use crate::log::{
-    CLEANED_SUFFIX, DamagedRange, GAPS_FILE, Log, LogError, OnDamage, OpenFrom, RecoveryReport,
-    SIDE_EXTENSIONS, SWAP_SUFFIX, UNSYNCED_MARK, read_error, read_gaps_below, write_gaps_below,
+    CLEANED_SUFFIX, DamagedRange, GAPS_FILE, Log, LogConfig, LogError, OnDamage, OpenFrom, RecoveryReport,
+    RemovalOffset, SIDE_EXTENSIONS, SWAP_SUFFIX, UNSYNCED_MARK, read_error, read_gaps_below,
+    write_gaps_below,
 };
 use crate::meta::PartitionMetadata;
 use crate::names::{MENDED_FILE, base_offset_of, segment_path};
@@ -76,9 +79,10 @@ enum Found {
     Synced,
 }
 
-/// Opens the segments of `log`, which has none yet, and rebuilds its state.
+/// Opens the segments of `store`, which has none yet, and rebuilds the log's state.
 fn recover(
-    mut log: Log,
+    mut store: SegmentStore,
+    config: LogConfig,
     mut from: OpenFrom,
     buffered: Option<BufferedSegment>,
     found: Found,
@@ -86,10 +90,12 @@ fn recover(
     now_ms: i64,
 ) -> Result<(Log, RecoveryReport), LogError> {
     let mut report = RecoveryReport::default();
-    let entries = match log.store.files().list(&log.store.dir) {
+    let entries = match store.files().list(&store.dir) {
         _ if buffered.as_ref().is_some_and(|last| !last.file.is_made()) => Vec::new(),
-        Ok(entries) => swaps::finish(&log, entries, on_damage, &mut report)?,
+        Ok(entries) => swaps::finish(&store, entries, on_damage, &mut report)?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            let mut log =
+                Log::new(store, config, EpochFile::default(), from.cleaned_to, RemovalOffset::default());
             recover_without_directory(
                 &mut log,
                 from.recovery_point,
@@ -99,34 +105,37 @@ fn recover(
             )?;
             return Ok((log, report));
         }
-        Err(error) => return Err(LogError::io(format!("cannot list {}", log.store.dir.display()), error)),
+        Err(error) => return Err(LogError::io(format!("cannot list {}", store.dir.display()), error)),
     };
-    from.clean &= !recover_moved(&log, &entries, on_damage.at_end(), &mut report)?;
-    log.store.gaps_below = read_gaps(&log, &entries)?;
-    let epochs = read_epochs(&mut log, &entries, &mut report)?;
-    report.warnings.extend(log.load_removal_offset(&entries)?);
-    log.epochs.load(epochs.clone());
-    add_segments(&mut log, &entries);
+    from.clean &= !recover_moved(&store, &entries, on_damage.at_end(), &mut report)?;
+    store.gaps_below = read_gaps(&store, &entries)?;
+    let epochs = read_epochs(&mut store, &entries, &mut report)?;
+    let removal_offset = RemovalOffset::read(&store, &entries, &mut report.warnings)?;
+    let mut epoch_file = EpochFile::default();
+    epoch_file.load(epochs.clone());
+    add_segments(&mut store, &entries);
     let is_buffered = buffered.is_some();
     if let Some(last) = buffered {
-        log.store.adopt_buffer(last).map_err(|error| LogError::io("cannot read a segment", error))?;
+        store.adopt_buffer(last).map_err(|error| LogError::io("cannot read a segment", error))?;
     }
     let marked = marked_segments(&entries);
-    completeness::check(&mut log, &entries, &marked, from, on_damage, &mut report)?;
-    log.store.deleted.adopt(&log.store.dir, &entries);
-    remove_leftovers(&log, &entries)?;
+    completeness::check(&mut store, &config, &entries, &marked, from, on_damage, &mut report)?;
+    store.deleted.adopt(&store.dir, &entries);
+    remove_leftovers(&store, &entries)?;
+
+    let mut log = Log::new(store, config, epoch_file, from.cleaned_to, removal_offset);
     let (mut points, mut shortcut) = (FoundPoints::read(&log, &entries, now_ms), Shortcut::None);
     if log.store.segments.is_empty() {
         recover_without_segments(&mut log, from.recovery_point, on_damage.at_end(), now_ms, &mut report)?;
         // Leftovers of a log that was emptied say nothing about its next records.
         log.epochs.load(LeaderEpochs::default());
         log.cleaned_to = log.start_offset();
-        rebuild_gaps(&mut log, &mut report);
+        rebuild_gaps(&mut log.store, &mut report);
         points.hand_over(&mut log, &shortcut, &report)?;
-        remove_snapshots_above(&log, &snapshot_offsets(&entries), Offset(-1))?;
+        remove_snapshots_above(&log.store, &snapshot_offsets(&entries), Offset(-1))?;
         return Ok((log, report));
     }
-    if from.clean && load_end(&mut log) && has_plausible_end(&log, from.recovery_point) {
+    if from.clean && load_end(&mut log.store) && has_plausible_end(&log, from.recovery_point) {
         log.store.durability.reset(log.durable_start(), log.end_offset());
     } else {
         shortcut = Shortcut::choose(&log, &mut points, &entries, from, now_ms);
@@ -144,13 +153,13 @@ fn recover(
         return Err(LogError::NoSpace);
     }
     points.hand_over(&mut log, &shortcut, &report)?;
-    remove_marks(&log, &marked)?;
+    remove_marks(&log.store, &marked)?;
     complete_or_cut(&mut log, from, SideFiles { entries, epochs, shortcut }, on_damage, now_ms, &mut report)?;
     if planted(Bug::RecoveryCuts) && log.end_offset() > log.start_offset() {
         log.truncate_to(log.end_offset().plus(-1), now_ms)?;
     }
     log.store.durability.reset(log.start_offset(), log.end_offset());
-    rebuild_gaps(&mut log, &mut report);
+    rebuild_gaps(&mut log.store, &mut report);
     log.store.write_segment_list();
     log.store.assert_invariants(&log.epochs, &log.snapshots);
     Ok((log, report))
@@ -201,7 +210,7 @@ fn complete_or_cut(
         scanned_from = segment_start;
         on_damage.handle(*damage, report)?;
         side.shortcut = Shortcut::None;
-        remove_points(log, |_| true)?;
+        remove_points(&log.store, |_| true)?;
         scan(
             log,
             &BTreeSet::new(),
@@ -246,30 +255,30 @@ fn complete(
 }
 
 /// The offset below which there may be gaps: 0 for most logs, which have no file for it.
-fn read_gaps(log: &Log, entries: &[Entry]) -> Result<Offset, LogError> {
+fn read_gaps(store: &SegmentStore, entries: &[Entry]) -> Result<Offset, LogError> {
     if !entries.iter().any(|entry| entry.name.starts_with(GAPS_FILE)) {
-        return Ok(log.store.gaps_below);
+        return Ok(store.gaps_below);
     }
-    let read = read_gaps_below(log.store.files(), &log.store.dir);
+    let read = read_gaps_below(store.files(), &store.dir);
     read.map_err(|error| LogError::io(format!("cannot read {GAPS_FILE}"), error))
 }
 
 /// Replaces a damaged file of gaps, which would allow them everywhere, by one that allows those that the log has now.
-fn rebuild_gaps(log: &mut Log, report: &mut RecoveryReport) {
-    if log.store.gaps_below == Offset(i64::MAX) {
+fn rebuild_gaps(store: &mut SegmentStore, report: &mut RecoveryReport) {
+    if store.gaps_below == Offset(i64::MAX) {
         report
             .warnings
-            .push(format!("{} is damaged; it is written again", log.store.dir.join(GAPS_FILE).display()));
+            .push(format!("{} is damaged; it is written again", store.dir.join(GAPS_FILE).display()));
         // If that fails, the next opening tries again.
-        if write_gaps_below(log.store.files(), &log.store.dir, log.end_offset()).is_ok() {
-            log.store.gaps_below = log.end_offset();
+        if write_gaps_below(store.files(), &store.dir, store.end_offset()).is_ok() {
+            store.gaps_below = store.end_offset();
         }
     }
 }
 
 /// Reads the epoch file. A damaged one counts as absent, since the batches hold the epochs, too.
 fn read_epochs(
-    log: &mut Log,
+    store: &mut SegmentStore,
     entries: &[Entry],
     report: &mut RecoveryReport,
 ) -> Result<LeaderEpochs, LogError> {
@@ -277,18 +286,18 @@ fn read_epochs(
         return Ok(LeaderEpochs::default());
     }
     let failed =
-        |error| LogError::io(format!("cannot check the leader epochs in {}", log.store.dir.display()), error);
-    let mut file = CheckedFile::among(entries, &log.store.dir, LEADER_EPOCH_FILE);
-    match LeaderEpochs::read_file(log.store.files(), &file) {
+        |error| LogError::io(format!("cannot check the leader epochs in {}", store.dir.display()), error);
+    let mut file = CheckedFile::among(entries, &store.dir, LEADER_EPOCH_FILE);
+    match LeaderEpochs::read_file(store.files(), &file) {
         Ok(epochs) if file.has_checksum() || epochs.entries().is_empty() => Ok(epochs),
         Ok(epochs) => {
-            file.set_checksum(log.store.files(), epochs.encode().as_bytes()).map(|()| epochs).map_err(failed)
+            file.set_checksum(store.files(), epochs.encode().as_bytes()).map(|()| epochs).map_err(failed)
         }
         Err(CheckpointError::Io { source, .. }) => Err(failed(source)),
         Err(error @ CheckpointError::Damaged { .. }) => {
             report.warnings.push(format!("{error}; the leader epochs are read from the segments"));
-            file.remove(log.store.files()).map_err(failed)?;
-            log.store.is_changed = true;
+            file.remove(store.files()).map_err(failed)?;
+            store.is_changed = true;
             Ok(LeaderEpochs::default())
         }
     }
@@ -301,19 +310,19 @@ fn marked_segments(entries: &[Entry]) -> BTreeSet<Offset> {
 
 /// Removes the markers, once everything is on disk and before anything new is written: a marker that stays would make a later loss
 /// look harmless.
-fn remove_marks(log: &Log, marked: &BTreeSet<Offset>) -> Result<(), LogError> {
+fn remove_marks(store: &SegmentStore, marked: &BTreeSet<Offset>) -> Result<(), LogError> {
     for &base_offset in marked {
-        remove(log, &segment_path(&log.store.dir, base_offset, UNSYNCED_MARK))?;
+        remove(store, &segment_path(&store.dir, base_offset, UNSYNCED_MARK))?;
     }
-    if marked.is_empty() { Ok(()) } else { sync_dir(log) }
+    if marked.is_empty() { Ok(()) } else { sync_dir(store) }
 }
 
-fn sync_dir(log: &Log) -> Result<(), LogError> {
-    let synced = log.store.files().sync_dir(&log.store.dir);
-    synced.map_err(|error| LogError::io(format!("cannot sync {}", log.store.dir.display()), error))
+fn sync_dir(store: &SegmentStore) -> Result<(), LogError> {
+    let synced = store.files().sync_dir(&store.dir);
+    synced.map_err(|error| LogError::io(format!("cannot sync {}", store.dir.display()), error))
 }
 
-fn add_segments(log: &mut Log, entries: &[Entry]) {
+fn add_segments(store: &mut SegmentStore, entries: &[Entry]) {
     let sizes: BTreeMap<Offset, u64> = entries
         .iter()
         .filter(|entry| !entry.is_dir)
@@ -332,18 +341,18 @@ fn add_segments(log: &mut Log, entries: &[Entry]) {
     for ((&base_offset, &size_bytes), next) in sizes.iter().zip(nexts) {
         // Most segments are small and have no index entries: no index file has to be opened for them.
         let is_new = !filled.contains(&base_offset);
-        let segment = Segment::new(&log.store.descriptors, &log.store.dir, base_offset, is_new);
+        let segment = Segment::new(&store.descriptors, &store.dir, base_offset, is_new);
         if !indexed.contains(&base_offset) {
             // Reading it would create an empty file, which the next opening would not rebuild.
             segment.indexes.offsets.clear();
         }
-        log.store.segments.push(segment.existing(size_bytes, next.unwrap_or(base_offset)));
+        store.segments.push(segment.existing(size_bytes, next.unwrap_or(base_offset)));
     }
 }
 
 /// Removes unfinished files, and side files without a segment.
-fn remove_leftovers(log: &Log, entries: &[Entry]) -> Result<(), LogError> {
-    let has_segment = |offset| log.store.segments.iter().any(|segment| segment.base_offset == offset);
+fn remove_leftovers(store: &SegmentStore, entries: &[Entry]) -> Result<(), LogError> {
+    let has_segment = |offset| store.segments.iter().any(|segment| segment.base_offset == offset);
     for entry in entries.iter().filter(|entry| !entry.is_dir) {
         let is_gone = [".tmp", CLEANED_SUFFIX, SWAP_SUFFIX].iter().any(|suffix| entry.name.ends_with(suffix));
         let side = SIDE_EXTENSIONS.iter().filter(|&&extension| extension != "snapshot");
@@ -351,24 +360,24 @@ fn remove_leftovers(log: &Log, entries: &[Entry]) -> Result<(), LogError> {
             .filter_map(|extension| base_offset_of(&entry.name, extension))
             .any(|offset| !has_segment(offset));
         if is_gone || is_orphan {
-            remove(log, &log.store.dir.join(&entry.name))?;
+            remove(store, &store.dir.join(&entry.name))?;
         }
     }
     Ok(())
 }
 
 /// Removes a file that may be gone already.
-fn remove(log: &Log, path: &Path) -> Result<(), LogError> {
-    let removed = remove_if_there(log.store.files(), path).map(drop);
+fn remove(store: &SegmentStore, path: &Path) -> Result<(), LogError> {
+    let removed = remove_if_there(store.files(), path).map(drop);
     removed.map_err(|error| LogError::io(format!("cannot remove {}", path.display()), error))
 }
 
 /// Reads only the end of the log, after a clean stop. False if it is not what a clean stop leaves.
-fn load_end(log: &mut Log) -> bool {
-    let Some(active) = log.store.segments.active_mut() else { return true };
+fn load_end(store: &mut SegmentStore) -> bool {
+    let Some(active) = store.segments.active_mut() else { return true };
     let is_loaded = active.load_end(active.size_bytes).is_ok();
     let end = active.next_offset;
-    log.store.segments.set_end(end);
+    store.segments.set_end(end);
     is_loaded
 }
 
@@ -383,10 +392,9 @@ fn has_plausible_end(log: &Log, recovery_point: Offset) -> bool {
 
 /// The segment that holds the recovery point, or the last. A segment that ends exactly there is read, too: what its closing left to the
 /// next sync may be missing.
-fn first_to_scan(log: &Log, recovery_point: Offset) -> usize {
-    let below =
-        log.store.segments.iter().skip(1).take_while(|next| next.base_offset < recovery_point).count();
-    below.min(log.store.segments.len() - 1)
+fn first_to_scan(store: &SegmentStore, recovery_point: Offset) -> usize {
+    let below = store.segments.iter().skip(1).take_while(|next| next.base_offset < recovery_point).count();
+    below.min(store.segments.len() - 1)
 }
 
 fn scan(
@@ -398,7 +406,7 @@ fn scan(
     on_damage: OnDamage,
     report: &mut RecoveryReport,
 ) -> Result<(), LogError> {
-    let first = first_to_scan(log, recovery_point);
+    let first = first_to_scan(&log.store, recovery_point);
     log.store.is_changed = true;
     let scan_start = log.store.segments[first].base_offset;
     log.epochs.truncate_from_end(scan_start);
@@ -409,16 +417,16 @@ fn scan(
             let why = format!("expected offset {expected} next, found {base_offset}");
             let torn = Torn { position: log.store.segments[index - 1].size_bytes, offset: expected, why };
             if base_offset < expected {
-                on_damage.handle(damaged(log, index - 1, &torn, Some(base_offset)), report)?;
+                on_damage.handle(damaged(&log.store, index - 1, &torn, Some(base_offset)), report)?;
             }
-            end_at(log, marked, index - 1, torn, recovery_point, on_damage, report)?;
-            return sync_scanned(log, first);
+            end_at(&mut log.store, marked, index - 1, torn, recovery_point, on_damage, report)?;
+            return sync_scanned(&log.store, first);
         }
         if let Some(torn) = scan_segment(log, index, shortcut, report)? {
-            is_filler_cut = cut_filler(log, index, &torn, recovery_point)?;
+            is_filler_cut = cut_filler(&log.store, index, &torn, recovery_point)?;
             if !is_filler_cut {
-                end_at(log, marked, index, torn, recovery_point, on_damage, report)?;
-                return sync_scanned(log, first);
+                end_at(&mut log.store, marked, index, torn, recovery_point, on_damage, report)?;
+                return sync_scanned(&log.store, first);
             }
         }
         expected = log.store.segments[index].next_offset;
@@ -430,10 +438,10 @@ fn scan(
         let why = format!("the log ends here, but was synced up to offset {recovery_point}");
         on_damage
             .at_end()
-            .handle(damaged(log, last, &Torn { position, offset: expected, why }, None), report)?;
+            .handle(damaged(&log.store, last, &Torn { position, offset: expected, why }, None), report)?;
     }
     if (expected > recovery_point && found == Found::MaybeUnsynced) || !marked.is_empty() {
-        return sync_scanned(log, first);
+        return sync_scanned(&log.store, first);
     }
     // On disk there may still be filler, or what a killed process has cut off. This is synced only when another segment begins or
     // the log is closed, since there may be thousands of logs like this one.
@@ -443,23 +451,28 @@ fn scan(
 
 /// Cuts off what follows the last batch of the log if that is only filler or zeros. This is not synced: if it is back after a power
 /// loss, it is cut off again.
-fn cut_filler(log: &Log, index: usize, torn: &Torn, recovery_point: Offset) -> Result<bool, LogError> {
-    if index + 1 < log.store.segments.len() || torn.offset < recovery_point {
+fn cut_filler(
+    store: &SegmentStore,
+    index: usize,
+    torn: &Torn,
+    recovery_point: Offset,
+) -> Result<bool, LogError> {
+    if index + 1 < store.segments.len() || torn.offset < recovery_point {
         return Ok(false);
     }
     let cut = || {
-        if blank_from(log, index, torn.position)? > torn.position {
+        if blank_from(store, index, torn.position)? > torn.position {
             return Ok(false);
         }
-        log.store.segments[index].log.get()?.set_len(torn.position).map(|()| true)
+        store.segments[index].log.get()?.set_len(torn.position).map(|()| true)
     };
     cut().map_err(|error| LogError::io("cannot truncate an incomplete log", error))
 }
 
 /// The position from which on a segment's file holds only filler or zeros, at `position` or behind it. What cannot be read counts
 /// as something else.
-fn blank_from(log: &Log, index: usize, position: u64) -> io::Result<u64> {
-    let file = log.store.segments[index].log.get()?;
+fn blank_from(store: &SegmentStore, index: usize, position: u64) -> io::Result<u64> {
+    let file = store.segments[index].log.get()?;
     let size_bytes = file.size_bytes()?;
     Ok(BatchScanner::new(&*file, size_bytes).blank_from(position).unwrap_or(size_bytes))
 }
@@ -475,19 +488,19 @@ fn is_out_of_line(log: &Log, marked: &BTreeSet<Offset>, index: usize, expected: 
 }
 
 /// Syncs the scanned segments: what was found above the recovery point may be in the page cache only, where a killed process leaves it.
-fn sync_scanned(log: &Log, first: usize) -> Result<(), LogError> {
+fn sync_scanned(store: &SegmentStore, first: usize) -> Result<(), LogError> {
     let sync = || {
         if first == 0 {
             // This file may never have been synced.
-            PartitionMetadata::sync(log.store.files(), &log.store.dir)?;
+            PartitionMetadata::sync(store.files(), &store.dir)?;
         }
-        for segment in log.store.segments.iter().skip(first) {
+        for segment in store.segments.iter().skip(first) {
             segment.log.get()?.sync_data()?;
         }
-        log.store.files().sync_dir(&log.store.dir)?;
-        log.store.dir.parent().map_or(Ok(()), |parent| log.store.files().sync_dir(parent))
+        store.files().sync_dir(&store.dir)?;
+        store.dir.parent().map_or(Ok(()), |parent| store.files().sync_dir(parent))
     };
-    sync().map_err(|error| LogError::io(format!("cannot sync {}", log.store.dir.display()), error))
+    sync().map_err(|error| LogError::io(format!("cannot sync {}", store.dir.display()), error))
 }
 
 /// Where the whole batches of a segment end, before its file does.
@@ -554,7 +567,7 @@ fn continues(segment: &Segment, header: &BatchHeader, gaps_below: Offset) -> boo
 
 /// Handles a segment that is whole only up to `torn`: this is the end of the log, or damage.
 fn end_at(
-    log: &mut Log,
+    store: &mut SegmentStore,
     marked: &BTreeSet<Offset>,
     index: usize,
     torn: Torn,
@@ -562,48 +575,48 @@ fn end_at(
     on_damage: OnDamage,
     report: &mut RecoveryReport,
 ) -> Result<(), LogError> {
-    let follower = next_whole_batch(log, marked, index, &torn)?;
+    let follower = next_whole_batch(store, marked, index, &torn)?;
     if follower.is_some() || torn.offset < recovery_point {
         let on_damage = if follower.is_some() { on_damage } else { on_damage.at_end() };
-        on_damage.handle(damaged(log, index, &torn, follower), report)?;
+        on_damage.handle(damaged(store, index, &torn, follower), report)?;
     }
     let what =
         |error: SegmentError| LogError::io("cannot truncate an incomplete log", io::Error::other(error));
     // Later segments hold nothing whole, or nothing that was durable. They are removed from the end, so that a crash leaves no gap.
-    while log.store.segments.len() > index + 1 {
-        log.store.remove_segment_list().map_err(completeness::list_error)?;
-        let Some(segment) = log.store.segments.pop_last() else { break };
+    while store.segments.len() > index + 1 {
+        store.remove_segment_list().map_err(completeness::list_error)?;
+        let Some(segment) = store.segments.pop_last() else { break };
         report.cut_bytes += segment.size_bytes;
         for extension in std::iter::once("log").chain(SIDE_EXTENSIONS) {
-            remove(log, &segment_path(&log.store.dir, segment.base_offset, extension))?;
+            remove(store, &segment_path(&store.dir, segment.base_offset, extension))?;
         }
     }
-    sync_dir(log)?;
-    let blank_from = blank_from(log, index, torn.position).map_err(|error| what(error.into()))?;
+    sync_dir(store)?;
+    let blank_from = blank_from(store, index, torn.position).map_err(|error| what(error.into()))?;
     report.cut_bytes += blank_from - torn.position;
-    let segment = log.store.segments.at_mut(index);
+    let segment = store.segments.at_mut(index);
     segment.cut(torn.position).map_err(what)?;
     if torn.position == 0 {
         segment.next_offset = segment.base_offset;
     }
     let end = segment.next_offset;
-    log.store.segments.set_end(end);
+    store.segments.set_end(end);
     report.cut_at = Some(end);
     Ok(())
 }
 
 /// The offset of the first whole batch behind the tear, in this segment or a later one, that may have been durable.
 fn next_whole_batch(
-    log: &Log,
+    store: &SegmentStore,
     marked: &BTreeSet<Offset>,
     index: usize,
     torn: &Torn,
 ) -> Result<Option<Offset>, LogError> {
     // Nothing in a marked segment, or in any after it, was ever durable.
-    let next = log.store.segments.get(index + 1);
+    let next = store.segments.get(index + 1);
     let is_last = next.is_none_or(|next| marked.contains(&next.base_offset));
     let count = if is_last { 1 } else { usize::MAX };
-    for (i, segment) in log.store.segments.iter().enumerate().skip(index).take(count) {
+    for (i, segment) in store.segments.iter().enumerate().skip(index).take(count) {
         let find = || {
             let file = segment.log.get()?;
             let size_bytes = file.size_bytes()?;
@@ -627,7 +640,7 @@ fn next_whole_batch(
             Ok(found.filter(|_| !is_end))
         };
         let found =
-            find().map_err(|error: io::Error| log.store.segment_error(segment, torn.offset, error.into()))?;
+            find().map_err(|error: io::Error| store.segment_error(segment, torn.offset, error.into()))?;
         if let Some((_, header)) = found {
             return Ok(Some(header.base_offset));
         }
@@ -635,11 +648,9 @@ fn next_whole_batch(
     Ok(None)
 }
 
-fn damaged(log: &Log, index: usize, torn: &Torn, until: Option<Offset>) -> DamagedRange {
+fn damaged(store: &SegmentStore, index: usize, torn: &Torn, until: Option<Offset>) -> DamagedRange {
     DamagedRange {
-        file: segment_path(&log.store.dir, log.store.segments[index].base_offset, "log")
-            .display()
-            .to_string(),
+        file: segment_path(&store.dir, store.segments[index].base_offset, "log").display().to_string(),
         position: torn.position,
         from: torn.offset,
         until,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::{Found, recover};
 use crate::descriptors::Descriptors;
 use crate::journal::BufferedSegment;
+use crate::log::store::SegmentStore;
 use crate::log::{Log, LogConfig, LogError, OnDamage, OpenFrom, RecoveryReport};
 
 impl Log {
@@ -36,8 +37,8 @@ impl Log {
         on_damage: OnDamage,
         now_ms: i64,
     ) -> Result<(Self, RecoveryReport), LogError> {
-        let log = Self::without_segments(descriptors, dir, config, from);
-        recover(log, from, None, Found::MaybeUnsynced, on_damage, now_ms)
+        let store = SegmentStore::empty_at(descriptors, dir, from.log_start_offset);
+        recover(store, config, from, None, Found::MaybeUnsynced, on_damage, now_ms)
     }
 
     /// Like [`Log::open_with`], if [`Files::sync_file_system`] has succeeded since the log was last written to: what a killed process
@@ -53,13 +54,13 @@ impl Log {
         on_damage: OnDamage,
         now_ms: i64,
     ) -> Result<(Self, RecoveryReport), LogError> {
-        let log = Self::without_segments(descriptors, dir, config, from);
-        let found = if log.store.files().is_on_other_file_system(&log.store.dir) {
+        let store = SegmentStore::empty_at(descriptors, dir, from.log_start_offset);
+        let found = if store.files().is_on_other_file_system(&store.dir) {
             Found::MaybeUnsynced
         } else {
             Found::Synced
         };
-        recover(log, from, None, found, on_damage, now_ms)
+        recover(store, config, from, None, found, on_damage, now_ms)
     }
 
     /// Like [`Log::open`], if the end of the last segment is in a buffer. Damage is never cut, since the journal still has entries.
@@ -71,8 +72,8 @@ impl Log {
         last: BufferedSegment,
         now_ms: i64,
     ) -> Result<(Self, RecoveryReport), LogError> {
-        let log = Self::without_segments(descriptors, dir, config, from);
+        let store = SegmentStore::empty_at(descriptors, dir, from.log_start_offset);
         // The replay has synced its segments.
-        recover(log, from, Some(last), Found::Synced, OnDamage::Refuse, now_ms)
+        recover(store, config, from, Some(last), Found::Synced, OnDamage::Refuse, now_ms)
     }
 }

@@ -5,6 +5,7 @@ use ottla_protocol::ids::Offset;
 use super::{Shortcut, sync_dir};
 use crate::files::Entry;
 use crate::log::producer_history::{newest_snapshot, replay_producers, snapshot_offsets};
+use crate::log::store::SegmentStore;
 use crate::log::{Log, LogError};
 use crate::planted::{Bug, planted};
 use crate::producers::{ProducerStates, snapshot_file_name};
@@ -17,7 +18,7 @@ pub(super) fn rebuild(
     now_ms: i64,
 ) -> Result<bool, LogError> {
     let mut offsets = snapshot_offsets(entries);
-    remove_snapshots_above(log, &offsets, log.end_offset())?;
+    remove_snapshots_above(&log.store, &offsets, log.end_offset())?;
     let end = log.end_offset();
     let first = log.store.segments.first_base();
     let (of_snapshot, found) =
@@ -41,18 +42,22 @@ pub(super) fn rebuild(
 }
 
 /// Removes the snapshots of what has been cut off, durably, before the log grows there again with other batches.
-pub(super) fn remove_snapshots_above(log: &Log, offsets: &[Offset], end: Offset) -> Result<(), LogError> {
+pub(super) fn remove_snapshots_above(
+    store: &SegmentStore,
+    offsets: &[Offset],
+    end: Offset,
+) -> Result<(), LogError> {
     let mut is_removed = false;
     for &offset in offsets.iter().filter(|&&offset| offset > end) {
-        let path = log.store.dir.join(snapshot_file_name(offset));
-        log.store
+        let path = store.dir.join(snapshot_file_name(offset));
+        store
             .files()
             .remove_file(&path)
             .map_err(|error| LogError::io(format!("cannot remove {}", path.display()), error))?;
         is_removed = true;
     }
     if is_removed {
-        sync_dir(log)?;
+        sync_dir(store)?;
     }
     Ok(())
 }

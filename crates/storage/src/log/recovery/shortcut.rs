@@ -6,6 +6,7 @@ use ottla_protocol::records::BatchHeader;
 use super::{first_to_scan, sync_dir};
 use crate::files::Entry;
 use crate::log::producer_history::snapshot_offsets;
+use crate::log::store::SegmentStore;
 use crate::log::{Log, LogError, OpenFrom, RecoveryReport, ResumeFiles};
 use crate::names::RESUME_FILES;
 use crate::planted::{Bug, planted};
@@ -31,7 +32,7 @@ impl Shortcut {
         from: OpenFrom,
         now_ms: i64,
     ) -> Self {
-        let segment = &log.store.segments[first_to_scan(log, from.recovery_point)];
+        let segment = &log.store.segments[first_to_scan(&log.store, from.recovery_point)];
         // If a log was closed cleanly and needs a scan all the same, somebody has changed its files.
         while let Some((file, mut point)) = found.whole.pop().filter(|_| !from.clean) {
             if point.end() <= from.recovery_point
@@ -124,13 +125,13 @@ impl FoundPoints {
         };
         log.store.resume_files = ResumeFiles::found(ends, newest);
         let is_all_void = log.store.segments.is_empty() || report.damage.is_some();
-        remove_points(log, |end| is_all_void || end > log.end_offset())
+        remove_points(&log.store, |end| is_all_void || end > log.end_offset())
     }
 }
 
 /// Removes resume points durably, before the log grows there again with other batches.
-pub(super) fn remove_points(log: &Log, goes: impl Fn(Offset) -> bool) -> Result<(), LogError> {
+pub(super) fn remove_points(store: &SegmentStore, goes: impl Fn(Offset) -> bool) -> Result<(), LogError> {
     let failed =
-        |error| LogError::io(format!("cannot remove a resume point in {}", log.store.dir.display()), error);
-    if log.store.remove_resume_points(goes).map_err(failed)? { sync_dir(log) } else { Ok(()) }
+        |error| LogError::io(format!("cannot remove a resume point in {}", store.dir.display()), error);
+    if store.remove_resume_points(goes).map_err(failed)? { sync_dir(store) } else { Ok(()) }
 }

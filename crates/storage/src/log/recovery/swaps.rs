@@ -8,13 +8,14 @@ use ottla_protocol::ids::Offset;
 use super::{OnDamage, remove, sync_dir};
 use crate::aborts::remove_index;
 use crate::files::{Entry, Open};
-use crate::log::{Log, LogError, RecoveryReport, SIDE_EXTENSIONS, SWAPPED_EXTENSIONS, read_error};
+use crate::log::store::SegmentStore;
+use crate::log::{LogError, RecoveryReport, SIDE_EXTENSIONS, SWAPPED_EXTENSIONS, read_error};
 use crate::names::{base_offset_of, segment_path};
 use crate::segment::{HeaderReader, SegmentError};
 
 /// Finishes the swaps that were committed. Returns the directory's entries after that.
 pub(super) fn finish(
-    log: &Log,
+    store: &SegmentStore,
     entries: Vec<Entry>,
     on_damage: OnDamage,
     report: &mut RecoveryReport,
@@ -27,7 +28,7 @@ pub(super) fn finish(
         return Ok(entries);
     }
     for (base_offset, size_bytes) in decided {
-        let end = match end_of(log, base_offset, size_bytes) {
+        let end = match end_of(store, base_offset, size_bytes) {
             Err(LogError::Damaged(damage)) => {
                 // It is unknown which segments it replaces: all later ones are removed, and what it holds before the damage stays.
                 on_damage.handle(*damage, report)?;
@@ -41,14 +42,14 @@ pub(super) fn finish(
         replaced.reverse();
         for base in replaced {
             for extension in std::iter::once("log").chain(SIDE_EXTENSIONS) {
-                remove(log, &segment_path(&log.store.dir, base, extension))?;
+                remove(store, &segment_path(&store.dir, base, extension))?;
             }
         }
-        let removed = remove_index(log.store.files(), &log.store.dir, base_offset);
+        let removed = remove_index(store.files(), &store.dir, base_offset);
         removed.map_err(|error| LogError::io("cannot remove an index of aborted transactions", error))?;
         for extension in SWAPPED_EXTENSIONS {
-            let path = |extension: &str| segment_path(&log.store.dir, base_offset, extension);
-            match log.store.files().rename(&path(&format!("{extension}.swap")), &path(extension)) {
+            let path = |extension: &str| segment_path(&store.dir, base_offset, extension);
+            match store.files().rename(&path(&format!("{extension}.swap")), &path(extension)) {
                 // It was renamed already. An index that is wrong is rebuilt.
                 Err(error) if error.kind() == io::ErrorKind::NotFound && extension != "log" => {}
                 other => other
@@ -56,15 +57,15 @@ pub(super) fn finish(
             }
         }
     }
-    sync_dir(log)?;
-    log.store.list()
+    sync_dir(store)?;
+    store.list()
 }
 
 /// Where the segments end that the cleaned one replaces: at the end of its last batch.
-fn end_of(log: &Log, base_offset: Offset, size_bytes: u64) -> Result<Offset, LogError> {
-    let path = segment_path(&log.store.dir, base_offset, "log.swap");
+fn end_of(store: &SegmentStore, base_offset: Offset, size_bytes: u64) -> Result<Offset, LogError> {
+    let path = segment_path(&store.dir, base_offset, "log.swap");
     let read = || -> Result<Offset, SegmentError> {
-        let file = log.store.files().open(&path, Open::Read)?;
+        let file = store.files().open(&path, Open::Read)?;
         let mut headers = HeaderReader::new(&*file, 0, size_bytes);
         let mut end = base_offset;
         while let Some(header) = headers.next_header()? {
