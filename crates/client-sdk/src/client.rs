@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use ottla_protocol::sasl::SaslLogin;
@@ -18,6 +19,7 @@ use crate::admin::Admin;
 use crate::connection::{Connection, ConnectionOptions, required_mechanisms};
 use crate::consumer::ConsumerOptions;
 use crate::error::{Error, code_of};
+use crate::message::{AnyRequest, AnyResponse};
 use crate::metadata::{ClusterMetadata, Topic};
 use crate::oauth::{OAuthLogin, Tokens};
 use crate::producer::ProducerOptions;
@@ -26,7 +28,7 @@ use crate::tls::Tls;
 
 const METADATA_VERSIONS: (i16, i16) = (1, 12);
 /// How long to wait for a broker to accept a connection, or to answer a request that never waits in the broker, before
-/// another one is tried. For requests this is only the first limit: see [`Client::call_impatiently`].
+/// another one is tried. For requests this is only the first limit: see [`Client::exchange_impatiently`].
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// Connection options of a [`Client`]; created by [`Client::options`].
@@ -204,6 +206,19 @@ impl fmt::Debug for Client {
     }
 }
 
+/// Where [`Client::call`] sends a request, and how long it waits for the answer.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Route<'a> {
+    /// To this broker, which gets all of `request_max`.
+    Broker(i32),
+    /// To this broker, for requests that never wait there. If there is no answer soon, another broker may be responsible by now.
+    Promptly(i32),
+    /// To any broker, with the time limit of `Promptly`.
+    Any,
+    /// Over this connection. If `is_impatient`, the time limit is that of [`Client::exchange_impatiently`].
+    Over { connection: &'a Arc<Connection>, is_impatient: bool },
+}
+
 type ConnectionSlot = Arc<tokio::sync::Mutex<Option<Arc<Connection>>>>;
 
 struct Shared {
@@ -356,30 +371,38 @@ impl Client {
     ///
     /// # Errors
     /// When no broker answers within `limit`, or when a topic has an error that a retry cannot fix.
-    pub(crate) async fn refresh(&self, names: &[Str], create: bool, limit: Duration) -> Result<(), Error> {
-        // A request that was sent before this call may miss the change that the caller is looking for.
-        let seen = self.shared.metadata_requests.load(Ordering::Relaxed);
-        let retries = Retries::new("asking for metadata", limit);
-        let _asking = retries.attempt(async { Ok(self.shared.refreshing.lock().await) }).await?;
-        if self.cluster().is_newer_than(names, seen) {
-            return Ok(());
-        }
-        let topics = names
-            .iter()
-            .map(|name| MetadataRequestTopic { name: Some(name.clone()), ..MetadataRequestTopic::default() });
-        let request = MetadataRequest {
-            topics: Some(topics.collect()),
-            allow_auto_topic_creation: create,
-            ..MetadataRequest::default()
-        };
-        let response = self.request_metadata(request, retries).await?;
-        for topic in &response.topics {
-            let code = code_of(topic.error_code);
-            if code != ErrorCode::None && !code.is_retriable() {
-                return Err(Error::topic(topic.name.as_deref().unwrap_or_default(), code));
+    pub(crate) fn refresh<'a>(
+        &'a self,
+        names: &'a [Str],
+        create: bool,
+        limit: Duration,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            // A request that was sent before this call may miss the change that the caller is looking for.
+            let seen = self.shared.metadata_requests.load(Ordering::Relaxed);
+            let retries = Retries::new("asking for metadata", limit);
+            let _asking = retries.attempt(async { Ok(self.shared.refreshing.lock().await) }).await?;
+            if self.cluster().is_newer_than(names, seen) {
+                return Ok(());
             }
-        }
-        Ok(())
+            let topics = names.iter().map(|name| MetadataRequestTopic {
+                name: Some(name.clone()),
+                ..MetadataRequestTopic::default()
+            });
+            let request = MetadataRequest {
+                topics: Some(topics.collect()),
+                allow_auto_topic_creation: create,
+                ..MetadataRequest::default()
+            };
+            let response = self.request_metadata(request, retries).await?;
+            for topic in &response.topics {
+                let code = code_of(topic.error_code);
+                if code != ErrorCode::None && !code.is_retriable() {
+                    return Err(Error::topic(topic.name.as_deref().unwrap_or_default(), code));
+                }
+            }
+            Ok(())
+        })
     }
 
     /// Merges the answer to the request of this number into the cache.
@@ -407,30 +430,34 @@ impl Client {
     }
 
     /// Sends the request to one broker after the other until one answers, and merges the answer into the cache.
-    pub(crate) async fn request_metadata(
+    pub(crate) fn request_metadata(
         &self,
         mut request: MetadataRequest,
         mut retries: Retries,
-    ) -> Result<MetadataResponse, Error> {
-        loop {
-            let answer = retries.attempt(async {
-                let connection = self.any_connection().await?;
-                let version = connection.version::<MetadataRequest>(METADATA_VERSIONS)?;
-                // Versions before 4 cannot turn off topic creation.
-                request.allow_auto_topic_creation |= version < 4;
-                let request_number = self.shared.metadata_requests.fetch_add(1, Ordering::Relaxed) + 1;
-                let answer = self.call_replaceable(&connection, &request, version).await;
-                match &answer {
-                    Ok(response) => self.update_metadata(response, request_number),
-                    Err(error) => self.check_login(&connection, error).await?,
+    ) -> BoxFuture<'_, Result<MetadataResponse, Error>> {
+        Box::pin(async move {
+            loop {
+                let answer = retries.attempt(async {
+                    let connection = self.any_connection().await?;
+                    let version = connection.version::<MetadataRequest>(METADATA_VERSIONS)?;
+                    // Versions before 4 cannot turn off topic creation.
+                    request.allow_auto_topic_creation |= version < 4;
+                    let request_number = self.shared.metadata_requests.fetch_add(1, Ordering::Relaxed) + 1;
+                    let route =
+                        Route::Over { connection: &connection, is_impatient: self.has_several_brokers() };
+                    let answer = self.call(route, &request, METADATA_VERSIONS).await;
+                    match &answer {
+                        Ok(response) => self.update_metadata(response, request_number),
+                        Err(error) => self.check_login(&connection, error).await?,
+                    }
+                    answer
+                });
+                match answer.await {
+                    Ok(response) => return Ok(response),
+                    Err(error) => retries.pause(error).await?,
                 }
-                answer
-            });
-            match answer.await {
-                Ok(response) => return Ok(response),
-                Err(error) => retries.pause(error).await?,
             }
-        }
+        })
     }
 
     /// Listeners that require a login close the connection on any other request. This finds out whether that has
@@ -456,41 +483,43 @@ impl Client {
     ///
     /// # Errors
     /// `Bootstrap` when no address can be reached; `Login` when a broker rejects the login; `Token`.
-    pub(crate) async fn any_connection(&self) -> Result<Arc<Connection>, Error> {
-        let mut addresses: Vec<String> = match &self.shared.options.only_address {
-            Some(address) => vec![address.clone()],
-            None => self.cluster().brokers.values().map(crate::metadata::Broker::address).collect(),
-        };
-        for address in &self.shared.options.bootstrap {
-            if !addresses.contains(address) {
-                addresses.push(address.clone());
+    pub(crate) fn any_connection(&self) -> BoxFuture<'_, Result<Arc<Connection>, Error>> {
+        Box::pin(async move {
+            let mut addresses: Vec<String> = match &self.shared.options.only_address {
+                Some(address) => vec![address.clone()],
+                None => self.cluster().brokers.values().map(crate::metadata::Broker::address).collect(),
+            };
+            for address in &self.shared.options.bootstrap {
+                if !addresses.contains(address) {
+                    addresses.push(address.clone());
+                }
             }
-        }
-        {
-            let failures = self.failures();
-            addresses.sort_by_key(|address| failures.get(address).copied());
-        }
-        let mut last: Option<Error> = None;
-        for (index, address) in addresses.iter().enumerate() {
-            // The last address gets the full time limit, since there is no other one to try.
-            let is_last = index + 1 == addresses.len();
-            let limit = if is_last { Duration::MAX } else { SILENCE_MAX };
-            let opened = timeout(limit, self.connection_to(address)).await;
-            let opened = opened.unwrap_or_else(|_elapsed| {
-                self.failures().insert(address.clone(), Instant::now());
-                let source = ClientError::Timeout(limit);
-                Err(Error::Connection { broker: address.as_str().into(), source })
-            });
-            match opened {
-                Ok(connection) => return Ok(connection),
-                Err(error @ (Error::Login { .. } | Error::Token { .. })) => return Err(error),
-                // A retriable error takes precedence: that address may answer later, whatever is wrong with the others.
-                Err(error) if error.is_retriable() => last = Some(error),
-                Err(error) => last = last.filter(Error::is_retriable).or(Some(error)),
+            {
+                let failures = self.failures();
+                addresses.sort_by_key(|address| failures.get(address).copied());
             }
-        }
-        let last = Box::new(last.unwrap_or(Error::Closed("client")));
-        Err(Error::Bootstrap { addresses: addresses.join(", "), last })
+            let mut last: Option<Error> = None;
+            for (index, address) in addresses.iter().enumerate() {
+                // The last address gets the full time limit, since there is no other one to try.
+                let is_last = index + 1 == addresses.len();
+                let limit = if is_last { Duration::MAX } else { SILENCE_MAX };
+                let opened = timeout(limit, self.connection_to(address)).await;
+                let opened = opened.unwrap_or_else(|_elapsed| {
+                    self.failures().insert(address.clone(), Instant::now());
+                    let source = ClientError::Timeout(limit);
+                    Err(Error::Connection { broker: address.as_str().into(), source })
+                });
+                match opened {
+                    Ok(connection) => return Ok(connection),
+                    Err(error @ (Error::Login { .. } | Error::Token { .. })) => return Err(error),
+                    // A retriable error takes precedence: that address may answer later, whatever is wrong with the others.
+                    Err(error) if error.is_retriable() => last = Some(error),
+                    Err(error) => last = last.filter(Error::is_retriable).or(Some(error)),
+                }
+            }
+            let last = Box::new(last.unwrap_or(Error::Closed("client")));
+            Err(Error::Bootstrap { addresses: addresses.join(", "), last })
+        })
     }
 
     /// The last known coordinators, by key type and key.
@@ -564,79 +593,62 @@ impl Client {
         }
     }
 
-    /// Sends a request to a broker over the shared connection.
-    pub(crate) async fn call_broker<Q: Message, R: Message>(
+    /// Sends a request once, over a shared connection, which is removed if it fails.
+    pub(crate) async fn call<R: Message + Send>(
         &self,
-        broker: i32,
-        request: &Q,
-        versions: (i16, i16),
-    ) -> Result<(R, i16), Error> {
-        let connection = self.connection(broker).await?;
-        self.call_over(&connection, request, versions).await
-    }
-
-    /// Like `call_broker`, for requests that never wait in the broker. If there is no answer soon, another broker may
-    /// be responsible by now.
-    pub(crate) async fn call_promptly<Q: Message, R: Message>(
-        &self,
-        broker: i32,
-        request: &Q,
+        route: Route<'_>,
+        request: &dyn AnyRequest,
         versions: (i16, i16),
     ) -> Result<R, Error> {
-        let connection = self.connection(broker).await?;
-        let version = connection.version::<Q>(versions)?;
-        self.call_replaceable(&connection, request, version).await
+        let mut response = R::default();
+        self.exchange(route, request, versions, &mut response).await?;
+        Ok(response)
     }
 
-    /// Sends a request over a shared connection, and removes the connection when it fails.
-    pub(crate) async fn call_over<Q: Message, R: Message>(
-        &self,
-        connection: &Arc<Connection>,
-        request: &Q,
+    /// Like `call`, but writes the answer to `response`.
+    pub(crate) fn exchange<'a>(
+        &'a self,
+        route: Route<'a>,
+        request: &'a dyn AnyRequest,
         versions: (i16, i16),
-    ) -> Result<(R, i16), Error> {
-        let version = connection.version::<Q>(versions)?;
-        let response = self.call_within(connection, request, version, self.request_max()).await?;
-        Ok((response, version))
+        response: &'a mut dyn AnyResponse,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let (connection, is_impatient) = match route {
+                Route::Broker(id) => (self.connection(id).await?, false),
+                Route::Promptly(id) => (self.connection(id).await?, self.has_several_brokers()),
+                Route::Any => (self.any_connection().await?, self.has_several_brokers()),
+                Route::Over { connection, is_impatient } => (connection.clone(), is_impatient),
+            };
+            let version = connection.version_of(request, versions)?;
+            match is_impatient {
+                true => self.exchange_impatiently(&connection, request, version, response).await,
+                false => {
+                    self.exchange_within(&connection, request, version, self.request_max(), response).await
+                }
+            }
+        })
     }
 
-    /// Sends a request that any broker can answer.
-    pub(crate) async fn call_any<Q: Message, R: Message>(
-        &self,
-        request: &Q,
-        versions: (i16, i16),
-    ) -> Result<R, Error> {
-        let connection = self.any_connection().await?;
-        let version = connection.version::<Q>(versions)?;
-        self.call_replaceable(&connection, request, version).await
-    }
-
-    /// Sends a request that another broker may answer if this one is silent. The only broker gets all of `request_max`.
-    async fn call_replaceable<Q: Message, R: Message>(
-        &self,
-        connection: &Arc<Connection>,
-        request: &Q,
-        version: i16,
-    ) -> Result<R, Error> {
-        match self.cluster().brokers.len() > 1 || self.shared.options.bootstrap.len() > 1 {
-            true => self.call_impatiently(connection, request, version).await,
-            false => self.call_within(connection, request, version, self.request_max()).await,
-        }
+    /// Whether another broker may answer if one is silent. The only broker gets all of `request_max`.
+    fn has_several_brokers(&self) -> bool {
+        self.cluster().brokers.len() > 1 || self.shared.options.bootstrap.len() > 1
     }
 
     /// Gives a request up after `SILENCE_MAX`. The broker may only be slow, so each time the limit of the next such
     /// request doubles, up to `request_max`, until it answers promptly again.
-    pub(crate) async fn call_impatiently<Q: Message, R: Message>(
+    async fn exchange_impatiently(
         &self,
         connection: &Arc<Connection>,
-        request: &Q,
+        request: &dyn AnyRequest,
         version: i16,
-    ) -> Result<R, Error> {
+        response: &mut dyn AnyResponse,
+    ) -> Result<(), Error> {
         let patience = || self.shared.patience.lock().expect("no panic under this lock");
-        let key = (connection.address().to_string(), Q::NAME);
+        let key = (connection.address().to_string(), request.name());
         let limit = patience().get(&key).copied().unwrap_or(SILENCE_MAX);
         let began = Instant::now();
-        let answer = self.call_within(connection, request, version, limit).await;
+        let answer = self.exchange_within(connection, request, version, limit, response).await;
         if let Err(Error::Connection { source: ClientError::Timeout(_), .. }) = answer {
             patience().insert(key, (limit * 2).min(self.request_max()));
         } else if answer.is_ok() && began.elapsed() < SILENCE_MAX {
@@ -645,14 +657,15 @@ impl Client {
         answer
     }
 
-    async fn call_within<Q: Message, R: Message>(
+    async fn exchange_within(
         &self,
         connection: &Arc<Connection>,
-        request: &Q,
+        request: &dyn AnyRequest,
         version: i16,
         limit: Duration,
-    ) -> Result<R, Error> {
-        let answer = connection.call_within(request, version, limit.min(self.request_max())).await;
+        response: &mut dyn AnyResponse,
+    ) -> Result<(), Error> {
+        let answer = connection.exchange(request, version, limit.min(self.request_max()), response).await;
         if answer.as_ref().is_err_and(Error::is_connection) {
             self.discard(connection).await;
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::BoxFuture;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::commit_copied_offsets::{
     CommitCopiedOffsetsRequest, CommitCopiedOffsetsResponse, CopiedOffset, CopiedOffsetsTopic,
@@ -113,97 +114,104 @@ pub(crate) async fn commit(
 /// # Errors
 /// [`Error::Group`] with `UnknownMemberId`, `IllegalGeneration` or `RebalanceInProgress` when the partitions have been
 /// reassigned; [`Error::Partition`]. When a partition no longer exists, the offsets of the others are still committed.
-pub(crate) async fn commit_with_metadata(
-    client: &Client,
-    committer: &Committer,
-    offsets: &[(TopicPartition, CommittedOffset)],
-) -> Result<(), Error> {
-    if offsets.is_empty() {
-        return Ok(());
-    }
-    let mut request = OffsetCommitRequest {
-        group_id: committer.group.clone(),
-        generation_id_or_member_epoch: committer.generation,
-        member_id: committer.member.clone(),
-        group_instance_id: committer.instance.clone(),
-        retention_time_ms: KEEP_FOREVER,
-        ..OffsetCommitRequest::default()
-    };
-    for (place, committed) in offsets {
-        let partition = OffsetCommitRequestPartition {
-            partition_index: place.partition,
-            committed_offset: committed.offset,
-            committed_leader_epoch: committed.leader_epoch,
-            committed_metadata: Some(Str::from(&committed.metadata)),
-            ..OffsetCommitRequestPartition::default()
-        };
-        match request.topics.iter_mut().find(|topic| topic.name == place.topic) {
-            Some(topic) => topic.partitions.push(partition),
-            None => request.topics.push(OffsetCommitRequestTopic {
-                name: place.topic.clone(),
-                partitions: vec![partition],
-                ..OffsetCommitRequestTopic::default()
-            }),
+pub(crate) fn commit_with_metadata<'a>(
+    client: &'a Client,
+    committer: &'a Committer,
+    offsets: &'a [(TopicPartition, CommittedOffset)],
+) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        if offsets.is_empty() {
+            return Ok(());
         }
-    }
-    let results = |response: &OffsetCommitResponse| {
-        let topics = response.topics.iter();
-        topics
-            .flat_map(|topic| {
-                topic.partitions.iter().map(|it| (topic.name.clone(), it.partition_index, it.error_code))
-            })
-            .collect()
-    };
-    send(client, &committer.group, &request, OFFSET_COMMIT_VERSIONS, results).await
+        let mut request = OffsetCommitRequest {
+            group_id: committer.group.clone(),
+            generation_id_or_member_epoch: committer.generation,
+            member_id: committer.member.clone(),
+            group_instance_id: committer.instance.clone(),
+            retention_time_ms: KEEP_FOREVER,
+            ..OffsetCommitRequest::default()
+        };
+        for (place, committed) in offsets {
+            let partition = OffsetCommitRequestPartition {
+                partition_index: place.partition,
+                committed_offset: committed.offset,
+                committed_leader_epoch: committed.leader_epoch,
+                committed_metadata: Some(Str::from(&committed.metadata)),
+                ..OffsetCommitRequestPartition::default()
+            };
+            match request.topics.iter_mut().find(|topic| topic.name == place.topic) {
+                Some(topic) => topic.partitions.push(partition),
+                None => request.topics.push(OffsetCommitRequestTopic {
+                    name: place.topic.clone(),
+                    partitions: vec![partition],
+                    ..OffsetCommitRequestTopic::default()
+                }),
+            }
+        }
+        let results = |response: &OffsetCommitResponse| {
+            let topics = response.topics.iter();
+            topics
+                .flat_map(|topic| {
+                    topic.partitions.iter().map(|it| (topic.name.clone(), it.partition_index, it.error_code))
+                })
+                .collect()
+        };
+        send(client, &committer.group, &request, OFFSET_COMMIT_VERSIONS, results).await
+    })
 }
 
 /// Stores offsets from another cluster, for topics that are closed for a copy.
-pub(crate) async fn commit_copied(
-    client: &Client,
-    group: &str,
-    offsets: &[(TopicPartition, CommittedOffset)],
-) -> Result<(), Error> {
-    let topics = offsets.chunk_by(|(one, _), (other, _)| one.topic == other.topic).map(|offsets| {
-        let partitions = offsets.iter().map(|(place, committed)| CopiedOffset {
-            partition_index: place.partition,
-            committed_offset: committed.offset,
-            committed_metadata: Str::from(&committed.metadata),
-            ..Default::default()
+pub(crate) fn commit_copied<'a>(
+    client: &'a Client,
+    group: &'a str,
+    offsets: &'a [(TopicPartition, CommittedOffset)],
+) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        let topics = offsets.chunk_by(|(one, _), (other, _)| one.topic == other.topic).map(|offsets| {
+            let partitions = offsets.iter().map(|(place, committed)| CopiedOffset {
+                partition_index: place.partition,
+                committed_offset: committed.offset,
+                committed_metadata: Str::from(&committed.metadata),
+                ..Default::default()
+            });
+            CopiedOffsetsTopic {
+                name: offsets[0].0.topic.clone(),
+                partitions: partitions.collect(),
+                ..Default::default()
+            }
         });
-        CopiedOffsetsTopic {
-            name: offsets[0].0.topic.clone(),
-            partitions: partitions.collect(),
+        let request = CommitCopiedOffsetsRequest {
+            group_id: group.into(),
+            topics: topics.collect(),
             ..Default::default()
+        };
+        let results = |response: &CommitCopiedOffsetsResponse| {
+            let topics = response.topics.iter();
+            topics
+                .flat_map(|topic| {
+                    topic.partitions.iter().map(|it| (topic.name.clone(), it.partition_index, it.error_code))
+                })
+                .collect()
+        };
+        match send(client, group, &request, (0, 0), results).await {
+            // An older coordinator knows them by their leader epoch.
+            Err(Error::Unsupported { .. }) => {
+                let mut marked = offsets.to_vec();
+                marked.iter_mut().for_each(|(_, committed)| committed.leader_epoch = LeaderEpoch::COPIED.0);
+                commit_with_metadata(client, &Committer::without_membership(group), &marked).await
+            }
+            sent => sent,
         }
-    });
-    let request =
-        CommitCopiedOffsetsRequest { group_id: group.into(), topics: topics.collect(), ..Default::default() };
-    let results = |response: &CommitCopiedOffsetsResponse| {
-        let topics = response.topics.iter();
-        topics
-            .flat_map(|topic| {
-                topic.partitions.iter().map(|it| (topic.name.clone(), it.partition_index, it.error_code))
-            })
-            .collect()
-    };
-    match send(client, group, &request, (0, 0), results).await {
-        // An older coordinator knows them by their leader epoch.
-        Err(Error::Unsupported { .. }) => {
-            let mut marked = offsets.to_vec();
-            marked.iter_mut().for_each(|(_, committed)| committed.leader_epoch = LeaderEpoch::COPIED.0);
-            commit_with_metadata(client, &Committer::without_membership(group), &marked).await
-        }
-        sent => sent,
-    }
+    })
 }
 
 /// Sends a commit. `results` are topic, partition and error code.
-async fn send<Q: Message, R: Message>(
+async fn send<Q: Message + Sync, R: Message + Send>(
     client: &Client,
     group: &str,
     request: &Q,
     versions: (i16, i16),
-    results: impl Fn(&R) -> Vec<(Str, i32, i16)>,
+    results: impl Fn(&R) -> Vec<(Str, i32, i16)> + Sync,
 ) -> Result<(), Error> {
     const GONE: ErrorCode = ErrorCode::UnknownTopicOrPartition;
     let judge = |response: &R| {
@@ -290,51 +298,54 @@ pub(crate) struct FetchedOffsets {
 ///
 /// # Errors
 /// [`Error::Group`]; `TimedOut`.
-pub(crate) async fn fetch_each(
-    client: &Client,
-    group: &str,
-    places: Option<&[TopicPartition]>,
+pub(crate) fn fetch_each<'a>(
+    client: &'a Client,
+    group: &'a str,
+    places: Option<&'a [TopicPartition]>,
     require_stable: bool,
-) -> Result<FetchedOffsets, Error> {
-    let request = OffsetFetchRequest {
-        group_id: Str::from(group),
-        topics: places.map(by_topic),
-        require_stable,
-        ..OffsetFetchRequest::default()
-    };
-    let judge = |response: &OffsetFetchResponse| {
-        check(response.error_code, |code| Error::group(group, code))?;
+) -> BoxFuture<'a, Result<FetchedOffsets, Error>> {
+    Box::pin(async move {
+        let request = OffsetFetchRequest {
+            group_id: Str::from(group),
+            topics: places.map(by_topic),
+            require_stable,
+            ..OffsetFetchRequest::default()
+        };
+        let judge = |response: &OffsetFetchResponse| {
+            check(response.error_code, |code| Error::group(group, code))?;
+            for topic in &response.topics {
+                for partition in &topic.partitions {
+                    let code = code_of(partition.error_code);
+                    // A deleted topic would not come back during retries.
+                    if code.is_retriable() && code != ErrorCode::UnknownTopicOrPartition {
+                        return Err(Error::partition(&topic.name, partition.partition_index, code));
+                    }
+                }
+            }
+            Ok(())
+        };
+        let response = coordinator::ask(client, group, &request, OFFSET_FETCH_VERSIONS, judge).await?;
+        let mut fetched = FetchedOffsets::default();
         for topic in &response.topics {
             for partition in &topic.partitions {
-                let code = code_of(partition.error_code);
-                // A deleted topic would not come back during retries.
-                if code.is_retriable() && code != ErrorCode::UnknownTopicOrPartition {
-                    return Err(Error::partition(&topic.name, partition.partition_index, code));
+                let place =
+                    TopicPartition { topic: topic.name.detached(), partition: partition.partition_index };
+                let told =
+                    check(partition.error_code, |code| Error::partition(&topic.name, place.partition, code));
+                if let Err(error) = told {
+                    fetched.refused.insert(place, error);
+                } else if partition.committed_offset >= 0 {
+                    let offset = CommittedOffset {
+                        offset: partition.committed_offset,
+                        leader_epoch: partition.committed_leader_epoch,
+                        metadata: partition.metadata.as_ref().map(ToString::to_string).unwrap_or_default(),
+                    };
+                    fetched.committed.insert(place, offset);
                 }
             }
         }
-        Ok(())
-    };
-    let response = coordinator::ask(client, group, &request, OFFSET_FETCH_VERSIONS, judge).await?;
-    let mut fetched = FetchedOffsets::default();
-    for topic in &response.topics {
-        for partition in &topic.partitions {
-            let place = TopicPartition { topic: topic.name.detached(), partition: partition.partition_index };
-            let told =
-                check(partition.error_code, |code| Error::partition(&topic.name, place.partition, code));
-            if let Err(error) = told {
-                fetched.refused.insert(place, error);
-            } else if partition.committed_offset >= 0 {
-                let offset = CommittedOffset {
-                    offset: partition.committed_offset,
-                    leader_epoch: partition.committed_leader_epoch,
-                    metadata: partition.metadata.as_ref().map(ToString::to_string).unwrap_or_default(),
-                };
-                fetched.committed.insert(place, offset);
-            }
-        }
-    }
-    Ok(fetched)
+        Ok(fetched)
+    })
 }
 
 fn by_topic(places: &[TopicPartition]) -> Vec<OffsetFetchRequestTopic> {

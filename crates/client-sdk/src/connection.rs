@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use ottla_protocol::generated::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use ottla_protocol::generated::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode, ResponseHeader};
@@ -15,6 +16,7 @@ use ottla_transport::tls::ClientTls;
 use tokio::time::Instant;
 
 use crate::error::{Error, check};
+use crate::message::{AnyRequest, AnyResponse, api_key};
 use crate::oauth::Tokens;
 use crate::throttle::Throttle;
 
@@ -66,22 +68,27 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects, logs in and requests the supported API versions, all within `connect_max`. Getting a token has a limit
     /// of its own.
-    pub async fn open(address: &str, options: &ConnectionOptions) -> Result<Connection, Error> {
-        let Some(tokens) = &options.tokens else {
-            return Connection::open_with(address, options, None).await;
-        };
-        let mut message = tokens.message(None).await?;
-        let mut may_replace = true;
-        loop {
-            let opened = Connection::open_with(address, options, Some(&message)).await;
-            if !matches!(opened, Err(Error::Login { .. })) || !std::mem::take(&mut may_replace) {
-                return opened;
+    pub fn open<'a>(
+        address: &'a str,
+        options: &'a ConnectionOptions,
+    ) -> BoxFuture<'a, Result<Connection, Error>> {
+        Box::pin(async move {
+            let Some(tokens) = &options.tokens else {
+                return Connection::open_with(address, options, None).await;
+            };
+            let mut message = tokens.message(None).await?;
+            let mut may_replace = true;
+            loop {
+                let opened = Connection::open_with(address, options, Some(&message)).await;
+                if !matches!(opened, Err(Error::Login { .. })) || !std::mem::take(&mut may_replace) {
+                    return opened;
+                }
+                match tokens.message(Some(&message)).await? {
+                    same if same == message => return opened,
+                    other => message = other,
+                }
             }
-            match tokens.message(Some(&message)).await? {
-                same if same == message => return opened,
-                other => message = other,
-            }
-        }
+        })
     }
 
     /// `bearer` is the message of a login with a token.
@@ -184,12 +191,21 @@ impl Connection {
 
     /// The highest version of `Q` from `needed.0` to `needed.1` that both sides support.
     pub fn version<Q: Message>(&self, needed: (i16, i16)) -> Result<i16, Error> {
-        let served = Q::KEY.and_then(|key| self.versions.get(&key)).copied();
+        self.common_version(api_key::<Q>(), Q::NAME, needed)
+    }
+
+    /// Like `version`, for the API of a request.
+    pub fn version_of(&self, request: &dyn AnyRequest, needed: (i16, i16)) -> Result<i16, Error> {
+        self.common_version(request.api_key(), request.name(), needed)
+    }
+
+    fn common_version(&self, key: ApiKey, api: &'static str, needed: (i16, i16)) -> Result<i16, Error> {
+        let served = self.versions.get(&key.code()).copied();
         served
             .map(|(min, max)| (min.max(needed.0), max.min(needed.1)))
             .filter(|(min, max)| min <= max)
             .map_or_else(
-                || Err(Error::Unsupported { broker: self.address.clone(), api: Q::NAME, needed, served }),
+                || Err(Error::Unsupported { broker: self.address.clone(), api, needed, served }),
                 |(_, max)| Ok(max),
             )
     }
@@ -200,28 +216,41 @@ impl Connection {
     }
 
     /// Sends a request and waits for the answer, at most for `limit`.
-    pub async fn call_within<Q: Message, R: Message>(
+    pub async fn call_within<Q: Message + Sync, R: Message + Send>(
         &self,
         request: &Q,
         version: i16,
         limit: Duration,
     ) -> Result<R, Error> {
+        let mut response = R::default();
+        self.exchange(request, version, limit, &mut response).await?;
+        Ok(response)
+    }
+
+    /// Like `call_within`, but writes the answer to `response`.
+    pub async fn exchange(
+        &self,
+        request: &dyn AnyRequest,
+        version: i16,
+        limit: Duration,
+        response: &mut dyn AnyResponse,
+    ) -> Result<(), Error> {
         let pending = self.send(request, version).await?;
         let frame = self.receive(limit, pending).await?;
-        self.decode(frame, api_key::<Q>(), version)
+        self.decode_into(frame, request.api_key(), version, response)
     }
 
     /// Sends a request. `receive` and `decode` return the answer.
-    pub async fn send<Q: Message>(&self, request: &Q, version: i16) -> Result<PendingResponse, Error> {
+    pub async fn send(&self, request: &dyn AnyRequest, version: i16) -> Result<PendingResponse, Error> {
         let response = self.send_spliced(request, version, &[], true).await?;
         Ok(response.expect("an answer was asked for"))
     }
 
     /// Like `send`, but inserts `spliced` in order where the request has record fields. Without `answered`, the broker
     /// sends no answer.
-    pub async fn send_spliced<Q: Message>(
+    pub async fn send_spliced(
         &self,
-        request: &Q,
+        request: &dyn AnyRequest,
         version: i16,
         spliced: &[Bytes],
         answered: bool,
@@ -242,17 +271,17 @@ impl Connection {
             () = self.transport.ended() => {}
         }
         // A broker that hangs does not read, so the write could block forever.
-        let sent = self.transport.send_pieces(api_key::<Q>(), version, &pieces, answered);
+        let sent = self.transport.send_pieces(request.api_key(), version, &pieces, answered);
         let sent = self.throttle.within(self.request_max, sent).await;
         sent.unwrap_or(Err(ClientError::Timeout(self.request_max))).map_err(|source| self.failed(source))
     }
 
-    fn encode<Q: Message>(&self, request: &Q, version: i16) -> Result<Encoded, Error> {
+    fn encode(&self, request: &dyn AnyRequest, version: i16) -> Result<Encoded, Error> {
         let mut writer = Writer::with_capacity(256);
-        request.write(&mut writer, version);
+        request.write_to(&mut writer, version);
         writer
             .finish()
-            .map_err(|source| self.failed(ClientError::Encode { message: Q::NAME, version, source }))
+            .map_err(|source| self.failed(ClientError::Encode { message: request.name(), version, source }))
     }
 
     pub async fn receive(&self, limit: Duration, pending: PendingResponse) -> Result<Bytes, Error> {
@@ -261,19 +290,31 @@ impl Connection {
     }
 
     /// Decodes an answer, and begins the pause that it demands.
-    pub fn decode<R: Message>(&self, frame: Bytes, api_key: ApiKey, version: i16) -> Result<R, Error> {
+    pub fn decode<R: Message + Send>(&self, frame: Bytes, api_key: ApiKey, version: i16) -> Result<R, Error> {
+        let mut response = R::default();
+        self.decode_into(frame, api_key, version, &mut response)?;
+        Ok(response)
+    }
+
+    fn decode_into(
+        &self,
+        frame: Bytes,
+        api_key: ApiKey,
+        version: i16,
+        response: &mut dyn AnyResponse,
+    ) -> Result<(), Error> {
         let mut reader = Reader::new(frame);
         let _header = ResponseHeader::read(&mut reader, api_key.response_header_version(version));
-        let message = R::read(&mut reader, version);
+        response.read_from(&mut reader, version);
         // Bytes after the message are ignored, as in Java's client: librdkafka's mock cluster sends some.
-        reader
-            .check()
-            .map_err(|source| self.failed(ClientError::Decode { message: R::NAME, version, source }))?;
+        reader.check().map_err(|source| {
+            self.failed(ClientError::Decode { message: response.name(), version, source })
+        })?;
         let produce = self.versions.get(&ApiKey::Produce.code());
         if produce.is_none_or(|(_, newest)| *newest >= PRODUCE_PAUSES_SINCE) {
-            self.throttle.begin(message.throttle_time_ms());
+            self.throttle.begin(response.throttle_time_ms());
         }
-        Ok(message)
+        Ok(())
     }
 
     fn failed(&self, source: ClientError) -> Error {
@@ -306,10 +347,6 @@ pub(crate) async fn required_mechanisms(address: &str, options: &ConnectionOptio
     let answer = transport.call(&SaslHandshakeRequest::default(), SASL_HANDSHAKE_VERSION).await;
     let answer: SaslHandshakeResponse = answer.unwrap_or_default();
     answer.mechanisms.iter().map(ToString::to_string).collect()
-}
-
-pub(crate) fn api_key<Q: Message>() -> ApiKey {
-    Q::KEY.and_then(ApiKey::from_i16).expect("only requests are sent")
 }
 
 #[cfg(test)]

@@ -3,12 +3,14 @@
 use std::fmt;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use ottla_protocol::wire::{Message, Str};
 
-use crate::client::Client;
+use crate::client::{Client, Route};
 use crate::error::{Error, check};
+use crate::message::{AnyJudged, AnyRequest, Judged};
 use crate::retry::Retries;
 
 /// One key per request; later versions can look up several.
@@ -51,7 +53,8 @@ pub(crate) async fn find(client: &Client, key: impl Into<Key<'_>>) -> Result<i32
     let key = key.into();
     let (key_type, name) = key.parts();
     let request = FindCoordinatorRequest { key: name, key_type, ..FindCoordinatorRequest::default() };
-    let response: FindCoordinatorResponse = client.call_any(&request, FIND_COORDINATOR_VERSIONS).await?;
+    let response: FindCoordinatorResponse =
+        client.call(Route::Any, &request, FIND_COORDINATOR_VERSIONS).await?;
     check(response.error_code, |code| match key {
         Key::Group(group) => Error::group(group, code),
         Key::Transaction(_) => {
@@ -90,12 +93,12 @@ pub(crate) fn retries<'a, Q: Message>(key: impl Into<Key<'a>>, limit: Duration) 
 ///
 /// # Errors
 /// The first error that is not retriable; `TimedOut`.
-pub(crate) async fn ask<Q: Message, R: Message>(
+pub(crate) async fn ask<Q: Message + Sync, R: Message + Send>(
     client: &Client,
     key: impl Into<Key<'_>>,
     request: &Q,
     versions: (i16, i16),
-    judge: impl Fn(&R) -> Result<(), Error>,
+    judge: impl Fn(&R) -> Result<(), Error> + Send,
 ) -> Result<R, Error> {
     let key = key.into();
     let mut retries = retries::<Q>(key, client.call_max());
@@ -106,33 +109,47 @@ pub(crate) async fn ask<Q: Message, R: Message>(
 ///
 /// # Errors
 /// The same as for `ask`.
-pub(crate) async fn ask_within<Q: Message, R: Message>(
+pub(crate) async fn ask_within<Q: Message + Sync, R: Message + Send>(
     client: &Client,
     key: impl Into<Key<'_>>,
     retries: &mut Retries,
     request: &Q,
     versions: (i16, i16),
-    judge: impl Fn(&R) -> Result<(), Error>,
+    judge: impl Fn(&R) -> Result<(), Error> + Send,
 ) -> Result<R, Error> {
-    let key = key.into();
-    let cached = key.parts();
-    loop {
-        let answer = retries.attempt(async {
-            let known = client.coordinators().get(&cached).copied();
-            let broker = match known {
-                Some(broker) => broker,
-                None => find(client, key).await?,
-            };
-            // Removed until the request has succeeded, so that a failed or cancelled one causes a new lookup.
-            client.coordinators().remove(&cached);
-            let (response, _) = client.call_broker(broker, request, versions).await?;
-            judge(&response)?;
-            client.coordinators().insert(cached.clone(), broker);
-            Ok(response)
-        });
-        match answer.await {
-            Ok(response) => return Ok(response),
-            Err(error) => retries.pause(error).await?,
+    let mut judged = Judged { response: R::default(), judge };
+    exchange(client, key.into(), retries, request, versions, &mut judged).await?;
+    Ok(judged.response)
+}
+
+fn exchange<'a>(
+    client: &'a Client,
+    key: Key<'a>,
+    retries: &'a mut Retries,
+    request: &'a dyn AnyRequest,
+    versions: (i16, i16),
+    judged: &'a mut dyn AnyJudged,
+) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        let cached = key.parts();
+        loop {
+            let answer = retries.attempt(async {
+                let known = client.coordinators().get(&cached).copied();
+                let broker = match known {
+                    Some(broker) => broker,
+                    None => find(client, key).await?,
+                };
+                // Removed until the request has succeeded, so that a failed or cancelled one causes a new lookup.
+                client.coordinators().remove(&cached);
+                client.exchange(Route::Broker(broker), request, versions, judged.response()).await?;
+                judged.judge()?;
+                client.coordinators().insert(cached.clone(), broker);
+                Ok(())
+            });
+            match answer.await {
+                Ok(()) => return Ok(()),
+                Err(error) => retries.pause(error).await?,
+            }
         }
-    }
+    })
 }

@@ -21,7 +21,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use crate::client::Client;
+use crate::client::{Client, Route};
 use crate::committed::Committer;
 use crate::coordinator;
 use crate::error::{Error, check};
@@ -348,16 +348,15 @@ impl Sender {
         }
     }
 
-    async fn call<Q: Message, R: Message>(
+    async fn call<Q: Message + Sync, R: Message + Send>(
         &self,
         broker: i32,
         request: &Q,
         versions: (i16, i16),
     ) -> Result<R, Error> {
         let connection = self.client.connection(broker).await?;
-        let version = connection.version::<Q>(versions)?;
         // Even with a single broker: a dead connection has to be replaced before the session ends.
-        self.client.call_impatiently(&connection, request, version).await
+        self.client.call(Route::Over { connection: &connection, is_impatient: true }, request, versions).await
     }
 }
 

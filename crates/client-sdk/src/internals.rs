@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse, WantedNote};
 use ottla_protocol::wire::{Message, Str};
 
 pub use crate::admin::explain_broker::explain_history;
 pub use crate::admin::findings::evidence::commit_patience_ms;
 pub use crate::admin::findings::wording::{command, option};
-use crate::connection::{Connection, api_key};
+use crate::connection::Connection;
+use crate::message::api_key;
 use crate::retry::{Retries, TIMEOUT_MAX};
 use crate::{
     Admin, Client, CommittedOffset, Error, ErrorCode, FoundOffset, Isolation, Position, Topic, TopicPartition,
@@ -65,38 +67,40 @@ pub async fn find_offsets_once(
 }
 
 /// A note that a mirror has stored in the cluster; empty if there is none.
-pub async fn shared_note(admin: &Admin, name: &str) -> Result<Bytes, Error> {
-    let shared_notes = vec![WantedNote { name: name.into(), ..Default::default() }];
-    let request = AlterCopiesRequest { shared_notes, ..Default::default() };
-    let judge = |response: &AlterCopiesResponse| {
-        let message = response.error_message.as_ref().map(ToString::to_string);
-        error::check(response.error_code, |code| Error::Refused {
-            what: "the mirror's notes".to_owned(),
-            code,
-            message,
-        })
-    };
-    let mut response = admin.ask_controller(&request, (0, 0), judge).await?;
-    Ok(response.shared_notes.pop().map(|note| note.value).unwrap_or_default())
+pub fn shared_note<'a>(admin: &'a Admin, name: &'a str) -> BoxFuture<'a, Result<Bytes, Error>> {
+    Box::pin(async move {
+        let shared_notes = vec![WantedNote { name: name.into(), ..Default::default() }];
+        let request = AlterCopiesRequest { shared_notes, ..Default::default() };
+        let judge = |response: &AlterCopiesResponse| {
+            let message = response.error_message.as_ref().map(ToString::to_string);
+            error::check(response.error_code, |code| Error::Refused {
+                what: "the mirror's notes".to_owned(),
+                code,
+                message,
+            })
+        };
+        let mut response = admin.ask_controller(&request, (0, 0), judge).await?;
+        Ok(response.shared_notes.pop().map(|note| note.value).unwrap_or_default())
+    })
 }
 
 /// Sends a request to the controller until `judge` accepts the answer, or returns an error that is not retriable.
-pub async fn ask_controller<Q: Message, R: Message>(
+pub async fn ask_controller<Q: Message + Sync, R: Message + Send>(
     client: &Client,
     request: &Q,
     versions: (i16, i16),
-    judge: impl Fn(&R) -> Result<(), Error>,
+    judge: impl Fn(&R) -> Result<(), Error> + Send,
 ) -> Result<R, Error> {
     client.admin().ask_controller(request, versions, judge).await
 }
 
 /// Like [`ask_controller`], for the coordinator of a group.
-pub async fn ask_coordinator<Q: Message, R: Message>(
+pub async fn ask_coordinator<Q: Message + Sync, R: Message + Send>(
     client: &Client,
     group: &str,
     request: &Q,
     versions: (i16, i16),
-    judge: impl Fn(&R) -> Result<(), Error>,
+    judge: impl Fn(&R) -> Result<(), Error> + Send,
 ) -> Result<R, Error> {
     coordinator::ask(client, group, request, versions, judge).await
 }
@@ -152,7 +156,7 @@ impl DedicatedConnection {
     }
 
     /// Sends a request, with `spliced` in the places of its records, and returns the future of the answer. Others may be sent meanwhile.
-    pub async fn send<'a, Q: Message, R: Message>(
+    pub async fn send<'a, Q: Message + Sync, R: Message + Send>(
         &'a self,
         request: &Q,
         version: i16,

@@ -46,6 +46,7 @@ mod group;
 mod heartbeats;
 #[doc(hidden)]
 pub mod internals;
+mod message;
 mod metadata;
 mod meter;
 mod oauth;

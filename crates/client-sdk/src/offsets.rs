@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
@@ -13,7 +13,7 @@ use ottla_protocol::generated::list_offsets::{
 use ottla_protocol::wire::Str;
 use tokio::time::timeout;
 
-use crate::client::Client;
+use crate::client::{Client, Route};
 use crate::consumer::Isolation;
 use crate::error::{Error, check};
 use crate::retry::{Retries, TIMEOUT_MAX};
@@ -107,47 +107,49 @@ pub struct FoundOffset {
 }
 
 /// One attempt: the answers of all leaders within `limit`. Partitions without a known leader get a retriable error.
-pub(crate) async fn find_once(
-    client: &Client,
-    wanted: &[(TopicPartition, Position)],
+pub(crate) fn find_once<'a>(
+    client: &'a Client,
+    wanted: &'a [(TopicPartition, Position)],
     isolation: Isolation,
     limit: Duration,
-) -> Vec<(TopicPartition, Result<FoundOffset, Error>)> {
-    let cluster = client.cluster();
-    let mut found = Vec::with_capacity(wanted.len());
-    // Separate requests for newer positions: brokers that do not support them can still answer the rest.
-    let mut by_leader: BTreeMap<(i32, i16), Vec<(TopicPartition, Position)>> = BTreeMap::new();
-    for (place, position) in wanted {
-        if let Position::Offset(offset) = position {
-            found.push((
-                place.clone(),
-                Ok(FoundOffset { offset: *offset, timestamp_ms: None, leader_epoch: -1 }),
-            ));
-            continue;
-        }
-        let known = cluster.topics.get(place.topic.as_str()).map(|known| &known.topic);
-        let leader = known.and_then(|topic| topic.partition(place.partition)).and_then(|p| p.leader);
-        match leader {
-            Some(leader) => {
-                by_leader.entry((leader, position.since())).or_default().push((place.clone(), *position));
+) -> BoxFuture<'a, Vec<(TopicPartition, Result<FoundOffset, Error>)>> {
+    Box::pin(async move {
+        let cluster = client.cluster();
+        let mut found = Vec::with_capacity(wanted.len());
+        // Separate requests for newer positions: brokers that do not support them can still answer the rest.
+        let mut by_leader: BTreeMap<(i32, i16), Vec<(TopicPartition, Position)>> = BTreeMap::new();
+        for (place, position) in wanted {
+            if let Position::Offset(offset) = position {
+                found.push((
+                    place.clone(),
+                    Ok(FoundOffset { offset: *offset, timestamp_ms: None, leader_epoch: -1 }),
+                ));
+                continue;
             }
-            None => {
-                let code = ErrorCode::LeaderNotAvailable;
-                found.push((place.clone(), Err(Error::partition(&place.topic, place.partition, code))));
+            let known = cluster.topics.get(place.topic.as_str()).map(|known| &known.topic);
+            let leader = known.and_then(|topic| topic.partition(place.partition)).and_then(|p| p.leader);
+            match leader {
+                Some(leader) => {
+                    by_leader.entry((leader, position.since())).or_default().push((place.clone(), *position));
+                }
+                None => {
+                    let code = ErrorCode::LeaderNotAvailable;
+                    found.push((place.clone(), Err(Error::partition(&place.topic, place.partition, code))));
+                }
             }
         }
-    }
-    let asked = by_leader.into_iter().map(|((leader, _), places)| async move {
-        let answered = timeout(limit, find_at(client, leader, &places, isolation)).await;
-        answered.unwrap_or_else(|_elapsed| {
-            let late = |place: &TopicPartition| {
-                Error::partition(&place.topic, place.partition, ErrorCode::RequestTimedOut)
-            };
-            places.iter().map(|(place, _)| (place.clone(), Err(late(place)))).collect()
-        })
-    });
-    found.extend(join_all(asked).await.into_iter().flatten());
-    found
+        let asked = by_leader.into_iter().map(|((leader, _), places)| async move {
+            let answered = timeout(limit, find_at(client, leader, &places, isolation)).await;
+            answered.unwrap_or_else(|_elapsed| {
+                let late = |place: &TopicPartition| {
+                    Error::partition(&place.topic, place.partition, ErrorCode::RequestTimedOut)
+                };
+                places.iter().map(|(place, _)| (place.clone(), Err(late(place)))).collect()
+            })
+        });
+        found.extend(join_all(asked).await.into_iter().flatten());
+        found
+    })
 }
 
 /// The answers of one leader.
@@ -184,34 +186,36 @@ async fn find_at(
 ///
 /// # Errors
 /// The first error that is not retriable.
-pub(crate) async fn find(
-    client: &Client,
-    wanted: &[(TopicPartition, Position)],
+pub(crate) fn find<'a>(
+    client: &'a Client,
+    wanted: &'a [(TopicPartition, Position)],
     isolation: Isolation,
-) -> Result<BTreeMap<TopicPartition, FoundOffset>, Error> {
-    let mut retries = Retries::new("looking up offsets", client.call_max());
-    let mut found = BTreeMap::new();
-    let mut left = wanted.to_vec();
-    for (place, _) in wanted {
-        check_exists(client, place).await?;
-    }
-    loop {
-        let mut last = None;
-        let answers =
-            retries.attempt(async { Ok(find_once(client, &left, isolation, TIMEOUT_MAX).await) }).await?;
-        for (place, answer) in answers {
-            match answer {
-                Ok(offset) => {
-                    found.insert(place, offset);
-                }
-                Err(error) => last = Some(error),
-            }
+) -> BoxFuture<'a, Result<BTreeMap<TopicPartition, FoundOffset>, Error>> {
+    Box::pin(async move {
+        let mut retries = Retries::new("looking up offsets", client.call_max());
+        let mut found = BTreeMap::new();
+        let mut left = wanted.to_vec();
+        for (place, _) in wanted {
+            check_exists(client, place).await?;
         }
-        let Some(error) = last else { return Ok(found) };
-        left.retain(|(place, _)| !found.contains_key(place));
-        retries.pause(error).await?;
-        find_leaders(client, &left, retries.left()).await?;
-    }
+        loop {
+            let mut last = None;
+            let answers =
+                retries.attempt(async { Ok(find_once(client, &left, isolation, TIMEOUT_MAX).await) }).await?;
+            for (place, answer) in answers {
+                match answer {
+                    Ok(offset) => {
+                        found.insert(place, offset);
+                    }
+                    Err(error) => last = Some(error),
+                }
+            }
+            let Some(error) = last else { return Ok(found) };
+            left.retain(|(place, _)| !found.contains_key(place));
+            retries.pause(error).await?;
+            find_leaders(client, &left, retries.left()).await?;
+        }
+    })
 }
 
 /// Looks up a partition before requests about it are retried, since retries would not make it exist.
@@ -235,34 +239,36 @@ pub(crate) async fn check_exists(client: &Client, place: &TopicPartition) -> Res
 
 /// Retries until all offsets are found or `limit` has passed, and returns those found. One partition without a leader
 /// does not affect the others.
-pub(crate) async fn find_within(
-    client: &Client,
-    wanted: &[(TopicPartition, Position)],
+pub(crate) fn find_within<'a>(
+    client: &'a Client,
+    wanted: &'a [(TopicPartition, Position)],
     isolation: Isolation,
     limit: Duration,
-) -> BTreeMap<TopicPartition, FoundOffset> {
-    let mut retries = Retries::new("looking up offsets", limit);
-    let (mut found, mut left) = (BTreeMap::new(), wanted.to_vec());
-    loop {
-        let mut last: Option<Error> = None;
-        for (place, answer) in find_once(client, &left, isolation, retries.left()).await {
-            match answer {
-                Ok(offset) => {
-                    found.insert(place, offset);
+) -> BoxFuture<'a, BTreeMap<TopicPartition, FoundOffset>> {
+    Box::pin(async move {
+        let mut retries = Retries::new("looking up offsets", limit);
+        let (mut found, mut left) = (BTreeMap::new(), wanted.to_vec());
+        loop {
+            let mut last: Option<Error> = None;
+            for (place, answer) in find_once(client, &left, isolation, retries.left()).await {
+                match answer {
+                    Ok(offset) => {
+                        found.insert(place, offset);
+                    }
+                    // A retriable error takes precedence, since it allows another attempt.
+                    Err(error) => last = last.filter(Error::is_retriable).or(Some(error)),
                 }
-                // A retriable error takes precedence, since it allows another attempt.
-                Err(error) => last = last.filter(Error::is_retriable).or(Some(error)),
             }
+            left.retain(|(place, _)| !found.contains_key(place));
+            let Some(error) = last else { return found };
+            if let Err(error) = retries.pause(error).await {
+                tracing::warn!(%error, missing = left.len(), "cannot find some offsets");
+                return found;
+            }
+            // Some leaders may be known even if this fails.
+            find_leaders(client, &left, retries.left()).await.ok();
         }
-        left.retain(|(place, _)| !found.contains_key(place));
-        let Some(error) = last else { return found };
-        if let Err(error) = retries.pause(error).await {
-            tracing::warn!(%error, missing = left.len(), "cannot find some offsets");
-            return found;
-        }
-        // Some leaders may be known even if this fails.
-        find_leaders(client, &left, retries.left()).await.ok();
-    }
+    })
 }
 
 /// Requests the current leaders of these partitions.
@@ -309,7 +315,7 @@ async fn ask(
     }
     let (oldest, usual) = LIST_OFFSETS_VERSIONS;
     let first = places.iter().map(|(_, position)| position.since()).max().unwrap_or(oldest);
-    client.call_promptly(leader, &request, (first, usual.max(first))).await
+    client.call(Route::Promptly(leader), &request, (first, usual.max(first))).await
 }
 
 /// The offsets found by one request. A partition is missing when no record is as late as requested.

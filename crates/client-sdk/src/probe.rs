@@ -8,7 +8,7 @@ use ottla_protocol::generated::metadata::MetadataRequest;
 use ottla_protocol::wire::Str;
 
 use crate::admin::Admin;
-use crate::client::{Client, ClientOptions};
+use crate::client::{Client, ClientOptions, Route};
 use crate::connection::{Connection, ConnectionOptions, required_mechanisms};
 use crate::error::{Error, code_of};
 
@@ -93,8 +93,14 @@ impl Probe {
             node_id,
             ..ApiVersionsRequest::default()
         };
-        let (response, _): (ApiVersionsResponse, i16) =
-            self.client.call_over(&self.connection, &request, API_VERSIONS_EXPECTING).await?;
+        let response: ApiVersionsResponse = self
+            .client
+            .call(
+                Route::Over { connection: &self.connection, is_impatient: false },
+                &request,
+                API_VERSIONS_EXPECTING,
+            )
+            .await?;
         match code_of(response.error_code) {
             ErrorCode::None => Ok(true),
             ErrorCode::RebootstrapRequired => Ok(false),

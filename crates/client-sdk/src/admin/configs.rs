@@ -320,12 +320,12 @@ impl Admin {
     }
 
     /// Requests about one broker go to that broker, all others to the controller.
-    async fn ask_about<Q: Message, R: Message>(
+    async fn ask_about<Q: Message + Sync, R: Message + Send>(
         &self,
         resource: &Resource,
         request: &Q,
         versions: (i16, i16),
-        judge: impl Fn(&R) -> Result<(), Error>,
+        judge: impl Fn(&R) -> Result<(), Error> + Send,
     ) -> Result<R, Error> {
         match resource {
             Resource::Broker(id) => self.ask_broker(*id, request, versions, judge).await,

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use ottla_protocol::generated::explain_broker::{
     ExplainBrokerRequest, ExplainBrokerResponse, ExplainedError, ExplainedHistory, WantedErrors,
     WantedHistory,
@@ -13,6 +13,7 @@ use ottla_protocol::wire::Str;
 use super::Admin;
 use super::explain::not_empty;
 use crate::ErrorCode;
+use crate::client::Route;
 use crate::error::{Error, check};
 
 const EXPLAIN_BROKER_VERSIONS: (i16, i16) = (0, 0);
@@ -188,12 +189,14 @@ impl StorageProblem {
 ///
 /// # Errors
 /// As for [`Admin::list_errors`].
-pub async fn explain_history(
+pub fn explain_history(
     admin: &Admin,
     wanted: WantedHistory,
-) -> Result<Report<(i32, Option<ExplainedHistory>)>, Error> {
-    let request = ExplainBrokerRequest { history: Some(wanted), ..Default::default() };
-    admin.report(&request, |broker, said| std::iter::once((broker, said.history))).await
+) -> BoxFuture<'_, Result<Report<(i32, Option<ExplainedHistory>)>, Error>> {
+    Box::pin(async move {
+        let request = ExplainBrokerRequest { history: Some(wanted), ..Default::default() };
+        admin.report(&request, |broker, said| std::iter::once((broker, said.history))).await
+    })
 }
 
 impl Admin {
@@ -322,7 +325,7 @@ impl Admin {
     /// [`Error::Unsupported`] as for [`Admin::list_errors`]; errors that keep the broker from answering, without a second attempt.
     pub async fn broker_version(&self, broker: i32) -> Result<String, Error> {
         let request = ExplainBrokerRequest::default();
-        let (response, _) = self.client.call_broker(broker, &request, EXPLAIN_BROKER_VERSIONS).await?;
+        let response = self.client.call(Route::Broker(broker), &request, EXPLAIN_BROKER_VERSIONS).await?;
         judge(&response).map(|()| response.software_version.to_string())
     }
 
@@ -332,7 +335,7 @@ impl Admin {
     /// As for [`Admin::broker_version`]; [`Error::Refused`] without Describe on the cluster.
     pub async fn check_remote_storage(&self, broker: i32) -> Result<RemoteStorage, Error> {
         let request = ExplainBrokerRequest { check_remote_storage: true, ..Default::default() };
-        let (response, _) = self.client.call_broker(broker, &request, EXPLAIN_BROKER_VERSIONS).await?;
+        let response = self.client.call(Route::Broker(broker), &request, EXPLAIN_BROKER_VERSIONS).await?;
         judge(&response)?;
         let text = |text: Option<Str>| text.map(|text| text.to_string());
         Ok(RemoteStorage {
@@ -366,24 +369,26 @@ impl Admin {
     }
 
     /// The answers, and the brokers without one. Fails if all fail.
-    async fn ask_each_once(
-        &self,
-        request: &ExplainBrokerRequest,
-    ) -> Result<(Vec<(i32, ExplainBrokerResponse)>, Vec<i32>), Error> {
-        let brokers = self.describe_cluster().await?.brokers;
-        let (answered, _) = tokio::sync::watch::channel(false);
-        let asked = brokers.iter().map(|broker| self.ask_unless_late(broker.id, request, &answered));
-        let (mut answers, mut silent, mut failure) = (Vec::new(), Vec::new(), None);
-        for (broker, answer) in brokers.iter().zip(join_all(asked).await) {
-            match answer {
-                Ok(Some(answer)) => answers.push((broker.id, answer)),
-                without => {
-                    silent.push(broker.id);
-                    failure = without.err().or(failure);
+    fn ask_each_once<'a>(
+        &'a self,
+        request: &'a ExplainBrokerRequest,
+    ) -> BoxFuture<'a, Result<(Vec<(i32, ExplainBrokerResponse)>, Vec<i32>), Error>> {
+        Box::pin(async move {
+            let brokers = self.describe_cluster().await?.brokers;
+            let (answered, _) = tokio::sync::watch::channel(false);
+            let asked = brokers.iter().map(|broker| self.ask_unless_late(broker.id, request, &answered));
+            let (mut answers, mut silent, mut failure) = (Vec::new(), Vec::new(), None);
+            for (broker, answer) in brokers.iter().zip(join_all(asked).await) {
+                match answer {
+                    Ok(Some(answer)) => answers.push((broker.id, answer)),
+                    without => {
+                        silent.push(broker.id);
+                        failure = without.err().or(failure);
+                    }
                 }
             }
-        }
-        failure.filter(|_| answers.is_empty()).map_or(Ok((answers, silent)), Err)
+            failure.filter(|_| answers.is_empty()).map_or(Ok((answers, silent)), Err)
+        })
     }
 
     /// `None` if the broker takes much longer than the first, which sets `answered`.
@@ -400,8 +405,8 @@ impl Admin {
         };
         // Cancel-safe: a connection discards the response to a call that was dropped.
         tokio::select! {
-            answer = self.client.call_broker(broker, request, EXPLAIN_BROKER_VERSIONS) => {
-                let (response, _) = answer?;
+            answer = self.client.call(Route::Broker(broker), request, EXPLAIN_BROKER_VERSIONS) => {
+                let response = answer?;
                 answered.send_replace(true);
                 judge(&response).map(|()| Some(response))
             }

@@ -7,6 +7,7 @@ use ottla_protocol::wire::Str;
 
 use super::Admin;
 use crate::ErrorCode;
+use crate::client::Route;
 use crate::error::{Error, check};
 use crate::heartbeats::random_uuid;
 
@@ -229,7 +230,8 @@ impl Admin {
         let mut retries = self.retries::<ManageFaultsRequest>();
         loop {
             let answer = retries.attempt(async {
-                let response: ManageFaultsResponse = client.call_any(request, MANAGE_FAULTS_VERSIONS).await?;
+                let response: ManageFaultsResponse =
+                    client.call(Route::Any, request, MANAGE_FAULTS_VERSIONS).await?;
                 let message = response.error_message.as_ref().map(Str::to_string);
                 check(response.error_code, |code| refused(code, message)).map(|()| response)
             });

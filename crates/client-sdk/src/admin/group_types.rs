@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_protocol::generated::consumer_group_describe::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
 };
@@ -24,85 +25,127 @@ const SHARE_GROUP_DESCRIBE_VERSIONS: (i16, i16) = (1, 1);
 const STREAMS_GROUP_DESCRIBE_VERSIONS: (i16, i16) = (0, 1);
 
 impl Admin {
-    pub(super) async fn describe_consumer_group(&self, group: &str) -> Result<DescribedGroup, Error> {
-        let request =
-            ConsumerGroupDescribeRequest { group_ids: vec![Str::from(group)], ..Default::default() };
-        let judge = |response: &ConsumerGroupDescribeResponse| {
-            check_group(group, response.groups.first().map(|said| said.error_code))
-        };
-        let response =
-            coordinator::ask(&self.client, group, &request, CONSUMER_GROUP_DESCRIBE_VERSIONS, judge).await?;
-        let said = response.groups.into_iter().next().expect("judged");
-        let members = said.members.iter().map(|member| {
-            let topics = member.assignment.topic_partitions.iter();
-            GroupMember {
-                instance_id: member.instance_id.as_ref().map(ToString::to_string),
-                partitions: topics.flat_map(|topic| places(&topic.topic_name, &topic.partitions)).collect(),
-                topics: member.subscribed_topic_names.iter().map(Str::detached).collect(),
-                ..member_with(&member.member_id, member.member_epoch, &member.client_id, &member.client_host)
-            }
-        });
-        Ok(DescribedGroup {
-            assignor: said.assignor_name.to_string(),
-            members: members.collect(),
-            ..self.group_with(group, GroupType::Consumer, &said.group_state, said.group_epoch).await?
+    pub(super) fn describe_consumer_group<'a>(
+        &'a self,
+        group: &'a str,
+    ) -> BoxFuture<'a, Result<DescribedGroup, Error>> {
+        Box::pin(async move {
+            let request =
+                ConsumerGroupDescribeRequest { group_ids: vec![Str::from(group)], ..Default::default() };
+            let judge = |response: &ConsumerGroupDescribeResponse| {
+                check_group(group, response.groups.first().map(|said| said.error_code))
+            };
+            let response =
+                coordinator::ask(&self.client, group, &request, CONSUMER_GROUP_DESCRIBE_VERSIONS, judge)
+                    .await?;
+            let said = response.groups.into_iter().next().expect("judged");
+            let members = said.members.iter().map(|member| {
+                let topics = member.assignment.topic_partitions.iter();
+                GroupMember {
+                    instance_id: member.instance_id.as_ref().map(ToString::to_string),
+                    partitions: topics
+                        .flat_map(|topic| places(&topic.topic_name, &topic.partitions))
+                        .collect(),
+                    topics: member.subscribed_topic_names.iter().map(Str::detached).collect(),
+                    ..member_with(
+                        &member.member_id,
+                        member.member_epoch,
+                        &member.client_id,
+                        &member.client_host,
+                    )
+                }
+            });
+            Ok(DescribedGroup {
+                assignor: said.assignor_name.to_string(),
+                members: members.collect(),
+                ..self.group_with(group, GroupType::Consumer, &said.group_state, said.group_epoch).await?
+            })
         })
     }
 
-    pub(super) async fn describe_share_group(&self, group: &str) -> Result<DescribedGroup, Error> {
-        let request = ShareGroupDescribeRequest { group_ids: vec![Str::from(group)], ..Default::default() };
-        let judge = |response: &ShareGroupDescribeResponse| {
-            check_group(group, response.groups.first().map(|said| said.error_code))
-        };
-        let response =
-            coordinator::ask(&self.client, group, &request, SHARE_GROUP_DESCRIBE_VERSIONS, judge).await?;
-        let said = response.groups.into_iter().next().expect("judged");
-        let members = said.members.iter().map(|member| {
-            let topics = member.assignment.topic_partitions.iter();
-            GroupMember {
-                partitions: topics.flat_map(|topic| places(&topic.topic_name, &topic.partitions)).collect(),
-                topics: member.subscribed_topic_names.iter().map(Str::detached).collect(),
-                ..member_with(&member.member_id, member.member_epoch, &member.client_id, &member.client_host)
-            }
-        });
-        Ok(DescribedGroup {
-            assignor: said.assignor_name.to_string(),
-            members: members.collect(),
-            ..self.group_with(group, GroupType::Share, &said.group_state, said.group_epoch).await?
+    pub(super) fn describe_share_group<'a>(
+        &'a self,
+        group: &'a str,
+    ) -> BoxFuture<'a, Result<DescribedGroup, Error>> {
+        Box::pin(async move {
+            let request =
+                ShareGroupDescribeRequest { group_ids: vec![Str::from(group)], ..Default::default() };
+            let judge = |response: &ShareGroupDescribeResponse| {
+                check_group(group, response.groups.first().map(|said| said.error_code))
+            };
+            let response =
+                coordinator::ask(&self.client, group, &request, SHARE_GROUP_DESCRIBE_VERSIONS, judge).await?;
+            let said = response.groups.into_iter().next().expect("judged");
+            let members = said.members.iter().map(|member| {
+                let topics = member.assignment.topic_partitions.iter();
+                GroupMember {
+                    partitions: topics
+                        .flat_map(|topic| places(&topic.topic_name, &topic.partitions))
+                        .collect(),
+                    topics: member.subscribed_topic_names.iter().map(Str::detached).collect(),
+                    ..member_with(
+                        &member.member_id,
+                        member.member_epoch,
+                        &member.client_id,
+                        &member.client_host,
+                    )
+                }
+            });
+            Ok(DescribedGroup {
+                assignor: said.assignor_name.to_string(),
+                members: members.collect(),
+                ..self.group_with(group, GroupType::Share, &said.group_state, said.group_epoch).await?
+            })
         })
     }
 
-    pub(super) async fn describe_streams_group(&self, group: &str) -> Result<DescribedGroup, Error> {
-        let request = StreamsGroupDescribeRequest { group_ids: vec![Str::from(group)], ..Default::default() };
-        let judge = |response: &StreamsGroupDescribeResponse| {
-            check_group(group, response.groups.first().map(|said| said.error_code))
-        };
-        let response =
-            coordinator::ask(&self.client, group, &request, STREAMS_GROUP_DESCRIBE_VERSIONS, judge).await?;
-        let said = response.groups.into_iter().next().expect("judged");
-        let subtopologies = said.topology.and_then(|topology| topology.subtopologies).unwrap_or_default();
-        let topics: Vec<Str> = subtopologies.iter().flat_map(sources).map(Str::detached).collect();
-        if !topics.is_empty() {
-            self.client.refresh(&topics, false, self.client.call_max()).await?;
-        }
-        let cluster = self.client.cluster();
-        let members = said.members.iter().map(|member| {
-            let tasks = &member.assignment;
-            GroupMember {
-                instance_id: member.instance_id.as_ref().map(ToString::to_string),
-                partitions: inputs(&tasks.active_tasks, &subtopologies, &cluster),
-                topics: subtopologies.iter().flat_map(|it| &it.source_topics).map(Str::detached).collect(),
-                active_tasks: task_names(&tasks.active_tasks).collect(),
-                standby_tasks: task_names(&tasks.standby_tasks)
-                    .chain(task_names(&tasks.warmup_tasks))
-                    .collect(),
-                ..member_with(&member.member_id, member.member_epoch, &member.client_id, &member.client_host)
+    pub(super) fn describe_streams_group<'a>(
+        &'a self,
+        group: &'a str,
+    ) -> BoxFuture<'a, Result<DescribedGroup, Error>> {
+        Box::pin(async move {
+            let request =
+                StreamsGroupDescribeRequest { group_ids: vec![Str::from(group)], ..Default::default() };
+            let judge = |response: &StreamsGroupDescribeResponse| {
+                check_group(group, response.groups.first().map(|said| said.error_code))
+            };
+            let response =
+                coordinator::ask(&self.client, group, &request, STREAMS_GROUP_DESCRIBE_VERSIONS, judge)
+                    .await?;
+            let said = response.groups.into_iter().next().expect("judged");
+            let subtopologies = said.topology.and_then(|topology| topology.subtopologies).unwrap_or_default();
+            let topics: Vec<Str> = subtopologies.iter().flat_map(sources).map(Str::detached).collect();
+            if !topics.is_empty() {
+                self.client.refresh(&topics, false, self.client.call_max()).await?;
             }
-        });
-        Ok(DescribedGroup {
-            assignor: said.assignor_name.unwrap_or_default().to_string(),
-            members: members.collect(),
-            ..self.group_with(group, GroupType::Streams, &said.group_state, said.group_epoch).await?
+            let cluster = self.client.cluster();
+            let members = said.members.iter().map(|member| {
+                let tasks = &member.assignment;
+                GroupMember {
+                    instance_id: member.instance_id.as_ref().map(ToString::to_string),
+                    partitions: inputs(&tasks.active_tasks, &subtopologies, &cluster),
+                    topics: subtopologies
+                        .iter()
+                        .flat_map(|it| &it.source_topics)
+                        .map(Str::detached)
+                        .collect(),
+                    active_tasks: task_names(&tasks.active_tasks).collect(),
+                    standby_tasks: task_names(&tasks.standby_tasks)
+                        .chain(task_names(&tasks.warmup_tasks))
+                        .collect(),
+                    ..member_with(
+                        &member.member_id,
+                        member.member_epoch,
+                        &member.client_id,
+                        &member.client_host,
+                    )
+                }
+            });
+            Ok(DescribedGroup {
+                assignor: said.assignor_name.unwrap_or_default().to_string(),
+                members: members.collect(),
+                ..self.group_with(group, GroupType::Streams, &said.group_state, said.group_epoch).await?
+            })
         })
     }
 

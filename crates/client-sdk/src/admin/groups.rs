@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use futures_util::future::BoxFuture;
 use ottla_protocol::generated::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use ottla_protocol::generated::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
 use ottla_protocol::generated::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity};
@@ -179,41 +180,43 @@ impl Admin {
         if is_absent(&described) { Err(absent) } else { described }
     }
 
-    async fn describe_classic_group(&self, group: &str) -> Result<DescribedGroup, Error> {
-        let request =
-            DescribeGroupsRequest { groups: vec![Str::from(group)], ..DescribeGroupsRequest::default() };
-        let judge = |response: &DescribeGroupsResponse| {
-            let said = response.groups.first();
-            let said = said.ok_or_else(|| Error::group(group, ErrorCode::UnknownServerError))?;
-            check(said.error_code, |code| Error::group(group, code))
-        };
-        let response =
-            coordinator::ask(&self.client, group, &request, DESCRIBE_GROUPS_VERSIONS, judge).await?;
-        let said = response.groups.into_iter().next().expect("judged");
-        if said.group_state == DEAD {
-            return Err(Error::group(group, ErrorCode::GroupIdNotFound));
-        }
-        let members = said.members.iter().map(|member| GroupMember {
-            id: member.member_id.to_string(),
-            instance_id: member.group_instance_id.as_ref().map(ToString::to_string),
-            client_id: member.client_id.to_string(),
-            host: member.client_host.to_string(),
-            partitions: membership::read_assignment(&member.member_assignment).unwrap_or_default(),
-            topics: match membership::read_subscription(&member.member_metadata) {
-                Ok(subscription) if said.protocol_type == "consumer" => subscription.topics,
-                _ => Vec::new(),
-            },
-            ..GroupMember::default()
-        });
-        Ok(DescribedGroup {
-            id: said.group_id.to_string(),
-            state: said.group_state.to_string(),
-            protocol_type: said.protocol_type.to_string(),
-            assignor: said.protocol_data.to_string(),
-            coordinator: coordinator::find(&self.client, group).await?,
-            members: members.collect(),
-            group_type: GroupType::Classic,
-            epoch: None,
+    fn describe_classic_group<'a>(&'a self, group: &'a str) -> BoxFuture<'a, Result<DescribedGroup, Error>> {
+        Box::pin(async move {
+            let request =
+                DescribeGroupsRequest { groups: vec![Str::from(group)], ..DescribeGroupsRequest::default() };
+            let judge = |response: &DescribeGroupsResponse| {
+                let said = response.groups.first();
+                let said = said.ok_or_else(|| Error::group(group, ErrorCode::UnknownServerError))?;
+                check(said.error_code, |code| Error::group(group, code))
+            };
+            let response =
+                coordinator::ask(&self.client, group, &request, DESCRIBE_GROUPS_VERSIONS, judge).await?;
+            let said = response.groups.into_iter().next().expect("judged");
+            if said.group_state == DEAD {
+                return Err(Error::group(group, ErrorCode::GroupIdNotFound));
+            }
+            let members = said.members.iter().map(|member| GroupMember {
+                id: member.member_id.to_string(),
+                instance_id: member.group_instance_id.as_ref().map(ToString::to_string),
+                client_id: member.client_id.to_string(),
+                host: member.client_host.to_string(),
+                partitions: membership::read_assignment(&member.member_assignment).unwrap_or_default(),
+                topics: match membership::read_subscription(&member.member_metadata) {
+                    Ok(subscription) if said.protocol_type == "consumer" => subscription.topics,
+                    _ => Vec::new(),
+                },
+                ..GroupMember::default()
+            });
+            Ok(DescribedGroup {
+                id: said.group_id.to_string(),
+                state: said.group_state.to_string(),
+                protocol_type: said.protocol_type.to_string(),
+                assignor: said.protocol_data.to_string(),
+                coordinator: coordinator::find(&self.client, group).await?,
+                members: members.collect(),
+                group_type: GroupType::Classic,
+                epoch: None,
+            })
         })
     }
 

@@ -46,11 +46,13 @@ pub use users::User;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_protocol::wire::Message;
 
-use crate::client::Client;
+use crate::client::{Client, Route};
 use crate::consumer::Isolation;
 use crate::error::Error;
+use crate::message::{AnyJudged, AnyRequest, Judged};
 use crate::offsets::{self, FoundOffset, Position, TopicPartition};
 use crate::retry::Retries;
 use crate::{ErrorCode, coordinator};
@@ -93,64 +95,76 @@ impl Admin {
     }
 
     /// Sends a request to the controller, or to any broker if it is not known, until `judge` accepts the answer.
-    pub(crate) async fn ask_controller<Q: Message, R: Message>(
+    pub(crate) async fn ask_controller<Q: Message + Sync, R: Message + Send>(
         &self,
         request: &Q,
         versions: (i16, i16),
-        judge: impl Fn(&R) -> Result<(), Error>,
+        judge: impl Fn(&R) -> Result<(), Error> + Send,
     ) -> Result<R, Error> {
         self.ask_controller_within(&mut self.retries::<Q>(), request, versions, judge).await
     }
 
-    async fn ask_controller_within<Q: Message, R: Message>(
+    async fn ask_controller_within<Q: Message + Sync, R: Message + Send>(
         &self,
         retries: &mut Retries,
         request: &Q,
         versions: (i16, i16),
-        judge: impl Fn(&R) -> Result<(), Error>,
+        judge: impl Fn(&R) -> Result<(), Error> + Send,
     ) -> Result<R, Error> {
-        loop {
-            let mut changed_nothing = false;
-            let answer = retries.attempt(async {
-                let response: R = match self.client.cluster().controller_id {
-                    Some(controller) => self.client.call_broker(controller, request, versions).await?.0,
-                    None => self.client.call_any(request, versions).await?,
-                };
-                changed_nothing = response.changed_nothing();
-                judge(&response).map(|()| response)
-            });
-            match answer.await {
-                Ok(response) => return Ok(response),
-                Err(error) => {
-                    // Here a missing topic is a valid answer, not a transient failure.
-                    let is_final = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
-                    if is_final {
-                        return Err(error);
-                    }
-                    if error.code() == Some(ErrorCode::NotController) && self.has_quorum(retries).await {
-                        retries.lose_answer();
-                    }
-                    // The connection pauses. If that outlasts the call, the error should name the quota and not metadata.
-                    let is_throttled = error.code() == Some(ErrorCode::ThrottlingQuotaExceeded);
-                    match changed_nothing {
-                        true => retries.pause_without_effect(error).await?,
-                        false => retries.pause(error).await?,
-                    }
-                    if !is_throttled {
-                        self.client.refresh(&[], false, retries.left()).await?;
+        let mut judged = Judged { response: R::default(), judge };
+        self.exchange_with_controller(retries, request, versions, &mut judged).await?;
+        Ok(judged.response)
+    }
+
+    fn exchange_with_controller<'a>(
+        &'a self,
+        retries: &'a mut Retries,
+        request: &'a dyn AnyRequest,
+        versions: (i16, i16),
+        judged: &'a mut dyn AnyJudged,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            loop {
+                let mut changed_nothing = false;
+                let answer = retries.attempt(async {
+                    let route = self.client.cluster().controller_id.map_or(Route::Any, Route::Broker);
+                    self.client.exchange(route, request, versions, judged.response()).await?;
+                    changed_nothing = judged.response().changed_nothing();
+                    judged.judge()
+                });
+                match answer.await {
+                    Ok(()) => return Ok(()),
+                    Err(error) => {
+                        // Here a missing topic is a valid answer, not a transient failure.
+                        let is_final = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
+                        if is_final {
+                            return Err(error);
+                        }
+                        if error.code() == Some(ErrorCode::NotController) && self.has_quorum(retries).await {
+                            retries.lose_answer();
+                        }
+                        // The connection pauses. If that outlasts the call, the error should name the quota and not metadata.
+                        let is_throttled = error.code() == Some(ErrorCode::ThrottlingQuotaExceeded);
+                        match changed_nothing {
+                            true => retries.pause_without_effect(error).await?,
+                            false => retries.pause(error).await?,
+                        }
+                        if !is_throttled {
+                            self.client.refresh(&[], false, retries.left()).await?;
+                        }
                     }
                 }
             }
-        }
+        })
     }
 
     /// Like `ask_controller`, for changes that can be made only once. `done` is the error code for a change that was
     /// already made.
-    async fn tell_controller<Q: Message, R: Message>(
+    async fn tell_controller<Q: Message + Sync, R: Message + Send>(
         &self,
         request: &Q,
         versions: (i16, i16),
-        judge: impl Fn(&R) -> Result<(), Error>,
+        judge: impl Fn(&R) -> Result<(), Error> + Send,
         done: ErrorCode,
     ) -> Result<(), Error> {
         let mut retries = self.retries::<Q>();
@@ -159,12 +173,12 @@ impl Admin {
     }
 
     /// Like `tell_controller`, for changes that a group's coordinator makes.
-    async fn tell_coordinator<Q: Message, R: Message>(
+    async fn tell_coordinator<Q: Message + Sync, R: Message + Send>(
         &self,
         group: &str,
         request: &Q,
         versions: (i16, i16),
-        judge: impl Fn(&R) -> Result<(), Error>,
+        judge: impl Fn(&R) -> Result<(), Error> + Send,
         done: ErrorCode,
     ) -> Result<(), Error> {
         let mut retries = coordinator::retries::<Q>(group, self.client.call_max());
@@ -174,17 +188,17 @@ impl Admin {
     }
 
     /// Sends a request to one broker until `judge` accepts the answer.
-    async fn ask_broker<Q: Message, R: Message>(
+    async fn ask_broker<Q: Message + Sync, R: Message + Send>(
         &self,
         broker: i32,
         request: &Q,
         versions: (i16, i16),
-        judge: impl Fn(&R) -> Result<(), Error>,
+        judge: impl Fn(&R) -> Result<(), Error> + Send,
     ) -> Result<R, Error> {
         let mut retries = self.retries::<Q>();
         loop {
             let answer = retries.attempt(async {
-                let (response, _) = self.client.call_broker(broker, request, versions).await?;
+                let response = self.client.call(Route::Broker(broker), request, versions).await?;
                 judge(&response).map(|()| response)
             });
             match answer.await {
@@ -200,7 +214,7 @@ impl Admin {
 
     /// Sends a request to all online brokers until `judge` accepts each answer. If one fails, all are asked again:
     /// others may have taken over from a broker that died.
-    async fn ask_brokers<Q: Message, R: Message>(
+    async fn ask_brokers<Q: Message + Sync, R: Message + Send>(
         &self,
         request: &Q,
         versions: (i16, i16),
@@ -211,7 +225,7 @@ impl Admin {
             let asked = retries.attempt(async {
                 let mut answers = Vec::new();
                 for broker in self.describe_cluster().await?.brokers {
-                    let (response, _) = self.client.call_broker(broker.id, request, versions).await?;
+                    let response = self.client.call(Route::Broker(broker.id), request, versions).await?;
                     judge(broker.id, &response)?;
                     answers.push((broker.id, response));
                 }

@@ -4,6 +4,7 @@ use ottla_protocol::generated::manage_tiers::{ManageTiersRequest, ManageTiersRes
 use ottla_protocol::wire::Str;
 
 use super::Admin;
+use crate::client::Route;
 use crate::error::{Error, check};
 use crate::{ErrorCode, TopicPartition};
 
@@ -159,7 +160,7 @@ impl Admin {
         let topic = self.client.topic(&place.topic).await?;
         let leader = topic.partitions.iter().find(|it| it.index == place.partition).and_then(|it| it.leader);
         let leader = leader.ok_or_else(|| refused(ErrorCode::LeaderNotAvailable, None))?;
-        let (said, _) = self.client.call_broker(leader, request, MANAGE_TIERS_VERSIONS).await?;
+        let said = self.client.call(Route::Broker(leader), request, MANAGE_TIERS_VERSIONS).await?;
         judge(&said).map(|()| said)
     }
 }

@@ -17,6 +17,7 @@ use ottla_protocol::wire::Str;
 
 use super::{Admin, FutureReplica, unless_done_before};
 use crate::ErrorCode;
+use crate::client::Route;
 use crate::consumer::Isolation;
 use crate::error::{Error, check, code_of};
 use crate::metadata::{Broker, Topic};
@@ -368,8 +369,8 @@ impl Admin {
         place: &TopicPartition,
         request: &DeleteRecordsRequest,
     ) -> Result<i64, Error> {
-        let (response, _): (DeleteRecordsResponse, _) =
-            self.client.call_broker(leader, request, DELETE_RECORDS_VERSIONS).await?;
+        let response: DeleteRecordsResponse =
+            self.client.call(Route::Broker(leader), request, DELETE_RECORDS_VERSIONS).await?;
         let refused = |code| Error::partition(&place.topic, place.partition, code);
         let said = response.topics.first().and_then(|topic| topic.partitions.first());
         let said = said.ok_or_else(|| refused(ErrorCode::UnknownServerError))?;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_protocol::generated::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, ProducerState, TopicRequest,
 };
@@ -18,6 +19,7 @@ use ottla_protocol::wire::{Message, Str};
 
 use super::Admin;
 use crate::ErrorCode;
+use crate::client::Route;
 use crate::coordinator::{self, Key};
 use crate::error::{Error, check, code_of};
 use crate::offsets::{self, TopicPartition};
@@ -193,24 +195,31 @@ impl Admin {
         }
     }
 
-    async fn list_ids_once(&self, states: &[&str]) -> Result<Vec<ListedTransaction>, Error> {
-        let state_filters = states.iter().map(|state| Str::from(*state)).collect();
-        let request = ListTransactionsRequest { state_filters, ..ListTransactionsRequest::default() };
-        let judge = |broker: i32, response: &ListTransactionsResponse| {
-            let what = format!("broker {broker}: ListTransactions");
-            check(response.error_code, |code| Error::Refused { what, code, message: None })
-        };
-        let mut listed = Vec::new();
-        for (coordinator, response) in self.ask_brokers(&request, LIST_TRANSACTIONS_VERSIONS, judge).await? {
-            listed.extend(response.transaction_states.iter().map(|said| ListedTransaction {
-                id: said.transactional_id.to_string(),
-                state: said.transaction_state.to_string(),
-                coordinator,
-                producer_id: said.producer_id,
-            }));
-        }
-        listed.sort_by(|a, b| a.id.cmp(&b.id));
-        Ok(listed)
+    fn list_ids_once<'a>(
+        &'a self,
+        states: &'a [&'a str],
+    ) -> BoxFuture<'a, Result<Vec<ListedTransaction>, Error>> {
+        Box::pin(async move {
+            let state_filters = states.iter().map(|state| Str::from(*state)).collect();
+            let request = ListTransactionsRequest { state_filters, ..ListTransactionsRequest::default() };
+            let judge = |broker: i32, response: &ListTransactionsResponse| {
+                let what = format!("broker {broker}: ListTransactions");
+                check(response.error_code, |code| Error::Refused { what, code, message: None })
+            };
+            let mut listed = Vec::new();
+            for (coordinator, response) in
+                self.ask_brokers(&request, LIST_TRANSACTIONS_VERSIONS, judge).await?
+            {
+                listed.extend(response.transaction_states.iter().map(|said| ListedTransaction {
+                    id: said.transactional_id.to_string(),
+                    state: said.transaction_state.to_string(),
+                    coordinator,
+                    producer_id: said.producer_id,
+                }));
+            }
+            listed.sort_by(|a, b| a.id.cmp(&b.id));
+            Ok(listed)
+        })
     }
 
     /// The latest transactions of listed ids, by id, without those that have expired since.
@@ -230,8 +239,8 @@ impl Admin {
             for some in ids.chunks(NAMED_MAX) {
                 let request =
                     DescribeTransactionsRequest { transactional_ids: some.to_vec(), ..Default::default() };
-                let (response, _): (DescribeTransactionsResponse, _) =
-                    self.client.call_broker(broker, &request, DESCRIBE_TRANSACTIONS_VERSIONS).await?;
+                let response: DescribeTransactionsResponse =
+                    self.client.call(Route::Broker(broker), &request, DESCRIBE_TRANSACTIONS_VERSIONS).await?;
                 for said in &response.transaction_states {
                     match code_of(said.error_code) {
                         ErrorCode::None => described.push(DescribedTransaction::from_wire(said, broker)),
@@ -352,34 +361,46 @@ impl Admin {
         Ok(open)
     }
 
-    async fn open_in_partitions(&self, places: &[TopicPartition]) -> Result<Vec<OpenTransaction>, Error> {
-        let mut open = Vec::new();
-        for (place, producers) in self.describe_producers(places).await? {
-            open.extend(producers.into_iter().filter_map(|producer| {
-                let start_offset = producer.transaction_start_offset?;
-                Some(OpenTransaction { place: place.clone(), start_offset, producer, transactional_id: None })
-            }));
-        }
-        Ok(open)
+    fn open_in_partitions<'a>(
+        &'a self,
+        places: &'a [TopicPartition],
+    ) -> BoxFuture<'a, Result<Vec<OpenTransaction>, Error>> {
+        Box::pin(async move {
+            let mut open = Vec::new();
+            for (place, producers) in self.describe_producers(places).await? {
+                open.extend(producers.into_iter().filter_map(|producer| {
+                    let start_offset = producer.transaction_start_offset?;
+                    Some(OpenTransaction {
+                        place: place.clone(),
+                        start_offset,
+                        producer,
+                        transactional_id: None,
+                    })
+                }));
+            }
+            Ok(open)
+        })
     }
 
     /// All open transactions. A plain list silently lacks those of a coordinator that is offline, or moves while brokers are asked.
-    async fn open_at_every_coordinator(&self) -> Result<Vec<DescribedTransaction>, Error> {
-        let mut retries = self.retries::<ListTransactionsRequest>();
-        loop {
-            let listed = retries.attempt(async {
-                let before = self.coordinator_epochs().await?;
-                let listed = self.list_transactions(&OPEN_STATES).await?;
-                match self.coordinator_epochs().await? == before {
-                    true => Ok(listed),
-                    false => Err(Error::topic(STATE_TOPIC, ErrorCode::CoordinatorLoadInProgress)),
+    fn open_at_every_coordinator(&self) -> BoxFuture<'_, Result<Vec<DescribedTransaction>, Error>> {
+        Box::pin(async move {
+            let mut retries = self.retries::<ListTransactionsRequest>();
+            loop {
+                let listed = retries.attempt(async {
+                    let before = self.coordinator_epochs().await?;
+                    let listed = self.list_transactions(&OPEN_STATES).await?;
+                    match self.coordinator_epochs().await? == before {
+                        true => Ok(listed),
+                        false => Err(Error::topic(STATE_TOPIC, ErrorCode::CoordinatorLoadInProgress)),
+                    }
+                });
+                match listed.await {
+                    Ok(listed) => return Ok(listed),
+                    Err(error) => retries.pause(error).await?,
                 }
-            });
-            match listed.await {
-                Ok(listed) => return Ok(listed),
-                Err(error) => retries.pause(error).await?,
             }
-        }
+        })
     }
 
     /// The leader epochs of the coordinators' partitions, provided that each has a leader.
@@ -433,7 +454,7 @@ impl Admin {
     }
 
     /// Sends requests to the leaders of these partitions until `read` accepts each answer. If one fails, all are asked again.
-    async fn ask_leaders<Q: Message, R: Message, T>(
+    async fn ask_leaders<Q: Message + Sync, R: Message + Send, T>(
         &self,
         places: &[TopicPartition],
         request: impl Fn(&[&TopicPartition]) -> Q,
@@ -459,8 +480,8 @@ impl Admin {
                 let mut answers = Vec::new();
                 for (leader, led) in &by_leader {
                     for some in led.chunks(NAMED_MAX) {
-                        let (response, _) =
-                            self.client.call_broker(*leader, &request(some), versions).await?;
+                        let response =
+                            self.client.call(Route::Broker(*leader), &request(some), versions).await?;
                         answers.push(read(response)?);
                     }
                 }

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use futures_util::future::{Abortable, Aborted};
+use futures_util::future::{Abortable, Aborted, BoxFuture};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -20,42 +20,44 @@ use crate::error::Error;
 use crate::group::GroupConsumer;
 
 /// Runs until `stop` or a failure, and then closes the consumer.
-pub(super) async fn run(
+pub(super) fn run(
     mut consumer: GroupConsumer,
     work: Arc<Work>,
     handler: Handler,
     limit: usize,
     stop: Arc<Notify>,
-) -> Result<(), Error> {
-    let mut dispatcher = Dispatcher {
-        work,
-        handler: Arc::new(handler),
-        limit,
-        attempts: JoinSet::new(),
-        next_retry: Box::pin(sleep_until(Instant::now())),
-        failure: None,
-    };
-    let failed = poll_fn(|context| {
-        dispatcher.poll(Some(&mut consumer), context);
-        if dispatcher.failure.is_some() { Poll::Ready(()) } else { Poll::Pending }
-    });
-    // The dispatcher comes last, since it may use up tokio's cooperative budget. It keeps no state in its future.
-    tokio::select! {
-        biased;
-        () = stop.notified() => {}
-        () = failed => {}
-    }
-    // The member drains its partitions before its last commit.
-    let draining = poll_fn(|context| {
-        dispatcher.poll(None, context);
-        Poll::Pending
-    });
-    let closed = tokio::select! {
-        biased;
-        closed = consumer.close() => closed,
-        never = draining => never,
-    };
-    dispatcher.failure.map_or(closed, Err)
+) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(async move {
+        let mut dispatcher = Dispatcher {
+            work,
+            handler: Arc::new(handler),
+            limit,
+            attempts: JoinSet::new(),
+            next_retry: Box::pin(sleep_until(Instant::now())),
+            failure: None,
+        };
+        let failed = poll_fn(|context| {
+            dispatcher.poll(Some(&mut consumer), context);
+            if dispatcher.failure.is_some() { Poll::Ready(()) } else { Poll::Pending }
+        });
+        // The dispatcher comes last, since it may use up tokio's cooperative budget. It keeps no state in its future.
+        tokio::select! {
+            biased;
+            () = stop.notified() => {}
+            () = failed => {}
+        }
+        // The member drains its partitions before its last commit.
+        let draining = poll_fn(|context| {
+            dispatcher.poll(None, context);
+            Poll::Pending
+        });
+        let closed = tokio::select! {
+            biased;
+            closed = consumer.close() => closed,
+            never = draining => never,
+        };
+        dispatcher.failure.map_or(closed, Err)
+    })
 }
 
 struct Dispatcher {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_protocol::generated::ErrorCode;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -17,14 +18,16 @@ use crate::offsets;
 use crate::retry::{Backoff, TIMEOUT_MAX};
 
 /// Runs until `stop`, then stops the fetchers and waits for them.
-pub(super) async fn run(shared: Arc<Shared>, stop: Arc<Notify>) {
-    let mut fetchers = JoinSet::new();
-    tokio::select! {
-        () = supervise(&shared, &mut fetchers) => {}
-        () = statistics::keep_current(&shared) => {}
-        () = stop.notified() => {}
-    }
-    fetchers.shutdown().await;
+pub(super) fn run(shared: Arc<Shared>, stop: Arc<Notify>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut fetchers = JoinSet::new();
+        tokio::select! {
+            () = supervise(&shared, &mut fetchers) => {}
+            () = statistics::keep_current(&shared) => {}
+            () = stop.notified() => {}
+        }
+        fetchers.shutdown().await;
+    })
 }
 
 async fn supervise(shared: &Arc<Shared>, fetchers: &mut JoinSet<()>) {

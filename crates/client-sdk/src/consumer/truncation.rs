@@ -9,7 +9,7 @@ use ottla_protocol::generated::offset_for_leader_epoch::{
 
 use super::assignment::TruncationCheck;
 use crate::ErrorCode;
-use crate::client::Client;
+use crate::client::{Client, Route};
 use crate::error::{Error, check};
 
 /// Before version 3 only replicas may send this request.
@@ -55,7 +55,7 @@ async fn ask(
             }),
         }
     }
-    client.call_promptly(leader, &request, OFFSET_FOR_LEADER_EPOCH_VERSIONS).await
+    client.call(Route::Promptly(leader), &request, OFFSET_FOR_LEADER_EPOCH_VERSIONS).await
 }
 
 fn judge(

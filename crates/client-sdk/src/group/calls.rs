@@ -15,7 +15,7 @@ use ottla_protocol::wire::Str;
 use super::assignor::Assignments;
 use super::membership::{self, Subscription};
 use super::options::GroupOptions;
-use crate::client::Client;
+use crate::client::{Client, Route};
 use crate::committed::Committer;
 use crate::connection::Connection;
 use crate::coordinator;
@@ -113,7 +113,7 @@ pub(super) async fn assigned_partitions(
 ) -> Result<Vec<TopicPartition>, Error> {
     let request = DescribeGroupsRequest { groups: vec![group.clone()], ..DescribeGroupsRequest::default() };
     let response: DescribeGroupsResponse =
-        client.call_promptly(coordinator, &request, DESCRIBE_GROUPS_VERSIONS).await?;
+        client.call(Route::Promptly(coordinator), &request, DESCRIBE_GROUPS_VERSIONS).await?;
     let refused = |code| Error::group(group, code);
     let said = response.groups.first().ok_or_else(|| refused(ErrorCode::UnknownServerError))?;
     check(said.error_code, refused)?;
@@ -138,9 +138,9 @@ pub(super) async fn heartbeat(client: &Client, coordinator: i32, me: &Committer)
         ..HeartbeatRequest::default()
     };
     let connection = client.connection(coordinator).await?;
-    let version = connection.version::<HeartbeatRequest>(HEARTBEAT_VERSIONS)?;
     // Even with a single broker: a dead connection has to be replaced before the session ends.
-    let response: HeartbeatResponse = client.call_impatiently(&connection, &request, version).await?;
+    let route = Route::Over { connection: &connection, is_impatient: true };
+    let response: HeartbeatResponse = client.call(route, &request, HEARTBEAT_VERSIONS).await?;
     check(response.error_code, |code| Error::group(&me.group, code))
 }
 

@@ -15,6 +15,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::join_group::JoinGroupResponse;
 use ottla_protocol::wire::Str;
@@ -40,22 +41,28 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// The error of the last commit.
-pub(super) async fn run(options: GroupOptions, handle: GroupHandle, stop: Arc<Notify>) -> Result<(), Error> {
-    let mut member = Member::new(options, handle.clone());
-    let mut is_rejoining = member.is_rejoining.subscribe();
-    let stopped = async {
-        stop.notified().await;
-        if let Some(work) = &handle.work {
-            // The group may begin its next generation while the handlers finish, and the last commit has to name that one.
-            let deadline = work.begin_drain(&handle.assignment());
-            let _elapsed = tokio::time::timeout_at(deadline, is_rejoining.wait_for(|it| !it)).await;
+pub(super) fn run(
+    options: GroupOptions,
+    handle: GroupHandle,
+    stop: Arc<Notify>,
+) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(async move {
+        let mut member = Member::new(options, handle.clone());
+        let mut is_rejoining = member.is_rejoining.subscribe();
+        let stopped = async {
+            stop.notified().await;
+            if let Some(work) = &handle.work {
+                // The group may begin its next generation while the handlers finish, and the last commit has to name that one.
+                let deadline = work.begin_drain(&handle.assignment());
+                let _elapsed = tokio::time::timeout_at(deadline, is_rejoining.wait_for(|it| !it)).await;
+            }
+        };
+        tokio::select! {
+            () = member.run() => {}
+            () = stopped => {}
         }
-    };
-    tokio::select! {
-        () = member.run() => {}
-        () = stopped => {}
-    }
-    member.end().await
+        member.end().await
+    })
 }
 
 struct Member {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use tokio::sync::Notify;
@@ -13,20 +14,22 @@ use tokio::time::{Instant, sleep_until};
 
 use super::batch::ProducerIdentity;
 use super::{Shared, sender};
-use crate::client::Client;
+use crate::client::{Client, Route};
 use crate::error::{Error, check};
 use crate::retry::{Backoff, Retries};
 
 const INIT_PRODUCER_ID_VERSIONS: (i16, i16) = (0, 5);
 
 /// Runs until `stop`, then stops the senders and waits for them.
-pub(super) async fn run(shared: Arc<Shared>, stop: Arc<Notify>) {
-    let mut senders = JoinSet::new();
-    tokio::select! {
-        () = supervise(&shared, &mut senders) => {}
-        () = stop.notified() => {}
-    }
-    senders.shutdown().await;
+pub(super) fn run(shared: Arc<Shared>, stop: Arc<Notify>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut senders = JoinSet::new();
+        tokio::select! {
+            () = supervise(&shared, &mut senders) => {}
+            () = stop.notified() => {}
+        }
+        senders.shutdown().await;
+    })
 }
 
 async fn supervise(shared: &Arc<Shared>, senders: &mut JoinSet<()>) {
@@ -99,7 +102,8 @@ pub(super) async fn new_identity(client: &Client) -> Result<ProducerIdentity, Er
 }
 
 async fn ask_identity(client: &Client, request: &InitProducerIdRequest) -> Result<ProducerIdentity, Error> {
-    let response: InitProducerIdResponse = client.call_any(request, INIT_PRODUCER_ID_VERSIONS).await?;
+    let response: InitProducerIdResponse =
+        client.call(Route::Any, request, INIT_PRODUCER_ID_VERSIONS).await?;
     check(response.error_code, |code| Error::Refused {
         what: "InitProducerId".to_owned(),
         // Brokers that are still starting return this code, which does not count as retriable.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::BoxFuture;
 use ottla_schema::{Import, Schema, limits};
 
 use super::{Reference, Registry, RegistryError, SchemaId, SchemaType, Source};
@@ -52,50 +53,52 @@ pub(crate) fn parse_with(
 }
 
 /// The names and texts of these references and of theirs, each after those that it refers to. `bytes` count towards the limit already.
-pub(crate) async fn fetch(
-    registry: &Registry,
-    references: &[Reference],
-    context: &str,
+pub(crate) fn fetch<'a>(
+    registry: &'a Registry,
+    references: &'a [Reference],
+    context: &'a str,
     mut bytes: usize,
-) -> Result<Vec<(String, String)>, RegistryError> {
-    enum Step {
-        Fetch(Reference),
-        /// A name and its text, once all that it refers to is there.
-        Add(String, String),
-    }
-    let fetches = |references: &[Reference], context: &str| -> Vec<Step> {
-        let qualified = |it: &Reference| match it.subject.starts_with(":.") {
-            true => it.clone(),
-            false => Reference { subject: format!("{context}{}", it.subject), ..it.clone() },
-        };
-        references.iter().rev().map(qualified).map(Step::Fetch).collect()
-    };
-    let (mut steps, mut seen) = (fetches(references, context), BTreeSet::new());
-    let mut texts = Vec::new();
-    while let Some(step) = steps.pop() {
-        let Reference { name, subject, version } = match step {
-            Step::Fetch(reference) if seen.insert(reference.name.clone()) => reference,
-            Step::Fetch(_) => continue,
-            Step::Add(name, text) => {
-                texts.push((name, text));
-                continue;
-            }
-        };
-        // Old records may need what has been deleted since.
-        let found = registry.version(&subject, Some(version).filter(|it| *it > 0), version > 0).await;
-        let found = found.map_err(|error| error.about(&format!("its reference {name}")))?.source;
-        bytes += found.text.len();
-        if seen.len() > limits::REFERENCES || bytes > limits::TOTAL_BYTES || steps.len() > STEPS_MAX {
-            return Err(RegistryError::Unusable(format!(
-                "the schema has more than {} references, or more than {} bytes with them",
-                limits::REFERENCES,
-                limits::TOTAL_BYTES
-            )));
+) -> BoxFuture<'a, Result<Vec<(String, String)>, RegistryError>> {
+    Box::pin(async move {
+        enum Step {
+            Fetch(Reference),
+            /// A name and its text, once all that it refers to is there.
+            Add(String, String),
         }
-        steps.push(Step::Add(name, found.text));
-        steps.extend(fetches(&found.references, self::context(&subject)));
-    }
-    Ok(texts)
+        let fetches = |references: &[Reference], context: &str| -> Vec<Step> {
+            let qualified = |it: &Reference| match it.subject.starts_with(":.") {
+                true => it.clone(),
+                false => Reference { subject: format!("{context}{}", it.subject), ..it.clone() },
+            };
+            references.iter().rev().map(qualified).map(Step::Fetch).collect()
+        };
+        let (mut steps, mut seen) = (fetches(references, context), BTreeSet::new());
+        let mut texts = Vec::new();
+        while let Some(step) = steps.pop() {
+            let Reference { name, subject, version } = match step {
+                Step::Fetch(reference) if seen.insert(reference.name.clone()) => reference,
+                Step::Fetch(_) => continue,
+                Step::Add(name, text) => {
+                    texts.push((name, text));
+                    continue;
+                }
+            };
+            // Old records may need what has been deleted since.
+            let found = registry.version(&subject, Some(version).filter(|it| *it > 0), version > 0).await;
+            let found = found.map_err(|error| error.about(&format!("its reference {name}")))?.source;
+            bytes += found.text.len();
+            if seen.len() > limits::REFERENCES || bytes > limits::TOTAL_BYTES || steps.len() > STEPS_MAX {
+                return Err(RegistryError::Unusable(format!(
+                    "the schema has more than {} references, or more than {} bytes with them",
+                    limits::REFERENCES,
+                    limits::TOTAL_BYTES
+                )));
+            }
+            steps.push(Step::Add(name, found.text));
+            steps.extend(fetches(&found.references, self::context(&subject)));
+        }
+        Ok(texts)
+    })
 }
 
 /// References that wait to be looked at. Many schemas may name the same ones.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_protocol::generated::call_registry::{CallRegistryRequest, CallRegistryResponse};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -78,28 +79,42 @@ impl Way {
         path: &str,
         body: Option<&Value>,
     ) -> Result<T, RegistryError> {
-        let body = body.map(Value::to_string);
-        let (status, answer) = match self {
-            Way::Cluster(client) => call_cluster(client, method, path, body.unwrap_or_default()).await?,
-            Way::Http(remote) => remote.call(method, path, body).await?,
-        };
-        let who = || match self {
+        let answer = self.call(method, path, body).await?;
+        let answer = if answer.is_empty() { b"null" } else { &answer[..] };
+        let strange = |_| format!("{} does not answer as a schema registry does", self.name());
+        serde_json::from_slice(answer).map_err(strange).map_err(RegistryError::Unreachable)
+    }
+
+    fn name(&self) -> String {
+        match self {
             Way::Cluster(_) => "the cluster's registry".to_owned(),
             Way::Http(remote) => format!("the registry at {remote}"),
-        };
-        // Other bodies are not shown: a proxy's page may repeat the request's secrets.
-        let (code, message) = match (status, serde_json::from_slice(&answer)) {
-            (200..300, _) => {
-                let answer = if answer.is_empty() { b"null" } else { &answer[..] };
-                let strange = |_| format!("{} does not answer as a schema registry does", who());
-                return serde_json::from_slice(answer).map_err(strange).map_err(RegistryError::Unreachable);
-            }
-            (401, _) => (401, format!("{} wants a login, or does not accept this one", who())),
-            (_, Ok(Refusal { error_code, message })) if error_code != 404 => (error_code, message),
-            (404, _) => (404, format!("{} answers 404: check its URL, with the path", who())),
-            (_, _) => (status.into(), format!("{} answers {status}", who())),
-        };
-        Err(RegistryError::Refused { status, code, message })
+        }
+    }
+
+    /// Returns the body of a successful response.
+    fn call<'a>(
+        &'a self,
+        method: &'static str,
+        path: &'a str,
+        body: Option<&'a Value>,
+    ) -> BoxFuture<'a, Result<Vec<u8>, RegistryError>> {
+        Box::pin(async move {
+            let body = body.map(Value::to_string);
+            let (status, answer) = match self {
+                Way::Cluster(client) => call_cluster(client, method, path, body.unwrap_or_default()).await?,
+                Way::Http(remote) => remote.call(method, path, body).await?,
+            };
+            // Other bodies are not shown: a proxy's page may repeat the request's secrets.
+            let (code, message) = match (status, serde_json::from_slice(&answer)) {
+                (200..300, _) => return Ok(answer),
+                (401, _) => (401, format!("{} wants a login, or does not accept this one", self.name())),
+                (_, Ok(Refusal { error_code, message })) if error_code != 404 => (error_code, message),
+                (404, _) => (404, format!("{} answers 404: check its URL, with the path", self.name())),
+                (_, _) => (status.into(), format!("{} answers {status}", self.name())),
+            };
+            Err(RegistryError::Refused { status, code, message })
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;
@@ -17,19 +18,22 @@ use crate::offsets::TopicPartition;
 use crate::retry::{Backoff, FailureStreak};
 
 /// Runs until `Shared::stop`, then closes the sessions and leaves the group.
-pub(super) async fn run(shared: Arc<Shared>) {
-    let mut member = Member { heartbeats: join(&shared), shared: shared.clone(), sessions: JoinSet::new() };
-    tokio::select! {
-        _never = async { tokio::join!(member.run(), report_missing_topics(&shared)) } => {}
-        () = shared.stop.notified() => {}
-    }
-    {
-        let mut state = shared.state();
-        state.is_closing = true;
-        state.wake_leaders();
-    }
-    while member.sessions.join_next().await.is_some() {}
-    member.heartbeats.leave().await;
+pub(super) fn run(shared: Arc<Shared>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut member =
+            Member { heartbeats: join(&shared), shared: shared.clone(), sessions: JoinSet::new() };
+        tokio::select! {
+            _never = async { tokio::join!(member.run(), report_missing_topics(&shared)) } => {}
+            () = shared.stop.notified() => {}
+        }
+        {
+            let mut state = shared.state();
+            state.is_closing = true;
+            state.wake_leaders();
+        }
+        while member.sessions.join_next().await.is_some() {}
+        member.heartbeats.leave().await;
+    })
 }
 
 fn join(shared: &Arc<Shared>) -> Heartbeats {

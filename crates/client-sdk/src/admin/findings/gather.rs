@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use futures_util::future::{join_all, join3};
+use futures_util::future::{BoxFuture, join_all, join3};
 use ottla_protocol::generated::explain_clients::{
     ExplainClientsRequest, ExplainClientsResponse, WantedClient,
 };
@@ -16,6 +16,7 @@ use ottla_protocol::wire::Str;
 use super::evidence::{Evidence, Log, TRANSACTION_MS_MIN};
 use crate::ErrorCode;
 use crate::admin::{Admin, DescribedTransaction, Resource};
+use crate::client::Route;
 use crate::consumer::Isolation;
 use crate::error::{Error, code_of};
 use crate::metadata::Topic;
@@ -29,44 +30,46 @@ const ANSWER_MAX: Duration = Duration::from_secs(3);
 pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 impl Admin {
-    pub(super) async fn gather(&self, id: &str) -> Result<Evidence, Error> {
-        let mut evidence = Evidence { id: id.to_owned(), ..Evidence::default() };
-        let offsets_topic = optional(self.describe_topic(OFFSETS_TOPIC)).await;
-        let home =
-            offsets_topic.and_then(|topic| topic.partition(home_of(id, topic.partitions_count())?).cloned());
-        if home.as_ref().is_some_and(|home| home.leader.is_none()) {
-            return Ok(Evidence { leaderless_coordinator: home, ..evidence });
-        }
-        evidence.group = match self.describe_group(id).await {
-            Ok(group) => Some(group),
-            Err(error) => match error.code() {
-                Some(ErrorCode::GroupIdNotFound) => None,
-                // Newer types of groups are described only to those who may describe all their topics.
-                Some(ErrorCode::TopicAuthorizationFailed) => {
-                    evidence.is_hidden = true;
-                    None
-                }
-                _ => return Err(error),
-            },
-        };
-        // Positions and offsets come before the ends of the logs, or they could be beyond them.
-        self.gather_connections(&mut evidence).await;
-        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        evidence.now_ms = i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX);
-        if evidence.group.is_some() {
-            let progress = self.gather_progress(&mut evidence).await;
-            self.gather_topics(&mut evidence, &progress).await;
-            self.gather_logs(&mut evidence, &progress).await;
-            self.gather_transactions(&mut evidence, home.map(|home| home.index)).await;
-        }
-        let unknown = ErrorCode::UnknownTopicOrPartition.code();
-        let misses_topic =
-            evidence.connections.iter().any(|it| it.refusals.iter().any(|it| it.error_code == unknown));
-        if misses_topic || !evidence.missing_topics.is_empty() {
-            let topics = optional(self.list_topics()).await.unwrap_or_default();
-            evidence.topic_names = topics.into_iter().map(|topic| topic.name).collect();
-        }
-        Ok(evidence)
+    pub(super) fn gather<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Evidence, Error>> {
+        Box::pin(async move {
+            let mut evidence = Evidence { id: id.to_owned(), ..Evidence::default() };
+            let offsets_topic = optional(self.describe_topic(OFFSETS_TOPIC)).await;
+            let home = offsets_topic
+                .and_then(|topic| topic.partition(home_of(id, topic.partitions_count())?).cloned());
+            if home.as_ref().is_some_and(|home| home.leader.is_none()) {
+                return Ok(Evidence { leaderless_coordinator: home, ..evidence });
+            }
+            evidence.group = match self.describe_group(id).await {
+                Ok(group) => Some(group),
+                Err(error) => match error.code() {
+                    Some(ErrorCode::GroupIdNotFound) => None,
+                    // Newer types of groups are described only to those who may describe all their topics.
+                    Some(ErrorCode::TopicAuthorizationFailed) => {
+                        evidence.is_hidden = true;
+                        None
+                    }
+                    _ => return Err(error),
+                },
+            };
+            // Positions and offsets come before the ends of the logs, or they could be beyond them.
+            self.gather_connections(&mut evidence).await;
+            let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            evidence.now_ms = i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX);
+            if evidence.group.is_some() {
+                let progress = self.gather_progress(&mut evidence).await;
+                self.gather_topics(&mut evidence, &progress).await;
+                self.gather_logs(&mut evidence, &progress).await;
+                self.gather_transactions(&mut evidence, home.map(|home| home.index)).await;
+            }
+            let unknown = ErrorCode::UnknownTopicOrPartition.code();
+            let misses_topic =
+                evidence.connections.iter().any(|it| it.refusals.iter().any(|it| it.error_code == unknown));
+            if misses_topic || !evidence.missing_topics.is_empty() {
+                let topics = optional(self.list_topics()).await.unwrap_or_default();
+                evidence.topic_names = topics.into_iter().map(|topic| topic.name).collect();
+            }
+            Ok(evidence)
+        })
     }
 
     /// A client that is no member is found by one broker, at which it has looked for the group. Then all are asked about it.
@@ -106,15 +109,15 @@ impl Admin {
         }
         let mut asked = Vec::new();
         for broker in brokers {
-            let call = self.client.call_broker::<_, ExplainClientsResponse>(
-                *broker,
+            let call = self.client.call::<ExplainClientsResponse>(
+                Route::Broker(*broker),
                 &request,
                 EXPLAIN_CLIENTS_VERSIONS,
             );
             asked.push(optional(call));
         }
         let answers = join_all(asked).await;
-        let answers = brokers.iter().zip(answers).filter_map(|(broker, answer)| Some((*broker, answer?.0)));
+        let answers = brokers.iter().zip(answers).filter_map(|(broker, answer)| Some((*broker, answer?)));
         answers.filter(|(_, answer)| answer.error_code == 0).collect()
     }
 
@@ -264,12 +267,12 @@ impl Admin {
             require_stable: true,
             ..Default::default()
         };
-        let call = self.client.call_broker::<_, OffsetFetchResponse>(
-            group.coordinator,
+        let call = self.client.call::<OffsetFetchResponse>(
+            Route::Broker(group.coordinator),
             &request,
             OFFSET_FETCH_VERSIONS,
         );
-        let Some((response, _)) = optional(call).await else { return false };
+        let Some(response) = optional(call).await else { return false };
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         partitions.any(|partition| code_of(partition.error_code) == ErrorCode::UnstableOffsetCommit)
     }

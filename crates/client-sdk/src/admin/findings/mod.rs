@@ -132,8 +132,7 @@ impl Admin {
     /// # Errors
     /// [`Error::Group`] without the right to describe the group; errors that keep its coordinator from answering.
     pub async fn diagnose_group(&self, id: &str) -> Result<Vec<Finding>, Error> {
-        // Boxed, since unoptimized builds copy this large future onto the stack of each caller.
-        Ok(judge(&Box::pin(self.gather(id)).await?))
+        Ok(judge(&self.gather(id).await?))
     }
 }
 

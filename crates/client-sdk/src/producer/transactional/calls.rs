@@ -239,12 +239,12 @@ impl Calls {
         self.has_lost_answer = false;
     }
 
-    async fn ask<Q: Message, R: Message>(
+    async fn ask<Q: Message + Sync, R: Message + Send>(
         &mut self,
         key: Key<'_>,
         request: &Q,
         versions: (i16, i16),
-        judge: impl Fn(&R) -> Result<(), Error>,
+        judge: impl Fn(&R) -> Result<(), Error> + Send,
     ) -> Result<R, Error> {
         let mut retries = coordinator::retries::<Q>(key, self.client.call_max());
         let answer = coordinator::ask_within(&self.client, key, &mut retries, request, versions, judge).await;

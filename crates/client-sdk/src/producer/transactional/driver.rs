@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_protocol::generated::ErrorCode;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
@@ -62,22 +63,24 @@ impl Driver {
     }
 
     /// Runs until there are no more commands.
-    pub async fn run(mut self, mut commands: mpsc::UnboundedReceiver<Command>) {
-        loop {
-            // All three are cancel-safe.
-            tokio::select! {
-                biased;
-                command = commands.recv() => match command {
-                    Some(command) => self.execute(command).await,
-                    None => return,
-                },
-                () = self.shared.wake_driver.notified() => self.add_partitions().await,
-                () = sleep_until(self.settle_at.unwrap_or_else(Instant::now)), if self.settle_at.is_some() => {
-                    let settled = self.settle().await;
-                    report(settled);
+    pub fn run(mut self, mut commands: mpsc::UnboundedReceiver<Command>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            loop {
+                // All three are cancel-safe.
+                tokio::select! {
+                    biased;
+                    command = commands.recv() => match command {
+                        Some(command) => self.execute(command).await,
+                        None => return,
+                    },
+                    () = self.shared.wake_driver.notified() => self.add_partitions().await,
+                    () = sleep_until(self.settle_at.unwrap_or_else(Instant::now)), if self.settle_at.is_some() => {
+                        let settled = self.settle().await;
+                        report(settled);
+                    }
                 }
             }
-        }
+        })
     }
 
     async fn execute(&mut self, command: Command) {
