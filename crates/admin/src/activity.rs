@@ -8,6 +8,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_client_sdk::{Admin, Error, GroupListing, Isolation, Position, Topic, TopicPartition};
 use serde::Serialize;
 
@@ -142,20 +143,22 @@ pub struct ClientActivity {
 ///
 /// # Errors
 /// Errors that keep all brokers from answering.
-pub async fn topics(
-    admin: &Admin,
+pub fn topics<'a>(
+    admin: &'a Admin,
     window: Duration,
-    samples: &mut Samples,
-) -> Result<Activity<TopicActivity>, Error> {
-    let topics = admin.list_topics().await?;
-    let age_max = if topics.len() <= WHOLE_HOUR_TOPICS_MAX { HOUR } else { window };
-    let query = Query { kinds: &[Kind::Topic], age_max, ..Query::default() };
-    let mut activity = match History::ask(admin, &query).await? {
-        Some(history) => remembered_topics(&topics, &history, window),
-        None => sampled_topics(admin, &topics, window, samples).await?,
-    };
-    activity.rows.sort_by(|a, b| a.topic.cmp(&b.topic));
-    Ok(activity)
+    samples: &'a mut Samples,
+) -> BoxFuture<'a, Result<Activity<TopicActivity>, Error>> {
+    Box::pin(async move {
+        let topics = admin.list_topics().await?;
+        let age_max = if topics.len() <= WHOLE_HOUR_TOPICS_MAX { HOUR } else { window };
+        let query = Query { kinds: &[Kind::Topic], age_max, ..Query::default() };
+        let mut activity = match History::ask(admin, &query).await? {
+            Some(history) => remembered_topics(&topics, &history, window),
+            None => sampled_topics(admin, &topics, window, samples).await?,
+        };
+        activity.rows.sort_by(|a, b| a.topic.cmp(&b.topic));
+        Ok(activity)
+    })
 }
 
 fn remembered_topics(topics: &[Topic], history: &History, window: Duration) -> Activity<TopicActivity> {
@@ -241,33 +244,35 @@ fn leaders<'a>(topics: impl IntoIterator<Item = &'a Topic>) -> Leaders {
 ///
 /// # Errors
 /// Errors that keep a broker from listing its groups.
-pub async fn groups(
-    admin: &Admin,
+pub fn groups<'a>(
+    admin: &'a Admin,
     window: Duration,
-    samples: &mut Samples,
-) -> Result<Activity<GroupActivity>, Error> {
-    let query = Query { kinds: &[Kind::Group, Kind::Partition], age_max: window, ..Query::default() };
-    let (groups, history) = tokio::try_join!(admin.list_groups(), History::ask(admin, &query))?;
-    let mut lookups = Lookups::partial(admin, PATIENCE);
-    let at_ms = now_ms();
-    let listed = lag::of_groups(&mut lookups, &Vec::from_iter(&groups)).await?;
-    let mut coverage = match &history {
-        Some(history) => Coverage::of(history, window),
-        None => samples.add(sample_of_groups(&listed, at_ms), window),
-    };
-    coverage.add_gaps(lookups);
-    let rows = groups.iter().map(|group| {
-        let listed = listed.get(&group.id);
-        let progress = match &history {
-            Some(history) => remembered_progress(history, &group.id, listed, window),
-            None => Progress {
-                advanced: samples.growth(&group.id, Counter::Committed),
-                lag_change: samples.growth(&group.id, Counter::Lag),
-            },
+    samples: &'a mut Samples,
+) -> BoxFuture<'a, Result<Activity<GroupActivity>, Error>> {
+    Box::pin(async move {
+        let query = Query { kinds: &[Kind::Group, Kind::Partition], age_max: window, ..Query::default() };
+        let (groups, history) = tokio::try_join!(admin.list_groups(), History::ask(admin, &query))?;
+        let mut lookups = Lookups::partial(admin, PATIENCE);
+        let at_ms = now_ms();
+        let listed = lag::of_groups(&mut lookups, &Vec::from_iter(&groups)).await?;
+        let mut coverage = match &history {
+            Some(history) => Coverage::of(history, window),
+            None => samples.add(sample_of_groups(&listed, at_ms), window),
         };
-        group_row(group, listed, progress, &coverage)
-    });
-    Ok(Activity { rows: rows.collect(), coverage })
+        coverage.add_gaps(lookups);
+        let rows = groups.iter().map(|group| {
+            let listed = listed.get(&group.id);
+            let progress = match &history {
+                Some(history) => remembered_progress(history, &group.id, listed, window),
+                None => Progress {
+                    advanced: samples.growth(&group.id, Counter::Committed),
+                    lag_change: samples.growth(&group.id, Counter::Lag),
+                },
+            };
+            group_row(group, listed, progress, &coverage)
+        });
+        Ok(Activity { rows: rows.collect(), coverage })
+    })
 }
 
 /// What a group has done in the window, in offsets.
@@ -405,33 +410,38 @@ pub struct LastUse {
 ///
 /// # Errors
 /// Errors that keep all brokers from answering.
-pub async fn last_uses(admin: &Admin, topics: &[&Topic]) -> Result<Activity<LastUse>, Error> {
-    let query = Query { kinds: &[Kind::Topic], age_max: HOUR, ..Query::default() };
-    let history = History::ask(admin, &query).await?;
-    let last = |topic: &Topic, measure| {
-        history.as_ref()?.last_counted_ms(&Subject::Topic(topic.name.to_string()), measure)
-    };
-    let quiet = topics.iter().copied().filter(|topic| last(topic, Measure::BytesIn).is_none());
-    let mut lookups = Lookups::partial(admin, PATIENCE);
-    let found = lookups.offsets(&leaders(quiet), Position::MaxTimestamp, Isolation::Uncommitted).await?;
-    let mut newest: BTreeMap<&str, BTreeSet<i64>> = BTreeMap::new();
-    for (place, found) in &found {
-        newest.entry(&place.topic).or_default().extend(found.timestamp_ms.filter(|ms| *ms >= 0));
-    }
-    let rows = topics.iter().map(|topic| {
-        let timestamp_ms = newest.get(topic.name.as_str()).and_then(BTreeSet::last).copied();
-        LastUse {
-            last_write_ms: last(topic, Measure::BytesIn).or(timestamp_ms),
-            is_record_timestamp: timestamp_ms.is_some(),
-            last_read_ms: last(topic, Measure::BytesOut),
+pub fn last_uses<'a>(
+    admin: &'a Admin,
+    topics: &'a [&'a Topic],
+) -> BoxFuture<'a, Result<Activity<LastUse>, Error>> {
+    Box::pin(async move {
+        let query = Query { kinds: &[Kind::Topic], age_max: HOUR, ..Query::default() };
+        let history = History::ask(admin, &query).await?;
+        let last = |topic: &Topic, measure| {
+            history.as_ref()?.last_counted_ms(&Subject::Topic(topic.name.to_string()), measure)
+        };
+        let quiet = topics.iter().copied().filter(|topic| last(topic, Measure::BytesIn).is_none());
+        let mut lookups = Lookups::partial(admin, PATIENCE);
+        let found = lookups.offsets(&leaders(quiet), Position::MaxTimestamp, Isolation::Uncommitted).await?;
+        let mut newest: BTreeMap<&str, BTreeSet<i64>> = BTreeMap::new();
+        for (place, found) in &found {
+            newest.entry(&place.topic).or_default().extend(found.timestamp_ms.filter(|ms| *ms >= 0));
         }
-    });
-    let mut coverage = match &history {
-        Some(history) => Coverage::of(history, HOUR),
-        None => Coverage { is_sampled: true, since_ms: now_ms(), ..Coverage::default() },
-    };
-    coverage.add_gaps(lookups);
-    Ok(Activity { rows: rows.collect(), coverage })
+        let rows = topics.iter().map(|topic| {
+            let timestamp_ms = newest.get(topic.name.as_str()).and_then(BTreeSet::last).copied();
+            LastUse {
+                last_write_ms: last(topic, Measure::BytesIn).or(timestamp_ms),
+                is_record_timestamp: timestamp_ms.is_some(),
+                last_read_ms: last(topic, Measure::BytesOut),
+            }
+        });
+        let mut coverage = match &history {
+            Some(history) => Coverage::of(history, HOUR),
+            None => Coverage { is_sampled: true, since_ms: now_ms(), ..Coverage::default() },
+        };
+        coverage.add_gaps(lookups);
+        Ok(Activity { rows: rows.collect(), coverage })
+    })
 }
 
 fn millis(time: Duration) -> i64 {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::BoxFuture;
 use ottla_client_sdk::{Admin, Error, TopicPartition};
 use serde::Serialize;
 
@@ -24,17 +25,19 @@ pub async fn propose(admin: &Admin, drained: &[i32]) -> Result<Proposal, PlanErr
 ///
 /// # Errors
 /// Errors that the cluster returns.
-pub async fn left_to_drain(
-    admin: &Admin,
-    drained: &[i32],
-    moved: &BTreeSet<TopicPartition>,
-) -> Result<usize, Error> {
-    let mut left = 0;
-    for topic in admin.list_topics().await? {
-        let held = topic.partitions.iter().filter(|it| it.replicas.iter().any(|id| drained.contains(id)));
-        left += held.filter(|it| !moved.contains(&TopicPartition::new(&topic.name, it.index))).count();
-    }
-    Ok(left)
+pub fn left_to_drain<'a>(
+    admin: &'a Admin,
+    drained: &'a [i32],
+    moved: &'a BTreeSet<TopicPartition>,
+) -> BoxFuture<'a, Result<usize, Error>> {
+    Box::pin(async move {
+        let mut left = 0;
+        for topic in admin.list_topics().await? {
+            let held = topic.partitions.iter().filter(|it| it.replicas.iter().any(|id| drained.contains(id)));
+            left += held.filter(|it| !moved.contains(&TopicPartition::new(&topic.name, it.index))).count();
+        }
+        Ok(left)
+    })
 }
 
 /// The cluster as the planner sees it, and what is needed to explain its plan.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_client_sdk::{
     Admin, Broker, ClientOptions, ClusterInfo, Error, ErrorCode, Feature, LogDirectory, Quorum, Topic,
 };
@@ -40,28 +41,38 @@ pub fn quorum_leader(quorum: &Quorum) -> Option<i32> {
 }
 
 /// The controller, which is the leader of the metadata quorum. Where there is a quorum, `cluster` may name any broker.
-pub async fn controller(admin: &Admin, cluster: &ClusterInfo, patience: Duration) -> Option<i32> {
-    match timeout(patience, admin.describe_quorum()).await {
-        Ok(Ok(quorum)) => quorum_leader(&quorum),
-        // Kafka with ZooKeeper has no quorum, and not every user is authorized to see it.
-        Ok(Err(Error::Unsupported { .. })) => cluster.controller,
-        Ok(Err(error)) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => cluster.controller,
-        Ok(Err(_)) | Err(_) => None,
-    }
+pub fn controller<'a>(
+    admin: &'a Admin,
+    cluster: &'a ClusterInfo,
+    patience: Duration,
+) -> BoxFuture<'a, Option<i32>> {
+    Box::pin(async move {
+        match timeout(patience, admin.describe_quorum()).await {
+            Ok(Ok(quorum)) => quorum_leader(&quorum),
+            // Kafka with ZooKeeper has no quorum, and not every user is authorized to see it.
+            Ok(Err(Error::Unsupported { .. })) => cluster.controller,
+            Ok(Err(error)) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+                cluster.controller
+            }
+            Ok(Err(_)) | Err(_) => None,
+        }
+    })
 }
 
 /// The brokers that are registered, but fenced.
 ///
 /// # Errors
 /// Errors that the cluster returns.
-pub async fn offline(admin: &Admin, cluster: &ClusterInfo) -> Result<Vec<Broker>, Error> {
-    let mut fenced = match admin.list_fenced_brokers().await {
-        // Older brokers only report those that are online.
-        Err(Error::Unsupported { .. }) => Vec::new(),
-        fenced => fenced?,
-    };
-    fenced.retain(|broker| cluster.brokers.iter().all(|online| online.id != broker.id));
-    Ok(fenced)
+pub fn offline<'a>(admin: &'a Admin, cluster: &'a ClusterInfo) -> BoxFuture<'a, Result<Vec<Broker>, Error>> {
+    Box::pin(async move {
+        let mut fenced = match admin.list_fenced_brokers().await {
+            // Older brokers only report those that are online.
+            Err(Error::Unsupported { .. }) => Vec::new(),
+            fenced => fenced?,
+        };
+        fenced.retain(|broker| cluster.brokers.iter().all(|online| online.id != broker.id));
+        Ok(fenced)
+    })
 }
 
 /// What a broker carries.
@@ -102,15 +113,22 @@ pub struct Software {
 
 impl Software {
     /// `admin` is that of a client with these options.
-    pub async fn of(admin: &Admin, options: &ClientOptions, broker: &Broker) -> Software {
-        // Through `admin`, any broker might answer.
-        let features = async { options.probe(&broker.address()).await?.admin().describe_features().await };
-        let (release, features) =
-            tokio::join!(briefly(PATIENCE, admin.broker_version(broker.id)), briefly(PATIENCE, features));
-        let features = features.unwrap_or_default();
-        let release = release.filter(|release| !release.is_empty());
-        let version = release.map(|release| format!("Ottla {release}")).or_else(|| version_by(&features));
-        Software { version, features }
+    pub fn of<'a>(
+        admin: &'a Admin,
+        options: &'a ClientOptions,
+        broker: &'a Broker,
+    ) -> BoxFuture<'a, Software> {
+        Box::pin(async move {
+            // Through `admin`, any broker might answer.
+            let features =
+                async { options.probe(&broker.address()).await?.admin().describe_features().await };
+            let (release, features) =
+                tokio::join!(briefly(PATIENCE, admin.broker_version(broker.id)), briefly(PATIENCE, features));
+            let features = features.unwrap_or_default();
+            let release = release.filter(|release| !release.is_empty());
+            let version = release.map(|release| format!("Ottla {release}")).or_else(|| version_by(&features));
+            Software { version, features }
+        })
     }
 }
 

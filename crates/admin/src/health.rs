@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use ottla_client_sdk::{
     Admin, Broker, BudgetUsage, ClusterInfo, LogDirectory, Partition, Resource, StorageProblem, Topic,
 };
@@ -65,25 +65,31 @@ impl Troubled<'_> {
 }
 
 /// In the order of the topics. It asks the cluster only if replicas are behind, and does without answers that take longer than `patience`.
-pub async fn troubled<'a>(admin: &Admin, topics: &'a [Topic], patience: Duration) -> Vec<Troubled<'a>> {
-    let mut troubled = find(topics, &HashMap::new());
-    if troubled.iter().any(|one| one.trouble == Trouble::UnderReplicated) {
-        let moves = briefly(patience, admin.list_reassignments()).await.unwrap_or_default();
-        let adding =
-            moves.iter().map(|one| ((one.place.topic.as_str(), one.place.partition), &one.adding[..]));
-        troubled = find(topics, &adding.collect());
-    }
-    let mut in_sync_min: BTreeMap<&str, usize> = BTreeMap::new();
-    for one in troubled.iter().filter(|one| one.trouble == Trouble::UnderReplicated) {
-        let least = in_sync_min.entry(one.topic).or_insert(usize::MAX);
-        *least = one.partition.in_sync_replicas.len().min(*least);
-    }
-    let mut suspects: Vec<&str> = in_sync_min.keys().copied().collect();
-    suspects.sort_by_key(|name| in_sync_min[name]);
-    let asked = suspects.iter().take(LOOKED_UP_TOPICS_MAX).map(|name| min_isr(admin, name, patience));
-    let minimums: HashMap<&str, usize> = join_all(asked).await.into_iter().flatten().collect();
-    troubled.iter_mut().for_each(|one| one.set_min_isr(minimums.get(one.topic).copied()));
-    troubled
+pub fn troubled<'a: 'call, 'call>(
+    admin: &'call Admin,
+    topics: &'a [Topic],
+    patience: Duration,
+) -> BoxFuture<'call, Vec<Troubled<'a>>> {
+    Box::pin(async move {
+        let mut troubled = find(topics, &HashMap::new());
+        if troubled.iter().any(|one| one.trouble == Trouble::UnderReplicated) {
+            let moves = briefly(patience, admin.list_reassignments()).await.unwrap_or_default();
+            let adding =
+                moves.iter().map(|one| ((one.place.topic.as_str(), one.place.partition), &one.adding[..]));
+            troubled = find(topics, &adding.collect());
+        }
+        let mut in_sync_min: BTreeMap<&str, usize> = BTreeMap::new();
+        for one in troubled.iter().filter(|one| one.trouble == Trouble::UnderReplicated) {
+            let least = in_sync_min.entry(one.topic).or_insert(usize::MAX);
+            *least = one.partition.in_sync_replicas.len().min(*least);
+        }
+        let mut suspects: Vec<&str> = in_sync_min.keys().copied().collect();
+        suspects.sort_by_key(|name| in_sync_min[name]);
+        let asked = suspects.iter().take(LOOKED_UP_TOPICS_MAX).map(|name| min_isr(admin, name, patience));
+        let minimums: HashMap<&str, usize> = join_all(asked).await.into_iter().flatten().collect();
+        troubled.iter_mut().for_each(|one| one.set_min_isr(minimums.get(one.topic).copied()));
+        troubled
+    })
 }
 
 /// `adding` has the new replicas of partitions that are being moved.
@@ -186,38 +192,43 @@ pub struct Health<'a> {
 
 impl<'a> Health<'a> {
     /// A controller that has not answered after `patience` counts as absent.
-    pub async fn of(
-        admin: &Admin,
-        cluster: &ClusterInfo,
+    pub fn of<'call>(
+        admin: &'call Admin,
+        cluster: &'call ClusterInfo,
         topics: &'a [Topic],
         patience: Duration,
-    ) -> Health<'a> {
-        let (
-            controller,
-            offline_brokers,
-            troubled,
-            nearly_full_budgets,
-            storage_problems,
-            storage_warnings,
-            closed,
-        ) = tokio::join!(
-            brokers::controller(admin, cluster, patience),
-            briefly(patience, brokers::offline(admin, cluster)),
-            troubled(admin, topics, patience),
-            nearly_full_budgets(admin),
-            storage_problems(admin),
-            storage_warnings(admin),
-            copies::list(admin),
-        );
-        Health {
-            controller,
-            offline_brokers: offline_brokers.unwrap_or_default(),
-            troubled,
-            nearly_full_budgets,
-            storage_problems,
-            storage_warnings,
-            standby: Standby::of(&closed, now_ms()),
-        }
+    ) -> BoxFuture<'call, Health<'a>>
+    where
+        'a: 'call,
+    {
+        Box::pin(async move {
+            let (
+                controller,
+                offline_brokers,
+                troubled,
+                nearly_full_budgets,
+                storage_problems,
+                storage_warnings,
+                closed,
+            ) = tokio::join!(
+                brokers::controller(admin, cluster, patience),
+                briefly(patience, brokers::offline(admin, cluster)),
+                troubled(admin, topics, patience),
+                nearly_full_budgets(admin),
+                storage_problems(admin),
+                storage_warnings(admin),
+                copies::list(admin),
+            );
+            Health {
+                controller,
+                offline_brokers: offline_brokers.unwrap_or_default(),
+                troubled,
+                nearly_full_budgets,
+                storage_problems,
+                storage_warnings,
+                standby: Standby::of(&closed, now_ms()),
+            }
+        })
     }
 
     /// How many partitions have this as their worst trouble.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_client_sdk::{Admin, Error, TopicPartition, internals};
 use ottla_protocol::generated::explain_broker::{ExplainedHistory, ExplainedSeries, WantedHistory};
 pub use ottla_protocol::history::{Kind, Measure};
@@ -70,24 +71,26 @@ impl History {
     ///
     /// # Errors
     /// Errors that keep all brokers from answering.
-    pub async fn ask(admin: &Admin, query: &Query<'_>) -> Result<Option<History>, Error> {
-        let wanted = WantedHistory {
-            kinds: query.kinds.iter().fold(0, |all, kind| all | *kind as i8),
-            topics: query.topics.iter().copied().map(Into::into).collect(),
-            group_ids: query.groups.iter().copied().map(Into::into).collect(),
-            age_ms_max: query.age_max.as_millis().try_into().unwrap_or(i64::MAX),
-            step_ms: query.step.as_millis().try_into().unwrap_or(i32::MAX),
-            ..WantedHistory::default()
-        };
-        let report = match internals::explain_history(admin, wanted).await {
-            Err(Error::Unsupported { .. }) => return Ok(None),
-            report => report?,
-        };
-        let mut silent_brokers = report.silent_brokers;
-        silent_brokers
-            .extend(report.entries.iter().filter(|(_, said)| said.is_none()).map(|(broker, _)| broker));
-        let answers: Vec<_> = report.entries.into_iter().filter_map(|(_, said)| said).collect();
-        Ok(History::merged(&answers).map(|history| History { silent_brokers, ..history }))
+    pub fn ask<'a>(admin: &'a Admin, query: &'a Query<'a>) -> BoxFuture<'a, Result<Option<History>, Error>> {
+        Box::pin(async move {
+            let wanted = WantedHistory {
+                kinds: query.kinds.iter().fold(0, |all, kind| all | *kind as i8),
+                topics: query.topics.iter().copied().map(Into::into).collect(),
+                group_ids: query.groups.iter().copied().map(Into::into).collect(),
+                age_ms_max: query.age_max.as_millis().try_into().unwrap_or(i64::MAX),
+                step_ms: query.step.as_millis().try_into().unwrap_or(i32::MAX),
+                ..WantedHistory::default()
+            };
+            let report = match internals::explain_history(admin, wanted).await {
+                Err(Error::Unsupported { .. }) => return Ok(None),
+                report => report?,
+            };
+            let mut silent_brokers = report.silent_brokers;
+            silent_brokers
+                .extend(report.entries.iter().filter(|(_, said)| said.is_none()).map(|(broker, _)| broker));
+            let answers: Vec<_> = report.entries.into_iter().filter_map(|(_, said)| said).collect();
+            Ok(History::merged(&answers).map(|history| History { silent_brokers, ..history }))
+        })
     }
 
     /// Brokers begin their intervals at the same multiples of their clocks' time. The bounds that all of them have are those of the result.

@@ -5,6 +5,7 @@ mod time;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use ottla_client_sdk::{Admin, DescribedGroup, Error, GroupListing, GroupMember, GroupType, TopicPartition};
 
 pub use self::time::{TIMED_PARTITIONS_MAX, measure_time};
@@ -118,13 +119,15 @@ pub type Committed = BTreeMap<TopicPartition, (i64, Option<i64>)>;
 
 /// # Errors
 /// Errors that keep the coordinator from answering.
-pub async fn committed(admin: &Admin, group: &DescribedGroup) -> Result<Committed, Error> {
-    Ok(if group.group_type == GroupType::Share {
-        let offsets = admin.share_offsets(&group.id).await?.into_iter();
-        offsets.filter_map(|(place, offset)| Some((place, (offset.start_offset?, offset.lag)))).collect()
-    } else {
-        let offsets = admin.describe_committed_offsets(&group.id).await?.into_iter();
-        offsets.map(|(place, committed)| (place, (committed.offset, None))).collect()
+pub fn committed<'a>(admin: &'a Admin, group: &'a DescribedGroup) -> BoxFuture<'a, Result<Committed, Error>> {
+    Box::pin(async move {
+        Ok(if group.group_type == GroupType::Share {
+            let offsets = admin.share_offsets(&group.id).await?.into_iter();
+            offsets.filter_map(|(place, offset)| Some((place, (offset.start_offset?, offset.lag)))).collect()
+        } else {
+            let offsets = admin.describe_committed_offsets(&group.id).await?.into_iter();
+            offsets.map(|(place, committed)| (place, (committed.offset, None))).collect()
+        })
     })
 }
 

@@ -10,6 +10,7 @@ pub mod throttles;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
+use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_client_sdk::{Admin, Election, Error, ErrorCode, Partition, Reassignment, Topic, TopicPartition};
 use serde::Serialize;
@@ -157,20 +158,22 @@ pub type Observer<'a> = &'a (dyn Fn(Event) + Sync);
 ///
 /// # Errors
 /// Errors that the cluster returns. The moves that have begun go on.
-pub async fn carry_out(
-    admin: &Admin,
+pub fn carry_out<'a>(
+    admin: &'a Admin,
     moves: Vec<Move>,
     options: Options,
-    observer: Observer<'_>,
-) -> Result<Option<TopicPartition>, Error> {
-    let mut throttles = Throttles::new(admin, options.throttle, observer);
-    let outcome = match Run::new(admin, moves, options, &mut throttles, observer).await {
-        Ok(run) => run.finish().await,
-        Err(error) => Err(error),
-    };
-    let is_cut_off = outcome.as_ref().is_err_and(is_unreachable);
-    let released = if is_cut_off { Ok(()) } else { throttles.release().await };
-    outcome.and_then(|cancelled| released.map(|()| cancelled))
+    observer: Observer<'a>,
+) -> LocalBoxFuture<'a, Result<Option<TopicPartition>, Error>> {
+    Box::pin(async move {
+        let mut throttles = Throttles::new(admin, options.throttle, observer);
+        let outcome = match Run::new(admin, moves, options, &mut throttles, observer).await {
+            Ok(run) => run.finish().await,
+            Err(error) => Err(error),
+        };
+        let is_cut_off = outcome.as_ref().is_err_and(is_unreachable);
+        let released = if is_cut_off { Ok(()) } else { throttles.release().await };
+        outcome.and_then(|cancelled| released.map(|()| cancelled))
+    })
 }
 
 /// A move that has begun.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::select_ok;
+use futures_util::future::{LocalBoxFuture, select_ok};
 use futures_util::{StreamExt, stream};
 use ottla_client_sdk::{Admin, Broker, ClientOptions, ClusterInfo, Error, Probe};
 use serde::Serialize;
@@ -37,24 +37,26 @@ impl Reach {
     ///
     /// # Errors
     /// When no bootstrap address answers.
-    pub async fn of(options: &ClientOptions, admin: Admin) -> Result<Reach, Error> {
-        let probes = options.addresses()?.iter().map(|address| {
-            Box::pin(async move {
-                let admin = probe(options, address).await?.admin();
-                Ok::<_, Error>((admin.describe_cluster().await?, admin))
-            })
-        });
-        let ((cluster, direct), _slower) = select_ok(probes).await?;
-        let anonymous = &options.clone().without_login();
-        let tried = cluster.brokers.iter().map(|broker: &Broker| async move {
-            let address = broker.address();
-            let error = probe(anonymous, &address).await.err()?;
-            Some(UnreachableBroker { broker: broker.id, address, reason: without_advice(&error) })
-        });
-        let tried: Vec<_> = stream::iter(tried).buffered(PROBES_MAX).collect().await;
-        let unreachable: Vec<_> = tried.into_iter().flatten().collect();
-        let admin = if unreachable.is_empty() { admin } else { direct };
-        Ok(Reach { cluster, unreachable, admin })
+    pub fn of(options: &ClientOptions, admin: Admin) -> LocalBoxFuture<'_, Result<Reach, Error>> {
+        Box::pin(async move {
+            let probes = options.addresses()?.iter().map(|address| {
+                Box::pin(async move {
+                    let admin = probe(options, address).await?.admin();
+                    Ok::<_, Error>((admin.describe_cluster().await?, admin))
+                })
+            });
+            let ((cluster, direct), _slower) = select_ok(probes).await?;
+            let anonymous = &options.clone().without_login();
+            let tried = cluster.brokers.iter().map(|broker: &Broker| async move {
+                let address = broker.address();
+                let error = probe(anonymous, &address).await.err()?;
+                Some(UnreachableBroker { broker: broker.id, address, reason: without_advice(&error) })
+            });
+            let tried: Vec<_> = stream::iter(tried).buffered(PROBES_MAX).collect().await;
+            let unreachable: Vec<_> = tried.into_iter().flatten().collect();
+            let admin = if unreachable.is_empty() { admin } else { direct };
+            Ok(Reach { cluster, unreachable, admin })
+        })
     }
 }
 

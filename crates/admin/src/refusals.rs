@@ -5,6 +5,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::BoxFuture;
 use ottla_client_sdk::{Admin, Error, ErrorCode, ErrorFilter, RememberedError, Report, TopicWriter};
 
 use crate::times::now_ms;
@@ -139,17 +140,19 @@ pub(crate) struct Subject<'a> {
 
 impl Subject<'_> {
     /// What the cluster does not tell is a gap.
-    pub async fn errors(&self, admin: &Admin) -> Related {
-        match list(admin, &ErrorFilter::default()).await {
-            Ok(all) => self.select(all),
-            Err(error) => {
-                let gap = match error {
-                    Error::Unsupported { .. } => NOT_REMEMBERED.to_owned(),
-                    error => format!("the brokers do not tell their errors: {error}"),
-                };
-                Related { entries: Vec::new(), gaps: vec![gap] }
+    pub fn errors<'a>(&'a self, admin: &'a Admin) -> BoxFuture<'a, Related> {
+        Box::pin(async move {
+            match list(admin, &ErrorFilter::default()).await {
+                Ok(all) => self.select(all),
+                Err(error) => {
+                    let gap = match error {
+                        Error::Unsupported { .. } => NOT_REMEMBERED.to_owned(),
+                        error => format!("the brokers do not tell their errors: {error}"),
+                    };
+                    Related { entries: Vec::new(), gaps: vec![gap] }
+                }
             }
-        }
+        })
     }
 
     fn select(&self, all: Refusals<RememberedError>) -> Related {

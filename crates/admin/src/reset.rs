@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::BoxFuture;
 use ottla_client_sdk::{
     Admin, DescribedGroup, Error, FoundOffset, GroupType, Isolation, Position, TopicPartition,
 };
@@ -72,32 +73,36 @@ pub fn refuse_members(group: &DescribedGroup) -> Result<(), PlanError> {
 ///
 /// # Errors
 /// Errors that keep the coordinator from answering.
-pub async fn committed(admin: &Admin, group: &DescribedGroup) -> Result<Committed, Error> {
-    if group.group_type == GroupType::Share {
-        return lag::committed(admin, group).await;
-    }
-    let offsets = admin.committed_offsets(&group.id).await?.into_iter();
-    Ok(offsets.map(|(place, offset)| (place, (offset, None))).collect())
+pub fn committed<'a>(admin: &'a Admin, group: &'a DescribedGroup) -> BoxFuture<'a, Result<Committed, Error>> {
+    Box::pin(async move {
+        if group.group_type == GroupType::Share {
+            return lag::committed(admin, group).await;
+        }
+        let offsets = admin.committed_offsets(&group.id).await?.into_iter();
+        Ok(offsets.map(|(place, offset)| (place, (offset, None))).collect())
+    })
 }
 
 /// Works out the new offsets. They are kept within the log, with a remark, as by Kafka's tool.
 ///
 /// # Errors
 /// An offset beyond every end that looks like a time; errors of complete lookups.
-pub async fn plan(
-    lookups: &mut Lookups<'_>,
-    places: &BTreeSet<TopicPartition>,
-    committed: &Committed,
+pub fn plan<'a>(
+    lookups: &'a mut Lookups<'_>,
+    places: &'a BTreeSet<TopicPartition>,
+    committed: &'a Committed,
     target: Target,
-) -> Result<Plan, PlanError> {
-    let leaders = lookups.leaders_of_all(places).await?;
-    let beginnings = lookups.offsets(&leaders, Position::Beginning, Isolation::Committed).await?;
-    let ends = lookups.offsets(&leaders, Position::End, Isolation::Committed).await?;
-    let found = match target {
-        Target::To(to) => lookups.offsets(&leaders, to.position(), Isolation::Committed).await?,
-        Target::Shift(_) => Offsets::new(),
-    };
-    decide(places, committed, target, [&beginnings, &ends, &found])
+) -> BoxFuture<'a, Result<Plan, PlanError>> {
+    Box::pin(async move {
+        let leaders = lookups.leaders_of_all(places).await?;
+        let beginnings = lookups.offsets(&leaders, Position::Beginning, Isolation::Committed).await?;
+        let ends = lookups.offsets(&leaders, Position::End, Isolation::Committed).await?;
+        let found = match target {
+            Target::To(to) => lookups.offsets(&leaders, to.position(), Isolation::Committed).await?,
+            Target::Shift(_) => Offsets::new(),
+        };
+        decide(places, committed, target, [&beginnings, &ends, &found])
+    })
 }
 
 fn decide(

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::BoxFuture;
 use ottla_client_sdk::{Admin, Isolation, LogDirectory, Position, Topic, TopicPartition};
 
 use crate::lookups::{Leaders, Lookups, PATIENCE};
@@ -27,29 +28,35 @@ pub fn remote_sizes(directories: &[LogDirectory]) -> RemoteSizes {
 }
 
 /// The tiers of all partitions; none if the topic is not tiered, or the user may describe neither its settings nor the cluster.
-pub async fn of(admin: &Admin, topic: &Topic, sizes: &RemoteSizes) -> BTreeMap<i32, Tiers> {
-    let place = |partition| TopicPartition { topic: topic.name.clone(), partition };
-    let has_size = topic.partitions.iter().any(|partition| sizes.contains_key(&place(partition.index)));
-    if !has_size && !is_enabled(admin, &topic.name).await {
-        return BTreeMap::new();
-    }
-    let mut leaders = Leaders::default();
-    for partition in &topic.partitions {
-        if let Some(leader) = partition.leader {
-            leaders.add(leader, place(partition.index));
+pub fn of<'a>(
+    admin: &'a Admin,
+    topic: &'a Topic,
+    sizes: &'a RemoteSizes,
+) -> BoxFuture<'a, BTreeMap<i32, Tiers>> {
+    Box::pin(async move {
+        let place = |partition| TopicPartition { topic: topic.name.clone(), partition };
+        let has_size = topic.partitions.iter().any(|partition| sizes.contains_key(&place(partition.index)));
+        if !has_size && !is_enabled(admin, &topic.name).await {
+            return BTreeMap::new();
         }
-    }
-    let find = async |position| {
-        let mut lookups = Lookups::partial(admin, PATIENCE);
-        lookups.offsets(&leaders, position, Isolation::Uncommitted).await.unwrap_or_default()
-    };
-    let (starts, ends) = tokio::join!(find(Position::LocalBeginning), find(Position::AfterUploaded));
-    let tiers = |place: TopicPartition| Tiers {
-        local_start: starts.get(&place).map(|found| found.offset),
-        uploaded_end: ends.get(&place).map(|found| found.offset),
-        remote_bytes: sizes.get(&place).copied(),
-    };
-    topic.partitions.iter().map(|partition| (partition.index, tiers(place(partition.index)))).collect()
+        let mut leaders = Leaders::default();
+        for partition in &topic.partitions {
+            if let Some(leader) = partition.leader {
+                leaders.add(leader, place(partition.index));
+            }
+        }
+        let find = async |position| {
+            let mut lookups = Lookups::partial(admin, PATIENCE);
+            lookups.offsets(&leaders, position, Isolation::Uncommitted).await.unwrap_or_default()
+        };
+        let (starts, ends) = tokio::join!(find(Position::LocalBeginning), find(Position::AfterUploaded));
+        let tiers = |place: TopicPartition| Tiers {
+            local_start: starts.get(&place).map(|found| found.offset),
+            uploaded_end: ends.get(&place).map(|found| found.offset),
+            remote_bytes: sizes.get(&place).copied(),
+        };
+        topic.partitions.iter().map(|partition| (partition.index, tiers(place(partition.index)))).collect()
+    })
 }
 
 async fn is_enabled(admin: &Admin, topic: &str) -> bool {

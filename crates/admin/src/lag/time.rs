@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_client_sdk::{Client, Error, Position, StartAt};
 use tokio::time::{Instant, timeout};
 
@@ -18,48 +19,50 @@ const FETCH_BYTES_MAX: usize = 1 << 20;
 const PARTITION_BYTES_MAX: usize = 16 << 10;
 
 /// Adds lags in time. They stay unknown in topics that the user may not read.
-pub async fn measure_time(client: &Client, partitions: &mut [ConsumedPartition]) {
-    let mut behind = Vec::new();
-    for partition in partitions {
-        match (partition.lag(), partition.committed) {
-            (Some(0), _) => partition.lag_ms = Some(0),
-            (Some(_), Some(offset)) => behind.push((offset, partition)),
-            _ => {}
-        }
-    }
-    behind.sort_by_key(|(_, partition)| Reverse(partition.lag()));
-    behind.truncate(TIMED_PARTITIONS_MAX);
-    if behind.is_empty() {
-        return;
-    }
-    let options = client.consumer().start_at(StartAt::Beginning).wait_max(POLL_INTERVAL);
-    let options = options.fetch_bytes(FETCH_BYTES_MAX).prefetch_bytes(FETCH_BYTES_MAX);
-    let Ok(mut consumer) = options.partition_bytes(PARTITION_BYTES_MAX).start() else { return };
-    consumer.assign(
-        behind.iter().map(|(offset, partition)| (partition.place.clone(), Position::Offset(*offset))),
-    );
-    let deadline = Instant::now() + TIMING_MAX;
-    while !behind.is_empty() && Instant::now() < deadline {
-        let received = timeout(POLL_INTERVAL, consumer.recv()).await;
-        behind.retain_mut(|(_, consumed)| {
-            let place = &consumed.place;
-            let is_here = |topic: &str, partition| place.topic == topic && place.partition == partition;
-            match &received {
-                Ok(Ok(record)) if is_here(record.topic(), record.partition()) => {
-                    let known = Some(record.timestamp_ms()).filter(|ms| *ms >= 0);
-                    consumed.lag_ms = known.map(|ms| (now_ms() - ms).max(0));
-                }
-                Ok(Err(Error::Topic { topic, .. })) if is_here(topic, place.partition) => {}
-                Ok(Err(Error::Partition { topic, partition, .. })) if is_here(topic, *partition) => {}
-                Err(_elapsed) if consumed.end.is_some() && consumer.position(place) >= consumed.end => {
-                    consumed.lag_ms = Some(0);
-                }
-                _ => return true,
+pub fn measure_time<'a>(client: &'a Client, partitions: &'a mut [ConsumedPartition]) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
+        let mut behind = Vec::new();
+        for partition in partitions {
+            match (partition.lag(), partition.committed) {
+                (Some(0), _) => partition.lag_ms = Some(0),
+                (Some(_), Some(offset)) => behind.push((offset, partition)),
+                _ => {}
             }
-            // It cannot fail for a partition that is assigned.
-            let _paused = consumer.pause(place);
-            false
-        });
-    }
-    consumer.close().await;
+        }
+        behind.sort_by_key(|(_, partition)| Reverse(partition.lag()));
+        behind.truncate(TIMED_PARTITIONS_MAX);
+        if behind.is_empty() {
+            return;
+        }
+        let options = client.consumer().start_at(StartAt::Beginning).wait_max(POLL_INTERVAL);
+        let options = options.fetch_bytes(FETCH_BYTES_MAX).prefetch_bytes(FETCH_BYTES_MAX);
+        let Ok(mut consumer) = options.partition_bytes(PARTITION_BYTES_MAX).start() else { return };
+        consumer.assign(
+            behind.iter().map(|(offset, partition)| (partition.place.clone(), Position::Offset(*offset))),
+        );
+        let deadline = Instant::now() + TIMING_MAX;
+        while !behind.is_empty() && Instant::now() < deadline {
+            let received = timeout(POLL_INTERVAL, consumer.recv()).await;
+            behind.retain_mut(|(_, consumed)| {
+                let place = &consumed.place;
+                let is_here = |topic: &str, partition| place.topic == topic && place.partition == partition;
+                match &received {
+                    Ok(Ok(record)) if is_here(record.topic(), record.partition()) => {
+                        let known = Some(record.timestamp_ms()).filter(|ms| *ms >= 0);
+                        consumed.lag_ms = known.map(|ms| (now_ms() - ms).max(0));
+                    }
+                    Ok(Err(Error::Topic { topic, .. })) if is_here(topic, place.partition) => {}
+                    Ok(Err(Error::Partition { topic, partition, .. })) if is_here(topic, *partition) => {}
+                    Err(_elapsed) if consumed.end.is_some() && consumer.position(place) >= consumed.end => {
+                        consumed.lag_ms = Some(0);
+                    }
+                    _ => return true,
+                }
+                // It cannot fail for a partition that is assigned.
+                let _paused = consumer.pause(place);
+                false
+            });
+        }
+        consumer.close().await;
+    })
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::LocalBoxFuture;
 use ottla_client_sdk::{Admin, Error, Topic, TopicPartition};
 use ottla_protocol::settings::typed;
 use serde::de::IgnoredAny;
@@ -111,19 +112,22 @@ impl PlanFile {
     ///
     /// # Errors
     /// For the first partition, broker or directory that does not exist, or is offline.
-    pub async fn moves(self, admin: &Admin) -> Result<Vec<Move>, PlanError> {
-        let online = admin.describe_cluster().await?.brokers.iter().map(|broker| broker.id).collect();
-        let fenced = match admin.list_fenced_brokers().await {
-            Err(Error::Unsupported { .. }) => None,
-            fenced => Some(fenced?.iter().map(|broker| broker.id).collect()),
-        };
-        let ongoing = in_progress(admin).await?;
-        let topics = describe_topics(admin, self.partitions.iter().map(|entry| entry.topic.as_str())).await?;
-        let mut paths = self.partitions.iter().flat_map(|entry| entry.log_dirs.iter().flatten());
-        let has_paths = paths.any(|path| path != ANY_DIRECTORY);
-        let directories = if has_paths { Directories::ask(admin).await? } else { Directories::default() };
-        let cluster = Cluster { online, fenced, topics, ongoing, directories };
-        self.partitions.into_iter().map(|entry| cluster.check(entry)).collect()
+    pub fn moves(self, admin: &Admin) -> LocalBoxFuture<'_, Result<Vec<Move>, PlanError>> {
+        Box::pin(async move {
+            let online = admin.describe_cluster().await?.brokers.iter().map(|broker| broker.id).collect();
+            let fenced = match admin.list_fenced_brokers().await {
+                Err(Error::Unsupported { .. }) => None,
+                fenced => Some(fenced?.iter().map(|broker| broker.id).collect()),
+            };
+            let ongoing = in_progress(admin).await?;
+            let topics =
+                describe_topics(admin, self.partitions.iter().map(|entry| entry.topic.as_str())).await?;
+            let mut paths = self.partitions.iter().flat_map(|entry| entry.log_dirs.iter().flatten());
+            let has_paths = paths.any(|path| path != ANY_DIRECTORY);
+            let directories = if has_paths { Directories::ask(admin).await? } else { Directories::default() };
+            let cluster = Cluster { online, fenced, topics, ongoing, directories };
+            self.partitions.into_iter().map(|entry| cluster.check(entry)).collect()
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::BoxFuture;
 use ottla_client_sdk::{Admin, Error, TopicPartition};
 
 use super::directories::Directories;
@@ -97,63 +98,67 @@ async fn reassignments(admin: &Admin, topics: &[String]) -> Result<BTreeMap<Topi
 ///
 /// # Errors
 /// When a broker is not online or there are too few, and errors that the cluster returns.
-pub async fn to_brokers(
-    admin: &Admin,
-    topics: &[String],
-    brokers: &[i32],
+pub fn to_brokers<'a>(
+    admin: &'a Admin,
+    topics: &'a [String],
+    brokers: &'a [i32],
     replicas: Option<u16>,
-) -> Result<Vec<Move>, PlanError> {
-    check_online(admin, brokers).await?;
-    let now = targets(admin, topics).await?;
-    let count = |held: &Vec<i32>| replicas.map_or(held.len(), usize::from);
-    if let Some((at, held)) = now.iter().find(|(_, held)| count(held) > brokers.len()) {
-        return Err(PlanError::Invalid(format!(
-            "{at} should get {} replicas: name as many brokers, or lower --replicas",
-            count(held)
-        )));
-    }
-    let then = place_replicas(now.iter().map(|(_, held)| (held.as_slice(), count(held))), brokers);
-    Ok(now.into_iter().zip(then).map(|((at, from), to)| Move::new(&at, from, to)).collect())
+) -> BoxFuture<'a, Result<Vec<Move>, PlanError>> {
+    Box::pin(async move {
+        check_online(admin, brokers).await?;
+        let now = targets(admin, topics).await?;
+        let count = |held: &Vec<i32>| replicas.map_or(held.len(), usize::from);
+        if let Some((at, held)) = now.iter().find(|(_, held)| count(held) > brokers.len()) {
+            return Err(PlanError::Invalid(format!(
+                "{at} should get {} replicas: name as many brokers, or lower --replicas",
+                count(held)
+            )));
+        }
+        let then = place_replicas(now.iter().map(|(_, held)| (held.as_slice(), count(held))), brokers);
+        Ok(now.into_iter().zip(then).map(|((at, from), to)| Move::new(&at, from, to)).collect())
+    })
 }
 
 /// A move into a log directory for each replica that its broker has of the topics, or of those `partitions`, which are sorted.
 ///
 /// # Errors
 /// When the broker lacks a replica or the directory, and errors that the cluster returns.
-pub async fn to_directory(
-    admin: &Admin,
-    topics: &[String],
-    partitions: Option<&[i32]>,
+pub fn to_directory<'a>(
+    admin: &'a Admin,
+    topics: &'a [String],
+    partitions: Option<&'a [i32]>,
     broker: i32,
-    path: &str,
-) -> Result<Vec<Move>, PlanError> {
-    check_online(admin, &[broker]).await?;
-    let mut held = targets(admin, topics).await?;
-    held.retain(|(_, replicas)| replicas.contains(&broker));
-    if let Some(indexes) = partitions {
-        held.retain(|(place, _)| indexes.binary_search(&place.partition).is_ok());
-    }
-    for topic in topics {
-        let found: Vec<i32> =
-            held.iter().filter(|(at, _)| at.topic == *topic).map(|(at, _)| at.partition).collect();
-        let missing = match partitions {
-            Some(named) => {
-                named.iter().find(|it| found.binary_search(it).is_err()).map(|it| format!("{topic}-{it}"))
-            }
-            None => found.is_empty().then(|| topic.clone()),
-        };
-        if let Some(what) = missing {
-            return Err(PlanError::NotFound(format!(
-                "broker {broker} has no replica of {what}: `ottla topic describe {topic}` shows them"
-            )));
+    path: &'a str,
+) -> BoxFuture<'a, Result<Vec<Move>, PlanError>> {
+    Box::pin(async move {
+        check_online(admin, &[broker]).await?;
+        let mut held = targets(admin, topics).await?;
+        held.retain(|(_, replicas)| replicas.contains(&broker));
+        if let Some(indexes) = partitions {
+            held.retain(|(place, _)| indexes.binary_search(&place.partition).is_ok());
         }
-    }
-    let directories = Directories::ask(admin).await?;
-    let aimed = held.into_iter().map(|(place, replicas)| {
-        let mut one = Move::new(&place, replicas.clone(), replicas);
-        aim_at_directory(&mut one, broker, path, &directories).map(|()| one)
-    });
-    aimed.collect()
+        for topic in topics {
+            let found: Vec<i32> =
+                held.iter().filter(|(at, _)| at.topic == *topic).map(|(at, _)| at.partition).collect();
+            let missing = match partitions {
+                Some(named) => {
+                    named.iter().find(|it| found.binary_search(it).is_err()).map(|it| format!("{topic}-{it}"))
+                }
+                None => found.is_empty().then(|| topic.clone()),
+            };
+            if let Some(what) = missing {
+                return Err(PlanError::NotFound(format!(
+                    "broker {broker} has no replica of {what}: `ottla topic describe {topic}` shows them"
+                )));
+            }
+        }
+        let directories = Directories::ask(admin).await?;
+        let aimed = held.into_iter().map(|(place, replicas)| {
+            let mut one = Move::new(&place, replicas.clone(), replicas);
+            aim_at_directory(&mut one, broker, path, &directories).map(|()| one)
+        });
+        aimed.collect()
+    })
 }
 
 async fn check_online(admin: &Admin, brokers: &[i32]) -> Result<(), PlanError> {

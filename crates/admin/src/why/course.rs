@@ -8,7 +8,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use ottla_client_sdk::internals::commit_patience_ms;
 use ottla_client_sdk::{Admin, DescribedGroup, GroupType, Isolation, Position, Resource, TopicPartition};
 
@@ -118,39 +118,42 @@ impl Trend {
 
 impl Course {
     /// `None` if the cluster keeps no history, or does not tell it soon.
-    pub async fn ask(
-        admin: &Admin,
-        group: &DescribedGroup,
-        consumed: &[ConsumedPartition],
-    ) -> Option<Course> {
-        let (age_max, step) = match consumed.len() {
-            ..=FINE_PARTITIONS_MAX => (HOUR, Duration::ZERO),
-            _ => (HOUR / 6, Duration::from_secs(30)),
-        };
-        let (groups, kinds) = ([group.id.as_str()], [Kind::Group, Kind::GroupPartition]);
-        let query = Query { kinds: &kinds, groups: &groups, age_max, step, ..Query::default() };
-        let of_group = briefly(2 * PATIENCE, History::ask(admin, &query)).await??;
-        if of_group.silent_brokers.contains(&group.coordinator) {
-            return None;
-        }
-        let visible = consumed.iter().filter(|it| it.end.is_some());
-        let mut topics: Vec<&str> = visible.map(|it| it.place.topic.as_str()).collect();
-        topics.dedup();
-        let is_share = group.group_type == GroupType::Share;
-        let kinds = if is_share { &[Kind::Partition, Kind::GroupPartition][..] } else { &[Kind::Partition] };
-        let query = Query { kinds, topics: &topics, age_max, step, ..Query::default() };
-        let of_topics = match topics.is_empty() {
-            true => History::default(),
-            false => briefly(2 * PATIENCE, History::ask(admin, &query)).await??,
-        };
-        let mut course = Course::new(group, consumed, &of_group, &of_topics);
-        let asked = course.topics().filter(|tracks| {
-            is_share || tracks.iter().any(|it| course.is_behind(it) || course.skip(it).is_some())
-        });
-        let asked = asked.take(CONFIGURED_TOPICS_MAX).map(|tracks| course.ask_retention(admin, tracks));
-        course.retention = join_all(asked).await.into_iter().flatten().collect();
-        course.count_readers(&of_topics);
-        Some(course)
+    pub fn ask<'a>(
+        admin: &'a Admin,
+        group: &'a DescribedGroup,
+        consumed: &'a [ConsumedPartition],
+    ) -> BoxFuture<'a, Option<Course>> {
+        Box::pin(async move {
+            let (age_max, step) = match consumed.len() {
+                ..=FINE_PARTITIONS_MAX => (HOUR, Duration::ZERO),
+                _ => (HOUR / 6, Duration::from_secs(30)),
+            };
+            let (groups, kinds) = ([group.id.as_str()], [Kind::Group, Kind::GroupPartition]);
+            let query = Query { kinds: &kinds, groups: &groups, age_max, step, ..Query::default() };
+            let of_group = briefly(2 * PATIENCE, History::ask(admin, &query)).await??;
+            if of_group.silent_brokers.contains(&group.coordinator) {
+                return None;
+            }
+            let visible = consumed.iter().filter(|it| it.end.is_some());
+            let mut topics: Vec<&str> = visible.map(|it| it.place.topic.as_str()).collect();
+            topics.dedup();
+            let is_share = group.group_type == GroupType::Share;
+            let kinds =
+                if is_share { &[Kind::Partition, Kind::GroupPartition][..] } else { &[Kind::Partition] };
+            let query = Query { kinds, topics: &topics, age_max, step, ..Query::default() };
+            let of_topics = match topics.is_empty() {
+                true => History::default(),
+                false => briefly(2 * PATIENCE, History::ask(admin, &query)).await??,
+            };
+            let mut course = Course::new(group, consumed, &of_group, &of_topics);
+            let asked = course.topics().filter(|tracks| {
+                is_share || tracks.iter().any(|it| course.is_behind(it) || course.skip(it).is_some())
+            });
+            let asked = asked.take(CONFIGURED_TOPICS_MAX).map(|tracks| course.ask_retention(admin, tracks));
+            course.retention = join_all(asked).await.into_iter().flatten().collect();
+            course.count_readers(&of_topics);
+            Some(course)
+        })
     }
 
     async fn ask_retention(&self, admin: &Admin, tracks: &[Track]) -> Option<(String, Retention)> {

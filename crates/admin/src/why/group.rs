@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use ottla_client_sdk::{Admin, Client, Error};
 
 use super::Finding;
@@ -32,40 +32,49 @@ pub struct Surroundings {
 
 impl Surroundings {
     /// `why` is `None` for a group that does not exist. What the cluster does not tell is left out.
-    pub async fn of(client: &Client, id: &str, findings: &[Finding], why: Option<&Why>) -> Surroundings {
-        let admin = client.admin();
-        let members = why.map_or(&[][..], |why| &why.group.members);
-        let partitions = why.map_or(&[][..], |why| &why.partitions);
-        let events = why.and_then(|why| why.explanation.as_ref()).map_or(&[][..], |told| &told.events);
+    pub fn of<'a>(
+        client: &'a Client,
+        id: &'a str,
+        findings: &'a [Finding],
+        why: Option<&'a Why>,
+    ) -> BoxFuture<'a, Surroundings> {
+        Box::pin(async move {
+            let admin = client.admin();
+            let members = why.map_or(&[][..], |why| &why.group.members);
+            let partitions = why.map_or(&[][..], |why| &why.partitions);
+            let events = why.and_then(|why| why.explanation.as_ref()).map_or(&[][..], |told| &told.events);
 
-        let mut read: BTreeSet<&str> = partitions.iter().map(|it| it.consumed.place.topic.as_str()).collect();
-        let mut topics = read.clone();
-        topics.extend(members.iter().flat_map(|member| &member.topics).map(|topic| topic.as_str()));
-        topics.extend(findings.iter().filter_map(|finding| finding.topic.as_deref()));
-        let visible = partitions.iter().filter(|it| it.consumed.end.is_some());
-        let mut written: Vec<&str> = visible.map(|it| it.consumed.place.topic.as_str()).collect();
-        written.dedup();
-        written.truncate(WRITTEN_TOPICS_MAX);
-        for waiting in partitions.iter().filter(|it| it.consumed.lag().is_some_and(|lag| lag > 0)) {
-            read.remove(waiting.consumed.place.topic.as_str());
-        }
-        let examined = read.iter().take(EXAMINED_TOPICS_MAX).map(|name| Evidence::gather(client, name));
-        let (examined, writers) = tokio::join!(join_all(examined), topic::writers(&admin, &written));
-        let examined: Vec<Evidence> = examined.into_iter().flatten().collect();
+            let mut read: BTreeSet<&str> =
+                partitions.iter().map(|it| it.consumed.place.topic.as_str()).collect();
+            let mut topics = read.clone();
+            topics.extend(members.iter().flat_map(|member| &member.topics).map(|topic| topic.as_str()));
+            topics.extend(findings.iter().filter_map(|finding| finding.topic.as_deref()));
+            let visible = partitions.iter().filter(|it| it.consumed.end.is_some());
+            let mut written: Vec<&str> = visible.map(|it| it.consumed.place.topic.as_str()).collect();
+            written.dedup();
+            written.truncate(WRITTEN_TOPICS_MAX);
+            for waiting in partitions.iter().filter(|it| it.consumed.lag().is_some_and(|lag| lag > 0)) {
+                read.remove(waiting.consumed.place.topic.as_str());
+            }
+            let examined = read.iter().take(EXAMINED_TOPICS_MAX).map(|name| Evidence::gather(client, name));
+            let (examined, writers) = tokio::join!(join_all(examined), topic::writers(&admin, &written));
+            let examined: Vec<Evidence> = examined.into_iter().flatten().collect();
 
-        let present = members.iter().map(|it| (it.client_id.as_str(), Some(it.host.trim_start_matches('/'))));
-        let past = events.iter().filter_map(|event| Some((event.client_id.as_deref()?, None)));
-        let subject = Subject {
-            group: Some(id),
-            members: present.chain(past.filter(|_| members.is_empty())).collect(),
-            topics,
-            writers: writers.as_deref().unwrap_or_default(),
-            lacks_readers: members.is_empty(),
-            lacks_writers: examined.iter().any(Evidence::is_silent),
-        };
-        Surroundings {
-            topic_findings: examined.iter().flat_map(Evidence::findings_for_readers).collect(),
-            errors: subject.errors(&admin).await,
-        }
+            let present =
+                members.iter().map(|it| (it.client_id.as_str(), Some(it.host.trim_start_matches('/'))));
+            let past = events.iter().filter_map(|event| Some((event.client_id.as_deref()?, None)));
+            let subject = Subject {
+                group: Some(id),
+                members: present.chain(past.filter(|_| members.is_empty())).collect(),
+                topics,
+                writers: writers.as_deref().unwrap_or_default(),
+                lacks_readers: members.is_empty(),
+                lacks_writers: examined.iter().any(Evidence::is_silent),
+            };
+            Surroundings {
+                topic_findings: examined.iter().flat_map(Evidence::findings_for_readers).collect(),
+                errors: subject.errors(&admin).await,
+            }
+        })
     }
 }

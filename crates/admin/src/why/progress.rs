@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_client_sdk::internals::{commit_patience_ms, option};
 use ottla_client_sdk::{
     Admin, Cause, DescribedGroup, Error, GroupExplanation, GroupType, Isolation, PartitionExplanation,
@@ -70,21 +71,22 @@ pub struct Outlook {
 impl Why {
     /// # Errors
     /// A group that does not exist; errors that keep brokers from answering.
-    pub async fn ask(lookups: &mut Lookups<'_>, id: &str) -> Result<Why, Error> {
-        let admin = lookups.admin;
-        let explanation = match admin.explain_group(id).await {
-            Err(Error::Unsupported { .. }) => None,
-            explanation => Some(explanation?),
-        };
-        let group = admin.describe_group(id).await?;
-        let now_ms = now_ms();
-        let consumed = lag::of_group(lookups, &group).await?;
-        // Boxed, since unoptimized builds copy these large futures onto the stack of each caller.
-        let course = Box::pin(Course::ask(admin, &group, &consumed)).await;
-        let mut why = Why::new(group, explanation, consumed, course, now_ms);
-        Box::pin(why.find_old_records(admin, now_ms)).await;
-        why.find_turns();
-        Ok(why)
+    pub fn ask<'a>(lookups: &'a mut Lookups<'_>, id: &'a str) -> BoxFuture<'a, Result<Why, Error>> {
+        Box::pin(async move {
+            let admin = lookups.admin;
+            let explanation = match admin.explain_group(id).await {
+                Err(Error::Unsupported { .. }) => None,
+                explanation => Some(explanation?),
+            };
+            let group = admin.describe_group(id).await?;
+            let now_ms = now_ms();
+            let consumed = lag::of_group(lookups, &group).await?;
+            let course = Course::ask(admin, &group, &consumed).await;
+            let mut why = Why::new(group, explanation, consumed, course, now_ms);
+            why.find_old_records(admin, now_ms).await;
+            why.find_turns();
+            Ok(why)
+        })
     }
 
     /// Adds the findings of the group's history to those of [`super::group::findings`], and removes what it refutes. Problems that were
@@ -208,20 +210,22 @@ impl Why {
     ///
     /// # Errors
     /// Errors that keep the coordinator from answering.
-    pub async fn watch(&mut self, admin: &Admin) -> Result<(), Error> {
-        let until = Instant::now() + COMMITS_APART_MAX;
-        while self.may_be_stuck() && Instant::now() < until {
-            tokio::time::sleep(LOOK_EVERY).await;
-            let committed = lag::committed(admin, &self.group).await?;
-            for partition in &mut self.partitions {
-                if let Some((offset, share_lag)) = committed.get(&partition.consumed.place) {
-                    partition.observe(*offset, *share_lag);
+    pub fn watch<'a>(&'a mut self, admin: &'a Admin) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let until = Instant::now() + COMMITS_APART_MAX;
+            while self.may_be_stuck() && Instant::now() < until {
+                tokio::time::sleep(LOOK_EVERY).await;
+                let committed = lag::committed(admin, &self.group).await?;
+                for partition in &mut self.partitions {
+                    if let Some((offset, share_lag)) = committed.get(&partition.consumed.place) {
+                        partition.observe(*offset, *share_lag);
+                    }
                 }
+                self.find_turns();
             }
-            self.find_turns();
-        }
-        self.partitions.iter_mut().for_each(|partition| partition.is_watched = true);
-        Ok(())
+            self.partitions.iter_mut().for_each(|partition| partition.is_watched = true);
+            Ok(())
+        })
     }
 
     /// The progress of one of the partitions, and the reason.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_client_sdk::{Admin, DescribedGroup, Error, GroupMember, GroupType};
 
 use super::course::Course;
@@ -22,38 +23,45 @@ const SUSPECTS_MAX: usize = 200;
 ///
 /// # Errors
 /// Errors that keep all brokers from answering.
-pub async fn stuck_groups(admin: &Admin) -> Result<BTreeMap<String, String>, Error> {
-    let kinds = [Kind::Group, Kind::GroupPartition, Kind::Partition];
-    let query = Query { kinds: &kinds, age_max: AGE_MAX, step: STEP, ..Query::default() };
-    let Some(history) = History::ask(admin, &query).await? else { return Ok(BTreeMap::new()) };
-    let (listed, standing) = (admin.list_groups().await?, standing(&history));
-    let mut suspects: Vec<_> = listed
-        .iter()
-        .filter_map(|group| {
-            let counts = |measure| history.sum(&Subject::Group(group.id.clone()), measure, AGE_MAX).0 > 0;
-            let is_tried =
-                group.state.as_deref() != Some("Empty") || counts(Measure::Joins) || counts(Measure::Commits);
-            // A member that hangs leaves no trace, just like one that has nothing to read.
-            let stands = standing.get(group.id.as_str()).copied();
-            (is_tried && stands != Some(false)).then_some((stands.is_none(), !counts(Measure::Joins), group))
-        })
-        .collect();
-    suspects.sort_by_key(|(is_traceless, is_settled, _)| (*is_traceless, *is_settled));
-    let suspects: Vec<_> = suspects.into_iter().take(SUSPECTS_MAX).map(|(.., group)| group).collect();
-    let looked_up = lag::of_groups(&mut Lookups::partial(admin, PATIENCE), &suspects).await?;
-    let reasons = suspects.iter().filter_map(|listed| {
-        let found = looked_up.get(&listed.id)?;
-        let mut group = DescribedGroup::default();
-        (group.id, group.group_type) = (listed.id.clone(), listed.group_type);
-        group.protocol_type.clone_from(&listed.protocol_type);
-        group.members = vec![GroupMember::default(); found.members];
-        // A share group's start offset may stay while all else is acknowledged.
-        let is_done =
-            group.group_type == GroupType::Share && found.partitions.iter().all(|it| it.lag() == Some(0));
-        let reason = Course::new(&group, &found.partitions, &history, &history).stuck_reason();
-        Some((group.id, reason.filter(|_| !is_done)?))
-    });
-    Ok(reasons.collect())
+pub fn stuck_groups(admin: &Admin) -> BoxFuture<'_, Result<BTreeMap<String, String>, Error>> {
+    Box::pin(async move {
+        let kinds = [Kind::Group, Kind::GroupPartition, Kind::Partition];
+        let query = Query { kinds: &kinds, age_max: AGE_MAX, step: STEP, ..Query::default() };
+        let Some(history) = History::ask(admin, &query).await? else { return Ok(BTreeMap::new()) };
+        let (listed, standing) = (admin.list_groups().await?, standing(&history));
+        let mut suspects: Vec<_> = listed
+            .iter()
+            .filter_map(|group| {
+                let counts = |measure| history.sum(&Subject::Group(group.id.clone()), measure, AGE_MAX).0 > 0;
+                let is_tried = group.state.as_deref() != Some("Empty")
+                    || counts(Measure::Joins)
+                    || counts(Measure::Commits);
+                // A member that hangs leaves no trace, just like one that has nothing to read.
+                let stands = standing.get(group.id.as_str()).copied();
+                (is_tried && stands != Some(false)).then_some((
+                    stands.is_none(),
+                    !counts(Measure::Joins),
+                    group,
+                ))
+            })
+            .collect();
+        suspects.sort_by_key(|(is_traceless, is_settled, _)| (*is_traceless, *is_settled));
+        let suspects: Vec<_> = suspects.into_iter().take(SUSPECTS_MAX).map(|(.., group)| group).collect();
+        let looked_up = lag::of_groups(&mut Lookups::partial(admin, PATIENCE), &suspects).await?;
+        let reasons = suspects.iter().filter_map(|listed| {
+            let found = looked_up.get(&listed.id)?;
+            let mut group = DescribedGroup::default();
+            (group.id, group.group_type) = (listed.id.clone(), listed.group_type);
+            group.protocol_type.clone_from(&listed.protocol_type);
+            group.members = vec![GroupMember::default(); found.members];
+            // A share group's start offset may stay while all else is acknowledged.
+            let is_done =
+                group.group_type == GroupType::Share && found.partitions.iter().all(|it| it.lag() == Some(0));
+            let reason = Course::new(&group, &found.partitions, &history, &history).stuck_reason();
+            Some((group.id, reason.filter(|_| !is_done)?))
+        });
+        Ok(reasons.collect())
+    })
 }
 
 /// For each group that has committed lately, whether it is behind and does not advance in some partition of its topics.

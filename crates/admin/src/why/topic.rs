@@ -6,6 +6,7 @@ mod traffic;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::BoxFuture;
 use ottla_client_sdk::{
     Admin, Client, DescribedTransaction, Error, ErrorCode, FoundOffset, Isolation, OpenTransaction,
     Operation, Position, Resource, Topic, TopicPartition, TopicWriter,
@@ -42,21 +43,23 @@ impl TopicWhy {
     ///
     /// # Errors
     /// The lack of the right to describe the topic; errors that keep brokers from answering.
-    pub async fn ask(client: &Client, name: &str) -> Result<TopicWhy, Error> {
-        let mut evidence = Evidence::gather(client, name).await?;
-        if evidence.missing.is_none() {
-            evidence.traffic = Box::pin(Traffic::ask(&client.admin(), name)).await;
-        }
-        let subject = Subject {
-            topics: [name].into(),
-            writers: evidence.writers.as_deref().unwrap_or_default(),
-            lacks_writers: evidence.is_silent(),
-            ..Subject::default()
-        };
-        let errors = subject.errors(&client.admin()).await;
-        let findings = evidence.findings(&errors);
-        let summary = evidence.missing.clone().map_or_else(|| Ok(evidence.summary()), Err);
-        Ok(TopicWhy { findings, errors, writers: evidence.writers, summary })
+    pub fn ask<'a>(client: &'a Client, name: &'a str) -> BoxFuture<'a, Result<TopicWhy, Error>> {
+        Box::pin(async move {
+            let mut evidence = Evidence::gather(client, name).await?;
+            if evidence.missing.is_none() {
+                evidence.traffic = Traffic::ask(&client.admin(), name).await;
+            }
+            let subject = Subject {
+                topics: [name].into(),
+                writers: evidence.writers.as_deref().unwrap_or_default(),
+                lacks_writers: evidence.is_silent(),
+                ..Subject::default()
+            };
+            let errors = subject.errors(&client.admin()).await;
+            let findings = evidence.findings(&errors);
+            let summary = evidence.missing.clone().map_or_else(|| Ok(evidence.summary()), Err);
+            Ok(TopicWhy { findings, errors, writers: evidence.writers, summary })
+        })
     }
 }
 
@@ -119,24 +122,25 @@ struct Near {
 }
 
 impl Evidence {
-    pub async fn gather(client: &Client, name: &str) -> Result<Evidence, Error> {
-        let admin = client.admin();
-        let mut evidence = Evidence { name: name.to_owned(), now_ms: now_ms(), ..Evidence::default() };
-        match admin.describe_topic(name).await {
-            // Boxed, since unoptimized builds copy this large future onto the stack of each caller.
-            Ok(topic) => Box::pin(evidence.gather_topic(client, topic)).await,
-            Err(error)
-                if matches!(
-                    error.code(),
-                    Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopicException)
-                ) =>
-            {
-                evidence.missing = Some(error);
+    pub fn gather<'a>(client: &'a Client, name: &'a str) -> BoxFuture<'a, Result<Evidence, Error>> {
+        Box::pin(async move {
+            let admin = client.admin();
+            let mut evidence = Evidence { name: name.to_owned(), now_ms: now_ms(), ..Evidence::default() };
+            match admin.describe_topic(name).await {
+                Ok(topic) => evidence.gather_topic(client, topic).await,
+                Err(error)
+                    if matches!(
+                        error.code(),
+                        Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopicException)
+                    ) =>
+                {
+                    evidence.missing = Some(error);
+                }
+                Err(error) => return Err(error),
             }
-            Err(error) => return Err(error),
-        }
-        evidence.near = Box::pin(near(&admin, name)).await;
-        Ok(evidence)
+            evidence.near = near(&admin, name).await;
+            Ok(evidence)
+        })
     }
 
     async fn gather_topic(&mut self, client: &Client, topic: Topic) {

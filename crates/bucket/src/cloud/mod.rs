@@ -24,6 +24,7 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
@@ -113,96 +114,122 @@ impl Bucket {
         Ok(Self { service, client, address, prefix, retries: Arc::new(retries) })
     }
 
-    pub(crate) async fn list(&self, directory: &str) -> Result<Listing, BucketError> {
-        let path = self.path(directory);
-        let prefix = &(!path.as_ref().is_empty()).then(|| format!("{path}/"));
-        let mut options =
-            PaginatedListOptions { delimiter: Some("/".into()), ..PaginatedListOptions::default() };
-        let mut listing = Listing::default();
-        loop {
-            let asked = &options;
-            let page = self.retries.run(|limit| {
-                limit.wait(0, self.client.store.list_paginated(prefix.as_deref(), asked.clone()))
-            });
-            let page = page.await?;
-            // Consoles make an empty object that stands for the directory.
-            listing.objects.extend(page.result.objects.into_iter().filter(|object| object.location != path));
-            listing.directories.extend(page.result.common_prefixes);
-            options.page_token = page.page_token.filter(|token| !token.is_empty());
-            if options.page_token.is_none() {
-                return Ok(listing);
+    pub(crate) fn list<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Result<Listing, BucketError>> {
+        Box::pin(async move {
+            let path = self.path(directory);
+            let prefix = &(!path.as_ref().is_empty()).then(|| format!("{path}/"));
+            let mut options =
+                PaginatedListOptions { delimiter: Some("/".into()), ..PaginatedListOptions::default() };
+            let mut listing = Listing::default();
+            loop {
+                let asked = &options;
+                let page = self.retries.run(|limit| {
+                    limit.wait(0, self.client.store.list_paginated(prefix.as_deref(), asked.clone()))
+                });
+                let page = page.await?;
+                // Consoles make an empty object that stands for the directory.
+                listing
+                    .objects
+                    .extend(page.result.objects.into_iter().filter(|object| object.location != path));
+                listing.directories.extend(page.result.common_prefixes);
+                options.page_token = page.page_token.filter(|token| !token.is_empty());
+                if options.page_token.is_none() {
+                    return Ok(listing);
+                }
             }
-        }
+        })
     }
 
-    pub(crate) async fn read(&self, name: &str, bytes_max: u64) -> Result<Bytes, BucketError> {
-        let path = &self.path(name);
-        let read = self.retries.run(|limit| async move {
-            let object = self.ask_for(path, limit, self.client.store.get(path)).await?;
-            if object.meta.size > bytes_max {
-                return Err(BucketError::TooLarge(object.meta.size));
-            }
-            body(object, limit).await
-        });
-        read.await
+    pub(crate) fn read<'a>(
+        &'a self,
+        name: &'a str,
+        bytes_max: u64,
+    ) -> BoxFuture<'a, Result<Bytes, BucketError>> {
+        Box::pin(async move {
+            let path = &self.path(name);
+            let read = self.retries.run(|limit| async move {
+                let object = self.ask_for(path, limit, self.client.store.get(path)).await?;
+                if object.meta.size > bytes_max {
+                    return Err(BucketError::TooLarge(object.meta.size));
+                }
+                body(object, limit).await
+            });
+            read.await
+        })
     }
 
     /// Shorter than the range if the object ends.
-    pub(crate) async fn read_range(&self, name: &str, range: Range<u64>) -> Result<Bytes, BucketError> {
-        if range.is_empty() {
-            return Ok(Bytes::new());
-        }
-        let (path, options) = (&self.path(name), &GetOptions::new().with_range(Some(range)));
-        let read = self.retries.run(|limit| async move {
-            match self.ask_for(path, limit, self.client.store.get_opts(path, options.clone())).await {
-                Err(BucketError::Refused(why)) if why.starts_with("InvalidRange") => Ok(Bytes::new()),
-                object => body(object?, limit).await,
+    pub(crate) fn read_range<'a>(
+        &'a self,
+        name: &'a str,
+        range: Range<u64>,
+    ) -> BoxFuture<'a, Result<Bytes, BucketError>> {
+        Box::pin(async move {
+            if range.is_empty() {
+                return Ok(Bytes::new());
             }
-        });
-        read.await
+            let (path, options) = (&self.path(name), &GetOptions::new().with_range(Some(range)));
+            let read = self.retries.run(|limit| async move {
+                match self.ask_for(path, limit, self.client.store.get_opts(path, options.clone())).await {
+                    Err(BucketError::Refused(why)) if why.starts_with("InvalidRange") => Ok(Bytes::new()),
+                    object => body(object?, limit).await,
+                }
+            });
+            read.await
+        })
     }
 
-    pub(crate) async fn write(&self, name: &str, contents: Bytes) -> Result<(), BucketError> {
-        let (path, contents) = (&self.path(name), &contents);
-        let put = |limit: Limit| {
-            PACE.run(
-                self.key(path),
-                limit.wait(contents.len(), self.client.store.put(path, contents.clone().into())),
-            )
-        };
-        self.retries.run_upload(contents.len(), put).await.map(drop)
+    pub(crate) fn write<'a>(
+        &'a self,
+        name: &'a str,
+        contents: Bytes,
+    ) -> BoxFuture<'a, Result<(), BucketError>> {
+        Box::pin(async move {
+            let (path, contents) = (&self.path(name), &contents);
+            let put = |limit: Limit| {
+                PACE.run(
+                    self.key(path),
+                    limit.wait(contents.len(), self.client.store.put(path, contents.clone().into())),
+                )
+            };
+            self.retries.run_upload(contents.len(), put).await.map(drop)
+        })
     }
 
     /// Creates an empty object, and tells whether it is new. Of several who try at once, it is for at most one: who has lost the answer
     /// finds it there at the next try.
-    pub(crate) async fn create(&self, name: &str) -> Result<bool, BucketError> {
-        let path = &self.path(name);
-        let create = move || async move {
-            match self.client.store.put_opts(path, PutPayload::new(), PutMode::Create.into()).await {
-                Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
-                // The user has set AWS_CONDITIONAL_PUT=disabled.
-                Err(object_store::Error::NotImplemented { .. }) => {
-                    self.client.store.put(path, PutPayload::new()).await.map(|_| true)
+    pub(crate) fn create<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<bool, BucketError>> {
+        Box::pin(async move {
+            let path = &self.path(name);
+            let create = move || async move {
+                match self.client.store.put_opts(path, PutPayload::new(), PutMode::Create.into()).await {
+                    Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
+                    // The user has set AWS_CONDITIONAL_PUT=disabled.
+                    Err(object_store::Error::NotImplemented { .. }) => {
+                        self.client.store.put(path, PutPayload::new()).await.map(|_| true)
+                    }
+                    put => put.map(|_| true),
                 }
-                put => put.map(|_| true),
-            }
-        };
-        self.retries.run(|limit| PACE.run(self.key(path), limit.wait(0, create()))).await
+            };
+            self.retries.run(|limit| PACE.run(self.key(path), limit.wait(0, create()))).await
+        })
     }
 
     /// Absent objects are no error.
-    pub(crate) async fn delete(&self, names: &[String]) -> Result<(), BucketError> {
-        for names in names.chunks(DELETIONS_MAX) {
-            let paths = Vec::from_iter(names.iter().map(|name| self.path(name)));
-            match &self.client.deletion {
-                Deletion::InBulk { builder, singly } => {
-                    self.delete_either_way(builder, singly, paths).await?
+    pub(crate) fn delete<'a>(&'a self, names: &'a [String]) -> BoxFuture<'a, Result<(), BucketError>> {
+        Box::pin(async move {
+            for names in names.chunks(DELETIONS_MAX) {
+                let paths = Vec::from_iter(names.iter().map(|name| self.path(name)));
+                match &self.client.deletion {
+                    Deletion::InBulk { builder, singly } => {
+                        self.delete_either_way(builder, singly, paths).await?
+                    }
+                    Deletion::InBatches => self.delete_at_once(&paths).await?,
+                    Deletion::Singly => self.delete_singly(&*self.client.store, paths).await?,
                 }
-                Deletion::InBatches => self.delete_at_once(&paths).await?,
-                Deletion::Singly => self.delete_singly(&*self.client.store, paths).await?,
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     async fn delete_either_way(

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_client_sdk::internals::{command, option};
 use ottla_client_sdk::{Admin, TopicWriter};
 
@@ -38,18 +39,20 @@ pub(super) struct Traffic {
 
 impl Traffic {
     /// `None` if the cluster keeps no history, or does not tell it soon.
-    pub async fn ask(admin: &Admin, name: &str) -> Option<Traffic> {
-        let topics = [name];
-        let recent = Query { age_max: RECENT, step: RECENT_STEP, ..Query::default() };
-        let queries = [
-            Query { kinds: &[Kind::Topic], topics: &topics, age_max: HOUR, ..Query::default() },
-            Query { kinds: &[Kind::Partition], topics: &topics, ..recent },
-            Query { kinds: &[Kind::Client], age_max: RECENT / 2, ..recent },
-        ];
-        let ask = |index: usize| briefly(2 * PATIENCE, History::ask(admin, &queries[index]));
-        let (whole, partitions, clients) = tokio::join!(ask(0), ask(1), ask(2));
-        let [partitions, clients] = [partitions, clients].map(|it| it.flatten().unwrap_or_default());
-        Some(Traffic { name: name.to_owned(), whole: whole??, partitions, clients })
+    pub fn ask<'a>(admin: &'a Admin, name: &'a str) -> BoxFuture<'a, Option<Traffic>> {
+        Box::pin(async move {
+            let topics = [name];
+            let recent = Query { age_max: RECENT, step: RECENT_STEP, ..Query::default() };
+            let queries = [
+                Query { kinds: &[Kind::Topic], topics: &topics, age_max: HOUR, ..Query::default() },
+                Query { kinds: &[Kind::Partition], topics: &topics, ..recent },
+                Query { kinds: &[Kind::Client], age_max: RECENT / 2, ..recent },
+            ];
+            let ask = |index: usize| briefly(2 * PATIENCE, History::ask(admin, &queries[index]));
+            let (whole, partitions, clients) = tokio::join!(ask(0), ask(1), ask(2));
+            let [partitions, clients] = [partitions, clients].map(|it| it.flatten().unwrap_or_default());
+            Some(Traffic { name: name.to_owned(), whole: whole??, partitions, clients })
+        })
     }
 
     fn curve(&self, measure: Measure) -> Curve {
