@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use async_trait::async_trait;
 use tokio::sync::mpsc;
 
 use crate::error::Error;
@@ -10,6 +11,7 @@ use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Round
 use crate::report::Note;
 
 /// What is read, and never changed.
+#[async_trait(?Send)]
 pub(crate) trait Source {
     /// The selected topics, and the rights and quotas that go with them.
     async fn catalog(&self) -> Result<Catalog, Error>;
@@ -62,9 +64,10 @@ pub(crate) struct Promoted {
 }
 
 /// What is written.
+#[async_trait(?Send)]
 pub(crate) trait Sink {
     /// Whether a later copy continues this one. Then it takes all batches up to the end of a cut's tail, not only those of the cut.
-    const IS_CONTINUED: bool;
+    fn is_continued(&self) -> bool;
 
     /// What it has of each topic of the catalog, and what it cannot take. Changes nothing. Fails if a topic has other records.
     async fn inspect(&self, catalog: &Catalog) -> Result<(Vec<Held>, Vec<Note>), Error>;
@@ -107,7 +110,7 @@ pub(crate) trait Sink {
         runs: mpsc::Receiver<Run>,
     ) -> Result<(), Error>;
 
-    /// Empties a partition of a sink that `IS_CONTINUED`, since the source lacks records behind what earlier runs have copied. The cleaner
+    /// Empties a partition of a sink that `is_continued`, since the source lacks records behind what earlier runs have copied. The cleaner
     /// may have removed a tombstone or a marker there, under settings that nobody has seen, and without it a deleted key would live on.
     fn rewind(&self, partition: Partition<'_>) {
         unreachable!("no later copy continues {partition}");

@@ -34,6 +34,7 @@ mod salvage;
 mod tiered;
 mod transactions;
 
+use futures_util::future::LocalBoxFuture;
 pub use ottla_bucket::BucketError;
 use ottla_client_sdk::Client;
 pub use ottla_registry::{TOPIC as SCHEMAS_TOPIC, Unserved};
@@ -58,75 +59,81 @@ pub use crate::tiered::tiered_topics;
 ///
 /// # Errors
 /// See [`Error`].
-pub async fn migrate(
-    source: &Client,
-    target: &Client,
+pub fn migrate<'a>(
+    source: &'a Client,
+    target: &'a Client,
     mode: Mode,
-    options: &Options,
-    observer: &dyn Observer,
-) -> Result<Summary, Error> {
-    cluster::failback::refuse_old_primary(source, target, &options.selection).await?;
-    let mut notes =
-        if cluster::may_have_transactions(source).await { transactions::notes(mode) } else { Vec::new() };
-    notes.extend(cluster::unserved::notes(source, &options.selection).await);
-    notes.iter().for_each(|note| observer.note(note));
-    let source = ClusterSource::new(source, &options.selection);
-    let mut summary = engine::run(
-        &source,
-        &ClusterSink::for_migration(target, &options.selection),
-        mode,
-        options,
-        observer,
-    )
-    .await?;
-    summary.notes.extend(notes);
-    Ok(summary)
+    options: &'a Options,
+    observer: &'a dyn Observer,
+) -> LocalBoxFuture<'a, Result<Summary, Error>> {
+    Box::pin(async move {
+        cluster::failback::refuse_old_primary(source, target, &options.selection).await?;
+        let mut notes =
+            if cluster::may_have_transactions(source).await { transactions::notes(mode) } else { Vec::new() };
+        notes.extend(cluster::unserved::notes(source, &options.selection).await);
+        notes.iter().for_each(|note| observer.note(note));
+        let source = ClusterSource::new(source, &options.selection);
+        let mut summary = engine::run(
+            &source,
+            &ClusterSink::for_migration(target, &options.selection),
+            mode,
+            options,
+            observer,
+        )
+        .await?;
+        summary.notes.extend(notes);
+        Ok(summary)
+    })
 }
 
 /// Adds a backup of a running cluster to those at `place`.
 ///
 /// # Errors
 /// See [`Error`].
-pub async fn backup(
-    source: &Client,
-    place: &Place,
-    options: &Options,
-    observer: &dyn Observer,
-) -> Result<Summary, Error> {
-    let source = ClusterSource::new(source, &options.selection);
-    let sink = BackupSink::open(place, &source).await?;
-    let summary = engine::run(&source, &sink, Mode::Once, options, observer).await?;
-    let missing = sink.missing.take();
-    Ok(Summary { has_damage: summary.has_damage || !missing.is_empty(), missing, ..summary })
+pub fn backup<'a>(
+    source: &'a Client,
+    place: &'a Place,
+    options: &'a Options,
+    observer: &'a dyn Observer,
+) -> LocalBoxFuture<'a, Result<Summary, Error>> {
+    Box::pin(async move {
+        let source = ClusterSource::new(source, &options.selection);
+        let sink = BackupSink::open(place, &source).await?;
+        let summary = engine::run(&source, &sink, Mode::Once, options, observer).await?;
+        let missing = sink.missing.take();
+        Ok(Summary { has_damage: summary.has_damage || !missing.is_empty(), missing, ..summary })
+    })
 }
 
 /// Copies a backup to an Ottla, after all of it that is needed was found whole. At a place without backups, the tiered topics are copied.
 ///
 /// # Errors
 /// See [`Error`].
-pub async fn restore(
-    place: &Place,
-    target: &Client,
-    restore: &Restore,
-    options: &Options,
-    observer: &dyn Observer,
-) -> Result<Summary, Error> {
-    let selection = &options.selection;
-    if let Some(shelf) = tiered::find(place).await? {
-        let source = TieredSource::open(shelf, restore, selection, observer).await?;
-        return restore_from(&source, source.schemas.as_ref(), target, restore, options, observer).await;
-    }
-    if restore.before_claim.is_some() {
-        return Err(Error::Refused(
-            "this location has backups, and no tiered topics: leave out --before-claim".to_owned(),
-        ));
-    }
-    let source = BackupSource::open(place, restore, selection, observer).await?;
-    restore_from(&source, source.schemas.as_ref(), target, restore, options, observer).await
+pub fn restore<'a>(
+    place: &'a Place,
+    target: &'a Client,
+    restore: &'a Restore,
+    options: &'a Options,
+    observer: &'a dyn Observer,
+) -> LocalBoxFuture<'a, Result<Summary, Error>> {
+    Box::pin(async move {
+        let selection = &options.selection;
+        if let Some(shelf) = tiered::find(place).await? {
+            let source = TieredSource::open(shelf, restore, selection, observer).await?;
+            return restore_from(&source, source.schemas.as_ref(), target, restore, options, observer).await;
+        }
+        if restore.before_claim.is_some() {
+            return Err(Error::Refused(
+                "this location has backups, and no tiered topics: leave out --before-claim".to_owned(),
+            ));
+        }
+        let source = BackupSource::open(place, restore, selection, observer).await?;
+        restore_from(&source, source.schemas.as_ref(), target, restore, options, observer).await
+    })
 }
 
 async fn restore_from(
-    source: &impl Source,
+    source: &dyn Source,
     schemas: Option<&StoredSchemas>,
     target: &Client,
     restore: &Restore,

@@ -136,7 +136,7 @@ impl Past {
     /// The chunks that are kept of a partition whose log in the source has these bounds.
     pub(super) async fn chain(
         &self,
-        source: &impl Source,
+        source: &dyn Source,
         partition: Partition<'_>,
         bounds: Bounds,
     ) -> Result<(Vec<Chunk>, Vec<Note>), Error> {
@@ -186,7 +186,7 @@ impl Past {
     /// Also drops the damaged chunks at the end of the chain.
     async fn seam(
         &self,
-        source: &impl Source,
+        source: &dyn Source,
         partition: Partition<'_>,
         bounds: Bounds,
         chain: &mut Vec<Chunk>,

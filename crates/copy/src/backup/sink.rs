@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
+use async_trait::async_trait;
 use futures_util::{StreamExt as _, stream};
 use ottla_protocol::records::Batches;
 use tokio::sync::mpsc;
@@ -20,8 +21,8 @@ use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, 
 use crate::report::{Missing, Note};
 
 /// One run of a backup. It looks at the source only to decide which of the chunks at the place still belong to it.
-pub(crate) struct BackupSink<'a, S> {
-    source: &'a S,
+pub(crate) struct BackupSink<'a> {
+    source: &'a dyn Source,
     past: Past,
     time_ms: i64,
     /// Taken by the first `prepare`.
@@ -45,9 +46,9 @@ struct Log {
     abandoned: BTreeSet<i64>,
 }
 
-impl<'a, S: Source> BackupSink<'a, S> {
+impl<'a> BackupSink<'a> {
     /// Changes nothing yet.
-    pub(crate) async fn open(place: &Place, source: &'a S) -> Result<Self, Error> {
+    pub(crate) async fn open(place: &Place, source: &'a dyn Source) -> Result<Self, Error> {
         Ok(Self {
             source,
             past: Past::read(History::read(place).await?).await?,
@@ -137,8 +138,11 @@ impl<'a, S: Source> BackupSink<'a, S> {
     }
 }
 
-impl<S: Source> Sink for BackupSink<'_, S> {
-    const IS_CONTINUED: bool = true;
+#[async_trait(?Send)]
+impl Sink for BackupSink<'_> {
+    fn is_continued(&self) -> bool {
+        true
+    }
 
     async fn inspect(&self, catalog: &Catalog) -> Result<(Vec<Held>, Vec<Note>), Error> {
         let mut notes = self.past.admit(catalog)?;

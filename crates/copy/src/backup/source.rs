@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use ottla_registry::Registry;
 
@@ -120,6 +121,7 @@ impl BackupSource {
     }
 }
 
+#[async_trait(?Send)]
 impl Source for BackupSource {
     async fn catalog(&self) -> Result<Catalog, Error> {
         Ok(self.catalog.clone())

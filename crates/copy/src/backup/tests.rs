@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use ottla_client_sdk::{Acl, Operation, Quota, QuotaEntity, QuotaKey, QuotaName, ResourceType};
 use ottla_protocol::ids::{Offset, ProducerId};
@@ -82,6 +83,7 @@ impl Cluster {
     }
 }
 
+#[async_trait(?Send)]
 impl Source for Cluster {
     fn has_skipped(&self, _: Partition<'_>, offsets: std::ops::Range<i64>) -> bool {
         self.unreadable.iter().any(|offset| offsets.contains(offset))

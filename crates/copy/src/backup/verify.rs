@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt as _, stream};
 
 use super::PARALLEL_MAX;
@@ -73,39 +74,48 @@ impl Listed {
 ///
 /// # Errors
 /// [`Error::NotFound`] if there is none; those of the place.
-pub async fn list(place: &Place) -> Result<Vec<Listed>, Error> {
-    let history = History::read_some(place).await?;
-    let mut all = Vec::new();
-    for (&number, traces) in &history.backups {
-        let other = |condition| Listed { number, condition, time_ms: traces.begun_ms, ..Listed::default() };
-        if !traces.is_finished {
-            all.push(other(Condition::Unfinished));
-            continue;
+pub fn list(place: &Place) -> LocalBoxFuture<'_, Result<Vec<Listed>, Error>> {
+    Box::pin(async move {
+        let history = History::read_some(place).await?;
+        let mut all = Vec::new();
+        for (&number, traces) in &history.backups {
+            let other =
+                |condition| Listed { number, condition, time_ms: traces.begun_ms, ..Listed::default() };
+            if !traces.is_finished {
+                all.push(other(Condition::Unfinished));
+                continue;
+            }
+            all.push(match history.manifest(number).await {
+                Ok(manifest) => Listed::complete(&manifest),
+                Err(Error::Damaged(files)) => other(Condition::Unreadable(files.join(", "))),
+                Err(Error::Refused(why)) => other(Condition::Unreadable(why)),
+                Err(Error::Archived(name)) => other(Condition::Unreadable(format!("{name} is archived"))),
+                Err(error) => return Err(error),
+            });
         }
-        all.push(match history.manifest(number).await {
-            Ok(manifest) => Listed::complete(&manifest),
-            Err(Error::Damaged(files)) => other(Condition::Unreadable(files.join(", "))),
-            Err(Error::Refused(why)) => other(Condition::Unreadable(why)),
-            Err(Error::Archived(name)) => other(Condition::Unreadable(format!("{name} is archived"))),
-            Err(error) => return Err(error),
-        });
-    }
-    Ok(all)
+        Ok(all)
+    })
 }
 
 /// Reads and checks all files of the backup with this number, or of the last one that was finished.
 ///
 /// # Errors
 /// [`Error::Damaged`] names all that are damaged or missing. [`Error::NotFound`] if there is no such backup, or it was not finished.
-pub async fn verify(place: &Place, backup: Option<u64>, observer: &dyn Observer) -> Result<Listed, Error> {
-    let history = History::read_some(place).await?;
-    let number = history.choose(backup)?;
-    if let Some(note) = history.unfinished_note(number).filter(|_| backup.is_none()) {
-        observer.note(&note);
-    }
-    let manifest = history.manifest(number).await?;
-    read_all(place, &manifest.topics, observer, false, |_, _, _| {}).await?;
-    Ok(Listed::complete(&manifest))
+pub fn verify<'a>(
+    place: &'a Place,
+    backup: Option<u64>,
+    observer: &'a dyn Observer,
+) -> LocalBoxFuture<'a, Result<Listed, Error>> {
+    Box::pin(async move {
+        let history = History::read_some(place).await?;
+        let number = history.choose(backup)?;
+        if let Some(note) = history.unfinished_note(number).filter(|_| backup.is_none()) {
+            observer.note(&note);
+        }
+        let manifest = history.manifest(number).await?;
+        read_all(place, &manifest.topics, observer, false, |_, _, _| {}).await?;
+        Ok(Listed::complete(&manifest))
+    })
 }
 
 /// Shows `visit` the batches or the damage of each chunk, in order. Fails at the end if there was damage, unless it `skips_damage`.

@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_client_sdk::{Client, Quota};
 use ottla_protocol::generated::alter_copies::WantedCopy;
@@ -91,57 +92,63 @@ impl Forked {
 ///
 /// # Errors
 /// See [`Error`].
-pub async fn promote(client: &Client, selection: &Selection, is_dry_run: bool) -> Result<Promotion, Error> {
-    let target = Target::new(client);
-    let all = target.describe(|name| selection.has_topic(name)).await?;
-    let (sealed, all): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.copy.sealed);
-    let was_done = sealed.is_empty() && !all.iter().any(|it| it.copy.closed);
-    let was_promoted =
-        |it: &Described| is_opened(&it.copy) && Opening::of(&it.copy).is_some_and(|it| it.is_promotion);
-    let mut topics: Vec<_> =
-        all.into_iter().filter(|it| if was_done { was_promoted(it) } else { it.copy.closed }).collect();
-    if was_done && topics.is_empty() {
-        return Err(Error::NotFound(
-            "no selected topic is a read-only copy, so there is nothing to promote: check that the address is the standby's".to_owned(),
-        ));
-    }
-    target.require_standby_level("a promotion").await?;
-    target.require_alter().await?;
-    let mut promotion = Promotion { was_done, ..Promotion::default() };
-    let mut quotas = Vec::new();
-    for source in topics.iter().filter_map(Described::source).collect::<BTreeSet<_>>() {
-        if !selection.skips_quotas {
-            quotas.extend(standing::quotas(&target, source).await?);
+pub fn promote<'a>(
+    client: &'a Client,
+    selection: &'a Selection,
+    is_dry_run: bool,
+) -> LocalBoxFuture<'a, Result<Promotion, Error>> {
+    Box::pin(async move {
+        let target = Target::new(client);
+        let all = target.describe(|name| selection.has_topic(name)).await?;
+        let (sealed, all): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.copy.sealed);
+        let was_done = sealed.is_empty() && !all.iter().any(|it| it.copy.closed);
+        let was_promoted =
+            |it: &Described| is_opened(&it.copy) && Opening::of(&it.copy).is_some_and(|it| it.is_promotion);
+        let mut topics: Vec<_> =
+            all.into_iter().filter(|it| if was_done { was_promoted(it) } else { it.copy.closed }).collect();
+        if was_done && topics.is_empty() {
+            return Err(Error::NotFound(
+                "no selected topic is a read-only copy, so there is nothing to promote: check that the address is the standby's".to_owned(),
+            ));
         }
-    }
-    promotion.quotas = quotas.len();
-    promotion.released = sealed.iter().map(|it| it.name.clone()).collect();
+        target.require_standby_level("a promotion").await?;
+        target.require_alter().await?;
+        let mut promotion = Promotion { was_done, ..Promotion::default() };
+        let mut quotas = Vec::new();
+        for source in topics.iter().filter_map(Described::source).collect::<BTreeSet<_>>() {
+            if !selection.skips_quotas {
+                quotas.extend(standing::quotas(&target, source).await?);
+            }
+        }
+        promotion.quotas = quotas.len();
+        promotion.released = sealed.iter().map(|it| it.name.clone()).collect();
 
-    let acts = !is_dry_run && !was_done;
-    if acts {
-        target.take(Action::Claim, topics.iter_mut().collect()).await?;
-    }
-    let known: Vec<_> = topics.iter().map(Described::known).collect();
-    let bounds =
-        if acts { target.settle_topics(&known).await? } else { target.brokers.bounds(&known).await? };
-    let forked = stream::iter(topics.into_iter().zip(bounds))
-        .map(|(topic, bounds)| find_forks(&target, topic, bounds));
-    let found: Vec<_> = forked.buffered(SETTLING_MAX).try_collect().await?;
-    let (topics, transactions): (Vec<_>, Vec<_>) = found.into_iter().unzip();
-    describe(&mut promotion, &topics, transactions);
-    if acts {
-        promotion.notes.extend(open(&target, &topics, &quotas).await?);
-        let wanted = sealed.iter().map(|it| {
-            let copy = WantedCopy {
-                topic_id: it.copy.topic_id,
-                copy_epoch: it.copy.copy_epoch,
-                ..Default::default()
-            };
-            (it.name.as_str(), copy)
-        });
-        target.alter(Action::Release, wanted.collect()).await?;
-    }
-    Ok(promotion)
+        let acts = !is_dry_run && !was_done;
+        if acts {
+            target.take(Action::Claim, topics.iter_mut().collect()).await?;
+        }
+        let known: Vec<_> = topics.iter().map(Described::known).collect();
+        let bounds =
+            if acts { target.settle_topics(&known).await? } else { target.brokers.bounds(&known).await? };
+        let forked = stream::iter(topics.into_iter().zip(bounds))
+            .map(|(topic, bounds)| find_forks(&target, topic, bounds));
+        let found: Vec<_> = forked.buffered(SETTLING_MAX).try_collect().await?;
+        let (topics, transactions): (Vec<_>, Vec<_>) = found.into_iter().unzip();
+        describe(&mut promotion, &topics, transactions);
+        if acts {
+            promotion.notes.extend(open(&target, &topics, &quotas).await?);
+            let wanted = sealed.iter().map(|it| {
+                let copy = WantedCopy {
+                    topic_id: it.copy.topic_id,
+                    copy_epoch: it.copy.copy_epoch,
+                    ..Default::default()
+                };
+                (it.name.as_str(), copy)
+            });
+            target.alter(Action::Release, wanted.collect()).await?;
+        }
+        Ok(promotion)
+    })
 }
 
 /// Also returns, for each partition, the transactions that were committed after the last complete round.

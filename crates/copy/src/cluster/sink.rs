@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use async_trait::async_trait;
 use ottla_client_sdk::internals::{self, Attempts};
 use ottla_client_sdk::{Client, Error as ClientError, ErrorCode, Quota, Uuid};
 use ottla_protocol::generated::alter_copies::{DescribedCopy, WantedCopy};
@@ -193,8 +194,11 @@ impl ClusterSink {
     }
 }
 
+#[async_trait(?Send)]
 impl Sink for ClusterSink {
-    const IS_CONTINUED: bool = false;
+    fn is_continued(&self) -> bool {
+        false
+    }
 
     async fn inspect(&self, catalog: &Catalog) -> Result<(Vec<Held>, Vec<Note>), Error> {
         let found = self.survey(catalog).await?;

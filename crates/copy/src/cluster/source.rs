@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use ottla_client_sdk::internals::Attempts;
 use ottla_client_sdk::{Client, ErrorCode, Uuid};
 
@@ -64,6 +65,7 @@ impl<'a> ClusterSource<'a> {
     }
 }
 
+#[async_trait(?Send)]
 impl Source for ClusterSource<'_> {
     async fn catalog(&self) -> Result<Catalog, Error> {
         let mut catalog = catalog::read(&self.brokers.client, self.selection).await?;

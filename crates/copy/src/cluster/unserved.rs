@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::LocalBoxFuture;
 use ottla_client_sdk::Client;
 use ottla_registry::{Survey, TOPIC, Unserved};
 
@@ -15,21 +16,24 @@ use crate::report::Note;
 ///
 /// # Errors
 /// The cluster does not answer, or `_schemas` is visible but cannot be read.
-pub async fn unserved(client: &Client) -> Result<BTreeSet<Unserved>, Error> {
-    let brokers = Brokers::new(client, Side::Source);
-    let (mut survey, mut found) = (Survey::default(), BTreeSet::new());
-    for topic in client.admin().list_topics().await.map_err(Error::Source)? {
-        let known = KnownTopic { name: topic.name.as_str(), id: topic.id, partitions: 1 };
-        if known.name == TOPIC {
-            read_records(&brokers, known, |offset, key, value| survey.apply(offset, key, value)).await?;
-        } else if let Some((_, what)) = Unserved::TOPICS.into_iter().find(|(name, _)| *name == known.name) {
-            // Their records are secrets, which are not fetched.
-            let bounds = brokers.bounds(&[known]).await?[0][0];
-            found.extend((bounds.start < bounds.end).then_some(what));
+pub fn unserved(client: &Client) -> LocalBoxFuture<'_, Result<BTreeSet<Unserved>, Error>> {
+    Box::pin(async move {
+        let brokers = Brokers::new(client, Side::Source);
+        let (mut survey, mut found) = (Survey::default(), BTreeSet::new());
+        for topic in client.admin().list_topics().await.map_err(Error::Source)? {
+            let known = KnownTopic { name: topic.name.as_str(), id: topic.id, partitions: 1 };
+            if known.name == TOPIC {
+                read_records(&brokers, known, |offset, key, value| survey.apply(offset, key, value)).await?;
+            } else if let Some((_, what)) = Unserved::TOPICS.into_iter().find(|(name, _)| *name == known.name)
+            {
+                // Their records are secrets, which are not fetched.
+                let bounds = brokers.bounds(&[known]).await?[0][0];
+                found.extend((bounds.start < bounds.end).then_some(what));
+            }
         }
-    }
-    found.extend(survey.finish());
-    Ok(found)
+        found.extend(survey.finish());
+        Ok(found)
+    })
 }
 
 /// For a migration that takes the registry along.

@@ -12,7 +12,6 @@ use tokio::time::{Instant, sleep};
 
 use super::planner::{Planner, Undecided};
 use super::producer::MARKER_GAP_MS_MAX;
-use crate::ends::Source;
 use crate::engine::{Link, PARTITIONS_AT_ONCE};
 use crate::error::Error;
 use crate::model::{Bounds, ByPartition, Cut, Topic};
@@ -26,8 +25,8 @@ const DOUBT_MAX: Duration = Duration::from_millis(2 * MARKER_GAP_MS_MAX as u64);
 const NAMED_MAX: usize = 5;
 
 /// Cuts at the present ends, and waits at most `wait_max` for the transactions that cross them.
-pub(crate) async fn of_live<S: Source, K>(
-    link: &Link<'_, S, K>,
+pub(crate) async fn of_live(
+    link: &Link<'_>,
     topics: &[Topic],
     wait_max: Duration,
 ) -> Result<ByPartition<Cut>, Error> {
@@ -75,8 +74,8 @@ pub(crate) async fn of_live<S: Source, K>(
 }
 
 /// Feeds the planner from one of the earlier bounds up to the later ends.
-async fn scan<S: Source, K>(
-    link: &Link<'_, S, K>,
+async fn scan(
+    link: &Link<'_>,
     topics: &[Topic],
     planner: &RefCell<Planner>,
     (earlier, from): (&ByPartition<Bounds>, fn(&Bounds) -> i64),

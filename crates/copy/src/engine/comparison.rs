@@ -10,7 +10,7 @@ use super::compacted::Lacking;
 use super::ledger::Log;
 use super::tombstones::deletions_remain_since_ms;
 use super::{Link, PARTITIONS_AT_ONCE};
-use crate::ends::{Sink, Source};
+use crate::ends::Sink;
 use crate::error::Error;
 use crate::model::{Partition, Run};
 
@@ -22,17 +22,14 @@ pub(super) struct Stretch<'a> {
     pub until: i64,
 }
 
-pub(super) async fn compare<S: Source, K: Sink>(
-    link: &Link<'_, S, K>,
-    stretches: &[Stretch<'_>],
-) -> Result<(), Error> {
+pub(super) async fn compare(link: &Link<'_>, stretches: &[Stretch<'_>]) -> Result<(), Error> {
     stream::iter(stretches)
         .map(Ok)
         .try_for_each_concurrent(PARTITIONS_AT_ONCE, |stretch| compare_one(link, stretch))
         .await
 }
 
-async fn compare_one<S: Source, K: Sink>(link: &Link<'_, S, K>, stretch: &Stretch<'_>) -> Result<(), Error> {
+async fn compare_one(link: &Link<'_>, stretch: &Stretch<'_>) -> Result<(), Error> {
     let &Stretch { partition, log, until, .. } = stretch;
     let mut lacking = partition.topic.is_compacted().then(Lacking::default);
     let mut difference = find_difference(link, stretch, lacking.as_mut()).await?;
@@ -49,11 +46,11 @@ async fn compare_one<S: Source, K: Sink>(link: &Link<'_, S, K>, stretch: &Stretc
         }
         (None, None) => return Ok(()),
     };
-    Err(differs::<K>(partition, &what))
+    Err(differs(link.sink, partition, &what))
 }
 
-async fn find_difference<S: Source, K: Sink>(
-    link: &Link<'_, S, K>,
+async fn find_difference(
+    link: &Link<'_>,
     stretch: &Stretch<'_>,
     mut lacking: Option<&mut Lacking>,
 ) -> Result<Option<i64>, Error> {
@@ -128,8 +125,8 @@ fn first_difference(
 
 /// Fails if a transaction that is open in the sink may never get its marker. The cleaner removes that `delete.retention.ms` after the last
 /// of its batches, and the producer's next marker would then decide in its place.
-pub(super) async fn check_markers_remain<S: Source, K: Sink>(
-    link: &Link<'_, S, K>,
+pub(super) async fn check_markers_remain(
+    link: &Link<'_>,
     &Stretch { partition, from, until, .. }: &Stretch<'_>,
 ) -> Result<(), Error> {
     let Some(safe_since_ms) = deletions_remain_since_ms(partition.topic) else { return Ok(()) };
@@ -166,7 +163,7 @@ pub(super) async fn check_markers_remain<S: Source, K: Sink>(
         "has an open transaction at offset {}, whose outcome the source's cleaner may have removed",
         offset.0
     );
-    Err(differs::<K>(partition, &what))
+    Err(differs(link.sink, partition, &what))
 }
 
 fn transactional(run: &Run) -> impl Iterator<Item = BatchHeader> {
@@ -175,7 +172,8 @@ fn transactional(run: &Run) -> impl Iterator<Item = BatchHeader> {
 }
 
 /// Fails if the sink has more than the source.
-pub(super) fn check_not_ahead<K: Sink>(
+pub(super) fn check_not_ahead(
+    sink: &dyn Sink,
     partition: Partition<'_>,
     end: i64,
     source_end: i64,
@@ -183,12 +181,12 @@ pub(super) fn check_not_ahead<K: Sink>(
     if end <= source_end {
         return Ok(());
     }
-    Err(differs::<K>(partition, &format!("goes up to offset {end}, but the source only up to {source_end}")))
+    Err(differs(sink, partition, &format!("goes up to offset {end}, but the source only up to {source_end}")))
 }
 
-pub(super) fn differs<K: Sink>(partition: Partition<'_>, what: &str) -> Error {
+pub(super) fn differs(sink: &dyn Sink, partition: Partition<'_>, what: &str) -> Error {
     let topic = &partition.topic.name;
-    Error::Differs(if K::IS_CONTINUED {
+    Error::Differs(if sink.is_continued() {
         format!("the backup of {partition} {what}: the source has lost records since; back up to a new place")
     } else {
         format!(

@@ -12,7 +12,7 @@ use super::comparison::{Stretch, compare, differs};
 use super::ledger::{Ledger, count_groups};
 use super::transfer::{Job, transfer};
 use crate::cut;
-use crate::ends::{Held, Sink, Source};
+use crate::ends::{Held, Sink};
 use crate::error::Error;
 use crate::model::{Bounds, ByPartition, Cut, Position, Topic};
 use crate::options::{Mode, Options};
@@ -25,18 +25,18 @@ const QUIET_MIN: Duration = Duration::from_secs(1);
 const NAMED_MAX: usize = 10;
 
 /// Counts what would be copied as if it had been. Returns the number of groups.
-pub(super) async fn rehearse<S: Source, K: Sink>(
-    link: &Link<'_, S, K>,
-    ledger: &Ledger,
-) -> Result<usize, Error> {
+pub(super) async fn rehearse(link: &Link<'_>, ledger: &Ledger) -> Result<usize, Error> {
     let positions = ledger.positions(link).await?;
     let bounds = match link.source.cuts() {
         Some(cuts) => bounds_of(&cuts, Cut::tail_end),
         None => ledger.bounds(link).await?,
     };
-    for job in
-        ledger.jobs_up_to::<K>(&bounds)?.iter().chain(&tails::<K>(ledger, &ledger.cut, &ledger.kept_cuts))
-    {
+    for job in ledger.jobs_up_to(link.sink, &bounds)?.iter().chain(&tails(
+        link.sink,
+        ledger,
+        &ledger.cut,
+        &ledger.kept_cuts,
+    )) {
         let work = job.work();
         job.log.copied_offsets.set(work.offsets);
         job.log.copied_bytes.set(if job.log.has_size() { work.bytes.round() as u64 } else { 0 });
@@ -46,7 +46,7 @@ pub(super) async fn rehearse<S: Source, K: Sink>(
 
 /// Fails if the topics that are still to be copied are written on the source. It takes over nothing, so that a run that follows them
 /// goes on.
-pub(super) async fn check_quiet<S: Source, K: Sink>(link: &Link<'_, S, K>) -> Result<(), Error> {
+pub(super) async fn check_quiet(link: &Link<'_>) -> Result<(), Error> {
     let catalog = link.source.catalog().await?;
     let (held, _) = link.sink.inspect(&catalog).await?;
     let uncut = catalog.topics.into_iter().zip(held).filter(|(_, held)| matches!(held, Held::Part(_)));
@@ -72,8 +72,8 @@ pub(super) async fn check_quiet<S: Source, K: Sink>(link: &Link<'_, S, K>) -> Re
 }
 
 /// Returns the number of groups.
-pub(super) async fn finish<S: Source, K: Sink>(
-    link: &Link<'_, S, K>,
+pub(super) async fn finish(
+    link: &Link<'_>,
     ledger: &mut Ledger,
     mode: Mode,
     options: &Options,
@@ -99,9 +99,9 @@ pub(super) async fn finish<S: Source, K: Sink>(
     }
     cuts.extend(ledger.kept_cuts.clone());
     let topics = [&ledger.copying[..], &ledger.cut[..]].concat();
-    copy(link, &tails::<K>(ledger, &topics, &cuts)).await?;
+    copy(link, &tails(link.sink, ledger, &topics, &cuts)).await?;
     let mut notes = Vec::new();
-    if !K::IS_CONTINUED && link.source.cuts().is_none() && !topics.is_empty() {
+    if !link.sink.is_continued() && link.source.cuts().is_none() && !topics.is_empty() {
         let bounds = link.source.bounds(&topics).await?;
         notes.extend(topics.iter().filter_map(|topic| note_of_more(topic, &cuts, &bounds)));
     }
@@ -111,14 +111,14 @@ pub(super) async fn finish<S: Source, K: Sink>(
 }
 
 /// Copies a live source up to a cut. The positions are from before it.
-async fn reach_cut<S: Source, K: Sink>(
-    link: &Link<'_, S, K>,
+async fn reach_cut(
+    link: &Link<'_>,
     ledger: &mut Ledger,
     mode: Mode,
     options: &Options,
 ) -> Result<(Vec<Position>, ByPartition<Cut>), Error> {
     // The bulk comes first, so that the cut is a recent one.
-    copy(link, &ledger.jobs_up_to::<K>(&ledger.bounds(link).await?)?).await?;
+    copy(link, &ledger.jobs_up_to(link.sink, &ledger.bounds(link).await?)?).await?;
     let mut moved = Vec::new();
     for attempt in 1..=CUTS_MAX {
         let mut positions = ledger.positions(link).await?;
@@ -164,14 +164,14 @@ fn still_written(mut moved: Vec<String>, outcome: &str) -> Error {
     Error::Refused(format!("the source is still being written ({}), so that {outcome}", moved.join(", ")))
 }
 
-async fn copy_and_compare<S: Source, K: Sink>(
-    link: &Link<'_, S, K>,
+async fn copy_and_compare(
+    link: &Link<'_>,
     ledger: &Ledger,
     cuts: &ByPartition<Cut>,
     options: &Options,
 ) -> Result<(), Error> {
-    copy(link, &ledger.jobs_up_to::<K>(&bounds_of(cuts, |cut| cut.end))?).await?;
-    if K::IS_CONTINUED || ledger.copying.is_empty() {
+    copy(link, &ledger.jobs_up_to(link.sink, &bounds_of(cuts, |cut| cut.end))?).await?;
+    if link.sink.is_continued() || ledger.copying.is_empty() {
         return Ok(());
     }
     link.meter.enter(Stage::Comparing);
@@ -187,7 +187,7 @@ async fn copy_and_compare<S: Source, K: Sink>(
                 }
                 let what =
                     format!("has offsets {start} to {end}, but should have {} to {}", cut.start, cut.end);
-                return Err(differs::<K>(partition, &what));
+                return Err(differs(link.sink, partition, &what));
             }
             // What this run has copied, the sink has verified by checksums.
             let inherited_end = if options.is_quick { 0 } else { log.inherited_end.take() };
@@ -200,14 +200,19 @@ async fn copy_and_compare<S: Source, K: Sink>(
     compare(link, &stretches).await
 }
 
-async fn copy<S: Source, K: Sink>(link: &Link<'_, S, K>, jobs: &[Job<'_>]) -> Result<(), Error> {
+async fn copy(link: &Link<'_>, jobs: &[Job<'_>]) -> Result<(), Error> {
     if !jobs.is_empty() {
         link.meter.begin(Stage::Copying, jobs.iter().map(Job::work).sum());
     }
     transfer(link, jobs, None).await
 }
 
-fn tails<'a, K: Sink>(ledger: &'a Ledger, topics: &'a [Topic], cuts: &'a ByPartition<Cut>) -> Vec<Job<'a>> {
+fn tails<'a>(
+    sink: &dyn Sink,
+    ledger: &'a Ledger,
+    topics: &'a [Topic],
+    cuts: &'a ByPartition<Cut>,
+) -> Vec<Job<'a>> {
     let jobs = topics.iter().flat_map(Topic::each_partition).map(|partition| {
         let (log, cut) = (partition.of(&ledger.logs), partition.of(cuts));
         Job {
@@ -215,7 +220,7 @@ fn tails<'a, K: Sink>(ledger: &'a Ledger, topics: &'a [Topic], cuts: &'a ByParti
             log,
             start: cut.start,
             until: cut.tail_end(),
-            only: (!K::IS_CONTINUED).then_some(cut),
+            only: (!sink.is_continued()).then_some(cut),
         }
     });
     jobs.filter(Job::is_due).collect()

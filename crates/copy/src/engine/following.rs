@@ -14,7 +14,6 @@ use super::ledger::{Ledger, count_groups};
 use super::meter::Work;
 use super::rounds::OpenRound;
 use super::transfer::{Job, transfer};
-use crate::ends::{Sink, Source};
 use crate::error::Error;
 use crate::model::{Bounds, ByPartition, Position, Round, Topic, now_ms};
 use crate::report::Note;
@@ -51,10 +50,7 @@ struct Follower {
 }
 
 /// Ends when other runs have taken over or finished all topics. Returns the number of groups.
-pub(super) async fn follow<S: Source, K: Sink>(
-    link: &Link<'_, S, K>,
-    ledger: &mut Ledger,
-) -> Result<usize, Error> {
+pub(super) async fn follow(link: &Link<'_>, ledger: &mut Ledger) -> Result<usize, Error> {
     let now = Instant::now();
     let mut follower = Follower {
         bounds: ByPartition::new(),
@@ -82,11 +78,7 @@ pub(super) async fn follow<S: Source, K: Sink>(
 }
 
 /// Fails unless following can go on after this error. Returns the topics that it shows to be taken over.
-async fn ride_out<S, K: Sink>(
-    link: &Link<'_, S, K>,
-    ledger: &mut Ledger,
-    error: Error,
-) -> Result<Vec<String>, Error> {
+async fn ride_out(link: &Link<'_>, ledger: &mut Ledger, error: Error) -> Result<Vec<String>, Error> {
     let (side, cause) = match &error {
         Error::TakenOver(name) if ledger.is_copying(name) => {
             return Ok(vec![name.clone()]);
@@ -117,11 +109,7 @@ async fn ride_out<S, K: Sink>(
 
 impl Follower {
     /// Returns the topics that another run has taken over.
-    async fn pass<S: Source, K: Sink>(
-        &mut self,
-        link: &Link<'_, S, K>,
-        ledger: &mut Ledger,
-    ) -> Result<Vec<String>, Error> {
+    async fn pass(&mut self, link: &Link<'_>, ledger: &mut Ledger) -> Result<Vec<String>, Error> {
         if self.is_unsure {
             let taken = taken(link, ledger).await?;
             if !taken.is_empty() {
@@ -136,7 +124,7 @@ impl Follower {
         let began = Instant::now();
         let begins_round = self.open.is_none();
         let read_ms = self.read_source(link, ledger).await?;
-        let mut jobs = ledger.jobs_up_to::<K>(&self.bounds)?;
+        let mut jobs = ledger.jobs_up_to(link.sink, &self.bounds)?;
         jobs.sort_by_key(|job| job.log.served.get());
         let lag: Work = jobs.iter().map(Job::work).sum();
         if lag.offsets > 0 {
@@ -165,11 +153,7 @@ impl Follower {
         Ok(Vec::new())
     }
 
-    async fn admit<S: Source, K: Sink>(
-        &mut self,
-        link: &Link<'_, S, K>,
-        ledger: &mut Ledger,
-    ) -> Result<(), Error> {
+    async fn admit(&mut self, link: &Link<'_>, ledger: &mut Ledger) -> Result<(), Error> {
         // If it fails, the next pass begins with it.
         self.cataloged = None;
         ledger.admit(link, link.source.catalog().await?).await?;
@@ -178,11 +162,7 @@ impl Follower {
     }
 
     /// Reads the bounds, and begins a round unless one is open. Returns a time from before the bounds.
-    async fn read_source<S: Source, K: Sink>(
-        &mut self,
-        link: &Link<'_, S, K>,
-        ledger: &mut Ledger,
-    ) -> Result<i64, Error> {
+    async fn read_source(&mut self, link: &Link<'_>, ledger: &mut Ledger) -> Result<i64, Error> {
         let is_known = |topic: &Topic| {
             self.bounds.get(&topic.name).is_some_and(|all| all.len() == topic.partitions as usize)
         };
@@ -204,7 +184,7 @@ impl Follower {
     }
 
     /// Stores the round if it is complete.
-    async fn end_round<S, K: Sink>(&mut self, link: &Link<'_, S, K>, ledger: &Ledger) -> Result<(), Error> {
+    async fn end_round(&mut self, link: &Link<'_>, ledger: &Ledger) -> Result<(), Error> {
         let is_complete =
             |open: &mut OpenRound| open.is_complete(&ledger.copying, |it| it.of(&ledger.logs).end.get());
         let Some(OpenRound { positions, mut round, is_quiet, .. }) = self.open.take_if(is_complete) else {
@@ -229,9 +209,9 @@ impl Follower {
         Ok(())
     }
 
-    async fn commit<S, K: Sink>(
+    async fn commit(
         &mut self,
-        link: &Link<'_, S, K>,
+        link: &Link<'_>,
         ledger: &Ledger,
         mut positions: Vec<Position>,
     ) -> Result<(), Error> {
@@ -264,7 +244,7 @@ fn note_of_waiting(open: &OpenRound, ledger: &Ledger) -> Option<Note> {
     ))
 }
 
-async fn taken<S, K: Sink>(link: &Link<'_, S, K>, ledger: &Ledger) -> Result<Vec<String>, Error> {
+async fn taken(link: &Link<'_>, ledger: &Ledger) -> Result<Vec<String>, Error> {
     let mut taken = link.sink.taken().await?;
     taken.retain(|name| ledger.is_copying(name));
     Ok(taken)

@@ -11,7 +11,7 @@ use super::comparison::{Stretch, check_markers_remain, check_not_ahead, compare}
 use super::meter::Work;
 use super::tombstones::note_old_end;
 use super::transfer::Job;
-use crate::ends::{Held, Promoted, Sink, Source};
+use crate::ends::{Held, Promoted, Sink};
 use crate::error::Error;
 use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Standing, Topic, now_ms};
 use crate::options::Mode;
@@ -97,9 +97,9 @@ impl Ledger {
     }
 
     /// Has the sink prepared for the catalog, if that has changed. Returns the topics that are new or have more partitions.
-    pub(super) async fn admit<S: Source, K: Sink>(
+    pub(super) async fn admit(
         &mut self,
-        link: &Link<'_, S, K>,
+        link: &Link<'_>,
         mut catalog: Catalog,
     ) -> Result<Vec<String>, Error> {
         link.notes.tell(catalog.notes.iter().cloned());
@@ -187,7 +187,7 @@ impl Ledger {
         )
     }
 
-    fn date_new_logs(&self, sink: &impl Sink, names: &[String]) {
+    fn date_new_logs(&self, sink: &dyn Sink, names: &[String]) {
         for topic in self.copying.iter().filter(|topic| names.binary_search(&topic.name).is_ok()) {
             for log in self.logs[&topic.name].iter().filter(|log| log.served.get().is_none()) {
                 let is_empty = log.start.get() == log.end.get();
@@ -198,9 +198,9 @@ impl Ledger {
     }
 
     /// Fails if what the sink holds cannot be continued. Changes nothing, and returns the source's bounds.
-    async fn check<S: Source, K: Sink>(
+    async fn check(
         &self,
-        link: &Link<'_, S, K>,
+        link: &Link<'_>,
         topics: &[Topic],
         held: &[Held],
     ) -> Result<ByPartition<Bounds>, Error> {
@@ -238,18 +238,18 @@ impl Ledger {
             };
             for (partition, log) in topic.each_partition().zip(logs) {
                 let cut = cuts.get(partition.index as usize);
-                check_not_ahead::<K>(partition, cut.map_or(log.end, Cut::tail_end), end_of(partition))?;
+                check_not_ahead(link.sink, partition, cut.map_or(log.end, Cut::tail_end), end_of(partition))?;
                 // A tail has gaps.
                 let cut = cut.or(fixed.as_ref().map(|cuts| partition.of(cuts)));
-                if cuts.is_empty() && !K::IS_CONTINUED {
-                    check_not_ahead::<K>(partition, log.end, cut.map_or(i64::MAX, |cut| cut.end))?;
+                if cuts.is_empty() && !link.sink.is_continued() {
+                    check_not_ahead(link.sink, partition, log.end, cut.map_or(i64::MAX, |cut| cut.end))?;
                 }
                 let until = cut.map_or(log.end, |cut| cut.end.min(log.end));
                 let start = log.start.max(partition.of(&bounds).start);
                 if start < until && !link.source.has_skipped(partition, until - 1..until) {
                     seams.push(Stretch { partition, log: &unmeasured, from: until - 1, until });
                 }
-                if !K::IS_CONTINUED && log.stable.max(start) < log.end {
+                if !link.sink.is_continued() && log.stable.max(start) < log.end {
                     undecided.push(Stretch {
                         partition,
                         log: &unmeasured,
@@ -260,7 +260,7 @@ impl Ledger {
             }
         }
         compare(link, &seams).await?;
-        if !K::IS_CONTINUED && fixed.is_none() {
+        if !link.sink.is_continued() && fixed.is_none() {
             let is_dated = |partition: Partition<'_>| {
                 link.sink.round_ms(partition.topic).is_some() || self.logs.contains_key(&partition.topic.name)
             };
@@ -344,7 +344,7 @@ impl Ledger {
     }
 
     /// Asks the sink how far it is, after writes whose outcome is unknown, and checks that the source still continues it.
-    pub(super) async fn recover<S: Source, K: Sink>(&self, link: &Link<'_, S, K>) -> Result<(), Error> {
+    pub(super) async fn recover(&self, link: &Link<'_>) -> Result<(), Error> {
         let held = self.inspect(link).await?;
         for (topic, bounds) in self.copying.iter().zip(&held) {
             self.logs[&topic.name].iter().zip(bounds).for_each(|(log, bounds)| log.reset(bounds));
@@ -354,7 +354,7 @@ impl Ledger {
     }
 
     /// The sink's bounds of the topics that are being copied.
-    pub(super) async fn inspect<S, K: Sink>(&self, link: &Link<'_, S, K>) -> Result<Vec<Vec<Bounds>>, Error> {
+    pub(super) async fn inspect(&self, link: &Link<'_>) -> Result<Vec<Vec<Bounds>>, Error> {
         let cluster_id = self.catalog.as_ref().map(|catalog| catalog.cluster_id.clone()).unwrap_or_default();
         let catalog = Catalog { cluster_id, topics: self.copying.clone(), ..Catalog::default() };
         let (held, _) = link.sink.inspect(&catalog).await?;
@@ -405,11 +405,15 @@ impl Ledger {
     }
 
     /// What is due to take the topics that are being copied up to these bounds, with the most work first.
-    pub(super) fn jobs_up_to<K: Sink>(&self, bounds: &ByPartition<Bounds>) -> Result<Vec<Job<'_>>, Error> {
+    pub(super) fn jobs_up_to(
+        &self,
+        sink: &dyn Sink,
+        bounds: &ByPartition<Bounds>,
+    ) -> Result<Vec<Job<'_>>, Error> {
         let mut jobs = Vec::new();
         for partition in self.copying.iter().flat_map(Topic::each_partition) {
             let (log, bounds) = (partition.of(&self.logs), partition.of(bounds));
-            check_not_ahead::<K>(partition, log.end.get(), bounds.end)?;
+            check_not_ahead(sink, partition, log.end.get(), bounds.end)?;
             let job = Job { partition, log, start: bounds.start, until: bounds.end, only: None };
             jobs.extend(job.is_due().then_some(job));
         }
@@ -418,18 +422,12 @@ impl Ledger {
     }
 
     /// The source's bounds of the topics that are being copied.
-    pub(super) async fn bounds<S: Source, K>(
-        &self,
-        link: &Link<'_, S, K>,
-    ) -> Result<ByPartition<Bounds>, Error> {
+    pub(super) async fn bounds(&self, link: &Link<'_>) -> Result<ByPartition<Bounds>, Error> {
         if self.copying.is_empty() { Ok(ByPartition::new()) } else { link.source.bounds(&self.copying).await }
     }
 
     /// The positions in the topics that are being copied.
-    pub(super) async fn positions<S: Source, K>(
-        &self,
-        link: &Link<'_, S, K>,
-    ) -> Result<Vec<Position>, Error> {
+    pub(super) async fn positions(&self, link: &Link<'_>) -> Result<Vec<Position>, Error> {
         if self.copying.is_empty() {
             return Ok(Vec::new());
         }

@@ -33,15 +33,15 @@ pub(crate) const PARTITIONS_AT_ONCE: usize = 8;
 const DELETED_MAX: usize = 1000;
 
 /// Both ends, and what all steps between them share.
-pub(crate) struct Link<'a, S, K> {
-    pub source: &'a S,
-    sink: &'a K,
+pub(crate) struct Link<'a> {
+    pub source: &'a dyn Source,
+    sink: &'a dyn Sink,
     rate: Rate,
     pub meter: Meter<'a>,
     pub notes: Notes<'a>,
 }
 
-impl<S: Source, K> Link<'_, S, K> {
+impl Link<'_> {
     /// Reads the source within the rate limit.
     pub(crate) async fn read(&self, partition: Partition<'_>, from: i64, until: i64) -> Result<Run, Error> {
         let _turn = self.rate.turn().await;
@@ -51,9 +51,9 @@ impl<S: Source, K> Link<'_, S, K> {
     }
 }
 
-pub(crate) async fn run<S: Source, K: Sink>(
-    source: &S,
-    sink: &K,
+pub(crate) async fn run(
+    source: &dyn Source,
+    sink: &dyn Sink,
     mode: Mode,
     options: &Options,
     observer: &dyn Observer,
@@ -67,7 +67,7 @@ pub(crate) async fn run<S: Source, K: Sink>(
         let (mut ledger, mut deleted_count) = (Ledger::new(mode, options.is_dry_run), 0);
         let groups = loop {
             match copy_topics(&link, &mut ledger, mode, options).await {
-                Err(Error::Replaced(name)) if K::IS_CONTINUED && deleted_count < DELETED_MAX => {
+                Err(Error::Replaced(name)) if link.sink.is_continued() && deleted_count < DELETED_MAX => {
                     deleted_count += 1;
                     ledger.forget(&name);
                     link.notes.tell([Note::new(
@@ -91,8 +91,8 @@ pub(crate) async fn run<S: Source, K: Sink>(
 }
 
 /// Returns the number of groups.
-async fn copy_topics<S: Source, K: Sink>(
-    link: &Link<'_, S, K>,
+async fn copy_topics(
+    link: &Link<'_>,
     ledger: &mut Ledger,
     mode: Mode,
     options: &Options,

@@ -4,7 +4,6 @@ use ottla_protocol::records::Batches;
 
 use super::Link;
 use super::ledger::Log;
-use crate::ends::Sink;
 use crate::error::Error;
 use crate::model::{Partition, Run, Topic, now_ms};
 use crate::report::Note;
@@ -24,11 +23,7 @@ pub(super) fn is_at_risk(partition: Partition<'_>, log: &Log, run: &Run, sink_en
 
 /// Warns if the sink's last batch, which ends at `end`, is so old that the cleaner may have removed tombstones after it. This is for a sink
 /// that has never had a complete round, so that nothing tells when that batch was copied.
-pub(super) async fn note_old_end<S, K: Sink>(
-    link: &Link<'_, S, K>,
-    partition: Partition<'_>,
-    end: i64,
-) -> Result<(), Error> {
+pub(super) async fn note_old_end(link: &Link<'_>, partition: Partition<'_>, end: i64) -> Result<(), Error> {
     let Some(safe_since_ms) = deletions_remain_since_ms(partition.topic) else { return Ok(()) };
     let run = link.sink.read_back(partition, end - 1, end).await?;
     if Batches::new(&run.batches).flatten().all(|batch| batch.header().max_timestamp < safe_since_ms) {

@@ -12,7 +12,6 @@ use tokio::time::Instant;
 use super::ledger::Log;
 use super::meter::Work;
 use super::{Link, PARTITIONS_AT_ONCE, tombstones};
-use crate::ends::{Sink, Source};
 use crate::error::Error;
 use crate::model::{Cut, Partition, Run};
 use crate::salvage::retain;
@@ -41,8 +40,8 @@ impl Job<'_> {
 
 /// Does the jobs in their order. After the deadline no read begins. A backup goes on after `Replaced`, so that the jobs of the other
 /// topics are done first.
-pub(super) async fn transfer<S: Source, K: Sink>(
-    link: &Link<'_, S, K>,
+pub(super) async fn transfer(
+    link: &Link<'_>,
     jobs: &[Job<'_>],
     deadline: Option<Instant>,
 ) -> Result<(), Error> {
@@ -55,7 +54,7 @@ pub(super) async fn transfer<S: Source, K: Sink>(
             }
             let sent = match copy(link, job, deadline).await {
                 Ok(sent) => sent,
-                Err(Error::Replaced(name)) if K::IS_CONTINUED => {
+                Err(Error::Replaced(name)) if link.sink.is_continued() => {
                     deleted.borrow_mut().insert(name);
                     return Ok(());
                 }
@@ -76,11 +75,7 @@ pub(super) async fn transfer<S: Source, K: Sink>(
     first.map_or(Ok(()), |name| Err(Error::Replaced(name)))
 }
 
-async fn copy<S: Source, K: Sink>(
-    link: &Link<'_, S, K>,
-    job: &Job<'_>,
-    deadline: Option<Instant>,
-) -> Result<Sent, Error> {
+async fn copy(link: &Link<'_>, job: &Job<'_>, deadline: Option<Instant>) -> Result<Sent, Error> {
     loop {
         let (sender, receiver) = mpsc::channel(1);
         let written = link.sink.write(job.partition, job.log.end.get(), receiver);
@@ -110,8 +105,8 @@ struct Sent {
     has_met_gap: bool,
 }
 
-async fn feed<S: Source, K: Sink>(
-    link: &Link<'_, S, K>,
+async fn feed(
+    link: &Link<'_>,
     job: &Job<'_>,
     sender: mpsc::Sender<Run>,
     deadline: Option<Instant>,
@@ -129,14 +124,14 @@ async fn feed<S: Source, K: Sink>(
             if at < until { link.source.read(job.partition, at, until).await? } else { Run::default() };
         run.next = run.next.clamp(at, until);
         run.log_start = run.log_start.max(job.start).max(sent.start);
-        if K::IS_CONTINUED
+        if link.sink.is_continued()
             && run.log_start < job.log.inherited_end.get()
             && has_gap(&run, at)
             && !link.source.has_skipped(job.partition, at..run.next)
         {
             return Ok(Sent { has_met_gap: true, ..sent });
         }
-        if !K::IS_CONTINUED
+        if !link.sink.is_continued()
             && tombstones::is_at_risk(job.partition, job.log, &run, sent.end)
             && has_gap(&run, at.max(run.log_start))
         {

@@ -9,6 +9,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 
+use futures_util::future::LocalBoxFuture;
 use ottla_tier::{Store, TierError};
 
 use self::shelf::Shelf;
@@ -23,13 +24,15 @@ const PARALLEL_MAX: usize = 8;
 ///
 /// # Errors
 /// [`Error::NotFound`] if there is neither; [`Error::Refused`] for several clusters; those of the place.
-pub async fn tiered_topics(place: &Place) -> Result<Option<Vec<String>>, Error> {
-    let Some(shelf) = find(place).await? else { return Ok(None) };
-    let mut names = shelf.names();
-    if !matches!(shelf.schemas().await, Err(TierError::Missing(_))) {
-        names.push(crate::SCHEMAS_TOPIC.to_owned());
-    }
-    Ok(Some(names))
+pub fn tiered_topics(place: &Place) -> LocalBoxFuture<'_, Result<Option<Vec<String>>, Error>> {
+    Box::pin(async move {
+        let Some(shelf) = find(place).await? else { return Ok(None) };
+        let mut names = shelf.names();
+        if !matches!(shelf.schemas().await, Err(TierError::Missing(_))) {
+            names.push(crate::SCHEMAS_TOPIC.to_owned());
+        }
+        Ok(Some(names))
+    })
 }
 
 /// `None` if the place has backups. A longer path names the tiered topics beside them.

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use ottla_protocol::ids::Offset;
@@ -171,6 +172,7 @@ impl<S: Store> TieredSource<S> {
     }
 }
 
+#[async_trait(?Send)]
 impl<S: Store> Source for TieredSource<S> {
     async fn catalog(&self) -> Result<Catalog, Error> {
         Ok(self.catalog.clone())

@@ -12,6 +12,7 @@ mod saving;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_client_sdk::internals::Attempts;
 use ottla_client_sdk::{Client, ErrorCode, TopicPartition};
@@ -80,58 +81,60 @@ struct Step<'a> {
 ///
 /// # Errors
 /// See [`Error`]. `new` is the source, and `old` the target.
-pub async fn fail_back(
-    new: &Client,
-    old: &Client,
-    selection: &Selection,
+pub fn fail_back<'a>(
+    new: &'a Client,
+    old: &'a Client,
+    selection: &'a Selection,
     grace: Duration,
-    archive: Option<&mut dyn Archive>,
-) -> Result<Failback, Error> {
-    let (source, target) = (Brokers::new(new, Side::Source), Target::new(old));
-    let Relations { new_id, old_id, mut pairs, left_out, notes } =
-        Relations::of(new, &target, selection).await?;
-    let mut failback = Failback { topics: Vec::new(), left_out, notes };
-    if pairs.is_empty() {
-        return Ok(failback);
-    }
-    target.require_standby_level("a failback to this cluster").await?;
-    target.require_alter().await?;
-    // What the new primary has removed of the ACLs that it once got from here, `--sync-acls` removes here, too.
-    let mut acls = match selection.skips_acls {
-        true => BTreeSet::new(),
-        false => standing::acls(&Target::new(new), &old_id).await.map_err(Error::of_source)?,
-    };
-    let bounds = if archive.is_some() {
-        target.take(Action::Seal, pairs.iter_mut().map(|pair| &mut pair.old).collect()).await?;
-        let known: Vec<_> = pairs.iter().map(|pair| pair.old.known()).collect();
-        end_transactions(&target, &known, grace, &mut failback.notes).await?
-    } else {
-        target.brokers.bounds(&pairs.iter().map(|pair| pair.old.known()).collect::<Vec<_>>()).await?
-    };
-    let steps = plan(&source, &target, &pairs, bounds).await?;
-    failback.topics = steps.iter().map(Step::summary).collect();
-    let Some(archive) = archive else { return Ok(failback) };
-
-    acls.extend(standing::acls(&target, &new_id).await?);
-    failback.notes.extend(standing::keep_acls(&target, &new_id, &acls).await?);
-    reclaim(&target, &steps).await?;
-    for (step, returned) in
-        steps.iter().zip(&mut failback.topics).filter(|(step, _)| step.replacement.is_some())
-    {
-        let Pair { old, new, new_origin, .. } = step.pair;
-        returned.saved =
-            saving::save(&target.brokers, old.known(), &step.bounds, &step.forks, archive).await?;
-        let wanted = WantedCopy {
-            origin: new_origin.as_str().into(),
-            partitions: new.partitions,
-            end_offsets: step.ends(),
-            ..target.wanted(&old.name)?
+    archive: Option<&'a mut dyn Archive>,
+) -> LocalBoxFuture<'a, Result<Failback, Error>> {
+    Box::pin(async move {
+        let (source, target) = (Brokers::new(new, Side::Source), Target::new(old));
+        let Relations { new_id, old_id, mut pairs, left_out, notes } =
+            Relations::of(new, &target, selection).await?;
+        let mut failback = Failback { topics: Vec::new(), left_out, notes };
+        if pairs.is_empty() {
+            return Ok(failback);
+        }
+        target.require_standby_level("a failback to this cluster").await?;
+        target.require_alter().await?;
+        // What the new primary has removed of the ACLs that it once got from here, `--sync-acls` removes here, too.
+        let mut acls = match selection.skips_acls {
+            true => BTreeSet::new(),
+            false => standing::acls(&Target::new(new), &old_id).await.map_err(Error::of_source)?,
         };
-        let replaced = target.alter(Action::Replace, vec![(&old.name, wanted)]).await?;
-        target.hold(&old.name, &replaced[0]);
-    }
-    await_copies(&target, &pairs).await?;
-    Ok(failback)
+        let bounds = if archive.is_some() {
+            target.take(Action::Seal, pairs.iter_mut().map(|pair| &mut pair.old).collect()).await?;
+            let known: Vec<_> = pairs.iter().map(|pair| pair.old.known()).collect();
+            end_transactions(&target, &known, grace, &mut failback.notes).await?
+        } else {
+            target.brokers.bounds(&pairs.iter().map(|pair| pair.old.known()).collect::<Vec<_>>()).await?
+        };
+        let steps = plan(&source, &target, &pairs, bounds).await?;
+        failback.topics = steps.iter().map(Step::summary).collect();
+        let Some(archive) = archive else { return Ok(failback) };
+
+        acls.extend(standing::acls(&target, &new_id).await?);
+        failback.notes.extend(standing::keep_acls(&target, &new_id, &acls).await?);
+        reclaim(&target, &steps).await?;
+        for (step, returned) in
+            steps.iter().zip(&mut failback.topics).filter(|(step, _)| step.replacement.is_some())
+        {
+            let Pair { old, new, new_origin, .. } = step.pair;
+            returned.saved =
+                saving::save(&target.brokers, old.known(), &step.bounds, &step.forks, archive).await?;
+            let wanted = WantedCopy {
+                origin: new_origin.as_str().into(),
+                partitions: new.partitions,
+                end_offsets: step.ends(),
+                ..target.wanted(&old.name)?
+            };
+            let replaced = target.alter(Action::Replace, vec![(&old.name, wanted)]).await?;
+            target.hold(&old.name, &replaced[0]);
+        }
+        await_copies(&target, &pairs).await?;
+        Ok(failback)
+    })
 }
 
 /// Returns the bounds of the sealed topics once no transaction is open in them. One that is committed meanwhile is saved like any other.

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::records::Batches;
 use tokio::sync::mpsc;
@@ -56,6 +57,7 @@ impl MemorySource<'_> {
     }
 }
 
+#[async_trait(?Send)]
 impl Source for MemorySource<'_> {
     async fn catalog(&self) -> Result<Catalog, Error> {
         self.cataloged_count.set(self.logs.borrow().values().flatten().count());
@@ -162,8 +164,11 @@ impl<'a, const IS_CONTINUED: bool> MemorySink<'a, IS_CONTINUED> {
     }
 }
 
+#[async_trait(?Send)]
 impl<const IS_CONTINUED: bool> Sink for MemorySink<'_, IS_CONTINUED> {
-    const IS_CONTINUED: bool = IS_CONTINUED;
+    fn is_continued(&self) -> bool {
+        IS_CONTINUED
+    }
 
     async fn inspect(&self, catalog: &Catalog) -> Result<(Vec<Held>, Vec<Note>), Error> {
         self.step()?;
@@ -325,7 +330,7 @@ pub(super) fn position(topic: &str, partition: i32, offset: i64) -> Position {
 
 pub(super) async fn run(
     source: &MemorySource<'_>,
-    sink: &impl Sink,
+    sink: &dyn Sink,
     mode: Mode,
     options: &Options,
     heard: &Heard,
