@@ -7,6 +7,7 @@
 )]
 
 #[path = "it/codec/filler.rs"]
+#[allow(dead_code, reason = "the codec's tests use more of it")]
 mod filler;
 
 use bytes::Bytes;

@@ -11,6 +11,9 @@ mod certificates;
 mod cli;
 mod client_quirks;
 mod cluster;
+#[cfg(feature = "codec-oracle")]
+#[allow(clippy::unwrap_used, reason = "a helper that fails is a test that fails")]
+mod codec_oracle;
 mod compaction;
 mod console;
 #[cfg(feature = "containers")]

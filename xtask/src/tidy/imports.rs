@@ -189,20 +189,13 @@ const TABLE: &[Row] = &[
     },
     Row {
         package: "ottla-integration-tests",
-        imports: &[
-            "ottla-client-sdk",
-            "ottla-protocol",
-            "ottla-test-support",
-            "ottla-transport",
-            "testcontainers",
-        ],
+        imports: &["ottla-client-sdk", "ottla-protocol", "ottla-test-support", "ottla-transport"],
         never: &[],
         words: &[],
     },
     Row { package: "ottla-test-support", imports: &[], never: &[], words: &[] },
     Row { package: "ottla-test", imports: &["ottla-broker", "ottla-client-sdk"], never: &[], words: &[] },
     Row { package: "base2histogram", imports: &[], never: &[], words: &[] },
-    Row { package: "testcontainers", imports: &[], never: &[], words: &[] },
     Row { package: "xtask", imports: &[], never: &[], words: &[] },
 ];
 

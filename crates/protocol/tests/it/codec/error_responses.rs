@@ -1,7 +1,7 @@
 //! Error responses: of every served API and version, to the requests of real clients, and in the shapes that differ from the rule.
 
 use crate::codec::filler::fill;
-use crate::codec::{oracle, sessions};
+use crate::codec::recordings::{Exchange, RECORDINGS, exchanges};
 use bytes::Bytes;
 use ottla_protocol::error_response::{self, Failable, Nameable, Request};
 use ottla_protocol::generated::alter_replica_log_dirs::*;
@@ -31,22 +31,19 @@ const TOPICS_ARE_RESULTS: [ApiKey; 5] = [
     ApiKey::ListPartitionReassignments,
 ];
 
-/// Answers a request, and has both implementations read the response. Returns whether the independent one knows the version.
-fn check(api: ApiKey, version: i16, request: &Request) -> bool {
+/// Answers a request, and reads the response.
+fn check(api: ApiKey, version: i16, request: &Request) {
     let what = format!("{api:?} {version}");
     let schema = schema::of_api(Kind::Response, api.code()).unwrap();
     let response = request.error_response(CODE, "why").unwrap();
     (schema.decode)(response.clone(), version).unwrap_or_else(|error| panic!("{what}: {error}"));
     let other = request.error_response(ErrorCode::InvalidRequest, "why").unwrap();
     assert_eq!(response != other, request.can_fail(), "{what}: whether the code is sent");
-    let Some(text) = oracle::response_text(schema, version, &response) else { return false };
-    assert_eq!(text.contains(&format!("error_code: {},", CODE.code())), request.can_fail(), "{what}: {text}");
-    true
 }
 
 #[test]
 fn every_served_api_fails_in_every_version() {
-    let (mut versions, mut compared) = (0, 0);
+    let mut versions = 0;
     for api in ApiKey::ALL.iter().copied().filter(|api| error_response::exists(*api)) {
         let (min, max) = api.served_versions().unwrap();
         let schema = schema::of_api(Kind::Request, api.code()).unwrap();
@@ -56,22 +53,21 @@ fn every_served_api_fails_in_every_version() {
                 let body = Bytes::from(fill(schema, version, &[count; 20_000]));
                 let request = Request::read(api, version, Reader::new(body)).unwrap();
                 assert!(request.can_fail() || count == 0, "{api:?} {version} has no error");
-                compared += usize::from(check(api, version, &request) && count == 1);
+                check(api, version, &request);
             }
             versions += 1;
         }
     }
-    println!("{versions} APIs and versions, {compared} of them read by the independent implementation");
-    assert!(versions > 250 && compared > 220, "{versions} versions, {compared} compared");
+    println!("{versions} APIs and versions");
+    assert!(versions > 250, "only {versions} versions");
 }
 
 #[test]
 fn requests_of_real_clients_get_the_names_that_kafka_repeats() {
     let has = |bytes: &[u8], part: &[u8]| bytes.windows(part.len()).any(|window| window == part);
     let mut repeated = 0;
-    for name in ["aiokafka", "java-client", "kafka-python", "kcat", "librdkafka"] {
-        for sessions::Exchange { api, version, request: body, response: kafkas } in sessions::exchanges(name)
-        {
+    for (name, _) in RECORDINGS {
+        for Exchange { api, version, request: body, response: kafkas } in exchanges(name) {
             if !api.served_versions().is_some_and(|(min, max)| (min..=max).contains(&version)) {
                 continue;
             }

@@ -2,8 +2,35 @@
 //! taken from a tape of bytes, so that a failing message shrinks with its tape; behind its end every choice is zero,
 //! which is the plainest one.
 
-use ottla_protocol::schema::{FieldSchema, Schema, Type};
+use ottla_protocol::schema::{self, FieldSchema, Schema, Type};
+use proptest::prelude::*;
+use proptest::test_runner::{Config, TestCaseError, TestRunner};
 use std::collections::BTreeSet;
+
+/// Tapes: mostly random bytes, some of one value only, so that every choice is also met everywhere at once.
+pub fn tapes() -> impl Strategy<Value = Vec<u8>> {
+    prop_oneof![
+        6 => prop::collection::vec(any::<u8>(), 0..600),
+        1 => any::<u8>().prop_map(|byte| vec![byte; 2000]),
+    ]
+}
+
+/// Runs `check` on `cases` tapes for every message in every version that `versions` picks; gives how many there were.
+pub fn every(cases: u32, check: impl Fn(&'static Schema, i16, &[u8]) -> Result<(), TestCaseError>) -> usize {
+    let mut count = 0;
+    for schema in schema::ALL {
+        for version in schema.versions.min..=schema.versions.max {
+            count += 1;
+            let mut runner =
+                TestRunner::new(Config { cases, failure_persistence: None, ..Config::default() });
+            let result = runner.run(&tapes(), |tape| check(schema, version, &tape));
+            if let Err(error) = result {
+                panic!("{} {version}: {error}", schema.name);
+            }
+        }
+    }
+    count
+}
 
 /// A tape of choices.
 pub struct Tape<'a>(pub &'a [u8]);

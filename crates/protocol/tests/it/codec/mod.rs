@@ -1,8 +1,10 @@
-//! The codec against its witnesses: recorded sessions, the schema tables, and an independent crate.
+//! The codec against its witnesses: recorded sessions and the schema tables. The comparison with an independent crate is in
+//! `integration-tests/tests/clients/codec_oracle.rs`.
 
 mod corpus;
 mod error_responses;
+#[allow(dead_code, reason = "shared with other tests, which need more of it")]
 mod filler;
-mod oracle;
+mod recordings;
 mod sessions;
 mod tables;

@@ -1,35 +1,8 @@
 //! Messages made by the schema tables go through the generated code unchanged, in every version.
 
-use crate::codec::filler::fill;
+use crate::codec::filler::{every, fill};
 use bytes::Bytes;
-use ottla_protocol::schema::{self, Schema};
 use proptest::prelude::*;
-use proptest::test_runner::{Config, TestCaseError, TestRunner};
-
-/// Tapes: mostly random bytes, some of one value only, so that every choice is also met everywhere at once.
-pub fn tapes() -> impl Strategy<Value = Vec<u8>> {
-    prop_oneof![
-        6 => prop::collection::vec(any::<u8>(), 0..600),
-        1 => any::<u8>().prop_map(|byte| vec![byte; 2000]),
-    ]
-}
-
-/// Runs `check` on `cases` tapes for every message in every version that `versions` picks; gives how many there were.
-pub fn every(cases: u32, check: impl Fn(&'static Schema, i16, &[u8]) -> Result<(), TestCaseError>) -> usize {
-    let mut count = 0;
-    for schema in schema::ALL {
-        for version in schema.versions.min..=schema.versions.max {
-            count += 1;
-            let mut runner =
-                TestRunner::new(Config { cases, failure_persistence: None, ..Config::default() });
-            let result = runner.run(&tapes(), |tape| check(schema, version, &tape));
-            if let Err(error) = result {
-                panic!("{} {version}: {error}", schema.name);
-            }
-        }
-    }
-    count
-}
 
 #[test]
 fn what_the_tables_encode_is_read_and_written_back() {
