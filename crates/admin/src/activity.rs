@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{Admin, Error, GroupListing, Isolation, Position, Topic, TopicPartition};
 use serde::Serialize;
 
@@ -195,7 +196,7 @@ async fn sampled_topics(
     let ends = ends?;
     let sizes: BTreeMap<_, _> = (directories.iter().flatten())
         .flat_map(|it| it.replicas.iter().map(|(place, bytes)| ((place, it.broker), *bytes)))
-        .collect();
+        .collect_map();
     for topic in topics {
         for partition in &topic.partitions {
             let place = TopicPartition { topic: topic.name.clone(), partition: partition.index };

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::BoxFuture;
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{Admin, Error, TopicPartition};
 use serde::Serialize;
 
@@ -63,7 +64,7 @@ impl Survey {
             .chain(fenced.into_iter().map(|it| (it, Role::Offline)));
         let registered: BTreeMap<i32, Broker> = all
             .map(|(it, usual)| (it.id, Broker { id: it.id, rack: it.rack, role: role(it.id, usual) }))
-            .collect();
+            .collect_map();
         let mut brokers = registered.clone();
         let (mut partitions, mut places, mut leaderless) = (Vec::new(), Vec::new(), Vec::new());
         for (number, topic) in topics.iter().enumerate() {
@@ -131,7 +132,7 @@ impl Survey {
         let row = |it: &Broker| {
             (it.id, BrokerChange { broker: it.id, rack: it.rack.clone(), ..BrokerChange::default() })
         };
-        let mut rows: BTreeMap<i32, BrokerChange> = self.brokers.iter().map(row).collect();
+        let mut rows: BTreeMap<i32, BrokerChange> = self.brokers.iter().map(row).collect_map();
         let (mut moves, mut elections, mut copies, mut bytes) = (Vec::new(), Vec::new(), 0, 0);
         for ((partition, (place, leader, may_lead)), to) in
             self.partitions.iter().zip(&self.places).zip(plan.replicas)

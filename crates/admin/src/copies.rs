@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{Admin, ClosedTopic};
 use serde::Serialize;
 
@@ -61,7 +62,7 @@ pub async fn list(admin: &Admin) -> Vec<ClosedTopic> {
 
 /// [`list`], by name.
 pub async fn closed(admin: &Admin) -> BTreeMap<String, Closure> {
-    list(admin).await.iter().map(|topic| (topic.name.clone(), Closure::of(topic))).collect()
+    list(admin).await.iter().map(|topic| (topic.name.clone(), Closure::of(topic))).collect_map()
 }
 
 /// The ids of the clusters that are copied into these topics, if the user may describe the cluster.

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{Admin, DescribedGroup, Error, GroupListing, GroupMember, GroupType, TopicPartition};
 
 pub use self::time::{TIMED_PARTITIONS_MAX, measure_time};
@@ -123,10 +124,12 @@ pub fn committed<'a>(admin: &'a Admin, group: &'a DescribedGroup) -> BoxFuture<'
     Box::pin(async move {
         Ok(if group.group_type == GroupType::Share {
             let offsets = admin.share_offsets(&group.id).await?.into_iter();
-            offsets.filter_map(|(place, offset)| Some((place, (offset.start_offset?, offset.lag)))).collect()
+            offsets
+                .filter_map(|(place, offset)| Some((place, (offset.start_offset?, offset.lag))))
+                .collect_map()
         } else {
             let offsets = admin.describe_committed_offsets(&group.id).await?.into_iter();
-            offsets.map(|(place, committed)| (place, (committed.offset, None))).collect()
+            offsets.map(|(place, committed)| (place, (committed.offset, None))).collect_map()
         })
     })
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{Admin, Error, ErrorCode, FoundOffset, Isolation, Position, Topic, TopicPartition};
 use tokio::time::timeout;
 
@@ -104,7 +105,7 @@ impl<'a> Lookups<'a> {
     /// Where readers of committed records stop.
     pub(crate) async fn ends(&mut self, leaders: &Leaders) -> Result<BTreeMap<TopicPartition, End>, Error> {
         let lookups = leaders.chunks().map(|places| ends(self.admin, places, Isolation::Committed)).collect();
-        Ok(self.all("partitions", lookups).await?.into_iter().flatten().collect())
+        Ok(self.all("partitions", lookups).await?.into_iter().flatten().collect_map())
     }
 
     /// The results are in any order.
@@ -183,5 +184,5 @@ pub async fn ends(
         let log_end = of_logs.get(&place).map_or(end.offset, |of_log| of_log.offset.max(end.offset));
         (place, End { offset: end.offset, log_end, is_held_back: log_end > end.offset })
     });
-    Ok(ends.collect())
+    Ok(ends.collect_map())
 }

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{Admin, Election, Error, ErrorCode, Partition, Reassignment, Topic, TopicPartition};
 use serde::Serialize;
 
@@ -104,7 +105,7 @@ impl Move {
 /// Errors that the cluster returns.
 pub async fn in_progress(admin: &Admin) -> Result<BTreeMap<TopicPartition, Move>, Error> {
     let all = admin.list_reassignments().await?;
-    Ok(all.iter().map(|one| (one.place.clone(), Move::in_progress(one))).collect())
+    Ok(all.iter().map(|one| (one.place.clone(), Move::in_progress(one))).collect_map())
 }
 
 /// Bytes per second; `None` is no limit.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::BoxFuture;
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{
     Admin, DescribedGroup, Error, FoundOffset, GroupType, Isolation, Position, TopicPartition,
 };
@@ -79,7 +80,7 @@ pub fn committed<'a>(admin: &'a Admin, group: &'a DescribedGroup) -> BoxFuture<'
             return lag::committed(admin, group).await;
         }
         let offsets = admin.committed_offsets(&group.id).await?.into_iter();
-        Ok(offsets.map(|(place, offset)| (place, (offset, None))).collect())
+        Ok(offsets.map(|(place, offset)| (place, (offset, None))).collect_map())
     })
 }
 

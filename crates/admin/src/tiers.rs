@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{Admin, Isolation, LogDirectory, Position, Topic, TopicPartition};
 
 use crate::lookups::{Leaders, Lookups, PATIENCE};
@@ -24,7 +25,7 @@ pub type RemoteSizes = BTreeMap<TopicPartition, i64>;
 
 /// All replicas of a partition report the same, or did so a moment ago.
 pub fn remote_sizes(directories: &[LogDirectory]) -> RemoteSizes {
-    directories.iter().flat_map(|directory| directory.remote_sizes.iter().cloned()).collect()
+    directories.iter().flat_map(|directory| directory.remote_sizes.iter().cloned()).collect_map()
 }
 
 /// The tiers of all partitions; none if the topic is not tiered, or the user may describe neither its settings nor the cluster.
@@ -55,7 +56,11 @@ pub fn of<'a>(
             uploaded_end: ends.get(&place).map(|found| found.offset),
             remote_bytes: sizes.get(&place).copied(),
         };
-        topic.partitions.iter().map(|partition| (partition.index, tiers(place(partition.index)))).collect()
+        topic
+            .partitions
+            .iter()
+            .map(|partition| (partition.index, tiers(place(partition.index))))
+            .collect_map()
     })
 }
 

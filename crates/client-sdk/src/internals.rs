@@ -1,6 +1,7 @@
 //! No public interface: what `ottla` needs to send requests of its own with this crate's metadata, connections and retries, and to
 //! word findings of its own. Anything here may change or vanish in any release.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -170,3 +171,17 @@ impl DedicatedConnection {
         })
     }
 }
+
+/// Collects pairs into a `BTreeMap` by inserting them. `collect` sorts them first, and compiles a whole sort for each call site.
+pub trait CollectMap<K: Ord, V>: Iterator<Item = (K, V)> + Sized {
+    /// As with `collect`, the last value of a key is kept.
+    fn collect_map(self) -> BTreeMap<K, V> {
+        let mut map = BTreeMap::new();
+        for (key, value) in self {
+            map.insert(key, value);
+        }
+        map
+    }
+}
+
+impl<K: Ord, V, I: Iterator<Item = (K, V)>> CollectMap<K, V> for I {}

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_protocol::records::{BatchHeader, Batches};
 use ottla_tier::Aborted;
 
@@ -76,7 +77,7 @@ impl<'a> Survey<'a> {
         let planner = restore.until_ms.map(|until_ms| Planner::until(&cuts, until_ms));
         let (oldest, firsts) = (BTreeMap::new(), BTreeMap::new());
         let fresh = |cuts: &[Cut]| cuts.iter().map(|_| Salvage::default()).collect();
-        let salvages = cuts.iter().map(|(name, cuts)| (name.clone(), fresh(cuts))).collect();
+        let salvages = cuts.iter().map(|(name, cuts)| (name.clone(), fresh(cuts))).collect_map();
         Self { restore, kind, cuts, planner, salvages, oldest, firsts, has_transactions: false }
     }
 

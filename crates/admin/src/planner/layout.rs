@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_client_sdk::internals::CollectMap as _;
+
 use super::{Broker, Partition, Role};
 
 /// Brokers have even bytes if they differ by at most this part of the mean: a tenth to either side. Sizes change all
@@ -60,9 +62,10 @@ pub struct Layout {
 
 impl Layout {
     pub fn new(brokers: &[Broker], partitions: &[Partition]) -> Layout {
-        let by_id: BTreeMap<i32, usize> = brokers.iter().enumerate().map(|(at, one)| (one.id, at)).collect();
+        let by_id: BTreeMap<i32, usize> =
+            brokers.iter().enumerate().map(|(at, one)| (one.id, at)).collect_map();
         let by_rack: BTreeMap<_, usize> =
-            brokers.iter().enumerate().map(|(at, one)| (&one.rack, at)).collect();
+            brokers.iter().enumerate().map(|(at, one)| (&one.rack, at)).collect_map();
         let mut order: Vec<usize> = (0..partitions.len()).collect();
         order.sort_unstable_by_key(|index| (*index as u64).wrapping_mul(FIBONACCI_HASH));
         let placed = order.into_iter().map(|index| {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{Client, Isolation, Position, StartAt, TopicPartition};
 use tokio::time::{Instant, timeout};
 
@@ -54,7 +55,7 @@ async fn read(
     let from = |start: i64, stable: i64| Position::Offset(start.max(stable - OFFSETS_MAX));
     consumer.assign(logs.iter().map(|(place, start, stable)| (place.clone(), from(*start, *stable))));
     let mut unread: BTreeMap<i32, (&TopicPartition, i64)> =
-        logs.iter().map(|(place, _, stable)| (place.partition, (place, *stable))).collect();
+        logs.iter().map(|(place, _, stable)| (place.partition, (place, *stable))).collect_map();
     let (mut records, deadline) = (Records::new(), Instant::now() + READING_MAX);
     while !unread.is_empty() && Instant::now() < deadline {
         match timeout(POLL_INTERVAL, consumer.recv()).await {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{Admin, DescribedGroup, Error, GroupMember, GroupType};
 
 use super::course::Course;
@@ -60,7 +61,7 @@ pub fn stuck_groups(admin: &Admin) -> BoxFuture<'_, Result<BTreeMap<String, Stri
             let reason = Course::new(&group, &found.partitions, &history, &history).stuck_reason();
             Some((group.id, reason.filter(|_| !is_done)?))
         });
-        Ok(reasons.collect())
+        Ok(reasons.collect_map())
     })
 }
 

@@ -7,6 +7,7 @@ mod traffic;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::BoxFuture;
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{
     Admin, Client, DescribedTransaction, Error, ErrorCode, FoundOffset, Isolation, OpenTransaction,
     Operation, Position, Resource, Topic, TopicPartition, TopicWriter,
@@ -283,7 +284,7 @@ async fn logs(admin: &Admin, topics: &[Topic]) -> BTreeMap<TopicPartition, Log> 
         let log = Log { start: starts.get(&place)?.offset, stable: end.offset, end: end.log_end };
         Some((place, log))
     });
-    logs.collect()
+    logs.collect_map()
 }
 
 async fn near(admin: &Admin, name: &str) -> Vec<Near> {

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_protocol::records::Batches;
 
 use super::chunk::{self, Chunk};
@@ -48,7 +49,7 @@ impl Last {
         let compacted = manifest.topics.iter().filter(|stored| stored.topic.is_compacted());
         Self {
             compacted: compacted.map(|stored| stored.topic.name.clone()).collect(),
-            ends: ends.collect(),
+            ends: ends.collect_map(),
             number: manifest.number,
             time_ms: manifest.time_ms,
             topics: manifest.topics.into_iter().map(|stored| stored.topic.name).collect(),

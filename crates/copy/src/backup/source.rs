@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_registry::Registry;
 
 use super::PARALLEL_MAX;
@@ -76,7 +77,7 @@ impl BackupSource {
         }
         let cuts_of = |stored: &StoredTopic| stored.logs.iter().map(|log| log.cut.clone()).collect();
         let cuts =
-            manifest.topics.iter().map(|stored| (stored.topic.name.clone(), cuts_of(stored))).collect();
+            manifest.topics.iter().map(|stored| (stored.topic.name.clone(), cuts_of(stored))).collect_map();
         let mut survey = Survey::new(cuts, restore, "backup");
         read_all(place, &manifest.topics, observer, selection.skips_damage, |partition, chunk, loaded| {
             match loaded {
@@ -106,12 +107,12 @@ impl BackupSource {
             salvages,
             schemas: registry.map(|registry| StoredSchemas { registry, handling }),
             positions: positions.collect(),
-            cuts: cuts.into_iter().map(|(old, cuts)| (names[&old].clone(), cuts)).collect(),
+            cuts: cuts.into_iter().map(|(old, cuts)| (names[&old].clone(), cuts)).collect_map(),
             stored: manifest
                 .topics
                 .into_iter()
                 .map(|stored| (names[&stored.topic.name].clone(), stored))
-                .collect(),
+                .collect_map(),
             begun: RefCell::default(),
         })
     }

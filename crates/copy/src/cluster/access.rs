@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crc_fast::CrcAlgorithm;
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{
     self as sdk, Acl, AclFilter, Admin, Client, ErrorCode, PatternType, Quota, QuotaEntity, ResourceType,
 };
@@ -153,7 +154,7 @@ impl<'a> Missing<'a> {
 
     fn find_quotas(&mut self, wanted: &'a [Quota], present: &[Quota]) {
         let present: BTreeMap<_, _> =
-            present.iter().map(|quota| ((&quota.entity, quota.key), quota.value)).collect();
+            present.iter().map(|quota| ((&quota.entity, quota.key), quota.value)).collect_map();
         for quota in wanted {
             match present.get(&(&quota.entity, quota.key)) {
                 None => self.quotas.push(quota),

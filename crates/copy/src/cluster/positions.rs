@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use ottla_client_sdk::internals::{Attempts, ask_coordinator, check, commit_copied};
+use ottla_client_sdk::internals::{Attempts, CollectMap as _, ask_coordinator, check, commit_copied};
 use ottla_client_sdk::{
     Client, CommittedOffset, Error as ClientError, ErrorCode, GroupListing, GroupType, TopicPartition,
 };
@@ -45,7 +45,8 @@ impl PositionReader {
         selection: &Selection,
         topics: &[Topic],
     ) -> Result<(Vec<Position>, Vec<Note>), Error> {
-        let copied: Copied<'_> = topics.iter().map(|topic| (topic.name.as_str(), topic.partitions)).collect();
+        let copied: Copied<'_> =
+            topics.iter().map(|topic| (topic.name.as_str(), topic.partitions)).collect_map();
         let mut notes = Vec::from_iter(without_coordinator(client).await);
         let mut groups = client.admin().list_groups().await.map_err(Error::Source)?;
         groups.retain(|group| selection.has_group(&group.id));

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{Client, Quota};
 use ottla_protocol::generated::alter_copies::WantedCopy;
 use ottla_protocol::ids::{Offset, ProducerId};
@@ -188,7 +189,7 @@ async fn find_forks(
     let opening = stored.unwrap_or_else(|| Opening {
         time_ms: now_ms(),
         is_promotion: true,
-        forks: (0..).zip(forks).filter(is_special).collect(),
+        forks: (0..).zip(forks).filter(is_special).collect_map(),
     });
     Ok((Forked { topic, opening, bounds }, transactions))
 }

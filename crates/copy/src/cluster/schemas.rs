@@ -2,6 +2,7 @@
 //!
 //! It reads and writes the topic `_schemas`, so that the target needs no registry listener.
 
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{Client, Error as ClientError, Record};
 use ottla_protocol::records::{Batch, Batches, DecompressLimit};
 use ottla_registry::{Merge, Registry, TOPIC};
@@ -41,7 +42,7 @@ impl StoredSchemas {
             applied.map_err(|why| format!("record {offset} is not understood: {why}"))?;
         }
         let settings = settings.into_iter().chain([("cleanup.policy".to_owned(), "compact".to_owned())]);
-        let settings = settings.map(|(key, value)| (key, Setting { value, is_own: true })).collect();
+        let settings = settings.map(|(key, value)| (key, Setting { value, is_own: true })).collect_map();
         let topic =
             Topic { name: TOPIC.to_owned(), partitions: 1, replication_factor, settings, ..Topic::default() };
         Ok(Self { registry, handling: Handling::Merged(topic) })

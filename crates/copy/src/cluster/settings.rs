@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{self as sdk, Admin, Client, ConfigChange, ErrorCode, NewTopic, Resource, internals};
 use ottla_protocol::generated::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse, DescribeConfigsResult,
@@ -180,7 +181,7 @@ fn described(result: &DescribeConfigsResult) -> Result<Option<Settings>, sdk::Er
         let (value, is_own) = (config.value.as_ref()?.to_string(), config.config_source == TOPIC_SOURCE);
         Some((config.name.to_string(), Setting { value, is_own }))
     });
-    Ok(Some(settings.collect()))
+    Ok(Some(settings.collect_map()))
 }
 
 /// Calls `act` with the plan of each topic and with its settings on the target. Returns all notes, each once.
@@ -234,7 +235,7 @@ impl<'a> Plan<'a> {
         let mut plan = Plan {
             topic,
             replication_factor: topic.replication_factor.min(brokers),
-            settings: topic.settings.clone().into_iter().filter(is_wanted).collect(),
+            settings: topic.settings.clone().into_iter().filter(is_wanted).collect_map(),
             notes: Vec::new(),
         };
         plan.fit_replicas();

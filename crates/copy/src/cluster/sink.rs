@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
-use ottla_client_sdk::internals::{self, Attempts};
+use ottla_client_sdk::internals::{self, Attempts, CollectMap as _};
 use ottla_client_sdk::{Client, Error as ClientError, ErrorCode, Quota, Uuid};
 use ottla_protocol::generated::alter_copies::{DescribedCopy, WantedCopy};
 use tokio::sync::mpsc;
@@ -69,8 +69,8 @@ impl ClusterSink {
     /// The id and the number of partitions of each topic.
     async fn list(&self) -> Result<BTreeMap<String, (Uuid, i32)>, Error> {
         let topics = self.client().admin().list_topics().await.map_err(Error::Target)?;
-        *self.ids.borrow_mut() = topics.iter().map(|it| (it.name.to_string(), it.id)).collect();
-        Ok(topics.iter().map(|it| (it.name.to_string(), (it.id, it.partitions_count()))).collect())
+        *self.ids.borrow_mut() = topics.iter().map(|it| (it.name.to_string(), it.id)).collect_map();
+        Ok(topics.iter().map(|it| (it.name.to_string(), (it.id, it.partitions_count()))).collect_map())
     }
 
     /// Those of the catalog's topics that the target has. Fails if it takes no copies.
@@ -236,7 +236,7 @@ impl Sink for ClusterSink {
         let closed: Vec<_> = closed.into_iter().map(|(topic, _)| topic).collect();
         let settled = self.target.settle_topics(&closed).await?;
         let mut bounds: BTreeMap<&str, Vec<Bounds>> =
-            closed.iter().map(|topic| topic.name).zip(settled).collect();
+            closed.iter().map(|topic| topic.name).zip(settled).collect_map();
         let is_written = |name: &&&str| bounds.get(**name).into_iter().flatten().any(|it| it.end > 0);
         let written: Vec<_> = closed_now.iter().filter(is_written).map(|it| has_other_records(it)).collect();
         if !written.is_empty() {
@@ -380,7 +380,7 @@ impl Sink for ClusterSink {
             let with_tails = (0..).zip(&cuts[topic.name]).filter(|(_, cut)| !cut.tail.is_empty());
             let forks =
                 with_tails.map(|(index, cut)| (index, Fork { cut: cut.clone(), ..Fork::at(cut.tail_end()) }));
-            let note = Opening { time_ms, is_promotion: false, forks: forks.collect() }.note();
+            let note = Opening { time_ms, is_promotion: false, forks: forks.collect_map() }.note();
             (*topic, WantedCopy { end_offsets: topic.logs().map(end).collect(), note, ..claim.wanted() })
         });
         self.target.open(wanted.collect()).await

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use ottla_client_sdk::internals::Attempts;
+use ottla_client_sdk::internals::{Attempts, CollectMap as _};
 use ottla_client_sdk::{Client, ErrorCode, Uuid};
 
 use super::brokers::{Brokers, KnownTopic, Side};
@@ -70,7 +70,7 @@ impl Source for ClusterSource<'_> {
     async fn catalog(&self) -> Result<Catalog, Error> {
         let mut catalog = catalog::read(&self.brokers.client, self.selection).await?;
         self.cataloged
-            .replace(catalog.topics.iter().map(|topic| (topic.name.clone(), topic.partitions)).collect());
+            .replace(catalog.topics.iter().map(|topic| (topic.name.clone(), topic.partitions)).collect_map());
         if self.selection.skips_damage {
             // This finds the partitions that the catalog, and so the backup, has to name.
             self.bounds(&catalog.topics).await?;
@@ -110,8 +110,8 @@ impl Source for ClusterSource<'_> {
             }
         };
         let origins = topics.iter().map(|topic| topic.origin.clone());
-        *self.last_bounds.borrow_mut() = origins.zip(bounds.iter().cloned()).collect();
-        Ok(topics.iter().map(|topic| topic.name.clone()).zip(bounds).collect())
+        *self.last_bounds.borrow_mut() = origins.zip(bounds.iter().cloned()).collect_map();
+        Ok(topics.iter().map(|topic| topic.name.clone()).zip(bounds).collect_map())
     }
 
     fn cuts(&self) -> Option<ByPartition<Cut>> {
@@ -120,7 +120,7 @@ impl Source for ClusterSource<'_> {
 
     async fn sizes(&self, topics: &[Topic]) -> ByPartition<u64> {
         let zeros = |topic: &Topic| (topic.name.clone(), topic.each_partition().map(|_| 0).collect());
-        let mut sizes: ByPartition<u64> = topics.iter().map(zeros).collect();
+        let mut sizes: ByPartition<u64> = topics.iter().map(zeros).collect_map();
         let admin = self.brokers.client.admin();
         // The user may lack the right to describe the cluster.
         let Ok(Ok(directories)) =

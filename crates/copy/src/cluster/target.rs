@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use ottla_client_sdk::internals::Attempts;
+use ottla_client_sdk::internals::{Attempts, CollectMap as _};
 use ottla_client_sdk::{Client, ErrorCode, Operation, Uuid};
 use ottla_protocol::generated::alter_copies::{DescribedCopy, WantedCopy};
 
@@ -223,7 +223,7 @@ impl Target {
         // Brokers apply decisions in order, so the last partition of each tells of the others.
         let logs = topics.iter().flat_map(|topic| topic.logs());
         let last: BTreeMap<i32, Log<'_>> =
-            logs.filter_map(|log| Some((self.brokers.leader_of(log)?.0, log))).collect();
+            logs.filter_map(|log| Some((self.brokers.leader_of(log)?.0, log))).collect_map();
         let appenders = last.into_values().filter_map(|log| self.appender(log.topic.name, log.index).ok());
         stream::iter(appenders).for_each_concurrent(SETTLING_MAX, Appender::await_opening).await;
         Ok(())

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_protocol::records::{Batch, Batches};
 
 use super::producer::{Marker, rank_max};
@@ -261,7 +262,7 @@ impl Planner {
         }
         let has_transactions = !self.last.is_empty() || !undecided.is_empty();
         let cuts =
-            self.topics.iter().map(|(name, logs)| (name.clone(), cuts[logs.clone()].to_vec())).collect();
+            self.topics.iter().map(|(name, logs)| (name.clone(), cuts[logs.clone()].to_vec())).collect_map();
         Ok(Plan { cuts, undecided, is_in_doubt, has_transactions })
     }
 

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use ottla_client_sdk::internals::CollectMap as _;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Link;
@@ -228,7 +229,7 @@ fn tails<'a>(
 
 fn bounds_of(cuts: &ByPartition<Cut>, end_of: fn(&Cut) -> i64) -> ByPartition<Bounds> {
     let bounds = |cut: &Cut| Bounds { start: cut.start, stable: end_of(cut), end: end_of(cut) };
-    cuts.iter().map(|(name, cuts)| (name.clone(), cuts.iter().map(bounds).collect())).collect()
+    cuts.iter().map(|(name, cuts)| (name.clone(), cuts.iter().map(bounds).collect())).collect_map()
 }
 
 fn note_of_more(topic: &Topic, cuts: &ByPartition<Cut>, bounds: &ByPartition<Bounds>) -> Option<Note> {

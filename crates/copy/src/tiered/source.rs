@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use ottla_client_sdk::internals::CollectMap as _;
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::Batches;
 use ottla_protocol::text::printable;
@@ -102,7 +103,7 @@ impl<S: Store> TieredSource<S> {
             schemas.handling = Handling::Copied;
         }
         let cuts_of = |stored: &Stored| stored.logs.iter().map(|log| log.cut.clone()).collect();
-        let cuts = stored.iter().map(|stored| (stored.topic.name.clone(), cuts_of(stored))).collect();
+        let cuts = stored.iter().map(|stored| (stored.topic.name.clone(), cuts_of(stored))).collect_map();
         let mut survey = Survey::new(cuts, restore, "bucket");
         read_all(&shelf, &stored, observer, &mut survey, &mut damage).await?;
         catalog.has_damage |= !damage.is_empty();
@@ -128,8 +129,11 @@ impl<S: Store> TieredSource<S> {
             catalog,
             salvages,
             schemas,
-            cuts: cuts.into_iter().map(|(old, cuts)| (names[&old].clone(), cuts)).collect(),
-            stored: stored.into_iter().map(|stored| (names[&stored.topic.name].clone(), stored)).collect(),
+            cuts: cuts.into_iter().map(|(old, cuts)| (names[&old].clone(), cuts)).collect_map(),
+            stored: stored
+                .into_iter()
+                .map(|stored| (names[&stored.topic.name].clone(), stored))
+                .collect_map(),
             begun: RefCell::default(),
         })
     }
