@@ -57,7 +57,7 @@ pub(crate) const SHARE_STATE_ASKED_MAX: usize = 500;
 
 /// How long share coordinators have for a share group's job. The rest of the job's time is for the group's own writes.
 pub(crate) const SHARE_JOB_WORK_MAX: Duration =
-    Duration::from_millis(ottla_cluster::groups::SHARE_JOB_MS_MAX.unsigned_abs() / 2);
+    Duration::from_millis(ottla_groups::SHARE_JOB_MS_MAX.unsigned_abs() / 2);
 
 /// How long a job waits for the end of its group's previous one, and the pause between its attempts.
 pub(crate) const SHARE_JOB_TURN_MAX: Duration = Duration::from_secs(3);

@@ -1,8 +1,8 @@
 //! Machines check their invariants after each step in tests and in the simulation, not in a released broker. They check only what the
 //! step has touched, such as one group.
 
-pub(crate) const ARE_CHECKED: bool = cfg!(any(debug_assertions, feature = "planted-bugs"));
+pub const ARE_CHECKED: bool = cfg!(any(debug_assertions, feature = "planted-bugs"));
 
 /// Collections up to this length are visited after each step. Of a group with 1,000 members only the counters are checked: each of their
 /// heartbeats would otherwise visit all of them.
-pub(crate) const VISITED_MAX: usize = 16;
+pub const VISITED_MAX: usize = 16;

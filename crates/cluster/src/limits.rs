@@ -59,3 +59,6 @@ pub const RETIRED_TIERS_MAX: usize = 100_000;
 
 /// A thousand years. A longer time in the settings counts as this, so that it can be added to a clock's reading.
 pub const PERIOD_MS_MAX: i64 = 1000 * 365 * 24 * 3_600_000;
+
+/// Bytes of an id or a name that a sentence contains, so that it fits a string of the protocol.
+pub const SHOWN_BYTES_MAX: usize = 300;

@@ -25,7 +25,7 @@ pub enum ReplayError {
 }
 
 /// Writes a key or a value. The `tag` of a key is its kind, that of a value is its version.
-pub(crate) fn with_version<M: Message>(tag: i16, version: i16, message: &M) -> Bytes {
+pub fn with_version<M: Message>(tag: i16, version: i16, message: &M) -> Bytes {
     let mut writer = Writer::new();
     writer.i16(tag);
     message.write(&mut writer, version);
@@ -33,7 +33,7 @@ pub(crate) fn with_version<M: Message>(tag: i16, version: i16, message: &M) -> B
 }
 
 /// Reads a value.
-pub(crate) fn read_value<M: Message>(value: &[u8]) -> Result<M, ReplayError> {
+pub fn read_value<M: Message>(value: &[u8]) -> Result<M, ReplayError> {
     let mut reader = Reader::new(Bytes::copy_from_slice(value));
     let version = reader.i16();
     reader.check()?;

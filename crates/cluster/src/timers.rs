@@ -6,7 +6,7 @@ use ottla_protocol::wire::Str;
 
 /// Deadlines by the monotonic clock. The caller remembers the time of each, since it is needed to cancel the deadline.
 #[derive(Debug)]
-pub(crate) struct Timers<T>(BTreeSet<(i64, Str, T)>);
+pub struct Timers<T>(BTreeSet<(i64, Str, T)>);
 
 impl<T> Default for Timers<T> {
     fn default() -> Self {

@@ -1,7 +1,6 @@
 //! What the tests of several crates share: the one failure that gets a second try, and what their tier asks of them.
 
-#[cfg(feature = "signer")]
-pub mod signer;
+pub mod script;
 mod tier;
 mod timeout;
 

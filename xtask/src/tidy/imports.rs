@@ -19,6 +19,17 @@ const CLOCKS_AND_FILES: &[&str] =
     &["async fn", "std::net::", "std::fs::", "std::time::Instant", "Instant::now", "SystemTime"];
 /// The same where futures only await what their caller provides, so that the simulation can poll them.
 const CLOCKS_AND_FILES_BUT_FUTURES: &[&str] = CLOCKS_AND_FILES.split_at(1).1;
+/// Clocks and files, and collections with a random order.
+const NOT_DETERMINISTIC: &[&str] = &[
+    "async fn",
+    "std::net::",
+    "std::fs::",
+    "std::time::Instant",
+    "Instant::now",
+    "SystemTime",
+    "HashMap",
+    "HashSet",
+];
 
 /// The prefix of the broker's layers. They share the broker's row, and cargo rejects a cycle among them.
 const BROKER_LAYER: &str = "ottla-broker-";
@@ -52,16 +63,13 @@ const TABLE: &[Row] = &[
         package: "ottla-cluster",
         imports: &["ottla-protocol"],
         never: &["tokio", "tokio-util", "rustix", "rand", "getrandom"],
-        words: &[
-            "async fn",
-            "std::net::",
-            "std::fs::",
-            "std::time::Instant",
-            "Instant::now",
-            "SystemTime",
-            "HashMap",
-            "HashSet",
-        ],
+        words: NOT_DETERMINISTIC,
+    },
+    Row {
+        package: "ottla-groups",
+        imports: &["ottla-protocol", "ottla-cluster"],
+        never: &["tokio", "tokio-util", "rustix", "rand", "getrandom"],
+        words: NOT_DETERMINISTIC,
     },
     Row {
         package: "ottla-process",
@@ -108,6 +116,7 @@ const TABLE: &[Row] = &[
             "ottla-cluster",
             "ottla-partition",
             "ottla-drivers",
+            "ottla-groups",
         ],
         never: &["tokio", "tokio-util", "rand", "getrandom"],
         words: &["std::net::", "std::fs::", "SystemTime", "HashMap", "HashSet"],
@@ -120,6 +129,7 @@ const TABLE: &[Row] = &[
             "ottla-cluster",
             "ottla-partition",
             "ottla-drivers",
+            "ottla-groups",
             "ottla-tier",
             "ottla-bucket",
             "ottla-pattern",

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cluster::groups::GroupSummary;
+use ottla_groups::GroupSummary;
 
 use crate::limits::METRICS_SERIES_MAX;
 

@@ -1,5 +1,5 @@
 //! The groups that this broker coordinates: one shard for each partition of `__consumer_offsets` that it leads. The decisions are
-//! made by `ottla_cluster::groups`; this module has their memory, log lines and metrics, and passes requests on.
+//! made by `ottla_groups`; this module has their memory, log lines and metrics, and passes requests on.
 
 use std::error::Error;
 use std::sync::{Arc, Mutex};
@@ -15,13 +15,11 @@ use ottla_broker_node::membership::lifecycle::Lifecycle;
 use ottla_broker_replicas::disks::logs::Logs;
 use ottla_cluster::controller::OFFSETS_TOPIC;
 use ottla_cluster::features::{GROUP_TYPES_LEVEL, OTTLA_FEATURE};
-use ottla_cluster::groups::limits::GROUPS_MAX;
-use ottla_cluster::groups::{
-    Client, DeletedTopics, Event, GroupShard, GroupSummary, Machine, Reply, Request,
-};
 use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_cluster::transactions::Marker;
 use ottla_drivers::shard::Stage;
+use ottla_groups::limits::GROUPS_MAX;
+use ottla_groups::{Client, DeletedTopics, Event, GroupShard, GroupSummary, Machine, Reply, Request};
 use ottla_partition::Partition;
 use ottla_partition::transactions::VerificationGuard;
 use ottla_protocol::generated::ErrorCode;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use ottla_broker_clients::metrics::refusals::BudgetKind;
 use ottla_broker_replicas::partitions::Partitions;
-use ottla_cluster::groups::{Client, Refusal, Reply, Request, ShareJob, ShareTask};
 use ottla_cluster::share::SharePartitionKey;
 use ottla_cluster::share::state::{NO_ROOM, Operation};
+use ottla_groups::{Client, Refusal, Reply, Request, ShareJob, ShareTask};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;

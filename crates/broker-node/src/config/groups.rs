@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use ottla_cluster::config::Layers;
 use ottla_cluster::config::keys::broker;
-use ottla_cluster::groups::GroupConfig;
-use ottla_cluster::groups::assignors::Assignor;
+use ottla_groups::GroupConfig;
+use ottla_groups::assignors::Assignor;
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::records::Compression;
 

@@ -17,3 +17,5 @@ pub mod authentication;
 pub mod listener_reconciler;
 pub mod listener_security;
 pub mod secrets;
+#[cfg(any(test, feature = "testing"))]
+pub mod signer;

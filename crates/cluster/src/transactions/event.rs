@@ -6,7 +6,7 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::wire::Str;
 
 use super::{MarkerAttempt, MemoryPart};
-use crate::groups::limits::SHOWN_BYTES_MAX;
+use crate::limits::SHOWN_BYTES_MAX;
 
 /// Its text is lowercase, has no trailing dot, and quotes and shortens transactional ids.
 #[derive(Clone, Debug, PartialEq, Eq)]

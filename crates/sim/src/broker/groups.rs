@@ -1,9 +1,9 @@
-//! The group coordinator of a broker: the state machine of `ottla_cluster::groups` on the shards of the offsets topic.
+//! The group coordinator of a broker: the state machine of `ottla_groups` on the shards of the offsets topic.
 
 use std::sync::Arc;
 
-use ottla_cluster::groups::{Bounded, GroupConfig, GroupShard, Reply, TypeConfig};
 use ottla_cluster::image::MetadataImage;
+use ottla_groups::{Bounded, GroupConfig, GroupShard, Reply, TypeConfig};
 use ottla_protocol::generated::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use ottla_protocol::ids::{LeaderEpoch, Uuid};
 

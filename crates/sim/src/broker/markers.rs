@@ -1,9 +1,9 @@
 //! Carries the markers of `ottla_drivers::markers` from a transaction coordinator to the leaders of partitions.
 
-use ottla_cluster::groups;
 use ottla_cluster::transactions::{Marker, MarkerAttempt, TransactionVersion};
 use ottla_drivers::markers::{self, Attempt, Write};
 use ottla_drivers::transactions::each;
+use ottla_groups as groups;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::wire::Str;
 

@@ -28,7 +28,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ottla_cluster::groups::GroupShard;
 use ottla_cluster::image::MetadataImage;
 use ottla_cluster::machine;
 use ottla_cluster::replica::{Durability, Proposal};
@@ -36,6 +35,7 @@ use ottla_cluster::share::state::ShareStateShard;
 use ottla_cluster::transactions::TransactionShard;
 use ottla_drivers::outcomes::Outcomes;
 use ottla_drivers::verification::Question;
+use ottla_groups::GroupShard;
 use ottla_partition::Partition;
 use ottla_partition::replicate::Now;
 use ottla_protocol::generated::ErrorCode;

@@ -1,7 +1,7 @@
 //! A client without a membership that commits increasing offsets and reads them back. Acknowledged offsets must be
 //! there.
 
-use ottla_cluster::groups::{Reply, Request};
+use ottla_groups::{Reply, Request};
 use ottla_protocol::generated::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
 };

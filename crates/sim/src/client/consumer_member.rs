@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_cluster::groups::{Reply, Request};
+use ottla_groups::{Reply, Request};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, RequestTopicPartitions,

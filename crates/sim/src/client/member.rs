@@ -1,6 +1,6 @@
 //! A member of a group: joins, gets its partition, sends heartbeats and commits, and sometimes stops responding.
 
-use ottla_cluster::groups::{Reply, Request};
+use ottla_groups::{Reply, Request};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::heartbeat::HeartbeatRequest;
 use ottla_protocol::generated::join_group::{JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse};

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use ottla_cluster::groups;
 use ottla_cluster::transactions::{Partitions, Producer, Reply, Request, TransactionVersion};
+use ottla_groups as groups;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{LeaderEpoch, ProducerId};
 use ottla_protocol::records::{Builder, Compression};

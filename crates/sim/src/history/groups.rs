@@ -1,7 +1,7 @@
 //! Invariants: a group coordinator answers from the same state as a replay of its log yields, and acknowledged commits
 //! are never lost.
 
-use ottla_cluster::groups::GroupShard;
+use ottla_groups::GroupShard;
 use ottla_protocol::generated::offset_fetch::OffsetFetchRequestGroup;
 use ottla_protocol::ids::Uuid;
 

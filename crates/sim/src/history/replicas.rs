@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use ottla_cluster::groups::GroupShard;
 use ottla_cluster::transactions::TransactionShard;
+use ottla_groups::GroupShard;
 use ottla_partition::Partition;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::{Batch, Batches};

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use dashmap::DashMap;
-use ottla_cluster::groups::{Activity, OffsetMove};
+use ottla_groups::{Activity, OffsetMove};
 use ottla_partition::{Partition, PartitionKey};
 use ottla_protocol::history::Measure;
 use ottla_protocol::ids::{Offset, ProducerId, Uuid};

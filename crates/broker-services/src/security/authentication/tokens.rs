@@ -178,9 +178,9 @@ fn reason(error: &ErrorKind) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use crate::security::signer::{Signer, claims, encoded, merged, now_s, unsigned};
     use aws_lc_rs::hmac;
     use ottla_process::config::JwksConfig;
-    use ottla_test_support::signer::{Signer, claims, encoded, merged, now_s, unsigned};
     use ottla_transport::http::Endpoint;
     use serde_json::json;
 

@@ -11,8 +11,8 @@ use ottla_broker_coordination::shards::groups::unexpected_reply;
 use ottla_broker_records::api::request::{Context, RawRequest};
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_cluster::controller::OFFSETS_TOPIC;
-use ottla_cluster::groups::{Client, RegexMatch, Reply, Request};
 use ottla_cluster::image::MetadataImage;
+use ottla_groups::{Client, RegexMatch, Reply, Request};
 use ottla_pattern::Alphabet;
 use ottla_process::random;
 use ottla_protocol::generated::consumer_group_heartbeat::{

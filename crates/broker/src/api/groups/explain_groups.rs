@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_broker_clients::admission::response_budget::ResponseBudget;
 use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_broker_records::api::state::State;
-use ottla_cluster::groups::{Client, GroupExplanation};
+use ottla_groups::{Client, GroupExplanation};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::explain_groups::{
     ExplainGroupsRequest, ExplainGroupsResponse, ExplainedEvent, ExplainedGroup, ExplainedPartition,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_broker_coordination::shards::groups::unexpected_reply;
 use ottla_broker_records::api::state::State;
-use ottla_cluster::groups::{Client, Reply, Request};
+use ottla_groups::{Client, Reply, Request};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 

@@ -16,8 +16,8 @@ use ottla_broker_clients::admission::response_budget::ResponseBudget;
 use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_broker_records::api::request::RawRequest;
 use ottla_broker_records::api::state::State;
-use ottla_cluster::groups::{Client, GroupShard};
 use ottla_cluster::image::MetadataImage;
+use ottla_groups::{Client, GroupShard};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,

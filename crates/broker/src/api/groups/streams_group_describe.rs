@@ -7,7 +7,7 @@ use ottla_broker_clients::admission::response_budget::ResponseBudget;
 use ottla_broker_clients::security::authorized_operations;
 use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_broker_records::api::state::State;
-use ottla_cluster::groups::Client;
+use ottla_groups::Client;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::streams_group_describe::{
     DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,

@@ -11,9 +11,9 @@ use ottla_broker_node::limits::IMPLICIT_LEADER_WAIT_MAX;
 use ottla_broker_records::api::request::{Context, RawRequest};
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_cluster::controller::{OFFSETS_TOPIC, error_text};
-use ottla_cluster::groups::streams_group::{StatusCode, StreamsHeartbeat, summary};
-use ottla_cluster::groups::{Reply, Request};
 use ottla_cluster::limits::PARTITIONS_PER_REQUEST_MAX;
+use ottla_groups::streams_group::{StatusCode, StreamsHeartbeat, summary};
+use ottla_groups::{Reply, Request};
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicResult, CreateTopicsRequest};
 use ottla_protocol::generated::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,

@@ -6,8 +6,8 @@ use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_broker_coordination::shards::transactions::are_served;
 use ottla_broker_coordination::transactions::codes::CodesSince;
 use ottla_broker_records::api::state::State;
-use ottla_cluster::groups::{Client, Request};
 use ottla_cluster::transactions::{Producer, TransactionVersion};
+use ottla_groups::{Client, Request};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,

@@ -6,7 +6,7 @@ use ottla_broker_clients::security::authorization::Access;
 use ottla_broker_clients::security::authorized_operations;
 use ottla_cluster::acl::Operation;
 use ottla_cluster::acl::ResourceType::{Group, Topic};
-use ottla_cluster::groups::streams_group::named_topics;
+use ottla_groups::streams_group::named_topics;
 use ottla_protocol::generated::streams_group_describe::{
     DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
 };

@@ -6,7 +6,7 @@ use ottla_broker_clients::security::authorization::Access;
 use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_broker_records::api::state::State;
 use ottla_cluster::acl::ResourceType::{Group, Topic};
-use ottla_cluster::groups::{Client, Refusal, ShareTask};
+use ottla_groups::{Client, Refusal, ShareTask};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,

@@ -10,9 +10,9 @@ use ottla_broker_coordination::limits::SHARE_STATE_RETRY_MAX;
 use ottla_broker_records::api::state::State;
 use ottla_cluster::acl;
 use ottla_cluster::acl::ResourceType::{Group, Topic};
-use ottla_cluster::groups::{Client, Refusal};
 use ottla_cluster::share::SharePartitionKey;
 use ottla_cluster::share::state::{Found, Operation};
+use ottla_groups::{Client, Refusal};
 use ottla_protocol::generated::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
     DescribeShareGroupOffsetsRequestTopic, DescribeShareGroupOffsetsResponse,

@@ -8,7 +8,7 @@ pub(crate) mod share_group_heartbeat;
 
 use ottla_broker_records::api::state::State;
 use ottla_cluster::acl::ResourceType;
-use ottla_cluster::groups::Refusal;
+use ottla_groups::Refusal;
 use ottla_protocol::generated::ErrorCode;
 
 use crate::api::guard::refusal;

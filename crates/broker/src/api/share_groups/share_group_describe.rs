@@ -10,7 +10,7 @@ use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_broker_records::api::state::State;
 use ottla_cluster::acl::Operation;
 use ottla_cluster::acl::ResourceType::{Group, Topic};
-use ottla_cluster::groups::{Client, Refusal};
+use ottla_groups::{Client, Refusal};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::share_group_describe::{
     DescribedGroup, ShareGroupDescribeRequest, ShareGroupDescribeResponse,

@@ -7,7 +7,7 @@ use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_broker_coordination::shards::groups::unexpected_reply;
 use ottla_broker_records::api::state::State;
 use ottla_cluster::acl::ResourceType::{Group, Topic};
-use ottla_cluster::groups::{Client, Refusal, Reply, Request, ShareTask};
+use ottla_groups::{Client, Refusal, Reply, Request, ShareTask};
 use ottla_protocol::generated::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_broker_services::security::signer::{Signer, now_s};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
@@ -10,7 +11,6 @@ use ottla_protocol::generated::metadata::{MetadataRequest, MetadataResponse};
 use ottla_protocol::generated::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ottla_protocol::generated::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ottla_storage::files::faulty::FaultyFiles;
-use ottla_test_support::signer::{Signer, now_s};
 use ottla_transport::client::{Client, ClientError};
 use serde_json::json;
 use tempfile::NamedTempFile;

@@ -11,7 +11,7 @@ use ottla_broker_records::api::records::produce;
 use ottla_broker_records::api::records::produce::ProduceReply;
 use ottla_broker_records::api::request::Context;
 use ottla_broker_records::limits::{DECOMPRESSED_INLINE_BYTES, REQUEST_INLINE_BYTES_MAX};
-use ottla_cluster::groups::Client;
+use ottla_groups::Client;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::describe_log_dirs::DescribeLogDirsRequest;
 use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic};

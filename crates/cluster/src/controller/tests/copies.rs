@@ -3,11 +3,11 @@
 mod standby;
 
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse, WantedCopy};
+use ottla_test_support::script::{Words, compare};
 
 use super::*;
 use crate::features::COPIES_LEVEL;
 use crate::limits::{COPIES_PER_REQUEST_MAX, COPY_END_MAX, COPY_NOTE_BYTES_MAX, COPY_ORIGIN_BYTES_MAX};
-use crate::testing::{Words, compare};
 
 /// A cluster with the topics a, of two partitions, and b.
 fn at_level(feature_level: i16) -> Script {

@@ -1,8 +1,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_test_support::script::{Rng, Words, compare};
+
 use super::*;
 use crate::config::Layers;
-use crate::testing::{Rng, Words, compare};
 
 fn settings() -> ShareSettings {
     ShareSettings { locks_max: 20, lock_duration_ms: 100, ..ShareSettings::resolve(&Layers::default()) }

@@ -1,11 +1,11 @@
 //! Scripts for one share partition. A batch is `first-last:state:count`.
 
 use ottla_protocol::generated::records::share_state::{ShareUpdateKey, ShareUpdateValue, UpdatedStateBatch};
+use ottla_test_support::script::{Rng, Words, compare};
 
 use super::*;
 use crate::machine::StateRecord;
 use crate::state_record::with_version;
-use crate::testing::{Rng, Words, compare};
 
 const NOW: Now = Now { mono_ms: 1, wall_ms: 1 };
 const TOPIC: Uuid = Uuid([1; 16]);

@@ -21,12 +21,12 @@ use std::sync::Arc;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::ProducerId;
 use ottla_protocol::wire::Str;
+use ottla_test_support::script::{Words, compare};
 
 use super::record::{read_key, read_transaction, record};
 use super::transaction::Transaction;
 use super::*;
 use crate::machine::{Client, Machine, Now, RequestId, StateRecord, StoreError, StoreId};
-use crate::testing::{Words, compare};
 
 const CONFIG: TransactionConfig = TransactionConfig { timeout_ms_max: 900_000, id_expiration_ms: 1_000_000 };
 const TIMEOUT_MS: i32 = 10_000;

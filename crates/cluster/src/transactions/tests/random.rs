@@ -3,9 +3,10 @@
 
 use std::collections::BTreeSet;
 
+use ottla_test_support::script::Rng;
+
 use super::world::{Application, Step, Tag, Topic};
 use super::*;
-use crate::testing::Rng;
 
 const SEEDS: u64 = 500;
 const STEPS: usize = 1000;

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use ottla_test_support::script::Rng;
+
 use super::*;
-use crate::testing::Rng;
 
 const PARTITIONS: usize = 3;
 

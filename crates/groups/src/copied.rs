@@ -1,0 +1,39 @@
+//! Copied positions: offsets that a group has committed in another cluster, for topics that are being copied from there. Consumers may
+//! have moved here already, so a copied position needs no empty group, and never replaces an offset that a client has committed here,
+//! except after a failback: then those are from before the other cluster took over.
+//! In the log it is marked by the leader epoch [`LeaderEpoch::COPIED`].
+
+use ottla_cluster::image::{MetadataImage, TopicCopy};
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::offset_commit::OffsetCommitRequest;
+use ottla_protocol::ids::{LeaderEpoch, Uuid};
+
+/// Whether an OffsetCommit stands for CommitCopiedOffsets, which older versions of `ottla migrate` and `ottla restore` do not know.
+pub(super) fn is_marked(request: &OffsetCommitRequest) -> bool {
+    let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions.all(|partition| partition.committed_leader_epoch == LeaderEpoch::COPIED.0)
+        && request.generation_id_or_member_epoch < 0
+        && request.member_id.is_empty()
+        && request.group_instance_id.is_none()
+}
+
+/// Only closed topics take copied positions. `topic_id` is the one that they would be stored with: those of a topic that has just been
+/// replaced would be deleted with it.
+pub(super) fn closed_copy<'a>(
+    image: &'a MetadataImage,
+    topic: &str,
+    topic_id: Uuid,
+) -> Result<&'a TopicCopy, ErrorCode> {
+    let topic = image.topic_by_name(topic).filter(|topic| topic_id.is_zero() || topic.id == topic_id);
+    match topic.and_then(|topic| topic.copy.as_deref()) {
+        Some(copy) if copy.closed && !copy.sealed => Ok(copy),
+        Some(copy) if copy.is_opened() => Err(ErrorCode::PolicyViolation),
+        // The claim or the end of the sealing may not have arrived here yet. Clients retry this, as for a topic that has just been created.
+        Some(_) | None => Err(ErrorCode::UnknownTopicOrPartition),
+    }
+}
+
+/// The leader epoch of a request or a record, without the mark.
+pub(super) fn unmarked(leader_epoch: i32) -> i32 {
+    if leader_epoch == LeaderEpoch::COPIED.0 { LeaderEpoch::NONE.0 } else { leader_epoch }
+}
