@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
 use ottla_protocol::generated::join_group::{JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse};
-use ottla_protocol::generated::produce::ProduceResponse;
+use ottla_protocol::generated::produce::{PartitionProduceData, ProduceResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
+use ottla_protocol::wire::Records;
 
 use crate::batch::Batch;
 use crate::requests::{Topic, fetch_request, produce_request};
@@ -73,15 +74,24 @@ pub fn long_question(bytes: usize) -> Vec<u8> {
 /// Producers with these made-up ids write one record each, all at once. -1 is a producer without an id.
 pub fn producers(connection: &mut Connection, topic: &Topic, ids: impl Iterator<Item = i64>) {
     const VERSION: i16 = 9;
-    let request = |id| {
-        let batch = Batch::of(&[b"v"], 1_700_000_000_000).by(id, 0, 0).encode();
-        produce_request(topic, &batch, 1, VERSION)
+    /// A request names the partition once for each producer, since a request costs an unoptimized broker more than a batch does.
+    const PER_REQUEST: usize = 50;
+    let request = |ids: &[i64]| {
+        let mut request = produce_request(topic, &[], 1, VERSION);
+        let entries = ids.iter().map(|id| {
+            let batch = Batch::of(&[b"v"], 1_700_000_000_000).by(*id, 0, 0).encode();
+            PartitionProduceData { records: Records::Bytes(batch.into()), ..Default::default() }
+        });
+        request.topic_data[0].partition_data = entries.collect();
+        request
     };
-    let asked = connection.send_together(ids.map(request), VERSION);
-    for correlation in asked {
+    let ids: Vec<i64> = ids.collect();
+    let mut codes = Vec::new();
+    for correlation in connection.send_together(ids.chunks(PER_REQUEST).map(request), VERSION) {
         let reply: ProduceResponse = connection.reply_to(correlation, VERSION);
-        assert_eq!(reply.responses[0].partition_responses[0].error_code, 0);
+        codes.extend(reply.responses[0].partition_responses.iter().map(|partition| partition.error_code));
     }
+    assert_eq!(codes, vec![0; ids.len()]);
 }
 
 /// Creates a topic with one partition, and returns the error code.
