@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use ottla_partition::{Partition, PartitionKey};
 use ottla_storage::directory::{CheckpointOffsets, LogDirectory};
-use ottla_storage::log::{Log, ResumeThreshold, ResumeWrite, StagedFiles};
+use ottla_storage::log::{ResumeThreshold, ResumeWrite, StagedFiles};
 use ottla_storage::names::TopicPartition;
 
 /// A log directory with the replicas that are in it. None of them may be deleted or moved while this exists.
@@ -73,10 +73,7 @@ impl DirectoryLogs<'_> {
             } else if self.directory.is_full() {
                 None
             } else {
-                partition
-                    .with_open_log(|log| log.take_resume_point(threshold))
-                    .flatten()
-                    .map(ResumeWrite::run)
+                partition.take_resume_point(threshold).map(ResumeWrite::run)
             };
             match written.unwrap_or(Ok(false)) {
                 Ok(is_written) => count += usize::from(is_written),
@@ -130,13 +127,7 @@ impl DirectoryLogs<'_> {
             return false;
         }
         let is_intact = !partition.has_failed() && !partition.needs_verification();
-        let close = |log: &mut Log| match staging {
-            Some(staging) => log
-                .close_staged()
-                .map(|staged| staging.lock().unwrap_or_else(PoisonError::into_inner).add(staged)),
-            None => log.close(),
-        };
-        let closed = partition.with_open_log(close).unwrap_or(Ok(()));
+        let closed = partition.close_log(staging);
         closed.inspect_err(|error| host.warn_of_failed_close(partition.key(), error)).is_ok() && is_intact
     }
 }

@@ -166,7 +166,7 @@ impl Partition {
     ) -> Result<(), CleaningError> {
         for index in 0..cleaning.group_count() {
             let leave_out_removed = |cleaning: &mut Cleaning| {
-                self.with_open_log(|log| cleaning.leave_out_removed(&log.cleaner(), index)) == Some(true)
+                self.change_open_log(|log| cleaning.leave_out_removed(&log.cleaner(), index)) == Some(true)
             };
             leave_out_removed(cleaning);
             while let Err(error) = self.clean_group(cleaning, index, throttle) {
@@ -177,7 +177,7 @@ impl Partition {
             }
             cleaning.sync_names()?;
             // Now, or a reader would build the same index while the next group is copied.
-            self.with_open_log(|log| cleaning.end_indexing(&mut log.cleaner()));
+            self.change_open_log(|log| cleaning.end_indexing(&mut log.cleaner()));
         }
         Ok(())
     }

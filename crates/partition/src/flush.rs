@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use ottla_cluster::replica::Durability;
 use ottla_storage::flusher::{FlushState, Flushable};
 use ottla_storage::journal::Journal;
 use ottla_storage::log::{LogError, SyncTicket};
@@ -238,11 +237,5 @@ impl Partition {
     #[must_use]
     pub fn unsynced_for_ms(&self, now_ms: i64) -> Option<i64> {
         self.lock().unsynced.since_ms.map(|since| now_ms - since)
-    }
-
-    /// The topic's durability.
-    #[must_use]
-    pub fn durability(&self) -> Durability {
-        self.lock().replica.durability()
     }
 }

@@ -140,7 +140,7 @@ mod tests {
     #[test]
     #[should_panic(expected = "the replica knows where the log ends")]
     fn a_truncation_that_the_replica_misses_is_noticed() {
-        leader().partition.with_open_log(|log| log.truncate_to(Offset(0), NOW).unwrap());
+        leader().partition.change_log_in_test(|log| log.truncate_to(Offset(0), NOW).unwrap());
     }
 
     #[test]

@@ -8,6 +8,7 @@ extern crate self as ottla_partition;
 pub mod append;
 mod aside;
 pub mod clean;
+mod closing;
 pub mod commit;
 pub mod copied;
 pub mod damage;

@@ -592,8 +592,8 @@ impl Partition {
     }
 
     /// Runs `f` on the log if it is open. Does not open a closed one.
-    pub fn with_open_log<T>(&self, f: impl FnOnce(&mut Log) -> T) -> Option<T> {
-        self.lock().slot.log().map(f)
+    pub fn with_open_log<T>(&self, f: impl FnOnce(&Log) -> T) -> Option<T> {
+        self.lock().slot.log().map(|log| f(log))
     }
 
     /// Whether the partition is offline here. Never blocks, even if a write hangs.
@@ -606,6 +606,17 @@ impl Partition {
     #[must_use]
     pub fn failure(&self) -> Option<String> {
         self.lock().slot.failure().map(str::to_owned)
+    }
+
+    /// Runs `change` on the log if it is open. It must leave the end of the log where it is, since the replica machine is not told.
+    pub(crate) fn change_open_log<T>(&self, change: impl FnOnce(&mut Log) -> T) -> Option<T> {
+        self.lock().slot.log().map(change)
+    }
+
+    /// Lets a test change the open log without the replica machine's knowledge.
+    #[doc(hidden)]
+    pub fn change_log_in_test<T>(&self, change: impl FnOnce(&mut Log) -> T) -> Option<T> {
+        self.change_open_log(change)
     }
 }
 

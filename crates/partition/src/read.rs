@@ -387,7 +387,7 @@ impl Partition {
     /// it may be much. An error occurs again when the same is read under the lock.
     pub(crate) fn read_ages(&self, now_ms: i64) {
         let is_tiered = self.tier().is_some();
-        let untimed = |log: &mut Log| {
+        let untimed = |log: &Log| {
             if is_tiered {
                 log.reader().untimed_segment(i64::MAX)
             } else {

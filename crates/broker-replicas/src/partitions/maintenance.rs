@@ -167,7 +167,7 @@ pub fn expire_producers(partitions: &Partitions) {
     let silent_ms = i64::try_from(expiration.as_millis()).unwrap_or(i64::MAX);
     for topic in partitions.topics.all() {
         for (_, partition) in topic.partitions() {
-            partition.with_open_log(|log| log.expire_producers(now_ms(), silent_ms));
+            partition.expire_producers(now_ms(), silent_ms);
         }
     }
 }
@@ -207,7 +207,7 @@ fn forget_beyond(
     let forgotten = topics
         .iter()
         .flat_map(|topic| topic.partitions())
-        .filter_map(|(_, partition)| partition.with_open_log(|log| log.bound_producers(each_max, before_ms)));
+        .filter_map(|(_, partition)| partition.bound_producers(each_max, before_ms));
     Some(forgotten.sum())
 }
 

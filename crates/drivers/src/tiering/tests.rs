@@ -201,7 +201,7 @@ impl Leader {
         let (batch, partition) = (builder.finish().unwrap(), &self.job.partition);
         let header = BatchHeader::parse(&batch).unwrap();
         partition.append_as_leader(&header, &batch[HEADER_BYTES..], Acks::All, NOW).unwrap();
-        partition.with_open_log(|log| log.roll().unwrap());
+        partition.change_log_in_test(|log| log.roll().unwrap());
         partition.flush_now();
     }
 }

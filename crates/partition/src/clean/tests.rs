@@ -37,7 +37,7 @@ fn copy_and_clean(leader: &Node, key: &str, value: Option<&str>) {
 
 /// Cleans the whole log.
 fn clean(node: &Node) -> Result<Option<Cleaned>, CleaningError> {
-    node.partition.with_open_log(|log| log.roll().unwrap());
+    node.partition.change_log_in_test(|log| log.roll().unwrap());
     node.partition.flush_now();
     let (hash, now_ms) = (KeyHash::random(), NOW);
     let options =

@@ -114,7 +114,7 @@ impl Node {
 fn a_closed_partition_takes_only_copies_and_removes_none() {
     let node = closed(LogConfig { compact_enabled: true, max_compaction_lag_ms: 1, ..LogConfig::default() });
     let appended = node.copy(0, &[plain(0, 2), transactional(2, 9)]).unwrap();
-    node.partition.with_open_log(|log| log.roll().unwrap());
+    node.partition.change_log_in_test(|log| log.roll().unwrap());
     node.partition.flush_now();
     assert_eq!(node.finish(&appended, -1), (0, 3, Some(2)));
     let refused = Some(ErrorCode::PolicyViolation);
@@ -287,7 +287,7 @@ fn a_copied_transaction_ends_with_the_log_start_and_not_with_the_local_start() {
     let partition = &node.partition;
     for (from, batch) in (0..).zip([transactional(0, 0), plain(1, 1), abort(2, 0)]) {
         node.copy(from, &[batch]).unwrap();
-        partition.with_open_log(|log| log.roll().unwrap());
+        partition.change_log_in_test(|log| log.roll().unwrap());
     }
     let appended = node.copy(3, &[transactional(3, 0), plain(4, 1)]).unwrap();
     partition.flush_now();
@@ -332,7 +332,7 @@ fn a_sealed_partition_takes_only_the_markers_of_its_open_transactions_and_remove
     for _ in 0..2 {
         assert_eq!(node.commit_own().unwrap().next_offset, Offset(2));
     }
-    node.partition.with_open_log(|log| log.roll().unwrap());
+    node.partition.change_log_in_test(|log| log.roll().unwrap());
     node.partition.flush_now();
     node.partition.maintain(NOW).unwrap();
     assert_eq!(node.finish(&node.copy(0, &[]).unwrap(), -1), (0, 2, None));

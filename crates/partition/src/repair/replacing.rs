@@ -107,7 +107,7 @@ impl Partition {
     pub(super) fn awaits_sync(self: &Arc<Self>, rewrite: &SegmentRewrite) -> bool {
         let view = rewrite.view();
         let awaits = self
-            .with_open_log(|log| log.reader().still_has(view) && !log.repair().can_replace(view))
+            .change_open_log(|log| log.reader().still_has(view) && !log.repair().can_replace(view))
             == Some(true);
         if awaits {
             self.observers.syncs().wants_flush(self, SyncUrgency::Now);
@@ -127,7 +127,7 @@ impl Partition {
             return self.replace_closed(target, &rewrite, now_ms);
         };
         let interval =
-            |log: &mut Log| log.reader().still_has(rewrite.view()).then(|| log.config().index_interval_bytes);
+            |log: &Log| log.reader().still_has(rewrite.view()).then(|| log.config().index_interval_bytes);
         let Some(index_interval_bytes) = self.with_open_log(interval).flatten() else { return Ok(()) };
         rewrite.finish(Some(index_interval_bytes))?;
         let mut inner = self.lock();

@@ -646,7 +646,7 @@ fn compacted(partition: &Arc<Partition>, batches: usize) -> CleaningOptions {
 fn a_consumer_gets_what_compaction_has_emptied_only_where_it_may_see_no_records_behind() {
     let (_, _, partition) = led();
     let options = compacted(&partition, 6);
-    partition.with_open_log(Log::roll).unwrap().unwrap();
+    partition.change_log_in_test(Log::roll).unwrap().unwrap();
     partition.flush_now();
     // Records without a key go. The last batch of each segment stays.
     partition.clean(&options, &mut |_| true).unwrap().unwrap();

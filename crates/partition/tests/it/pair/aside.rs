@@ -21,7 +21,7 @@ fn after_unclean_election(segment_bytes: u64, count: usize) -> (Node, Node) {
     one.lead(0, 0, &[1], 1);
     two.follow(1, 0);
     one.partition.open_now(super::NOW).unwrap();
-    one.partition.with_open_log(|log| log.set_metadata(PartitionMetadata { topic_id: Uuid([1; 16]) }));
+    one.partition.change_log_in_test(|log| log.set_metadata(PartitionMetadata { topic_id: Uuid([1; 16]) }));
     (0..2).for_each(|_| _ = one.append(1));
     one.catch_up(&two);
     (2..count).for_each(|_| _ = one.append(1));
@@ -108,7 +108,7 @@ fn a_full_disk_delays_the_truncation() {
 #[test]
 fn a_long_end_is_copied_in_steps_that_fit_on_the_disk() {
     let (one, two) = after_unclean_election(1 << 20, 3_000);
-    one.partition.with_open_log(|log| log.write_buffer().unwrap());
+    one.partition.change_log_in_test(|log| log.write_buffer().unwrap());
     one.files.set_available_bytes(128 << 10);
     let Ok(FetchEffect::Truncated { end, .. }) = two.serve(&one) else { panic!("nothing was truncated") };
     assert!((1_900..2_100).contains(&end.0), "64 KiB are 950 batches, but the log ends at {end}");

@@ -163,7 +163,7 @@ fn with_two_segments() -> Node {
     let node = Node::new(1);
     node.lead(0, 0, &[1], 1);
     node.try_append(2, ProducerId(7), 0, 0).unwrap();
-    node.partition.with_open_log(|log| log.roll().unwrap());
+    node.partition.change_log_in_test(|log| log.roll().unwrap());
     node.try_append(2, ProducerId(7), 0, 2).unwrap();
     node.partition.flush_now();
     node
@@ -218,7 +218,7 @@ fn a_disk_that_stays_full_gives_up_doubtful_records_without_the_leaders_producer
     let node = with_two_segments();
     leave_no_room_for_snapshots(&node);
     let outcomes = [0, 5, 9, 10].map(|minutes| {
-        let deleted = node.partition.with_open_log(|log| {
+        let deleted = node.partition.change_log_in_test(|log| {
             let leaders = log.producers().clone();
             log.delete_all(Some(&leaders), NOW + minutes * 60_000).is_ok()
         });

@@ -644,7 +644,9 @@ fn a_follower_says_out_of_range_only_below_the_start_that_its_leader_has_reporte
     leader.catch_up(&follower);
     leader.partition.delete_records(Offset(1), NOW).unwrap();
     leader.serve(&follower).unwrap();
-    follower.partition.with_open_log(|log| log.retention().advance_start_offset(Offset(3), NOW).unwrap());
+    follower
+        .partition
+        .change_log_in_test(|log| log.retention().advance_start_offset(Offset(3), NOW).unwrap());
     let source = ottla_partition::read::ReadFrom::Follower(LeaderEpoch::NONE);
     let refusal =
         |from| follower.partition.read(Offset(from), node::LIMITS, source, NOW).err().map(|it| it.code());

@@ -333,7 +333,7 @@ impl Node {
     }
 
     pub fn bounds(&self) -> (i64, i64) {
-        let bounds = |log: &mut Log| (log.start_offset().0, log.end_offset().0);
+        let bounds = |log: &Log| (log.start_offset().0, log.end_offset().0);
         self.partition.with_open_log(bounds).unwrap()
     }
 

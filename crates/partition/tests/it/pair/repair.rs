@@ -31,7 +31,7 @@ fn filled(is_compacted: bool) -> [Node; 2] {
     two.follow(1, 3);
     for _ in 0..3 {
         for node in [&one, &two] {
-            node.partition.with_open_log(|log| log.roll().unwrap());
+            node.partition.change_log_in_test(|log| log.roll().unwrap());
         }
         (0..BATCHES).for_each(|_| _ = one.append(2));
         one.catch_up(&two);

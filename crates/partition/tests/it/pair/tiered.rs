@@ -77,7 +77,7 @@ impl Node {
     }
 
     fn roll(&self) {
-        self.partition.with_open_log(|log| log.roll().unwrap());
+        self.partition.change_log_in_test(|log| log.roll().unwrap());
         self.partition.flush_now();
     }
 

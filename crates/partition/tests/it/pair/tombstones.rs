@@ -70,7 +70,7 @@ fn write(leader: &Node, key: &str, value: Option<&str>) {
 }
 
 fn roll(node: &Node) {
-    node.partition.with_open_log(|log| log.roll().unwrap());
+    node.partition.change_log_in_test(|log| log.roll().unwrap());
     node.partition.flush_now();
 }
 

@@ -214,7 +214,7 @@ fn a_marker_is_written_and_copied_although_the_disks_count_as_full() {
 #[test]
 fn a_read_rebuilds_one_lost_index_and_the_next_read_continues() {
     let (node, one) = (alone(), producer(1, 0));
-    let roll = || node.partition.with_open_log(|log| log.roll().unwrap());
+    let roll = || node.partition.change_log_in_test(|log| log.roll().unwrap());
     node.send(one, 0).unwrap();
     roll();
     node.mark(one, false, V1).unwrap();
@@ -242,7 +242,7 @@ fn a_read_rebuilds_one_lost_index_and_the_next_read_continues() {
 fn clean_twice(leader: &Node) {
     for now_ms in [NOW, NOW + 1] {
         leader.append(1);
-        leader.partition.with_open_log(|log| log.roll().unwrap());
+        leader.partition.change_log_in_test(|log| log.roll().unwrap());
         leader.partition.flush_now();
         let hash = KeyHash::random();
         let options = CleaningOptions {
