@@ -60,7 +60,7 @@ impl Inner {
     ) -> PartitionError {
         match error {
             PartitionError::OutOfOrderSequence(_) if self.refused.are_recent(now_ms) => {
-                self.slot.check_room().err().unwrap_or(PartitionError::NotLeader)
+                self.core.slot.check_room().err().unwrap_or(PartitionError::NotLeader)
             }
             PartitionError::NoSpace
             | PartitionError::NotLeader
@@ -75,6 +75,34 @@ impl Inner {
                 error
             }
             error => error,
+        }
+    }
+
+    /// With `needs_isr`, it is an error if this is not committed and the ISR is too small for that.
+    fn check_committed(
+        &self,
+        upto: Offset,
+        epoch: LeaderEpoch,
+        needs_isr: bool,
+    ) -> Result<bool, PartitionError> {
+        if let Some(reason) = self.core.slot.failure() {
+            return Err(PartitionError::Failed(reason.to_owned()));
+        }
+        match self.core.replica.leadership() {
+            Some(leadership) if self.core.replica.has_led_since(epoch) && !self.is_cut_off() => {
+                let is_committed =
+                    self.core.replica.high_watermark() >= upto || planted(Bug::AcknowledgedEarly);
+                if needs_isr && !is_committed && !leadership.has_enough_replicas() {
+                    let needed = leadership.min_insync_replicas;
+                    let isr = leadership.isr.len();
+                    return Err(PartitionError::NotEnoughReplicasAfterAppend { isr, needed });
+                }
+                if !is_committed && self.core.replica.is_stale_leader() {
+                    return Err(PartitionError::NotLeader);
+                }
+                Ok(is_committed)
+            }
+            Some(_) | None => Err(PartitionError::NotLeader),
         }
     }
 }
@@ -111,7 +139,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<Option<Appended>, PartitionError> {
         let mut inner = self.lock_syncing_in(self.observers.syncs());
-        Self::check_appending(&inner, Acks::All)?;
+        inner.core.check_appending(Acks::All)?;
         if self.log(&mut inner, now_ms)?.end_offset() != offset {
             return Ok(None);
         }
@@ -155,20 +183,9 @@ impl Partition {
     /// where a gap may be legitimate. A producer that is unknown here may continue with any sequence, as in Kafka: some clients do.
     pub fn note_refused_for_good(&self, header: &BatchHeader, at_ms: i64) {
         let mut inner = self.lock();
-        if inner.slot.log().is_some_and(|log| log.producers().knows(header.producer_id)) {
+        if inner.core.slot.log().is_some_and(|log| log.producers().knows(header.producer_id)) {
             inner.refused.note_missing(header, at_ms);
         }
-    }
-
-    /// Checks that this replica may append, and returns its leader epoch.
-    pub(crate) fn check_appending(inner: &Inner, acks: Acks) -> Result<LeaderEpoch, PartitionError> {
-        let epoch = Self::check_serving(inner, LeaderEpoch::NONE)?;
-        let leadership = inner.replica.leadership().ok_or(PartitionError::NotLeader)?;
-        if acks == Acks::All && !leadership.has_enough_replicas() {
-            let needed = leadership.min_insync_replicas;
-            return Err(PartitionError::NotEnoughReplicas { isr: leadership.isr.len(), needed });
-        }
-        Ok(epoch)
     }
 
     fn append(
@@ -180,7 +197,7 @@ impl Partition {
         guard: Option<VerificationGuard>,
         now_ms: i64,
     ) -> Result<Appended, PartitionError> {
-        let epoch = Self::check_appending(inner, acks)?;
+        let epoch = inner.core.check_appending(acks)?;
         self.begin_writing(inner, epoch, now_ms)?;
         let is_behind_refused = inner.refused.is_behind(header, now_ms);
         let log = self.log(inner, now_ms)?;
@@ -193,7 +210,7 @@ impl Partition {
                 base_offset: first.base_offset,
                 next_offset,
                 epoch,
-                is_committed: inner.replica.high_watermark() >= next_offset,
+                is_committed: inner.core.replica.high_watermark() >= next_offset,
                 log_start_offset,
                 duplicate_of: Some(first.timestamp),
             });
@@ -206,7 +223,7 @@ impl Partition {
         if header.attributes.is_transactional() {
             self.check_transaction(inner, header, guard, now_ms)?;
         }
-        inner.slot.check_room()?;
+        inner.core.slot.check_room()?;
         self.write_batch(inner, header, payload, epoch, acks, now_ms)
     }
 
@@ -220,12 +237,12 @@ impl Partition {
         acks: Acks,
         now_ms: i64,
     ) -> Result<Appended, PartitionError> {
-        let acknowledged = inner.acknowledged(acks == Acks::All);
+        let acknowledged = inner.core.acknowledged(acks == Acks::All);
         let log = self.log(inner, now_ms)?;
         let (log_start_offset, base_offset) = (log.log_start_offset(), log.end_offset());
         let header = BatchHeader { base_offset, partition_leader_epoch: epoch, ..header.clone() };
         if let Err(error) = self.writing(|| log.append_as(acknowledged, &header, payload, now_ms)) {
-            if let (LogError::NoSpace, Some(directory)) = (&error, inner.slot.directory()) {
+            if let (LogError::NoSpace, Some(directory)) = (&error, inner.core.slot.directory()) {
                 self.observers.health().no_room(directory, header.size_bytes());
             }
             return Err(self.write_error(inner, error));
@@ -234,14 +251,14 @@ impl Partition {
             // The directory is new: the first sync also brings its topic id to disk.
             inner.want_sync(SyncUrgency::Later);
         }
-        inner.unsynced.add_bytes(header.size_bytes());
+        inner.core.unsynced.add_bytes(header.size_bytes());
         if acks == Acks::Leader {
-            inner.unsynced.note_acknowledged(header.next_offset());
+            inner.core.unsynced.note_acknowledged(header.next_offset());
         }
-        inner.waiters.release_ended(header.next_offset());
+        inner.core.waiters.release_ended(header.next_offset());
         self.after_progress(inner, acks == Acks::All, now_ms);
         let next_offset = header.next_offset();
-        let is_committed = inner.replica.high_watermark() >= next_offset;
+        let is_committed = inner.core.replica.high_watermark() >= next_offset;
         Ok(Appended { base_offset, next_offset, epoch, is_committed, log_start_offset, duplicate_of: None })
     }
 
@@ -273,7 +290,7 @@ impl Partition {
     /// [`Partition::commit_log_end`]. With followers that wait would have no bound; there, as in Kafka, acks=1 does not make a record visible.
     #[must_use]
     pub fn hides_acknowledged(&self) -> bool {
-        self.lock().hides_acknowledged()
+        self.lock().core.hides_acknowledged()
     }
 
     /// Where records count only on disk, has what is only in memory synced immediately, and returns a future that is ready when everything that
@@ -288,9 +305,9 @@ impl Partition {
     #[must_use]
     pub fn commit_log_end_in(self: &Arc<Self>, syncs: &dyn SyncObserver) -> Option<PendingCommit> {
         let mut inner = self.lock_syncing_in(syncs);
-        let epoch = inner.replica.leadership().filter(|_| inner.replica.needs_disk())?.epoch;
-        let upto = inner.slot.log()?.end_offset();
-        if inner.replica.high_watermark() >= upto {
+        let epoch = inner.core.replica.leadership().filter(|_| inner.core.replica.needs_disk())?.epoch;
+        let upto = inner.core.slot.log()?.end_offset();
+        if inner.core.replica.high_watermark() >= upto {
             return None;
         }
         inner.want_sync(SyncUrgency::Now);
@@ -318,15 +335,15 @@ impl Partition {
         beyond: Offset,
         waiter: &Arc<Waiter>,
     ) {
-        let has_no_leader = inner.replica.leadership().is_none() || inner.replica.is_stale_leader();
-        let is_over = has_no_leader || inner.slot.failure().is_some();
-        if is_over || inner.replica.high_watermark() > beyond {
+        let has_no_leader = inner.core.replica.leadership().is_none() || inner.core.replica.is_stale_leader();
+        let is_over = has_no_leader || inner.core.slot.failure().is_some();
+        if is_over || inner.core.replica.high_watermark() > beyond {
             waiter.wake();
             return;
         }
-        inner.waiters.commits.add(beyond, waiter);
+        inner.core.waiters.commits.add(beyond, waiter);
         // Otherwise the flush that is running covers it.
-        if inner.hides_unsynced() && (inner.unsynced.is_waiting() || !self.flushing.is_taken()) {
+        if inner.core.hides_unsynced() && (inner.core.unsynced.is_waiting() || !self.flushing.is_taken()) {
             syncs.wants_flush(self, SyncUrgency::Now);
         }
     }
@@ -336,34 +353,7 @@ impl Partition {
     /// # Errors
     /// Another replica has led since `epoch`, nobody leads, or the log failed.
     pub fn is_committed(&self, upto: Offset, epoch: LeaderEpoch) -> Result<bool, PartitionError> {
-        Self::check_committed(&self.lock(), upto, epoch, false)
-    }
-
-    /// With `needs_isr`, it is an error if this is not committed and the ISR is too small for that.
-    fn check_committed(
-        inner: &Inner,
-        upto: Offset,
-        epoch: LeaderEpoch,
-        needs_isr: bool,
-    ) -> Result<bool, PartitionError> {
-        if let Some(reason) = inner.slot.failure() {
-            return Err(PartitionError::Failed(reason.to_owned()));
-        }
-        match inner.replica.leadership() {
-            Some(leadership) if inner.replica.has_led_since(epoch) && !inner.is_cut_off() => {
-                let is_committed = inner.replica.high_watermark() >= upto || planted(Bug::AcknowledgedEarly);
-                if needs_isr && !is_committed && !leadership.has_enough_replicas() {
-                    let needed = leadership.min_insync_replicas;
-                    let isr = leadership.isr.len();
-                    return Err(PartitionError::NotEnoughReplicasAfterAppend { isr, needed });
-                }
-                if !is_committed && inner.replica.is_stale_leader() {
-                    return Err(PartitionError::NotLeader);
-                }
-                Ok(is_committed)
-            }
-            Some(_) | None => Err(PartitionError::NotLeader),
-        }
+        self.lock().check_committed(upto, epoch, false)
     }
 }
 
@@ -402,7 +392,7 @@ impl Future for PendingCommit {
         while !self.watching || self.waiter.poll_woken(context.waker()) {
             self.watching = true;
             let mut inner = self.partition.lock();
-            if Partition::check_committed(&inner, self.upto, self.epoch, self.needs_isr)? {
+            if inner.check_committed(self.upto, self.epoch, self.needs_isr)? {
                 return Poll::Ready(Ok(()));
             }
             // Under the same lock, so that no change is missed in between.

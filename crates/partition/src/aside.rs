@@ -24,12 +24,12 @@ impl Partition {
     ) -> Result<Offset, PartitionError> {
         let log = self.log(inner, now_ms)?;
         let (first, end) = (to.max(log.start_offset()), log.end_offset());
-        let loses_committed = first < inner.replica.high_watermark().min(end);
-        let Some(directory) = inner.slot.directory().filter(|_| loses_committed).cloned() else {
+        let loses_committed = first < inner.core.replica.high_watermark().min(end);
+        let Some(directory) = inner.core.slot.directory().filter(|_| loses_committed).cloned() else {
             return Ok(to);
         };
-        inner.slot.check_online()?;
-        let epoch = inner.replica.leader().map_or(LeaderEpoch::NONE, |leader| leader.epoch);
+        inner.core.slot.check_online()?;
+        let epoch = inner.core.replica.leader().map_or(LeaderEpoch::NONE, |leader| leader.epoch);
         let log = self.log(inner, now_ms)?;
         match directory.set_aside_records(log, (&self.name(), self.key().topic_id), epoch, to) {
             Ok(aside) => {

@@ -83,9 +83,9 @@ impl Partition {
         self.read_ages(now_ms);
         let mut inner = self.lock();
         self.raise_removal_offset(&mut inner)?;
-        let high_watermark = inner.replica.high_watermark();
+        let high_watermark = inner.core.replica.high_watermark();
         let Some(log) =
-            inner.slot.log().filter(|log| log.config().compact_enabled && !self.published.has_damage())
+            inner.core.slot.log().filter(|log| log.config().compact_enabled && !self.published.has_damage())
         else {
             return Ok(None);
         };
@@ -98,7 +98,7 @@ impl Partition {
                 return Err(error);
             }
         }
-        let Some(log) = inner.slot.log() else { return Ok(None) };
+        let Some(log) = inner.core.slot.log() else { return Ok(None) };
         let (cleanable, min_ratio) =
             (log.planner().cleanable(high_watermark, now_ms), log.config().min_cleanable_dirty_ratio);
         drop(inner);
@@ -125,8 +125,8 @@ impl Partition {
         }
         let plan = {
             let mut inner = self.lock();
-            let high_watermark = inner.replica.high_watermark();
-            let Some(log) = inner.slot.log() else { return Err(CleaningError::Stopped) };
+            let high_watermark = inner.core.replica.high_watermark();
+            let Some(log) = inner.core.slot.log() else { return Err(CleaningError::Stopped) };
             log.planner().plan_cleaning(high_watermark, options.now_ms)?
         };
         let Some(mut plan) = plan else { return Ok(None) };
@@ -137,7 +137,7 @@ impl Partition {
         let cleaned = Cleaning::prepare(plan, options, &mut throttle).and_then(|mut cleaning| {
             self.clean_groups(&mut cleaning, &mut throttle)?;
             let mut inner = self.lock();
-            let Some(log) = inner.slot.log() else { return Err(CleaningError::Stopped) };
+            let Some(log) = inner.core.slot.log() else { return Err(CleaningError::Stopped) };
             let cleaned_to = cleaning.finish(&mut log.cleaner());
             if log.config().coordinates_compaction {
                 // The session then names the partition in its next fetch, even if it is idle.
@@ -148,7 +148,7 @@ impl Partition {
         match cleaned {
             Ok(cleaned) => Ok(Some(cleaned)),
             // What was read of a log that was cut meanwhile may look damaged, or be gone.
-            Err(_) if self.lock().slot.log().is_some_and(|log| log.planner().is_cut_since(stamp)) => {
+            Err(_) if self.lock().core.slot.log().is_some_and(|log| log.planner().is_cut_since(stamp)) => {
                 Err(CleaningError::Stale)
             }
             // Without a repair, this replica would keep deleted values while the others remove their tombstones.
@@ -190,11 +190,11 @@ impl Partition {
     ) -> Result<(), CleaningError> {
         let copied = cleaning.copy(index, throttle)?;
         let mut inner = self.lock();
-        if inner.slot.check_online().is_err() {
+        if inner.core.slot.check_online().is_err() {
             cleaning.discard(copied);
             return Err(CleaningError::Stopped);
         }
-        let Some(log) = inner.slot.log() else {
+        let Some(log) = inner.core.slot.log() else {
             cleaning.discard(copied);
             return Err(CleaningError::Stopped);
         };

@@ -168,8 +168,13 @@ impl GroupCommit {
         let watch = members[0].watch();
         let (mut alone, mut size_bytes) = (Vec::new(), 0);
         members.retain(|member| {
-            let tail =
-                member.lock_to_look().slot.log().filter(|log| log.wants_sync()).map(|log| log.tail_bytes());
+            let tail = member
+                .lock_to_look()
+                .core
+                .slot
+                .log()
+                .filter(|log| log.wants_sync())
+                .map(|log| log.tail_bytes());
             alone.extend((tail == Some(None)).then(|| Arc::clone(member)));
             size_bytes += tail.flatten().unwrap_or(0);
             tail.flatten().is_some()

@@ -152,13 +152,13 @@ impl Inner {
     /// Sets the partition's part in a copy. A leader that gets a mark takes writes from its next epoch on: followers of this one may not
     /// know the mark, and would keep the producers of the copy.
     pub(crate) fn set_copy(&mut self, copy: CopyState) {
-        let led = self.replica.leadership().map(|led| led.epoch);
-        let followed = self.replica.following().map(|following| following.epoch);
+        let led = self.core.replica.leadership().map(|led| led.epoch);
+        let followed = self.core.replica.following().map(|following| following.epoch);
         if !self.copy.set(copy, led, followed) {
             return;
         }
         let config = self.log_config();
-        if let Some(log) = self.slot.log() {
+        if let Some(log) = self.core.slot.log() {
             log.set_config(config);
         }
     }
@@ -166,7 +166,7 @@ impl Inner {
     /// The topic's settings for the log, with this partition's part in a copy, and its start in the bucket.
     pub(crate) fn log_config(&self) -> LogConfig {
         let tiered_start = self.tier().filter(|tier| tier.uploaded.is_some()).map(|tier| tier.log_start);
-        LogConfig { copy: self.copy.state, tiered_start, ..self.settings.log.clone() }
+        LogConfig { copy: self.copy.state, tiered_start, ..self.core.settings.log.clone() }
     }
 }
 
@@ -178,7 +178,7 @@ impl Partition {
     pub fn has_own_records(&self, copy_epoch: i32, now_ms: i64) -> Result<bool, PartitionError> {
         let inner = &mut self.lock();
         inner.copy.check_epoch(copy_epoch)?;
-        Self::check_serving(inner, LeaderEpoch::NONE)?;
+        inner.core.check_serving(LeaderEpoch::NONE)?;
         let Some(last_open) = inner.copy.closed_after_epoch else { return Ok(false) };
         let uploaded = inner.tier().and_then(|tier| tier.uploaded.as_ref().map(|it| it.end_epoch));
         let local = self.log(inner, now_ms)?.first_batch_epoch()?;
@@ -205,7 +205,7 @@ impl Partition {
         if inner.copy.is_sealed() && !batches.0.is_empty() {
             return Err(PartitionError::Sealed);
         }
-        let epoch = Self::check_appending(inner, Acks::All)?;
+        let epoch = inner.core.check_appending(Acks::All)?;
         let log = self.log(inner, now_ms)?;
         let end = log.end_offset();
         if from > end {
@@ -292,8 +292,8 @@ impl Partition {
         now_ms: i64,
     ) -> Result<Offset, PartitionError> {
         inner.copy.check_epoch(copy_epoch)?;
-        Self::check_serving(inner, LeaderEpoch::NONE)?;
-        if !inner.replica.has_led_since(appended.epoch) {
+        inner.core.check_serving(LeaderEpoch::NONE)?;
+        if !inner.core.replica.has_led_since(appended.epoch) {
             return Err(PartitionError::NotLeader);
         }
         let is_sealed = inner.copy.is_sealed();
@@ -305,9 +305,9 @@ impl Partition {
     }
 
     fn delete_copied(&self, inner: &mut Inner, start: Offset, now_ms: i64) -> Result<(), PartitionError> {
-        inner.slot.check_online()?;
+        inner.core.slot.check_online()?;
         // First, since the log forgets the transactions below its start: their records must not come back after a crash.
-        if let Some(directory) = inner.slot.directory() {
+        if let Some(directory) = inner.core.slot.directory() {
             let raised = directory.raise_log_start(&self.name(), start);
             raised
                 .map_err(|error| PartitionError::Storage(format!("cannot write the log's start: {error}")))?;
@@ -315,7 +315,7 @@ impl Partition {
         let log = self.log(inner, now_ms)?;
         let advanced = log.retention().advance_start_offset(start, now_ms);
         log.retention().start_was_written(start);
-        inner.waiters.release_followers();
+        inner.core.waiters.release_followers();
         advanced.map(drop).map_err(|error| self.write_error(inner, error))
     }
 
@@ -343,7 +343,7 @@ impl Partition {
         epoch: LeaderEpoch,
         now_ms: i64,
     ) -> Result<(), PartitionError> {
-        inner.slot.check_room()?;
+        inner.core.slot.check_room()?;
         // The checksum does not cover the epoch.
         let stamped: Vec<_> = batches
             .iter()
@@ -357,7 +357,7 @@ impl Partition {
         let before = log.end_offset();
         let written = self.writing(|| log.append_fetched(Acknowledged::BeforeSync, &stamped, before, now_ms));
         let end = log.end_offset();
-        if let (Err(LogError::NoSpace), Some(directory)) = (&written, inner.slot.directory()) {
+        if let (Err(LogError::NoSpace), Some(directory)) = (&written, inner.core.slot.directory()) {
             self.observers.health().no_room(directory, size_bytes);
         }
         let written = written.map_err(|error| self.write_error(inner, error));
@@ -367,8 +367,8 @@ impl Partition {
                 // The directory is new: the first sync also brings its topic id to disk.
                 inner.want_sync(SyncUrgency::Later);
             }
-            inner.unsynced.add_bytes(size_bytes);
-            inner.waiters.release_ended(end);
+            inner.core.unsynced.add_bytes(size_bytes);
+            inner.core.waiters.release_ended(end);
             self.after_progress(inner, true, now_ms);
         }
         written

@@ -112,20 +112,20 @@ impl Damage {
 impl Inner {
     /// Whether the open log is known to be damaged. Damage that was deleted since does not count.
     fn has_damage(&mut self) -> bool {
-        let start = self.slot.log().map(|log| log.start_offset());
+        let start = self.core.slot.log().map(|log| log.start_offset());
         self.damage.offsets.last().is_some_and(|last| start.is_none_or(|start| *last >= start))
     }
 
     /// Whether this follower fetches nothing before its log is repaired.
     pub(crate) fn awaits_repair(&self) -> bool {
         let is_held = |following: Following| self.damage.held_in_epoch == Some(following.epoch);
-        self.slot.is_closed_by_damage() || self.replica.following().is_some_and(is_held)
+        self.core.slot.is_closed_by_damage() || self.core.replica.following().is_some_and(is_held)
     }
 
     /// The leadership from which the log can be fetched again, if nobody relies on what it has now. That holds for a log that was never
     /// open, since a broker that registers leaves every ISR with other members, and the last member of an ISR follows nobody.
     pub(crate) fn may_discard(&self) -> Option<Following> {
-        self.replica.following().filter(|_| self.awaits_repair() && !self.is_eligible)
+        self.core.replica.following().filter(|_| self.awaits_repair() && !self.is_eligible)
     }
 }
 
@@ -202,7 +202,9 @@ impl Partition {
     /// Records what a scan has found, unless the log is not open or has changed since the view was made. True if it was recorded.
     pub(crate) fn note_damaged_part(&self, view: &SegmentView, part: &DamagedPart) -> bool {
         let mut inner = self.lock();
-        let Some(log) = inner.slot.log().filter(|log| log.reader().still_has(view)) else { return false };
+        let Some(log) = inner.core.slot.log().filter(|log| log.reader().still_has(view)) else {
+            return false;
+        };
         // The offset only has to lead to the segment.
         let last = view.end().map_or(part.from, |end| end.plus(-1)).max(view.base_offset());
         let offset = part.until.map_or(part.from, |until| until.plus(-1)).clamp(view.base_offset(), last);
@@ -244,7 +246,7 @@ impl Partition {
                 let why = damage.to_string();
                 // Damage below the log's start matters, too: the deleted batches of the first segment still show what producers
                 // have written.
-                let start = inner.slot.log().map_or(damage.from, |log| log.start_offset());
+                let start = inner.core.slot.log().map_or(damage.from, |log| log.start_offset());
                 self.note_damage(inner, damage.from.max(start), &why);
                 PartitionError::Storage(why)
             }
@@ -259,7 +261,8 @@ impl Partition {
             return false;
         }
         let mut inner = self.lock();
-        inner.slot.is_closed_by_damage() || (inner.slot.log().is_some() && inner.damage.first().is_some())
+        inner.core.slot.is_closed_by_damage()
+            || (inner.core.slot.log().is_some() && inner.damage.first().is_some())
     }
 
     /// Whether another replica has to lead because something in this log is damaged. Does not wait for a log that is being opened.
@@ -269,9 +272,9 @@ impl Partition {
             return false;
         }
         let mut inner = self.lock();
-        let leads = inner.replica.leadership().is_some();
-        let awaits_repair = inner.replica.following().is_some() && inner.slot.is_closed_by_damage();
-        inner.has_damage() || (inner.slot.failure().is_some() && leads) || awaits_repair
+        let leads = inner.core.replica.leadership().is_some();
+        let awaits_repair = inner.core.replica.following().is_some() && inner.core.slot.is_closed_by_damage();
+        inner.has_damage() || (inner.core.slot.failure().is_some() && leads) || awaits_repair
     }
 
     /// Whether the next start has to find this log's damage again. Not for a partition's only replica: nothing could repair it, and it
@@ -288,7 +291,7 @@ impl Partition {
     pub fn counts_as_damaged(&self, is_told: bool) -> bool {
         let is_late = || {
             let mut inner = self.lock();
-            inner.replica.following().is_some() && !inner.awaits_repair() && inner.has_damage()
+            inner.core.replica.following().is_some() && !inner.awaits_repair() && inner.has_damage()
         };
         self.is_damaged() && !(is_told && is_late())
     }
@@ -297,7 +300,7 @@ impl Partition {
     /// new, nothing is fetched in it before the log is repaired.
     pub(crate) fn follow_damaged(&self, following: Following) {
         let mut inner = self.lock();
-        if self.follow_locked(&mut inner, following) {
+        if inner.follow(following) {
             inner.damage.held_in_epoch = inner.damage.first().and(Some(following.epoch));
         }
     }

@@ -105,12 +105,12 @@ impl Flush {
     pub(crate) fn tell(&mut self, retries: bool) {
         for (member, ticket) in self.members.iter().zip(self.tickets.drain(..)) {
             let mut inner = member.lock_syncing();
-            let Some(log) = inner.slot.log() else { continue };
+            let Some(log) = inner.core.slot.log() else { continue };
             // If the sync failed, this fences the log, which then accepts no more appends.
             match log.sync_end(ticket) {
                 Ok(_) => member.after_sync(&mut inner),
                 Err(error) if error.is_out_of_files() || error.is_no_space() => {
-                    if let Some(directory) = inner.slot.directory().filter(|_| error.is_no_space()) {
+                    if let Some(directory) = inner.core.slot.directory().filter(|_| error.is_no_space()) {
                         member.observers.health().no_room(directory, 0);
                     }
                     if retries {
@@ -126,8 +126,8 @@ impl Flush {
 /// The ticket of a partition, with the bytes that have waited for it. `None` if there is nothing to sync.
 fn take_ticket(partition: &Partition) -> Option<(SyncTicket, u64)> {
     let mut inner = partition.lock();
-    let names_its_topic = inner.slot.log().filter(|log| log.wants_sync())?.names_its_topic();
-    if let Some(why) = inner.slot.directory().and_then(|directory| directory.fenced()) {
+    let names_its_topic = inner.core.slot.log().filter(|log| log.wants_sync())?.names_its_topic();
+    if let Some(why) = inner.core.slot.directory().and_then(|directory| directory.fenced()) {
         // Another log's failure has made the directory suspect: nothing is written to it any more.
         let why = format!("the log directory is offline: {why}");
         drop(inner);
@@ -146,7 +146,7 @@ fn take_ticket(partition: &Partition) -> Option<(SyncTicket, u64)> {
             return None;
         }
     }
-    Some((inner.slot.log()?.sync_begin(), inner.unsynced.take_bytes()))
+    Some((inner.core.slot.log()?.sync_begin(), inner.core.unsynced.take_bytes()))
 }
 
 /// Writes the topic's id into the partition's directory. Without room or a file descriptor for it, the next flush does it.
@@ -200,8 +200,8 @@ impl Partition {
     /// Tells those who wait for it what is on disk now.
     pub(crate) fn after_sync(&self, inner: &mut Inner) {
         self.write_start(inner);
-        inner.apply_durability();
-        if inner.progressed().is_some() {
+        inner.core.apply_durability();
+        if inner.core.progressed().is_some() {
             self.report(inner);
         }
     }
@@ -210,11 +210,11 @@ impl Partition {
     /// the next start. (On a leader, this is written when records are deleted.) If it cannot be written, the next flush tries
     /// again, and the regular checkpoints include it, too.
     fn write_start(&self, inner: &mut Inner) {
-        if inner.replica.following().is_none() {
+        if inner.core.replica.following().is_none() {
             return;
         }
-        let directory = inner.slot.directory().cloned();
-        let (Some(directory), Some(log)) = (directory, inner.slot.log()) else { return };
+        let directory = inner.core.slot.directory().cloned();
+        let (Some(directory), Some(log)) = (directory, inner.core.slot.log()) else { return };
         if let Some(start) = log.unwritten_start()
             && directory.raise_log_start(&self.name(), start).is_ok()
         {
@@ -236,6 +236,6 @@ impl Partition {
     /// How long bytes have been waiting for a sync, in ms; `None` if none wait.
     #[must_use]
     pub fn unsynced_for_ms(&self, now_ms: i64) -> Option<i64> {
-        self.lock().unsynced.since_ms.map(|since| now_ms - since)
+        self.lock().core.unsynced.since_ms.map(|since| now_ms - since)
     }
 }

@@ -88,33 +88,19 @@ pub enum FetchEffect {
 impl Partition {
     /// This replica follows another broker's leadership from now on. Those that wait for its own leadership are released.
     pub(crate) fn follow(&self, following: Following) {
-        self.follow_locked(&mut self.lock(), following);
-    }
-
-    /// Returns whether this leadership is new.
-    pub(crate) fn follow_locked(&self, inner: &mut Inner, following: Following) -> bool {
-        let before = inner.replica.following();
-        inner.replica.handle_follow(following);
-        let is_new = inner.replica.following() != before;
-        if is_new {
-            // This leader's log may begin earlier.
-            inner.leaders_start = Offset(0);
-            inner.slot.reopen_if_damaged();
-            inner.waiters.release_all();
-        }
-        is_new
+        self.lock().follow(following);
     }
 
     /// The leadership that this replica follows.
     #[must_use]
     pub fn following(&self) -> Option<Following> {
-        self.lock().replica.following()
+        self.lock().core.replica.following()
     }
 
     /// The current leadership, as far as this replica knows: it learns of an election before the metadata with it is published.
     #[must_use]
     pub fn leader(&self) -> Option<Following> {
-        self.lock().replica.leader()
+        self.lock().core.replica.leader()
     }
 
     /// What to fetch from the leader; `None` if this replica does not follow. Opens the log.
@@ -123,13 +109,13 @@ impl Partition {
     /// The log failed, or cannot be opened. `Storage` while it waits for its repair.
     pub fn fetch_position(&self, now_ms: i64) -> Result<Option<FetchPosition>, PartitionError> {
         let mut inner = self.lock();
-        let Some(following) = inner.replica.following() else { return Ok(None) };
+        let Some(following) = inner.core.replica.following() else { return Ok(None) };
         let opened = self.log(&mut inner, now_ms).map(drop);
         if inner.awaits_repair() {
             return Err(PartitionError::Storage("the log is damaged, and waits for its repair".to_owned()));
         }
         opened?;
-        let (traffic, objection) = (inner.throttling.as_follower, inner.replica.objection());
+        let (traffic, objection) = (inner.throttling.as_follower, inner.core.replica.objection());
         let log = self.log(&mut inner, now_ms)?;
         Ok(Some(FetchPosition {
             leader: following.leader,
@@ -146,7 +132,7 @@ impl Partition {
     /// Where the log begins, as reported to its leader: this also holds after a crash. `None` if the log is not open.
     #[must_use]
     pub fn durable_start(&self) -> Option<Offset> {
-        self.lock().slot.log().map(|log| log.durable_start())
+        self.lock().core.slot.log().map(|log| log.durable_start())
     }
 
     /// Handles the leader's answer to a fetch: appends the batches unchanged, or truncates what the leader does not have. Verifies
@@ -191,7 +177,7 @@ impl Partition {
                 && match inner.ask_bucket(relied_on)? {
                     Witness::Vouches => false,
                     Witness::Doubts => true,
-                    Witness::Silent => inner.replica.high_watermark() < end,
+                    Witness::Silent => inner.core.replica.high_watermark() < end,
                 };
             let is_foreign = batches.first().is_some_and(|first| first.header().base_offset < end);
             // This may also affect a replica in the ISR that does not know yet what is committed. Others rely on where its log
@@ -215,14 +201,14 @@ impl Partition {
         }
         inner.leaders_start = inner.leaders_start.max(data.log_start_offset);
         let appended = self.append_fetched(inner, &batches, data, now_ms);
-        if let Some(log) = inner.slot.log() {
+        if let Some(log) = inner.core.slot.log() {
             let local = progress_of(log);
-            if local.end < inner.replica.high_watermark() {
+            if local.end < inner.core.replica.high_watermark() {
                 // The empty log began at 105, and anew at 100 for a batch of the offsets 100 to 109, which could not be appended.
-                inner.replica.handle_truncated(local);
+                inner.core.replica.handle_truncated(local);
             }
-            if inner.replica.handle_appended(local, data.high_watermark) {
-                inner.release();
+            if inner.core.replica.handle_appended(local, data.high_watermark) {
+                inner.core.release();
             }
         }
         if !is_known {
@@ -230,8 +216,8 @@ impl Partition {
         }
         let may_be_joining = !is_known || end < data.high_watermark;
         if may_be_joining
-            && inner.replica.durability() == Durability::Replicated
-            && inner.slot.log().is_some_and(|log| log.is_dirty())
+            && inner.core.replica.durability() == Durability::Replicated
+            && inner.core.slot.log().is_some_and(|log| log.is_dirty())
         {
             // A leader that does not know where its committed transactions end lets a replica join only with all of them on disk.
             self.observers.syncs().wants_flush(self, SyncUrgency::Later);
@@ -264,7 +250,7 @@ impl Partition {
         let inner = &mut self.lock_syncing();
         self.log(inner, now_ms)?;
         let local_start = tiers.map_or(start, |tiers| tiers.local_start);
-        let step = inner.replica.handle_out_of_range(asked, local_start, leader_end);
+        let step = inner.core.replica.handle_out_of_range(asked, local_start, leader_end);
         if matches!(step, FollowerAction::Restart(_))
             && !inner.may_rely_on(LeaderTiers::relied_on(tiers, start))
         {
@@ -293,7 +279,7 @@ impl Partition {
     #[must_use]
     pub fn durable_report(&self) -> Option<(Following, Offset)> {
         let inner = self.lock();
-        Some((inner.replica.following()?, inner.replica.durable_report()?))
+        Some((inner.core.replica.following()?, inner.core.replica.durable_report()?))
     }
 
     /// Reports once more what is on disk here: the last report may have been lost, or ignored by the leader.
@@ -302,7 +288,8 @@ impl Partition {
     }
 
     pub(crate) fn report(&self, inner: &Inner) {
-        if let (Some(following), Some(durable)) = (inner.replica.following(), inner.replica.durable_report())
+        if let (Some(following), Some(durable)) =
+            (inner.core.replica.following(), inner.core.replica.durable_report())
         {
             self.observers.replication().report_due(self.key(), following, durable);
         }
@@ -324,19 +311,19 @@ impl Partition {
         let (new, fault) = up_to_wrong_epoch(log, &batches[known..], data.fetched.leader_epoch);
         // Markers are tried even if the disk counts as full, as on the leader.
         let are_markers = !new.is_empty() && new.iter().all(|batch| batch.header().attributes.is_control());
-        if are_markers { inner.slot.check_online() } else { inner.slot.check_room() }?;
+        if are_markers { inner.core.slot.check_online() } else { inner.core.slot.check_room() }?;
         if let Some(first) = new.first()
             && first.header().base_offset < end
         {
             self.begin_before(inner, first.header().base_offset, now_ms)?;
             self.adopt_producers(inner, data, now_ms)?;
         }
-        let acknowledged = inner.acknowledged(true);
+        let acknowledged = inner.core.acknowledged(true);
         let log = self.log(inner, now_ms)?;
         let bytes = new.iter().map(|batch| batch.header().size_bytes()).sum();
         let appended = self.writing(|| log.append_fetched(acknowledged, new, data.high_watermark, now_ms));
         appended.map_err(|error| self.copying_error(inner, error, bytes))?;
-        inner.unsynced.add_bytes(bytes);
+        inner.core.unsynced.add_bytes(bytes);
         let ends = std::iter::once(end).chain(new.iter().map(|batch| batch.header().next_offset()));
         if new.iter().zip(ends).any(|(batch, end)| batch.header().base_offset > end) {
             // Compaction may have removed the leader's last marker. It still waits until this replica has synced that far.
@@ -359,7 +346,7 @@ impl Partition {
 
     /// [`Partition::write_error`], which also tells the owner if the disk had no room for the leader's answer with `bytes` of batches.
     pub(crate) fn copying_error(&self, inner: &mut Inner, error: LogError, bytes: usize) -> PartitionError {
-        if let (LogError::NoSpace, Some(directory)) = (&error, inner.slot.directory()) {
+        if let (LogError::NoSpace, Some(directory)) = (&error, inner.core.slot.directory()) {
             self.observers.health().no_room(directory, bytes);
         }
         self.write_error(inner, error)
@@ -417,14 +404,14 @@ impl Partition {
         };
         cut.map_err(|error| self.cut_error(inner, error))?;
         let local = progress_of(self.log(inner, now_ms)?);
-        let lost = inner.replica.handle_truncated(local);
-        inner.progressed();
+        let lost = inner.core.replica.handle_truncated(local);
+        inner.core.progressed();
         Ok(FetchEffect::Truncated { end: local.end, lost })
     }
 
     /// Lowers the checkpointed recovery point, so that a crash during the truncation does not look like data loss.
     pub(crate) fn lower_recovery_point(&self, inner: &Inner, point: Offset) -> Result<(), PartitionError> {
-        let Some(directory) = inner.slot.directory() else { return Ok(()) };
+        let Some(directory) = inner.core.slot.directory() else { return Ok(()) };
         let lowered = directory.lower_recovery_point(&self.name(), point);
         lowered.map_err(|error| PartitionError::Storage(format!("cannot write the recovery point: {error}")))
     }
@@ -448,6 +435,22 @@ impl Partition {
             inner.want_sync(SyncUrgency::Soon);
         }
         Ok(())
+    }
+}
+
+impl Inner {
+    /// Returns whether this leadership is new.
+    pub(crate) fn follow(&mut self, following: Following) -> bool {
+        let before = self.core.replica.following();
+        self.core.replica.handle_follow(following);
+        let is_new = self.core.replica.following() != before;
+        if is_new {
+            // This leader's log may begin earlier.
+            self.leaders_start = Offset(0);
+            self.core.slot.reopen_if_damaged();
+            self.core.waiters.release_all();
+        }
+        is_new
     }
 }
 

@@ -8,10 +8,10 @@
 
 use std::sync::Arc;
 
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
+use ottla_protocol::ids::{BrokerId, Offset};
 
 use crate::error::PartitionError;
-use crate::partition::{Inner, Partition, SyncUrgency};
+use crate::partition::{Partition, SyncUrgency};
 use crate::read::Read;
 use crate::wait::{ReadyList, Waiter};
 
@@ -21,26 +21,26 @@ impl Partition {
     /// [`Replica::preferred_replica`]: ottla_cluster::replica::Replica::preferred_replica
     #[must_use]
     pub fn preferred_replica(&self, offset: Offset, candidates: &[BrokerId]) -> Option<BrokerId> {
-        self.lock().replica.preferred_replica(offset, candidates)
+        self.lock().core.replica.preferred_replica(offset, candidates)
     }
 
     /// Wakes `waiter` when this follower's high watermark passes `beyond`, or when it no longer serves consumers.
     pub fn watch_as_follower(&self, beyond: Offset, waiter: &Arc<Waiter>) {
         let mut inner = self.lock();
-        let is_over = !inner.replica.has_all_committed() || inner.slot.failure().is_some();
-        if is_over || inner.replica.high_watermark() > beyond {
+        let is_over = !inner.core.replica.has_all_committed() || inner.core.slot.failure().is_some();
+        if is_over || inner.core.replica.high_watermark() > beyond {
             waiter.wake();
         } else {
-            inner.waiters.commits.add(beyond, waiter);
+            inner.core.waiters.commits.add(beyond, waiter);
         }
     }
 
     /// This follower gets nothing from its leader. It refuses consumers until it does again, also those that wait.
     pub fn handle_leader_lost(&self) {
         let mut inner = self.lock();
-        if inner.replica.has_all_committed() {
-            inner.replica.handle_leader_lost();
-            inner.waiters.release_commits();
+        if inner.core.replica.has_all_committed() {
+            inner.core.replica.handle_leader_lost();
+            inner.core.waiters.release_commits();
         }
     }
 
@@ -53,19 +53,13 @@ impl Partition {
         number: u32,
     ) {
         let mut inner = self.lock_syncing();
-        if inner.replica.high_watermark() > beyond {
+        if inner.core.replica.high_watermark() > beyond {
             return ready_list.put(number);
         }
-        inner.waiters.high_watermarks.add(beyond, ready_list, number);
-        if inner.hides_unsynced() {
+        inner.core.waiters.high_watermarks.add(beyond, ready_list, number);
+        if inner.core.hides_unsynced() {
             inner.want_sync(SyncUrgency::Now);
         }
-    }
-
-    /// Checks that this follower may serve a consumer that knows the leader epoch `asked`, and returns the current one.
-    pub(crate) fn check_following(inner: &Inner, asked: LeaderEpoch) -> Result<LeaderEpoch, PartitionError> {
-        let following = inner.replica.following().filter(|_| inner.replica.has_all_committed());
-        Self::check_leader_epoch(asked, following.ok_or(PartitionError::NotLeader)?.epoch)
     }
 
     /// What this follower answers if `read` is the result of reading its log at `from`.

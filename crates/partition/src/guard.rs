@@ -31,13 +31,13 @@ impl Published {
     }
 
     fn update(&self, inner: &mut Inner) {
-        self.is_stale_leader.store(inner.replica.is_stale_leader(), Ordering::Release);
-        self.is_closed_by_damage.store(inner.slot.is_closed_by_damage(), Ordering::Release);
-        let log_start = inner.slot.log().map(|log| log.log_start_offset().0);
+        self.is_stale_leader.store(inner.core.replica.is_stale_leader(), Ordering::Release);
+        self.is_closed_by_damage.store(inner.core.slot.is_closed_by_damage(), Ordering::Release);
+        let log_start = inner.core.slot.log().map(|log| log.log_start_offset().0);
         self.log_start.store(log_start.unwrap_or(0), Ordering::Relaxed);
-        self.high_watermark.store(inner.replica.high_watermark().0, Ordering::Relaxed);
+        self.high_watermark.store(inner.core.replica.high_watermark().0, Ordering::Relaxed);
         self.is_open.store(log_start.is_some(), Ordering::Release);
-        self.is_leader.store(inner.replica.leadership().is_some(), Ordering::Release);
+        self.is_leader.store(inner.core.replica.leadership().is_some(), Ordering::Release);
     }
 
     pub(crate) fn has_failed(&self) -> bool {
@@ -172,7 +172,7 @@ impl<S> Drop for PartitionGuard<'_, S> {
             self.partition.assert_invariants(&mut inner, self.before);
         }
         self.partition.published.update(&mut inner);
-        let released = inner.waiters.take_released();
+        let released = inner.core.waiters.take_released();
         drop(inner);
         released.wake(|followers| self.syncs.wake_followers(followers));
     }

@@ -6,6 +6,7 @@ use ottla_cluster::replica::{Durability, Following, Replica};
 use ottla_protocol::ids::Offset;
 
 use crate::partition::{Inner, Partition};
+use crate::replica_core::ReplicaCore;
 
 pub(crate) const ARE_CHECKED: bool = cfg!(any(debug_assertions, feature = "planted-bugs"));
 
@@ -21,8 +22,8 @@ pub(crate) struct Before {
 impl Before {
     /// `None` unless the log is open: opening sets the offsets by other rules.
     pub(crate) fn of(inner: &mut Inner) -> Option<Self> {
-        inner.slot.log()?;
-        let replica = &inner.replica;
+        inner.core.slot.log()?;
+        let replica = &inner.core.replica;
         let (leader, high_watermark) = (replica.leader(), replica.high_watermark());
         Some(Self { leader, high_watermark, end: replica.local().end, is_cut_off: inner.is_cut_off() })
     }
@@ -32,19 +33,19 @@ impl Partition {
     pub(crate) fn assert_invariants(&self, inner: &mut Inner, before: Option<Before>) {
         assert_eq!(self.write_under_way(), None, "a write holds the lock");
         assert!(
-            [inner.settings.durability, Durability::Durable].contains(&inner.replica.durability()),
+            [inner.core.settings.durability, Durability::Durable].contains(&inner.core.replica.durability()),
             "the replica has at least the topic's durability"
         );
         inner.damage.assert_invariants(&self.published);
-        if inner.slot.failure().is_some() {
+        if inner.core.slot.failure().is_some() {
             assert!(self.has_failed(), "a failure is published");
-            assert!(!inner.unsynced.is_waiting(), "a failed log waits for no sync");
+            assert!(!inner.core.unsynced.is_waiting(), "a failed log waits for no sync");
         }
-        if inner.slot.log().is_some() {
+        if inner.core.slot.log().is_some() {
             assert!(!self.has_failed(), "an open log has not failed");
             assert_log(inner);
         }
-        assert_role(&inner.replica);
+        assert_role(&inner.core.replica);
         // A leader that is cut off has served nobody, and may begin anew.
         if let Some(before) = before.filter(|before| !before.is_cut_off && !inner.is_cut_off()) {
             assert_change(inner, before);
@@ -55,14 +56,14 @@ impl Partition {
 fn assert_log(inner: &mut Inner) {
     let tier = inner.tier();
     // A fenced log may have stopped in the middle of a change.
-    let Some(log) = inner.slot.log().filter(|log| log.fenced().is_none()) else { return };
-    let local = inner.replica.local();
+    let Some(log) = inner.core.slot.log().filter(|log| log.fenced().is_none()) else { return };
+    let local = inner.core.replica.local();
     let tiered_start = tier.filter(|tier| tier.uploaded.is_some()).map(|tier| tier.log_start);
     assert_eq!(log.config().tiered_start, tiered_start, "the log knows where it begins in the bucket");
     assert_eq!(local.end, log.end_offset(), "the replica knows where the log ends");
     // It learns late of syncs that the log makes by itself.
     assert!(local.durable <= log.durable_offset(), "the replica counts only what is on disk: {local:?}");
-    assert!(local.durable < local.end || inner.unsynced.is_empty(), "a synced log waits for no sync");
+    assert!(local.durable < local.end || inner.core.unsynced.is_empty(), "a synced log waits for no sync");
 }
 
 fn assert_role(replica: &Replica) {
@@ -81,8 +82,8 @@ fn assert_role(replica: &Replica) {
 fn assert_change(inner: &mut Inner, before: Before) {
     // The metadata of a tiered partition shows that all below the local start was committed.
     let tiered_start =
-        inner.tier().and_then(|tier| Some(inner.slot.log()?.start_offset().max(tier.log_start)));
-    let Inner { replica, waiters, .. } = inner;
+        inner.tier().and_then(|tier| Some(inner.core.slot.log()?.start_offset().max(tier.log_start)));
+    let ReplicaCore { replica, waiters, .. } = &inner.core;
     let (local, high_watermark) = (replica.local(), replica.high_watermark());
     if let (Some(before), Some(now)) = (before.leader, replica.leader()) {
         assert!(before.epoch <= now.epoch, "the leader epoch never goes back: {before:?}, {now:?}");
@@ -147,7 +148,7 @@ mod tests {
     #[should_panic(expected = "the replica counts only what is on disk")]
     fn a_commit_without_a_sync_is_noticed() {
         let synced = Progress { end: Offset(2), durable: Offset(2) };
-        leader().partition.lock().replica.handle_local_progress(synced);
+        leader().partition.lock().core.replica.handle_local_progress(synced);
     }
 
     #[test]
@@ -155,8 +156,8 @@ mod tests {
     fn a_waiter_that_a_commit_leaves_behind_is_noticed() {
         let (node, waiter) = (leader(), Waiter::new());
         let mut inner = node.partition.lock();
-        inner.slot.log().unwrap().sync().unwrap();
-        inner.progressed();
-        inner.waiters.commits.add(Offset(1), &waiter);
+        inner.core.slot.log().unwrap().sync().unwrap();
+        inner.core.progressed();
+        inner.core.waiters.commits.add(Offset(1), &waiter);
     }
 }

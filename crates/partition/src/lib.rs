@@ -30,6 +30,7 @@ pub mod read;
 mod refused_batches;
 pub mod removal;
 pub mod repair;
+mod replica_core;
 pub mod replicate;
 mod scrutiny;
 pub mod sessions;

@@ -21,9 +21,10 @@ impl Partition {
     ) -> Result<bool, MoveError> {
         let _flushing = self.flushing.lock();
         let mut inner = self.lock();
-        let (high_watermark, source) = (inner.replica.high_watermark(), inner.slot.directory().cloned());
+        let (high_watermark, source) =
+            (inner.core.replica.high_watermark(), inner.core.slot.directory().cloned());
         let source = source.filter(|source| source.fenced().is_none());
-        let (Some(source), Some(log)) = (source, inner.slot.log()) else {
+        let (Some(source), Some(log)) = (source, inner.core.slot.log()) else {
             return Err(MoveError::Unavailable);
         };
         copy.plan(log).map_err(MoveError::Copy)?;
@@ -36,7 +37,7 @@ impl Partition {
         self.writes.replace_pace(Arc::clone(if outcome.is_ok() { target } else { &source }.pace()));
         match &outcome {
             Ok(()) => {
-                inner.slot.note_moved(Arc::clone(target));
+                inner.core.slot.note_moved(Arc::clone(target));
                 moved();
             }
             Err(MoveError::Source(error) | MoveError::Undecided(error)) => {

@@ -24,10 +24,14 @@ pub(crate) fn keep_log(
         to,
         accepted: data.accepted_objection,
         leaders_high_watermark: data.high_watermark,
-        continues_leaders_log: inner.slot.log().is_some_and(|log| continues(log, data, local_end, uploaded)),
+        continues_leaders_log: inner
+            .core
+            .slot
+            .log()
+            .is_some_and(|log| continues(log, data, local_end, uploaded)),
     };
-    let objection = inner.replica.object_to(truncation)?;
-    if inner.replica.objection().is_none() {
+    let objection = inner.core.replica.object_to(truncation)?;
+    if inner.core.replica.objection().is_none() {
         inner.want_sync(SyncUrgency::Now);
     }
     Some(match objection {

@@ -8,7 +8,7 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
 use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::LogDirectory;
 use ottla_storage::files::is_passing;
-use ottla_storage::log::{Acknowledged, Log, LogConfig, LogError, OnDamage, RecoveryReport};
+use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, RecoveryReport};
 use ottla_storage::names::TopicPartition;
 
 use crate::append::is_disk_error;
@@ -20,6 +20,7 @@ use crate::flush::Flushing;
 use crate::guard::{Published, SyncingGuard};
 use crate::observers::Observers;
 use crate::refused_batches::RefusedBatches;
+use crate::replica_core::ReplicaCore;
 use crate::replicate::Ticks;
 use crate::scrutiny::Readers;
 use crate::sessions::throttle::Throttling;
@@ -129,12 +130,8 @@ pub struct Partition {
 
 /// What the lock guards.
 pub(crate) struct Inner {
-    pub(crate) slot: Slot,
-    pub(crate) replica: Replica,
-    pub(crate) waiters: PartitionWaiters,
-    pub(crate) settings: Arc<TopicSettings>,
+    pub(crate) core: ReplicaCore,
     pub(crate) copy: CopyStatus,
-    pub(crate) unsynced: Unsynced,
     /// Where the leader's log begins, by its last answer in the leadership that this replica follows.
     pub(crate) leaders_start: Offset,
     pub(crate) refused: RefusedBatches,
@@ -156,68 +153,6 @@ pub(crate) struct Inner {
     pub(crate) tiering: Option<Box<Tiering>>,
 }
 
-impl Inner {
-    /// Passes the log's end and durable offset to the replica machine, and releases waiters by the new high watermark. Returns the number
-    /// of records that wait for a sync; `None` if the log is not open.
-    pub(crate) fn progressed(&mut self) -> Option<i64> {
-        let log = self.slot.log()?;
-        log.note_committed(self.replica.high_watermark());
-        self.replica.handle_transactional_end(log.transactional_end());
-        self.replica.handle_unseen_transactional_end(log.unseen_transactional_end());
-        let progress = Progress { end: log.end_offset(), durable: log.durable_offset() };
-        if progress.end == progress.durable {
-            self.unsynced.take_bytes();
-        }
-        if self.replica.handle_local_progress(progress) {
-            self.release();
-        }
-        Some(progress.end.0 - progress.durable.0)
-    }
-
-    /// Whether the log has records that stay invisible until they are synced here.
-    pub(crate) fn hides_unsynced(&self) -> bool {
-        let Progress { end, durable } = self.replica.local();
-        durable < end && self.replica.needs_disk()
-    }
-
-    /// Gives the replica the topic's durability. Batches count without a sync only once none is merely in this process's memory: if the
-    /// buffer cannot be written, that is left to the sync which was requested for it.
-    pub(crate) fn apply_durability(&mut self) {
-        let wanted = self.settings.durability;
-        let is_safe = |log: &mut Log| log.durable_offset() == log.end_offset() || log.write_buffer().is_ok();
-        if wanted != self.replica.durability()
-            && (wanted == Durability::Durable || self.slot.log().is_none_or(is_safe))
-        {
-            self.replica.handle_durability(wanted);
-            self.release();
-        }
-    }
-
-    /// When an append counts as stored. `awaits_commit`: nobody is told of it before it is committed.
-    pub(crate) fn acknowledged(&self, awaits_commit: bool) -> Acknowledged {
-        let is_synced_first = awaits_commit && self.settings.durability == Durability::Durable;
-        if is_synced_first { Acknowledged::AfterSync } else { Acknowledged::BeforeSync }
-    }
-
-    /// See [`Partition::commits_alone`].
-    pub(crate) fn commits_alone(&self) -> bool {
-        self.replica.leadership().is_some_and(|led| led.isr.len() <= 1 && led.has_enough_replicas())
-    }
-
-    /// See [`Partition::hides_acknowledged`].
-    pub(crate) fn hides_acknowledged(&self) -> bool {
-        self.replica.high_watermark() < self.unsynced.acknowledged_end()
-            && self.hides_unsynced()
-            && self.commits_alone()
-    }
-
-    /// Releases the waiters whose offset the high watermark has passed.
-    pub(crate) fn release(&mut self) {
-        let high_watermark = self.replica.high_watermark();
-        self.waiters.release_committed(high_watermark);
-    }
-}
-
 impl fmt::Debug for Partition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Partition({})", self.key)
@@ -236,12 +171,14 @@ impl Partition {
     ) -> Arc<Self> {
         let replica = Replica::new(me, settings.durability, Progress::default(), Offset(0));
         let inner = Inner {
-            slot: Slot::default(),
-            replica,
-            waiters: PartitionWaiters::default(),
-            settings,
+            core: ReplicaCore {
+                slot: Slot::default(),
+                replica,
+                waiters: PartitionWaiters::default(),
+                settings,
+                unsynced: Unsynced::default(),
+            },
             copy: CopyStatus::default(),
-            unsynced: Unsynced::default(),
             leaders_start: Offset(0),
             refused: RefusedBatches::default(),
             markers: RecentMarkers::default(),
@@ -291,7 +228,7 @@ impl Partition {
         if inner.is_cut_off() {
             return Err(PartitionError::NotLeader);
         }
-        Ok((inner.slot.usable_log()?, &mut inner.replica))
+        Ok((inner.core.slot.usable_log()?, &mut inner.core.replica))
     }
 
     /// Like [`Partition::log`], even if nobody may be served from it.
@@ -300,10 +237,10 @@ impl Partition {
         inner: &'a mut Inner,
         now_ms: i64,
     ) -> Result<&'a mut Log, PartitionError> {
-        if inner.slot.is_due(|| self.opener.has_room(&self.key)) {
+        if inner.core.slot.is_due(|| self.opener.has_room(&self.key)) {
             self.open(inner, now_ms)?;
         }
-        inner.slot.usable_log()
+        inner.core.slot.usable_log()
     }
 
     fn open(&self, inner: &mut Inner, now_ms: i64) -> Result<(), PartitionError> {
@@ -311,22 +248,22 @@ impl Partition {
             Ok(OpenedLog { mut log, report, directory, high_watermark }) => {
                 self.observers.health().opened(&self.key, &report);
                 let progress = Progress { end: log.end_offset(), durable: log.durable_offset() };
-                inner.replica.handle_transactional_end(log.transactional_end());
-                inner.replica.handle_unseen_transactional_end(log.unseen_transactional_end());
-                inner.replica.handle_opened(progress, high_watermark);
-                if let Some(leadership) = inner.replica.leadership() {
+                inner.core.replica.handle_transactional_end(log.transactional_end());
+                inner.core.replica.handle_unseen_transactional_end(log.unseen_transactional_end());
+                inner.core.replica.handle_opened(progress, high_watermark);
+                if let Some(leadership) = inner.core.replica.leadership() {
                     log.begin_epoch(leadership.epoch);
                 }
                 self.writes.set_first_pace(directory.pace());
                 inner.readers.note_opened(log.end_offset(), now_ms);
-                inner.slot.note_opened(log, directory);
+                inner.core.slot.note_opened(log, directory);
                 // It may have been damaged before, and is repaired now.
                 self.published.set_failed(false);
                 self.begin_with_tier(inner, now_ms);
             }
-            Err(error) if error.is_no_space() => inner.slot.note_no_room(),
+            Err(error) if error.is_no_space() => inner.core.slot.note_no_room(),
             Err(error) if error.is_out_of_files() => {
-                inner.slot.note_no_files();
+                inner.core.slot.note_no_files();
                 return Err(error.into());
             }
             Err(error) => {
@@ -335,7 +272,7 @@ impl Partition {
                 self.fail(inner, fault, &reason);
                 if let LogError::Damaged(damage) = error {
                     inner.damage.note_refusal(*damage);
-                    inner.slot.note_damaged(reason);
+                    inner.core.slot.note_damaged(reason);
                 }
             }
         }
@@ -345,7 +282,7 @@ impl Partition {
     /// A follower cuts off a damaged end, and fetches it again. Nobody relies on it meanwhile: a broker that registers leaves every ISR
     /// with other members; the last of an ISR follows nobody; and an eligible replica first reports the damage to the controller.
     fn open_and_mend(&self, inner: &Inner, now_ms: i64) -> Result<OpenedLog, LogError> {
-        let may_cut = inner.replica.following().is_some() && !inner.is_eligible;
+        let may_cut = inner.core.replica.following().is_some() && !inner.is_eligible;
         let on_damage = if may_cut { OnDamage::CutEnd } else { OnDamage::Refuse };
         let on_damage = if inner.is_only_replica { OnDamage::Tolerate } else { on_damage };
         let mut opened = self.opener.open_log(&self.key, &inner.log_config(), on_damage, now_ms)?;
@@ -375,15 +312,15 @@ impl Partition {
 
     fn close_for_good(&self, inner: &mut Inner, reason: &str) {
         self.published.set_failed(true);
-        inner.slot.note_failed(reason.to_owned());
-        inner.unsynced.stop_waiting();
-        inner.waiters.release_all();
+        inner.core.slot.note_failed(reason.to_owned());
+        inner.core.unsynced.stop_waiting();
+        inner.core.waiters.release_all();
     }
 
     /// Takes the partition offline because its log directory can no longer be used. The owner calls this for all partitions in it.
     pub fn take_offline(&self, reason: &str) {
         let mut inner = self.lock();
-        if !inner.slot.is_closed_for_good() {
+        if !inner.core.slot.is_closed_for_good() {
             self.close_for_good(&mut inner, reason);
         }
     }
@@ -392,21 +329,21 @@ impl Partition {
     pub(crate) fn lead(self: &Arc<Self>, leadership: Leadership, now_ms: i64) {
         let mut inner = self.lock_syncing();
         let epoch = leadership.epoch;
-        let old = inner.replica.leadership().filter(|old| old.epoch == epoch);
+        let old = inner.core.replica.leadership().filter(|old| old.epoch == epoch);
         let renewed = old.is_some();
         let has_new_outsider = old.is_some_and(|old| leadership.has_new_outsider(old));
-        if inner.replica.leadership().is_none() {
+        if inner.core.replica.leadership().is_none() {
             self.published.set_led_since(now_ms);
         }
-        inner.replica.handle_lead(leadership);
-        if inner.replica.leadership().is_none_or(|now| now.epoch != epoch) {
+        inner.core.replica.handle_lead(leadership);
+        if inner.core.replica.leadership().is_none_or(|now| now.epoch != epoch) {
             // This leadership is older than the known one.
             return;
         }
         inner.confirm_lead();
         self.begin_with_tier(&mut inner, now_ms);
         let is_cut_off = inner.is_cut_off();
-        if let Some(log) = inner.slot.log() {
+        if let Some(log) = inner.core.slot.log() {
             if !renewed {
                 // Before anything is appended or a follower fetches: replicas with records of another leadership find out by it where to
                 // truncate.
@@ -420,15 +357,15 @@ impl Partition {
             self.after_progress(&mut inner, false, now_ms);
         }
         if renewed {
-            self.after_isr_change(&mut inner);
+            inner.core.after_isr_change();
             // On an idle partition, nothing else triggers the check whether such a follower may join the ISR.
             if has_new_outsider {
                 inner.ticks.await_first();
             }
         } else {
-            inner.waiters.release_all();
+            inner.core.waiters.release_all();
             inner.readers.forget_given();
-            if !inner.replica.has_led_since(LeaderEpoch(epoch.0 - 1)) {
+            if !inner.core.replica.has_led_since(LeaderEpoch(epoch.0 - 1)) {
                 // No earlier guard holds, and the log may have been truncated below these markers.
                 inner.markers = RecentMarkers::default();
             }
@@ -441,9 +378,9 @@ impl Partition {
     /// Nobody leads the partition, as far as is known. Releases all waiters.
     pub(crate) fn unlead(&self) {
         let mut inner = self.lock();
-        if inner.replica.leadership().is_some() || inner.replica.following().is_some() {
-            inner.replica.handle_unlead();
-            inner.waiters.release_all();
+        if inner.core.replica.leadership().is_some() || inner.core.replica.following().is_some() {
+            inner.core.replica.handle_unlead();
+            inner.core.waiters.release_all();
         }
     }
 
@@ -454,21 +391,21 @@ impl Partition {
         let _cleaned = self.cleaning.close();
         let _flushed = self.flushing.lock();
         let mut inner = self.lock();
-        inner.replica.handle_unlead();
-        inner.waiters.release_all();
-        inner.slot.retire()
+        inner.core.replica.handle_unlead();
+        inner.core.waiters.release_all();
+        inner.core.slot.retire()
     }
 
     /// Applies a changed topic configuration. If the topic becomes durable, what was acknowledged from memory has to be synced.
     pub(crate) fn configure(self: &Arc<Self>, inner: &mut Inner, settings: Arc<TopicSettings>) {
-        let before = inner.replica.durability();
+        let before = inner.core.replica.durability();
         if before == Durability::Replicated && settings.durability == Durability::Durable {
             self.observers.syncs().wants_flush(self, SyncUrgency::Later);
         }
-        inner.settings = settings;
-        self.waiting_for_disk(|| inner.apply_durability());
+        inner.core.settings = settings;
+        self.waiting_for_disk(|| inner.core.apply_durability());
         let config = inner.log_config();
-        if let Some(log) = inner.slot.log() {
+        if let Some(log) = inner.core.slot.log() {
             log.set_config(config);
         }
     }
@@ -476,19 +413,19 @@ impl Partition {
     /// Determines how soon a sync is needed after the log has grown: immediately if a reply (`eager`) or a consumer waits for it,
     /// soon if many bytes have gathered, or many logs have open files for it.
     pub(crate) fn after_progress(self: &Arc<Self>, inner: &mut SyncingGuard<'_>, eager: bool, now_ms: i64) {
-        let unsynced = inner.progressed();
+        let unsynced = inner.core.progressed();
         self.want_ticks(inner);
         let Some(unsynced) = unsynced.filter(|unsynced| *unsynced > 0) else { return };
-        inner.unsynced.begin_waiting(now_ms);
-        self.flushing.set_tail_bytes(inner.slot.log().and_then(|log| log.tail_bytes()));
-        let durable = inner.replica.needs_disk();
-        let is_much = inner.unsynced.is_much();
-        let is_crowded = inner.slot.log().is_some_and(|log| log.is_crowded());
-        let urgency = if durable && (eager || !inner.waiters.commits.is_empty()) {
+        inner.core.unsynced.begin_waiting(now_ms);
+        self.flushing.set_tail_bytes(inner.core.slot.log().and_then(|log| log.tail_bytes()));
+        let durable = inner.core.replica.needs_disk();
+        let is_much = inner.core.unsynced.is_much();
+        let is_crowded = inner.core.slot.log().is_some_and(|log| log.is_crowded());
+        let urgency = if durable && (eager || !inner.core.waiters.commits.is_empty()) {
             SyncUrgency::Now
-        } else if unsynced >= inner.settings.flush_messages || (durable && is_much) || is_crowded {
+        } else if unsynced >= inner.core.settings.flush_messages || (durable && is_much) || is_crowded {
             SyncUrgency::Soon
-        } else if durable || inner.slot.log().is_some_and(|log| log.has_unsynced_segments()) {
+        } else if durable || inner.core.slot.log().is_some_and(|log| log.has_unsynced_segments()) {
             // As in Kafka, which syncs closed segments of any topic.
             SyncUrgency::Later
         } else {
@@ -497,38 +434,10 @@ impl Partition {
         inner.want_sync(urgency);
     }
 
-    /// Checks the leader epoch of a request, and returns the current one. -1 from a client matches any.
-    pub(crate) fn check_leader(inner: &Inner, asked: LeaderEpoch) -> Result<LeaderEpoch, PartitionError> {
-        let current = inner.replica.leadership().ok_or(PartitionError::NotLeader)?.epoch;
-        Self::check_leader_epoch(asked, current)
-    }
-
-    pub(crate) fn check_leader_epoch(
-        asked: LeaderEpoch,
-        current: LeaderEpoch,
-    ) -> Result<LeaderEpoch, PartitionError> {
-        if asked == LeaderEpoch::NONE || asked == current {
-            Ok(current)
-        } else if asked < current {
-            Err(PartitionError::FencedEpoch { asked, current })
-        } else {
-            Err(PartitionError::UnknownEpoch { asked, current })
-        }
-    }
-
-    /// Like [`Partition::check_leader`], for clients' requests: a leader does not count if its followers have left it for another one, or
-    /// while it may be about to yield.
-    pub(crate) fn check_serving(inner: &Inner, asked: LeaderEpoch) -> Result<LeaderEpoch, PartitionError> {
-        if inner.replica.is_stale_leader() || inner.replica.is_comparing() {
-            return Err(PartitionError::NotLeader);
-        }
-        Self::check_leader(inner, asked)
-    }
-
     /// Runs the log's housekeeping: retention, which is only the local one if the topic is tiered, and removal of files whose delay is over.
     pub fn maintain(self: &Arc<Self>, now_ms: i64) -> Result<Maintained, PartitionError> {
         let mut inner = self.lock();
-        if inner.slot.log().is_none() && !inner.slot.is_due(|| false) {
+        if inner.core.slot.log().is_none() && !inner.core.slot.is_due(|| false) {
             return Ok(Maintained::default());
         }
         let log = self.open_log(&mut inner, now_ms)?;
@@ -540,10 +449,10 @@ impl Partition {
         self.follow_tier(&mut inner, now_ms)?;
         let confirmed_end = inner.confirmed_end();
         // It is known once the log is open.
-        let high_watermark = inner.replica.high_watermark();
+        let high_watermark = inner.core.replica.high_watermark();
         inner.markers.expire(now_ms);
         let apply_retention = |inner: &mut Inner| {
-            let removed = match (inner.slot.log(), confirmed_end) {
+            let removed = match (inner.core.slot.log(), confirmed_end) {
                 (Some(log), Some(end)) => log.retention().apply_local_retention(now_ms, high_watermark, end),
                 (Some(log), None) => log.retention().apply_retention(now_ms, high_watermark),
                 (None, _) => Ok(Vec::new()),
@@ -551,14 +460,14 @@ impl Partition {
             removed.map_err(|error| self.cut_error(inner, error))
         };
         let mut removed = apply_retention(&mut inner)?;
-        if inner.slot.log().is_some_and(|log| log.retention().removal_lacked_room(now_ms))
-            && let Some(directory) = inner.slot.directory().filter(|directory| !directory.is_full())
+        if inner.core.slot.log().is_some_and(|log| log.retention().removal_lacked_room(now_ms))
+            && let Some(directory) = inner.core.slot.directory().filter(|directory| !directory.is_full())
         {
             // The owner releases the directory's reserve, which makes room for the producer snapshot.
             self.observers.health().no_room(directory, 0);
             removed.extend(apply_retention(&mut inner)?);
         }
-        let Some(log) = inner.slot.log() else { return Ok(Maintained::default()) };
+        let Some(log) = inner.core.slot.log() else { return Ok(Maintained::default()) };
         let start_moved = log.start_offset() > before;
         // After the sync, a follower tells its leader, which then no longer sends consumers here for what is only in the bucket.
         let is_start_due = start_moved && confirmed_end.is_some();
@@ -569,7 +478,7 @@ impl Partition {
         }
         if start_moved {
             // Followers tell consumers by the leader's start what is out of range, also on an idle partition.
-            inner.waiters.release_followers();
+            inner.core.waiters.release_followers();
         }
         drop(inner);
         let tidied = self.remove_deleted(now_ms).and_then(|()| self.remove_outdated_log());
@@ -593,7 +502,7 @@ impl Partition {
 
     /// Runs `f` on the log if it is open. Does not open a closed one.
     pub fn with_open_log<T>(&self, f: impl FnOnce(&Log) -> T) -> Option<T> {
-        self.lock().slot.log().map(|log| f(log))
+        self.lock().core.slot.log().map(|log| f(log))
     }
 
     /// Whether the partition is offline here. Never blocks, even if a write hangs.
@@ -605,12 +514,12 @@ impl Partition {
     /// Why the partition is offline here, if it is.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
-        self.lock().slot.failure().map(str::to_owned)
+        self.lock().core.slot.failure().map(str::to_owned)
     }
 
     /// Runs `change` on the log if it is open. It must leave the end of the log where it is, since the replica machine is not told.
     pub(crate) fn change_open_log<T>(&self, change: impl FnOnce(&mut Log) -> T) -> Option<T> {
-        self.lock().slot.log().map(change)
+        self.lock().core.slot.log().map(change)
     }
 
     /// Lets a test change the open log without the replica machine's knowledge.

@@ -227,7 +227,7 @@ impl Partition {
         let (mut attempts_left, mut rebuilding) = (ATTEMPTS_MAX, None);
         loop {
             let mut inner = self.lock();
-            Self::check_source(&inner, source)?;
+            inner.core.check_source(source)?;
             let (log, replica) = self.log_and_replica(&mut inner, now_ms)?;
             let (log_start_offset, high_watermark) = (log.log_start_offset(), replica.high_watermark());
             // As in Kafka, only offsets beyond the log's end are refused. A client that knows of records above the high watermark just
@@ -259,10 +259,10 @@ impl Partition {
             };
             let has_batches = matches!(&found, Ok(Some((slice, _))) if slice.len_bytes() > 0);
             let scrutiny = has_batches.then(|| inner.readers.of_consumer(from, now_ms));
-            let misses_unsynced = !matches!(until, Until::LogEnd) && inner.hides_unsynced();
+            let misses_unsynced = !matches!(until, Until::LogEnd) && inner.core.hides_unsynced();
             // Behind an open transaction, a sync shows nothing more.
             let is_held = matches!(until, Until::LastStableOffset) && last_stable_offset < high_watermark;
-            let misses_acknowledged = misses_unsynced && !is_held && inner.hides_acknowledged();
+            let misses_acknowledged = misses_unsynced && !is_held && inner.core.hides_acknowledged();
             drop(inner);
             let found = match (found.map_err(|error| self.read_error(from, error))?, scrutiny) {
                 (Some((slice, aborted)), Some(scrutiny)) => {
@@ -315,7 +315,7 @@ impl Partition {
     ) -> Result<Bounds, PartitionError> {
         let source = source.into();
         let mut inner = self.lock();
-        let epoch = Self::check_source(&inner, source)?;
+        let epoch = inner.core.check_source(source)?;
         let (log, replica) = self.log_and_replica(&mut inner, now_ms)?;
         let (local_start_offset, high_watermark) = (log.start_offset(), replica.high_watermark());
         let is_settled = replica.is_high_watermark_settled();
@@ -336,8 +336,8 @@ impl Partition {
     /// Runs `f` on a consistent view of the log and the high watermark, if the log is open.
     pub fn observe<T>(&self, f: impl FnOnce(&Log, Offset) -> T) -> Option<T> {
         let mut inner = self.lock_to_look();
-        let high_watermark = inner.replica.high_watermark();
-        inner.slot.log().map(|log| f(log, high_watermark))
+        let high_watermark = inner.core.replica.high_watermark();
+        inner.core.slot.log().map(|log| f(log, high_watermark))
     }
 
     /// The first visible record whose timestamp is at least `timestamp` (ms); for `None`, the one with the highest timestamp.
@@ -402,25 +402,6 @@ impl Partition {
         }
     }
 
-    /// Checks that this replica may answer, and returns the current leader epoch.
-    fn check_source(inner: &Inner, source: ReadFrom) -> Result<LeaderEpoch, PartitionError> {
-        match source {
-            ReadFrom::Leader(asked) => Self::check_serving(inner, asked).or_else(|refusal| {
-                // As in Kafka, a follower objects to the epoch first: that tells the client whose metadata is old (KIP-320).
-                if let Some(following) = inner.replica.following() {
-                    Self::check_leader_epoch(asked, following.epoch)?;
-                }
-                Err(refusal)
-            }),
-            ReadFrom::Follower(asked) => Self::check_following(inner, asked),
-            ReadFrom::AnyReplica => {
-                let led = inner.replica.leadership().map(|leadership| leadership.epoch);
-                let followed = || inner.replica.following().map(|following| following.epoch);
-                Ok(led.or_else(followed).unwrap_or(LeaderEpoch::NONE))
-            }
-        }
-    }
-
     fn ask_log<T>(
         &self,
         source: ReadFrom,
@@ -428,7 +409,7 @@ impl Partition {
         ask: impl FnOnce(&Log) -> Result<T, LogError>,
     ) -> Result<T, SearchError> {
         let mut inner = self.lock();
-        Self::check_source(&inner, source)?;
+        inner.core.check_source(source)?;
         Ok(ask(self.log(&mut inner, now_ms)?)?)
     }
 
@@ -450,7 +431,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<Option<(LeaderEpoch, Offset)>, PartitionError> {
         let mut inner = self.lock();
-        let current = Self::check_source(&inner, asked_epoch.into())?;
+        let current = inner.core.check_source(asked_epoch.into())?;
         Ok(end_of_epoch_in(self.log(&mut inner, now_ms)?, epoch, current))
     }
 
@@ -467,7 +448,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<Option<(Divergence, Read)>, PartitionError> {
         let mut inner = self.lock();
-        let current = Self::check_source(&inner, source)?;
+        let current = inner.core.check_source(source)?;
         let (log, replica) = self.log_and_replica(&mut inner, now_ms)?;
         let (log_start_offset, high_watermark) = (log.log_start_offset(), replica.high_watermark());
         let is_follower = matches!(source, ReadFrom::Follower(_));
@@ -509,7 +490,7 @@ impl Partition {
         }
         let log = self.log(&mut inner, now_ms)?;
         let advanced = log.retention().advance_start_offset(to, now_ms).map(|_| log.start_offset());
-        inner.waiters.release_followers();
+        inner.core.waiters.release_followers();
         advanced.map_err(|error| self.write_error(&mut inner, error))
     }
 
@@ -523,9 +504,9 @@ impl Partition {
         if INTERNAL_TOPICS.contains(&&*self.key().topic) {
             return Err(PartitionError::Internal);
         }
-        let epoch = Self::check_serving(inner, LeaderEpoch::NONE)?;
+        let epoch = inner.core.check_serving(LeaderEpoch::NONE)?;
         inner.copy.check_open(epoch)?;
-        let settings = &inner.settings.log;
+        let settings = &inner.core.settings.log;
         if settings.compact_enabled && !settings.delete_enabled {
             return Err(PartitionError::CompactedOnly);
         }

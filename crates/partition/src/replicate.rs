@@ -105,16 +105,16 @@ impl Partition {
         now: Now,
     ) -> Result<FollowerRead, PartitionError> {
         let mut inner = self.lock();
-        Self::check_leader(&inner, fetch.leader_epoch)?;
+        inner.core.check_leader(fetch.leader_epoch)?;
         let log = self.log(&mut inner, now.wall_ms)?;
         let (log_start_offset, start, end) = (log.log_start_offset(), log.start_offset(), log.end_offset());
         let local_end = epoch_end(log, fetch.last_epoch);
         let out_of_range =
             || PartitionError::OffsetOutOfRange { asked: fetch.offset, start: log_start_offset, end };
-        let diverging = match inner.replica.handle_fetch(now.steady_ms, fetch, local_end, serving) {
+        let diverging = match inner.core.replica.handle_fetch(now.steady_ms, fetch, local_end, serving) {
             FetchAnswer::Serve(actions) => {
                 self.perform(&mut inner, actions);
-                inner.waiters.release_started(fetch.log_start);
+                inner.core.waiters.release_started(fetch.log_start);
                 None
             }
             FetchAnswer::Diverging(at) => Some(at),
@@ -125,7 +125,7 @@ impl Partition {
             return Err(out_of_range());
         }
         let accepted_objection = diverging.and_then(|at| {
-            let (accepted, actions) = inner.replica.handle_divergence(now.steady_ms, fetch, at, serving);
+            let (accepted, actions) = inner.core.replica.handle_divergence(now.steady_ms, fetch, at, serving);
             self.perform(&mut inner, actions);
             accepted
         });
@@ -178,8 +178,8 @@ impl Partition {
     /// leaves, and the leader continues.
     pub fn handle_left(&self, follower: BrokerId, epoch: LeaderEpoch) {
         let mut inner = self.lock();
-        if inner.replica.handle_left(follower, epoch) {
-            inner.waiters.release_all();
+        if inner.core.replica.handle_left(follower, epoch) {
+            inner.core.waiters.release_all();
         }
     }
 
@@ -205,11 +205,11 @@ impl Partition {
     ) -> Result<Offset, PartitionError> {
         let mut inner = self.lock();
         // Checkpoints skip a directory that has failed, so that the start offset may be only in memory.
-        inner.slot.check_online()?;
+        inner.core.slot.check_online()?;
         let log_start = self.log(&mut inner, now_ms)?.log_start_offset();
-        let low = inner.replica.low_watermark(log_start, serving).ok_or(PartitionError::NotLeader)?;
+        let low = inner.core.replica.low_watermark(log_start, serving).ok_or(PartitionError::NotLeader)?;
         if low < awaited {
-            inner.waiters.starts.add(awaited, waiter);
+            inner.core.waiters.starts.add(awaited, waiter);
         }
         Ok(low)
     }
@@ -225,14 +225,14 @@ impl Partition {
         now: Now,
     ) -> Result<(), PartitionError> {
         let mut inner = self.lock();
-        Self::check_leader(&inner, report.leader_epoch)?;
+        inner.core.check_leader(report.leader_epoch)?;
         self.log(&mut inner, now.wall_ms)?;
-        let may_be_held = inner.throttling.as_leader && !inner.replica.waits_for(report.id);
-        match inner.replica.handle_durable_report(now.steady_ms, report, serving) {
+        let may_be_held = inner.throttling.as_leader && !inner.core.replica.waits_for(report.id);
+        match inner.core.replica.handle_durable_report(now.steady_ms, report, serving) {
             Ok(actions) => {
-                if may_be_held && inner.replica.waits_for(report.id) {
+                if may_be_held && inner.core.replica.waits_for(report.id) {
                     // From now on, producers would wait with it.
-                    inner.waiters.release_followers();
+                    inner.core.waiters.release_followers();
                 }
                 self.perform(&mut inner, actions);
                 Ok(())
@@ -252,9 +252,9 @@ impl Partition {
         steady_ms: i64,
     ) {
         let mut inner = self.lock();
-        let actions = inner.replica.handle_proposal_answer(steady_ms, proposal, answer, serving);
+        let actions = inner.core.replica.handle_proposal_answer(steady_ms, proposal, answer, serving);
         self.perform(&mut inner, actions);
-        self.after_isr_change(&mut inner);
+        inner.core.after_isr_change();
     }
 
     /// Time has passed. False if further ticks would change nothing: [`ReplicationObserver::wants_ticks`] is called when that changes.
@@ -263,18 +263,19 @@ impl Partition {
     pub fn tick(self: &Arc<Self>, serving: Serving<'_>, steady_ms: i64) -> bool {
         let mut inner = self.lock();
         inner.ticks.awaits_first = false;
-        if inner.slot.failure().is_some() {
+        if inner.core.slot.failure().is_some() {
             // Its followers get no answers from it. So they are not late, and may be the last ones that have the records.
             inner.ticks.are_requested = false;
             return false;
         }
-        if (inner.slot.lacks_files() && inner.replica.leadership().is_some()) || inner.is_cut_off() {
+        if (inner.core.slot.lacks_files() && inner.core.replica.leadership().is_some()) || inner.is_cut_off()
+        {
             // Its followers get no answers until the log is opened, or has begun anew.
             return true;
         }
-        let actions = inner.replica.tick(steady_ms, serving);
+        let actions = inner.core.replica.tick(steady_ms, serving);
         self.perform(&mut inner, actions);
-        let wants = inner.ticks.are_needed(&inner.replica);
+        let wants = inner.ticks.are_needed(&inner.core.replica);
         inner.ticks.are_requested = wants;
         wants
     }
@@ -282,20 +283,20 @@ impl Partition {
     /// When [`Partition::tick`] will have something to decide, by the steady clock; `None` if nothing is pending.
     #[must_use]
     pub fn next_deadline(&self) -> Option<i64> {
-        self.lock().replica.next_deadline_ms()
+        self.lock().core.replica.next_deadline_ms()
     }
 
     /// Sets `replica.lag.time.max.ms`: how long a follower may lack what the leader has before it leaves the ISR.
     pub fn set_lag_limit(&self, lag_ms_max: i64) {
-        self.lock().replica.handle_lag_limit(lag_ms_max);
+        self.lock().core.replica.handle_lag_limit(lag_ms_max);
     }
 
     /// First offset of the log and the high watermark, as reported to followers; `None` if the log is not open.
     #[must_use]
     pub fn told_bounds(&self) -> Option<(Offset, Offset)> {
         let mut inner = self.lock();
-        let high_watermark = inner.replica.high_watermark();
-        inner.slot.log().map(|log| (log.log_start_offset(), high_watermark))
+        let high_watermark = inner.core.replica.high_watermark();
+        inner.core.slot.log().map(|log| (log.log_start_offset(), high_watermark))
     }
 
     /// What followers are told besides, if the log begins in the bucket.
@@ -307,7 +308,7 @@ impl Partition {
     /// The high watermark, as far as it is known here.
     #[must_use]
     pub fn high_watermark(&self) -> Offset {
-        self.lock().replica.high_watermark()
+        self.lock().core.replica.high_watermark()
     }
 
     /// The high watermark (0 before the log was opened), and how many records each follower lacks. `None` if this broker does not
@@ -315,8 +316,8 @@ impl Partition {
     #[must_use]
     pub fn lead_view(&self) -> Option<(Offset, Vec<(BrokerId, u64)>)> {
         let inner = self.lock();
-        inner.replica.leadership().filter(|_| inner.slot.failure().is_none())?;
-        Some((inner.replica.high_watermark(), inner.replica.follower_lags()))
+        inner.core.replica.leadership().filter(|_| inner.core.slot.failure().is_none())?;
+        Some((inner.core.replica.high_watermark(), inner.core.replica.follower_lags()))
     }
 
     /// Whether this broker leads and a replica is outside of the ISR. Call [`Partition::tick`] when such a replica's broker serves
@@ -324,19 +325,23 @@ impl Partition {
     #[must_use]
     pub fn is_under_replicated(&self) -> bool {
         let inner = self.lock();
-        inner.replica.leadership().is_some_and(|leadership| leadership.isr.len() < leadership.replicas.len())
+        inner
+            .core
+            .replica
+            .leadership()
+            .is_some_and(|leadership| leadership.isr.len() < leadership.replicas.len())
     }
 
     /// See [`Replica::is_shared`].
     #[must_use]
     pub fn is_shared(&self) -> bool {
-        self.lock().replica.is_shared()
+        self.lock().core.replica.is_shared()
     }
 
     /// See [`Replica::has_led_since`].
     #[must_use]
     pub fn has_led_since(&self, epoch: LeaderEpoch) -> bool {
-        self.lock().replica.has_led_since(epoch)
+        self.lock().core.replica.has_led_since(epoch)
     }
 
     /// Whether no other replica could lead: none is in the ISR, or may have joined it by now, and none is eligible.
@@ -344,13 +349,13 @@ impl Partition {
     pub fn is_led_alone(&self) -> bool {
         let inner = self.lock();
         let is_alone = |led: &Leadership| led.isr.len() <= 1 && led.eligible.is_empty();
-        inner.replica.proposal().is_none() && inner.replica.leadership().is_some_and(is_alone)
+        inner.core.replica.proposal().is_none() && inner.core.replica.leadership().is_some_and(is_alone)
     }
 
     /// Whether this replica alone decides what is committed: everything on its disk is.
     #[must_use]
     pub fn commits_alone(&self) -> bool {
-        self.lock().commits_alone()
+        self.lock().core.commits_alone()
     }
 
     /// Puts `number` into `ready_list` when the log has records at `from` or above, or starts elsewhere than at `start`, or when
@@ -363,13 +368,16 @@ impl Partition {
         number: u32,
     ) {
         let mut inner = self.lock();
-        let leads = Self::check_leader(&inner, epoch).is_ok();
-        let is_same =
-            inner.slot.log().is_some_and(|log| log.log_start_offset() == start && log.end_offset() <= from);
+        let leads = inner.core.check_leader(epoch).is_ok();
+        let is_same = inner
+            .core
+            .slot
+            .log()
+            .is_some_and(|log| log.log_start_offset() == start && log.end_offset() <= from);
         if !leads || !is_same {
             ready_list.put(number);
         } else {
-            inner.waiters.ends.add(from, ready_list, number);
+            inner.core.waiters.ends.add(from, ready_list, number);
         }
     }
 
@@ -382,11 +390,11 @@ impl Partition {
         number: u32,
     ) {
         let mut inner = self.lock();
-        let leads = Self::check_leader(&inner, fetch.leader_epoch).is_ok();
-        let is_same = inner.slot.log().is_some_and(|log| log.log_start_offset() == start);
+        let leads = inner.core.check_leader(fetch.leader_epoch).is_ok();
+        let is_same = inner.core.slot.log().is_some_and(|log| log.log_start_offset() == start);
         if leads && is_same && inner.traffic_to(fetch) == Traffic::Throttled {
             // No log gets there, so this ends only when all followers are released.
-            inner.waiters.ends.add(Offset(i64::MAX - 1), ready_list, number);
+            inner.core.waiters.ends.add(Offset(i64::MAX - 1), ready_list, number);
         } else {
             ready_list.put(number);
         }
@@ -394,26 +402,17 @@ impl Partition {
 
     /// Asks the owner for ticks, once, when a time limit applies to a follower.
     pub(crate) fn want_ticks(self: &Arc<Self>, inner: &mut Inner) {
-        if !inner.ticks.are_requested && inner.ticks.are_needed(&inner.replica) {
+        if !inner.ticks.are_requested && inner.ticks.are_needed(&inner.core.replica) {
             inner.ticks.are_requested = true;
             self.observers.replication().wants_ticks(self);
-        }
-    }
-
-    /// Releases those that wait for a commit if the ISR is too small for one now, or if the smaller ISR has committed their records.
-    pub(crate) fn after_isr_change(&self, inner: &mut Inner) {
-        if inner.replica.leadership().is_some_and(|leadership| !leadership.has_enough_replicas()) {
-            inner.waiters.release_commits();
-        } else {
-            inner.release();
         }
     }
 
     fn perform(self: &Arc<Self>, inner: &mut Inner, actions: Vec<Action>) {
         for action in actions {
             match action {
-                Action::Committed(_) => inner.release(),
-                Action::Propose(proposal) if inner.slot.failure().is_none() => {
+                Action::Committed(_) => inner.core.release(),
+                Action::Propose(proposal) if inner.core.slot.failure().is_none() => {
                     self.observers.replication().propose(self, proposal)
                 }
                 Action::Propose(_) => {}
@@ -428,14 +427,14 @@ impl Inner {
     pub(crate) fn set_throttling(&mut self, throttling: Throttling) -> Throttling {
         let before = std::mem::replace(&mut self.throttling, throttling);
         if before.as_leader && !throttling.as_leader {
-            self.waiters.release_followers();
+            self.core.waiters.release_followers();
         }
         before
     }
 
     /// Whether a follower lacks committed records, and nobody waits for it.
     fn is_catching_up(&self, fetch: &FollowerFetch) -> bool {
-        fetch.offset < self.replica.high_watermark() && !self.replica.waits_for(fetch.id)
+        fetch.offset < self.core.replica.high_watermark() && !self.core.replica.waits_for(fetch.id)
     }
 
     fn traffic_to(&self, fetch: &FollowerFetch) -> Traffic {
@@ -450,7 +449,7 @@ impl Inner {
 }
 
 fn refused(inner: &Inner, asked: LeaderEpoch, refusal: FetchRefusal) -> PartitionError {
-    let current = inner.replica.leadership().map_or(LeaderEpoch::NONE, |leadership| leadership.epoch);
+    let current = inner.core.replica.leadership().map_or(LeaderEpoch::NONE, |leadership| leadership.epoch);
     match refusal {
         FetchRefusal::NotLeader => PartitionError::NotLeader,
         FetchRefusal::FencedLeaderEpoch => PartitionError::FencedEpoch { asked, current },

@@ -131,7 +131,10 @@ impl Partition {
             (inner.lacks_replicas, inner.is_eligible) = (lacks_replicas, is_eligible);
             inner.is_only_replica = is_only_replica;
             inner.is_in_sync = is_in_sync;
-            (inner.replica.following(), inner.set_throttling(throttling).as_follower == Traffic::Throttled)
+            (
+                inner.core.replica.following(),
+                inner.set_throttling(throttling).as_follower == Traffic::Throttled,
+            )
         };
         // The fetcher may be holding a throttled partition, and would look at it again only in its next turn.
         let is_released = was_throttled && throttling.as_follower != Traffic::Throttled;
@@ -149,9 +152,9 @@ impl Partition {
     #[must_use]
     pub fn spec(&self) -> ReplicaSpec {
         let inner = self.lock_to_look();
-        let leader = inner.replica.leadership().cloned().map(Role::Leader);
+        let leader = inner.core.replica.leadership().cloned().map(Role::Leader);
         ReplicaSpec {
-            settings: inner.settings.clone(),
+            settings: inner.core.settings.clone(),
             copy: inner.copy.state(),
             tier: inner.tier(),
             lacks_replicas: inner.lacks_replicas,
@@ -159,7 +162,7 @@ impl Partition {
             is_eligible: inner.is_eligible,
             is_only_replica: inner.is_only_replica,
             throttling: inner.throttling,
-            role: leader.or(inner.replica.following().map(Role::Follower)).unwrap_or(Role::Leaderless),
+            role: leader.or(inner.core.replica.following().map(Role::Follower)).unwrap_or(Role::Leaderless),
         }
     }
 }

@@ -115,7 +115,8 @@ impl Inner {
 
     /// Whether this replica leads, but may serve nobody.
     pub(crate) fn is_cut_off(&self) -> bool {
-        self.tiering.as_ref().is_some_and(|tiering| tiering.is_cut_off) && self.replica.leadership().is_some()
+        self.tiering.as_ref().is_some_and(|tiering| tiering.is_cut_off)
+            && self.core.replica.leadership().is_some()
     }
 
     /// The leadership of this replica goes with the tier that it knows.
@@ -126,7 +127,7 @@ impl Inner {
     }
 
     fn compare_with_bucket(&mut self) -> Result<(), LogError> {
-        let (Some(tiering), Some(log)) = (&mut self.tiering, self.slot.log()) else { return Ok(()) };
+        let (Some(tiering), Some(log)) = (&mut self.tiering, self.core.slot.log()) else { return Ok(()) };
         let is_continued = tiering.is_continued_by(log);
         tiering.is_cut_off = !matches!(is_continued, Ok(true)) || log.end_offset() < tiering.tier.log_start;
         is_continued.map(drop)
@@ -136,14 +137,14 @@ impl Inner {
     fn removable_below(&self, uploaded: Offset) -> Offset {
         // If records of another history went, nothing would show that those behind them are of it, too.
         let is_cut_off = self.tiering.as_ref().is_some_and(|tiering| tiering.is_cut_off);
-        if is_cut_off && self.replica.durable_report().is_none() { Offset(0) } else { uploaded }
+        if is_cut_off && self.core.replica.durable_report().is_none() { Offset(0) } else { uploaded }
     }
 
     /// Where local retention has to stop; `None` if the partition is not tiered.
     pub(crate) fn confirmed_end(&self) -> Option<Offset> {
         let tiering = self.tiering.as_ref()?;
         Some(if planted(Bug::RemovedBeforeUpload) {
-            self.replica.high_watermark()
+            self.core.replica.high_watermark()
         } else if planted(Bug::RemovedUnconfirmed) {
             self.removable_below(tiering.uploaded_end().unwrap_or_default())
         } else {
@@ -170,13 +171,13 @@ impl Partition {
             Box::new(Tiering { tier, confirmed, released, awaited, is_cut_off, is_lead_confirmed, partition })
         });
         let config = inner.log_config();
-        let Some(log) = inner.slot.log() else { return };
+        let Some(log) = inner.core.slot.log() else { return };
         let start = log.log_start_offset();
         log.set_config(config);
         // `maintain` tries again, and reports the error.
         drop(self.follow_tier(inner, now_ms));
-        if inner.is_cut_off() || inner.slot.log().is_some_and(|log| log.log_start_offset() != start) {
-            inner.waiters.release_all();
+        if inner.is_cut_off() || inner.core.slot.log().is_some_and(|log| log.log_start_offset() != start) {
+            inner.core.waiters.release_all();
         }
         if let Some(tiering) = inner.tiering.as_ref().filter(|tiering| tiering.is_waiting()) {
             tiering.call_owner();
@@ -204,13 +205,13 @@ impl Partition {
         let Some(tiering) = &inner.tiering else { return Ok(None) };
         let (tier, uploaded_end) = (tiering.tier, tiering.uploaded_end());
         let must_restart = inner.is_cut_off() && tiering.is_lead_confirmed && uploaded_end.is_some();
-        let is_waiting = tiering.is_waiting() && inner.replica.following().is_some();
-        let led = inner.replica.leadership().map(|led| led.epoch);
-        let high_watermark = inner.replica.high_watermark();
+        let is_waiting = tiering.is_waiting() && inner.core.replica.following().is_some();
+        let led = inner.core.replica.leadership().map(|led| led.epoch);
+        let high_watermark = inner.core.replica.high_watermark();
         let released = inner.removable_below(tiering.released);
         let uploaded = inner.removable_below(uploaded_end.unwrap_or_default());
         let may_upload = led.is_some() && !inner.is_cut_off();
-        let log = inner.slot.usable_log()?;
+        let log = inner.core.slot.usable_log()?;
         let due_end = if released < uploaded {
             log.tier().local_excess_end(now_ms, high_watermark, uploaded)?
         } else {
@@ -260,26 +261,26 @@ impl Partition {
     /// be the present one takes the log start for committed. The others stop at their high watermark.
     pub(crate) fn follow_tier(&self, inner: &mut Inner, now_ms: i64) -> Result<(), PartitionError> {
         inner.compare_with_bucket()?;
-        let (Some(tiering), Some(log)) = (&inner.tiering, inner.slot.log()) else { return Ok(()) };
+        let (Some(tiering), Some(log)) = (&inner.tiering, inner.core.slot.log()) else { return Ok(()) };
         let (log_start, start, end) = (tiering.tier.log_start, log.start_offset(), log.end_offset());
-        let led = inner.replica.leadership().filter(|_| tiering.is_lead_confirmed).map(|led| led.epoch);
+        let led = inner.core.replica.leadership().filter(|_| tiering.is_lead_confirmed).map(|led| led.epoch);
         match led {
             Some(_) if tiering.is_cut_off && tiering.uploaded_end().is_some() => return Ok(()),
             Some(epoch) if tiering.is_cut_off => {
                 return self.restart(inner, epoch, log_start, ProducerStates::default(), &[], now_ms);
             }
-            Some(_) if inner.replica.handle_committed(log_start.max(start)) => inner.release(),
+            Some(_) if inner.core.replica.handle_committed(log_start.max(start)) => inner.core.release(),
             Some(_) | None => {}
         }
-        let to = log_start.min(inner.replica.high_watermark()).min(end);
+        let to = log_start.min(inner.core.replica.high_watermark()).min(end);
         if to <= start {
             return Ok(());
         }
-        inner.slot.check_online()?;
-        let log = inner.slot.usable_log()?;
+        inner.core.slot.check_online()?;
+        let log = inner.core.slot.usable_log()?;
         let advanced = self.waiting_for_disk(|| log.retention().advance_start_offset(to, now_ms));
-        inner.waiters.release_followers();
-        inner.waiters.release_started(to);
+        inner.core.waiters.release_followers();
+        inner.core.waiters.release_started(to);
         // A follower reports its start once that is on disk.
         inner.tiering.iter().for_each(|tiering| tiering.want_flush(SyncUrgency::Soon));
         advanced.map(drop).map_err(|error| self.write_error(inner, error))
@@ -318,7 +319,7 @@ impl Partition {
         };
         let outcomes: Vec<_> = ending.crossing.iter().map(outcome_of).collect();
         let inner = &mut *self.lock();
-        let epoch = Self::check_leader(inner, epoch)?;
+        let epoch = inner.core.check_leader(epoch)?;
         self.open_log(inner, now_ms)?;
         inner.compare_with_bucket()?;
         let Some(tiering) = inner.tiering.as_ref().filter(|tiering| tiering.is_cut_off) else {
@@ -342,15 +343,15 @@ impl Partition {
         outcomes: &[(ProducerId, Outcome)],
         now_ms: i64,
     ) -> Result<(), PartitionError> {
-        inner.slot.check_online()?;
+        inner.core.slot.check_online()?;
         self.lower_recovery_point(inner, Offset(0))?;
-        let log = inner.slot.usable_log()?;
+        let log = inner.core.slot.usable_log()?;
         let restarted = self.waiting_for_disk(|| log.restart_with(start, producers, outcomes, epoch, now_ms));
         // Also after an error: the log may be empty.
-        inner.replica.handle_restarted(progress_of(log), log.start_offset());
-        inner.progressed();
+        inner.core.replica.handle_restarted(progress_of(log), log.start_offset());
+        inner.core.progressed();
         inner.markers = RecentMarkers::default();
-        inner.waiters.release_all();
+        inner.core.waiters.release_all();
         restarted.map_err(|error| self.write_error(inner, error))?;
         inner.ticks.await_first();
         if let Some(partition) = inner.tiering.as_ref().and_then(|tiering| tiering.partition.upgrade()) {
@@ -377,7 +378,7 @@ impl Partition {
             topic_id: self.key().topic_id,
             partition: self.key().index,
             generation: inner.tier()?.generation,
-            leader_epoch: inner.replica.leadership()?.epoch,
+            leader_epoch: inner.core.replica.leadership()?.epoch,
             change: TierChange::RaiseStart(start),
         })
     }

@@ -30,7 +30,7 @@ pub(crate) fn offset_for_followers(log: &Log) -> Option<Offset> {
 impl Inner {
     /// Tells a cleaning which tombstones and markers have to stay.
     pub(crate) fn limit_removal(&mut self, plan: &mut CleaningPlan) {
-        let Some(log) = self.slot.log() else { return };
+        let Some(log) = self.core.slot.log() else { return };
         if !log.config().coordinates_compaction {
             if self.lacks_replicas {
                 plan.keep_tombstones_from(Offset(0));
@@ -48,7 +48,7 @@ impl Inner {
 impl Partition {
     /// See [`report_of`]; `None`, too, if the log is not open.
     pub(crate) fn compaction_report(&self) -> Option<CompactionReport> {
-        report_of(self.lock().slot.log()?)
+        report_of(self.lock().core.slot.log()?)
     }
 
     /// Takes the report that came with a fetch, after the follower's log was found to match.
@@ -58,15 +58,15 @@ impl Partition {
 
     /// Raises the removal offset as far as the other replicas allow. The cleaner does this, so that no fetch waits for the write.
     pub(crate) fn raise_removal_offset(&self, inner: &mut Inner) -> Result<(), LogError> {
-        let leader = inner.replica.leader().filter(|_| inner.slot.check_online().is_ok());
-        let log = inner.slot.log().filter(|log| report_of(log).is_some());
+        let leader = inner.core.replica.leader().filter(|_| inner.core.slot.check_online().is_ok());
+        let log = inner.core.slot.log().filter(|log| report_of(log).is_some());
         let (Some(leader), Some(log)) = (leader, log) else { return Ok(()) };
-        let offset = inner.compaction.allowed_removal_offset(&inner.replica, log.cleaned_to());
+        let offset = inner.compaction.allowed_removal_offset(&inner.core.replica, log.cleaned_to());
         if offset <= log.removal_offset().max(log.start_offset()) {
             return Ok(());
         }
         match log.store_removal_offset(RemovalOffset { offset, epoch: leader.epoch, is_copying: false }) {
-            Ok(()) => inner.waiters.release_followers(),
+            Ok(()) => inner.core.waiters.release_followers(),
             // The tombstones stay until the next attempt.
             Err(error) if error.is_no_space() || error.is_out_of_files() => {}
             Err(error) => {
@@ -102,7 +102,7 @@ impl Partition {
         match CatchUp::of(state, leaders_offset) {
             CatchUp::Append => Ok(None),
             CatchUp::Copy(offset) => {
-                inner.slot.check_online()?;
+                inner.core.slot.check_online()?;
                 let new = RemovalOffset { offset, epoch, is_copying: true };
                 let stored = self.log(inner, now_ms)?.store_removal_offset(new);
                 stored.map(|()| None).map_err(|error| self.copying_error(inner, error, 0))
@@ -129,8 +129,8 @@ impl Partition {
         leaders_offset: Offset,
         now_ms: i64,
     ) -> Result<FetchEffect, PartitionError> {
-        inner.slot.check_online()?;
-        let Some(directory) = inner.slot.directory().cloned() else { return Ok(FetchEffect::Dropped) };
+        inner.core.slot.check_online()?;
+        let Some(directory) = inner.core.slot.directory().cloned() else { return Ok(FetchEffect::Dropped) };
         let log = self.log(inner, now_ms)?;
         let (start, end) = (log.start_offset(), log.end_offset());
         let aside =
@@ -149,8 +149,8 @@ impl Partition {
         cut.map_err(|error| self.cut_error(inner, error))?;
         let local = progress_of(self.log(inner, now_ms)?);
         // This loses no committed record: the leader has them.
-        inner.replica.handle_truncated(local);
-        inner.progressed();
+        inner.core.replica.handle_truncated(local);
+        inner.core.progressed();
         self.observers.health().refetching(self.key(), end, &aside.dir);
         Ok(FetchEffect::Truncated { end: local.end, lost: None })
     }
@@ -160,9 +160,9 @@ impl Partition {
         let directory = {
             let mut inner = self.lock();
             let is_complete =
-                inner.slot.log().is_some_and(|log| log.durable_offset() >= log.removal_offset());
-            let has_caught_up = inner.is_in_sync && is_complete && inner.slot.check_online().is_ok();
-            inner.slot.directory().filter(|_| has_caught_up).cloned()
+                inner.core.slot.log().is_some_and(|log| log.durable_offset() >= log.removal_offset());
+            let has_caught_up = inner.is_in_sync && is_complete && inner.core.slot.check_online().is_ok();
+            inner.core.slot.directory().filter(|_| has_caught_up).cloned()
         };
         directory.map_or(Ok(()), |directory| directory.remove_outdated(&self.name()))
     }

@@ -119,7 +119,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<Option<VerificationGuard>, PartitionError> {
         let mut inner = self.lock();
-        let leader_epoch = Self::check_serving(&inner, LeaderEpoch::NONE)?;
+        let leader_epoch = inner.core.check_serving(LeaderEpoch::NONE)?;
         inner.copy.check_open(leader_epoch)?;
         let log = self.log(&mut inner, now_ms)?;
         if let Some(known) = log.producers().get(producer.id).filter(|_| !log.is_below_mark()) {
@@ -171,7 +171,7 @@ impl Partition {
             let why = format!("producer {} has no open transaction in this partition", producer.id);
             return Err(PartitionError::InvalidTxnState(why));
         };
-        if !inner.replica.has_led_since(guard.leader_epoch) {
+        if !inner.core.replica.has_led_since(guard.leader_epoch) {
             // Another leader may have appended a marker.
             return Err(PartitionError::NotLeader);
         }
@@ -218,7 +218,7 @@ impl Partition {
         if inner.copy.is_closed() && !(is_sealed && self.has_own_open(&mut inner, producer.id, now_ms)?) {
             return self.skip_marker(&mut inner, producer.id, ends_epoch, now_ms);
         }
-        let epoch = Self::check_appending(&inner, Acks::All)?;
+        let epoch = inner.core.check_appending(Acks::All)?;
         if !is_sealed {
             self.begin_writing(&mut inner, epoch, now_ms)?;
         }
@@ -233,7 +233,7 @@ impl Partition {
                 return Err(PartitionError::InvalidProducerEpoch(why));
             }
         }
-        inner.slot.check_online()?;
+        inner.core.slot.check_online()?;
         let appended =
             self.write_batch(&mut inner, &header, &batch[HEADER_BYTES..], epoch, Acks::All, now_ms)?;
         let offset = appended.base_offset;
@@ -243,7 +243,7 @@ impl Partition {
 
     /// Whether a producer of this cluster has a transaction open here.
     fn has_own_open(&self, inner: &mut Inner, id: ProducerId, now_ms: i64) -> Result<bool, PartitionError> {
-        Self::check_serving(inner, LeaderEpoch::NONE)?;
+        inner.core.check_serving(LeaderEpoch::NONE)?;
         let log = self.log(inner, now_ms)?;
         let known = log.producers().get(id).filter(|_| !log.is_below_mark());
         Ok(known.is_some_and(|known| known.transaction_first_offset.is_some()))
@@ -256,7 +256,7 @@ impl Partition {
         ends_epoch: i16,
         now_ms: i64,
     ) -> Result<Appended, PartitionError> {
-        let epoch = Self::check_serving(inner, LeaderEpoch::NONE)?;
+        let epoch = inner.core.check_serving(LeaderEpoch::NONE)?;
         let is_sealed = inner.copy.is_sealed();
         let (log, replica) = self.log_and_replica(inner, now_ms)?;
         // It may have begun here just before the closing. Then the claim is released, and without its marker it would hang for ever.
@@ -287,8 +287,8 @@ impl Partition {
     /// Neither the leader nor a follower that has all that is committed, a failed log.
     pub fn active_producers(self: &Arc<Self>, now_ms: i64) -> Result<Vec<ProducerView>, PartitionError> {
         let mut inner = self.lock();
-        if !inner.replica.has_all_committed() {
-            Self::check_serving(&inner, LeaderEpoch::NONE)?;
+        if !inner.core.replica.has_all_committed() {
+            inner.core.check_serving(LeaderEpoch::NONE)?;
         }
         let log = self.log(&mut inner, now_ms)?;
         Ok(if log.is_below_mark() { Vec::new() } else { log.producers().iter().collect() })
@@ -298,9 +298,9 @@ impl Partition {
     #[must_use]
     pub fn open_transactions(&self, now_ms: i64) -> Option<OpenTransactions> {
         let mut inner = self.lock();
-        inner.replica.leadership()?;
-        let high_watermark = inner.replica.high_watermark();
-        let log = inner.slot.log().filter(|log| !log.is_below_mark())?;
+        inner.core.replica.leadership()?;
+        let high_watermark = inner.core.replica.high_watermark();
+        let log = inner.core.slot.log().filter(|log| !log.is_below_mark())?;
         let oldest_ms = now_ms.saturating_sub(log.producers().first_open_ms()?).max(0);
         let unstable_records = (high_watermark.0 - log.last_stable_offset(high_watermark).0).max(0);
         Some(OpenTransactions { unstable_records, oldest_ms })

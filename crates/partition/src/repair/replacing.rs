@@ -40,7 +40,7 @@ impl Partition {
         let mut inner = self.lock();
         // A new leadership lets a damaged log be opened again. An error is reported there.
         drop(self.open_log(&mut inner, now_ms));
-        if inner.slot.is_closed_by_damage() {
+        if inner.core.slot.is_closed_by_damage() {
             let (target, near, is_unchanged) = inner.damage.refusal();
             let (target, mut closed) = (Target::Closed(target), self.closed_log(&inner)?);
             if let Some((closed, _)) = &mut closed {
@@ -58,7 +58,7 @@ impl Partition {
             self.open_repaired(&mut self.lock(), now_ms)?;
             return Ok(Plan::Again);
         }
-        let Some(offset) = inner.damage.first().filter(|_| inner.slot.log().is_some()) else {
+        let Some(offset) = inner.damage.first().filter(|_| inner.core.slot.log().is_some()) else {
             return Ok(Plan::Nothing);
         };
         let log = self.open_log(&mut inner, now_ms)?;
@@ -80,9 +80,9 @@ impl Partition {
     pub(super) fn still_has(&self, target: &Target) -> bool {
         let mut inner = self.lock();
         match *target {
-            Target::Open(offset) => inner.slot.log().is_some_and(|log| offset >= log.start_offset()),
+            Target::Open(offset) => inner.core.slot.log().is_some_and(|log| offset >= log.start_offset()),
             Target::Closed(attempt) => {
-                inner.slot.is_closed_by_damage() && inner.damage.refusal().0 == attempt
+                inner.core.slot.is_closed_by_damage() && inner.damage.refusal().0 == attempt
             }
         }
     }
@@ -131,8 +131,8 @@ impl Partition {
         let Some(index_interval_bytes) = self.with_open_log(interval).flatten() else { return Ok(()) };
         rewrite.finish(Some(index_interval_bytes))?;
         let mut inner = self.lock();
-        inner.slot.check_online()?;
-        if let Some(directory) = inner.slot.directory() {
+        inner.core.slot.check_online()?;
+        if let Some(directory) = inner.core.slot.directory() {
             self.compact_again(directory, &rewrite)?;
         }
         let swapped = self.open_log(&mut inner, now_ms)?.repair().replace_repaired(&mut rewrite);
@@ -169,10 +169,10 @@ impl Partition {
     /// Tries once more to open a log that damage has kept closed.
     fn open_repaired(&self, inner: &mut Inner, now_ms: i64) -> Result<(), PartitionError> {
         inner.damage.note_retry();
-        inner.slot.reopen_if_damaged();
+        inner.core.slot.reopen_if_damaged();
         match self.open_log(inner, now_ms).map(drop) {
             Ok(()) => self.observers.health().repaired(self.key()),
-            Err(_) if inner.slot.is_closed_by_damage() => {}
+            Err(_) if inner.core.slot.is_closed_by_damage() => {}
             Err(error) => return Err(error),
         }
         Ok(())
@@ -183,7 +183,7 @@ impl Partition {
         &self,
         inner: &Inner,
     ) -> Result<Option<(ClosedLog, Arc<LogDirectory>)>, LogError> {
-        let place = self.opener.place_of(self.key()).filter(|_| inner.slot.is_closed_by_damage());
+        let place = self.opener.place_of(self.key()).filter(|_| inner.core.slot.is_closed_by_damage());
         let Some((descriptors, directory)) = place.filter(|(_, it)| it.fenced().is_none()) else {
             return Ok(None);
         };
@@ -193,7 +193,7 @@ impl Partition {
         if PartitionMetadata::read(&**directory.files(), &dir).map_or(true, is_other) {
             return Ok(None);
         }
-        Ok(Some((ClosedLog::list(&descriptors, dir, inner.settings.log.compact_enabled)?, directory)))
+        Ok(Some((ClosedLog::list(&descriptors, dir, inner.core.settings.log.compact_enabled)?, directory)))
     }
 
     /// The leadership from which the log can be fetched again, if nobody relies on what it has now.
@@ -211,12 +211,12 @@ impl Partition {
         let Some((_, directory)) = self.opener.place_of(self.key()) else {
             return Err(PartitionError::Storage("the partition's log directory is unknown".to_owned()));
         };
-        if inner.slot.is_closed_by_damage() {
+        if inner.core.slot.is_closed_by_damage() {
             let moved = directory.set_aside(&[self.name()]).map_err(failed)?;
             self.observers.health().discarded(self.key(), moved.first().map(PathBuf::as_path));
             return self.open_repaired(&mut inner, now_ms);
         }
-        inner.slot.check_online()?;
+        inner.core.slot.check_online()?;
         let log = self.open_log(&mut inner, now_ms)?;
         let start = log.start_offset();
         let kept = directory.keep_segments(&self.name(), log)?;
@@ -225,8 +225,8 @@ impl Partition {
         emptied.map_err(|error| self.write_error(&mut inner, error))?;
         let local = progress_of(self.open_log(&mut inner, now_ms)?);
         // This loses no committed record: the leader has them.
-        inner.replica.handle_truncated(local);
-        inner.progressed();
+        inner.core.replica.handle_truncated(local);
+        inner.core.progressed();
         inner.damage.forget(&self.published, |_| true);
         self.observers.health().discarded(self.key(), Some(&kept));
         self.observers.health().repaired(self.key());

@@ -49,7 +49,7 @@ impl Partition {
             .open_log(&mut inner, now_ms)
             .map(|log| (log.view(offset), log.reader().first_stored_offset()..log.end_offset()));
         let (view, offsets, high_watermark) = match opened {
-            Ok((view, offsets)) => (view?, offsets, inner.replica.high_watermark()),
+            Ok((view, offsets)) => (view?, offsets, inner.core.replica.high_watermark()),
             Err(error) => {
                 let Some((closed, directory)) = self.closed_log(&inner)? else { return Err(error) };
                 let (Some(view), Some(first_offset)) = (closed.view(offset)?, closed.first_offset()) else {

@@ -37,7 +37,7 @@ pub(crate) enum Witness {
 impl Inner {
     /// What this leader tells its followers; `None` if the log is not open.
     pub(crate) fn leader_tiers(&mut self) -> Option<LeaderTiers> {
-        let (uploaded, log) = (self.tier()?.uploaded?, self.slot.log()?);
+        let (uploaded, log) = (self.tier()?.uploaded?, self.core.slot.log()?);
         let tiers = LeaderTiers { local_start: log.start_offset(), uploaded_end: uploaded.end };
         (log.log_start_offset() < tiers.local_start).then_some(tiers)
     }
@@ -55,9 +55,9 @@ impl Inner {
                 tiering.call_owner();
             }
         }
-        if self.replica.has_all_committed() {
-            self.replica.handle_leader_lost();
-            self.waiters.release_commits();
+        if self.core.replica.has_all_committed() {
+            self.core.replica.handle_leader_lost();
+            self.core.waiters.release_commits();
         }
         false
     }
@@ -67,7 +67,7 @@ impl Inner {
         let Some(relied_on) = relied_on.filter(|_| !planted(Bug::BucketIgnored)) else {
             return Ok(Witness::Silent);
         };
-        let log = self.slot.usable_log()?;
+        let log = self.core.slot.usable_log()?;
         let Some(tiering) = &self.tiering else { return Ok(Witness::Doubts) };
         Ok(match tiering.uploaded_end() {
             Some(end) if relied_on <= end && tiering.is_continued_by(log)? => {

@@ -123,7 +123,7 @@ impl Partition {
         ask: impl FnOnce(&mut Log) -> Result<T, LogError>,
     ) -> Result<T, PartitionError> {
         let mut inner = self.lock();
-        Self::check_leader(&inner, epoch)?;
+        inner.core.check_leader(epoch)?;
         let (log, replica) = self.log_and_replica(&mut inner, now_ms)?;
         if until > log.last_stable_offset(replica.high_watermark()) {
             return Err(PartitionError::OffsetNotAvailable { asked: until });
