@@ -12,7 +12,7 @@ use ottla_protocol::records::BatchHeader;
 use ottla_storage::log::LogError;
 use ottla_storage::producers::{ProducerError, SequenceCheck};
 
-use crate::error::{Fault, PartitionError};
+use crate::error::PartitionError;
 use crate::guard::SyncingGuard;
 use crate::observers::SyncObserver;
 use crate::partition::{Inner, Partition, SyncUrgency};
@@ -124,7 +124,7 @@ impl Partition {
         if header.attributes.is_transactional() {
             return Err(PartitionError::InvalidTxnState("the batch needs a transaction".to_owned()));
         }
-        self.append_in(self.observers.syncs(), header, payload, acks, None, now_ms)
+        self.append_in(self.context().observers.syncs(), header, payload, acks, None, now_ms)
     }
 
     /// [`Partition::append_as_leader`] with acks=all for a batch that depends on all before it: `None` unless it would begin at `offset`.
@@ -138,7 +138,7 @@ impl Partition {
         payload: &[u8],
         now_ms: i64,
     ) -> Result<Option<Appended>, PartitionError> {
-        let mut inner = self.lock_syncing_in(self.observers.syncs());
+        let mut inner = self.lock_syncing_in(self.context().observers.syncs());
         inner.core.check_appending(Acks::All)?;
         if self.log(&mut inner, now_ms)?.end_offset() != offset {
             return Ok(None);
@@ -241,11 +241,11 @@ impl Partition {
         let log = self.log(inner, now_ms)?;
         let (log_start_offset, base_offset) = (log.log_start_offset(), log.end_offset());
         let header = BatchHeader { base_offset, partition_leader_epoch: epoch, ..header.clone() };
-        if let Err(error) = self.writing(|| log.append_as(acknowledged, &header, payload, now_ms)) {
+        if let Err(error) = self.context().writing(|| log.append_as(acknowledged, &header, payload, now_ms)) {
             if let (LogError::NoSpace, Some(directory)) = (&error, inner.core.slot.directory()) {
-                self.observers.health().no_room(directory, header.size_bytes());
+                self.context().observers.health().no_room(directory, header.size_bytes());
             }
-            return Err(self.write_error(inner, error));
+            return Err(self.context().write_error(&mut inner.core, error));
         }
         if base_offset == Offset(0) {
             // The directory is new: the first sync also brings its topic id to disk.
@@ -260,16 +260,6 @@ impl Partition {
         let next_offset = header.next_offset();
         let is_committed = inner.core.replica.high_watermark() >= next_offset;
         Ok(Appended { base_offset, next_offset, epoch, is_committed, log_start_offset, duplicate_of: None })
-    }
-
-    /// Converts the error of a write operation. Takes the partition offline if it leaves unknown what is on disk.
-    pub(crate) fn write_error(&self, inner: &mut Inner, error: LogError) -> PartitionError {
-        if is_disk_error(&error) {
-            let reason = error.to_string();
-            self.fail(inner, Fault::Write, &reason);
-            return PartitionError::Failed(reason);
-        }
-        PartitionError::from(error)
     }
 
     /// A future that is ready when the high watermark reaches `appended.next_offset`, or when this replica no longer leads.
@@ -298,7 +288,7 @@ impl Partition {
     /// deletes up to its end, sees what was acknowledged to it with acks=1.
     #[must_use]
     pub fn commit_log_end(self: &Arc<Self>) -> Option<PendingCommit> {
-        self.commit_log_end_in(self.observers.syncs())
+        self.commit_log_end_in(self.context().observers.syncs())
     }
 
     /// [`Partition::commit_log_end`], which requests the sync of `syncs`.
@@ -343,7 +333,7 @@ impl Partition {
         }
         inner.core.waiters.commits.add(beyond, waiter);
         // Otherwise the flush that is running covers it.
-        if inner.core.hides_unsynced() && (inner.core.unsynced.is_waiting() || !self.flushing.is_taken()) {
+        if inner.core.hides_unsynced() && (inner.core.unsynced.is_waiting() || !self.flushing().is_taken()) {
             syncs.wants_flush(self, SyncUrgency::Now);
         }
     }
@@ -396,7 +386,7 @@ impl Future for PendingCommit {
                 return Poll::Ready(Ok(()));
             }
             // Under the same lock, so that no change is missed in between.
-            let syncs = self.partition.observers.syncs();
+            let syncs = self.partition.context().observers.syncs();
             self.partition.watch_locked(&mut inner, syncs, self.upto.plus(-1), &self.waiter);
         }
         Poll::Pending

@@ -6,8 +6,11 @@ use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_storage::directory::LogDirectory;
 use ottla_storage::log::LogError;
 
+use crate::context::PartitionContext;
+use crate::damage::Damage;
 use crate::error::PartitionError;
 use crate::partition::{Inner, Partition};
+use crate::replica_core::ReplicaCore;
 
 impl Partition {
     /// To be called before the log is truncated to `to`. If that removes committed records, they are set aside, together with all that
@@ -31,19 +34,28 @@ impl Partition {
         inner.core.slot.check_online()?;
         let epoch = inner.core.replica.leader().map_or(LeaderEpoch::NONE, |leader| leader.epoch);
         let log = self.log(inner, now_ms)?;
-        match directory.set_aside_records(log, (&self.name(), self.key().topic_id), epoch, to) {
+        match directory.set_aside_records(log, (&self.context().name(), self.key().topic_id), epoch, to) {
             Ok(aside) => {
-                self.observers.health().set_aside(self.key(), aside.from.max(first)..end, &aside.dir);
+                self.context().observers.health().set_aside(
+                    self.key(),
+                    aside.from.max(first)..end,
+                    &aside.dir,
+                );
                 Ok(aside.from)
             }
-            Err(error) => Err(self.aside_error(inner, &directory, error)),
+            Err(error) => {
+                Err(self.context().aside_error(&mut inner.core, &mut inner.damage, &directory, error))
+            }
         }
     }
+}
 
+impl PartitionContext {
     /// The error for a follower that could not set records aside in `directory`.
     pub(crate) fn aside_error(
         &self,
-        inner: &mut Inner,
+        core: &mut ReplicaCore,
+        damage: &mut Damage,
         directory: &Arc<LogDirectory>,
         error: LogError,
     ) -> PartitionError {
@@ -55,7 +67,7 @@ impl Partition {
             }
             // A sector that cannot be read is no reason to take the log directory offline.
             error @ LogError::Io { .. } => PartitionError::Storage(error.to_string()),
-            error => self.cut_error(inner, error),
+            error => self.cut_error(core, damage, error),
         }
     }
 }

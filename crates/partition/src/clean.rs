@@ -84,17 +84,20 @@ impl Partition {
         let mut inner = self.lock();
         self.raise_removal_offset(&mut inner)?;
         let high_watermark = inner.core.replica.high_watermark();
-        let Some(log) =
-            inner.core.slot.log().filter(|log| log.config().compact_enabled && !self.published.has_damage())
+        let Some(log) = inner
+            .core
+            .slot
+            .log()
+            .filter(|log| log.config().compact_enabled && !self.context().published.has_damage())
         else {
             return Ok(None);
         };
         match log.roll_overdue(now_ms) {
             // Only what is on disk can be cleaned.
-            Ok(true) => self.observers.syncs().wants_flush(self, SyncUrgency::Later),
+            Ok(true) => self.context().observers.syncs().wants_flush(self, SyncUrgency::Later),
             Ok(false) | Err(LogError::NoSpace) => {}
             Err(error) => {
-                self.write_error(&mut inner, error.clone());
+                self.context().write_error(&mut inner.core, error.clone());
                 return Err(error);
             }
         }
@@ -132,7 +135,7 @@ impl Partition {
         let Some(mut plan) = plan else { return Ok(None) };
         self.lock().limit_removal(&mut plan);
         let mut throttle =
-            |bytes| throttle(bytes) && !self.cleaning.is_closed() && !self.published.has_damage();
+            |bytes| throttle(bytes) && !self.cleaning.is_closed() && !self.context().published.has_damage();
         let stamp = plan.stamp();
         let cleaned = Cleaning::prepare(plan, options, &mut throttle).and_then(|mut cleaning| {
             self.clean_groups(&mut cleaning, &mut throttle)?;
@@ -141,7 +144,7 @@ impl Partition {
             let cleaned_to = cleaning.finish(&mut log.cleaner());
             if log.config().coordinates_compaction {
                 // The session then names the partition in its next fetch, even if it is idle.
-                self.report(&inner);
+                self.context().report(&inner.core);
             }
             Ok(Cleaned { stats: cleaning.stats(), cleaned_to })
         });
@@ -200,7 +203,7 @@ impl Partition {
         };
         let swapped = cleaning.swap(&mut log.cleaner(), index, copied);
         if let Some(why) = log.fenced().filter(|_| swapped.is_err()).map(str::to_owned) {
-            self.fail(&mut inner, Fault::Write, &why);
+            self.context().fail(&mut inner.core, Fault::Write, &why);
         }
         swapped
     }

@@ -80,20 +80,20 @@ impl Queue {
     /// Takes the partitions that no flush has now, unless they have less than `bytes_min` together.
     fn take(&mut self, bytes_min: u64) -> Vec<FlushPermit> {
         let is_overlap = self.is_running();
-        let free = self.partitions.iter().filter(|partition| !partition.flushing.is_taken());
-        if is_overlap && free.filter_map(|it| it.flushing.tail_bytes()).sum::<u64>() < bytes_min {
+        let free = self.partitions.iter().filter(|partition| !partition.flushing().is_taken());
+        if is_overlap && free.filter_map(|it| it.flushing().tail_bytes()).sum::<u64>() < bytes_min {
             self.size_bytes = 0;
             return Vec::new();
         }
         let (mut taken, mut taken_bytes, mut left_bytes) = (Vec::new(), 0, 0);
         self.partitions.retain(|partition| {
-            let tail_bytes = partition.flushing.tail_bytes().unwrap_or(0);
+            let tail_bytes = partition.flushing().tail_bytes().unwrap_or(0);
             let is_full = taken.len() >= GROUP_PARTITIONS_MAX || taken_bytes >= GROUP_BYTES_MAX;
-            let stays = is_full || is_overlap && partition.flushing.is_taken();
+            let stays = is_full || is_overlap && partition.flushing().is_taken();
             if stays {
                 left_bytes += tail_bytes;
             } else {
-                partition.flushing.set_queued(false);
+                partition.flushing().set_queued(false);
                 taken.extend(FlushPermit::try_take(partition).inspect(|_| taken_bytes += tail_bytes));
             }
             stays
@@ -117,14 +117,14 @@ impl GroupCommit {
 
     /// Has everything synced that was appended to the partitions of a request. Takes none of their locks.
     pub fn request(&self, partitions: &[Arc<Partition>], schedule: &mut dyn FnMut(Work)) {
-        let tails = partitions.iter().filter_map(|partition| partition.flushing.tail_bytes());
+        let tails = partitions.iter().filter_map(|partition| partition.flushing().tail_bytes());
         let (count, size_bytes) = tails.fold((0, 0), |(count, sum), bytes| (count + 1, sum + bytes));
         let are_short = size_bytes <= count * self.journal.break_even_bytes();
         let mut queue = self.lock();
         for partition in partitions {
-            match partition.flushing.tail_bytes().filter(|_| are_short) {
+            match partition.flushing().tail_bytes().filter(|_| are_short) {
                 None => schedule(Work::Alone(partition.clone())),
-                Some(_) if queue.is_stopped || partition.flushing.set_queued(true) => {}
+                Some(_) if queue.is_stopped || partition.flushing().set_queued(true) => {}
                 Some(tail_bytes) => {
                     queue.partitions.push(partition.clone());
                     queue.size_bytes += tail_bytes;
@@ -242,6 +242,6 @@ impl GroupCommit {
     pub fn stop(&self) {
         let mut queue = self.lock();
         queue.is_stopped = true;
-        queue.partitions.drain(..).for_each(|partition| _ = partition.flushing.set_queued(false));
+        queue.partitions.drain(..).for_each(|partition| _ = partition.flushing().set_queued(false));
     }
 }

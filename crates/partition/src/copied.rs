@@ -256,7 +256,7 @@ impl Partition {
             return Err(PartitionError::NotLeader);
         }
         if start > log.start_offset() && inner.tier().is_none() {
-            self.waiting_for_disk(|| self.delete_copied(inner, start, now_ms))?;
+            self.context().waiting_for_disk(|| self.delete_copied(inner, start, now_ms))?;
         }
         let log = self.log(inner, now_ms)?;
         let stable = log.last_stable_offset(high_watermark);
@@ -308,7 +308,7 @@ impl Partition {
         inner.core.slot.check_online()?;
         // First, since the log forgets the transactions below its start: their records must not come back after a crash.
         if let Some(directory) = inner.core.slot.directory() {
-            let raised = directory.raise_log_start(&self.name(), start);
+            let raised = directory.raise_log_start(&self.context().name(), start);
             raised
                 .map_err(|error| PartitionError::Storage(format!("cannot write the log's start: {error}")))?;
         }
@@ -316,7 +316,7 @@ impl Partition {
         let advanced = log.retention().advance_start_offset(start, now_ms);
         log.retention().start_was_written(start);
         inner.core.waiters.release_followers();
-        advanced.map(drop).map_err(|error| self.write_error(inner, error))
+        advanced.map(drop).map_err(|error| self.context().write_error(&mut inner.core, error))
     }
 
     /// Fails unless clients may write, and makes sure that they do so at or above the mark. A log ends below it if the end of the copy
@@ -355,12 +355,13 @@ impl Partition {
         let size_bytes: usize = batches.iter().map(|batch| batch.header().size_bytes()).sum();
         let log = self.log(inner, now_ms)?;
         let before = log.end_offset();
-        let written = self.writing(|| log.append_fetched(Acknowledged::BeforeSync, &stamped, before, now_ms));
+        let written =
+            self.context().writing(|| log.append_fetched(Acknowledged::BeforeSync, &stamped, before, now_ms));
         let end = log.end_offset();
         if let (Err(LogError::NoSpace), Some(directory)) = (&written, inner.core.slot.directory()) {
-            self.observers.health().no_room(directory, size_bytes);
+            self.context().observers.health().no_room(directory, size_bytes);
         }
-        let written = written.map_err(|error| self.write_error(inner, error));
+        let written = written.map_err(|error| self.context().write_error(&mut inner.core, error));
         // Also after an error: the first batches may be in the log.
         if end > before {
             if before == Offset(0) {

@@ -11,9 +11,11 @@ use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_storage::log::{DamagedRange, LogError, LogSlice};
 use ottla_storage::repair::{DamagedPart, SegmentView};
 
+use crate::context::PartitionContext;
 use crate::error::PartitionError;
 use crate::guard::Published;
 use crate::partition::{Inner, Partition};
+use crate::replica_core::ReplicaCore;
 
 /// How many damaged segments of a log are remembered. Further ones are found again after the repair.
 const SEGMENTS_MAX: usize = 1024;
@@ -187,9 +189,11 @@ impl Partition {
     /// Converts the error of a read at `from`, and confirms the damage that it may show. To be called without the lock.
     pub(crate) fn read_error(&self, from: Offset, error: LogError) -> PartitionError {
         match &error {
-            LogError::Damaged(damage) => self.while_others_continue(|| self.find_damage(damage.from)),
+            LogError::Damaged(damage) => {
+                self.context().while_others_continue(|| self.find_damage(damage.from))
+            }
             LogError::Io { .. } => {
-                !error.is_out_of_files() && self.while_others_continue(|| self.find_damage(from))
+                !error.is_out_of_files() && self.context().while_others_continue(|| self.find_damage(from))
             }
             LogError::OffsetOutOfRange { .. }
             | LogError::NoSpace
@@ -210,8 +214,8 @@ impl Partition {
         let offset = part.until.map_or(part.from, |until| until.plus(-1)).clamp(view.base_offset(), last);
         let offset = offset.max(log.start_offset());
         if !inner.damage.is_known_in(view) {
-            self.note_damage(
-                &mut inner,
+            self.context().note_damage(
+                &mut inner.damage,
                 offset,
                 &format!("the batch at offset {} is damaged: {}", part.from, part.why),
             );
@@ -219,45 +223,10 @@ impl Partition {
         true
     }
 
-    fn note_damage(&self, inner: &mut Inner, offset: Offset, why: &str) {
-        if planted(Bug::DamageKept)
-            || inner.damage.offsets.len() >= SEGMENTS_MAX
-            || !inner.damage.offsets.insert(offset)
-        {
-            return;
-        }
-        self.published.set_damage(true);
-        // Last, because the observer then queries this partition for what is damaged.
-        self.observers.health().damaged(self.key(), why);
-    }
-
-    /// The segment that holds `offset` is intact now, or deleted.
-    pub(crate) fn note_repaired(&self, inner: &mut Inner, offset: Offset) {
-        inner.damage.forget(&self.published, |other| other == offset);
-        if inner.damage.first().is_none() {
-            self.observers.health().repaired(self.key());
-        }
-    }
-
-    /// The error for a truncation or for retention, which read under the lock. They are retried after the repair of damage.
-    pub(crate) fn cut_error(&self, inner: &mut Inner, error: LogError) -> PartitionError {
-        match error {
-            LogError::Damaged(damage) => {
-                let why = damage.to_string();
-                // Damage below the log's start matters, too: the deleted batches of the first segment still show what producers
-                // have written.
-                let start = inner.core.slot.log().map_or(damage.from, |log| log.start_offset());
-                self.note_damage(inner, damage.from.max(start), &why);
-                PartitionError::Storage(why)
-            }
-            error => self.write_error(inner, error),
-        }
-    }
-
     /// Whether a [`Repair`](crate::repair::Repair) has work to do. Waits for the lock only if the log is damaged or has failed.
     #[must_use]
     pub fn needs_repair(&self) -> bool {
-        if !self.published.has_damage() && !self.has_failed() {
+        if !self.context().published.has_damage() && !self.has_failed() {
             return false;
         }
         let mut inner = self.lock();
@@ -268,7 +237,7 @@ impl Partition {
     /// Whether another replica has to lead because something in this log is damaged. Does not wait for a log that is being opened.
     #[must_use]
     pub fn is_damaged(&self) -> bool {
-        if !self.published.has_damage() && !self.has_failed() {
+        if !self.context().published.has_damage() && !self.has_failed() {
             return false;
         }
         let mut inner = self.lock();
@@ -302,6 +271,46 @@ impl Partition {
         let mut inner = self.lock();
         if inner.follow(following) {
             inner.damage.held_in_epoch = inner.damage.first().and(Some(following.epoch));
+        }
+    }
+}
+
+impl PartitionContext {
+    fn note_damage(&self, damage: &mut Damage, offset: Offset, why: &str) {
+        if planted(Bug::DamageKept) || damage.offsets.len() >= SEGMENTS_MAX || !damage.offsets.insert(offset)
+        {
+            return;
+        }
+        self.published.set_damage(true);
+        // Last, because the observer then queries this partition for what is damaged.
+        self.observers.health().damaged(self.key(), why);
+    }
+
+    /// The segment that holds `offset` is intact now, or deleted.
+    pub(crate) fn note_repaired(&self, damage: &mut Damage, offset: Offset) {
+        damage.forget(&self.published, |other| other == offset);
+        if damage.first().is_none() {
+            self.observers.health().repaired(self.key());
+        }
+    }
+
+    /// The error for a truncation or for retention, which read under the lock. They are retried after the repair of damage.
+    pub(crate) fn cut_error(
+        &self,
+        core: &mut ReplicaCore,
+        damage: &mut Damage,
+        error: LogError,
+    ) -> PartitionError {
+        match error {
+            LogError::Damaged(range) => {
+                let why = range.to_string();
+                // Damage below the log's start matters, too: the deleted batches of the first segment still show what producers
+                // have written.
+                let start = core.slot.log().map_or(range.from, |log| log.start_offset());
+                self.note_damage(damage, range.from.max(start), &why);
+                PartitionError::Storage(why)
+            }
+            error => self.write_error(core, error),
         }
     }
 }

@@ -16,7 +16,8 @@ use ottla_storage::log::{LogError, SyncTicket};
 
 use crate::append::is_disk_error;
 use crate::error::Fault;
-use crate::partition::{Inner, Partition, SyncUrgency};
+use crate::partition::{Partition, SyncUrgency};
+use crate::replica_core::ReplicaCore;
 
 use gate::FlushWatch;
 pub(crate) use gate::{FlushPermit, Flushing};
@@ -77,7 +78,11 @@ impl Flush {
         let journaled = journal.map_or(0, |journal| SyncTicket::write_to_journal(&mut self.tickets, journal));
         if journaled > 0 {
             let size_bytes = self.tickets.iter().filter_map(SyncTicket::tail_bytes).sum();
-            self.members[0].observers.disk().synced(started.elapsed(), journal.zip(Some(size_bytes)));
+            self.members[0]
+                .context()
+                .observers
+                .disk()
+                .synced(started.elapsed(), journal.zip(Some(size_bytes)));
         }
         // The tickets hold the results.
         for (member, ticket) in self.members.iter().zip(&mut self.tickets) {
@@ -91,7 +96,11 @@ impl Flush {
             }
             let started = Instant::now();
             drop(ticket.sync());
-            member.observers.disk().synced(started.elapsed(), ticket.journal().zip(ticket.plain_bytes()));
+            member
+                .context()
+                .observers
+                .disk()
+                .synced(started.elapsed(), ticket.journal().zip(ticket.plain_bytes()));
         }
         journaled
     }
@@ -108,16 +117,16 @@ impl Flush {
             let Some(log) = inner.core.slot.log() else { continue };
             // If the sync failed, this fences the log, which then accepts no more appends.
             match log.sync_end(ticket) {
-                Ok(_) => member.after_sync(&mut inner),
+                Ok(_) => member.after_sync(&mut inner.core),
                 Err(error) if error.is_out_of_files() || error.is_no_space() => {
                     if let Some(directory) = inner.core.slot.directory().filter(|_| error.is_no_space()) {
-                        member.observers.health().no_room(directory, 0);
+                        member.context().observers.health().no_room(directory, 0);
                     }
                     if retries {
                         inner.want_sync(SyncUrgency::Later);
                     }
                 }
-                Err(error) => member.fail(&mut inner, Fault::Write, &error.to_string()),
+                Err(error) => member.context().fail(&mut inner.core, Fault::Write, &error.to_string()),
             }
         }
     }
@@ -135,14 +144,14 @@ fn take_ticket(partition: &Partition) -> Option<(SyncTicket, u64)> {
         return None;
     }
     // Before the ticket is made: that takes the list of what is to be synced out of the log, and the list would be lost with it.
-    if !names_its_topic && !partition.flushing.has_topic_id.load(Ordering::Relaxed) {
+    if !names_its_topic && !partition.flushing().has_topic_id.load(Ordering::Relaxed) {
         drop(inner);
         let written = write_topic_id(partition);
         inner = partition.lock();
         if let Err(error) = written {
             // Those that wait for the sync have to learn that there is none.
             let fault = if is_disk_error(&error) { Fault::Write } else { Fault::Open };
-            partition.fail(&mut inner, fault, &error.to_string());
+            partition.context().fail(&mut inner.core, fault, &error.to_string());
             return None;
         }
     }
@@ -153,24 +162,24 @@ fn take_ticket(partition: &Partition) -> Option<(SyncTicket, u64)> {
 fn write_topic_id(partition: &Partition) -> Result<(), LogError> {
     match partition.opener.write_topic_id(partition.key()) {
         Err(error) if error.is_no_space() || error.is_out_of_files() => Ok(()),
-        written => written.map(|()| partition.flushing.has_topic_id.store(true, Ordering::Relaxed)),
+        written => written.map(|()| partition.flushing().has_topic_id.store(true, Ordering::Relaxed)),
     }
 }
 
 impl Flushable for Partition {
     fn flush_state(&self) -> &FlushState {
-        &self.flushing.state
+        &self.flushing().state
     }
 
     fn flush(&self) {
-        if let Some(mut flush) = Flush::alone(&self.flushing.partition()) {
+        if let Some(mut flush) = Flush::alone(&self.flushing().partition()) {
             flush.sync();
             flush.end();
         }
     }
 
     fn owner(&self) -> u64 {
-        self.flushing.topic_owner.load(Ordering::Relaxed)
+        self.flushing().topic_owner.load(Ordering::Relaxed)
     }
 }
 
@@ -180,13 +189,13 @@ impl Partition {
     pub fn set_topic_owner(&self, owner: Option<&str>) {
         let mut hasher = DefaultHasher::new();
         owner.hash(&mut hasher);
-        self.flushing.topic_owner.store(hasher.finish(), Ordering::Relaxed);
+        self.flushing().topic_owner.store(hasher.finish(), Ordering::Relaxed);
     }
 
     /// Syncs everything that has been appended so far, after the flush that is running; blocks.
     pub fn flush_now(&self) {
-        let watch = FlushWatch::begin(self.flushing.partition());
-        let mut flush = Flush::begin(vec![self.flushing.lock()], None, watch);
+        let watch = FlushWatch::begin(self.flushing().partition());
+        let mut flush = Flush::begin(vec![self.flushing().lock()], None, watch);
         flush.sync();
         flush.tell(false);
     }
@@ -194,29 +203,29 @@ impl Partition {
     /// Whether the last append has left only what the journal can take. A hint; never blocks.
     #[must_use]
     pub fn fits_journal(&self) -> bool {
-        self.flushing.tail_bytes().is_some()
+        self.flushing().tail_bytes().is_some()
     }
 
     /// Tells those who wait for it what is on disk now.
-    pub(crate) fn after_sync(&self, inner: &mut Inner) {
-        self.write_start(inner);
-        inner.core.apply_durability();
-        if inner.core.progressed().is_some() {
-            self.report(inner);
+    pub(crate) fn after_sync(&self, core: &mut ReplicaCore) {
+        self.write_start(core);
+        core.apply_durability();
+        if core.progressed().is_some() {
+            self.context().report(core);
         }
     }
 
     /// Checkpoints where a follower's log begins, before its leader is told. If that is inside a segment, no file name shows it to
     /// the next start. (On a leader, this is written when records are deleted.) If it cannot be written, the next flush tries
     /// again, and the regular checkpoints include it, too.
-    fn write_start(&self, inner: &mut Inner) {
-        if inner.core.replica.following().is_none() {
+    fn write_start(&self, core: &mut ReplicaCore) {
+        if core.replica.following().is_none() {
             return;
         }
-        let directory = inner.core.slot.directory().cloned();
-        let (Some(directory), Some(log)) = (directory, inner.core.slot.log()) else { return };
+        let directory = core.slot.directory().cloned();
+        let (Some(directory), Some(log)) = (directory, core.slot.log()) else { return };
         if let Some(start) = log.unwritten_start()
-            && directory.raise_log_start(&self.name(), start).is_ok()
+            && directory.raise_log_start(&self.context().name(), start).is_ok()
         {
             log.retention().start_was_written(start);
         }
@@ -225,12 +234,12 @@ impl Partition {
     /// Marks this partition as listed for a later sync. False if it was already.
     #[must_use]
     pub fn note_for_flush(&self) -> bool {
-        !self.flushing.is_noted.swap(true, Ordering::AcqRel)
+        !self.flushing().is_noted.swap(true, Ordering::AcqRel)
     }
 
     /// Clears that mark, since the owner now handles the partition.
     pub fn forget_note_for_flush(&self) {
-        self.flushing.is_noted.store(false, Ordering::Release);
+        self.flushing().is_noted.store(false, Ordering::Release);
     }
 
     /// How long bytes have been waiting for a sync, in ms; `None` if none wait.

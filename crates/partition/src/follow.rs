@@ -161,7 +161,7 @@ impl Partition {
             return kept;
         }
         if step != FollowerAction::Append {
-            return self.waiting_for_disk(|| self.cut(inner, step, now_ms));
+            return self.context().waiting_for_disk(|| self.cut(inner, step, now_ms));
         }
         if let Some(effect) = self.check_removal_offset(inner, data, now_ms)? {
             return Ok(effect);
@@ -183,12 +183,12 @@ impl Partition {
             // This may also affect a replica in the ISR that does not know yet what is committed. Others rely on where its log
             // ends, so the log continues there.
             if is_doubtful || is_foreign {
-                if !inner.may_rely_on(relied_on) {
+                if !inner.may_rely_on(self.context(), relied_on) {
                     return self.wait_for_bucket(inner, data.log_start_offset, now_ms);
                 }
                 self.log(inner, now_ms)?
                     .delete_all(data.start_producers, now_ms)
-                    .map_err(|error| self.copying_error(inner, error, 0))?;
+                    .map_err(|error| self.context().copying_error(&mut inner.core, error, 0))?;
             }
         }
         // The producers come before the first segment, with which the log counts as complete.
@@ -197,7 +197,7 @@ impl Partition {
         if data.high_watermark <= log.end_offset() {
             // The replica may join the ISR, and lead, without getting a record. Then only the name of its first file tells the next
             // start where the log begins.
-            log.keep_start().map_err(|error| self.write_error(inner, error))?;
+            log.keep_start().map_err(|error| self.context().write_error(&mut inner.core, error))?;
         }
         inner.leaders_start = inner.leaders_start.max(data.log_start_offset);
         let appended = self.append_fetched(inner, &batches, data, now_ms);
@@ -212,7 +212,7 @@ impl Partition {
             }
         }
         if !is_known {
-            self.report(inner);
+            self.context().report(&inner.core);
         }
         let may_be_joining = !is_known || end < data.high_watermark;
         if may_be_joining
@@ -220,7 +220,7 @@ impl Partition {
             && inner.core.slot.log().is_some_and(|log| log.is_dirty())
         {
             // A leader that does not know where its committed transactions end lets a replica join only with all of them on disk.
-            self.observers.syncs().wants_flush(self, SyncUrgency::Later);
+            self.context().observers.syncs().wants_flush(self, SyncUrgency::Later);
         }
         self.after_progress(inner, true, now_ms);
         if matches!(appended, Err(PartitionError::NoSpace)) {
@@ -252,11 +252,11 @@ impl Partition {
         let local_start = tiers.map_or(start, |tiers| tiers.local_start);
         let step = inner.core.replica.handle_out_of_range(asked, local_start, leader_end);
         if matches!(step, FollowerAction::Restart(_))
-            && !inner.may_rely_on(LeaderTiers::relied_on(tiers, start))
+            && !inner.may_rely_on(self.context(), LeaderTiers::relied_on(tiers, start))
         {
             return self.wait_for_bucket(inner, start, now_ms);
         }
-        self.waiting_for_disk(|| self.cut(inner, step, now_ms))
+        self.context().waiting_for_disk(|| self.cut(inner, step, now_ms))
     }
 
     /// A follower that waits still deletes what lies below the log start: DeleteRecords must not depend on the bucket.
@@ -268,8 +268,10 @@ impl Partition {
     ) -> Result<FetchEffect, PartitionError> {
         let is_below = self.log(inner, now_ms)?.end_offset() < log_start;
         let step = if is_below { FollowerAction::Restart(log_start) } else { FollowerAction::Drop };
-        let effect = self.waiting_for_disk(|| self.cut(inner, step, now_ms))?;
-        self.log(inner, now_ms)?.keep_start().map_err(|error| self.write_error(inner, error))?;
+        let effect = self.context().waiting_for_disk(|| self.cut(inner, step, now_ms))?;
+        self.log(inner, now_ms)?
+            .keep_start()
+            .map_err(|error| self.context().write_error(&mut inner.core, error))?;
         self.raise_start(inner, log_start, now_ms)?;
         Ok(effect)
     }
@@ -284,15 +286,7 @@ impl Partition {
 
     /// Reports once more what is on disk here: the last report may have been lost, or ignored by the leader.
     pub(crate) fn report_again(&self) {
-        self.report(&self.lock());
-    }
-
-    pub(crate) fn report(&self, inner: &Inner) {
-        if let (Some(following), Some(durable)) =
-            (inner.core.replica.following(), inner.core.replica.durable_report())
-        {
-            self.observers.replication().report_due(self.key(), following, durable);
-        }
+        self.context().report(&self.lock().core);
     }
 
     fn append_fetched(
@@ -321,13 +315,14 @@ impl Partition {
         let acknowledged = inner.core.acknowledged(true);
         let log = self.log(inner, now_ms)?;
         let bytes = new.iter().map(|batch| batch.header().size_bytes()).sum();
-        let appended = self.writing(|| log.append_fetched(acknowledged, new, data.high_watermark, now_ms));
-        appended.map_err(|error| self.copying_error(inner, error, bytes))?;
+        let appended =
+            self.context().writing(|| log.append_fetched(acknowledged, new, data.high_watermark, now_ms));
+        appended.map_err(|error| self.context().copying_error(&mut inner.core, error, bytes))?;
         inner.core.unsynced.add_bytes(bytes);
         let ends = std::iter::once(end).chain(new.iter().map(|batch| batch.header().next_offset()));
         if new.iter().zip(ends).any(|(batch, end)| batch.header().base_offset > end) {
             // Compaction may have removed the leader's last marker. It still waits until this replica has synced that far.
-            self.observers.syncs().wants_flush(self, SyncUrgency::Later);
+            self.context().observers.syncs().wants_flush(self, SyncUrgency::Later);
         }
         fault.map_or(Ok(bytes), Err)
     }
@@ -341,15 +336,7 @@ impl Partition {
         let Some(producers) = data.start_producers else { return Ok(()) };
         self.log(inner, now_ms)?
             .adopt_producers(producers)
-            .map_err(|error| self.copying_error(inner, error, 0))
-    }
-
-    /// [`Partition::write_error`], which also tells the owner if the disk had no room for the leader's answer with `bytes` of batches.
-    pub(crate) fn copying_error(&self, inner: &mut Inner, error: LogError, bytes: usize) -> PartitionError {
-        if let (LogError::NoSpace, Some(directory)) = (&error, inner.core.slot.directory()) {
-            self.observers.health().no_room(directory, bytes);
-        }
-        self.write_error(inner, error)
+            .map_err(|error| self.context().copying_error(&mut inner.core, error, 0))
     }
 
     /// The leader's log starts inside of a batch. An empty log that starts there, too, is restarted where that batch begins.
@@ -367,9 +354,10 @@ impl Partition {
             );
             return Err(PartitionError::Corrupt(why));
         }
-        self.lower_recovery_point(inner, base_offset)?;
+        self.context().lower_recovery_point(&inner.core, base_offset)?;
         let log = self.log(inner, now_ms)?;
-        log.truncate_all_and_start_at(base_offset, now_ms).map_err(|error| self.write_error(inner, error))
+        log.truncate_all_and_start_at(base_offset, now_ms)
+            .map_err(|error| self.context().write_error(&mut inner.core, error))
     }
 
     /// Truncates the log as the replica machine has decided.
@@ -391,29 +379,22 @@ impl Partition {
             FollowerAction::Truncate(to) => match log.truncation_point(to) {
                 Err(error @ LogError::Damaged(_)) => Err(error),
                 point => {
-                    self.lower_recovery_point(inner, point?)?;
+                    self.context().lower_recovery_point(&inner.core, point?)?;
                     self.log(inner, now_ms)?.truncate_to(to, now_ms)
                 }
             },
             FollowerAction::Restart(at) => {
                 // If there is no room for this, a crash may look like data loss. But the leader has everything, and an empty log
                 // makes room.
-                drop(self.lower_recovery_point(inner, Offset(0)));
+                drop(self.context().lower_recovery_point(&inner.core, Offset(0)));
                 self.log(inner, now_ms)?.truncate_all_and_start_at(at, now_ms)
             }
         };
-        cut.map_err(|error| self.cut_error(inner, error))?;
+        cut.map_err(|error| self.context().cut_error(&mut inner.core, &mut inner.damage, error))?;
         let local = progress_of(self.log(inner, now_ms)?);
         let lost = inner.core.replica.handle_truncated(local);
         inner.core.progressed();
         Ok(FetchEffect::Truncated { end: local.end, lost })
-    }
-
-    /// Lowers the checkpointed recovery point, so that a crash during the truncation does not look like data loss.
-    pub(crate) fn lower_recovery_point(&self, inner: &Inner, point: Offset) -> Result<(), PartitionError> {
-        let Some(directory) = inner.core.slot.directory() else { return Ok(()) };
-        let lowered = directory.lower_recovery_point(&self.name(), point);
-        lowered.map_err(|error| PartitionError::Storage(format!("cannot write the recovery point: {error}")))
     }
 
     /// Deletes what the leader has deleted. The leader is notified once that is on disk. A flush takes care of this, so that no fetch waits
@@ -429,7 +410,7 @@ impl Partition {
         if to > log.start_offset()
             && let Err(error) = log.retention().advance_start_offset(to, now_ms)
         {
-            return Err(self.write_error(inner, error));
+            return Err(self.context().write_error(&mut inner.core, error));
         }
         if log.durable_start() < leaders.min(log.start_offset()) {
             inner.want_sync(SyncUrgency::Soon);

@@ -6,6 +6,7 @@ use std::sync::{Arc, LockResult, Mutex, MutexGuard, TryLockError};
 
 use ottla_protocol::ids::Offset;
 
+use crate::context::PartitionContext;
 use crate::invariants::{ARE_CHECKED, Before};
 use crate::observers::SyncObserver;
 use crate::partition::{Inner, Partition, SyncUrgency};
@@ -65,7 +66,7 @@ impl Published {
 /// that a change has released.
 pub(crate) struct PartitionGuard<'a, S = ()> {
     inner: Option<MutexGuard<'a, Inner>>,
-    partition: &'a Partition,
+    context: &'a PartitionContext,
     before: Option<Before>,
     syncs: &'a dyn SyncObserver,
     sync: S,
@@ -81,32 +82,32 @@ impl Partition {
     /// Since when this replica leads, by the wall clock; `None` if it does not. Never blocks.
     #[must_use]
     pub fn led_since_ms(&self) -> Option<i64> {
-        let Published { is_leader, led_since_ms, .. } = &self.published;
+        let Published { is_leader, led_since_ms, .. } = &self.context().published;
         is_leader.load(Ordering::Acquire).then(|| led_since_ms.load(Ordering::Relaxed))
     }
 
     /// Whether the log has damage that is not repaired yet. Never blocks.
     #[must_use]
     pub fn has_known_damage(&self) -> bool {
-        let Published { is_open, is_closed_by_damage, .. } = &self.published;
-        (self.published.has_damage() && is_open.load(Ordering::Acquire))
+        let Published { is_open, is_closed_by_damage, .. } = &self.context().published;
+        (self.context().published.has_damage() && is_open.load(Ordering::Acquire))
             || is_closed_by_damage.load(Ordering::Acquire)
     }
 
     /// The log start offset and the high watermark, for statistics; `None` unless the log is open. Never blocks.
     #[must_use]
     pub fn published_bounds(&self) -> Option<[Offset; 2]> {
-        let Published { is_open, log_start, high_watermark, .. } = &self.published;
+        let Published { is_open, log_start, high_watermark, .. } = &self.context().published;
         let bounds = || [log_start, high_watermark].map(|bound| Offset(bound.load(Ordering::Relaxed)));
         is_open.load(Ordering::Acquire).then(bounds)
     }
 
     pub(crate) fn lock(&self) -> PartitionGuard<'_> {
-        self.lock_with(self.observers.syncs(), ())
+        self.lock_with(self.context().observers.syncs(), ())
     }
 
     pub(crate) fn lock_syncing(self: &Arc<Self>) -> SyncingGuard<'_> {
-        self.lock_syncing_in(self.observers.syncs())
+        self.lock_syncing_in(self.context().observers.syncs())
     }
 
     pub(crate) fn lock_syncing_in<'a>(self: &'a Arc<Self>, syncs: &'a dyn SyncObserver) -> SyncingGuard<'a> {
@@ -118,11 +119,7 @@ impl Partition {
     /// # Errors
     /// As [`Mutex::lock`].
     pub fn lock_held_in_writes<'a, T>(&self, mutex: &'a Mutex<T>) -> LockResult<MutexGuard<'a, T>> {
-        match mutex.try_lock() {
-            Ok(guard) => Ok(guard),
-            Err(TryLockError::Poisoned(poisoned)) => Err(poisoned),
-            Err(TryLockError::WouldBlock) => self.waiting_for_disk(|| mutex.lock()),
-        }
+        self.context().lock_held_in_writes(mutex)
     }
 
     /// For a caller that changes nothing, so that there is nothing to check, publish or wake afterwards.
@@ -133,7 +130,17 @@ impl Partition {
     fn lock_with<'a, S>(&'a self, syncs: &'a dyn SyncObserver, sync: S) -> PartitionGuard<'a, S> {
         let mut inner = self.lock_to_look();
         let before = if ARE_CHECKED { Before::of(&mut inner) } else { None };
-        PartitionGuard { inner: Some(inner), partition: self, before, syncs, sync }
+        PartitionGuard { inner: Some(inner), context: self.context(), before, syncs, sync }
+    }
+}
+
+impl PartitionContext {
+    pub(crate) fn lock_held_in_writes<'a, T>(&self, mutex: &'a Mutex<T>) -> LockResult<MutexGuard<'a, T>> {
+        match mutex.try_lock() {
+            Ok(guard) => Ok(guard),
+            Err(TryLockError::Poisoned(poisoned)) => Err(poisoned),
+            Err(TryLockError::WouldBlock) => self.waiting_for_disk(|| mutex.lock()),
+        }
     }
 }
 
@@ -169,9 +176,9 @@ impl<S> Drop for PartitionGuard<'_, S> {
     fn drop(&mut self) {
         let Some(mut inner) = self.inner.take() else { return };
         if ARE_CHECKED && !std::thread::panicking() {
-            self.partition.assert_invariants(&mut inner, self.before);
+            self.context.assert_invariants(&mut inner, self.before);
         }
-        self.partition.published.update(&mut inner);
+        self.context.published.update(&mut inner);
         let released = inner.core.waiters.take_released();
         drop(inner);
         released.wake(|followers| self.syncs.wake_followers(followers));

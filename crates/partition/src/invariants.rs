@@ -5,7 +5,8 @@ use ottla_cluster::planted::{Bug, planted};
 use ottla_cluster::replica::{Durability, Following, Replica};
 use ottla_protocol::ids::Offset;
 
-use crate::partition::{Inner, Partition};
+use crate::context::PartitionContext;
+use crate::partition::Inner;
 use crate::replica_core::ReplicaCore;
 
 pub(crate) const ARE_CHECKED: bool = cfg!(any(debug_assertions, feature = "planted-bugs"));
@@ -29,7 +30,7 @@ impl Before {
     }
 }
 
-impl Partition {
+impl PartitionContext {
     pub(crate) fn assert_invariants(&self, inner: &mut Inner, before: Option<Before>) {
         assert_eq!(self.write_under_way(), None, "a write holds the lock");
         assert!(
@@ -38,11 +39,11 @@ impl Partition {
         );
         inner.damage.assert_invariants(&self.published);
         if inner.core.slot.failure().is_some() {
-            assert!(self.has_failed(), "a failure is published");
+            assert!(self.published.has_failed(), "a failure is published");
             assert!(!inner.core.unsynced.is_waiting(), "a failed log waits for no sync");
         }
         if inner.core.slot.log().is_some() {
-            assert!(!self.has_failed(), "an open log has not failed");
+            assert!(!self.published.has_failed(), "an open log has not failed");
             assert_log(inner);
         }
         assert_role(&inner.core.replica);

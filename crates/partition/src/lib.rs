@@ -10,6 +10,7 @@ mod aside;
 pub mod clean;
 mod closing;
 pub mod commit;
+mod context;
 pub mod copied;
 pub mod damage;
 pub mod error;

@@ -19,7 +19,7 @@ impl Partition {
         target: &Arc<LogDirectory>,
         moved: impl FnOnce(),
     ) -> Result<bool, MoveError> {
-        let _flushing = self.flushing.lock();
+        let _flushing = self.flushing().lock();
         let mut inner = self.lock();
         let (high_watermark, source) =
             (inner.core.replica.high_watermark(), inner.core.slot.directory().cloned());
@@ -32,20 +32,21 @@ impl Partition {
             return Ok(false);
         }
         // So that those who wait for the lock hold up no other partition.
-        self.writes.replace_pace(Arc::new(WritePace::slow()));
-        let outcome = self.writing(|| log.move_to(copy, target, &self.name(), high_watermark));
-        self.writes.replace_pace(Arc::clone(if outcome.is_ok() { target } else { &source }.pace()));
+        self.context().writes.replace_pace(Arc::new(WritePace::slow()));
+        let outcome =
+            self.context().writing(|| log.move_to(copy, target, &self.context().name(), high_watermark));
+        self.context().writes.replace_pace(Arc::clone(if outcome.is_ok() { target } else { &source }.pace()));
         match &outcome {
             Ok(()) => {
                 inner.core.slot.note_moved(Arc::clone(target));
                 moved();
             }
             Err(MoveError::Source(error) | MoveError::Undecided(error)) => {
-                self.write_error(&mut inner, error.clone());
+                self.context().write_error(&mut inner.core, error.clone());
             }
             Err(MoveError::Unavailable | MoveError::Copy(_) | MoveError::Target(_)) => {}
         }
-        self.after_sync(&mut inner);
+        self.after_sync(&mut inner.core);
         outcome.map(|()| true)
     }
 }

@@ -9,15 +9,15 @@ use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::LogDirectory;
 use ottla_storage::files::is_passing;
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, RecoveryReport};
-use ottla_storage::names::TopicPartition;
 
 use crate::append::is_disk_error;
 use crate::clean::Gate;
+use crate::context::PartitionContext;
 use crate::copied::CopyStatus;
 use crate::damage::Damage;
 use crate::error::{Fault, PartitionError};
 use crate::flush::Flushing;
-use crate::guard::{Published, SyncingGuard};
+use crate::guard::SyncingGuard;
 use crate::observers::Observers;
 use crate::refused_batches::RefusedBatches;
 use crate::replica_core::ReplicaCore;
@@ -29,7 +29,6 @@ use crate::tiered::Tiering;
 use crate::transactions::RecentMarkers;
 use crate::unsynced::Unsynced;
 use crate::wait::PartitionWaiters;
-use crate::writing::Writes;
 
 /// Identifies a partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -115,12 +114,9 @@ pub enum SyncUrgency {
 
 /// One replica of one partition.
 pub struct Partition {
-    key: PartitionKey,
-    pub(crate) observers: Arc<dyn Observers>,
+    context: PartitionContext,
     pub(crate) opener: Arc<dyn OpenLog>,
-    pub(crate) flushing: Flushing,
-    pub(crate) writes: Writes,
-    pub(crate) published: Published,
+    flushing: Flushing,
     /// Guards the log, the replica machine and the waiters together, so that appends, syncs and acknowledgements have one order.
     pub(crate) inner: Mutex<Inner>,
     pub(crate) cleaning: Gate,
@@ -155,7 +151,7 @@ pub(crate) struct Inner {
 
 impl fmt::Debug for Partition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Partition({})", self.key)
+        write!(f, "Partition({})", self.key())
     }
 }
 
@@ -194,12 +190,9 @@ impl Partition {
             tiering: None,
         };
         Arc::new_cyclic(|partition| Self {
-            key,
-            observers,
+            context: PartitionContext::new(key, observers, partition.clone()),
             opener,
             flushing: Flushing::of(partition.clone()),
-            writes: Writes::default(),
-            published: Published::default(),
             inner: Mutex::new(inner),
             cleaning: Gate::default(),
             rebuilding: Mutex::new(()),
@@ -209,7 +202,7 @@ impl Partition {
     /// Which partition this is.
     #[must_use]
     pub fn key(&self) -> &PartitionKey {
-        &self.key
+        self.context.key()
     }
 
     /// The log, to serve from it; opens it if it is closed. The first call of a partition reads its directory.
@@ -237,7 +230,7 @@ impl Partition {
         inner: &'a mut Inner,
         now_ms: i64,
     ) -> Result<&'a mut Log, PartitionError> {
-        if inner.core.slot.is_due(|| self.opener.has_room(&self.key)) {
+        if inner.core.slot.is_due(|| self.opener.has_room(self.key())) {
             self.open(inner, now_ms)?;
         }
         inner.core.slot.usable_log()
@@ -246,7 +239,7 @@ impl Partition {
     fn open(&self, inner: &mut Inner, now_ms: i64) -> Result<(), PartitionError> {
         match self.open_and_mend(inner, now_ms) {
             Ok(OpenedLog { mut log, report, directory, high_watermark }) => {
-                self.observers.health().opened(&self.key, &report);
+                self.context().observers.health().opened(self.key(), &report);
                 let progress = Progress { end: log.end_offset(), durable: log.durable_offset() };
                 inner.core.replica.handle_transactional_end(log.transactional_end());
                 inner.core.replica.handle_unseen_transactional_end(log.unseen_transactional_end());
@@ -254,11 +247,11 @@ impl Partition {
                 if let Some(leadership) = inner.core.replica.leadership() {
                     log.begin_epoch(leadership.epoch);
                 }
-                self.writes.set_first_pace(directory.pace());
+                self.context().writes.set_first_pace(directory.pace());
                 inner.readers.note_opened(log.end_offset(), now_ms);
                 inner.core.slot.note_opened(log, directory);
                 // It may have been damaged before, and is repaired now.
-                self.published.set_failed(false);
+                self.context().published.set_failed(false);
                 self.begin_with_tier(inner, now_ms);
             }
             Err(error) if error.is_no_space() => inner.core.slot.note_no_room(),
@@ -269,7 +262,7 @@ impl Partition {
             Err(error) => {
                 let fault = if is_disk_error(&error) { Fault::Write } else { Fault::Open };
                 let reason = error.to_string();
-                self.fail(inner, fault, &reason);
+                self.context().fail(&mut inner.core, fault, &reason);
                 if let LogError::Damaged(damage) = error {
                     inner.damage.note_refusal(*damage);
                     inner.core.slot.note_damaged(reason);
@@ -285,8 +278,8 @@ impl Partition {
         let may_cut = inner.core.replica.following().is_some() && !inner.is_eligible;
         let on_damage = if may_cut { OnDamage::CutEnd } else { OnDamage::Refuse };
         let on_damage = if inner.is_only_replica { OnDamage::Tolerate } else { on_damage };
-        let mut opened = self.opener.open_log(&self.key, &inner.log_config(), on_damage, now_ms)?;
-        let lower = || opened.directory.lower_recovery_point(&self.name(), opened.log.end_offset());
+        let mut opened = self.opener.open_log(self.key(), &inner.log_config(), on_damage, now_ms)?;
+        let lower = || opened.directory.lower_recovery_point(&self.context().name(), opened.log.end_offset());
         if opened.report.damage.is_some() {
             // Otherwise the next opening would take what was cut here for lost.
             lower().map_err(|error| LogError::io("cannot write the recovery point", error))?;
@@ -303,25 +296,11 @@ impl Partition {
         Ok(opened)
     }
 
-    /// Takes the partition offline here, and releases all waiters. Nothing is retried.
-    pub(crate) fn fail(&self, inner: &mut Inner, fault: Fault, reason: &str) {
-        self.close_for_good(inner, reason);
-        // Last, because the observer then queries this partition for what has failed.
-        self.observers.health().failed(&self.key, fault, reason);
-    }
-
-    fn close_for_good(&self, inner: &mut Inner, reason: &str) {
-        self.published.set_failed(true);
-        inner.core.slot.note_failed(reason.to_owned());
-        inner.core.unsynced.stop_waiting();
-        inner.core.waiters.release_all();
-    }
-
     /// Takes the partition offline because its log directory can no longer be used. The owner calls this for all partitions in it.
     pub fn take_offline(&self, reason: &str) {
         let mut inner = self.lock();
         if !inner.core.slot.is_closed_for_good() {
-            self.close_for_good(&mut inner, reason);
+            self.context().close_for_good(&mut inner.core, reason);
         }
     }
 
@@ -333,7 +312,7 @@ impl Partition {
         let renewed = old.is_some();
         let has_new_outsider = old.is_some_and(|old| leadership.has_new_outsider(old));
         if inner.core.replica.leadership().is_none() {
-            self.published.set_led_since(now_ms);
+            self.context().published.set_led_since(now_ms);
         }
         inner.core.replica.handle_lead(leadership);
         if inner.core.replica.leadership().is_none_or(|now| now.epoch != epoch) {
@@ -372,7 +351,7 @@ impl Partition {
             // Members of the ISR that never fetch in this leadership become late at some time.
             inner.ticks.await_first();
         }
-        self.want_ticks(&mut inner);
+        inner.want_ticks(self.context());
     }
 
     /// Nobody leads the partition, as far as is known. Releases all waiters.
@@ -389,7 +368,7 @@ impl Partition {
     /// of that name made.
     pub fn retire(&self) -> Option<Box<Log>> {
         let _cleaned = self.cleaning.close();
-        let _flushed = self.flushing.lock();
+        let _flushed = self.flushing().lock();
         let mut inner = self.lock();
         inner.core.replica.handle_unlead();
         inner.core.waiters.release_all();
@@ -400,10 +379,10 @@ impl Partition {
     pub(crate) fn configure(self: &Arc<Self>, inner: &mut Inner, settings: Arc<TopicSettings>) {
         let before = inner.core.replica.durability();
         if before == Durability::Replicated && settings.durability == Durability::Durable {
-            self.observers.syncs().wants_flush(self, SyncUrgency::Later);
+            self.context().observers.syncs().wants_flush(self, SyncUrgency::Later);
         }
         inner.core.settings = settings;
-        self.waiting_for_disk(|| inner.core.apply_durability());
+        self.context().waiting_for_disk(|| inner.core.apply_durability());
         let config = inner.log_config();
         if let Some(log) = inner.core.slot.log() {
             log.set_config(config);
@@ -414,10 +393,10 @@ impl Partition {
     /// soon if many bytes have gathered, or many logs have open files for it.
     pub(crate) fn after_progress(self: &Arc<Self>, inner: &mut SyncingGuard<'_>, eager: bool, now_ms: i64) {
         let unsynced = inner.core.progressed();
-        self.want_ticks(inner);
+        inner.want_ticks(self.context());
         let Some(unsynced) = unsynced.filter(|unsynced| *unsynced > 0) else { return };
         inner.core.unsynced.begin_waiting(now_ms);
-        self.flushing.set_tail_bytes(inner.core.slot.log().and_then(|log| log.tail_bytes()));
+        self.flushing().set_tail_bytes(inner.core.slot.log().and_then(|log| log.tail_bytes()));
         let durable = inner.core.replica.needs_disk();
         let is_much = inner.core.unsynced.is_much();
         let is_crowded = inner.core.slot.log().is_some_and(|log| log.is_crowded());
@@ -457,14 +436,14 @@ impl Partition {
                 (Some(log), None) => log.retention().apply_retention(now_ms, high_watermark),
                 (None, _) => Ok(Vec::new()),
             };
-            removed.map_err(|error| self.cut_error(inner, error))
+            removed.map_err(|error| self.context().cut_error(&mut inner.core, &mut inner.damage, error))
         };
         let mut removed = apply_retention(&mut inner)?;
         if inner.core.slot.log().is_some_and(|log| log.retention().removal_lacked_room(now_ms))
             && let Some(directory) = inner.core.slot.directory().filter(|directory| !directory.is_full())
         {
             // The owner releases the directory's reserve, which makes room for the producer snapshot.
-            self.observers.health().no_room(directory, 0);
+            self.context().observers.health().no_room(directory, 0);
             removed.extend(apply_retention(&mut inner)?);
         }
         let Some(log) = inner.core.slot.log() else { return Ok(Maintained::default()) };
@@ -474,7 +453,7 @@ impl Partition {
         if log.recovery_point() < log.durable_offset() || log.has_unsynced_segments() || is_start_due {
             // On an idle log no append requests a flush. Without one, epochs for which there was no room stay unwritten, so that recovery
             // would read everything after a crash, and the files of deleted segments stay open.
-            self.observers.syncs().wants_flush(self, SyncUrgency::Later);
+            self.context().observers.syncs().wants_flush(self, SyncUrgency::Later);
         }
         if start_moved {
             // Followers tell consumers by the leader's start what is out of range, also on an idle partition.
@@ -495,11 +474,6 @@ impl Partition {
         self.open_log(&mut inner, now_ms).map(|_| ())
     }
 
-    /// The partition's name in the checkpoints of its log directory.
-    pub(crate) fn name(&self) -> TopicPartition {
-        TopicPartition::new(&self.key.topic, self.key.index)
-    }
-
     /// Runs `f` on the log if it is open. Does not open a closed one.
     pub fn with_open_log<T>(&self, f: impl FnOnce(&Log) -> T) -> Option<T> {
         self.lock().core.slot.log().map(|log| f(log))
@@ -508,7 +482,7 @@ impl Partition {
     /// Whether the partition is offline here. Never blocks, even if a write hangs.
     #[must_use]
     pub fn has_failed(&self) -> bool {
-        self.published.has_failed()
+        self.context().published.has_failed()
     }
 
     /// Why the partition is offline here, if it is.
@@ -526,6 +500,14 @@ impl Partition {
     #[doc(hidden)]
     pub fn change_log_in_test<T>(&self, change: impl FnOnce(&mut Log) -> T) -> Option<T> {
         self.change_open_log(change)
+    }
+
+    pub(crate) fn context(&self) -> &PartitionContext {
+        &self.context
+    }
+
+    pub(crate) fn flushing(&self) -> &Flushing {
+        &self.flushing
     }
 }
 

@@ -139,7 +139,14 @@ impl Partition {
         source: impl Into<ReadFrom>,
         now_ms: i64,
     ) -> Result<Read, PartitionError> {
-        self.read_in(self.observers.syncs(), from, limits, source.into(), now_ms, Until::HighWatermark)
+        self.read_in(
+            self.context().observers.syncs(),
+            from,
+            limits,
+            source.into(),
+            now_ms,
+            Until::HighWatermark,
+        )
     }
 
     /// Like [`Partition::read`], but up to the log's end, including what is not committed yet.
@@ -153,7 +160,7 @@ impl Partition {
         source: impl Into<ReadFrom>,
         now_ms: i64,
     ) -> Result<Read, PartitionError> {
-        self.read_in(self.observers.syncs(), from, limits, source.into(), now_ms, Until::LogEnd)
+        self.read_in(self.context().observers.syncs(), from, limits, source.into(), now_ms, Until::LogEnd)
     }
 
     /// Like [`Partition::read`], but up to the last stable offset, and with the aborted transactions among the batches.
@@ -167,7 +174,14 @@ impl Partition {
         source: impl Into<ReadFrom>,
         now_ms: i64,
     ) -> Result<Read, PartitionError> {
-        self.read_in(self.observers.syncs(), from, limits, source.into(), now_ms, Until::LastStableOffset)
+        self.read_in(
+            self.context().observers.syncs(),
+            from,
+            limits,
+            source.into(),
+            now_ms,
+            Until::LastStableOffset,
+        )
     }
 
     /// Reads up to `until`, and requests the sync of what follows of `syncs`.
@@ -491,7 +505,7 @@ impl Partition {
         let log = self.log(&mut inner, now_ms)?;
         let advanced = log.retention().advance_start_offset(to, now_ms).map(|_| log.start_offset());
         inner.core.waiters.release_followers();
-        advanced.map_err(|error| self.write_error(&mut inner, error))
+        advanced.map_err(|error| self.context().write_error(&mut inner.core, error))
     }
 
     /// Checks a request to delete the records below `offset`, and returns where the log is to begin.

@@ -10,6 +10,7 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_storage::log::LogSlice;
 use ottla_storage::producers::ProducerStates;
 
+use crate::context::PartitionContext;
 use crate::error::PartitionError;
 use crate::follow::epoch_end;
 use crate::partition::{Inner, Partition};
@@ -75,6 +76,14 @@ impl Ticks {
         let is_awaited =
             replica.next_deadline_ms().is_some() || replica.is_being_joined() || replica.is_comparing();
         self.awaits_first || is_behind || is_awaited
+    }
+
+    /// Asks the owner for ticks, once, when a time limit applies to a follower.
+    pub(crate) fn request_if_needed(&mut self, replica: &Replica, context: &PartitionContext) {
+        if !self.are_requested && self.are_needed(replica) {
+            self.are_requested = true;
+            context.want_ticks();
+        }
     }
 }
 
@@ -187,7 +196,7 @@ impl Partition {
     /// this is the previous answer.
     #[must_use]
     pub fn is_stale_leader(&self) -> bool {
-        self.published.is_stale_leader()
+        self.context().published.is_stale_leader()
     }
 
     /// The offset below which every replica that is eligible, or whose broker serves, has deleted its records; -1 while one of them
@@ -400,25 +409,17 @@ impl Partition {
         }
     }
 
-    /// Asks the owner for ticks, once, when a time limit applies to a follower.
-    pub(crate) fn want_ticks(self: &Arc<Self>, inner: &mut Inner) {
-        if !inner.ticks.are_requested && inner.ticks.are_needed(&inner.core.replica) {
-            inner.ticks.are_requested = true;
-            self.observers.replication().wants_ticks(self);
-        }
-    }
-
     fn perform(self: &Arc<Self>, inner: &mut Inner, actions: Vec<Action>) {
         for action in actions {
             match action {
                 Action::Committed(_) => inner.core.release(),
                 Action::Propose(proposal) if inner.core.slot.failure().is_none() => {
-                    self.observers.replication().propose(self, proposal)
+                    self.context().propose(proposal)
                 }
                 Action::Propose(_) => {}
             }
         }
-        self.want_ticks(inner);
+        inner.want_ticks(self.context());
     }
 }
 
@@ -445,6 +446,10 @@ impl Inner {
         } else {
             Traffic::Counted
         }
+    }
+
+    pub(crate) fn want_ticks(&mut self, context: &PartitionContext) {
+        self.ticks.request_if_needed(&self.core.replica, context);
     }
 }
 

@@ -122,8 +122,9 @@ impl Partition {
         slice: LogSlice,
     ) -> Result<LogSlice, PartitionError> {
         if scrutiny.checksums {
-            let was_known = self.published.has_damage();
-            let verified = self.while_others_continue(|| self.verify_batches(from, slice.len_bytes()));
+            let was_known = self.context().published.has_damage();
+            let verified =
+                self.context().while_others_continue(|| self.verify_batches(from, slice.len_bytes()));
             // The consumer retries, by when the log is repaired or another replica leads. If neither happens, it gets the intact batches and
             // the corrupt one. A follower verifies batches itself.
             if let Err(corrupt) = verified
@@ -133,11 +134,15 @@ impl Partition {
                 return Err(PartitionError::Failed(format!("{} is damaged: {corrupt}", self.key())));
             }
         }
-        if !scrutiny.offsets && !self.published.has_damage() {
+        if !scrutiny.offsets && !self.context().published.has_damage() {
             return Ok(slice);
         }
         let check = || self.first_unsound(from, slice.len_bytes(), scrutiny.is_for_follower);
-        match if slice.len_bytes() > SHORT_BYTES { self.while_others_continue(check) } else { check() } {
+        match if slice.len_bytes() > SHORT_BYTES {
+            self.context().while_others_continue(check)
+        } else {
+            check()
+        } {
             None => Ok(slice),
             Some((offset, 0)) => Err(PartitionError::Failed(format!(
                 "the batch at offset {offset} of {} is damaged",
@@ -161,7 +166,8 @@ impl Partition {
                 Headers::Later => from = view.end().filter(|end| *end > from)?,
                 Headers::Unsound { offset, sound_bytes } => {
                     let is_known = self.lock().damage.is_known_in(&view);
-                    let is_damaged = is_known || self.while_others_continue(|| self.confirm_damage(offset));
+                    let is_damaged =
+                        is_known || self.context().while_others_continue(|| self.confirm_damage(offset));
                     return is_damaged.then_some((offset, sound_bytes));
                 }
             }

@@ -7,7 +7,7 @@
 mod following;
 mod upload;
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use ottla_cluster::image::PartitionTier;
 use ottla_cluster::planted::{Bug, planted};
@@ -65,8 +65,6 @@ pub(crate) struct Tiering {
     is_cut_off: bool,
     /// Whether the replica has been told to lead since `tier` came. Before that, its leadership may be over.
     is_lead_confirmed: bool,
-    /// For observers, since a log is opened without the `Arc`.
-    partition: Weak<Partition>,
 }
 
 impl Tiering {
@@ -93,18 +91,6 @@ impl Tiering {
     fn is_waiting(&self) -> bool {
         let is_open = |end| self.confirmed < end && self.awaited <= end;
         self.awaited > Offset(0) && self.uploaded_end().is_some_and(is_open)
-    }
-
-    fn call_owner(&self) {
-        if let Some(partition) = self.partition.upgrade() {
-            partition.observers.replication().wants_tiering(&partition);
-        }
-    }
-
-    fn want_flush(&self, urgency: SyncUrgency) {
-        if let Some(partition) = self.partition.upgrade() {
-            partition.observers.syncs().wants_flush(&partition, urgency);
-        }
     }
 }
 
@@ -167,8 +153,14 @@ impl Partition {
             let known = known.filter(|known| known.tier.generation == tier.generation);
             let (confirmed, released, awaited) =
                 known.map(|it| (it.confirmed.min(end), it.released.min(end), it.awaited)).unwrap_or_default();
-            let (is_cut_off, is_lead_confirmed, partition) = (false, false, Arc::downgrade(self));
-            Box::new(Tiering { tier, confirmed, released, awaited, is_cut_off, is_lead_confirmed, partition })
+            Box::new(Tiering {
+                tier,
+                confirmed,
+                released,
+                awaited,
+                is_cut_off: false,
+                is_lead_confirmed: false,
+            })
         });
         let config = inner.log_config();
         let Some(log) = inner.core.slot.log() else { return };
@@ -179,8 +171,8 @@ impl Partition {
         if inner.is_cut_off() || inner.core.slot.log().is_some_and(|log| log.log_start_offset() != start) {
             inner.core.waiters.release_all();
         }
-        if let Some(tiering) = inner.tiering.as_ref().filter(|tiering| tiering.is_waiting()) {
-            tiering.call_owner();
+        if inner.tiering.as_ref().is_some_and(|tiering| tiering.is_waiting()) {
+            self.context().want_tiering();
         }
     }
 
@@ -278,20 +270,20 @@ impl Partition {
         }
         inner.core.slot.check_online()?;
         let log = inner.core.slot.usable_log()?;
-        let advanced = self.waiting_for_disk(|| log.retention().advance_start_offset(to, now_ms));
+        let advanced = self.context().waiting_for_disk(|| log.retention().advance_start_offset(to, now_ms));
         inner.core.waiters.release_followers();
         inner.core.waiters.release_started(to);
         // A follower reports its start once that is on disk.
-        inner.tiering.iter().for_each(|tiering| tiering.want_flush(SyncUrgency::Soon));
-        advanced.map(drop).map_err(|error| self.write_error(inner, error))
+        self.context().want_flush(SyncUrgency::Soon);
+        advanced.map(drop).map_err(|error| self.context().write_error(&mut inner.core, error))
     }
 
     /// [`Partition::follow_tier`] when the log was opened or is led: calls the owner if only that can make the leader serve.
     pub(crate) fn begin_with_tier(&self, inner: &mut Inner, now_ms: i64) {
         // The owner's round tries again, and reports the error.
         drop(self.follow_tier(inner, now_ms));
-        if let Some(tiering) = inner.tiering.as_ref().filter(|_| inner.is_cut_off()) {
-            tiering.call_owner();
+        if inner.is_cut_off() {
+            self.context().want_tiering();
         }
     }
 
@@ -344,21 +336,20 @@ impl Partition {
         now_ms: i64,
     ) -> Result<(), PartitionError> {
         inner.core.slot.check_online()?;
-        self.lower_recovery_point(inner, Offset(0))?;
+        self.context().lower_recovery_point(&inner.core, Offset(0))?;
         let log = inner.core.slot.usable_log()?;
-        let restarted = self.waiting_for_disk(|| log.restart_with(start, producers, outcomes, epoch, now_ms));
+        let restarted =
+            self.context().waiting_for_disk(|| log.restart_with(start, producers, outcomes, epoch, now_ms));
         // Also after an error: the log may be empty.
         inner.core.replica.handle_restarted(progress_of(log), log.start_offset());
         inner.core.progressed();
         inner.markers = RecentMarkers::default();
         inner.core.waiters.release_all();
-        restarted.map_err(|error| self.write_error(inner, error))?;
+        restarted.map_err(|error| self.context().write_error(&mut inner.core, error))?;
         inner.ticks.await_first();
-        if let Some(partition) = inner.tiering.as_ref().and_then(|tiering| tiering.partition.upgrade()) {
-            partition.want_ticks(inner);
-            // The first sync also brings the topic's id to disk.
-            self.observers.syncs().wants_flush(&partition, SyncUrgency::Later);
-        }
+        inner.ticks.request_if_needed(&inner.core.replica, self.context());
+        // The first sync also brings the topic's id to disk.
+        self.context().want_flush(SyncUrgency::Later);
         Ok(inner.compare_with_bucket()?)
     }
 

@@ -70,7 +70,7 @@ impl Partition {
             // The tombstones stay until the next attempt.
             Err(error) if error.is_no_space() || error.is_out_of_files() => {}
             Err(error) => {
-                self.write_error(inner, error.clone());
+                self.context().write_error(&mut inner.core, error.clone());
                 return Err(error);
             }
         }
@@ -105,7 +105,7 @@ impl Partition {
                 inner.core.slot.check_online()?;
                 let new = RemovalOffset { offset, epoch, is_copying: true };
                 let stored = self.log(inner, now_ms)?.store_removal_offset(new);
-                stored.map(|()| None).map_err(|error| self.copying_error(inner, error, 0))
+                stored.map(|()| None).map_err(|error| self.context().copying_error(&mut inner.core, error, 0))
             }
             CatchUp::Refetch if inner.is_in_sync || inner.is_eligible => {
                 Err(PartitionError::Storage(format!(
@@ -114,9 +114,10 @@ impl Partition {
                     state.end
                 )))
             }
-            CatchUp::Refetch => {
-                self.waiting_for_disk(|| self.refetch(inner, data, leaders_offset, now_ms)).map(Some)
-            }
+            CatchUp::Refetch => self
+                .context()
+                .waiting_for_disk(|| self.refetch(inner, data, leaders_offset, now_ms))
+                .map(Some),
         }
     }
 
@@ -133,25 +134,31 @@ impl Partition {
         let Some(directory) = inner.core.slot.directory().cloned() else { return Ok(FetchEffect::Dropped) };
         let log = self.log(inner, now_ms)?;
         let (start, end) = (log.start_offset(), log.end_offset());
-        let aside =
-            directory.set_aside_outdated(log, &self.name(), (data.fetched.leader_epoch, leaders_offset));
-        let aside = aside.map_err(|error| self.aside_error(inner, &directory, error))?;
+        let aside = directory.set_aside_outdated(
+            log,
+            &self.context().name(),
+            (data.fetched.leader_epoch, leaders_offset),
+        );
+        let aside = aside.map_err(|error| {
+            self.context().aside_error(&mut inner.core, &mut inner.damage, &directory, error)
+        })?;
         let cut = if aside.from > start {
             // The segments could not be linked, and are copied in steps.
             let point = self.log(inner, now_ms)?.truncation_point(aside.from);
-            let point = point.map_err(|error| self.cut_error(inner, error))?;
-            self.lower_recovery_point(inner, point)?;
+            let point =
+                point.map_err(|error| self.context().cut_error(&mut inner.core, &mut inner.damage, error))?;
+            self.context().lower_recovery_point(&inner.core, point)?;
             self.log(inner, now_ms)?.truncate_to(aside.from, now_ms)
         } else {
-            self.lower_recovery_point(inner, Offset(0))?;
+            self.context().lower_recovery_point(&inner.core, Offset(0))?;
             self.log(inner, now_ms)?.truncate_all_and_start_at(start.max(data.log_start_offset), now_ms)
         };
-        cut.map_err(|error| self.cut_error(inner, error))?;
+        cut.map_err(|error| self.context().cut_error(&mut inner.core, &mut inner.damage, error))?;
         let local = progress_of(self.log(inner, now_ms)?);
         // This loses no committed record: the leader has them.
         inner.core.replica.handle_truncated(local);
         inner.core.progressed();
-        self.observers.health().refetching(self.key(), end, &aside.dir);
+        self.context().observers.health().refetching(self.key(), end, &aside.dir);
         Ok(FetchEffect::Truncated { end: local.end, lost: None })
     }
 
@@ -164,6 +171,6 @@ impl Partition {
             let has_caught_up = inner.is_in_sync && is_complete && inner.core.slot.check_online().is_ok();
             inner.core.slot.directory().filter(|_| has_caught_up).cloned()
         };
-        directory.map_or(Ok(()), |directory| directory.remove_outdated(&self.name()))
+        directory.map_or(Ok(()), |directory| directory.remove_outdated(&self.context().name()))
     }
 }

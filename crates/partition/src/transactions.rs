@@ -150,7 +150,7 @@ impl Partition {
         if !header.attributes.is_transactional() {
             return Err(PartitionError::InvalidTxnState("the batch is not part of a transaction".to_owned()));
         }
-        self.append_in(self.observers.syncs(), header, payload, Acks::All, guard, now_ms)
+        self.append_in(self.context().observers.syncs(), header, payload, Acks::All, guard, now_ms)
     }
 
     /// Checks that a transactional batch, which is no duplicate, belongs to an open transaction or may open one.

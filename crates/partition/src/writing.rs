@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use ottla_storage::directory::WritePace;
 
+use crate::context::PartitionContext;
 use crate::partition::Partition;
 
 /// Changed with the partition's lock held, so that each change is a plain store.
@@ -39,12 +40,45 @@ impl Writes {
 }
 
 impl Partition {
+    /// Whether appends in the partition's log directory have been slow lately. Never blocks.
+    #[must_use]
+    pub fn is_on_slow_disk(&self) -> bool {
+        self.context().is_on_slow_disk()
+    }
+
+    /// The number of the write to the log that is running, if there is one; each write has its own. Never blocks.
+    #[must_use]
+    pub fn write_under_way(&self) -> Option<u64> {
+        self.context().write_under_way()
+    }
+
+    /// Has [`DiskObserver::watch_writes`] called for the next write again. False while the partition is locked: then nothing has
+    /// changed, and the owner has to continue its checks. Never blocks.
+    ///
+    /// [`DiskObserver::watch_writes`]: crate::observers::DiskObserver::watch_writes
+    #[must_use]
+    pub fn forget_writes(&self) -> bool {
+        let Ok(_idle) = self.inner.try_lock() else { return false };
+        self.context().writes.are_watched.store(false, Ordering::Relaxed);
+        true
+    }
+}
+
+impl PartitionContext {
+    pub(crate) fn is_on_slow_disk(&self) -> bool {
+        self.writes.with_pace(WritePace::is_slow) == Some(true)
+    }
+
+    pub(crate) fn write_under_way(&self) -> Option<u64> {
+        Some(self.writes.count.load(Ordering::Relaxed)).filter(|count| !count.is_multiple_of(2))
+    }
+
     /// Runs `write`, so that other threads can see it is running. The caller holds the partition's lock.
-    pub(crate) fn writing<T>(self: &Arc<Self>, write: impl FnOnce() -> T) -> T {
+    pub(crate) fn writing<T>(&self, write: impl FnOnce() -> T) -> T {
         let Writes { count, are_watched, .. } = &self.writes;
         if !are_watched.load(Ordering::Relaxed) {
             are_watched.store(true, Ordering::Relaxed);
-            self.observers.disk().watch_writes(self);
+            self.watch_writes();
         }
         let before = count.load(Ordering::Relaxed);
         count.store(before + 1, Ordering::Relaxed);
@@ -56,12 +90,6 @@ impl Partition {
         });
         count.store(before + 2, Ordering::Relaxed);
         written
-    }
-
-    /// Whether appends in the partition's log directory have been slow lately. Never blocks.
-    #[must_use]
-    pub fn is_on_slow_disk(&self) -> bool {
-        self.writes.with_pace(WritePace::is_slow) == Some(true)
     }
 
     /// Runs `work`, which writes to the partition's disk or takes a lock that is held during such writes. If the disk is slow, it goes
@@ -80,22 +108,5 @@ impl Partition {
         let (mut work, mut done) = (Some(work), None);
         self.observers.disk().wait_for_disk(&mut || done = work.take().map(|work| work()));
         done.expect("the observer calls it once")
-    }
-
-    /// The number of the write to the log that is running, if there is one; each write has its own. Never blocks.
-    #[must_use]
-    pub fn write_under_way(&self) -> Option<u64> {
-        Some(self.writes.count.load(Ordering::Relaxed)).filter(|count| !count.is_multiple_of(2))
-    }
-
-    /// Has [`DiskObserver::watch_writes`] called for the next write again. False while the partition is locked: then nothing has
-    /// changed, and the owner has to continue its checks. Never blocks.
-    ///
-    /// [`DiskObserver::watch_writes`]: crate::observers::DiskObserver::watch_writes
-    #[must_use]
-    pub fn forget_writes(&self) -> bool {
-        let Ok(_idle) = self.inner.try_lock() else { return false };
-        self.writes.are_watched.store(false, Ordering::Relaxed);
-        true
     }
 }

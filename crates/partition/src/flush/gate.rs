@@ -86,7 +86,7 @@ pub(crate) struct FlushPermit(Arc<Partition>);
 impl FlushPermit {
     /// `None` if somebody else has it: the partition then asks for another sync when that is over.
     pub(crate) fn try_take(partition: &Arc<Partition>) -> Option<Self> {
-        let mut gate = partition.flushing.gate();
+        let mut gate = partition.flushing().gate();
         if gate.is_taken || gate.waiting > 0 {
             gate.is_wanted = true;
             return None;
@@ -110,13 +110,13 @@ impl Deref for FlushPermit {
 
 impl Drop for FlushPermit {
     fn drop(&mut self) {
-        let mut gate = self.flushing.gate();
+        let mut gate = self.flushing().gate();
         gate.is_taken = false;
         if gate.waiting > 0 {
-            self.flushing.opened.notify_one();
+            self.flushing().opened.notify_one();
         } else if std::mem::take(&mut gate.is_wanted) {
             drop(gate);
-            self.observers.syncs().wants_flush(self, SyncUrgency::Now);
+            self.context().observers.syncs().wants_flush(self, SyncUrgency::Now);
         }
     }
 }
@@ -127,17 +127,17 @@ pub(crate) struct FlushWatch(Arc<Partition>);
 
 impl FlushWatch {
     pub(super) fn begin(partition: Arc<Partition>) -> Self {
-        partition.observers.disk().flush_begins(partition.key());
+        partition.context().observers.disk().flush_begins(partition.key());
         Self(partition)
     }
 
     pub(super) fn note_bytes(&self, size_bytes: u64) {
-        self.0.observers.disk().sync_begins(self.0.key(), size_bytes);
+        self.0.context().observers.disk().sync_begins(self.0.key(), size_bytes);
     }
 }
 
 impl Drop for FlushWatch {
     fn drop(&mut self) {
-        self.0.observers.disk().flush_ends(self.0.key());
+        self.0.context().observers.disk().flush_ends(self.0.key());
     }
 }

@@ -51,7 +51,9 @@ impl Partition {
             let Some((closed, directory)) = closed.filter(|_| !is_unchanged) else {
                 return Ok(Plan::Discard(target));
             };
-            if let Some(rewrite) = closed.plan(near, directory.open_from(&self.name()).recovery_point)? {
+            if let Some(rewrite) =
+                closed.plan(near, directory.open_from(&self.context().name()).recovery_point)?
+            {
                 return Ok(Plan::Copy(target, Box::new(rewrite)));
             }
             // A read error may have passed.
@@ -65,14 +67,14 @@ impl Partition {
         let is_deleted = offset < log.start_offset();
         // The segment must not grow while it is copied.
         let closed = if is_deleted { Ok(()) } else { log.close_segment_of(offset) };
-        closed.map_err(|error| self.write_error(&mut inner, error))?;
+        closed.map_err(|error| self.context().write_error(&mut inner.core, error))?;
         let view = self.open_log(&mut inner, now_ms)?.view(offset)?.filter(|_| !is_deleted);
         drop(inner);
-        self.observers.syncs().wants_flush(self, SyncUrgency::Now);
+        self.context().observers.syncs().wants_flush(self, SyncUrgency::Now);
         if let Some(rewrite) = view.map(SegmentRewrite::plan).transpose()?.flatten() {
             return Ok(Plan::Copy(Target::Open(offset), Box::new(rewrite)));
         }
-        self.note_repaired(&mut self.lock(), offset);
+        self.context().note_repaired(&mut self.lock().damage, offset);
         Ok(Plan::Again)
     }
 
@@ -110,7 +112,7 @@ impl Partition {
             .change_open_log(|log| log.reader().still_has(view) && !log.repair().can_replace(view))
             == Some(true);
         if awaits {
-            self.observers.syncs().wants_flush(self, SyncUrgency::Now);
+            self.context().observers.syncs().wants_flush(self, SyncUrgency::Now);
         }
         awaits
     }
@@ -136,8 +138,8 @@ impl Partition {
             self.compact_again(directory, &rewrite)?;
         }
         let swapped = self.open_log(&mut inner, now_ms)?.repair().replace_repaired(&mut rewrite);
-        match swapped.map_err(|error| self.write_error(&mut inner, error))? {
-            Swapped::Done => self.note_repaired(&mut inner, offset),
+        match swapped.map_err(|error| self.context().write_error(&mut inner.core, error))? {
+            Swapped::Done => self.context().note_repaired(&mut inner.damage, offset),
             Swapped::Stale => {
                 return Err(PartitionError::Storage("the log has changed meanwhile".to_owned()));
             }
@@ -161,8 +163,9 @@ impl Partition {
 
     /// A replacement from a replica that is less compacted has values whose tombstones this log has applied already.
     fn compact_again(&self, directory: &LogDirectory, rewrite: &SegmentRewrite) -> Result<(), LogError> {
-        let lowered =
-            rewrite.resized_from().map_or(Ok(()), |from| directory.lower_cleaned(&self.name(), from));
+        let lowered = rewrite
+            .resized_from()
+            .map_or(Ok(()), |from| directory.lower_cleaned(&self.context().name(), from));
         lowered.map_err(|error| LogError::io("cannot write the cleaner's checkpoint", error))
     }
 
@@ -171,7 +174,7 @@ impl Partition {
         inner.damage.note_retry();
         inner.core.slot.reopen_if_damaged();
         match self.open_log(inner, now_ms).map(drop) {
-            Ok(()) => self.observers.health().repaired(self.key()),
+            Ok(()) => self.context().observers.health().repaired(self.key()),
             Err(_) if inner.core.slot.is_closed_by_damage() => {}
             Err(error) => return Err(error),
         }
@@ -187,7 +190,7 @@ impl Partition {
         let Some((descriptors, directory)) = place.filter(|(_, it)| it.fenced().is_none()) else {
             return Ok(None);
         };
-        let dir = directory.partition_dir(&self.name());
+        let dir = directory.partition_dir(&self.context().name());
         let is_other =
             |found: Option<PartitionMetadata>| found.is_some_and(|it| it.topic_id != self.key().topic_id);
         if PartitionMetadata::read(&**directory.files(), &dir).map_or(true, is_other) {
@@ -212,24 +215,24 @@ impl Partition {
             return Err(PartitionError::Storage("the partition's log directory is unknown".to_owned()));
         };
         if inner.core.slot.is_closed_by_damage() {
-            let moved = directory.set_aside(&[self.name()]).map_err(failed)?;
-            self.observers.health().discarded(self.key(), moved.first().map(PathBuf::as_path));
+            let moved = directory.set_aside(&[self.context().name()]).map_err(failed)?;
+            self.context().observers.health().discarded(self.key(), moved.first().map(PathBuf::as_path));
             return self.open_repaired(&mut inner, now_ms);
         }
         inner.core.slot.check_online()?;
         let log = self.open_log(&mut inner, now_ms)?;
         let start = log.start_offset();
-        let kept = directory.keep_segments(&self.name(), log)?;
-        self.lower_recovery_point(&inner, start)?;
+        let kept = directory.keep_segments(&self.context().name(), log)?;
+        self.context().lower_recovery_point(&inner.core, start)?;
         let emptied = self.open_log(&mut inner, now_ms)?.truncate_all_and_start_at(start, now_ms);
-        emptied.map_err(|error| self.write_error(&mut inner, error))?;
+        emptied.map_err(|error| self.context().write_error(&mut inner.core, error))?;
         let local = progress_of(self.open_log(&mut inner, now_ms)?);
         // This loses no committed record: the leader has them.
         inner.core.replica.handle_truncated(local);
         inner.core.progressed();
-        inner.damage.forget(&self.published, |_| true);
-        self.observers.health().discarded(self.key(), Some(&kept));
-        self.observers.health().repaired(self.key());
+        inner.damage.forget(&self.context().published, |_| true);
+        self.context().observers.health().discarded(self.key(), Some(&kept));
+        self.context().observers.health().repaired(self.key());
         Ok(())
     }
 }

@@ -59,7 +59,7 @@ impl Partition {
                 if view.scan(offset, 1)?.next <= offset {
                     return Err(error);
                 }
-                (Some(view), first_offset..Offset(i64::MAX), directory.high_watermark(&self.name()))
+                (Some(view), first_offset..Offset(i64::MAX), directory.high_watermark(&self.context().name()))
             }
         };
         let (first_offset, end_offset) = (offsets.start, offsets.end);

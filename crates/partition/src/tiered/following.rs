@@ -3,6 +3,7 @@
 use ottla_cluster::planted::{Bug, planted};
 use ottla_protocol::ids::Offset;
 
+use crate::context::PartitionContext;
 use crate::error::PartitionError;
 use crate::partition::Inner;
 
@@ -43,7 +44,7 @@ impl Inner {
     }
 
     /// Whether this follower may delete or skip what lies below `relied_on`. If not, the owner is asked to confirm that.
-    pub(crate) fn may_rely_on(&mut self, relied_on: Option<Offset>) -> bool {
+    pub(crate) fn may_rely_on(&mut self, context: &PartitionContext, relied_on: Option<Offset>) -> bool {
         let Some(end) = relied_on.filter(|_| !planted(Bug::RemovedUnconfirmed)) else { return true };
         if let Some(tiering) = &mut self.tiering {
             if end <= tiering.confirmed {
@@ -52,7 +53,7 @@ impl Inner {
             }
             tiering.awaited = end;
             if tiering.is_waiting() {
-                tiering.call_owner();
+                context.want_tiering();
             }
         }
         if self.core.replica.has_all_committed() {
