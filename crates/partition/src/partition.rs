@@ -25,7 +25,7 @@ use crate::replicate::Ticks;
 use crate::scrutiny::Readers;
 use crate::sessions::throttle::Throttling;
 use crate::slot::Slot;
-use crate::tiered::Tiering;
+use crate::tiered::{TieredLog, Tiering};
 use crate::transactions::RecentMarkers;
 use crate::unsynced::Unsynced;
 use crate::wait::PartitionWaiters;
@@ -252,7 +252,7 @@ impl Partition {
                 inner.core.slot.note_opened(log, directory);
                 // It may have been damaged before, and is repaired now.
                 self.context().published.set_failed(false);
-                self.begin_with_tier(inner, now_ms);
+                TieredLog::of(self.context(), inner).begin_with_tier(now_ms);
             }
             Err(error) if error.is_no_space() => inner.core.slot.note_no_room(),
             Err(error) if error.is_out_of_files() => {
@@ -320,7 +320,7 @@ impl Partition {
             return;
         }
         inner.confirm_lead();
-        self.begin_with_tier(&mut inner, now_ms);
+        TieredLog::of(self.context(), &mut inner).begin_with_tier(now_ms);
         let is_cut_off = inner.is_cut_off();
         if let Some(log) = inner.core.slot.log() {
             if !renewed {
@@ -425,7 +425,7 @@ impl Partition {
         drop(inner);
         self.read_ages(now_ms);
         let mut inner = self.lock();
-        self.follow_tier(&mut inner, now_ms)?;
+        TieredLog::of(self.context(), &mut inner).follow_tier(now_ms)?;
         let confirmed_end = inner.confirmed_end();
         // It is known once the log is open.
         let high_watermark = inner.core.replica.high_watermark();

@@ -5,25 +5,26 @@
 //! And the bucket wins: a leader whose log does not continue it is *cut off*, and serves nobody until it has begun anew behind it.
 
 mod following;
+mod local;
 mod upload;
 
 use std::sync::Arc;
 
 use ottla_cluster::image::PartitionTier;
 use ottla_cluster::planted::{Bug, planted};
+use ottla_cluster::replica::Replica;
 use ottla_cluster::tiering::{TierChange, TierRequest};
-use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
+use ottla_protocol::ids::{LeaderEpoch, Offset};
 pub use ottla_storage::log::LocalSegment;
 use ottla_storage::log::{Log, LogError, Outcome};
 use ottla_storage::producers::{EndMarker, ProducerStates};
 use ottla_tier::{Crossing, Ending};
 
 use crate::error::PartitionError;
-use crate::follow::progress_of;
-use crate::partition::{Inner, Partition, SyncUrgency};
-use crate::transactions::RecentMarkers;
+use crate::partition::{Inner, Partition};
 pub use following::LeaderTiers;
 pub(crate) use following::Witness;
+pub(crate) use local::TieredLog;
 
 /// What the upkeep of a tiered partition has to know of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,6 +93,10 @@ impl Tiering {
         let is_open = |end| self.confirmed < end && self.awaited <= end;
         self.awaited > Offset(0) && self.uploaded_end().is_some_and(is_open)
     }
+
+    fn cuts_off(&self, replica: &Replica) -> bool {
+        self.is_cut_off && replica.leadership().is_some()
+    }
 }
 
 impl Inner {
@@ -101,8 +106,7 @@ impl Inner {
 
     /// Whether this replica leads, but may serve nobody.
     pub(crate) fn is_cut_off(&self) -> bool {
-        self.tiering.as_ref().is_some_and(|tiering| tiering.is_cut_off)
-            && self.core.replica.leadership().is_some()
+        self.tiering.as_ref().is_some_and(|tiering| tiering.cuts_off(&self.core.replica))
     }
 
     /// The leadership of this replica goes with the tier that it knows.
@@ -110,13 +114,6 @@ impl Inner {
         if let Some(tiering) = &mut self.tiering {
             tiering.is_lead_confirmed = true;
         }
-    }
-
-    fn compare_with_bucket(&mut self) -> Result<(), LogError> {
-        let (Some(tiering), Some(log)) = (&mut self.tiering, self.core.slot.log()) else { return Ok(()) };
-        let is_continued = tiering.is_continued_by(log);
-        tiering.is_cut_off = !matches!(is_continued, Ok(true)) || log.end_offset() < tiering.tier.log_start;
-        is_continued.map(drop)
     }
 
     /// Where local retention has to stop, if `uploaded` is in the bucket.
@@ -167,7 +164,7 @@ impl Partition {
         let start = log.log_start_offset();
         log.set_config(config);
         // `maintain` tries again, and reports the error.
-        drop(self.follow_tier(inner, now_ms));
+        drop(TieredLog::of(self.context(), inner).follow_tier(now_ms));
         if inner.is_cut_off() || inner.core.slot.log().is_some_and(|log| log.log_start_offset() != start) {
             inner.core.waiters.release_all();
         }
@@ -193,7 +190,7 @@ impl Partition {
         self.open_now(now_ms)?;
         self.read_ages(now_ms);
         let inner = &mut *self.lock();
-        self.follow_tier(inner, now_ms)?;
+        TieredLog::of(self.context(), inner).follow_tier(now_ms)?;
         let Some(tiering) = &inner.tiering else { return Ok(None) };
         let (tier, uploaded_end) = (tiering.tier, tiering.uploaded_end());
         let must_restart = inner.is_cut_off() && tiering.is_lead_confirmed && uploaded_end.is_some();
@@ -247,46 +244,6 @@ impl Partition {
         }
     }
 
-    /// Compares an open log with the bucket, and deletes what lies below the log start.
-    ///
-    /// The metadata may be that of a later leadership, whose records at the same offsets are others. So only a leader that is known to
-    /// be the present one takes the log start for committed. The others stop at their high watermark.
-    pub(crate) fn follow_tier(&self, inner: &mut Inner, now_ms: i64) -> Result<(), PartitionError> {
-        inner.compare_with_bucket()?;
-        let (Some(tiering), Some(log)) = (&inner.tiering, inner.core.slot.log()) else { return Ok(()) };
-        let (log_start, start, end) = (tiering.tier.log_start, log.start_offset(), log.end_offset());
-        let led = inner.core.replica.leadership().filter(|_| tiering.is_lead_confirmed).map(|led| led.epoch);
-        match led {
-            Some(_) if tiering.is_cut_off && tiering.uploaded_end().is_some() => return Ok(()),
-            Some(epoch) if tiering.is_cut_off => {
-                return self.restart(inner, epoch, log_start, ProducerStates::default(), &[], now_ms);
-            }
-            Some(_) if inner.core.replica.handle_committed(log_start.max(start)) => inner.core.release(),
-            Some(_) | None => {}
-        }
-        let to = log_start.min(inner.core.replica.high_watermark()).min(end);
-        if to <= start {
-            return Ok(());
-        }
-        inner.core.slot.check_online()?;
-        let log = inner.core.slot.usable_log()?;
-        let advanced = self.context().waiting_for_disk(|| log.retention().advance_start_offset(to, now_ms));
-        inner.core.waiters.release_followers();
-        inner.core.waiters.release_started(to);
-        // A follower reports its start once that is on disk.
-        self.context().want_flush(SyncUrgency::Soon);
-        advanced.map(drop).map_err(|error| self.context().write_error(&mut inner.core, error))
-    }
-
-    /// [`Partition::follow_tier`] when the log was opened or is led: calls the owner if only that can make the leader serve.
-    pub(crate) fn begin_with_tier(&self, inner: &mut Inner, now_ms: i64) {
-        // The owner's round tries again, and reports the error.
-        drop(self.follow_tier(inner, now_ms));
-        if inner.is_cut_off() {
-            self.context().want_tiering();
-        }
-    }
-
     /// Replaces the log of a leader that must restart by one that begins at the uploaded `end`, with the producers of `ending` and the
     /// markers of the transactions that are open there. Does nothing if there is no need for that any more.
     ///
@@ -313,7 +270,7 @@ impl Partition {
         let inner = &mut *self.lock();
         let epoch = inner.core.check_leader(epoch)?;
         self.open_log(inner, now_ms)?;
-        inner.compare_with_bucket()?;
+        TieredLog::of(self.context(), inner).compare_with_bucket()?;
         let Some(tiering) = inner.tiering.as_ref().filter(|tiering| tiering.is_cut_off) else {
             return Ok(());
         };
@@ -323,34 +280,7 @@ impl Partition {
         if tiering.uploaded_end() != Some(end) {
             return Err(PartitionError::OffsetNotAvailable { asked: end });
         }
-        self.restart(inner, epoch, end, producers, &outcomes, now_ms)
-    }
-
-    fn restart(
-        &self,
-        inner: &mut Inner,
-        epoch: LeaderEpoch,
-        start: Offset,
-        producers: ProducerStates,
-        outcomes: &[(ProducerId, Outcome)],
-        now_ms: i64,
-    ) -> Result<(), PartitionError> {
-        inner.core.slot.check_online()?;
-        self.context().lower_recovery_point(&inner.core, Offset(0))?;
-        let log = inner.core.slot.usable_log()?;
-        let restarted =
-            self.context().waiting_for_disk(|| log.restart_with(start, producers, outcomes, epoch, now_ms));
-        // Also after an error: the log may be empty.
-        inner.core.replica.handle_restarted(progress_of(log), log.start_offset());
-        inner.core.progressed();
-        inner.markers = RecentMarkers::default();
-        inner.core.waiters.release_all();
-        restarted.map_err(|error| self.context().write_error(&mut inner.core, error))?;
-        inner.ticks.await_first();
-        inner.ticks.request_if_needed(&inner.core.replica, self.context());
-        // The first sync also brings the topic's id to disk.
-        self.context().want_flush(SyncUrgency::Later);
-        Ok(inner.compare_with_bucket()?)
+        TieredLog::of(self.context(), inner).restart(epoch, end, producers, &outcomes, now_ms)
     }
 
     /// The checks of [`Partition::delete_records`]. If the partition is tiered, the caller has the controller raise its start instead.
