@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use ottla_cluster::planted::{Bug, planted};
-use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
+use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::BatchHeader;
 use ottla_storage::log::LogError;
-use ottla_storage::producers::{ProducerError, SequenceCheck};
+use ottla_storage::producers::ProducerError;
 
+use crate::appender::Appender;
 use crate::error::PartitionError;
 use crate::guard::SyncingGuard;
 use crate::observers::SyncObserver;
@@ -199,67 +200,8 @@ impl Partition {
     ) -> Result<Appended, PartitionError> {
         let epoch = inner.core.check_appending(acks)?;
         self.begin_writing(inner, epoch, now_ms)?;
-        let is_behind_refused = inner.refused.is_behind(header, now_ms);
-        let log = self.log(inner, now_ms)?;
-        let log_start_offset = log.log_start_offset();
-        if header.producer_id != ProducerId::NONE
-            && let SequenceCheck::Duplicate(first) = log.check_producer(header, now_ms)?
-        {
-            let next_offset = first.last_offset.plus(1);
-            return Ok(Appended {
-                base_offset: first.base_offset,
-                next_offset,
-                epoch,
-                is_committed: inner.core.replica.high_watermark() >= next_offset,
-                log_start_offset,
-                duplicate_of: Some(first.timestamp),
-            });
-        }
-        if is_behind_refused && !log.producers().knows(header.producer_id) {
-            // An unknown producer may begin with any sequence: this batch would be accepted, and the refused one before it would
-            // never be missed.
-            return Err(PartitionError::OutOfOrderSequence("a batch before this one was refused".to_owned()));
-        }
-        if header.attributes.is_transactional() {
-            self.check_transaction(inner, header, guard, now_ms)?;
-        }
-        inner.core.slot.check_room()?;
-        self.write_batch(inner, header, payload, epoch, acks, now_ms)
-    }
-
-    /// Appends a batch that has passed all checks.
-    pub(crate) fn write_batch(
-        self: &Arc<Self>,
-        inner: &mut SyncingGuard<'_>,
-        header: &BatchHeader,
-        payload: &[u8],
-        epoch: LeaderEpoch,
-        acks: Acks,
-        now_ms: i64,
-    ) -> Result<Appended, PartitionError> {
-        let acknowledged = inner.core.acknowledged(acks == Acks::All);
-        let log = self.log(inner, now_ms)?;
-        let (log_start_offset, base_offset) = (log.log_start_offset(), log.end_offset());
-        let header = BatchHeader { base_offset, partition_leader_epoch: epoch, ..header.clone() };
-        if let Err(error) = self.context().writing(|| log.append_as(acknowledged, &header, payload, now_ms)) {
-            if let (LogError::NoSpace, Some(directory)) = (&error, inner.core.slot.directory()) {
-                self.context().observers.health().no_room(directory, header.size_bytes());
-            }
-            return Err(self.context().write_error(&mut inner.core, error));
-        }
-        if base_offset == Offset(0) {
-            // The directory is new: the first sync also brings its topic id to disk.
-            inner.want_sync(SyncUrgency::Later);
-        }
-        inner.core.unsynced.add_bytes(header.size_bytes());
-        if acks == Acks::Leader {
-            inner.core.unsynced.note_acknowledged(header.next_offset());
-        }
-        inner.core.waiters.release_ended(header.next_offset());
-        self.after_progress(inner, acks == Acks::All, now_ms);
-        let next_offset = header.next_offset();
-        let is_committed = inner.core.replica.high_watermark() >= next_offset;
-        Ok(Appended { base_offset, next_offset, epoch, is_committed, log_start_offset, duplicate_of: None })
+        self.log(inner, now_ms)?;
+        Appender::of(self.context(), inner).append(header, payload, epoch, acks, guard, now_ms)
     }
 
     /// A future that is ready when the high watermark reaches `appended.next_offset`, or when this replica no longer leads.

@@ -10,14 +10,15 @@ use ottla_cluster::planted::{Bug, planted};
 use ottla_cluster::tiering::TierRequest;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::{Batch, BatchHeader, Batches, emptied};
-use ottla_storage::log::{Acknowledged, LogConfig, LogError};
+use ottla_storage::log::LogConfig;
 pub use ottla_storage::log::{COPIED_OFFSET_MAX, CopyState};
 use ottla_storage::producers::{EndMarker, PRODUCERS_MAX};
 
 use crate::append::{Acks, Appended};
+use crate::appender::Appender;
 use crate::error::PartitionError;
 use crate::guard::SyncingGuard;
-use crate::partition::{Inner, Partition, SyncUrgency};
+use crate::partition::{Inner, Partition};
 
 /// Whole batches of another log, with correct checksums and ascending offsets.
 #[derive(Debug)]
@@ -223,7 +224,7 @@ impl Partition {
             return Err(PartitionError::InvalidCopy(format!("{PRODUCERS_MAX} transactions are open")));
         }
         if !new.is_empty() {
-            self.write_at_offsets(inner, new, epoch, now_ms)?;
+            Appender::of(self.context(), inner).write_at_offsets(new, epoch, now_ms)?;
         }
         let (log, replica) = self.log_and_replica(inner, now_ms)?;
         let (log_start_offset, next_offset) = (log.log_start_offset(), log.end_offset());
@@ -333,45 +334,6 @@ impl Partition {
         }
         let base_offset = inner.copy.state.mark().plus(-1);
         let empty = emptied(&BatchHeader { base_offset, last_offset_delta: 0, ..BatchHeader::default() });
-        self.write_at_offsets(inner, &[Batch::from_parts(empty, &[])], epoch, now_ms)
-    }
-
-    fn write_at_offsets(
-        self: &Arc<Self>,
-        inner: &mut SyncingGuard<'_>,
-        batches: &[Batch<'_>],
-        epoch: LeaderEpoch,
-        now_ms: i64,
-    ) -> Result<(), PartitionError> {
-        inner.core.slot.check_room()?;
-        // The checksum does not cover the epoch.
-        let stamped: Vec<_> = batches
-            .iter()
-            .map(|batch| {
-                let header = BatchHeader { partition_leader_epoch: epoch, ..batch.header().clone() };
-                Batch::from_parts(header, batch.payload())
-            })
-            .collect();
-        let size_bytes: usize = batches.iter().map(|batch| batch.header().size_bytes()).sum();
-        let log = self.log(inner, now_ms)?;
-        let before = log.end_offset();
-        let written =
-            self.context().writing(|| log.append_fetched(Acknowledged::BeforeSync, &stamped, before, now_ms));
-        let end = log.end_offset();
-        if let (Err(LogError::NoSpace), Some(directory)) = (&written, inner.core.slot.directory()) {
-            self.context().observers.health().no_room(directory, size_bytes);
-        }
-        let written = written.map_err(|error| self.context().write_error(&mut inner.core, error));
-        // Also after an error: the first batches may be in the log.
-        if end > before {
-            if before == Offset(0) {
-                // The directory is new: the first sync also brings its topic id to disk.
-                inner.want_sync(SyncUrgency::Later);
-            }
-            inner.core.unsynced.add_bytes(size_bytes);
-            inner.core.waiters.release_ended(end);
-            self.after_progress(inner, true, now_ms);
-        }
-        written
+        Appender::of(self.context(), inner).write_at_offsets(&[Batch::from_parts(empty, &[])], epoch, now_ms)
     }
 }

@@ -12,6 +12,7 @@ use ottla_protocol::records::{Batch, BatchHeader, Batches};
 use ottla_storage::log::{Log, LogError};
 use ottla_storage::producers::ProducerStates;
 
+use crate::appender::Appender;
 use crate::error::PartitionError;
 use crate::guard::SyncingGuard;
 use crate::objection::keep_log;
@@ -222,7 +223,7 @@ impl Partition {
             // A leader that does not know where its committed transactions end lets a replica join only with all of them on disk.
             self.context().observers.syncs().wants_flush(self, SyncUrgency::Later);
         }
-        self.after_progress(inner, true, now_ms);
+        Appender::of(self.context(), inner).after_progress(true, now_ms);
         if matches!(appended, Err(PartitionError::NoSpace)) {
             // Deleting records makes room.
             self.raise_start(inner, data.log_start_offset, now_ms)?;

@@ -7,9 +7,11 @@ use std::sync::{Arc, LockResult, Mutex, MutexGuard, TryLockError};
 use ottla_protocol::ids::Offset;
 
 use crate::context::PartitionContext;
+use crate::flush::Flushing;
 use crate::invariants::{ARE_CHECKED, Before};
 use crate::observers::SyncObserver;
 use crate::partition::{Inner, Partition, SyncUrgency};
+use crate::replica_core::ReplicaCore;
 
 /// Copies of facts that the lock guards, for those who must not wait for it. They change only while it is held.
 #[derive(Default)]
@@ -144,9 +146,58 @@ impl PartitionContext {
     }
 }
 
+/// Takes the wish for a sync from a part that borrows the state of a [`SyncingGuard`].
+pub(crate) struct SyncRequest<'a> {
+    urgency: &'a mut Option<SyncUrgency>,
+    flushing: &'a Flushing,
+}
+
 impl SyncingGuard<'_> {
+    pub(crate) fn split(&mut self) -> (&mut Inner, SyncRequest<'_>) {
+        let WantedSync(partition, urgency, _) = &mut self.sync;
+        (
+            self.inner.as_mut().expect("held until the drop"),
+            SyncRequest { urgency, flushing: partition.flushing() },
+        )
+    }
+
     pub(crate) fn want_sync(&mut self, urgency: SyncUrgency) {
-        self.sync.1 = Some(self.sync.1.map_or(urgency, |known| known.min(urgency)));
+        self.split().1.want(urgency);
+    }
+}
+
+impl SyncRequest<'_> {
+    pub(crate) fn want(&mut self, urgency: SyncUrgency) {
+        *self.urgency = Some(self.urgency.map_or(urgency, |known| known.min(urgency)));
+    }
+
+    /// Determines how soon a sync is needed after the log has grown: immediately if a reply (`eager`) or a consumer waits for it,
+    /// soon if many bytes have gathered, or many logs have open files for it.
+    /// `unsynced` is the result of [`ReplicaCore::progressed`].
+    pub(crate) fn after_growth(
+        &mut self,
+        core: &mut ReplicaCore,
+        unsynced: Option<i64>,
+        eager: bool,
+        now_ms: i64,
+    ) {
+        let Some(unsynced) = unsynced.filter(|unsynced| *unsynced > 0) else { return };
+        core.unsynced.begin_waiting(now_ms);
+        self.flushing.set_tail_bytes(core.slot.log().and_then(|log| log.tail_bytes()));
+        let durable = core.replica.needs_disk();
+        let is_much = core.unsynced.is_much();
+        let is_crowded = core.slot.log().is_some_and(|log| log.is_crowded());
+        let urgency = if durable && (eager || !core.waiters.commits.is_empty()) {
+            SyncUrgency::Now
+        } else if unsynced >= core.settings.flush_messages || (durable && is_much) || is_crowded {
+            SyncUrgency::Soon
+        } else if durable || core.slot.log().is_some_and(|log| log.has_unsynced_segments()) {
+            // As in Kafka, which syncs closed segments of any topic.
+            SyncUrgency::Later
+        } else {
+            return;
+        };
+        self.want(urgency);
     }
 }
 

@@ -6,6 +6,7 @@
 extern crate self as ottla_partition;
 
 pub mod append;
+mod appender;
 mod aside;
 pub mod clean;
 mod closing;

@@ -11,13 +11,13 @@ use ottla_storage::files::is_passing;
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, RecoveryReport};
 
 use crate::append::is_disk_error;
+use crate::appender::Appender;
 use crate::clean::Gate;
 use crate::context::PartitionContext;
 use crate::copied::CopyStatus;
 use crate::damage::Damage;
 use crate::error::{Fault, PartitionError};
 use crate::flush::Flushing;
-use crate::guard::SyncingGuard;
 use crate::observers::Observers;
 use crate::refused_batches::RefusedBatches;
 use crate::replica_core::ReplicaCore;
@@ -333,7 +333,7 @@ impl Partition {
                     drop(log.keep_start());
                 }
             }
-            self.after_progress(&mut inner, false, now_ms);
+            Appender::of(self.context(), &mut inner).after_progress(false, now_ms);
         }
         if renewed {
             inner.core.after_isr_change();
@@ -387,30 +387,6 @@ impl Partition {
         if let Some(log) = inner.core.slot.log() {
             log.set_config(config);
         }
-    }
-
-    /// Determines how soon a sync is needed after the log has grown: immediately if a reply (`eager`) or a consumer waits for it,
-    /// soon if many bytes have gathered, or many logs have open files for it.
-    pub(crate) fn after_progress(self: &Arc<Self>, inner: &mut SyncingGuard<'_>, eager: bool, now_ms: i64) {
-        let unsynced = inner.core.progressed();
-        inner.want_ticks(self.context());
-        let Some(unsynced) = unsynced.filter(|unsynced| *unsynced > 0) else { return };
-        inner.core.unsynced.begin_waiting(now_ms);
-        self.flushing().set_tail_bytes(inner.core.slot.log().and_then(|log| log.tail_bytes()));
-        let durable = inner.core.replica.needs_disk();
-        let is_much = inner.core.unsynced.is_much();
-        let is_crowded = inner.core.slot.log().is_some_and(|log| log.is_crowded());
-        let urgency = if durable && (eager || !inner.core.waiters.commits.is_empty()) {
-            SyncUrgency::Now
-        } else if unsynced >= inner.core.settings.flush_messages || (durable && is_much) || is_crowded {
-            SyncUrgency::Soon
-        } else if durable || inner.core.slot.log().is_some_and(|log| log.has_unsynced_segments()) {
-            // As in Kafka, which syncs closed segments of any topic.
-            SyncUrgency::Later
-        } else {
-            return;
-        };
-        inner.want_sync(urgency);
     }
 
     /// Runs the log's housekeeping: retention, which is only the local one if the topic is tiered, and removal of files whose delay is over.

@@ -16,6 +16,7 @@ pub use ottla_storage::producers::ProducerView;
 use ottla_storage::producers::{EndMarker, ProducerError};
 
 use crate::append::{Acks, Appended};
+use crate::appender::Appender;
 use crate::error::PartitionError;
 use crate::invariants::ARE_CHECKED;
 use crate::partition::{Inner, Partition};
@@ -153,41 +154,6 @@ impl Partition {
         self.append_in(self.context().observers.syncs(), header, payload, Acks::All, guard, now_ms)
     }
 
-    /// Checks that a transactional batch, which is no duplicate, belongs to an open transaction or may open one.
-    pub(crate) fn check_transaction(
-        &self,
-        inner: &mut Inner,
-        header: &BatchHeader,
-        guard: Option<VerificationGuard>,
-        now_ms: i64,
-    ) -> Result<(), PartitionError> {
-        let producer = Producer { id: header.producer_id, epoch: header.producer_epoch };
-        let producers = self.log(inner, now_ms)?.producers();
-        let (known, open_count) = (producers.get(producer.id), producers.open_count());
-        if known.is_some_and(|known| is_open_at(&known, producer.epoch)) {
-            return Ok(());
-        }
-        let Some(guard) = guard.filter(|guard| guard.producer == producer) else {
-            let why = format!("producer {} has no open transaction in this partition", producer.id);
-            return Err(PartitionError::InvalidTxnState(why));
-        };
-        if !inner.core.replica.has_led_since(guard.leader_epoch) {
-            // Another leader may have appended a marker.
-            return Err(PartitionError::NotLeader);
-        }
-        inner.markers.check(&guard)?;
-        // Each transaction has an epoch of its own, whose sequences begin at 0.
-        if guard.version == TransactionVersion::V2 && known.is_none() && header.base_sequence > 0 {
-            let (producer_id, sequence) = (producer.id, header.base_sequence);
-            return Err(ProducerError::OutOfOrderSequence { producer_id, sequence, expected: 0 }.into());
-        }
-        if open_count >= OPEN_TRANSACTIONS_MAX {
-            let why = format!("{OPEN_TRANSACTIONS_MAX} transactions are open in this partition");
-            return Err(PartitionError::TransactionDeferred(why));
-        }
-        Ok(())
-    }
-
     /// Appends a marker, also if its transaction has no batches here or has ended already. It is tried even if the disk counts as
     /// full, since readers wait for it. Wait for it with [`Partition::committed`]. A closed partition writes nothing,
     /// and a sealed one only markers that end a transaction: its log stays as it is once none is open.
@@ -234,8 +200,13 @@ impl Partition {
             }
         }
         inner.core.slot.check_online()?;
-        let appended =
-            self.write_batch(&mut inner, &header, &batch[HEADER_BYTES..], epoch, Acks::All, now_ms)?;
+        let appended = Appender::of(self.context(), &mut inner).write_batch(
+            &header,
+            &batch[HEADER_BYTES..],
+            epoch,
+            Acks::All,
+            now_ms,
+        )?;
         let offset = appended.base_offset;
         inner.markers.note(RecentMarker { offset, at_ms: now_ms, producer_id: producer.id, ends_epoch });
         Ok(appended)
@@ -304,6 +275,41 @@ impl Partition {
         let oldest_ms = now_ms.saturating_sub(log.producers().first_open_ms()?).max(0);
         let unstable_records = (high_watermark.0 - log.last_stable_offset(high_watermark).0).max(0);
         Some(OpenTransactions { unstable_records, oldest_ms })
+    }
+}
+
+impl Appender<'_> {
+    /// Checks that a transactional batch, which is no duplicate, belongs to an open transaction or may open one.
+    pub(crate) fn check_transaction(
+        &mut self,
+        header: &BatchHeader,
+        guard: Option<VerificationGuard>,
+    ) -> Result<(), PartitionError> {
+        let producer = Producer { id: header.producer_id, epoch: header.producer_epoch };
+        let producers = self.core.slot.usable_log()?.producers();
+        let (known, open_count) = (producers.get(producer.id), producers.open_count());
+        if known.is_some_and(|known| is_open_at(&known, producer.epoch)) {
+            return Ok(());
+        }
+        let Some(guard) = guard.filter(|guard| guard.producer == producer) else {
+            let why = format!("producer {} has no open transaction in this partition", producer.id);
+            return Err(PartitionError::InvalidTxnState(why));
+        };
+        if !self.core.replica.has_led_since(guard.leader_epoch) {
+            // Another leader may have appended a marker.
+            return Err(PartitionError::NotLeader);
+        }
+        self.markers.check(&guard)?;
+        // Each transaction has an epoch of its own, whose sequences begin at 0.
+        if guard.version == TransactionVersion::V2 && known.is_none() && header.base_sequence > 0 {
+            let (producer_id, sequence) = (producer.id, header.base_sequence);
+            return Err(ProducerError::OutOfOrderSequence { producer_id, sequence, expected: 0 }.into());
+        }
+        if open_count >= OPEN_TRANSACTIONS_MAX {
+            let why = format!("{OPEN_TRANSACTIONS_MAX} transactions are open in this partition");
+            return Err(PartitionError::TransactionDeferred(why));
+        }
+        Ok(())
     }
 }
 

@@ -1,0 +1,159 @@
+//! The leader's writes to its log, under the partition's lock.
+
+use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
+use ottla_protocol::records::{Batch, BatchHeader};
+use ottla_storage::log::{Acknowledged, LogError};
+use ottla_storage::producers::SequenceCheck;
+
+use crate::append::{Acks, Appended};
+use crate::context::PartitionContext;
+use crate::error::PartitionError;
+use crate::guard::{SyncRequest, SyncingGuard};
+use crate::partition::SyncUrgency;
+use crate::refused_batches::RefusedBatches;
+use crate::replica_core::ReplicaCore;
+use crate::replicate::Ticks;
+use crate::transactions::{RecentMarkers, VerificationGuard};
+
+/// Checks batches against the producers' state, appends them, and requests their sync. The caller has checked the leadership, and has
+/// opened the log.
+pub(crate) struct Appender<'a> {
+    context: &'a PartitionContext,
+    pub(crate) core: &'a mut ReplicaCore,
+    ticks: &'a mut Ticks,
+    refused: &'a RefusedBatches,
+    pub(crate) markers: &'a RecentMarkers,
+    sync: SyncRequest<'a>,
+}
+
+impl<'a> Appender<'a> {
+    pub(crate) fn of(context: &'a PartitionContext, guard: &'a mut SyncingGuard<'_>) -> Self {
+        let (inner, sync) = guard.split();
+        Self {
+            context,
+            core: &mut inner.core,
+            ticks: &mut inner.ticks,
+            refused: &inner.refused,
+            markers: &inner.markers,
+            sync,
+        }
+    }
+
+    /// Appends a client's batch, unless it is a duplicate.
+    pub(crate) fn append(
+        &mut self,
+        header: &BatchHeader,
+        payload: &[u8],
+        epoch: LeaderEpoch,
+        acks: Acks,
+        guard: Option<VerificationGuard>,
+        now_ms: i64,
+    ) -> Result<Appended, PartitionError> {
+        let is_behind_refused = self.refused.is_behind(header, now_ms);
+        let log = self.core.slot.usable_log()?;
+        let log_start_offset = log.log_start_offset();
+        if header.producer_id != ProducerId::NONE
+            && let SequenceCheck::Duplicate(first) = log.check_producer(header, now_ms)?
+        {
+            let next_offset = first.last_offset.plus(1);
+            return Ok(Appended {
+                base_offset: first.base_offset,
+                next_offset,
+                epoch,
+                is_committed: self.core.replica.high_watermark() >= next_offset,
+                log_start_offset,
+                duplicate_of: Some(first.timestamp),
+            });
+        }
+        if is_behind_refused && !log.producers().knows(header.producer_id) {
+            // An unknown producer may begin with any sequence: this batch would be accepted, and the refused one before it would
+            // never be missed.
+            return Err(PartitionError::OutOfOrderSequence("a batch before this one was refused".to_owned()));
+        }
+        if header.attributes.is_transactional() {
+            self.check_transaction(header, guard)?;
+        }
+        self.core.slot.check_room()?;
+        self.write_batch(header, payload, epoch, acks, now_ms)
+    }
+
+    /// Appends a batch that has passed all checks.
+    pub(crate) fn write_batch(
+        &mut self,
+        header: &BatchHeader,
+        payload: &[u8],
+        epoch: LeaderEpoch,
+        acks: Acks,
+        now_ms: i64,
+    ) -> Result<Appended, PartitionError> {
+        let acknowledged = self.core.acknowledged(acks == Acks::All);
+        let log = self.core.slot.usable_log()?;
+        let (log_start_offset, base_offset) = (log.log_start_offset(), log.end_offset());
+        let header = BatchHeader { base_offset, partition_leader_epoch: epoch, ..header.clone() };
+        if let Err(error) = self.context.writing(|| log.append_as(acknowledged, &header, payload, now_ms)) {
+            if let (LogError::NoSpace, Some(directory)) = (&error, self.core.slot.directory()) {
+                self.context.observers.health().no_room(directory, header.size_bytes());
+            }
+            return Err(self.context.write_error(self.core, error));
+        }
+        if base_offset == Offset(0) {
+            // The directory is new: the first sync also brings its topic id to disk.
+            self.sync.want(SyncUrgency::Later);
+        }
+        self.core.unsynced.add_bytes(header.size_bytes());
+        if acks == Acks::Leader {
+            self.core.unsynced.note_acknowledged(header.next_offset());
+        }
+        self.core.waiters.release_ended(header.next_offset());
+        self.after_progress(acks == Acks::All, now_ms);
+        let next_offset = header.next_offset();
+        let is_committed = self.core.replica.high_watermark() >= next_offset;
+        Ok(Appended { base_offset, next_offset, epoch, is_committed, log_start_offset, duplicate_of: None })
+    }
+
+    /// Appends copied batches at their own offsets.
+    pub(crate) fn write_at_offsets(
+        &mut self,
+        batches: &[Batch<'_>],
+        epoch: LeaderEpoch,
+        now_ms: i64,
+    ) -> Result<(), PartitionError> {
+        self.core.slot.check_room()?;
+        // The checksum does not cover the epoch.
+        let stamped: Vec<_> = batches
+            .iter()
+            .map(|batch| {
+                let header = BatchHeader { partition_leader_epoch: epoch, ..batch.header().clone() };
+                Batch::from_parts(header, batch.payload())
+            })
+            .collect();
+        let size_bytes: usize = batches.iter().map(|batch| batch.header().size_bytes()).sum();
+        let log = self.core.slot.usable_log()?;
+        let before = log.end_offset();
+        let written =
+            self.context.writing(|| log.append_fetched(Acknowledged::BeforeSync, &stamped, before, now_ms));
+        let end = log.end_offset();
+        if let (Err(LogError::NoSpace), Some(directory)) = (&written, self.core.slot.directory()) {
+            self.context.observers.health().no_room(directory, size_bytes);
+        }
+        let written = written.map_err(|error| self.context.write_error(self.core, error));
+        // Also after an error: the first batches may be in the log.
+        if end > before {
+            if before == Offset(0) {
+                // The directory is new: the first sync also brings its topic id to disk.
+                self.sync.want(SyncUrgency::Later);
+            }
+            self.core.unsynced.add_bytes(size_bytes);
+            self.core.waiters.release_ended(end);
+            self.after_progress(true, now_ms);
+        }
+        written
+    }
+
+    /// Tells the replica machine where the log ends, and requests the ticks and the sync that are needed then.
+    pub(crate) fn after_progress(&mut self, eager: bool, now_ms: i64) {
+        let unsynced = self.core.progressed();
+        self.ticks.request_if_needed(&self.core.replica, self.context);
+        self.sync.after_growth(self.core, unsynced, eager, now_ms);
+    }
+}
