@@ -87,19 +87,6 @@ impl PartitionContext {
         PartitionError::from(error)
     }
 
-    /// [`PartitionContext::write_error`], which also tells the owner if the disk had no room for the leader's answer with `bytes` of batches.
-    pub(crate) fn copying_error(
-        &self,
-        core: &mut ReplicaCore,
-        error: LogError,
-        bytes: usize,
-    ) -> PartitionError {
-        if let (LogError::NoSpace, Some(directory)) = (&error, core.slot.directory()) {
-            self.observers.health().no_room(directory, bytes);
-        }
-        self.write_error(core, error)
-    }
-
     /// Lowers the checkpointed recovery point, so that a crash during the truncation does not look like data loss.
     pub(crate) fn lower_recovery_point(
         &self,

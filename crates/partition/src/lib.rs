@@ -15,6 +15,7 @@ mod context;
 pub mod copied;
 pub mod damage;
 pub mod error;
+mod fetched;
 pub mod flush;
 pub mod follow;
 mod follower_reads;

@@ -7,38 +7,40 @@ use ottla_protocol::ids::Offset;
 use ottla_storage::log::{CopyState, Log};
 
 use crate::error::PartitionError;
+use crate::fetched::FetchHandler;
 use crate::follow::{FetchEffect, FetchedData};
-use crate::guard::SyncingGuard;
 use crate::partition::SyncUrgency;
 
-/// The result of an answer that demands a truncation `to` this offset, if the follower keeps its log instead. `local_end` is where the
-/// leader's diverging epoch ends in this log.
-pub(crate) fn keep_log(
-    inner: &mut SyncingGuard<'_>,
-    data: &FetchedData<'_>,
-    local_end: Option<EpochEnd>,
-    to: Offset,
-) -> Option<Result<FetchEffect, PartitionError>> {
-    let uploaded = inner.tier().and_then(|tier| tier.uploaded);
-    let truncation = Truncation {
-        to,
-        accepted: data.accepted_objection,
-        leaders_high_watermark: data.high_watermark,
-        continues_leaders_log: inner
-            .core
-            .slot
-            .log()
-            .is_some_and(|log| continues(log, data, local_end, uploaded)),
-    };
-    let objection = inner.core.replica.object_to(truncation)?;
-    if inner.core.replica.objection().is_none() {
-        inner.want_sync(SyncUrgency::Now);
+impl FetchHandler<'_> {
+    /// The result of an answer that demands a truncation `to` this offset, if the follower keeps its log instead. `local_end` is where the
+    /// leader's diverging epoch ends in this log.
+    pub(crate) fn keep_log(
+        &mut self,
+        data: &FetchedData<'_>,
+        local_end: Option<EpochEnd>,
+        to: Offset,
+    ) -> Option<Result<FetchEffect, PartitionError>> {
+        let uploaded = self.tiering.as_ref().and_then(|tiering| tiering.uploaded());
+        let truncation = Truncation {
+            to,
+            accepted: data.accepted_objection,
+            leaders_high_watermark: data.high_watermark,
+            continues_leaders_log: self
+                .core
+                .slot
+                .log()
+                .is_some_and(|log| continues(log, data, local_end, uploaded)),
+        };
+        let objection = self.core.replica.object_to(truncation)?;
+        if self.core.replica.objection().is_none() {
+            self.sync.want(SyncUrgency::Now);
+        }
+        Some(match objection {
+            // That is normal after the leader has lost power.
+            Objection::LongerLog => Ok(FetchEffect::Dropped),
+            Objection::CommittedRecords => Err(PartitionError::LeaderLacksRecords(to)),
+        })
     }
-    Some(match objection {
-        // That is normal after the leader has lost power.
-        Objection::LongerLog => Ok(FetchEffect::Dropped),
-        Objection::CommittedRecords => Err(PartitionError::LeaderLacksRecords(to)),
-    })
 }
 
 /// Whether the log could take the place of the leader's, which ends where the two diverge.

@@ -2,7 +2,6 @@
 //! that is older than that offset. `cluster::replica::compaction` has the rules.
 
 use std::io;
-use std::sync::Arc;
 
 use ottla_cluster::planted::{Bug, planted};
 use ottla_cluster::replica::{CatchUp, CompactionReport, FollowerFetch, FollowerLog};
@@ -10,6 +9,7 @@ use ottla_protocol::ids::Offset;
 use ottla_storage::log::{CleaningPlan, Log, LogError, RemovalOffset};
 
 use crate::error::PartitionError;
+use crate::fetched::FetchHandler;
 use crate::follow::{FetchEffect, FetchedData, progress_of};
 use crate::partition::{Inner, Partition};
 
@@ -77,11 +77,24 @@ impl Partition {
         Ok(())
     }
 
+    /// Removes the log that was set aside by [`FetchHandler::refetch`], once the replica is in sync again.
+    pub(crate) fn remove_outdated_log(&self) -> io::Result<()> {
+        let directory = {
+            let mut inner = self.lock();
+            let is_complete =
+                inner.core.slot.log().is_some_and(|log| log.durable_offset() >= log.removal_offset());
+            let has_caught_up = inner.is_in_sync && is_complete && inner.core.slot.check_online().is_ok();
+            inner.core.slot.directory().filter(|_| has_caught_up).cloned()
+        };
+        directory.map_or(Ok(()), |directory| directory.remove_outdated(&self.context().name()))
+    }
+}
+
+impl FetchHandler<'_> {
     /// To be called before a follower appends the batches of a response. Returns an effect if they must not be appended, because the
     /// log is being fetched again.
     pub(crate) fn check_removal_offset(
-        self: &Arc<Self>,
-        inner: &mut Inner,
+        &mut self,
         data: &FetchedData<'_>,
         now_ms: i64,
     ) -> Result<Option<FetchEffect>, PartitionError> {
@@ -90,8 +103,8 @@ impl Partition {
             return Ok(None);
         };
         let epoch = data.fetched.leader_epoch;
-        inner.compaction.handle_leaders_offset(epoch, leaders_offset);
-        let log = self.log(inner, now_ms)?;
+        self.compaction.handle_leaders_offset(epoch, leaders_offset);
+        let log = self.core.slot.usable_log()?;
         let state = FollowerLog {
             end: log.end_offset(),
             is_empty: log.start_offset().max(data.log_start_offset) >= log.end_offset(),
@@ -102,75 +115,56 @@ impl Partition {
         match CatchUp::of(state, leaders_offset) {
             CatchUp::Append => Ok(None),
             CatchUp::Copy(offset) => {
-                inner.core.slot.check_online()?;
+                self.core.slot.check_online()?;
                 let new = RemovalOffset { offset, epoch, is_copying: true };
-                let stored = self.log(inner, now_ms)?.store_removal_offset(new);
-                stored.map(|()| None).map_err(|error| self.context().copying_error(&mut inner.core, error, 0))
+                let stored = self.core.slot.usable_log()?.store_removal_offset(new);
+                stored.map(|()| None).map_err(|error| self.copying_error(error, 0))
             }
-            CatchUp::Refetch if inner.is_in_sync || inner.is_eligible => {
-                Err(PartitionError::Storage(format!(
-                    "the log ends at offset {}, but the leader may have removed tombstones below {leaders_offset}; it is fetched again as \
+            CatchUp::Refetch if self.is_electable => Err(PartitionError::Storage(format!(
+                "the log ends at offset {}, but the leader may have removed tombstones below {leaders_offset}; it is fetched again as \
                  soon as this replica is neither in sync nor eligible",
-                    state.end
-                )))
+                state.end
+            ))),
+            CatchUp::Refetch => {
+                self.context.waiting_for_disk(|| self.refetch(data, leaders_offset, now_ms)).map(Some)
             }
-            CatchUp::Refetch => self
-                .context()
-                .waiting_for_disk(|| self.refetch(inner, data, leaders_offset, now_ms))
-                .map(Some),
         }
     }
 
     /// Sets the log aside, and empties it. The leader counts on none of it: it ends below offsets that are committed, so this replica
     /// cannot be about to join the ISR either.
     fn refetch(
-        &self,
-        inner: &mut Inner,
+        &mut self,
         data: &FetchedData<'_>,
         leaders_offset: Offset,
         now_ms: i64,
     ) -> Result<FetchEffect, PartitionError> {
-        inner.core.slot.check_online()?;
-        let Some(directory) = inner.core.slot.directory().cloned() else { return Ok(FetchEffect::Dropped) };
-        let log = self.log(inner, now_ms)?;
+        self.core.slot.check_online()?;
+        let Some(directory) = self.core.slot.directory().cloned() else { return Ok(FetchEffect::Dropped) };
+        let log = self.core.slot.usable_log()?;
         let (start, end) = (log.start_offset(), log.end_offset());
         let aside = directory.set_aside_outdated(
             log,
-            &self.context().name(),
+            &self.context.name(),
             (data.fetched.leader_epoch, leaders_offset),
         );
-        let aside = aside.map_err(|error| {
-            self.context().aside_error(&mut inner.core, &mut inner.damage, &directory, error)
-        })?;
+        let aside = aside.map_err(|error| self.aside_error(&directory, error))?;
         let cut = if aside.from > start {
             // The segments could not be linked, and are copied in steps.
-            let point = self.log(inner, now_ms)?.truncation_point(aside.from);
-            let point =
-                point.map_err(|error| self.context().cut_error(&mut inner.core, &mut inner.damage, error))?;
-            self.context().lower_recovery_point(&inner.core, point)?;
-            self.log(inner, now_ms)?.truncate_to(aside.from, now_ms)
+            let point = self.core.slot.usable_log()?.truncation_point(aside.from);
+            let point = point.map_err(|error| self.context.cut_error(self.core, self.damage, error))?;
+            self.context.lower_recovery_point(self.core, point)?;
+            self.core.slot.usable_log()?.truncate_to(aside.from, now_ms)
         } else {
-            self.context().lower_recovery_point(&inner.core, Offset(0))?;
-            self.log(inner, now_ms)?.truncate_all_and_start_at(start.max(data.log_start_offset), now_ms)
+            self.context.lower_recovery_point(self.core, Offset(0))?;
+            self.core.slot.usable_log()?.truncate_all_and_start_at(start.max(data.log_start_offset), now_ms)
         };
-        cut.map_err(|error| self.context().cut_error(&mut inner.core, &mut inner.damage, error))?;
-        let local = progress_of(self.log(inner, now_ms)?);
+        cut.map_err(|error| self.context.cut_error(self.core, self.damage, error))?;
+        let local = progress_of(self.core.slot.usable_log()?);
         // This loses no committed record: the leader has them.
-        inner.core.replica.handle_truncated(local);
-        inner.core.progressed();
-        self.context().observers.health().refetching(self.key(), end, &aside.dir);
+        self.core.replica.handle_truncated(local);
+        self.core.progressed();
+        self.context.observers.health().refetching(self.context.key(), end, &aside.dir);
         Ok(FetchEffect::Truncated { end: local.end, lost: None })
-    }
-
-    /// Removes the log that was set aside by [`Partition::refetch`], once the replica is in sync again.
-    pub(crate) fn remove_outdated_log(&self) -> io::Result<()> {
-        let directory = {
-            let mut inner = self.lock();
-            let is_complete =
-                inner.core.slot.log().is_some_and(|log| log.durable_offset() >= log.removal_offset());
-            let has_caught_up = inner.is_in_sync && is_complete && inner.core.slot.check_online().is_ok();
-            inner.core.slot.directory().filter(|_| has_caught_up).cloned()
-        };
-        directory.map_or(Ok(()), |directory| directory.remove_outdated(&self.context().name()))
     }
 }

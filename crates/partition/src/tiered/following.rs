@@ -3,8 +3,8 @@
 use ottla_cluster::planted::{Bug, planted};
 use ottla_protocol::ids::Offset;
 
-use crate::context::PartitionContext;
 use crate::error::PartitionError;
+use crate::fetched::FetchHandler;
 use crate::partition::Inner;
 
 /// What a leader tells if its log begins before its disk does.
@@ -42,9 +42,11 @@ impl Inner {
         let tiers = LeaderTiers { local_start: log.start_offset(), uploaded_end: uploaded.end };
         (log.log_start_offset() < tiers.local_start).then_some(tiers)
     }
+}
 
+impl FetchHandler<'_> {
     /// Whether this follower may delete or skip what lies below `relied_on`. If not, the owner is asked to confirm that.
-    pub(crate) fn may_rely_on(&mut self, context: &PartitionContext, relied_on: Option<Offset>) -> bool {
+    pub(crate) fn may_rely_on(&mut self, relied_on: Option<Offset>) -> bool {
         let Some(end) = relied_on.filter(|_| !planted(Bug::RemovedUnconfirmed)) else { return true };
         if let Some(tiering) = &mut self.tiering {
             if end <= tiering.confirmed {
@@ -53,7 +55,7 @@ impl Inner {
             }
             tiering.awaited = end;
             if tiering.is_waiting() {
-                context.want_tiering();
+                self.context.want_tiering();
             }
         }
         if self.core.replica.has_all_committed() {
