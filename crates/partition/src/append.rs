@@ -141,7 +141,7 @@ impl Partition {
     ) -> Result<Option<Appended>, PartitionError> {
         let mut inner = self.lock_syncing_in(self.context().observers.syncs());
         inner.core.check_appending(Acks::All)?;
-        if self.log(&mut inner, now_ms)?.end_offset() != offset {
+        if self.state().log(&mut inner, now_ms)?.end_offset() != offset {
             return Ok(None);
         }
         self.append(&mut inner, header, payload, Acks::All, None, now_ms).map(Some)
@@ -200,7 +200,7 @@ impl Partition {
     ) -> Result<Appended, PartitionError> {
         let epoch = inner.core.check_appending(acks)?;
         self.begin_writing(inner, epoch, now_ms)?;
-        self.log(inner, now_ms)?;
+        self.state().log(inner, now_ms)?;
         Appender::of(self.context(), inner).append(header, payload, epoch, acks, guard, now_ms)
     }
 

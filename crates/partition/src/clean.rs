@@ -80,7 +80,7 @@ impl Partition {
     /// # Errors
     /// The log cannot be read, or a write to it failed.
     pub fn log_to_clean(self: &Arc<Self>, now_ms: i64) -> Result<Option<LogToClean>, LogError> {
-        self.read_ages(now_ms);
+        self.state().read_ages(now_ms);
         let mut inner = self.lock();
         self.raise_removal_offset(&mut inner)?;
         let high_watermark = inner.core.replica.high_watermark();
@@ -169,7 +169,8 @@ impl Partition {
     ) -> Result<(), CleaningError> {
         for index in 0..cleaning.group_count() {
             let leave_out_removed = |cleaning: &mut Cleaning| {
-                self.change_open_log(|log| cleaning.leave_out_removed(&log.cleaner(), index)) == Some(true)
+                self.state().change_open_log(|log| cleaning.leave_out_removed(&log.cleaner(), index))
+                    == Some(true)
             };
             leave_out_removed(cleaning);
             while let Err(error) = self.clean_group(cleaning, index, throttle) {
@@ -180,7 +181,7 @@ impl Partition {
             }
             cleaning.sync_names()?;
             // Now, or a reader would build the same index while the next group is copied.
-            self.change_open_log(|log| cleaning.end_indexing(&mut log.cleaner()));
+            self.state().change_open_log(|log| cleaning.end_indexing(&mut log.cleaner()));
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use crate::partition::Partition;
 impl Partition {
     /// Takes a resume point, if the log is open and one is due.
     pub fn take_resume_point(&self, threshold: ResumeThreshold) -> Option<ResumeWrite> {
-        self.change_open_log(|log| log.take_resume_point(threshold)).flatten()
+        self.state().change_open_log(|log| log.take_resume_point(threshold)).flatten()
     }
 
     /// Closes the log if it is open. With `staging`, the syncs are left to [`StagedFiles::publish`]. No flush may be running.
@@ -23,6 +23,6 @@ impl Partition {
                 .map(|staged| staging.lock().unwrap_or_else(PoisonError::into_inner).add(staged)),
             None => log.close(),
         };
-        self.change_open_log(close).unwrap_or(Ok(()))
+        self.state().change_open_log(close).unwrap_or(Ok(()))
     }
 }

@@ -169,6 +169,7 @@ impl GroupCommit {
         let (mut alone, mut size_bytes) = (Vec::new(), 0);
         members.retain(|member| {
             let tail = member
+                .state()
                 .lock_to_look()
                 .core
                 .slot

@@ -182,7 +182,7 @@ impl Partition {
         inner.core.check_serving(LeaderEpoch::NONE)?;
         let Some(last_open) = inner.copy.closed_after_epoch else { return Ok(false) };
         let uploaded = inner.tier().and_then(|tier| tier.uploaded.as_ref().map(|it| it.end_epoch));
-        let local = self.log(inner, now_ms)?.first_batch_epoch()?;
+        let local = self.state().log(inner, now_ms)?.first_batch_epoch()?;
         Ok(uploaded.into_iter().chain(local).any(|epoch| epoch <= last_open))
     }
 
@@ -207,7 +207,7 @@ impl Partition {
             return Err(PartitionError::Sealed);
         }
         let epoch = inner.core.check_appending(Acks::All)?;
-        let log = self.log(inner, now_ms)?;
+        let log = self.state().log(inner, now_ms)?;
         let end = log.end_offset();
         if from > end {
             let why = format!("the batches follow offset {from}, but the log ends at {end}");
@@ -226,7 +226,7 @@ impl Partition {
         if !new.is_empty() {
             Appender::of(self.context(), inner).write_at_offsets(new, epoch, now_ms)?;
         }
-        let (log, replica) = self.log_and_replica(inner, now_ms)?;
+        let (log, replica) = self.state().log_and_replica(inner, now_ms)?;
         let (log_start_offset, next_offset) = (log.log_start_offset(), log.end_offset());
         let is_committed = replica.high_watermark() >= next_offset
             || (new.is_empty() && planted(Bug::RepeatedCopyAnsweredEarly));
@@ -248,7 +248,7 @@ impl Partition {
     ) -> Result<CopiedBounds, PartitionError> {
         let inner = &mut self.lock();
         let start = self.copied_start(inner, copy_epoch, appended, log_start, now_ms)?;
-        let (log, replica) = self.log_and_replica(inner, now_ms)?;
+        let (log, replica) = self.state().log_and_replica(inner, now_ms)?;
         let (log_end_offset, high_watermark) = (appended.next_offset, replica.high_watermark());
         // A follower that has yet to fetch from this leader may have more, from an earlier one, and would bring that back if it led. Whoever
         // only asks for the end takes it as final. Committed new batches show that all have fetched.
@@ -259,7 +259,7 @@ impl Partition {
         if start > log.start_offset() && inner.tier().is_none() {
             self.context().waiting_for_disk(|| self.delete_copied(inner, start, now_ms))?;
         }
-        let log = self.log(inner, now_ms)?;
+        let log = self.state().log(inner, now_ms)?;
         let stable = log.last_stable_offset(high_watermark);
         let first_open_offset = (stable < log_end_offset).then_some(stable);
         Ok(CopiedBounds { log_start_offset: log.log_start_offset(), log_end_offset, first_open_offset })
@@ -279,7 +279,7 @@ impl Partition {
     ) -> Result<Option<TierRequest>, PartitionError> {
         let inner = &mut self.lock();
         let start = self.copied_start(inner, copy_epoch, appended, log_start, now_ms)?;
-        let is_higher = start > self.log(inner, now_ms)?.log_start_offset();
+        let is_higher = start > self.state().log(inner, now_ms)?.log_start_offset();
         Ok(self.start_request(inner, start).filter(|_| is_higher))
     }
 
@@ -298,7 +298,7 @@ impl Partition {
             return Err(PartitionError::NotLeader);
         }
         let is_sealed = inner.copy.is_sealed();
-        let (log, replica) = self.log_and_replica(inner, now_ms)?;
+        let (log, replica) = self.state().log_and_replica(inner, now_ms)?;
         if is_sealed && log_start > log.log_start_offset() {
             return Err(PartitionError::Sealed);
         }
@@ -313,7 +313,7 @@ impl Partition {
             raised
                 .map_err(|error| PartitionError::Storage(format!("cannot write the log's start: {error}")))?;
         }
-        let log = self.log(inner, now_ms)?;
+        let log = self.state().log(inner, now_ms)?;
         let advanced = log.retention().advance_start_offset(start, now_ms);
         log.retention().start_was_written(start);
         inner.core.waiters.release_followers();
@@ -329,7 +329,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<(), PartitionError> {
         inner.copy.check_open(epoch)?;
-        if inner.copy.state == CopyState::None || !self.log(inner, now_ms)?.is_below_mark() {
+        if inner.copy.state == CopyState::None || !self.state().log(inner, now_ms)?.is_below_mark() {
             return Ok(());
         }
         let base_offset = inner.copy.state.mark().plus(-1);

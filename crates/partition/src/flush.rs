@@ -160,7 +160,7 @@ fn take_ticket(partition: &Partition) -> Option<(SyncTicket, u64)> {
 
 /// Writes the topic's id into the partition's directory. Without room or a file descriptor for it, the next flush does it.
 fn write_topic_id(partition: &Partition) -> Result<(), LogError> {
-    match partition.opener.write_topic_id(partition.key()) {
+    match partition.state().opener().write_topic_id(partition.key()) {
         Err(error) if error.is_no_space() || error.is_out_of_files() => Ok(()),
         written => written.map(|()| partition.flushing().has_topic_id.store(true, Ordering::Relaxed)),
     }

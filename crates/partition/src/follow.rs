@@ -106,13 +106,13 @@ impl Partition {
     pub fn fetch_position(&self, now_ms: i64) -> Result<Option<FetchPosition>, PartitionError> {
         let mut inner = self.lock();
         let Some(following) = inner.core.replica.following() else { return Ok(None) };
-        let opened = self.log(&mut inner, now_ms).map(drop);
+        let opened = self.state().log(&mut inner, now_ms).map(drop);
         if inner.awaits_repair() {
             return Err(PartitionError::Storage("the log is damaged, and waits for its repair".to_owned()));
         }
         opened?;
         let (traffic, objection) = (inner.throttling.as_follower, inner.core.replica.objection());
-        let log = self.log(&mut inner, now_ms)?;
+        let log = self.state().log(&mut inner, now_ms)?;
         Ok(Some(FetchPosition {
             leader: following.leader,
             leader_epoch: following.epoch,
@@ -145,7 +145,7 @@ impl Partition {
         // Before the lock is taken, since this reads all bytes.
         let (batches, fault) = verified(data.records);
         let inner = &mut self.lock_syncing_in(syncs);
-        self.log(inner, now_ms)?;
+        self.state().log(inner, now_ms)?;
         FetchHandler::of(self.context(), inner).handle_fetched(data, &batches, fault, now_ms)
     }
 
@@ -162,7 +162,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<FetchEffect, PartitionError> {
         let inner = &mut self.lock_syncing();
-        self.log(inner, now_ms)?;
+        self.state().log(inner, now_ms)?;
         FetchHandler::of(self.context(), inner).handle_out_of_range(asked, start, tiers, leader_end, now_ms)
     }
 

@@ -105,7 +105,7 @@ impl Partition {
     }
 
     pub(crate) fn lock(&self) -> PartitionGuard<'_> {
-        self.lock_with(self.context().observers.syncs(), ())
+        self.state().lock()
     }
 
     pub(crate) fn lock_syncing(self: &Arc<Self>) -> SyncingGuard<'_> {
@@ -113,7 +113,7 @@ impl Partition {
     }
 
     pub(crate) fn lock_syncing_in<'a>(self: &'a Arc<Self>, syncs: &'a dyn SyncObserver) -> SyncingGuard<'a> {
-        self.lock_with(syncs, WantedSync(self, None, syncs))
+        PartitionGuard::new(self.state().lock_to_look(), self.context(), syncs, WantedSync(self, None, syncs))
     }
 
     /// Takes a lock that is held while this partition is written to: waiting for it may be waiting for the disk.
@@ -122,17 +122,6 @@ impl Partition {
     /// As [`Mutex::lock`].
     pub fn lock_held_in_writes<'a, T>(&self, mutex: &'a Mutex<T>) -> LockResult<MutexGuard<'a, T>> {
         self.context().lock_held_in_writes(mutex)
-    }
-
-    /// For a caller that changes nothing, so that there is nothing to check, publish or wake afterwards.
-    pub(crate) fn lock_to_look(&self) -> MutexGuard<'_, Inner> {
-        self.lock_held_in_writes(&self.inner).expect("a panic under the partition's lock ends the process")
-    }
-
-    fn lock_with<'a, S>(&'a self, syncs: &'a dyn SyncObserver, sync: S) -> PartitionGuard<'a, S> {
-        let mut inner = self.lock_to_look();
-        let before = if ARE_CHECKED { Before::of(&mut inner) } else { None };
-        PartitionGuard { inner: Some(inner), context: self.context(), before, syncs, sync }
     }
 }
 
@@ -206,6 +195,18 @@ impl Drop for WantedSync<'_> {
         if let Self(partition, Some(urgency), syncs) = *self {
             syncs.wants_flush(partition, urgency);
         }
+    }
+}
+
+impl<'a, S> PartitionGuard<'a, S> {
+    pub(crate) fn new(
+        mut inner: MutexGuard<'a, Inner>,
+        context: &'a PartitionContext,
+        syncs: &'a dyn SyncObserver,
+        sync: S,
+    ) -> Self {
+        let before = if ARE_CHECKED { Before::of(&mut inner) } else { None };
+        Self { inner: Some(inner), context, before, syncs, sync }
     }
 }
 

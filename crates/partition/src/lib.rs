@@ -39,6 +39,7 @@ mod scrutiny;
 pub mod sessions;
 mod slot;
 pub mod spec;
+mod state_lock;
 pub mod tiered;
 mod tombstones;
 pub mod transactions;

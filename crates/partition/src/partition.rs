@@ -1,22 +1,20 @@
 //! The partition itself: the state behind its lock, and how it is led, configured and closed.
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use ottla_cluster::replica::{CompactionProgress, Durability, Leadership, Progress, Replica};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
 use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::LogDirectory;
-use ottla_storage::files::is_passing;
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, RecoveryReport};
 
-use crate::append::is_disk_error;
 use crate::appender::Appender;
 use crate::clean::Gate;
 use crate::context::PartitionContext;
 use crate::copied::CopyStatus;
 use crate::damage::Damage;
-use crate::error::{Fault, PartitionError};
+use crate::error::PartitionError;
 use crate::flush::Flushing;
 use crate::observers::Observers;
 use crate::refused_batches::RefusedBatches;
@@ -25,6 +23,7 @@ use crate::replicate::Ticks;
 use crate::scrutiny::Readers;
 use crate::sessions::throttle::Throttling;
 use crate::slot::Slot;
+use crate::state_lock::StateLock;
 use crate::tiered::{TieredLog, Tiering};
 use crate::transactions::RecentMarkers;
 use crate::unsynced::Unsynced;
@@ -115,13 +114,13 @@ pub enum SyncUrgency {
 /// One replica of one partition.
 pub struct Partition {
     context: PartitionContext,
-    pub(crate) opener: Arc<dyn OpenLog>,
+    opener: Arc<dyn OpenLog>,
     flushing: Flushing,
     /// Guards the log, the replica machine and the waiters together, so that appends, syncs and acknowledgements have one order.
-    pub(crate) inner: Mutex<Inner>,
+    inner: Mutex<Inner>,
     pub(crate) cleaning: Gate,
     /// Held by the reader that rebuilds an index of aborted transactions. Nobody waits for it.
-    pub(crate) rebuilding: Mutex<()>,
+    rebuilding: Mutex<()>,
 }
 
 /// What the lock guards.
@@ -203,97 +202,6 @@ impl Partition {
     #[must_use]
     pub fn key(&self) -> &PartitionKey {
         self.context.key()
-    }
-
-    /// The log, to serve from it; opens it if it is closed. The first call of a partition reads its directory.
-    pub(crate) fn log<'a>(&self, inner: &'a mut Inner, now_ms: i64) -> Result<&'a mut Log, PartitionError> {
-        self.log_and_replica(inner, now_ms).map(|(log, _)| log)
-    }
-
-    /// Like [`Partition::log`], with the replica machine, which knows the high watermark only once the log is open.
-    pub(crate) fn log_and_replica<'a>(
-        &self,
-        inner: &'a mut Inner,
-        now_ms: i64,
-    ) -> Result<(&'a mut Log, &'a mut Replica), PartitionError> {
-        self.open_log(inner, now_ms)?;
-        // Only an open log can be compared with the bucket.
-        if inner.is_cut_off() {
-            return Err(PartitionError::NotLeader);
-        }
-        Ok((inner.core.slot.usable_log()?, &mut inner.core.replica))
-    }
-
-    /// Like [`Partition::log`], even if nobody may be served from it.
-    pub(crate) fn open_log<'a>(
-        &self,
-        inner: &'a mut Inner,
-        now_ms: i64,
-    ) -> Result<&'a mut Log, PartitionError> {
-        if inner.core.slot.is_due(|| self.opener.has_room(self.key())) {
-            self.open(inner, now_ms)?;
-        }
-        inner.core.slot.usable_log()
-    }
-
-    fn open(&self, inner: &mut Inner, now_ms: i64) -> Result<(), PartitionError> {
-        match self.open_and_mend(inner, now_ms) {
-            Ok(OpenedLog { mut log, report, directory, high_watermark }) => {
-                self.context().observers.health().opened(self.key(), &report);
-                let progress = Progress { end: log.end_offset(), durable: log.durable_offset() };
-                inner.core.replica.handle_transactional_end(log.transactional_end());
-                inner.core.replica.handle_unseen_transactional_end(log.unseen_transactional_end());
-                inner.core.replica.handle_opened(progress, high_watermark);
-                if let Some(leadership) = inner.core.replica.leadership() {
-                    log.begin_epoch(leadership.epoch);
-                }
-                self.context().writes.set_first_pace(directory.pace());
-                inner.readers.note_opened(log.end_offset(), now_ms);
-                inner.core.slot.note_opened(log, directory);
-                // It may have been damaged before, and is repaired now.
-                self.context().published.set_failed(false);
-                TieredLog::of(self.context(), inner).begin_with_tier(now_ms);
-            }
-            Err(error) if error.is_no_space() => inner.core.slot.note_no_room(),
-            Err(error) if error.is_out_of_files() => {
-                inner.core.slot.note_no_files();
-                return Err(error.into());
-            }
-            Err(error) => {
-                let fault = if is_disk_error(&error) { Fault::Write } else { Fault::Open };
-                let reason = error.to_string();
-                self.context().fail(&mut inner.core, fault, &reason);
-                if let LogError::Damaged(damage) = error {
-                    inner.damage.note_refusal(*damage);
-                    inner.core.slot.note_damaged(reason);
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// A follower cuts off a damaged end, and fetches it again. Nobody relies on it meanwhile: a broker that registers leaves every ISR
-    /// with other members; the last of an ISR follows nobody; and an eligible replica first reports the damage to the controller.
-    fn open_and_mend(&self, inner: &Inner, now_ms: i64) -> Result<OpenedLog, LogError> {
-        let may_cut = inner.core.replica.following().is_some() && !inner.is_eligible;
-        let on_damage = if may_cut { OnDamage::CutEnd } else { OnDamage::Refuse };
-        let on_damage = if inner.is_only_replica { OnDamage::Tolerate } else { on_damage };
-        let mut opened = self.opener.open_log(self.key(), &inner.log_config(), on_damage, now_ms)?;
-        let lower = || opened.directory.lower_recovery_point(&self.context().name(), opened.log.end_offset());
-        if opened.report.damage.is_some() {
-            // Otherwise the next opening would take what was cut here for lost.
-            lower().map_err(|error| LogError::io("cannot write the recovery point", error))?;
-        } else if opened.high_watermark > opened.log.end_offset() {
-            // A power loss has taken records that were committed in memory. The next opening must not take those that replace them for
-            // committed. A full disk still serves reads, and gets the lower offset with its next checkpoint.
-            let lowered = lower().or_else(|error| if is_passing(&error) { Ok(()) } else { Err(error) });
-            lowered.map_err(|error| LogError::io("cannot write the high watermark", error))?;
-        }
-        let log = &mut opened.log;
-        log.set_journal(Arc::clone(opened.directory.journal()));
-        opened.high_watermark = opened.high_watermark.min(log.end_offset()).max(log.start_offset());
-        log.recall_uncommitted(opened.high_watermark, now_ms)?;
-        Ok(opened)
     }
 
     /// Takes the partition offline because its log directory can no longer be used. The owner calls this for all partitions in it.
@@ -395,11 +303,11 @@ impl Partition {
         if inner.core.slot.log().is_none() && !inner.core.slot.is_due(|| false) {
             return Ok(Maintained::default());
         }
-        let log = self.open_log(&mut inner, now_ms)?;
+        let log = self.state().open_log(&mut inner, now_ms)?;
         let (before, end) = (log.start_offset(), log.end_offset());
         inner.readers.note_time(end, now_ms);
         drop(inner);
-        self.read_ages(now_ms);
+        self.state().read_ages(now_ms);
         let mut inner = self.lock();
         TieredLog::of(self.context(), &mut inner).follow_tier(now_ms)?;
         let confirmed_end = inner.confirmed_end();
@@ -446,13 +354,12 @@ impl Partition {
     /// # Errors
     /// The log failed or cannot be opened.
     pub fn open_now(&self, now_ms: i64) -> Result<(), PartitionError> {
-        let mut inner = self.lock();
-        self.open_log(&mut inner, now_ms).map(|_| ())
+        self.state().open_now(now_ms)
     }
 
     /// Runs `f` on the log if it is open. Does not open a closed one.
     pub fn with_open_log<T>(&self, f: impl FnOnce(&Log) -> T) -> Option<T> {
-        self.lock().core.slot.log().map(|log| f(log))
+        self.state().with_open_log(f)
     }
 
     /// Whether the partition is offline here. Never blocks, even if a write hangs.
@@ -467,15 +374,10 @@ impl Partition {
         self.lock().core.slot.failure().map(str::to_owned)
     }
 
-    /// Runs `change` on the log if it is open. It must leave the end of the log where it is, since the replica machine is not told.
-    pub(crate) fn change_open_log<T>(&self, change: impl FnOnce(&mut Log) -> T) -> Option<T> {
-        self.lock().core.slot.log().map(change)
-    }
-
     /// Lets a test change the open log without the replica machine's knowledge.
     #[doc(hidden)]
     pub fn change_log_in_test<T>(&self, change: impl FnOnce(&mut Log) -> T) -> Option<T> {
-        self.change_open_log(change)
+        self.state().change_open_log(change)
     }
 
     pub(crate) fn context(&self) -> &PartitionContext {
@@ -484,6 +386,15 @@ impl Partition {
 
     pub(crate) fn flushing(&self) -> &Flushing {
         &self.flushing
+    }
+
+    pub(crate) fn state(&self) -> StateLock<'_> {
+        StateLock::new(&self.context, &*self.opener, &self.inner)
+    }
+
+    /// The right to rebuild an index of aborted transactions, unless another reader has it.
+    pub(crate) fn try_rebuild(&self) -> Option<MutexGuard<'_, ()>> {
+        self.rebuilding.try_lock().ok()
     }
 }
 

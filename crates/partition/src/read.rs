@@ -124,7 +124,7 @@ impl Partition {
     /// The log failed or cannot be opened.
     pub fn size_bytes(&self, now_ms: i64) -> Result<u64, PartitionError> {
         let mut inner = self.lock();
-        Ok(self.open_log(&mut inner, now_ms)?.size_bytes())
+        Ok(self.state().open_log(&mut inner, now_ms)?.size_bytes())
     }
 
     /// Reads batches from the one that holds `from` up to the high watermark. The first has records, unless only empty batches follow.
@@ -242,7 +242,7 @@ impl Partition {
         loop {
             let mut inner = self.lock();
             inner.core.check_source(source)?;
-            let (log, replica) = self.log_and_replica(&mut inner, now_ms)?;
+            let (log, replica) = self.state().log_and_replica(&mut inner, now_ms)?;
             let (log_start_offset, high_watermark) = (log.log_start_offset(), replica.high_watermark());
             // As in Kafka, only offsets beyond the log's end are refused. A client that knows of records above the high watermark just
             // waits.
@@ -292,7 +292,7 @@ impl Partition {
                 if rebuilding.is_some() {
                     goes_on = false;
                 } else {
-                    rebuilding = self.rebuilding.try_lock().ok();
+                    rebuilding = self.try_rebuild();
                     (goes_on, has_more) = (rebuilding.is_some(), false);
                 }
             }
@@ -330,7 +330,7 @@ impl Partition {
         let source = source.into();
         let mut inner = self.lock();
         let epoch = inner.core.check_source(source)?;
-        let (log, replica) = self.log_and_replica(&mut inner, now_ms)?;
+        let (log, replica) = self.state().log_and_replica(&mut inner, now_ms)?;
         let (local_start_offset, high_watermark) = (log.start_offset(), replica.high_watermark());
         let is_settled = replica.is_high_watermark_settled();
         let start_epoch = log.epochs().epoch_at(local_start_offset).unwrap_or(epoch);
@@ -349,7 +349,7 @@ impl Partition {
 
     /// Runs `f` on a consistent view of the log and the high watermark, if the log is open.
     pub fn observe<T>(&self, f: impl FnOnce(&Log, Offset) -> T) -> Option<T> {
-        let mut inner = self.lock_to_look();
+        let mut inner = self.state().lock_to_look();
         let high_watermark = inner.core.replica.high_watermark();
         inner.core.slot.log().map(|log| f(log, high_watermark))
     }
@@ -397,25 +397,6 @@ impl Partition {
         Ok(found.filter(|found| found.offset < high_watermark))
     }
 
-    /// Reads how old closed segments are, for retention and cleaning. This happens once after a start, and without the lock, since
-    /// it may be much. An error occurs again when the same is read under the lock.
-    pub(crate) fn read_ages(&self, now_ms: i64) {
-        let is_tiered = self.tier().is_some();
-        let untimed = |log: &Log| {
-            if is_tiered {
-                log.reader().untimed_segment(i64::MAX)
-            } else {
-                log.reader().untimed_for_upkeep(now_ms)
-            }
-        };
-        let next = || self.with_open_log(untimed);
-        while let Some(Ok(Some(segment))) = next() {
-            if segment.read().is_err() {
-                return;
-            }
-        }
-    }
-
     fn ask_log<T>(
         &self,
         source: ReadFrom,
@@ -424,7 +405,7 @@ impl Partition {
     ) -> Result<T, SearchError> {
         let mut inner = self.lock();
         inner.core.check_source(source)?;
-        Ok(ask(self.log(&mut inner, now_ms)?)?)
+        Ok(ask(self.state().log(&mut inner, now_ms)?)?)
     }
 
     fn search_error(&self, from: Offset, error: SearchError) -> PartitionError {
@@ -446,7 +427,7 @@ impl Partition {
     ) -> Result<Option<(LeaderEpoch, Offset)>, PartitionError> {
         let mut inner = self.lock();
         let current = inner.core.check_source(asked_epoch.into())?;
-        Ok(end_of_epoch_in(self.log(&mut inner, now_ms)?, epoch, current))
+        Ok(end_of_epoch_in(self.state().log(&mut inner, now_ms)?, epoch, current))
     }
 
     /// Compares the log with a consumer whose last record before `from` has `last_epoch`. If epoch 3 ends at offset 10, a consumer at 12
@@ -463,7 +444,7 @@ impl Partition {
     ) -> Result<Option<(Divergence, Read)>, PartitionError> {
         let mut inner = self.lock();
         let current = inner.core.check_source(source)?;
-        let (log, replica) = self.log_and_replica(&mut inner, now_ms)?;
+        let (log, replica) = self.state().log_and_replica(&mut inner, now_ms)?;
         let (log_start_offset, high_watermark) = (log.log_start_offset(), replica.high_watermark());
         let is_follower = matches!(source, ReadFrom::Follower(_));
         // The read refuses these offsets. A follower may just be behind the consumer.
@@ -502,7 +483,7 @@ impl Partition {
         if inner.tier().is_some() {
             return Err(PartitionError::NotLeader);
         }
-        let log = self.log(&mut inner, now_ms)?;
+        let log = self.state().log(&mut inner, now_ms)?;
         let advanced = log.retention().advance_start_offset(to, now_ms).map(|_| log.start_offset());
         inner.core.waiters.release_followers();
         advanced.map_err(|error| self.context().write_error(&mut inner.core, error))
@@ -524,7 +505,7 @@ impl Partition {
         if settings.compact_enabled && !settings.delete_enabled {
             return Err(PartitionError::CompactedOnly);
         }
-        let (log, replica) = self.log_and_replica(inner, now_ms)?;
+        let (log, replica) = self.state().log_and_replica(inner, now_ms)?;
         let high_watermark = replica.high_watermark();
         let to = if offset == Offset(-1) { high_watermark } else { offset };
         if to.0 < 0 || to > high_watermark {

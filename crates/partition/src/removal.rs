@@ -17,20 +17,20 @@ impl Partition {
             let is_due = log.retention().next_removal_ms().is_some_and(|due_ms| due_ms <= now_ms);
             is_due.then(|| log.retention().removal_begin(now_ms))
         };
-        let Some(mut removal) = self.change_open_log(begin).flatten() else { return Ok(()) };
+        let Some(mut removal) = self.state().change_open_log(begin).flatten() else { return Ok(()) };
         let removed = removal.remove();
         // If the log was closed meanwhile, the next opening finds what is left.
-        self.change_open_log(|log| log.retention().removal_end(removal));
+        self.state().change_open_log(|log| log.retention().removal_end(removal));
         removed
     }
 
     /// Forgets the producers that have not written for `expiration_ms`, if the log is open.
     pub fn expire_producers(&self, now_ms: i64, expiration_ms: i64) {
-        self.change_open_log(|log| log.expire_producers(now_ms, expiration_ms));
+        self.state().change_open_log(|log| log.expire_producers(now_ms, expiration_ms));
     }
 
     /// Forgets producers while there are more than `count_max`, and returns how many; `None` if the log is not open.
     pub fn bound_producers(&self, count_max: usize, before_ms: i64) -> Option<usize> {
-        self.change_open_log(|log| log.bound_producers(count_max, before_ms))
+        self.state().change_open_log(|log| log.bound_producers(count_max, before_ms))
     }
 }

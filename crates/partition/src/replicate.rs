@@ -115,7 +115,7 @@ impl Partition {
     ) -> Result<FollowerRead, PartitionError> {
         let mut inner = self.lock();
         inner.core.check_leader(fetch.leader_epoch)?;
-        let log = self.log(&mut inner, now.wall_ms)?;
+        let log = self.state().log(&mut inner, now.wall_ms)?;
         let (log_start_offset, start, end) = (log.log_start_offset(), log.start_offset(), log.end_offset());
         let local_end = epoch_end(log, fetch.last_epoch);
         let out_of_range =
@@ -142,7 +142,7 @@ impl Partition {
         // A follower that throttles itself may ask for less than a batch. It would get nothing while other partitions are busy.
         let at_least_one_batch = limits.at_least_one_batch
             || (inner.throttling.has_listed_followers && inner.is_catching_up(fetch));
-        let (log, replica) = self.log_and_replica(&mut inner, now.wall_ms)?;
+        let (log, replica) = self.state().log_and_replica(&mut inner, now.wall_ms)?;
         let high_watermark = replica.high_watermark();
         let removal_offset = offset_for_followers(log);
         let is_held = traffic == Traffic::Throttled && !has_turn;
@@ -215,7 +215,7 @@ impl Partition {
         let mut inner = self.lock();
         // Checkpoints skip a directory that has failed, so that the start offset may be only in memory.
         inner.core.slot.check_online()?;
-        let log_start = self.log(&mut inner, now_ms)?.log_start_offset();
+        let log_start = self.state().log(&mut inner, now_ms)?.log_start_offset();
         let low = inner.core.replica.low_watermark(log_start, serving).ok_or(PartitionError::NotLeader)?;
         if low < awaited {
             inner.core.waiters.starts.add(awaited, waiter);
@@ -235,7 +235,7 @@ impl Partition {
     ) -> Result<(), PartitionError> {
         let mut inner = self.lock();
         inner.core.check_leader(report.leader_epoch)?;
-        self.log(&mut inner, now.wall_ms)?;
+        self.state().log(&mut inner, now.wall_ms)?;
         let may_be_held = inner.throttling.as_leader && !inner.core.replica.waits_for(report.id);
         match inner.core.replica.handle_durable_report(now.steady_ms, report, serving) {
             Ok(actions) => {

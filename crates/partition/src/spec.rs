@@ -151,7 +151,7 @@ impl Partition {
     /// The metadata that this replica acts on. Applying it again changes nothing.
     #[must_use]
     pub fn spec(&self) -> ReplicaSpec {
-        let inner = self.lock_to_look();
+        let inner = self.state().lock_to_look();
         let leader = inner.core.replica.leadership().cloned().map(Role::Leader);
         ReplicaSpec {
             settings: inner.core.settings.clone(),

@@ -192,7 +192,7 @@ impl Partition {
             return Ok(None);
         }
         self.open_now(now_ms)?;
-        self.read_ages(now_ms);
+        self.state().read_ages(now_ms);
         let inner = &mut *self.lock();
         TieredLog::of(self.context(), inner).follow_tier(now_ms)?;
         let Some(tiering) = &inner.tiering else { return Ok(None) };
@@ -273,7 +273,7 @@ impl Partition {
         let outcomes: Vec<_> = ending.crossing.iter().map(outcome_of).collect();
         let inner = &mut *self.lock();
         let epoch = inner.core.check_leader(epoch)?;
-        self.open_log(inner, now_ms)?;
+        self.state().open_log(inner, now_ms)?;
         TieredLog::of(self.context(), inner).compare_with_bucket()?;
         let Some(tiering) = inner.tiering.as_ref().filter(|tiering| tiering.is_cut_off) else {
             return Ok(());

@@ -122,7 +122,7 @@ impl Partition {
         let mut inner = self.lock();
         let leader_epoch = inner.core.check_serving(LeaderEpoch::NONE)?;
         inner.copy.check_open(leader_epoch)?;
-        let log = self.log(&mut inner, now_ms)?;
+        let log = self.state().log(&mut inner, now_ms)?;
         if let Some(known) = log.producers().get(producer.id).filter(|_| !log.is_below_mark()) {
             check_epoch(&known, producer.epoch)?;
             if is_open_at(&known, producer.epoch) {
@@ -188,7 +188,7 @@ impl Partition {
         if !is_sealed {
             self.begin_writing(&mut inner, epoch, now_ms)?;
         }
-        if let Some(known) = self.log(&mut inner, now_ms)?.producers().get(producer.id) {
+        if let Some(known) = self.state().log(&mut inner, now_ms)?.producers().get(producer.id) {
             check_epoch(&known, producer.epoch)?;
             if known.coordinator_epoch > coordinator_epoch {
                 let (asked, current) = (coordinator_epoch, known.coordinator_epoch);
@@ -215,7 +215,7 @@ impl Partition {
     /// Whether a producer of this cluster has a transaction open here.
     fn has_own_open(&self, inner: &mut Inner, id: ProducerId, now_ms: i64) -> Result<bool, PartitionError> {
         inner.core.check_serving(LeaderEpoch::NONE)?;
-        let log = self.log(inner, now_ms)?;
+        let log = self.state().log(inner, now_ms)?;
         let known = log.producers().get(id).filter(|_| !log.is_below_mark());
         Ok(known.is_some_and(|known| known.transaction_first_offset.is_some()))
     }
@@ -229,7 +229,7 @@ impl Partition {
     ) -> Result<Appended, PartitionError> {
         let epoch = inner.core.check_serving(LeaderEpoch::NONE)?;
         let is_sealed = inner.copy.is_sealed();
-        let (log, replica) = self.log_and_replica(inner, now_ms)?;
+        let (log, replica) = self.state().log_and_replica(inner, now_ms)?;
         // It may have begun here just before the closing. Then the claim is released, and without its marker it would hang for ever.
         let known = log.producers().get(producer_id).filter(|_| !is_sealed);
         if known.is_some_and(|known| known.transaction_first_offset.is_some() && known.epoch <= ends_epoch) {
@@ -261,7 +261,7 @@ impl Partition {
         if !inner.core.replica.has_all_committed() {
             inner.core.check_serving(LeaderEpoch::NONE)?;
         }
-        let log = self.log(&mut inner, now_ms)?;
+        let log = self.state().log(&mut inner, now_ms)?;
         Ok(if log.is_below_mark() { Vec::new() } else { log.producers().iter().collect() })
     }
 

@@ -58,7 +58,7 @@ impl Partition {
     /// [`DiskObserver::watch_writes`]: crate::observers::DiskObserver::watch_writes
     #[must_use]
     pub fn forget_writes(&self) -> bool {
-        let Ok(_idle) = self.inner.try_lock() else { return false };
+        let Some(_idle) = self.state().try_lock() else { return false };
         self.context().writes.are_watched.store(false, Ordering::Relaxed);
         true
     }

@@ -39,7 +39,7 @@ impl Partition {
     pub(super) fn plan_repair(self: &Arc<Self>, now_ms: i64) -> Result<Plan, PartitionError> {
         let mut inner = self.lock();
         // A new leadership lets a damaged log be opened again. An error is reported there.
-        drop(self.open_log(&mut inner, now_ms));
+        drop(self.state().open_log(&mut inner, now_ms));
         if inner.core.slot.is_closed_by_damage() {
             let (target, near, is_unchanged) = inner.damage.refusal();
             let (target, mut closed) = (Target::Closed(target), self.closed_log(&inner)?);
@@ -63,12 +63,12 @@ impl Partition {
         let Some(offset) = inner.damage.first().filter(|_| inner.core.slot.log().is_some()) else {
             return Ok(Plan::Nothing);
         };
-        let log = self.open_log(&mut inner, now_ms)?;
+        let log = self.state().open_log(&mut inner, now_ms)?;
         let is_deleted = offset < log.start_offset();
         // The segment must not grow while it is copied.
         let closed = if is_deleted { Ok(()) } else { log.close_segment_of(offset) };
         closed.map_err(|error| self.context().write_error(&mut inner.core, error))?;
-        let view = self.open_log(&mut inner, now_ms)?.view(offset)?.filter(|_| !is_deleted);
+        let view = self.state().open_log(&mut inner, now_ms)?.view(offset)?.filter(|_| !is_deleted);
         drop(inner);
         self.context().observers.syncs().wants_flush(self, SyncUrgency::Now);
         if let Some(rewrite) = view.map(SegmentRewrite::plan).transpose()?.flatten() {
@@ -109,6 +109,7 @@ impl Partition {
     pub(super) fn awaits_sync(self: &Arc<Self>, rewrite: &SegmentRewrite) -> bool {
         let view = rewrite.view();
         let awaits = self
+            .state()
             .change_open_log(|log| log.reader().still_has(view) && !log.repair().can_replace(view))
             == Some(true);
         if awaits {
@@ -137,7 +138,7 @@ impl Partition {
         if let Some(directory) = inner.core.slot.directory() {
             self.compact_again(directory, &rewrite)?;
         }
-        let swapped = self.open_log(&mut inner, now_ms)?.repair().replace_repaired(&mut rewrite);
+        let swapped = self.state().open_log(&mut inner, now_ms)?.repair().replace_repaired(&mut rewrite);
         match swapped.map_err(|error| self.context().write_error(&mut inner.core, error))? {
             Swapped::Done => self.context().note_repaired(&mut inner.damage, offset),
             Swapped::Stale => {
@@ -173,7 +174,7 @@ impl Partition {
     fn open_repaired(&self, inner: &mut Inner, now_ms: i64) -> Result<(), PartitionError> {
         inner.damage.note_retry();
         inner.core.slot.reopen_if_damaged();
-        match self.open_log(inner, now_ms).map(drop) {
+        match self.state().open_log(inner, now_ms).map(drop) {
             Ok(()) => self.context().observers.health().repaired(self.key()),
             Err(_) if inner.core.slot.is_closed_by_damage() => {}
             Err(error) => return Err(error),
@@ -186,7 +187,8 @@ impl Partition {
         &self,
         inner: &Inner,
     ) -> Result<Option<(ClosedLog, Arc<LogDirectory>)>, LogError> {
-        let place = self.opener.place_of(self.key()).filter(|_| inner.core.slot.is_closed_by_damage());
+        let place =
+            self.state().opener().place_of(self.key()).filter(|_| inner.core.slot.is_closed_by_damage());
         let Some((descriptors, directory)) = place.filter(|(_, it)| it.fenced().is_none()) else {
             return Ok(None);
         };
@@ -211,7 +213,7 @@ impl Partition {
             return Ok(());
         }
         let failed = |error| LogError::io("cannot set a damaged log aside", error);
-        let Some((_, directory)) = self.opener.place_of(self.key()) else {
+        let Some((_, directory)) = self.state().opener().place_of(self.key()) else {
             return Err(PartitionError::Storage("the partition's log directory is unknown".to_owned()));
         };
         if inner.core.slot.is_closed_by_damage() {
@@ -220,13 +222,13 @@ impl Partition {
             return self.open_repaired(&mut inner, now_ms);
         }
         inner.core.slot.check_online()?;
-        let log = self.open_log(&mut inner, now_ms)?;
+        let log = self.state().open_log(&mut inner, now_ms)?;
         let start = log.start_offset();
         let kept = directory.keep_segments(&self.context().name(), log)?;
         self.context().lower_recovery_point(&inner.core, start)?;
-        let emptied = self.open_log(&mut inner, now_ms)?.truncate_all_and_start_at(start, now_ms);
+        let emptied = self.state().open_log(&mut inner, now_ms)?.truncate_all_and_start_at(start, now_ms);
         emptied.map_err(|error| self.context().write_error(&mut inner.core, error))?;
-        let local = progress_of(self.open_log(&mut inner, now_ms)?);
+        let local = progress_of(self.state().open_log(&mut inner, now_ms)?);
         // This loses no committed record: the leader has them.
         inner.core.replica.handle_truncated(local);
         inner.core.progressed();

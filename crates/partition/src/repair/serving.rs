@@ -46,6 +46,7 @@ impl Partition {
     ) -> Result<(Option<SegmentView>, ReplicaBatches), PartitionError> {
         let mut inner = self.lock();
         let opened = self
+            .state()
             .open_log(&mut inner, now_ms)
             .map(|log| (log.view(offset), log.reader().first_stored_offset()..log.end_offset()));
         let (view, offsets, high_watermark) = match opened {

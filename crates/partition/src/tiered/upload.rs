@@ -124,7 +124,7 @@ impl Partition {
     ) -> Result<T, PartitionError> {
         let mut inner = self.lock();
         inner.core.check_leader(epoch)?;
-        let (log, replica) = self.log_and_replica(&mut inner, now_ms)?;
+        let (log, replica) = self.state().log_and_replica(&mut inner, now_ms)?;
         if until > log.last_stable_offset(replica.high_watermark()) {
             return Err(PartitionError::OffsetNotAvailable { asked: until });
         }
