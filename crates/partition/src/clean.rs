@@ -106,7 +106,7 @@ impl Partition {
             (log.planner().cleanable(high_watermark, now_ms), log.config().min_cleanable_dirty_ratio);
         drop(inner);
         match cleanable {
-            Err(LogError::Damaged(damage)) if self.find_damage(damage.from) => Ok(None),
+            Err(LogError::Damaged(damage)) if self.verifier().find_damage(damage.from) => Ok(None),
             cleanable => Ok(Some(LogToClean { cleanable: cleanable?, min_ratio })),
         }
     }
@@ -155,7 +155,9 @@ impl Partition {
                 Err(CleaningError::Stale)
             }
             // Without a repair, this replica would keep deleted values while the others remove their tombstones.
-            Err(CleaningError::Log(LogError::Damaged(damage))) if self.find_damage(damage.from) => {
+            Err(CleaningError::Log(LogError::Damaged(damage)))
+                if self.verifier().find_damage(damage.from) =>
+            {
                 Err(CleaningError::Stale)
             }
             Err(error) => Err(error),

@@ -1,5 +1,5 @@
 //! What is known to be damaged in a replica's log: a wrong checksum, an invalid header, a gap or jump in the offsets, or bytes that
-//! cannot be read. Whoever meets damage has [`Partition::verify_batches`] confirm it. The owner then reports the replica to the
+//! cannot be read. Whoever meets damage has [`BatchVerifier::verify_batches`] confirm it. The owner then reports the replica to the
 //! controller, so that another one leads, and runs a [`Repair`](crate::repair::Repair).
 
 use std::collections::BTreeSet;
@@ -16,13 +16,14 @@ use crate::error::PartitionError;
 use crate::guard::Published;
 use crate::partition::{Inner, Partition};
 use crate::replica_core::ReplicaCore;
+use crate::state_lock::StateLock;
 
 /// How many damaged segments of a log are remembered. Further ones are found again after the repair.
 const SEGMENTS_MAX: usize = 1024;
 /// Size of one read when a segment is searched for damage.
 const SEARCH_BYTES: usize = 1 << 20;
 
-/// The result of [`Partition::verify_batches`].
+/// The result of [`BatchVerifier::verify_batches`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerifiedBatches {
     /// Where the next batch begins.
@@ -111,6 +112,12 @@ impl Damage {
     }
 }
 
+/// Verifies stored batches without the lock, and records the damage that it finds.
+pub struct BatchVerifier<'a> {
+    pub(crate) context: &'a PartitionContext,
+    pub(crate) state: StateLock<'a>,
+}
+
 impl Inner {
     /// Whether the open log is known to be damaged. Damage that was deleted since does not count.
     fn has_damage(&mut self) -> bool {
@@ -134,93 +141,7 @@ impl Inner {
 impl Partition {
     /// Verifies the batch at `offset`, which a reader has found to be damaged. True if it is.
     pub fn confirm_damage(&self, offset: Offset) -> bool {
-        self.verify_batches(offset, 1).is_err()
-    }
-
-    /// Verifies batches of one segment, from the one that holds `from` on and about `bytes_max`, while others use the log. `None` at the
-    /// end, or if the log is not open or has changed meanwhile.
-    ///
-    /// # Errors
-    /// The first batch that is damaged. [`HealthObserver::damaged`] has been called then.
-    ///
-    /// [`HealthObserver::damaged`]: crate::observers::HealthObserver::damaged
-    pub fn verify_batches(
-        &self,
-        from: Offset,
-        bytes_max: usize,
-    ) -> Result<Option<VerifiedBatches>, CorruptBatch> {
-        let found = self.with_open_log(|log| {
-            let from = from.max(log.start_offset());
-            // A lack of file descriptors is no damage.
-            Some((from, log.view(from).ok().flatten().filter(|_| from < log.end_offset())?))
-        });
-        let Some((from, view)) = found.flatten() else { return Ok(None) };
-        let Ok(scanned) = view.scan(from, bytes_max) else { return Ok(None) };
-        let size_bytes = (scanned.bytes.end - scanned.bytes.start) as usize;
-        match scanned.damage {
-            None => Ok((scanned.next > from).then_some(VerifiedBatches { next: scanned.next, size_bytes })),
-            Some(part) if self.note_damaged_part(&view, &part) => Err(CorruptBatch {
-                offset: part.from,
-                segment_end: view.end().unwrap_or(from),
-                why: part.why,
-            }),
-            Some(_) => Ok(None),
-        }
-    }
-
-    /// Verifies a segment from `from` to its end, after an error that does not say exactly where the damage is. True if there is any.
-    pub(crate) fn find_damage(&self, mut from: Offset) -> bool {
-        let Some(view) = self.with_open_log(|log| log.view(from).ok().flatten()).flatten() else {
-            return false;
-        };
-        if self.lock().damage.is_known_in(&view) {
-            return true;
-        }
-        while Some(from) < view.end() {
-            match self.verify_batches(from, SEARCH_BYTES) {
-                Ok(Some(verified)) => from = verified.next,
-                Ok(None) => break,
-                Err(_) => return true,
-            }
-        }
-        false
-    }
-
-    /// Converts the error of a read at `from`, and confirms the damage that it may show. To be called without the lock.
-    pub(crate) fn read_error(&self, from: Offset, error: LogError) -> PartitionError {
-        match &error {
-            LogError::Damaged(damage) => {
-                self.context().while_others_continue(|| self.find_damage(damage.from))
-            }
-            LogError::Io { .. } => {
-                !error.is_out_of_files() && self.context().while_others_continue(|| self.find_damage(from))
-            }
-            LogError::OffsetOutOfRange { .. }
-            | LogError::NoSpace
-            | LogError::Failed(_)
-            | LogError::InvalidAppend(_) => false,
-        };
-        error.into()
-    }
-
-    /// Records what a scan has found, unless the log is not open or has changed since the view was made. True if it was recorded.
-    pub(crate) fn note_damaged_part(&self, view: &SegmentView, part: &DamagedPart) -> bool {
-        let mut inner = self.lock();
-        let Some(log) = inner.core.slot.log().filter(|log| log.reader().still_has(view)) else {
-            return false;
-        };
-        // The offset only has to lead to the segment.
-        let last = view.end().map_or(part.from, |end| end.plus(-1)).max(view.base_offset());
-        let offset = part.until.map_or(part.from, |until| until.plus(-1)).clamp(view.base_offset(), last);
-        let offset = offset.max(log.start_offset());
-        if !inner.damage.is_known_in(view) {
-            self.context().note_damage(
-                &mut inner.damage,
-                offset,
-                &format!("the batch at offset {} is damaged: {}", part.from, part.why),
-            );
-        }
-        true
+        self.verifier().confirm_damage(offset)
     }
 
     /// Whether a [`Repair`](crate::repair::Repair) has work to do. Waits for the lock only if the log is damaged or has failed.
@@ -273,6 +194,12 @@ impl Partition {
             inner.damage.held_in_epoch = inner.damage.first().and(Some(following.epoch));
         }
     }
+
+    /// Searches the log for damage.
+    #[must_use]
+    pub fn verifier(&self) -> BatchVerifier<'_> {
+        self.state().verifier()
+    }
 }
 
 impl PartitionContext {
@@ -312,6 +239,96 @@ impl PartitionContext {
             }
             error => self.write_error(core, error),
         }
+    }
+}
+
+impl BatchVerifier<'_> {
+    /// Verifies batches of one segment, from the one that holds `from` on and about `bytes_max`, while others use the log. `None` at the
+    /// end, or if the log is not open or has changed meanwhile.
+    ///
+    /// # Errors
+    /// The first batch that is damaged. [`HealthObserver::damaged`] has been called then.
+    ///
+    /// [`HealthObserver::damaged`]: crate::observers::HealthObserver::damaged
+    pub fn verify_batches(
+        &self,
+        from: Offset,
+        bytes_max: usize,
+    ) -> Result<Option<VerifiedBatches>, CorruptBatch> {
+        let found = self.state.with_open_log(|log| {
+            let from = from.max(log.start_offset());
+            // A lack of file descriptors is no damage.
+            Some((from, log.view(from).ok().flatten().filter(|_| from < log.end_offset())?))
+        });
+        let Some((from, view)) = found.flatten() else { return Ok(None) };
+        let Ok(scanned) = view.scan(from, bytes_max) else { return Ok(None) };
+        let size_bytes = (scanned.bytes.end - scanned.bytes.start) as usize;
+        match scanned.damage {
+            None => Ok((scanned.next > from).then_some(VerifiedBatches { next: scanned.next, size_bytes })),
+            Some(part) if self.note_damaged_part(&view, &part) => Err(CorruptBatch {
+                offset: part.from,
+                segment_end: view.end().unwrap_or(from),
+                why: part.why,
+            }),
+            Some(_) => Ok(None),
+        }
+    }
+
+    /// Verifies a segment from `from` to its end, after an error that does not say exactly where the damage is. True if there is any.
+    pub(crate) fn find_damage(&self, mut from: Offset) -> bool {
+        let Some(view) = self.state.with_open_log(|log| log.view(from).ok().flatten()).flatten() else {
+            return false;
+        };
+        if self.state.lock().damage.is_known_in(&view) {
+            return true;
+        }
+        while Some(from) < view.end() {
+            match self.verify_batches(from, SEARCH_BYTES) {
+                Ok(Some(verified)) => from = verified.next,
+                Ok(None) => break,
+                Err(_) => return true,
+            }
+        }
+        false
+    }
+
+    /// Converts the error of a read at `from`, and confirms the damage that it may show. To be called without the lock.
+    pub(crate) fn read_error(&self, from: Offset, error: LogError) -> PartitionError {
+        match &error {
+            LogError::Damaged(damage) => self.context.while_others_continue(|| self.find_damage(damage.from)),
+            LogError::Io { .. } => {
+                !error.is_out_of_files() && self.context.while_others_continue(|| self.find_damage(from))
+            }
+            LogError::OffsetOutOfRange { .. }
+            | LogError::NoSpace
+            | LogError::Failed(_)
+            | LogError::InvalidAppend(_) => false,
+        };
+        error.into()
+    }
+
+    /// Records what a scan has found, unless the log is not open or has changed since the view was made. True if it was recorded.
+    pub(crate) fn note_damaged_part(&self, view: &SegmentView, part: &DamagedPart) -> bool {
+        let mut inner = self.state.lock();
+        let Some(log) = inner.core.slot.log().filter(|log| log.reader().still_has(view)) else {
+            return false;
+        };
+        // The offset only has to lead to the segment.
+        let last = view.end().map_or(part.from, |end| end.plus(-1)).max(view.base_offset());
+        let offset = part.until.map_or(part.from, |until| until.plus(-1)).clamp(view.base_offset(), last);
+        let offset = offset.max(log.start_offset());
+        if !inner.damage.is_known_in(view) {
+            self.context.note_damage(
+                &mut inner.damage,
+                offset,
+                &format!("the batch at offset {} is damaged: {}", part.from, part.why),
+            );
+        }
+        true
+    }
+
+    pub(crate) fn confirm_damage(&self, offset: Offset) -> bool {
+        self.verify_batches(offset, 1).is_err()
     }
 }
 

@@ -278,9 +278,9 @@ impl Partition {
             let is_held = matches!(until, Until::LastStableOffset) && last_stable_offset < high_watermark;
             let misses_acknowledged = misses_unsynced && !is_held && inner.core.hides_acknowledged();
             drop(inner);
-            let found = match (found.map_err(|error| self.read_error(from, error))?, scrutiny) {
+            let found = match (found.map_err(|error| self.verifier().read_error(from, error))?, scrutiny) {
                 (Some((slice, aborted)), Some(scrutiny)) => {
-                    Some((self.scrutinize(scrutiny, from, slice)?, aborted))
+                    Some((self.verifier().scrutinize(scrutiny, from, slice)?, aborted))
                 }
                 (found, _) => found,
             };
@@ -297,7 +297,7 @@ impl Partition {
                 }
             }
             if goes_on {
-                committed.prepare().map_err(|error| self.read_error(from, error))?;
+                committed.prepare().map_err(|error| self.verifier().read_error(from, error))?;
                 continue;
             }
             if misses_unsynced && !has_more {
@@ -411,7 +411,7 @@ impl Partition {
     fn search_error(&self, from: Offset, error: SearchError) -> PartitionError {
         match error {
             SearchError::Refused(error) => error,
-            SearchError::Log(error) => self.read_error(from, error),
+            SearchError::Log(error) => self.verifier().read_error(from, error),
         }
     }
 

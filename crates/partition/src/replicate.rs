@@ -153,7 +153,7 @@ impl Partition {
                 Ok(slice) => Some(slice).filter(|slice| slice.len_bytes() > 0),
                 Err(error) => {
                     drop(inner);
-                    return Err(self.read_error(fetch.offset, error));
+                    return Err(self.verifier().read_error(fetch.offset, error));
                 }
             }
         };
@@ -166,8 +166,9 @@ impl Partition {
         let slice =
             slice.map(|slice| (inner.readers.of_follower(fetch.id, fetch.offset, high_watermark), slice));
         drop(inner);
-        let slice =
-            slice.map(|(scrutiny, slice)| self.scrutinize(scrutiny, fetch.offset, slice)).transpose()?;
+        let slice = slice
+            .map(|(scrutiny, slice)| self.verifier().scrutinize(scrutiny, fetch.offset, slice))
+            .transpose()?;
         Ok(FollowerRead {
             slice,
             diverging,

@@ -16,8 +16,8 @@ use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_storage::log::LogSlice;
 use ottla_storage::repair::Headers;
 
+use crate::damage::BatchVerifier;
 use crate::error::PartitionError;
-use crate::partition::Partition;
 
 /// Records are recent for at least this long after they were written by this process.
 const RECENT_MS: i64 = 600_000;
@@ -110,7 +110,7 @@ impl Readers {
     }
 }
 
-impl Partition {
+impl BatchVerifier<'_> {
     /// Checks the batches of `slice`, which were read from `from` on. Returns those before a wrong header. To be called without the lock.
     ///
     /// # Errors
@@ -122,31 +122,31 @@ impl Partition {
         slice: LogSlice,
     ) -> Result<LogSlice, PartitionError> {
         if scrutiny.checksums {
-            let was_known = self.context().published.has_damage();
+            let was_known = self.context.published.has_damage();
             let verified =
-                self.context().while_others_continue(|| self.verify_batches(from, slice.len_bytes()));
+                self.context.while_others_continue(|| self.verify_batches(from, slice.len_bytes()));
             // The consumer retries, by when the log is repaired or another replica leads. If neither happens, it gets the intact batches and
             // the corrupt one. A follower verifies batches itself.
             if let Err(corrupt) = verified
                 && !was_known
                 && !scrutiny.is_for_follower
             {
-                return Err(PartitionError::Failed(format!("{} is damaged: {corrupt}", self.key())));
+                return Err(PartitionError::Failed(format!("{} is damaged: {corrupt}", self.context.key())));
             }
         }
-        if !scrutiny.offsets && !self.context().published.has_damage() {
+        if !scrutiny.offsets && !self.context.published.has_damage() {
             return Ok(slice);
         }
         let check = || self.first_unsound(from, slice.len_bytes(), scrutiny.is_for_follower);
         match if slice.len_bytes() > SHORT_BYTES {
-            self.context().while_others_continue(check)
+            self.context.while_others_continue(check)
         } else {
             check()
         } {
             None => Ok(slice),
             Some((offset, 0)) => Err(PartitionError::Failed(format!(
                 "the batch at offset {offset} of {} is damaged",
-                self.key()
+                self.context.key()
             ))),
             Some((offset, sound_bytes)) => Ok(slice.before(offset, sound_bytes)),
         }
@@ -160,14 +160,14 @@ impl Partition {
         with_epochs: bool,
     ) -> Option<(Offset, usize)> {
         loop {
-            let view = self.with_open_log(|log| log.view(from).ok().flatten()).flatten()?;
+            let view = self.state.with_open_log(|log| log.view(from).ok().flatten()).flatten()?;
             match view.check_headers(from, len_bytes, with_epochs) {
                 Headers::Sound => return None,
                 Headers::Later => from = view.end().filter(|end| *end > from)?,
                 Headers::Unsound { offset, sound_bytes } => {
-                    let is_known = self.lock().damage.is_known_in(&view);
+                    let is_known = self.state.lock().damage.is_known_in(&view);
                     let is_damaged =
-                        is_known || self.context().while_others_continue(|| self.confirm_damage(offset));
+                        is_known || self.context.while_others_continue(|| self.confirm_damage(offset));
                     return is_damaged.then_some((offset, sound_bytes));
                 }
             }

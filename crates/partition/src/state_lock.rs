@@ -8,6 +8,7 @@ use ottla_storage::log::{Log, LogError, OnDamage};
 
 use crate::append::is_disk_error;
 use crate::context::PartitionContext;
+use crate::damage::BatchVerifier;
 use crate::error::{Fault, PartitionError};
 use crate::guard::PartitionGuard;
 use crate::partition::{Inner, OpenLog, OpenedLog};
@@ -173,5 +174,9 @@ impl<'a> StateLock<'a> {
         opened.high_watermark = opened.high_watermark.min(log.end_offset()).max(log.start_offset());
         log.recall_uncommitted(opened.high_watermark, now_ms)?;
         Ok(opened)
+    }
+
+    pub(crate) fn verifier(&self) -> BatchVerifier<'a> {
+        BatchVerifier { context: self.context, state: *self }
     }
 }

@@ -82,7 +82,7 @@ fn logs(partitions: &Partitions) -> Vec<(Weak<Partition>, u64)> {
 /// Verifies the next batches. Returns `None` at the end of the log.
 async fn read_on(partition: &Weak<Partition>, from: Offset) -> Option<VerifiedBatches> {
     let partition = partition.upgrade()?;
-    match spawn_blocking(move || partition.verify_batches(from, READ_BYTES)).await.ok()? {
+    match spawn_blocking(move || partition.verifier().verify_batches(from, READ_BYTES)).await.ok()? {
         Ok(verified) => verified,
         // The partition has reported it, and its repair reads the rest of that segment.
         Err(CorruptBatch { segment_end: next, .. }) => {

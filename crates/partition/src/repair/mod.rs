@@ -120,12 +120,12 @@ impl Repair {
         now_ms: i64,
     ) -> Result<RepairStep, PartitionError> {
         loop {
-            let current = self.work.take().filter(|(target, _)| self.partition.still_has(target));
+            let current = self.work.take().filter(|(target, _)| self.partition.replacer().still_has(target));
             let (target, work) = match current {
                 Some(current) => current,
                 None => {
                     response = None;
-                    match self.partition.plan_repair(now_ms)? {
+                    match self.partition.replacer().plan_repair(now_ms)? {
                         Plan::Nothing => return Ok(RepairStep::Done),
                         Plan::Again => continue,
                         Plan::Copy(target, _) if planted(Bug::RepairDiscardsFirst) => {
@@ -158,17 +158,17 @@ impl Repair {
     ) -> Result<(Option<Work>, Option<RepairStep>), PartitionError> {
         // A read error may have passed during the pause.
         if std::mem::take(&mut copying.has_paused)
-            && !self.partition.is_still_damaged(target, &copying.rewrite)
+            && !self.partition.replacer().is_still_damaged(target, &copying.rewrite)
         {
             return Ok((None, None));
         }
-        let may_resize = self.partition.may_resize();
+        let may_resize = self.partition.replacer().may_resize();
         copying.handle(others, response, may_resize)?;
         if copying.rewrite.part().is_none() {
-            if self.partition.awaits_sync(&copying.rewrite) {
+            if self.partition.replacer().awaits_sync(&copying.rewrite) {
                 return Ok((Some(Work::Copying(copying)), Some(RepairStep::Pause)));
             }
-            self.partition.replace_segment(target, copying.rewrite, now_ms)?;
+            self.partition.replacer().replace_segment(target, copying.rewrite, now_ms)?;
             return Ok((None, None));
         }
         let next = copying.next;
@@ -180,7 +180,7 @@ impl Repair {
             return Ok((Some(Work::Copying(copying)), None));
         }
         // If the leader has not responded, or is damaged there, too, nothing could replace what would be discarded.
-        if self.partition.may_discard().is_some_and(|it| round.lacking.contains(&it.leader)) {
+        if self.partition.replacer().may_discard().is_some_and(|it| round.lacking.contains(&it.leader)) {
             return Ok((Some(Work::Discarding(None)), None));
         }
         copying.has_paused = true;
@@ -195,7 +195,7 @@ impl Repair {
         now_ms: i64,
     ) -> Result<(Option<Work>, Option<RepairStep>), PartitionError> {
         let pause = |check| Ok((Some(Work::Discarding(check)), Some(RepairStep::Pause)));
-        let Some(following) = self.partition.may_discard() else { return pause(None) };
+        let Some(following) = self.partition.replacer().may_discard() else { return pause(None) };
         let mut check = match (check.filter(|check| check.following == following), &response) {
             // The check begins again after the pause: the leader may be repaired, or replaced, by then.
             (Some(_), None) => return pause(None),
@@ -211,7 +211,7 @@ impl Repair {
         match response.map_or(Some(true), |response| check.handle(&response)) {
             None => pause(None),
             Some(false) => Ok((Some(Work::Discarding(Some(check))), Some(check.step()))),
-            Some(true) => self.partition.discard_log(following, now_ms).map(|()| (None, None)),
+            Some(true) => self.partition.replacer().discard_log(following, now_ms).map(|()| (None, None)),
         }
     }
 }

@@ -10,9 +10,11 @@ use ottla_storage::log::{Log, LogError, Swapped};
 use ottla_storage::meta::PartitionMetadata;
 use ottla_storage::repair::{ClosedLog, SegmentRewrite};
 
+use crate::context::PartitionContext;
 use crate::error::PartitionError;
 use crate::follow::progress_of;
 use crate::partition::{Inner, Partition, SyncUrgency};
+use crate::state_lock::StateLock;
 
 /// The damage that is being repaired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,12 +36,24 @@ pub(super) enum Plan {
     Discard(Target),
 }
 
+/// Replaces or discards the damaged parts of a log, as a [`Repair`](super::Repair) directs.
+pub(super) struct Replacer<'a> {
+    context: &'a PartitionContext,
+    state: StateLock<'a>,
+}
+
 impl Partition {
+    pub(super) fn replacer(&self) -> Replacer<'_> {
+        Replacer { context: self.context(), state: self.state() }
+    }
+}
+
+impl Replacer<'_> {
     /// Reads the first segment with known damage.
-    pub(super) fn plan_repair(self: &Arc<Self>, now_ms: i64) -> Result<Plan, PartitionError> {
-        let mut inner = self.lock();
+    pub(super) fn plan_repair(&self, now_ms: i64) -> Result<Plan, PartitionError> {
+        let mut inner = self.state.lock();
         // A new leadership lets a damaged log be opened again. An error is reported there.
-        drop(self.state().open_log(&mut inner, now_ms));
+        drop(self.state.open_log(&mut inner, now_ms));
         if inner.core.slot.is_closed_by_damage() {
             let (target, near, is_unchanged) = inner.damage.refusal();
             let (target, mut closed) = (Target::Closed(target), self.closed_log(&inner)?);
@@ -52,35 +66,35 @@ impl Partition {
                 return Ok(Plan::Discard(target));
             };
             if let Some(rewrite) =
-                closed.plan(near, directory.open_from(&self.context().name()).recovery_point)?
+                closed.plan(near, directory.open_from(&self.context.name()).recovery_point)?
             {
                 return Ok(Plan::Copy(target, Box::new(rewrite)));
             }
             // A read error may have passed.
-            self.open_repaired(&mut self.lock(), now_ms)?;
+            self.open_repaired(&mut self.state.lock(), now_ms)?;
             return Ok(Plan::Again);
         }
         let Some(offset) = inner.damage.first().filter(|_| inner.core.slot.log().is_some()) else {
             return Ok(Plan::Nothing);
         };
-        let log = self.state().open_log(&mut inner, now_ms)?;
+        let log = self.state.open_log(&mut inner, now_ms)?;
         let is_deleted = offset < log.start_offset();
         // The segment must not grow while it is copied.
         let closed = if is_deleted { Ok(()) } else { log.close_segment_of(offset) };
-        closed.map_err(|error| self.context().write_error(&mut inner.core, error))?;
-        let view = self.state().open_log(&mut inner, now_ms)?.view(offset)?.filter(|_| !is_deleted);
+        closed.map_err(|error| self.context.write_error(&mut inner.core, error))?;
+        let view = self.state.open_log(&mut inner, now_ms)?.view(offset)?.filter(|_| !is_deleted);
         drop(inner);
-        self.context().observers.syncs().wants_flush(self, SyncUrgency::Now);
+        self.context.want_flush(SyncUrgency::Now);
         if let Some(rewrite) = view.map(SegmentRewrite::plan).transpose()?.flatten() {
             return Ok(Plan::Copy(Target::Open(offset), Box::new(rewrite)));
         }
-        self.context().note_repaired(&mut self.lock().damage, offset);
+        self.context.note_repaired(&mut self.state.lock().damage, offset);
         Ok(Plan::Again)
     }
 
     /// Whether this damage is still there to be repaired.
     pub(super) fn still_has(&self, target: &Target) -> bool {
-        let mut inner = self.lock();
+        let mut inner = self.state.lock();
         match *target {
             Target::Open(offset) => inner.core.slot.log().is_some_and(|log| offset >= log.start_offset()),
             Target::Closed(attempt) => {
@@ -93,7 +107,7 @@ impl Partition {
     pub(super) fn is_still_damaged(&self, target: &Target, rewrite: &SegmentRewrite) -> bool {
         let view = rewrite.view();
         let is_in_log = matches!(target, Target::Closed(_))
-            || self.with_open_log(|log| log.reader().still_has(view)) == Some(true);
+            || self.state.with_open_log(|log| log.reader().still_has(view)) == Some(true);
         let is_intact = |from| view.scan(from, 1).is_ok_and(|it| it.damage.is_none() && !it.bytes.is_empty());
         is_in_log && !rewrite.part().is_some_and(|(part, _)| is_intact(part.from))
     }
@@ -101,19 +115,18 @@ impl Partition {
     /// Whether a replacement may differ from the batches that this log had. Replicas are compacted at different times, so in a
     /// compacted log that could bring a deleted key back, unless tombstones stay until all replicas have applied them.
     pub(super) fn may_resize(&self) -> bool {
-        let config = self.lock().log_config();
+        let config = self.state.lock().log_config();
         !config.compact_enabled || config.coordinates_compaction
     }
 
     /// Whether a sync has to end before the segment of an open log can be replaced. It is requested then.
-    pub(super) fn awaits_sync(self: &Arc<Self>, rewrite: &SegmentRewrite) -> bool {
+    pub(super) fn awaits_sync(&self, rewrite: &SegmentRewrite) -> bool {
         let view = rewrite.view();
-        let awaits = self
-            .state()
-            .change_open_log(|log| log.reader().still_has(view) && !log.repair().can_replace(view))
-            == Some(true);
+        let awaits =
+            self.state.change_open_log(|log| log.reader().still_has(view) && !log.repair().can_replace(view))
+                == Some(true);
         if awaits {
-            self.context().observers.syncs().wants_flush(self, SyncUrgency::Now);
+            self.context.want_flush(SyncUrgency::Now);
         }
         awaits
     }
@@ -131,20 +144,60 @@ impl Partition {
         };
         let interval =
             |log: &Log| log.reader().still_has(rewrite.view()).then(|| log.config().index_interval_bytes);
-        let Some(index_interval_bytes) = self.with_open_log(interval).flatten() else { return Ok(()) };
+        let Some(index_interval_bytes) = self.state.with_open_log(interval).flatten() else { return Ok(()) };
         rewrite.finish(Some(index_interval_bytes))?;
-        let mut inner = self.lock();
+        let mut inner = self.state.lock();
         inner.core.slot.check_online()?;
         if let Some(directory) = inner.core.slot.directory() {
             self.compact_again(directory, &rewrite)?;
         }
-        let swapped = self.state().open_log(&mut inner, now_ms)?.repair().replace_repaired(&mut rewrite);
-        match swapped.map_err(|error| self.context().write_error(&mut inner.core, error))? {
-            Swapped::Done => self.context().note_repaired(&mut inner.damage, offset),
+        let swapped = self.state.open_log(&mut inner, now_ms)?.repair().replace_repaired(&mut rewrite);
+        match swapped.map_err(|error| self.context.write_error(&mut inner.core, error))? {
+            Swapped::Done => self.context.note_repaired(&mut inner.damage, offset),
             Swapped::Stale => {
                 return Err(PartitionError::Storage("the log has changed meanwhile".to_owned()));
             }
         }
+        Ok(())
+    }
+
+    /// The leadership from which the log can be fetched again, if nobody relies on what it has now.
+    pub(super) fn may_discard(&self) -> Option<Following> {
+        self.state.lock().may_discard()
+    }
+
+    /// Sets the log aside, and begins an empty one. Does nothing if the leadership is no longer `following`.
+    pub(super) fn discard_log(&self, following: Following, now_ms: i64) -> Result<(), PartitionError> {
+        let mut inner = self.state.lock();
+        if inner.may_discard() != Some(following) {
+            return Ok(());
+        }
+        let failed = |error| LogError::io("cannot set a damaged log aside", error);
+        let Some((_, directory)) = self.state.opener().place_of(self.context.key()) else {
+            return Err(PartitionError::Storage("the partition's log directory is unknown".to_owned()));
+        };
+        if inner.core.slot.is_closed_by_damage() {
+            let moved = directory.set_aside(&[self.context.name()]).map_err(failed)?;
+            self.context
+                .observers
+                .health()
+                .discarded(self.context.key(), moved.first().map(PathBuf::as_path));
+            return self.open_repaired(&mut inner, now_ms);
+        }
+        inner.core.slot.check_online()?;
+        let log = self.state.open_log(&mut inner, now_ms)?;
+        let start = log.start_offset();
+        let kept = directory.keep_segments(&self.context.name(), log)?;
+        self.context.lower_recovery_point(&inner.core, start)?;
+        let emptied = self.state.open_log(&mut inner, now_ms)?.truncate_all_and_start_at(start, now_ms);
+        emptied.map_err(|error| self.context.write_error(&mut inner.core, error))?;
+        let local = progress_of(self.state.open_log(&mut inner, now_ms)?);
+        // This loses no committed record: the leader has them.
+        inner.core.replica.handle_truncated(local);
+        inner.core.progressed();
+        inner.damage.forget(&self.context.published, |_| true);
+        self.context.observers.health().discarded(self.context.key(), Some(&kept));
+        self.context.observers.health().repaired(self.context.key());
         Ok(())
     }
 
@@ -154,7 +207,7 @@ impl Partition {
         rewrite: &SegmentRewrite,
         now_ms: i64,
     ) -> Result<(), PartitionError> {
-        let mut inner = self.lock();
+        let mut inner = self.state.lock();
         let is_same = *target == Target::Closed(inner.damage.refusal().0);
         let Some((closed, directory)) = self.closed_log(&inner)?.filter(|_| is_same) else { return Ok(()) };
         self.compact_again(&directory, rewrite)?;
@@ -164,9 +217,8 @@ impl Partition {
 
     /// A replacement from a replica that is less compacted has values whose tombstones this log has applied already.
     fn compact_again(&self, directory: &LogDirectory, rewrite: &SegmentRewrite) -> Result<(), LogError> {
-        let lowered = rewrite
-            .resized_from()
-            .map_or(Ok(()), |from| directory.lower_cleaned(&self.context().name(), from));
+        let lowered =
+            rewrite.resized_from().map_or(Ok(()), |from| directory.lower_cleaned(&self.context.name(), from));
         lowered.map_err(|error| LogError::io("cannot write the cleaner's checkpoint", error))
     }
 
@@ -174,8 +226,8 @@ impl Partition {
     fn open_repaired(&self, inner: &mut Inner, now_ms: i64) -> Result<(), PartitionError> {
         inner.damage.note_retry();
         inner.core.slot.reopen_if_damaged();
-        match self.state().open_log(inner, now_ms).map(drop) {
-            Ok(()) => self.context().observers.health().repaired(self.key()),
+        match self.state.open_log(inner, now_ms).map(drop) {
+            Ok(()) => self.context.observers.health().repaired(self.context.key()),
             Err(_) if inner.core.slot.is_closed_by_damage() => {}
             Err(error) => return Err(error),
         }
@@ -187,54 +239,21 @@ impl Partition {
         &self,
         inner: &Inner,
     ) -> Result<Option<(ClosedLog, Arc<LogDirectory>)>, LogError> {
-        let place =
-            self.state().opener().place_of(self.key()).filter(|_| inner.core.slot.is_closed_by_damage());
+        let place = self
+            .state
+            .opener()
+            .place_of(self.context.key())
+            .filter(|_| inner.core.slot.is_closed_by_damage());
         let Some((descriptors, directory)) = place.filter(|(_, it)| it.fenced().is_none()) else {
             return Ok(None);
         };
-        let dir = directory.partition_dir(&self.context().name());
-        let is_other =
-            |found: Option<PartitionMetadata>| found.is_some_and(|it| it.topic_id != self.key().topic_id);
+        let dir = directory.partition_dir(&self.context.name());
+        let is_other = |found: Option<PartitionMetadata>| {
+            found.is_some_and(|it| it.topic_id != self.context.key().topic_id)
+        };
         if PartitionMetadata::read(&**directory.files(), &dir).map_or(true, is_other) {
             return Ok(None);
         }
         Ok(Some((ClosedLog::list(&descriptors, dir, inner.core.settings.log.compact_enabled)?, directory)))
-    }
-
-    /// The leadership from which the log can be fetched again, if nobody relies on what it has now.
-    pub(super) fn may_discard(&self) -> Option<Following> {
-        self.lock().may_discard()
-    }
-
-    /// Sets the log aside, and begins an empty one. Does nothing if the leadership is no longer `following`.
-    pub(super) fn discard_log(&self, following: Following, now_ms: i64) -> Result<(), PartitionError> {
-        let mut inner = self.lock();
-        if inner.may_discard() != Some(following) {
-            return Ok(());
-        }
-        let failed = |error| LogError::io("cannot set a damaged log aside", error);
-        let Some((_, directory)) = self.state().opener().place_of(self.key()) else {
-            return Err(PartitionError::Storage("the partition's log directory is unknown".to_owned()));
-        };
-        if inner.core.slot.is_closed_by_damage() {
-            let moved = directory.set_aside(&[self.context().name()]).map_err(failed)?;
-            self.context().observers.health().discarded(self.key(), moved.first().map(PathBuf::as_path));
-            return self.open_repaired(&mut inner, now_ms);
-        }
-        inner.core.slot.check_online()?;
-        let log = self.state().open_log(&mut inner, now_ms)?;
-        let start = log.start_offset();
-        let kept = directory.keep_segments(&self.context().name(), log)?;
-        self.context().lower_recovery_point(&inner.core, start)?;
-        let emptied = self.state().open_log(&mut inner, now_ms)?.truncate_all_and_start_at(start, now_ms);
-        emptied.map_err(|error| self.context().write_error(&mut inner.core, error))?;
-        let local = progress_of(self.state().open_log(&mut inner, now_ms)?);
-        // This loses no committed record: the leader has them.
-        inner.core.replica.handle_truncated(local);
-        inner.core.progressed();
-        inner.damage.forget(&self.context().published, |_| true);
-        self.context().observers.health().discarded(self.key(), Some(&kept));
-        self.context().observers.health().repaired(self.key());
-        Ok(())
     }
 }

@@ -20,7 +20,7 @@ impl Partition {
             let Some(view) = view else { return Ok(response) };
             let scanned = view.scan(next, REPAIR_READ_BYTES)?;
             if let Some(part) = &scanned.damage {
-                self.note_damaged_part(&view, part);
+                self.verifier().note_damaged_part(&view, part);
                 if scanned.bytes.is_empty() {
                     let why = format!("the batch at offset {} is damaged: {}", part.from, part.why);
                     return Err(PartitionError::Storage(why));
@@ -52,7 +52,9 @@ impl Partition {
         let (view, offsets, high_watermark) = match opened {
             Ok((view, offsets)) => (view?, offsets, inner.core.replica.high_watermark()),
             Err(error) => {
-                let Some((closed, directory)) = self.closed_log(&inner)? else { return Err(error) };
+                let Some((closed, directory)) = self.replacer().closed_log(&inner)? else {
+                    return Err(error);
+                };
                 let (Some(view), Some(first_offset)) = (closed.view(offset)?, closed.first_offset()) else {
                     return Err(error);
                 };

@@ -31,7 +31,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<(Bytes, Vec<Aborted>), PartitionError> {
         let mut read = CommittedRead::new(from, bytes_max, true);
-        let failed = |error| self.read_error(from, error);
+        let failed = |error| self.verifier().read_error(from, error);
         for _ in 0..ATTEMPTS_MAX {
             let attempt = self.ask_stable(epoch, until, now_ms, |log| Ok(read.attempt(log, until)))?;
             let Some((slice, aborted)) = attempt.map_err(failed)? else {
@@ -48,7 +48,7 @@ impl Partition {
                 end = batch.header().next_offset();
             }
             // Checksums do not cover offsets.
-            if has_jump && let Err(corrupt) = self.verify_batches(from, size_bytes) {
+            if has_jump && let Err(corrupt) = self.verifier().verify_batches(from, size_bytes) {
                 return Err(PartitionError::Storage(corrupt.to_string()));
             }
             if size_bytes == 0 && !bytes.is_empty() {

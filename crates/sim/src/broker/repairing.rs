@@ -38,7 +38,7 @@ impl Process {
         for (tp, partition) in self.partitions.iter() {
             let mut from = Offset(0);
             loop {
-                from = match partition.verify_batches(from, SCRUB_BYTES) {
+                from = match partition.verifier().verify_batches(from, SCRUB_BYTES) {
                     Ok(None) => break,
                     Ok(Some(verified)) => verified.next,
                     Err(corrupt) => {

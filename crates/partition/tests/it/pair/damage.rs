@@ -195,14 +195,14 @@ fn a_follower_that_was_reported_as_damaged_fetches_nothing_before_its_repair() {
 #[test]
 fn who_looks_over_a_log_finds_what_nobody_reads() {
     let (one, _) = filled();
-    let look = |from, bytes_max| one.partition.verify_batches(Offset(from), bytes_max).unwrap();
+    let look = |from, bytes_max| one.partition.verifier().verify_batches(Offset(from), bytes_max).unwrap();
     let (size_bytes, batch_bytes) = (one.file().len(), one.file().len() / 4);
     assert_eq!(look(0, size_bytes), Some(VerifiedBatches { next: Offset(8), size_bytes }));
     assert_eq!(look(2, 1), Some(VerifiedBatches { next: Offset(4), size_bytes: batch_bytes }));
     assert_eq!((look(8, size_bytes), look(9, size_bytes)), (None, None));
     one.files.flip(Path::new(FILE), u64::try_from(2 * batch_bytes).unwrap() + 70, 1).unwrap();
     assert_eq!(look(0, 1), Some(VerifiedBatches { next: Offset(2), size_bytes: batch_bytes }));
-    let corrupt = one.partition.verify_batches(Offset(2), size_bytes).unwrap_err();
+    let corrupt = one.partition.verifier().verify_batches(Offset(2), size_bytes).unwrap_err();
     assert_eq!(corrupt.offset, Offset(4));
     assert!(one.partition.is_damaged() && one.partition.has_known_damage());
 }
@@ -227,7 +227,7 @@ fn a_lack_of_file_descriptors_is_no_damage() {
     let (one, _) = filled();
     one.owner.descriptors.close_some();
     one.files.set_open_max(0);
-    assert_eq!(one.partition.verify_batches(Offset(0), 1), Ok(None));
+    assert_eq!(one.partition.verifier().verify_batches(Offset(0), 1), Ok(None));
     assert!(!one.partition.is_damaged());
 }
 

@@ -74,7 +74,7 @@ fn restarted(node: &Node, recovery_point: i64) -> Node {
 /// Verifies the whole log, and returns the offsets at which it is damaged.
 fn scrub(node: &Node) -> Vec<i64> {
     let (mut from, mut damaged) = (Offset(0), Vec::new());
-    while let Some(verified) = node.partition.verify_batches(from, 500).transpose() {
+    while let Some(verified) = node.partition.verifier().verify_batches(from, 500).transpose() {
         damaged.extend(verified.as_ref().err().map(|corrupt| corrupt.offset.0));
         from = verified.map_or_else(|corrupt| corrupt.segment_end, |verified| verified.next);
     }
