@@ -75,8 +75,8 @@ pub trait ReplicationObserver {
     fn wants_ticks(&self, partition: &Arc<Partition>);
     /// Report to the leader that everything below `durable` is on disk here (ReportDurable).
     fn report_due(&self, key: &PartitionKey, following: Following, durable: Offset);
-    /// A round of the tiered partition's upkeep is urgent: a follower waits for [`Partition::confirm_uploaded`], and says so again with
-    /// each fetch, or a leader waits for [`Partition::restart_behind_upload`].
+    /// A round of the tiered partition's upkeep is urgent: a follower waits for [`TieredReplica::confirm_uploaded`], and says so again with
+    /// each fetch, or a leader waits for [`TieredReplica::restart_behind_upload`].
     fn wants_tiering(&self, _partition: &Arc<Partition>) {}
 }
 

@@ -10,7 +10,7 @@ use ottla_storage::directory::LogDirectory;
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, RecoveryReport};
 
 use crate::appender::Appender;
-use crate::clean::Gate;
+use crate::clean::{Cleaner, Gate};
 use crate::context::PartitionContext;
 use crate::copied::CopyStatus;
 use crate::damage::Damage;
@@ -118,7 +118,7 @@ pub struct Partition {
     flushing: Flushing,
     /// Guards the log, the replica machine and the waiters together, so that appends, syncs and acknowledgements have one order.
     inner: Mutex<Inner>,
-    pub(crate) cleaning: Gate,
+    cleaning: Gate,
     /// Held by the reader that rebuilds an index of aborted transactions. Nobody waits for it.
     rebuilding: Mutex<()>,
 }
@@ -297,58 +297,6 @@ impl Partition {
         }
     }
 
-    /// Runs the log's housekeeping: retention, which is only the local one if the topic is tiered, and removal of files whose delay is over.
-    pub fn maintain(self: &Arc<Self>, now_ms: i64) -> Result<Maintained, PartitionError> {
-        let mut inner = self.lock();
-        if inner.core.slot.log().is_none() && !inner.core.slot.is_due(|| false) {
-            return Ok(Maintained::default());
-        }
-        let log = self.state().open_log(&mut inner, now_ms)?;
-        let (before, end) = (log.start_offset(), log.end_offset());
-        inner.readers.note_time(end, now_ms);
-        drop(inner);
-        self.state().read_ages(now_ms);
-        let mut inner = self.lock();
-        TieredLog::of(self.context(), &mut inner).follow_tier(now_ms)?;
-        let confirmed_end = inner.confirmed_end();
-        // It is known once the log is open.
-        let high_watermark = inner.core.replica.high_watermark();
-        inner.markers.expire(now_ms);
-        let apply_retention = |inner: &mut Inner| {
-            let removed = match (inner.core.slot.log(), confirmed_end) {
-                (Some(log), Some(end)) => log.retention().apply_local_retention(now_ms, high_watermark, end),
-                (Some(log), None) => log.retention().apply_retention(now_ms, high_watermark),
-                (None, _) => Ok(Vec::new()),
-            };
-            removed.map_err(|error| self.context().cut_error(&mut inner.core, &mut inner.damage, error))
-        };
-        let mut removed = apply_retention(&mut inner)?;
-        if inner.core.slot.log().is_some_and(|log| log.retention().removal_lacked_room(now_ms))
-            && let Some(directory) = inner.core.slot.directory().filter(|directory| !directory.is_full())
-        {
-            // The owner releases the directory's reserve, which makes room for the producer snapshot.
-            self.context().observers.health().no_room(directory, 0);
-            removed.extend(apply_retention(&mut inner)?);
-        }
-        let Some(log) = inner.core.slot.log() else { return Ok(Maintained::default()) };
-        let start_moved = log.start_offset() > before;
-        // After the sync, a follower tells its leader, which then no longer sends consumers here for what is only in the bucket.
-        let is_start_due = start_moved && confirmed_end.is_some();
-        if log.recovery_point() < log.durable_offset() || log.has_unsynced_segments() || is_start_due {
-            // On an idle log no append requests a flush. Without one, epochs for which there was no room stay unwritten, so that recovery
-            // would read everything after a crash, and the files of deleted segments stay open.
-            self.context().observers.syncs().wants_flush(self, SyncUrgency::Later);
-        }
-        if start_moved {
-            // Followers tell consumers by the leader's start what is out of range, also on an idle partition.
-            inner.core.waiters.release_followers();
-        }
-        drop(inner);
-        let tidied = self.remove_deleted(now_ms).and_then(|()| self.remove_outdated_log());
-        tidied.map_err(|error| PartitionError::Storage(error.to_string()))?;
-        Ok(Maintained { start_moved, removed_segments: removed.len() })
-    }
-
     /// Opens the log if it is closed, and recovers it if necessary.
     ///
     /// # Errors
@@ -396,13 +344,10 @@ impl Partition {
     pub(crate) fn try_rebuild(&self) -> Option<MutexGuard<'_, ()>> {
         self.rebuilding.try_lock().ok()
     }
-}
 
-/// What [`Partition::maintain`] did.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Maintained {
-    /// The log's start offset moved, so its checkpoint is out of date.
-    pub start_moved: bool,
-    /// Number of segments that retention removed.
-    pub removed_segments: usize,
+    /// Compaction.
+    #[must_use]
+    pub fn cleaner(&self) -> Cleaner<'_> {
+        Cleaner { context: self.context(), state: self.state(), gate: &self.cleaning }
+    }
 }

@@ -20,8 +20,10 @@ use ottla_storage::log::{Log, LogError, Outcome};
 use ottla_storage::producers::{EndMarker, ProducerStates};
 use ottla_tier::{Crossing, Ending};
 
+use crate::context::PartitionContext;
 use crate::error::PartitionError;
 use crate::partition::{Inner, Partition};
+use crate::state_lock::StateLock;
 pub use following::LeaderTiers;
 pub(crate) use following::Witness;
 pub(crate) use local::TieredLog;
@@ -43,11 +45,11 @@ pub struct TierView {
     pub stable_end: Offset,
     /// For a leader: what the segments have behind both the uploaded end and the log start, the oldest first.
     pub pending: Vec<LocalSegment>,
-    /// Whether it follows, and waits for [`Partition::confirm_uploaded`] to skip to its leader's local start.
+    /// Whether it follows, and waits for [`TieredReplica::confirm_uploaded`] to skip to its leader's local start.
     pub wants_confirmation: bool,
-    /// Up to where local retention would delete segments after [`Partition::release_uploaded`].
+    /// Up to where local retention would delete segments after [`TieredReplica::release_uploaded`].
     pub wants_release: Option<Offset>,
-    /// Whether it leads, and serves nobody before [`Partition::restart_behind_upload`].
+    /// Whether it leads, and serves nobody before [`TieredReplica::restart_behind_upload`].
     pub must_restart: bool,
     /// Whether the topic is being filled by a copy, so that nothing expires.
     pub is_closed_for_copy: bool,
@@ -101,6 +103,12 @@ impl Tiering {
     pub(crate) fn uploaded(&self) -> Option<Uploaded> {
         self.tier.uploaded
     }
+}
+
+/// What the upkeep of a tiered partition does with a replica: it reads for uploads, and reports what is in the bucket.
+pub struct TieredReplica<'a> {
+    context: &'a PartitionContext,
+    state: StateLock<'a>,
 }
 
 impl Inner {
@@ -183,18 +191,47 @@ impl Partition {
         self.lock().tier()
     }
 
+    /// The checks of [`Partition::delete_records`]. If the partition is tiered, the caller has the controller raise its start instead.
+    ///
+    /// # Errors
+    /// As that.
+    pub fn check_deletion(&self, offset: Offset, now_ms: i64) -> Result<Option<TierRequest>, PartitionError> {
+        let inner = &mut *self.lock();
+        let to = self.deletion_end(inner, offset, now_ms)?;
+        Ok(self.start_request(inner, to))
+    }
+
+    /// The request by which this leader has the log start raised; `None` unless the partition is tiered.
+    pub(crate) fn start_request(&self, inner: &Inner, start: Offset) -> Option<TierRequest> {
+        Some(TierRequest {
+            topic_id: self.key().topic_id,
+            partition: self.key().index,
+            generation: inner.tier()?.generation,
+            leader_epoch: inner.core.replica.leadership()?.epoch,
+            change: TierChange::RaiseStart(start),
+        })
+    }
+
+    /// Uploads, and their confirmation.
+    #[must_use]
+    pub fn tiering(&self) -> TieredReplica<'_> {
+        TieredReplica { context: self.context(), state: self.state() }
+    }
+}
+
+impl TieredReplica<'_> {
     /// `None` if the partition is not tiered. Opens the log, and may read the disk.
     ///
     /// # Errors
     /// The log failed, or cannot be opened or read.
-    pub fn tier_view(self: &Arc<Self>, now_ms: i64) -> Result<Option<TierView>, PartitionError> {
-        if self.tier().is_none() {
+    pub fn tier_view(&self, now_ms: i64) -> Result<Option<TierView>, PartitionError> {
+        if self.state.lock().tier().is_none() {
             return Ok(None);
         }
-        self.open_now(now_ms)?;
-        self.state().read_ages(now_ms);
-        let inner = &mut *self.lock();
-        TieredLog::of(self.context(), inner).follow_tier(now_ms)?;
+        self.state.open_now(now_ms)?;
+        self.state.read_ages(now_ms);
+        let inner = &mut *self.state.lock();
+        TieredLog::of(self.context, inner).follow_tier(now_ms)?;
         let Some(tiering) = &inner.tiering else { return Ok(None) };
         let (tier, uploaded_end) = (tiering.tier, tiering.uploaded_end());
         let must_restart = inner.is_cut_off() && tiering.is_lead_confirmed && uploaded_end.is_some();
@@ -232,7 +269,7 @@ impl Partition {
 
     /// The owner has read the committed manifest of this generation, which ends at `end`. A follower that waits goes on with its next fetch.
     pub fn confirm_uploaded(&self, generation: i32, end: Offset) {
-        let mut inner = self.lock();
+        let mut inner = self.state.lock();
         if let Some(tiering) = inner.tiering.as_mut().filter(|it| it.tier.generation == generation)
             && let Some(uploaded) = tiering.tier.uploaded
         {
@@ -240,10 +277,12 @@ impl Partition {
         }
     }
 
-    /// The owner has seen the objects of all local records below `end`. [`Partition::maintain`] then deletes their segments.
+    /// The owner has seen the objects of all local records below `end`. [`Retention::maintain`] then deletes their segments.
     pub fn release_uploaded(&self, generation: i32, end: Offset) {
         self.confirm_uploaded(generation, end);
-        if let Some(tiering) = self.lock().tiering.as_mut().filter(|it| it.tier.generation == generation) {
+        if let Some(tiering) =
+            self.state.lock().tiering.as_mut().filter(|it| it.tier.generation == generation)
+        {
             tiering.released = tiering.released.max(end.min(tiering.confirmed));
         }
     }
@@ -254,7 +293,7 @@ impl Partition {
     /// # Errors
     /// Not the leader, another epoch; `OffsetNotAvailable` if `end` is not the uploaded end; `Corrupt`; those of any write.
     pub fn restart_behind_upload(
-        self: &Arc<Self>,
+        &self,
         epoch: LeaderEpoch,
         end: Offset,
         ending: &Ending,
@@ -271,10 +310,10 @@ impl Partition {
             (it.producer_id, Outcome { producer_epoch: it.producer_epoch, marker })
         };
         let outcomes: Vec<_> = ending.crossing.iter().map(outcome_of).collect();
-        let inner = &mut *self.lock();
+        let inner = &mut *self.state.lock();
         let epoch = inner.core.check_leader(epoch)?;
-        self.state().open_log(inner, now_ms)?;
-        TieredLog::of(self.context(), inner).compare_with_bucket()?;
+        self.state.open_log(inner, now_ms)?;
+        TieredLog::of(self.context, inner).compare_with_bucket()?;
         let Some(tiering) = inner.tiering.as_ref().filter(|tiering| tiering.is_cut_off) else {
             return Ok(());
         };
@@ -284,27 +323,6 @@ impl Partition {
         if tiering.uploaded_end() != Some(end) {
             return Err(PartitionError::OffsetNotAvailable { asked: end });
         }
-        TieredLog::of(self.context(), inner).restart(epoch, end, producers, &outcomes, now_ms)
-    }
-
-    /// The checks of [`Partition::delete_records`]. If the partition is tiered, the caller has the controller raise its start instead.
-    ///
-    /// # Errors
-    /// As that.
-    pub fn check_deletion(&self, offset: Offset, now_ms: i64) -> Result<Option<TierRequest>, PartitionError> {
-        let inner = &mut *self.lock();
-        let to = self.deletion_end(inner, offset, now_ms)?;
-        Ok(self.start_request(inner, to))
-    }
-
-    /// The request by which this leader has the log start raised; `None` unless the partition is tiered.
-    pub(crate) fn start_request(&self, inner: &Inner, start: Offset) -> Option<TierRequest> {
-        Some(TierRequest {
-            topic_id: self.key().topic_id,
-            partition: self.key().index,
-            generation: inner.tier()?.generation,
-            leader_epoch: inner.core.replica.leadership()?.epoch,
-            change: TierChange::RaiseStart(start),
-        })
+        TieredLog::of(self.context, inner).restart(epoch, end, producers, &outcomes, now_ms)
     }
 }

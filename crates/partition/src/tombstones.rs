@@ -8,10 +8,12 @@ use ottla_cluster::replica::{CatchUp, CompactionReport, FollowerFetch, FollowerL
 use ottla_protocol::ids::Offset;
 use ottla_storage::log::{CleaningPlan, Log, LogError, RemovalOffset};
 
+use crate::clean::Cleaner;
 use crate::error::PartitionError;
 use crate::fetched::FetchHandler;
 use crate::follow::{FetchEffect, FetchedData, progress_of};
 use crate::partition::{Inner, Partition};
+use crate::retention::Retention;
 
 /// What a follower reports with its fetches; `None` unless the log takes part in coordinated compaction.
 pub(crate) fn report_of(log: &Log) -> Option<CompactionReport> {
@@ -54,39 +56,6 @@ impl Partition {
     /// Takes the report that came with a fetch, after the follower's log was found to match.
     pub fn handle_compaction_report(&self, fetch: &FollowerFetch, report: CompactionReport) {
         self.lock().compaction.handle_report(fetch.leader_epoch, fetch.id, report);
-    }
-
-    /// Raises the removal offset as far as the other replicas allow. The cleaner does this, so that no fetch waits for the write.
-    pub(crate) fn raise_removal_offset(&self, inner: &mut Inner) -> Result<(), LogError> {
-        let leader = inner.core.replica.leader().filter(|_| inner.core.slot.check_online().is_ok());
-        let log = inner.core.slot.log().filter(|log| report_of(log).is_some());
-        let (Some(leader), Some(log)) = (leader, log) else { return Ok(()) };
-        let offset = inner.compaction.allowed_removal_offset(&inner.core.replica, log.cleaned_to());
-        if offset <= log.removal_offset().max(log.start_offset()) {
-            return Ok(());
-        }
-        match log.store_removal_offset(RemovalOffset { offset, epoch: leader.epoch, is_copying: false }) {
-            Ok(()) => inner.core.waiters.release_followers(),
-            // The tombstones stay until the next attempt.
-            Err(error) if error.is_no_space() || error.is_out_of_files() => {}
-            Err(error) => {
-                self.context().write_error(&mut inner.core, error.clone());
-                return Err(error);
-            }
-        }
-        Ok(())
-    }
-
-    /// Removes the log that was set aside by [`FetchHandler::refetch`], once the replica is in sync again.
-    pub(crate) fn remove_outdated_log(&self) -> io::Result<()> {
-        let directory = {
-            let mut inner = self.lock();
-            let is_complete =
-                inner.core.slot.log().is_some_and(|log| log.durable_offset() >= log.removal_offset());
-            let has_caught_up = inner.is_in_sync && is_complete && inner.core.slot.check_online().is_ok();
-            inner.core.slot.directory().filter(|_| has_caught_up).cloned()
-        };
-        directory.map_or(Ok(()), |directory| directory.remove_outdated(&self.context().name()))
     }
 }
 
@@ -166,5 +135,42 @@ impl FetchHandler<'_> {
         self.core.progressed();
         self.context.observers.health().refetching(self.context.key(), end, &aside.dir);
         Ok(FetchEffect::Truncated { end: local.end, lost: None })
+    }
+}
+
+impl Cleaner<'_> {
+    /// Raises the removal offset as far as the other replicas allow. The cleaner does this, so that no fetch waits for the write.
+    pub(crate) fn raise_removal_offset(&self, inner: &mut Inner) -> Result<(), LogError> {
+        let leader = inner.core.replica.leader().filter(|_| inner.core.slot.check_online().is_ok());
+        let log = inner.core.slot.log().filter(|log| report_of(log).is_some());
+        let (Some(leader), Some(log)) = (leader, log) else { return Ok(()) };
+        let offset = inner.compaction.allowed_removal_offset(&inner.core.replica, log.cleaned_to());
+        if offset <= log.removal_offset().max(log.start_offset()) {
+            return Ok(());
+        }
+        match log.store_removal_offset(RemovalOffset { offset, epoch: leader.epoch, is_copying: false }) {
+            Ok(()) => inner.core.waiters.release_followers(),
+            // The tombstones stay until the next attempt.
+            Err(error) if error.is_no_space() || error.is_out_of_files() => {}
+            Err(error) => {
+                self.context.write_error(&mut inner.core, error.clone());
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Retention<'_> {
+    /// Removes the log that was set aside by [`FetchHandler::refetch`], once the replica is in sync again.
+    pub(crate) fn remove_outdated_log(&self) -> io::Result<()> {
+        let directory = {
+            let mut inner = self.state.lock();
+            let is_complete =
+                inner.core.slot.log().is_some_and(|log| log.durable_offset() >= log.removal_offset());
+            let has_caught_up = inner.is_in_sync && is_complete && inner.core.slot.check_online().is_ok();
+            inner.core.slot.directory().filter(|_| has_caught_up).cloned()
+        };
+        directory.map_or(Ok(()), |directory| directory.remove_outdated(&self.context.name()))
     }
 }

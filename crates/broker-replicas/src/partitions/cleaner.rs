@@ -121,7 +121,7 @@ impl Cleaner {
         let started = Instant::now();
         let mut throttle = Throttle { bytes_per_second: config.bytes_per_second, started, bytes: 0 };
         let mut pace = |bytes| throttle.spend(bytes, &partition, partitions, stop);
-        let cleaned = partition.clean(&options, &mut pace);
+        let cleaned = partition.cleaner().clean(&options, &mut pace);
         let metrics = &partitions.metrics.cleaner;
         match cleaned {
             Ok(Some(cleaned)) => {
@@ -175,7 +175,7 @@ impl Cleaner {
                     still_uncleanable.extend(known);
                     continue;
                 }
-                match partition.log_to_clean(now_ms()) {
+                match partition.cleaner().log_to_clean(now_ms()) {
                     Ok(Some(dirty)) if dirty.is_due() => {
                         let shortage = self.shortage_for(partition, &partitions.logs);
                         without_room += u64::from(known.is_none() && shortage.is_some());
@@ -306,7 +306,7 @@ impl Throttle {
             if pause.is_zero() {
                 return true;
             }
-            if !partition.wait_unless_retired(pause.min(PAUSE_MAX)) {
+            if !partition.cleaner().wait_unless_retired(pause.min(PAUSE_MAX)) {
                 return false;
             }
             // The limit may have been raised meanwhile.

@@ -98,7 +98,7 @@ pub fn retain(partitions: &Partitions) {
                 continue;
             }
             let before = partition.published_bounds();
-            match partition.maintain(now_ms()) {
+            match partition.retention().maintain(now_ms()) {
                 Ok(done) => {
                     start_moved |= done.start_moved;
                     if done.start_moved {
@@ -138,7 +138,7 @@ pub(crate) fn remove_deleted(partitions: &Partitions) {
     let now_ms = now_ms();
     for topic in partitions.topics.all() {
         for (_, partition) in topic.partitions() {
-            if let Err(error) = partition.remove_deleted(now_ms) {
+            if let Err(error) = partition.retention().remove_deleted(now_ms) {
                 tracing::error!(partition = %partition.key(), %error, "removing segments failed");
             }
             // Unsynced files stay open. After a sync, logs without new writes release them when descriptors are scarce.
@@ -167,7 +167,7 @@ pub fn expire_producers(partitions: &Partitions) {
     let silent_ms = i64::try_from(expiration.as_millis()).unwrap_or(i64::MAX);
     for topic in partitions.topics.all() {
         for (_, partition) in topic.partitions() {
-            partition.expire_producers(now_ms(), silent_ms);
+            partition.retention().expire_producers(now_ms(), silent_ms);
         }
     }
 }
@@ -207,7 +207,7 @@ fn forget_beyond(
     let forgotten = topics
         .iter()
         .flat_map(|topic| topic.partitions())
-        .filter_map(|(_, partition)| partition.bound_producers(each_max, before_ms));
+        .filter_map(|(_, partition)| partition.retention().bound_producers(each_max, before_ms));
     Some(forgotten.sum())
 }
 

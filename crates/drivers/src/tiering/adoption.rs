@@ -170,7 +170,7 @@ impl<H: Host> Running<'_, H> {
     ) -> Result<bool, UpkeepError> {
         while from < until {
             let read = self.on_partition(move |partition, now_ms| {
-                partition.read_for_upload(epoch, from, until, COMPARED_BYTES, now_ms)
+                partition.tiering().read_for_upload(epoch, from, until, COMPARED_BYTES, now_ms)
             });
             let (local, _) = read.await?;
             let Some(rest) = batches.strip_prefix(&local[..]) else { return Ok(false) };

@@ -69,7 +69,11 @@ impl Upkeep {
 
 /// `None` unless the replica is tiered, in the job's generation.
 pub(super) fn view(job: &Job, now_ms: i64) -> Result<Option<TierView>, PartitionError> {
-    Ok(job.partition.tier_view(now_ms)?.filter(|view| view.tier.generation == job.path.topic.generation))
+    Ok(job
+        .partition
+        .tiering()
+        .tier_view(now_ms)?
+        .filter(|view| view.tier.generation == job.path.topic.generation))
 }
 
 /// Whether the committed manifest is from before the last claim, so that later files may be those of another history.

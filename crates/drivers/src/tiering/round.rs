@@ -95,8 +95,10 @@ impl<H: Host> Running<'_, H> {
         let tier = self.view.tier;
         let Some(uploaded) = tier.uploaded.filter(|_| self.view.wants_confirmation) else { return Ok(()) };
         self.check_objects(self.view.end).await?;
-        self.on_partition(move |partition, _| partition.confirm_uploaded(tier.generation, uploaded.end))
-            .await;
+        self.on_partition(move |partition, _| {
+            partition.tiering().confirm_uploaded(tier.generation, uploaded.end)
+        })
+        .await;
         Ok(())
     }
 
@@ -118,8 +120,8 @@ impl<H: Host> Running<'_, H> {
         }
         let generation = self.view.tier.generation;
         let maintained = self.on_partition(move |partition, now_ms| {
-            partition.release_uploaded(generation, end);
-            partition.maintain(now_ms)
+            partition.tiering().release_uploaded(generation, end);
+            partition.retention().maintain(now_ms)
         });
         self.done.has_moved_start |= maintained.await?.start_moved;
         self.view.wants_release = None;
@@ -145,8 +147,8 @@ impl<H: Host> Running<'_, H> {
         };
         let (generation, end, local_end) = (self.view.tier.generation, manifest.end(), self.view.end);
         let restarted = self.on_partition(move |partition, now_ms| {
-            partition.confirm_uploaded(generation, end);
-            partition.restart_behind_upload(epoch, end, &ending, now_ms)
+            partition.tiering().confirm_uploaded(generation, end);
+            partition.tiering().restart_behind_upload(epoch, end, &ending, now_ms)
         });
         restarted.await?;
         self.done.has_moved_start = true;

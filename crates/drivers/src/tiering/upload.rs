@@ -112,7 +112,8 @@ fn build_object(
         }
         let room = OBJECT_BYTES_MAX.saturating_sub(builder.bytes());
         let bytes_max = if next < segment_end { room.clamp(1, READ_BYTES) } else { 1 };
-        let (batches, mut aborted) = partition.read_for_upload(stamp.epoch, next, end, bytes_max, now_ms)?;
+        let (batches, mut aborted) =
+            partition.tiering().read_for_upload(stamp.epoch, next, end, bytes_max, now_ms)?;
         if batches.is_empty() {
             break true;
         }
@@ -135,6 +136,6 @@ fn build_object(
     if builder.bytes() == 0 {
         return Ok(None);
     }
-    let ending = is_last.then(|| partition.upload_ending(stamp.epoch, end, now_ms)).transpose()?;
+    let ending = is_last.then(|| partition.tiering().upload_ending(stamp.epoch, end, now_ms)).transpose()?;
     Ok(Some(builder.finish(stamp, if is_last { end } else { next }, ending.as_ref(), now_ms)))
 }

@@ -42,7 +42,7 @@ fn clean(node: &Node) -> Result<Option<Cleaned>, CleaningError> {
     let (hash, now_ms) = (KeyHash::random(), NOW);
     let options =
         CleaningOptions { dedupe_buffer_bytes: 0, load_factor: 0.9, io_buffer_bytes: 1 << 10, hash, now_ms };
-    node.partition.clean(&options, &mut |_| true)
+    node.partition.cleaner().clean(&options, &mut |_| true)
 }
 
 /// The offsets that have records in the first segment.
@@ -106,7 +106,7 @@ fn damage_that_a_cleaning_meets_is_repaired() {
     follower.files.flip(file, 7, 2).unwrap();
     for node in [&leader, &follower] {
         assert!(matches!(clean(node), Err(CleaningError::Stale)));
-        assert!(node.partition.is_damaged() && node.partition.log_to_clean(NOW).unwrap().is_none());
+        assert!(node.partition.is_damaged() && node.partition.cleaner().log_to_clean(NOW).unwrap().is_none());
     }
     assert!(leader.repair(&[&follower]) && follower.repair(&[&leader]));
     assert_eq!((leader.file(), follower.file()), (intact.clone(), intact));

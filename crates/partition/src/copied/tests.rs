@@ -124,14 +124,14 @@ fn a_closed_partition_takes_only_copies_and_removes_none() {
     assert!(node.commit_own().unwrap().is_committed);
     assert_eq!(node.partition.active_producers(NOW).unwrap(), []);
     assert_eq!(node.partition.open_transactions(NOW), None);
-    let is_due = || node.partition.log_to_clean(NOW).unwrap().unwrap().is_due();
+    let is_due = || node.partition.cleaner().log_to_clean(NOW).unwrap().unwrap().is_due();
     node.copy(3, &[abort(3, 9)]).unwrap();
     node.partition.flush_now();
-    node.partition.maintain(NOW).unwrap();
+    node.partition.retention().maintain(NOW).unwrap();
     assert_eq!((node.bounds(), is_due()), ((0, 4), false));
     node.open_at(4);
     assert!(is_due());
-    node.partition.maintain(NOW).unwrap();
+    node.partition.retention().maintain(NOW).unwrap();
     assert_eq!(node.bounds(), (4, 4));
 }
 
@@ -292,9 +292,9 @@ fn a_copied_transaction_ends_with_the_log_start_and_not_with_the_local_start() {
     let appended = node.copy(3, &[transactional(3, 0), plain(4, 1)]).unwrap();
     partition.flush_now();
     crate::node::change(partition, |spec| spec.tier = uploaded(0, 1));
-    partition.release_uploaded(0, Offset(1));
-    partition.maintain(NOW).unwrap();
-    let ending = partition.upload_ending(LeaderEpoch(0), Offset(2), NOW).unwrap();
+    partition.tiering().release_uploaded(0, Offset(1));
+    partition.retention().maintain(NOW).unwrap();
+    let ending = partition.tiering().upload_ending(LeaderEpoch(0), Offset(2), NOW).unwrap();
     let crossing: Vec<_> = ending.crossing.iter().map(|it| (it.first_offset.0, it.is_aborted)).collect();
     assert_eq!((node.bounds(), crossing), ((1, 5), vec![(0, true)]));
 
@@ -308,7 +308,7 @@ fn a_copied_transaction_ends_with_the_log_start_and_not_with_the_local_start() {
     let other = closed(LogConfig::default());
     other.change(|spec| spec.tier = uploaded(0, 2));
     other.lead(1, 1, &[1], 1);
-    other.partition.restart_behind_upload(LeaderEpoch(1), Offset(2), &ending, NOW).unwrap();
+    other.partition.tiering().restart_behind_upload(LeaderEpoch(1), Offset(2), &ending, NOW).unwrap();
     assert_eq!(other.finish(&other.copy(2, &[]).unwrap(), 0), (0, 2, Some(0)));
 }
 
@@ -334,13 +334,13 @@ fn a_sealed_partition_takes_only_the_markers_of_its_open_transactions_and_remove
     }
     node.partition.change_log_in_test(|log| log.roll().unwrap());
     node.partition.flush_now();
-    node.partition.maintain(NOW).unwrap();
+    node.partition.retention().maintain(NOW).unwrap();
     assert_eq!(node.finish(&node.copy(0, &[]).unwrap(), -1), (0, 2, None));
-    let is_due = || node.partition.log_to_clean(NOW).unwrap().unwrap().is_due();
+    let is_due = || node.partition.cleaner().log_to_clean(NOW).unwrap().unwrap().is_due();
     assert!(!is_due());
     node.change(|spec| spec.copy = CopyState::None);
     assert!(is_due());
-    node.partition.maintain(NOW).unwrap();
+    node.partition.retention().maintain(NOW).unwrap();
     assert_eq!(node.bounds(), (1, 2), "only the marker is young");
 }
 

@@ -1,7 +1,5 @@
 //! What a leader reads for an upload. All of it lies below the last stable offset, where the outcome of every transaction is known.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::Batches;
@@ -10,12 +8,12 @@ use ottla_tier::{Aborted, Crossing, Ending};
 
 use crate::damage::fill;
 use crate::error::PartitionError;
-use crate::partition::Partition;
+use crate::tiered::TieredReplica;
 
 /// Indexes of aborted transactions that one read may load. They stay loaded, so that the next read gets further.
 const ATTEMPTS_MAX: usize = 4096;
 
-impl Partition {
+impl TieredReplica<'_> {
     /// Whole batches of one segment, from the one that holds `from` on and below `until`: about `bytes_max`, and at least one if there is
     /// any. With them, all aborted transactions that have batches there. Checksums are not verified.
     ///
@@ -23,7 +21,7 @@ impl Partition {
     /// Not the leader, another epoch, a failed log or read. `OffsetOutOfRange` if `from` is not on this disk, `OffsetNotAvailable` if
     /// `until` is above the last stable offset.
     pub fn read_for_upload(
-        self: &Arc<Self>,
+        &self,
         epoch: LeaderEpoch,
         from: Offset,
         until: Offset,
@@ -31,7 +29,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<(Bytes, Vec<Aborted>), PartitionError> {
         let mut read = CommittedRead::new(from, bytes_max, true);
-        let failed = |error| self.verifier().read_error(from, error);
+        let failed = |error| self.state.verifier().read_error(from, error);
         for _ in 0..ATTEMPTS_MAX {
             let attempt = self.ask_stable(epoch, until, now_ms, |log| Ok(read.attempt(log, until)))?;
             let Some((slice, aborted)) = attempt.map_err(failed)? else {
@@ -48,11 +46,11 @@ impl Partition {
                 end = batch.header().next_offset();
             }
             // Checksums do not cover offsets.
-            if has_jump && let Err(corrupt) = self.verifier().verify_batches(from, size_bytes) {
+            if has_jump && let Err(corrupt) = self.state.verifier().verify_batches(from, size_bytes) {
                 return Err(PartitionError::Storage(corrupt.to_string()));
             }
             if size_bytes == 0 && !bytes.is_empty() {
-                self.confirm_damage(from);
+                self.state.verifier().confirm_damage(from);
                 return Err(PartitionError::Storage(format!("the batch at offset {from} cannot be read")));
             }
             bytes.truncate(size_bytes);
@@ -69,9 +67,9 @@ impl Partition {
     /// The producers at `end`, and how the transactions end that are open there.
     ///
     /// # Errors
-    /// As [`Partition::read_for_upload`].
+    /// As [`TieredReplica::read_for_upload`].
     pub fn upload_ending(
-        self: &Arc<Self>,
+        &self,
         epoch: LeaderEpoch,
         end: Offset,
         now_ms: i64,
@@ -122,9 +120,9 @@ impl Partition {
         now_ms: i64,
         ask: impl FnOnce(&mut Log) -> Result<T, LogError>,
     ) -> Result<T, PartitionError> {
-        let mut inner = self.lock();
+        let mut inner = self.state.lock();
         inner.core.check_leader(epoch)?;
-        let (log, replica) = self.state().log_and_replica(&mut inner, now_ms)?;
+        let (log, replica) = self.state.log_and_replica(&mut inner, now_ms)?;
         if until > log.last_stable_offset(replica.high_watermark()) {
             return Err(PartitionError::OffsetNotAvailable { asked: until });
         }

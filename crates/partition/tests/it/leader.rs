@@ -302,7 +302,7 @@ fn what_only_memory_has_to_hold_is_synced_when_its_segment_is_closed() {
         partition.flush_now();
     }
     configure(LogConfig { compact_enabled: true, max_compaction_lag_ms: 1, ..LogConfig::default() });
-    partition.log_to_clean(NOW + 2).unwrap();
+    partition.cleaner().log_to_clean(NOW + 2).unwrap();
     assert_eq!(owner.take(), ["flush Later"], "closed for its age");
 }
 
@@ -551,7 +551,7 @@ fn the_first_retention_after_a_start_deletes_what_is_old() {
     drop((owner, partition));
     let (_, partition) = led_on(&files);
     let a_year_later = NOW + 365 * 86_400_000;
-    assert_eq!(partition.maintain(a_year_later).unwrap().removed_segments, 1);
+    assert_eq!(partition.retention().maintain(a_year_later).unwrap().removed_segments, 1);
 }
 
 #[test]
@@ -649,7 +649,7 @@ fn a_consumer_gets_what_compaction_has_emptied_only_where_it_may_see_no_records_
     partition.change_log_in_test(Log::roll).unwrap().unwrap();
     partition.flush_now();
     // Records without a key go. The last batch of each segment stays.
-    partition.clean(&options, &mut |_| true).unwrap().unwrap();
+    partition.cleaner().clean(&options, &mut |_| true).unwrap().unwrap();
     let sizes = || [0, 7, 10, 29].map(|offset| read(&partition, offset).unwrap());
     assert_eq!(sizes(), [HEADER_BYTES; 4], "nothing follows");
     append(&partition, Acks::Leader).unwrap();
@@ -664,7 +664,7 @@ fn a_consumer_gets_what_compaction_has_emptied_only_where_it_may_see_no_records_
 fn a_cleaning_goes_on_though_records_are_deleted_meanwhile() {
     let (files, owner, partition) = led();
     let options = compacted(&partition, 8);
-    let cleaned = partition.clean(&options, &mut |_| {
+    let cleaned = partition.cleaner().clean(&options, &mut |_| {
         partition.delete_records(Offset(10), NOW).unwrap();
         // The cleaning has to open again what it goes on with.
         owner.descriptors.close_some();

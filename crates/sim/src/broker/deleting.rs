@@ -80,7 +80,7 @@ impl Process {
         let now_ms = self.wall_ms(env);
         for (tp, partition) in self.partitions.iter().filter(|(_, p)| self.directory_of(p).fenced().is_none())
         {
-            match partition.maintain(now_ms) {
+            match partition.retention().maintain(now_ms) {
                 Ok(done) if done.removed_segments > 0 => env.trace.count("retentions"),
                 Ok(_) => {}
                 Err(error) => {
@@ -102,10 +102,10 @@ impl Process {
             hash: self.hash.clone(),
             now_ms: self.wall_ms(env),
         };
-        let dirty = partition.log_to_clean(options.now_ms).ok().flatten();
+        let dirty = partition.cleaner().log_to_clean(options.now_ms).ok().flatten();
         let Some(dirty) = dirty.filter(|dirty| dirty.cleanable.dirty_bytes > 0) else { return };
         let is_closed = partition.with_open_log(|log| log.config().copy.is_closed()) == Some(true);
-        match partition.clean(&options, &mut |_| true) {
+        match partition.cleaner().clean(&options, &mut |_| true) {
             Ok(Some(cleaned)) if is_closed && cleaned.stats.kept_bytes < cleaned.stats.replaced_bytes => {
                 env.trace.count("closed logs that compaction has shrunk");
             }

@@ -191,7 +191,7 @@ fn a_full_disk_gives_up_only_segments_whose_producers_outlast_a_crash() {
         }
         let now_ms = if is_expired { EXPIRED } else { NOW };
         let segments_left = |now_ms| {
-            node.partition.maintain(now_ms).unwrap();
+            node.partition.retention().maintain(now_ms).unwrap();
             node.partition.with_open_log(|log| log.segment_count()).unwrap()
         };
         let without_room = segments_left(now_ms);
@@ -207,7 +207,7 @@ fn a_disk_that_stays_full_gives_up_all_segments_once_no_client_repeats_their_bat
     let node = with_two_segments();
     leave_no_room_for_snapshots(&node);
     let starts = [0, 5, 9, 10].map(|minutes| {
-        node.partition.maintain(EXPIRED + minutes * 60_000).unwrap();
+        node.partition.retention().maintain(EXPIRED + minutes * 60_000).unwrap();
         node.bounds().0
     });
     assert_eq!(starts, [2, 2, 2, 4]);

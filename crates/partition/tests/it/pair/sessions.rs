@@ -176,7 +176,7 @@ fn a_leader_hears_behind_a_sync_that_what_it_deleted_is_deleted_here() {
 fn a_leader_hears_also_of_what_was_deleted_here_before_it_answered() {
     for is_synced_before in [true, false] {
         let (follower, mut session, number) = followed();
-        follower.partition.maintain(NOW + 365 * 86_400_000).unwrap();
+        follower.partition.retention().maintain(NOW + 365 * 86_400_000).unwrap();
         assert_eq!(follower.bounds(), (5, 5));
         let sync = |session: &mut FollowerSession| {
             follower.partition.flush_now();

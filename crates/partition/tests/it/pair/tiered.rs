@@ -87,7 +87,7 @@ impl Node {
     }
 
     fn confirm(&self, end: i64) {
-        self.partition.release_uploaded(0, Offset(end));
+        self.partition.tiering().release_uploaded(0, Offset(end));
     }
 
     /// Commits and confirms an upload, and lets local retention work.
@@ -99,12 +99,12 @@ impl Node {
 
     /// The local start after housekeeping.
     fn maintained(&self) -> i64 {
-        self.partition.maintain(LATER).unwrap();
+        self.partition.retention().maintain(LATER).unwrap();
         self.bounds().0
     }
 
     fn view(&self) -> TierView {
-        self.partition.tier_view(LATER).unwrap().unwrap()
+        self.partition.tiering().tier_view(LATER).unwrap().unwrap()
     }
 
     fn pending(&self) -> Vec<(i64, i64, bool)> {
@@ -122,10 +122,14 @@ fn segments_leave_the_disk_only_below_what_this_replica_has_confirmed() {
     assert_eq!((leader.maintained(), leader.view().wants_release), (0, None), "nothing is uploaded");
     leader.learn(tier(0, 10, 0));
     assert_eq!((leader.maintained(), leader.view().wants_release), (0, Some(Offset(10))));
-    assert_eq!(leader.partition.tier_view(NOW).unwrap().unwrap().wants_release, None, "nothing is due yet");
-    leader.partition.confirm_uploaded(0, Offset(10));
+    assert_eq!(
+        leader.partition.tiering().tier_view(NOW).unwrap().unwrap().wants_release,
+        None,
+        "nothing is due yet"
+    );
+    leader.partition.tiering().confirm_uploaded(0, Offset(10));
     assert_eq!(leader.maintained(), 0, "a manifest does not show that its objects exist");
-    leader.partition.release_uploaded(1, Offset(10));
+    leader.partition.tiering().release_uploaded(1, Offset(10));
     assert_eq!(leader.maintained(), 0, "that was another generation");
     leader.confirm(7);
     assert_eq!(leader.maintained(), 5);
@@ -169,7 +173,7 @@ fn retention_closes_an_idle_segment_but_expires_nothing_here() {
         leader.change(|spec| {
             spec.copy = if is_copy { CopyState::Closed { epoch: 0 } } else { CopyState::None }
         });
-        leader.partition.maintain(NOW).unwrap();
+        leader.partition.retention().maintain(NOW).unwrap();
         assert_eq!(leader.pending(), [(0, 5, false)]);
         assert_eq!((leader.maintained(), leader.pending()), (0, vec![(0, 5, closes)]));
     }
@@ -210,7 +214,10 @@ fn a_waiting_follower_confirms_later_uploads_before_its_next_fetch() {
     follower.confirm(10);
     leader.catch_up(&follower);
     follower.learn(tier(0, 15, 0));
-    assert!(!follower.partition.tier_view(NOW).unwrap().unwrap().wants_confirmation, "it has gone on");
+    assert!(
+        !follower.partition.tiering().tier_view(NOW).unwrap().unwrap().wants_confirmation,
+        "it has gone on"
+    );
 }
 
 #[test]
@@ -266,7 +273,8 @@ fn an_upload_knows_the_outcomes_of_transactions_whose_markers_lie_segments_later
     for leader in [node_on(1, image, tier(0, 0, 0)), leader] {
         leader.lead(0, 0, &[1], 1);
         let read = |from, until, bytes_max| {
-            let read = leader.partition.read_for_upload(ANY, Offset(from), Offset(until), bytes_max, NOW);
+            let read =
+                leader.partition.tiering().read_for_upload(ANY, Offset(from), Offset(until), bytes_max, NOW);
             let (bytes, aborted) = read.unwrap();
             let offsets = Batches::new(&bytes).map(|batch| batch.unwrap().header().base_offset.0);
             let aborted = aborted.iter().map(|it| (it.first_offset.0, it.last_offset.0));
@@ -275,7 +283,7 @@ fn an_upload_knows_the_outcomes_of_transactions_whose_markers_lie_segments_later
         assert_eq!(read(0, 4, 1 << 20), (vec![0, 1, 2], vec![(0, 6)]));
         assert_eq!(read(4, 4, 1 << 20), (vec![], vec![]));
         for end in [3, 4] {
-            let crossing = leader.partition.upload_ending(ANY, Offset(end), NOW).unwrap().crossing;
+            let crossing = leader.partition.tiering().upload_ending(ANY, Offset(end), NOW).unwrap().crossing;
             let outcomes = crossing.iter().map(|it| (it.producer_id.0, it.producer_epoch, it.is_aborted));
             assert_eq!(outcomes.collect::<Vec<_>>(), [(7, 0, true), (8, 1, false)]);
         }
@@ -283,7 +291,7 @@ fn an_upload_knows_the_outcomes_of_transactions_whose_markers_lie_segments_later
         assert_eq!(read(4, 9, 100), (vec![4], vec![(0, 6)]), "it began before the local start");
         leader.send(producer(7, 0), 2).unwrap();
         leader.partition.flush_now();
-        let unstable = leader.partition.read_for_upload(ANY, Offset(9), Offset(10), 1, NOW);
+        let unstable = leader.partition.tiering().read_for_upload(ANY, Offset(9), Offset(10), 1, NOW);
         assert!(matches!(unstable, Err(PartitionError::OffsetNotAvailable { .. })));
     }
 }
@@ -307,7 +315,7 @@ fn a_new_replica_knows_the_transactions_that_cross_its_local_start() {
 
 /// It has led epoch 1 with `segments` of its own, and now leads epoch 2 behind the first four offsets of [`with_transactions`].
 fn cut_off(segments: usize) -> (Node, Ending) {
-    let ending = with_transactions().partition.upload_ending(ANY, Offset(4), NOW).unwrap();
+    let ending = with_transactions().partition.tiering().upload_ending(ANY, Offset(4), NOW).unwrap();
     let leader = node(1);
     leader.lead(1, 0, &[1], 1);
     (0..segments).for_each(|_| leader.fill_segment());
@@ -339,11 +347,11 @@ fn a_leader_whose_log_does_not_continue_the_bucket_serves_only_behind_it() {
         assert!(leader.has_called() && leader.view().must_restart);
         leader.confirm(4);
         assert_eq!((leader.maintained(), leader.pending()), (0, vec![]));
-        assert!(leader.partition.restart_behind_upload(ANY, Offset(3), &ending, NOW).is_err());
-        leader.partition.restart_behind_upload(ANY, Offset(4), &ending, NOW).unwrap();
+        assert!(leader.partition.tiering().restart_behind_upload(ANY, Offset(3), &ending, NOW).is_err());
+        leader.partition.tiering().restart_behind_upload(ANY, Offset(4), &ending, NOW).unwrap();
         assert_restarted(&leader);
         leader.append(1);
-        leader.partition.restart_behind_upload(ANY, Offset(4), &ending, NOW).unwrap();
+        leader.partition.tiering().restart_behind_upload(ANY, Offset(4), &ending, NOW).unwrap();
 
         assert!(matches!(leader.serve(&follower).unwrap(), FetchEffect::Truncated { end: Offset(4), .. }));
         assert_eq!(leader.serve(&follower).unwrap(), FetchEffect::Dropped);
@@ -358,7 +366,7 @@ fn a_leader_whose_log_does_not_continue_the_bucket_serves_only_behind_it() {
 #[test]
 fn a_follower_that_has_only_skipped_to_the_uploaded_end_leads_with_the_producers_of_the_bucket() {
     let leader = with_transactions();
-    let ending = leader.partition.upload_ending(ANY, Offset(4), NOW).unwrap();
+    let ending = leader.partition.tiering().upload_ending(ANY, Offset(4), NOW).unwrap();
     leader.offload(4, 0);
     for has_crashed in [false, true] {
         let mut follower = node_on(2, FaultyFiles::new(), tier(0, 4, 0));
@@ -371,7 +379,7 @@ fn a_follower_that_has_only_skipped_to_the_uploaded_end_leads_with_the_producers
         }
         follower.lead(1, 1, &[2], 1);
         assert!(follower.view().must_restart, "{has_crashed}");
-        follower.partition.restart_behind_upload(ANY, Offset(4), &ending, NOW).unwrap();
+        follower.partition.tiering().restart_behind_upload(ANY, Offset(4), &ending, NOW).unwrap();
         assert_restarted(&follower);
     }
 }
@@ -417,12 +425,12 @@ fn each_crash(node: &Node, from: usize, tier: PartitionTier, mut check: impl FnM
 fn after_a_crash_in_a_restart_the_leader_restarts_again_or_has_producers_and_markers() {
     let (leader, ending) = cut_off(2);
     let (from, mut unfinished) = (leader.files.operation_count(), 0);
-    leader.partition.restart_behind_upload(ANY, Offset(4), &ending, NOW).unwrap();
+    leader.partition.tiering().restart_behind_upload(ANY, Offset(4), &ending, NOW).unwrap();
     let images = each_crash(&leader, from, tier(0, 4, 0), |leader| {
         leader.lead(3, 2, &[1], 1);
         if leader.view().must_restart {
             unfinished += 1;
-            leader.partition.restart_behind_upload(ANY, Offset(4), &ending, NOW).unwrap();
+            leader.partition.tiering().restart_behind_upload(ANY, Offset(4), &ending, NOW).unwrap();
         }
         assert_restarted(&leader);
     });
@@ -436,7 +444,7 @@ fn a_restart_without_room_is_repeated() {
         let (leader, ending) = cut_off(2);
         let (operation, error) = (Operation::Write, ErrorKind::StorageFull);
         leader.files.fail(Fault { operation, path_suffix, after: 0, error, written_bytes: 10 });
-        let restart = || leader.partition.restart_behind_upload(ANY, Offset(4), &ending, NOW);
+        let restart = || leader.partition.tiering().restart_behind_upload(ANY, Offset(4), &ending, NOW);
         assert!(matches!(restart(), Err(PartitionError::NoSpace)));
         assert!(leader.view().must_restart);
         leader.files.heal();
@@ -472,7 +480,7 @@ fn a_follower_that_has_skipped_to_the_local_start_stores_no_batch_twice_after_an
     let send = |node: &Node| node.try_append(2, ProducerId(7), 0, 0).unwrap();
     send(&leader);
     leader.roll();
-    let ending = leader.partition.upload_ending(ANY, Offset(2), NOW).unwrap();
+    let ending = leader.partition.tiering().upload_ending(ANY, Offset(2), NOW).unwrap();
     leader.offload(2, 0);
     follower.confirm(2);
     follower.follow(1, 0);
@@ -480,7 +488,7 @@ fn a_follower_that_has_skipped_to_the_local_start_stores_no_batch_twice_after_an
     leader.catch_up(&follower);
     let images = each_crash(&follower, from, tier(0, 2, 0), |again| {
         again.lead(1, 1, &[2], 1);
-        again.partition.restart_behind_upload(ANY, Offset(2), &ending, NOW).unwrap();
+        again.partition.tiering().restart_behind_upload(ANY, Offset(2), &ending, NOW).unwrap();
         assert!(send(&again).duplicate_of.is_some());
     });
     println!("{images} images");

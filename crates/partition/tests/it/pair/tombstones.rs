@@ -85,8 +85,8 @@ fn compact(node: &Node) {
         hash,
         now_ms,
     };
-    node.partition.log_to_clean(NOW).unwrap();
-    node.partition.clean(&options, &mut |_| true).unwrap();
+    node.partition.cleaner().log_to_clean(NOW).unwrap();
+    node.partition.cleaner().clean(&options, &mut |_| true).unwrap();
 }
 
 /// Three rounds of a write, replication to `fetching`, and compaction of the leader and `compacting`.
@@ -200,11 +200,11 @@ fn an_old_volume_is_fetched_again_and_kept_until_the_replica_is_in_sync() {
     old.follow(1, 2);
     leader.catch_up(&old);
     old.partition.flush_now();
-    old.partition.maintain(NOW).unwrap();
+    old.partition.retention().maintain(NOW).unwrap();
     assert_eq!((old.bounds(), deleted_key(&old), outdated_logs(&old)), ((0, 5), None, 1));
     assert_eq!(old.owner.directory.truncation_warning(), None, "nothing is lost");
     old.change(|spec| spec.is_in_sync = true);
-    old.partition.maintain(NOW).unwrap();
+    old.partition.retention().maintain(NOW).unwrap();
     assert_eq!(old.owner.directory.strays().partitions, 0);
     assert!(old.files.paths().iter().all(|path| !path.to_str().unwrap().contains("stray")));
 }

@@ -252,7 +252,7 @@ fn clean_twice(leader: &Node) {
             hash,
             now_ms,
         };
-        leader.partition.clean(&options, &mut |_| true).unwrap().unwrap();
+        leader.partition.cleaner().clean(&options, &mut |_| true).unwrap().unwrap();
     }
 }
 

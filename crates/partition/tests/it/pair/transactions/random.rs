@@ -116,7 +116,7 @@ impl World {
                 let to = self.leader.high_watermark() - self.below(10);
                 self.leader.partition.delete_records(Offset(to.max(0)), NOW).unwrap();
             }
-            _ => _ = self.leader.partition.maintain(NOW).unwrap(),
+            _ => _ = self.leader.partition.retention().maintain(NOW).unwrap(),
         }
         self.check(true);
     }
