@@ -43,7 +43,7 @@ impl<'a> FetchHandler<'a> {
         }
     }
 
-    /// See [`Partition::handle_fetched`]. `batches` are the verified batches of `data`, and `fault` is what is wrong with the next one.
+    /// See [`FollowerSide::handle_fetched`]. `batches` are the verified batches of `data`, and `fault` is what is wrong with the next one.
     pub(crate) fn handle_fetched(
         &mut self,
         data: &FetchedData<'_>,
@@ -140,7 +140,7 @@ impl<'a> FetchHandler<'a> {
         Ok(FetchEffect::Appended { batches: batches.len(), bytes })
     }
 
-    /// See [`Partition::handle_out_of_range`].
+    /// See [`FollowerSide::handle_out_of_range`].
     pub(crate) fn handle_out_of_range(
         &mut self,
         asked: &Fetched,

@@ -9,13 +9,17 @@ use ottla_protocol::records::{Batch, BatchHeader, Batches};
 use ottla_storage::log::Log;
 use ottla_storage::producers::ProducerStates;
 
+use crate::context::PartitionContext;
 use crate::error::PartitionError;
 use crate::fetched::FetchHandler;
+use crate::guard::SyncingLock;
 use crate::observers::SyncObserver;
 use crate::partition::{Inner, Partition};
 use crate::sessions::throttle::Traffic;
+use crate::state_lock::StateLock;
 use crate::tiered::LeaderTiers;
 use crate::tombstones::report_of;
+use crate::wait::Waiter;
 
 /// What to fetch from the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +85,13 @@ pub enum FetchEffect {
     },
 }
 
+/// Fetches from a leader, and reports to it. Each call takes the lock and checks the role, which may change between two calls.
+pub struct FollowerSide<'a> {
+    context: &'a PartitionContext,
+    state: StateLock<'a>,
+    syncing: SyncingLock<'a>,
+}
+
 impl Partition {
     /// This replica follows another broker's leadership from now on. Those that wait for its own leadership are released.
     pub(crate) fn follow(&self, following: Following) {
@@ -99,84 +110,10 @@ impl Partition {
         self.lock().core.replica.leader()
     }
 
-    /// What to fetch from the leader; `None` if this replica does not follow. Opens the log.
-    ///
-    /// # Errors
-    /// The log failed, or cannot be opened. `Storage` while it waits for its repair.
-    pub fn fetch_position(&self, now_ms: i64) -> Result<Option<FetchPosition>, PartitionError> {
-        let mut inner = self.lock();
-        let Some(following) = inner.core.replica.following() else { return Ok(None) };
-        let opened = self.state().log(&mut inner, now_ms).map(drop);
-        if inner.awaits_repair() {
-            return Err(PartitionError::Storage("the log is damaged, and waits for its repair".to_owned()));
-        }
-        opened?;
-        let (traffic, objection) = (inner.throttling.as_follower, inner.core.replica.objection());
-        let log = self.state().log(&mut inner, now_ms)?;
-        Ok(Some(FetchPosition {
-            leader: following.leader,
-            leader_epoch: following.epoch,
-            offset: log.end_offset(),
-            last_epoch: log.epochs().latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch),
-            log_start_offset: log.durable_start(),
-            traffic,
-            objection,
-            compaction: report_of(log),
-        }))
-    }
-
-    /// Where the log begins, as reported to its leader: this also holds after a crash. `None` if the log is not open.
+    /// The follower's side of replication.
     #[must_use]
-    pub fn durable_start(&self) -> Option<Offset> {
-        self.lock().core.slot.log().map(|log| log.durable_start())
-    }
-
-    /// Handles the leader's answer to a fetch: appends the batches unchanged, or truncates what the leader does not have. Verifies
-    /// the checksums of the batches.
-    ///
-    /// # Errors
-    /// `Corrupt`: batches before the bad one were appended; fetch again. `NoSpace`, `Storage`: fetch again later. `Failed`.
-    pub fn handle_fetched(
-        self: &Arc<Self>,
-        syncs: &dyn SyncObserver,
-        data: &FetchedData<'_>,
-        now_ms: i64,
-    ) -> Result<FetchEffect, PartitionError> {
-        // Before the lock is taken, since this reads all bytes.
-        let (batches, fault) = verified(data.records);
-        let inner = &mut self.lock_syncing_in(syncs);
-        self.state().log(inner, now_ms)?;
-        FetchHandler::of(self.context(), inner).handle_fetched(data, &batches, fault, now_ms)
-    }
-
-    /// Handles an answer that the requested offset is not in the leader's log, which is `start..leader_end`, or not on its disk.
-    ///
-    /// # Errors
-    /// As [`Partition::handle_fetched`].
-    pub fn handle_out_of_range(
-        self: &Arc<Self>,
-        asked: &Fetched,
-        start: Offset,
-        tiers: Option<LeaderTiers>,
-        leader_end: Offset,
-        now_ms: i64,
-    ) -> Result<FetchEffect, PartitionError> {
-        let inner = &mut self.lock_syncing();
-        self.state().log(inner, now_ms)?;
-        FetchHandler::of(self.context(), inner).handle_out_of_range(asked, start, tiers, leader_end, now_ms)
-    }
-
-    /// The leadership to report to, and the offset below which everything is on disk here. `None` while that would mean nothing to
-    /// the leader.
-    #[must_use]
-    pub fn durable_report(&self) -> Option<(Following, Offset)> {
-        let inner = self.lock();
-        Some((inner.core.replica.following()?, inner.core.replica.durable_report()?))
-    }
-
-    /// Reports once more what is on disk here: the last report may have been lost, or ignored by the leader.
-    pub(crate) fn report_again(&self) {
-        self.context().report(&self.lock().core);
+    pub fn as_follower(self: &Arc<Self>) -> FollowerSide<'_> {
+        FollowerSide { context: self.context(), state: self.state(), syncing: SyncingLock::of(self) }
     }
 }
 
@@ -193,6 +130,113 @@ impl Inner {
             self.core.waiters.release_all();
         }
         is_new
+    }
+}
+
+impl FollowerSide<'_> {
+    /// Where the log begins, as reported to its leader: this also holds after a crash. `None` if the log is not open.
+    #[must_use]
+    pub fn durable_start(&self) -> Option<Offset> {
+        self.state.lock().core.slot.log().map(|log| log.durable_start())
+    }
+
+    /// What to fetch from the leader; `None` if this replica does not follow. Opens the log.
+    ///
+    /// # Errors
+    /// The log failed, or cannot be opened. `Storage` while it waits for its repair.
+    pub fn fetch_position(&self, now_ms: i64) -> Result<Option<FetchPosition>, PartitionError> {
+        let mut inner = self.state.lock();
+        let Some(following) = inner.core.replica.following() else { return Ok(None) };
+        let opened = self.state.log(&mut inner, now_ms).map(drop);
+        if inner.awaits_repair() {
+            return Err(PartitionError::Storage("the log is damaged, and waits for its repair".to_owned()));
+        }
+        opened?;
+        let (traffic, objection) = (inner.throttling.as_follower, inner.core.replica.objection());
+        let log = self.state.log(&mut inner, now_ms)?;
+        Ok(Some(FetchPosition {
+            leader: following.leader,
+            leader_epoch: following.epoch,
+            offset: log.end_offset(),
+            last_epoch: log.epochs().latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch),
+            log_start_offset: log.durable_start(),
+            traffic,
+            objection,
+            compaction: report_of(log),
+        }))
+    }
+
+    /// Handles the leader's answer to a fetch: appends the batches unchanged, or truncates what the leader does not have. Verifies
+    /// the checksums of the batches.
+    ///
+    /// # Errors
+    /// `Corrupt`: batches before the bad one were appended; fetch again. `NoSpace`, `Storage`: fetch again later. `Failed`.
+    pub fn handle_fetched(
+        &self,
+        syncs: &dyn SyncObserver,
+        data: &FetchedData<'_>,
+        now_ms: i64,
+    ) -> Result<FetchEffect, PartitionError> {
+        // Before the lock is taken, since this reads all bytes.
+        let (batches, fault) = verified(data.records);
+        let inner = &mut self.syncing.lock_in(syncs);
+        self.state.log(inner, now_ms)?;
+        FetchHandler::of(self.context, inner).handle_fetched(data, &batches, fault, now_ms)
+    }
+
+    /// Handles an answer that the requested offset is not in the leader's log, which is `start..leader_end`, or not on its disk.
+    ///
+    /// # Errors
+    /// As [`FollowerSide::handle_fetched`].
+    pub fn handle_out_of_range(
+        &self,
+        asked: &Fetched,
+        start: Offset,
+        tiers: Option<LeaderTiers>,
+        leader_end: Offset,
+        now_ms: i64,
+    ) -> Result<FetchEffect, PartitionError> {
+        let inner = &mut self.syncing.lock_in(self.context.observers.syncs());
+        self.state.log(inner, now_ms)?;
+        FetchHandler::of(self.context, inner).handle_out_of_range(asked, start, tiers, leader_end, now_ms)
+    }
+
+    /// The leadership to report to, and the offset below which everything is on disk here. `None` while that would mean nothing to
+    /// the leader.
+    #[must_use]
+    pub fn durable_report(&self) -> Option<(Following, Offset)> {
+        let inner = self.state.lock();
+        Some((inner.core.replica.following()?, inner.core.replica.durable_report()?))
+    }
+
+    /// Reports once more what is on disk here: the last report may have been lost, or ignored by the leader.
+    pub(crate) fn report_again(&self) {
+        self.context.report(&self.state.lock().core);
+    }
+
+    /// This follower gets nothing from its leader. It refuses consumers until it does again, also those that wait.
+    pub fn handle_leader_lost(&self) {
+        let mut inner = self.state.lock();
+        if inner.core.replica.has_all_committed() {
+            inner.core.replica.handle_leader_lost();
+            inner.core.waiters.release_commits();
+        }
+    }
+
+    /// Wakes `waiter` when this follower's high watermark passes `beyond`, or when it no longer serves consumers.
+    pub fn watch(&self, beyond: Offset, waiter: &Arc<Waiter>) {
+        let mut inner = self.state.lock();
+        let is_over = !inner.core.replica.has_all_committed() || inner.core.slot.failure().is_some();
+        if is_over || inner.core.replica.high_watermark() > beyond {
+            waiter.wake();
+        } else {
+            inner.core.waiters.commits.add(beyond, waiter);
+        }
+    }
+
+    /// See [`report_of`]; `None`, too, if the log is not open.
+    pub(crate) fn compaction_report(&self) -> Option<CompactionReport> {
+        report_of(self.state.lock().core.slot.log()?)
     }
 }
 

@@ -8,42 +8,14 @@
 
 use std::sync::Arc;
 
-use ottla_protocol::ids::{BrokerId, Offset};
+use ottla_protocol::ids::Offset;
 
 use crate::error::PartitionError;
 use crate::partition::{Partition, SyncUrgency};
 use crate::read::Read;
-use crate::wait::{ReadyList, Waiter};
+use crate::wait::ReadyList;
 
 impl Partition {
-    /// See [`Replica::preferred_replica`].
-    ///
-    /// [`Replica::preferred_replica`]: ottla_cluster::replica::Replica::preferred_replica
-    #[must_use]
-    pub fn preferred_replica(&self, offset: Offset, candidates: &[BrokerId]) -> Option<BrokerId> {
-        self.lock().core.replica.preferred_replica(offset, candidates)
-    }
-
-    /// Wakes `waiter` when this follower's high watermark passes `beyond`, or when it no longer serves consumers.
-    pub fn watch_as_follower(&self, beyond: Offset, waiter: &Arc<Waiter>) {
-        let mut inner = self.lock();
-        let is_over = !inner.core.replica.has_all_committed() || inner.core.slot.failure().is_some();
-        if is_over || inner.core.replica.high_watermark() > beyond {
-            waiter.wake();
-        } else {
-            inner.core.waiters.commits.add(beyond, waiter);
-        }
-    }
-
-    /// This follower gets nothing from its leader. It refuses consumers until it does again, also those that wait.
-    pub fn handle_leader_lost(&self) {
-        let mut inner = self.lock();
-        if inner.core.replica.has_all_committed() {
-            inner.core.replica.handle_leader_lost();
-            inner.core.waiters.release_commits();
-        }
-    }
-
     /// Puts `number` into `ready_list` when this leader's high watermark passes `beyond`. The follower waits on behalf of its consumers,
     /// so what is not synced yet is synced now.
     pub(crate) fn watch_high_watermark(

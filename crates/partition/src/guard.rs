@@ -78,6 +78,19 @@ pub(crate) struct PartitionGuard<'a, S = ()> {
 /// needs the lock first.
 pub(crate) type SyncingGuard<'a> = PartitionGuard<'a, WantedSync<'a>>;
 
+/// Lets a part take a [`SyncingGuard`], without any other access to the partition.
+pub(crate) struct SyncingLock<'a>(&'a Arc<Partition>);
+
+impl<'a> SyncingLock<'a> {
+    pub(crate) fn of(partition: &'a Arc<Partition>) -> Self {
+        Self(partition)
+    }
+
+    pub(crate) fn lock_in(&self, syncs: &'a dyn SyncObserver) -> SyncingGuard<'a> {
+        self.0.lock_syncing_in(syncs)
+    }
+}
+
 pub(crate) struct WantedSync<'a>(&'a Arc<Partition>, Option<SyncUrgency>, &'a dyn SyncObserver);
 
 impl Partition {

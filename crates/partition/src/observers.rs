@@ -68,10 +68,10 @@ pub trait HealthObserver {
 
 /// Carries a replica's messages to the controller and to its leader, and gives it the time.
 pub trait ReplicationObserver {
-    /// Send `proposal` to the controller (AlterPartition), and pass the result to [`Partition::handle_proposal_answer`]. A repeated
+    /// Send `proposal` to the controller (AlterPartition), and pass the result to [`LeaderSide::handle_proposal_answer`]. A repeated
     /// proposal has to be sent after a pause.
     fn propose(&self, partition: &Arc<Partition>, proposal: Proposal);
-    /// Call [`Partition::tick`] some times a second until it returns false. This is not called again before that.
+    /// Call [`LeaderSide::tick`] some times a second until it returns false. This is not called again before that.
     fn wants_ticks(&self, partition: &Arc<Partition>);
     /// Report to the leader that everything below `durable` is on disk here (ReportDurable).
     fn report_due(&self, key: &PartitionKey, following: Following, durable: Offset);

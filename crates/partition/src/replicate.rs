@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use ottla_cluster::replica::{
-    Action, DurableReport, EpochEnd, FetchAnswer, FetchRefusal, FollowerFetch, Leadership, Objection,
-    Proposal, ProposalAnswer, ProposalError, Replica, Serving,
+    Action, CompactionReport, DurableReport, EpochEnd, FetchAnswer, FetchRefusal, FollowerFetch, Leadership,
+    Objection, Proposal, ProposalAnswer, ProposalError, Replica, Serving,
 };
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_storage::log::LogSlice;
@@ -16,6 +16,7 @@ use crate::follow::epoch_end;
 use crate::partition::{Inner, Partition};
 use crate::read::ReadLimits;
 use crate::sessions::throttle::{Throttling, Traffic};
+use crate::state_lock::StateLock;
 use crate::tiered::LeaderTiers;
 use crate::tombstones::offset_for_followers;
 use crate::wait::{ReadyList, Waiter};
@@ -52,7 +53,7 @@ pub struct FollowerRead {
     pub traffic: Traffic,
 }
 
-/// Whether the owner calls [`Partition::tick`], and whether it has to although no follower is known to lag.
+/// Whether the owner calls [`LeaderSide::tick`], and whether it has to although no follower is known to lag.
 #[derive(Default)]
 pub(crate) struct Ticks {
     are_requested: bool,
@@ -87,112 +88,13 @@ impl Ticks {
     }
 }
 
+/// Serves followers, and keeps the ISR. Each call takes the lock and checks the role, which may change between two calls.
+pub struct LeaderSide<'a> {
+    context: &'a PartitionContext,
+    state: StateLock<'a>,
+}
+
 impl Partition {
-    /// Handles a follower's fetch: takes account of what the follower has, and returns what follows, committed or not. A follower
-    /// that is throttled gets no batches.
-    ///
-    /// # Errors
-    /// Not the leader, or the follower is no replica; another epoch; an earlier registration of the broker; an offset that is not
-    /// on this disk (the error has the bounds of the log, [`Partition::leader_tiers`] the rest); a failed log.
-    pub fn read_for_follower(
-        self: &Arc<Self>,
-        fetch: &FollowerFetch,
-        limits: ReadLimits,
-        serving: Serving<'_>,
-        now: Now,
-    ) -> Result<FollowerRead, PartitionError> {
-        self.serve_follower(fetch, limits, false, serving, now)
-    }
-
-    /// Like [`Partition::read_for_follower`]; with `has_turn`, a throttled follower gets batches, too.
-    pub(crate) fn serve_follower(
-        self: &Arc<Self>,
-        fetch: &FollowerFetch,
-        limits: ReadLimits,
-        has_turn: bool,
-        serving: Serving<'_>,
-        now: Now,
-    ) -> Result<FollowerRead, PartitionError> {
-        let mut inner = self.lock();
-        inner.core.check_leader(fetch.leader_epoch)?;
-        let log = self.state().log(&mut inner, now.wall_ms)?;
-        let (log_start_offset, start, end) = (log.log_start_offset(), log.start_offset(), log.end_offset());
-        let local_end = epoch_end(log, fetch.last_epoch);
-        let out_of_range =
-            || PartitionError::OffsetOutOfRange { asked: fetch.offset, start: log_start_offset, end };
-        let diverging = match inner.core.replica.handle_fetch(now.steady_ms, fetch, local_end, serving) {
-            FetchAnswer::Serve(actions) => {
-                self.perform(&mut inner, actions);
-                inner.core.waiters.release_started(fetch.log_start);
-                None
-            }
-            FetchAnswer::Diverging(at) => Some(at),
-            FetchAnswer::OutOfRange => return Err(out_of_range()),
-            FetchAnswer::Refused(refusal) => return Err(refused(&inner, fetch.leader_epoch, refusal)),
-        };
-        if fetch.offset < start {
-            return Err(out_of_range());
-        }
-        let accepted_objection = diverging.and_then(|at| {
-            let (accepted, actions) = inner.core.replica.handle_divergence(now.steady_ms, fetch, at, serving);
-            self.perform(&mut inner, actions);
-            accepted
-        });
-        let (traffic, tiers) = (inner.traffic_to(fetch), inner.leader_tiers());
-        // A follower that throttles itself may ask for less than a batch. It would get nothing while other partitions are busy.
-        let at_least_one_batch = limits.at_least_one_batch
-            || (inner.throttling.has_listed_followers && inner.is_catching_up(fetch));
-        let (log, replica) = self.state().log_and_replica(&mut inner, now.wall_ms)?;
-        let high_watermark = replica.high_watermark();
-        let removal_offset = offset_for_followers(log);
-        let is_held = traffic == Traffic::Throttled && !has_turn;
-        let slice = if diverging.is_some() || fetch.offset >= end || is_held {
-            None
-        } else {
-            match log.reader().read_for_follower(fetch.offset, end, limits.max_bytes, at_least_one_batch) {
-                Ok(slice) => Some(slice).filter(|slice| slice.len_bytes() > 0),
-                Err(error) => {
-                    drop(inner);
-                    return Err(self.verifier().read_error(fetch.offset, error));
-                }
-            }
-        };
-        // A follower begins anew if it has nothing, or only deleted records that are not known to be of this leadership.
-        let is_doubtful = fetch.log_start < start && fetch.last_epoch != fetch.leader_epoch;
-        let is_blank = fetch.last_epoch == LeaderEpoch::NONE;
-        // Replicas begin at different offsets: a follower may have skipped to the start of an earlier leader.
-        let begins = diverging.is_none() && (is_blank || (is_doubtful && fetch.offset == start));
-        let start_producers = if begins { log.start_producers(fetch.offset, now.wall_ms)? } else { None };
-        let slice =
-            slice.map(|slice| (inner.readers.of_follower(fetch.id, fetch.offset, high_watermark), slice));
-        drop(inner);
-        let slice = slice
-            .map(|(scrutiny, slice)| self.verifier().scrutinize(scrutiny, fetch.offset, slice))
-            .transpose()?;
-        Ok(FollowerRead {
-            slice,
-            diverging,
-            accepted_objection,
-            high_watermark,
-            log_start_offset,
-            tiers,
-            removal_offset,
-            start_producers,
-            traffic,
-        })
-    }
-
-    /// A follower reports that it no longer fetches from the leadership of `epoch`. If no follower is left, waiters and clients learn
-    /// immediately that another replica leads: the metadata may take long to say so if only the connection to the coordinators is cut.
-    /// Without this report, clients that ask this broker for metadata would be sent to it again. While all coordinators are down nobody
-    /// leaves, and the leader continues.
-    pub fn handle_left(&self, follower: BrokerId, epoch: LeaderEpoch) {
-        let mut inner = self.lock();
-        if inner.core.replica.handle_left(follower, epoch) {
-            inner.core.waiters.release_all();
-        }
-    }
-
     /// Whether another replica leads although the metadata here does not say so yet. Never blocks: while the partition is locked,
     /// this is the previous answer.
     #[must_use]
@@ -200,146 +102,15 @@ impl Partition {
         self.context().published.is_stale_leader()
     }
 
-    /// The offset below which every replica that is eligible, or whose broker serves, has deleted its records; -1 while one of them
-    /// has not reported. `waiter` is woken when it may have reached `awaited`, or when the leadership ends: the caller then has to
-    /// check again.
-    ///
-    /// # Errors
-    /// Not the leader, a failed log.
-    pub fn low_watermark(
-        &self,
-        awaited: Offset,
-        waiter: &Arc<Waiter>,
-        serving: Serving<'_>,
-        now_ms: i64,
-    ) -> Result<Offset, PartitionError> {
-        let mut inner = self.lock();
-        // Checkpoints skip a directory that has failed, so that the start offset may be only in memory.
-        inner.core.slot.check_online()?;
-        let log_start = self.state().log(&mut inner, now_ms)?.log_start_offset();
-        let low = inner.core.replica.low_watermark(log_start, serving).ok_or(PartitionError::NotLeader)?;
-        if low < awaited {
-            inner.core.waiters.starts.add(awaited, waiter);
-        }
-        Ok(low)
-    }
-
-    /// Handles a follower's report of what it has on disk.
-    ///
-    /// # Errors
-    /// Not the leader, or the follower is no replica; another epoch; an earlier registration of the broker; a failed log.
-    pub fn handle_durable_report(
-        self: &Arc<Self>,
-        report: &DurableReport,
-        serving: Serving<'_>,
-        now: Now,
-    ) -> Result<(), PartitionError> {
-        let mut inner = self.lock();
-        inner.core.check_leader(report.leader_epoch)?;
-        self.state().log(&mut inner, now.wall_ms)?;
-        let may_be_held = inner.throttling.as_leader && !inner.core.replica.waits_for(report.id);
-        match inner.core.replica.handle_durable_report(now.steady_ms, report, serving) {
-            Ok(actions) => {
-                if may_be_held && inner.core.replica.waits_for(report.id) {
-                    // From now on, producers would wait with it.
-                    inner.core.waiters.release_followers();
-                }
-                self.perform(&mut inner, actions);
-                Ok(())
-            }
-            Err(refusal) => Err(refused(&inner, report.leader_epoch, refusal)),
-        }
-    }
-
-    /// Handles the controller's answer to a proposal of [`ReplicationObserver::propose`], or the error if it could not be asked.
-    ///
-    /// [`ReplicationObserver::propose`]: crate::observers::ReplicationObserver::propose
-    pub fn handle_proposal_answer(
-        self: &Arc<Self>,
-        proposal: &Proposal,
-        answer: Result<ProposalAnswer, ProposalError>,
-        serving: Serving<'_>,
-        steady_ms: i64,
-    ) {
-        let mut inner = self.lock();
-        let actions = inner.core.replica.handle_proposal_answer(steady_ms, proposal, answer, serving);
-        self.perform(&mut inner, actions);
-        inner.core.after_isr_change();
-    }
-
-    /// Time has passed. False if further ticks would change nothing: [`ReplicationObserver::wants_ticks`] is called when that changes.
-    ///
-    /// [`ReplicationObserver::wants_ticks`]: crate::observers::ReplicationObserver::wants_ticks
-    pub fn tick(self: &Arc<Self>, serving: Serving<'_>, steady_ms: i64) -> bool {
-        let mut inner = self.lock();
-        inner.ticks.awaits_first = false;
-        if inner.core.slot.failure().is_some() {
-            // Its followers get no answers from it. So they are not late, and may be the last ones that have the records.
-            inner.ticks.are_requested = false;
-            return false;
-        }
-        if (inner.core.slot.lacks_files() && inner.core.replica.leadership().is_some()) || inner.is_cut_off()
-        {
-            // Its followers get no answers until the log is opened, or has begun anew.
-            return true;
-        }
-        let actions = inner.core.replica.tick(steady_ms, serving);
-        self.perform(&mut inner, actions);
-        let wants = inner.ticks.are_needed(&inner.core.replica);
-        inner.ticks.are_requested = wants;
-        wants
-    }
-
-    /// When [`Partition::tick`] will have something to decide, by the steady clock; `None` if nothing is pending.
-    #[must_use]
-    pub fn next_deadline(&self) -> Option<i64> {
-        self.lock().core.replica.next_deadline_ms()
-    }
-
     /// Sets `replica.lag.time.max.ms`: how long a follower may lack what the leader has before it leaves the ISR.
     pub fn set_lag_limit(&self, lag_ms_max: i64) {
         self.lock().core.replica.handle_lag_limit(lag_ms_max);
-    }
-
-    /// First offset of the log and the high watermark, as reported to followers; `None` if the log is not open.
-    #[must_use]
-    pub fn told_bounds(&self) -> Option<(Offset, Offset)> {
-        let mut inner = self.lock();
-        let high_watermark = inner.core.replica.high_watermark();
-        inner.core.slot.log().map(|log| (log.log_start_offset(), high_watermark))
-    }
-
-    /// What followers are told besides, if the log begins in the bucket.
-    #[must_use]
-    pub fn leader_tiers(&self) -> Option<LeaderTiers> {
-        self.lock().leader_tiers()
     }
 
     /// The high watermark, as far as it is known here.
     #[must_use]
     pub fn high_watermark(&self) -> Offset {
         self.lock().core.replica.high_watermark()
-    }
-
-    /// The high watermark (0 before the log was opened), and how many records each follower lacks. `None` if this broker does not
-    /// lead, or the log has failed.
-    #[must_use]
-    pub fn lead_view(&self) -> Option<(Offset, Vec<(BrokerId, u64)>)> {
-        let inner = self.lock();
-        inner.core.replica.leadership().filter(|_| inner.core.slot.failure().is_none())?;
-        Some((inner.core.replica.high_watermark(), inner.core.replica.follower_lags()))
-    }
-
-    /// Whether this broker leads and a replica is outside of the ISR. Call [`Partition::tick`] when such a replica's broker serves
-    /// again: on an idle partition, nothing else may trigger the check.
-    #[must_use]
-    pub fn is_under_replicated(&self) -> bool {
-        let inner = self.lock();
-        inner
-            .core
-            .replica
-            .leadership()
-            .is_some_and(|leadership| leadership.isr.len() < leadership.replicas.len())
     }
 
     /// See [`Replica::is_shared`].
@@ -368,59 +139,10 @@ impl Partition {
         self.lock().core.commits_alone()
     }
 
-    /// Puts `number` into `ready_list` when the log has records at `from` or above, or starts elsewhere than at `start`, or when
-    /// the leadership of `epoch` is over.
-    pub fn watch_bounds(
-        &self,
-        (start, from): (Offset, Offset),
-        epoch: LeaderEpoch,
-        ready_list: &Arc<ReadyList>,
-        number: u32,
-    ) {
-        let mut inner = self.lock();
-        let leads = inner.core.check_leader(epoch).is_ok();
-        let is_same = inner
-            .core
-            .slot
-            .log()
-            .is_some_and(|log| log.log_start_offset() == start && log.end_offset() <= from);
-        if !leads || !is_same {
-            ready_list.put(number);
-        } else {
-            inner.core.waiters.ends.add(from, ready_list, number);
-        }
-    }
-
-    /// [`Partition::watch_bounds`] for a follower that waits for its turn: new records are no news to it, but the end of the throttle is.
-    pub(crate) fn watch_held(
-        &self,
-        start: Offset,
-        fetch: &FollowerFetch,
-        ready_list: &Arc<ReadyList>,
-        number: u32,
-    ) {
-        let mut inner = self.lock();
-        let leads = inner.core.check_leader(fetch.leader_epoch).is_ok();
-        let is_same = inner.core.slot.log().is_some_and(|log| log.log_start_offset() == start);
-        if leads && is_same && inner.traffic_to(fetch) == Traffic::Throttled {
-            // No log gets there, so this ends only when all followers are released.
-            inner.core.waiters.ends.add(Offset(i64::MAX - 1), ready_list, number);
-        } else {
-            ready_list.put(number);
-        }
-    }
-
-    fn perform(self: &Arc<Self>, inner: &mut Inner, actions: Vec<Action>) {
-        for action in actions {
-            match action {
-                Action::Committed(_) => inner.core.release(),
-                Action::Propose(proposal) if inner.core.slot.failure().is_none() => {
-                    self.context().propose(proposal)
-                }
-                Action::Propose(_) => {}
-            }
-        }
-        inner.want_ticks(self.context());
+    /// The leader's side of replication.
+    #[must_use]
+    pub fn as_leader(&self) -> LeaderSide<'_> {
+        LeaderSide { context: self.context(), state: self.state() }
     }
 }
 
@@ -451,6 +173,312 @@ impl Inner {
 
     pub(crate) fn want_ticks(&mut self, context: &PartitionContext) {
         self.ticks.request_if_needed(&self.core.replica, context);
+    }
+}
+
+impl LeaderSide<'_> {
+    /// Handles a follower's fetch: takes account of what the follower has, and returns what follows, committed or not. A follower
+    /// that is throttled gets no batches.
+    ///
+    /// # Errors
+    /// Not the leader, or the follower is no replica; another epoch; an earlier registration of the broker; an offset that is not
+    /// on this disk (the error has the bounds of the log, [`LeaderSide::leader_tiers`] the rest); a failed log.
+    pub fn read_for_follower(
+        &self,
+        fetch: &FollowerFetch,
+        limits: ReadLimits,
+        serving: Serving<'_>,
+        now: Now,
+    ) -> Result<FollowerRead, PartitionError> {
+        self.serve_follower(fetch, limits, false, serving, now)
+    }
+
+    /// Like [`LeaderSide::read_for_follower`]; with `has_turn`, a throttled follower gets batches, too.
+    pub(crate) fn serve_follower(
+        &self,
+        fetch: &FollowerFetch,
+        limits: ReadLimits,
+        has_turn: bool,
+        serving: Serving<'_>,
+        now: Now,
+    ) -> Result<FollowerRead, PartitionError> {
+        let mut inner = self.state.lock();
+        inner.core.check_leader(fetch.leader_epoch)?;
+        let log = self.state.log(&mut inner, now.wall_ms)?;
+        let (log_start_offset, start, end) = (log.log_start_offset(), log.start_offset(), log.end_offset());
+        let local_end = epoch_end(log, fetch.last_epoch);
+        let out_of_range =
+            || PartitionError::OffsetOutOfRange { asked: fetch.offset, start: log_start_offset, end };
+        let diverging = match inner.core.replica.handle_fetch(now.steady_ms, fetch, local_end, serving) {
+            FetchAnswer::Serve(actions) => {
+                self.perform(&mut inner, actions);
+                inner.core.waiters.release_started(fetch.log_start);
+                None
+            }
+            FetchAnswer::Diverging(at) => Some(at),
+            FetchAnswer::OutOfRange => return Err(out_of_range()),
+            FetchAnswer::Refused(refusal) => return Err(refused(&inner, fetch.leader_epoch, refusal)),
+        };
+        if fetch.offset < start {
+            return Err(out_of_range());
+        }
+        let accepted_objection = diverging.and_then(|at| {
+            let (accepted, actions) = inner.core.replica.handle_divergence(now.steady_ms, fetch, at, serving);
+            self.perform(&mut inner, actions);
+            accepted
+        });
+        let (traffic, tiers) = (inner.traffic_to(fetch), inner.leader_tiers());
+        // A follower that throttles itself may ask for less than a batch. It would get nothing while other partitions are busy.
+        let at_least_one_batch = limits.at_least_one_batch
+            || (inner.throttling.has_listed_followers && inner.is_catching_up(fetch));
+        let (log, replica) = self.state.log_and_replica(&mut inner, now.wall_ms)?;
+        let high_watermark = replica.high_watermark();
+        let removal_offset = offset_for_followers(log);
+        let is_held = traffic == Traffic::Throttled && !has_turn;
+        let slice = if diverging.is_some() || fetch.offset >= end || is_held {
+            None
+        } else {
+            match log.reader().read_for_follower(fetch.offset, end, limits.max_bytes, at_least_one_batch) {
+                Ok(slice) => Some(slice).filter(|slice| slice.len_bytes() > 0),
+                Err(error) => {
+                    drop(inner);
+                    return Err(self.state.verifier().read_error(fetch.offset, error));
+                }
+            }
+        };
+        // A follower begins anew if it has nothing, or only deleted records that are not known to be of this leadership.
+        let is_doubtful = fetch.log_start < start && fetch.last_epoch != fetch.leader_epoch;
+        let is_blank = fetch.last_epoch == LeaderEpoch::NONE;
+        // Replicas begin at different offsets: a follower may have skipped to the start of an earlier leader.
+        let begins = diverging.is_none() && (is_blank || (is_doubtful && fetch.offset == start));
+        let start_producers = if begins { log.start_producers(fetch.offset, now.wall_ms)? } else { None };
+        let slice =
+            slice.map(|slice| (inner.readers.of_follower(fetch.id, fetch.offset, high_watermark), slice));
+        drop(inner);
+        let slice = slice
+            .map(|(scrutiny, slice)| self.state.verifier().scrutinize(scrutiny, fetch.offset, slice))
+            .transpose()?;
+        Ok(FollowerRead {
+            slice,
+            diverging,
+            accepted_objection,
+            high_watermark,
+            log_start_offset,
+            tiers,
+            removal_offset,
+            start_producers,
+            traffic,
+        })
+    }
+
+    /// A follower reports that it no longer fetches from the leadership of `epoch`. If no follower is left, waiters and clients learn
+    /// immediately that another replica leads: the metadata may take long to say so if only the connection to the coordinators is cut.
+    /// Without this report, clients that ask this broker for metadata would be sent to it again. While all coordinators are down nobody
+    /// leaves, and the leader continues.
+    pub fn handle_left(&self, follower: BrokerId, epoch: LeaderEpoch) {
+        let mut inner = self.state.lock();
+        if inner.core.replica.handle_left(follower, epoch) {
+            inner.core.waiters.release_all();
+        }
+    }
+
+    /// The offset below which every replica that is eligible, or whose broker serves, has deleted its records; -1 while one of them
+    /// has not reported. `waiter` is woken when it may have reached `awaited`, or when the leadership ends: the caller then has to
+    /// check again.
+    ///
+    /// # Errors
+    /// Not the leader, a failed log.
+    pub fn low_watermark(
+        &self,
+        awaited: Offset,
+        waiter: &Arc<Waiter>,
+        serving: Serving<'_>,
+        now_ms: i64,
+    ) -> Result<Offset, PartitionError> {
+        let mut inner = self.state.lock();
+        // Checkpoints skip a directory that has failed, so that the start offset may be only in memory.
+        inner.core.slot.check_online()?;
+        let log_start = self.state.log(&mut inner, now_ms)?.log_start_offset();
+        let low = inner.core.replica.low_watermark(log_start, serving).ok_or(PartitionError::NotLeader)?;
+        if low < awaited {
+            inner.core.waiters.starts.add(awaited, waiter);
+        }
+        Ok(low)
+    }
+
+    /// Handles a follower's report of what it has on disk.
+    ///
+    /// # Errors
+    /// Not the leader, or the follower is no replica; another epoch; an earlier registration of the broker; a failed log.
+    pub fn handle_durable_report(
+        &self,
+        report: &DurableReport,
+        serving: Serving<'_>,
+        now: Now,
+    ) -> Result<(), PartitionError> {
+        let mut inner = self.state.lock();
+        inner.core.check_leader(report.leader_epoch)?;
+        self.state.log(&mut inner, now.wall_ms)?;
+        let may_be_held = inner.throttling.as_leader && !inner.core.replica.waits_for(report.id);
+        match inner.core.replica.handle_durable_report(now.steady_ms, report, serving) {
+            Ok(actions) => {
+                if may_be_held && inner.core.replica.waits_for(report.id) {
+                    // From now on, producers would wait with it.
+                    inner.core.waiters.release_followers();
+                }
+                self.perform(&mut inner, actions);
+                Ok(())
+            }
+            Err(refusal) => Err(refused(&inner, report.leader_epoch, refusal)),
+        }
+    }
+
+    /// Handles the controller's answer to a proposal of [`ReplicationObserver::propose`], or the error if it could not be asked.
+    ///
+    /// [`ReplicationObserver::propose`]: crate::observers::ReplicationObserver::propose
+    pub fn handle_proposal_answer(
+        &self,
+        proposal: &Proposal,
+        answer: Result<ProposalAnswer, ProposalError>,
+        serving: Serving<'_>,
+        steady_ms: i64,
+    ) {
+        let mut inner = self.state.lock();
+        let actions = inner.core.replica.handle_proposal_answer(steady_ms, proposal, answer, serving);
+        self.perform(&mut inner, actions);
+        inner.core.after_isr_change();
+    }
+
+    /// Time has passed. False if further ticks would change nothing: [`ReplicationObserver::wants_ticks`] is called when that changes.
+    ///
+    /// [`ReplicationObserver::wants_ticks`]: crate::observers::ReplicationObserver::wants_ticks
+    pub fn tick(&self, serving: Serving<'_>, steady_ms: i64) -> bool {
+        let mut inner = self.state.lock();
+        inner.ticks.awaits_first = false;
+        if inner.core.slot.failure().is_some() {
+            // Its followers get no answers from it. So they are not late, and may be the last ones that have the records.
+            inner.ticks.are_requested = false;
+            return false;
+        }
+        if (inner.core.slot.lacks_files() && inner.core.replica.leadership().is_some()) || inner.is_cut_off()
+        {
+            // Its followers get no answers until the log is opened, or has begun anew.
+            return true;
+        }
+        let actions = inner.core.replica.tick(steady_ms, serving);
+        self.perform(&mut inner, actions);
+        let wants = inner.ticks.are_needed(&inner.core.replica);
+        inner.ticks.are_requested = wants;
+        wants
+    }
+
+    /// When [`LeaderSide::tick`] will have something to decide, by the steady clock; `None` if nothing is pending.
+    #[must_use]
+    pub fn next_deadline(&self) -> Option<i64> {
+        self.state.lock().core.replica.next_deadline_ms()
+    }
+
+    /// First offset of the log and the high watermark, as reported to followers; `None` if the log is not open.
+    #[must_use]
+    pub fn told_bounds(&self) -> Option<(Offset, Offset)> {
+        let mut inner = self.state.lock();
+        let high_watermark = inner.core.replica.high_watermark();
+        inner.core.slot.log().map(|log| (log.log_start_offset(), high_watermark))
+    }
+
+    /// What followers are told besides, if the log begins in the bucket.
+    #[must_use]
+    pub fn leader_tiers(&self) -> Option<LeaderTiers> {
+        self.state.lock().leader_tiers()
+    }
+
+    /// The high watermark (0 before the log was opened), and how many records each follower lacks. `None` if this broker does not
+    /// lead, or the log has failed.
+    #[must_use]
+    pub fn lead_view(&self) -> Option<(Offset, Vec<(BrokerId, u64)>)> {
+        let inner = self.state.lock();
+        inner.core.replica.leadership().filter(|_| inner.core.slot.failure().is_none())?;
+        Some((inner.core.replica.high_watermark(), inner.core.replica.follower_lags()))
+    }
+
+    /// Whether this broker leads and a replica is outside of the ISR. Call [`LeaderSide::tick`] when such a replica's broker serves
+    /// again: on an idle partition, nothing else may trigger the check.
+    #[must_use]
+    pub fn is_under_replicated(&self) -> bool {
+        let inner = self.state.lock();
+        inner
+            .core
+            .replica
+            .leadership()
+            .is_some_and(|leadership| leadership.isr.len() < leadership.replicas.len())
+    }
+
+    /// Puts `number` into `ready_list` when the log has records at `from` or above, or starts elsewhere than at `start`, or when
+    /// the leadership of `epoch` is over.
+    pub fn watch_bounds(
+        &self,
+        (start, from): (Offset, Offset),
+        epoch: LeaderEpoch,
+        ready_list: &Arc<ReadyList>,
+        number: u32,
+    ) {
+        let mut inner = self.state.lock();
+        let leads = inner.core.check_leader(epoch).is_ok();
+        let is_same = inner
+            .core
+            .slot
+            .log()
+            .is_some_and(|log| log.log_start_offset() == start && log.end_offset() <= from);
+        if !leads || !is_same {
+            ready_list.put(number);
+        } else {
+            inner.core.waiters.ends.add(from, ready_list, number);
+        }
+    }
+
+    /// [`LeaderSide::watch_bounds`] for a follower that waits for its turn: new records are no news to it, but the end of the throttle is.
+    pub(crate) fn watch_held(
+        &self,
+        start: Offset,
+        fetch: &FollowerFetch,
+        ready_list: &Arc<ReadyList>,
+        number: u32,
+    ) {
+        let mut inner = self.state.lock();
+        let leads = inner.core.check_leader(fetch.leader_epoch).is_ok();
+        let is_same = inner.core.slot.log().is_some_and(|log| log.log_start_offset() == start);
+        if leads && is_same && inner.traffic_to(fetch) == Traffic::Throttled {
+            // No log gets there, so this ends only when all followers are released.
+            inner.core.waiters.ends.add(Offset(i64::MAX - 1), ready_list, number);
+        } else {
+            ready_list.put(number);
+        }
+    }
+
+    fn perform(&self, inner: &mut Inner, actions: Vec<Action>) {
+        for action in actions {
+            match action {
+                Action::Committed(_) => inner.core.release(),
+                Action::Propose(proposal) if inner.core.slot.failure().is_none() => {
+                    self.context.propose(proposal)
+                }
+                Action::Propose(_) => {}
+            }
+        }
+        inner.want_ticks(self.context);
+    }
+
+    /// Takes the report that came with a fetch, after the follower's log was found to match.
+    pub fn handle_compaction_report(&self, fetch: &FollowerFetch, report: CompactionReport) {
+        self.state.lock().compaction.handle_report(fetch.leader_epoch, fetch.id, report);
+    }
+
+    /// See [`Replica::preferred_replica`].
+    ///
+    /// [`Replica::preferred_replica`]: ottla_cluster::replica::Replica::preferred_replica
+    #[must_use]
+    pub fn preferred_replica(&self, offset: Offset, candidates: &[BrokerId]) -> Option<BrokerId> {
+        self.state.lock().core.replica.preferred_replica(offset, candidates)
     }
 }
 

@@ -4,7 +4,7 @@
 use std::io;
 
 use ottla_cluster::planted::{Bug, planted};
-use ottla_cluster::replica::{CatchUp, CompactionReport, FollowerFetch, FollowerLog};
+use ottla_cluster::replica::{CatchUp, CompactionReport, FollowerLog};
 use ottla_protocol::ids::Offset;
 use ottla_storage::log::{CleaningPlan, Log, LogError, RemovalOffset};
 
@@ -12,7 +12,7 @@ use crate::clean::Cleaner;
 use crate::error::PartitionError;
 use crate::fetched::FetchHandler;
 use crate::follow::{FetchEffect, FetchedData, progress_of};
-use crate::partition::{Inner, Partition};
+use crate::partition::Inner;
 use crate::retention::Retention;
 
 /// What a follower reports with its fetches; `None` unless the log takes part in coordinated compaction.
@@ -44,18 +44,6 @@ impl Inner {
             // A new replica may have copied a transaction below the removal offset, and not yet its marker.
             plan.keep_markers();
         }
-    }
-}
-
-impl Partition {
-    /// See [`report_of`]; `None`, too, if the log is not open.
-    pub(crate) fn compaction_report(&self) -> Option<CompactionReport> {
-        report_of(self.lock().core.slot.log()?)
-    }
-
-    /// Takes the report that came with a fetch, after the follower's log was found to match.
-    pub fn handle_compaction_report(&self, fetch: &FollowerFetch, report: CompactionReport) {
-        self.lock().compaction.handle_report(fetch.leader_epoch, fetch.id, report);
     }
 }
 

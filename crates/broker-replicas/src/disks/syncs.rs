@@ -253,7 +253,12 @@ mod tests {
             };
             fixtures::lead(&partition, Leadership { epoch: LeaderEpoch(0), ..alone });
             partition.open_now(0).unwrap();
-            partition.watch_bounds((Offset(0), Offset(0)), LeaderEpoch(0), &follower, index.cast_unsigned());
+            partition.as_leader().watch_bounds(
+                (Offset(0), Offset(0)),
+                LeaderEpoch(0),
+                &follower,
+                index.cast_unsigned(),
+            );
             partition.append_in(&batch, &header, payload, Acks::All, None, 0).unwrap();
             partition
         });

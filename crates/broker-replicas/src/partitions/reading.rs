@@ -211,7 +211,7 @@ impl LogReader<'_> {
         let beyond = high_watermark.max(from);
         match self.source {
             ReadFrom::Leader(_) => self.partition.watch(&pass.syncs, beyond, waiter),
-            ReadFrom::Follower(_) => self.partition.watch_as_follower(beyond, waiter),
+            ReadFrom::Follower(_) => self.partition.as_follower().watch(beyond, waiter),
             // A replica that does not lead would wake the waiter at once, again and again: tools wait until their deadline.
             ReadFrom::AnyReplica => {}
         }

@@ -76,7 +76,7 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
                     view.oldest_transaction_ms = view.oldest_transaction_ms.max(unsigned(open.oldest_ms));
                     view.unstable_records += unsigned(open.unstable_records);
                 }
-                if let Some((end, lags)) = partition.lead_view() {
+                if let Some((end, lags)) = partition.as_leader().lead_view() {
                     // The log has not been used since the start.
                     let end = if end.0 > 0 {
                         end

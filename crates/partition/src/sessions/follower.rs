@@ -119,13 +119,16 @@ impl FollowedPartition {
     fn is_compacted_further(&self) -> bool {
         let told = self.asked.and_then(|(asked, _)| asked.compaction);
         told.is_some_and(|told| {
-            self.partition.compaction_report().is_some_and(|now| now.cleaned_to > told.cleaned_to)
+            self.partition
+                .as_follower()
+                .compaction_report()
+                .is_some_and(|now| now.cleaned_to > told.cleaned_to)
         })
     }
 
     fn has_start_moved(&self) -> bool {
         let told = self.asked.map(|(asked, _)| asked.log_start_offset);
-        told.is_some() && self.partition.durable_start() > told
+        told.is_some() && self.partition.as_follower().durable_start() > told
     }
 }
 
@@ -158,7 +161,7 @@ impl FollowerSession {
 
     /// The connection has failed: consumers have to read elsewhere until the leader answers again.
     pub fn handle_leader_lost(&self) {
-        self.followed.values().for_each(|entry| entry.partition.handle_leader_lost());
+        self.followed.values().for_each(|entry| entry.partition.as_follower().handle_leader_lost());
     }
 
     /// Fetches this partition from now on, or starts over with it.
@@ -323,7 +326,7 @@ impl FollowerSession {
     /// next request after each answer with records.
     fn ask(&mut self, key: Key, turn_bytes: Option<usize>, now: Now, topics: &mut Vec<FetchTopic>) {
         let Some(entry) = self.followed.get_mut(&key) else { return };
-        let mut position = match entry.partition.fetch_position(now.wall_ms) {
+        let mut position = match entry.partition.as_follower().fetch_position(now.wall_ms) {
             Ok(Some(position)) if position.leader == self.leader => position,
             // It follows another leader by now, and will soon be removed from this session.
             Ok(_) => return,
@@ -437,14 +440,14 @@ impl FollowerSession {
             // The leader does not know of its leadership yet, or this broker does not know of the next one.
             Err(code) => {
                 notice(Notice::Refused(entry.partition.key(), code));
-                entry.partition.handle_leader_lost();
+                entry.partition.as_follower().handle_leader_lost();
                 return self.ask_later(key, now);
             }
         };
         entry.is_start_due = data.log_start_offset > asked.log_start_offset.0;
         if matches!(followed, Ok(FetchEffect::Appended { .. })) && !entry.is_reported {
             entry.is_reported = true;
-            entry.partition.report_again();
+            entry.partition.as_follower().report_again();
         }
         match followed {
             // No whole batch came, or the answer is out of date. The leader does not mention the partition again before the next
@@ -535,11 +538,11 @@ fn answered(
                 records: records_of(data),
                 start_producers: start_producers.as_ref(),
             };
-            Ok(partition.handle_fetched(syncs, &data, now_ms))
+            Ok(partition.as_follower().handle_fetched(syncs, &data, now_ms))
         }
         Some(ErrorCode::OffsetOutOfRange) if data.leader_end_offset >= 0 => {
             let (start, end) = (Offset(data.log_start_offset), Offset(data.leader_end_offset));
-            Ok(partition.handle_out_of_range(&fetched, start, tiers, end, now_ms))
+            Ok(partition.as_follower().handle_out_of_range(&fetched, start, tiers, end, now_ms))
         }
         code => Err(code),
     }

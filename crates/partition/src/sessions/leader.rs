@@ -181,7 +181,7 @@ impl Session {
                 inner.ask(topic.topic_id, asked, partition, follower_fetch(self.broker, request, asked));
             }
         }
-        left.iter().for_each(|(partition, epoch)| partition.handle_left(self.broker, *epoch));
+        left.iter().for_each(|(partition, epoch)| partition.as_leader().handle_left(self.broker, *epoch));
         Ok(())
     }
 }
@@ -332,14 +332,18 @@ impl SessionState {
         let has_turn = turn_bytes.is_some();
         let limits = ReadLimits { max_bytes, at_least_one_batch: answers.bytes == 0 || has_turn };
         let read = match partition {
-            Ok(partition) => {
-                partition.serve_follower(&slot.fetch, limits, has_turn, reading.serving, reading.now)
-            }
+            Ok(partition) => partition.as_leader().serve_follower(
+                &slot.fetch,
+                limits,
+                has_turn,
+                reading.serving,
+                reading.now,
+            ),
             Err(code) => return answers.failed(slot, *code),
         };
         let is_matching = read.as_ref().is_ok_and(|read| read.diverging.is_none());
         if let (Ok(partition), Some(report)) = (partition, slot.compaction.take_if(|_| is_matching)) {
-            partition.handle_compaction_report(&slot.fetch, report);
+            partition.as_leader().handle_compaction_report(&slot.fetch, report);
         }
         let is_held =
             |read: &FollowerRead| read.traffic == Traffic::Throttled && !has_turn && read.diverging.is_none();
@@ -358,10 +362,10 @@ impl SessionState {
                 answers.read(slot, read, self.serves_consumers);
                 if !asks_again && let Some(Ok(partition)) = &slot.partition {
                     if is_held {
-                        partition.watch_held(start, &slot.fetch, reading.ready_list, number);
+                        partition.as_leader().watch_held(start, &slot.fetch, reading.ready_list, number);
                     } else {
                         let (from, epoch) = (slot.fetch.offset, slot.fetch.leader_epoch);
-                        partition.watch_bounds((start, from), epoch, reading.ready_list, number);
+                        partition.as_leader().watch_bounds((start, from), epoch, reading.ready_list, number);
                         if self.serves_consumers && high_watermark < from {
                             partition.watch_high_watermark(high_watermark, reading.ready_list, number);
                         }
@@ -375,7 +379,8 @@ impl SessionState {
                 }
             }
             Err(PartitionError::OffsetOutOfRange { start, end, .. }) => {
-                let tiers = partition.as_ref().ok().and_then(|partition| partition.leader_tiers());
+                let tiers =
+                    partition.as_ref().ok().and_then(|partition| partition.as_leader().leader_tiers());
                 answers.out_of_range(slot, start, tiers, end);
             }
             Err(error) => answers.failed(slot, error.code()),
@@ -391,12 +396,12 @@ impl SessionState {
                 slot.is_behind = false;
                 return false;
             };
-            let bounds = partition.told_bounds();
+            let bounds = partition.as_leader().told_bounds();
             if let Some((start, high_watermark)) = bounds
                 && bounds != slot.told
                 && slot.told.is_some()
             {
-                let tiers = partition.leader_tiers();
+                let tiers = partition.as_leader().leader_tiers();
                 slot.told = bounds;
                 answers.push(slot, |data| {
                     data.high_watermark = high_watermark.0;

@@ -572,7 +572,7 @@ fn a_replica_that_has_room_again_is_looked_at_although_nothing_is_written() {
         owner.take()
     };
     assert_eq!(lead(1, &[2]), ["ticks"], "a new leadership");
-    assert!(!partition.tick(&|_| Some(0), 0));
+    assert!(!partition.as_leader().tick(&|_| Some(0), 0));
     assert!(lead(2, &[2]).is_empty());
     assert_eq!(lead(3, &[]), ["ticks"]);
 }

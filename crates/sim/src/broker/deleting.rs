@@ -65,11 +65,12 @@ impl Process {
             let Some(partition) = partitions.get(&parked.tp) else { return false };
             let serving = |id| image.serving_epoch(id);
             let is_led = partition.bounds(parked.epoch, now_ms).is_ok();
-            let answer = match partition.low_watermark(parked.start, &Waiter::new(), &serving, now_ms) {
-                Ok(lowest) if is_led && lowest >= parked.start => Ok(parked.start),
-                Ok(_) if is_led && env.now_us < parked.until_us => return true,
-                Ok(_) | Err(_) => Err(Failure::Unknown),
-            };
+            let answer =
+                match partition.as_leader().low_watermark(parked.start, &Waiter::new(), &serving, now_ms) {
+                    Ok(lowest) if is_led && lowest >= parked.start => Ok(parked.start),
+                    Ok(_) if is_led && env.now_us < parked.until_us => return true,
+                    Ok(_) | Err(_) => Err(Failure::Unknown),
+                };
             env.send(me, parked.to, Message::Answer(parked.correlation, ClientAnswer::Deleted(answer)));
             false
         });

@@ -154,7 +154,7 @@ impl Process {
             }
             let Some(partition) = self.partitions.get(tp) else { continue };
             let serving = |id| self.image.serving_epoch(id);
-            match partition.handle_durable_report(report, &serving, self.times(env)) {
+            match partition.as_leader().handle_durable_report(report, &serving, self.times(env)) {
                 Ok(()) => history.check_counted(env, self.address(), *tp, report, partition),
                 Err(_) => env.trace.count("reports refused"),
             }

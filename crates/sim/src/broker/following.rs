@@ -134,7 +134,7 @@ impl Process {
     /// What can be reported to a leader about the local disk.
     fn on_disk(&self, leader: Address) -> Vec<(Tp, DurableReport)> {
         let known = self.partitions.iter().filter_map(|(tp, partition)| {
-            let (following, durable) = partition.durable_report()?;
+            let (following, durable) = partition.as_follower().durable_report()?;
             (address(following.leader) == leader).then(|| (*tp, self.report_of(following, durable)))
         });
         known.collect()

@@ -264,7 +264,7 @@ impl Process {
     ) {
         let Some(partition) = self.partitions.get(&tp) else { return };
         let serving = |id| self.image.serving_epoch(id);
-        partition.handle_proposal_answer(proposal, answer, &serving, self.steady_ms(env));
+        partition.as_leader().handle_proposal_answer(proposal, answer, &serving, self.steady_ms(env));
     }
 
     /// Does what is due because of time alone.
@@ -273,7 +273,7 @@ impl Process {
         for tp in std::mem::take(&mut self.ticking) {
             let Some(partition) = self.partitions.get(&tp) else { continue };
             let serving = |id| self.image.serving_epoch(id);
-            if partition.tick(&serving, now_ms) {
+            if partition.as_leader().tick(&serving, now_ms) {
                 self.ticking.insert(tp);
             }
         }

@@ -201,7 +201,7 @@ impl Process {
         if self.image.serving_brokers().iter().any(|(id, epoch)| before.get(id) != Some(epoch)) {
             // On an idle partition, nothing else tells that a replica may return to the ISR.
             let under_replicated =
-                self.partitions.iter().filter(|(_, partition)| partition.is_under_replicated());
+                self.partitions.iter().filter(|(_, partition)| partition.as_leader().is_under_replicated());
             self.ticking.extend(under_replicated.map(|(tp, _)| *tp));
         }
         let was_active = self.is_active;

@@ -26,7 +26,7 @@ impl History {
         }
         let follower = u32::try_from(report.id.0).expect("ids are positive");
         let view = self.views.get(&(follower, tp)).filter(|view| view.broker_epoch == report.broker_epoch);
-        let (_, lags) = partition.lead_view().unwrap_or_default();
+        let (_, lags) = partition.as_leader().lead_view().unwrap_or_default();
         let lag = lags.iter().find(|(id, _)| *id == report.id).map(|(_, lag)| lag.cast_signed());
         let bounds = partition.with_open_log(|log| (log.start_offset(), log.end_offset()));
         let (Some(view), Some(lag), Some((start, end))) = (view, lag, bounds) else { return };

@@ -163,7 +163,9 @@ impl History {
             return false;
         }
         if unclean.is_settled {
-            if !unclean.matched.contains(&broker) && (leads || partition.durable_report().is_some()) {
+            if !unclean.matched.contains(&broker)
+                && (leads || partition.as_follower().durable_report().is_some())
+            {
                 unclean.matched.insert(broker);
                 // The next look compares its whole log with the history.
                 self.views.remove(&(broker, tp));

@@ -453,7 +453,7 @@ impl Fetch {
         for (wanted, found) in self.wanted.iter().zip(&self.found) {
             let preferred = match found {
                 Ok(partition) if !candidates.is_empty() => {
-                    partition.preferred_replica(wanted.offset, &candidates)
+                    partition.as_leader().preferred_replica(wanted.offset, &candidates)
                 }
                 Ok(_) | Err(_) => None,
             };

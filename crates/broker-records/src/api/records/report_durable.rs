@@ -43,7 +43,7 @@ fn handle(state: &State, request: &ReportDurableRequest) {
                 leader_epoch: LeaderEpoch(told.leader_epoch),
                 durable: Offset(told.durable_offset),
             };
-            if let Err(error) = partition.handle_durable_report(&report, &serving, now) {
+            if let Err(error) = partition.as_leader().handle_durable_report(&report, &serving, now) {
                 tracing::debug!(partition = %partition.key(), %error, "rejected a follower's report of durable records");
             }
         }

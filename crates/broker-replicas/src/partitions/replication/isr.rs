@@ -77,7 +77,7 @@ pub(super) async fn propose(shared: Arc<Shared>, controller: Arc<dyn IsrControll
                 );
             }
             is_unknown |= answer == Err(ProposalError::Unknown);
-            partition.handle_proposal_answer(&proposal, answer, &serving, clock::steady_ms());
+            partition.as_leader().handle_proposal_answer(&proposal, answer, &serving, clock::steady_ms());
         }
         if is_unknown {
             tracing::debug!(error = ?answer.err(), "the outcome of a proposed ISR change is not known");
@@ -186,7 +186,7 @@ pub(super) async fn tick(shared: Arc<Shared>, topics: Arc<Topics>) {
         ticking.extend(shared.observer.outbox.take_ticking());
         let serving = |id| image.serving_epoch(id);
         let steady_ms = clock::steady_ms();
-        ticking.retain(|partition| partition.tick(&serving, steady_ms));
+        ticking.retain(|partition| partition.as_leader().tick(&serving, steady_ms));
     }
 }
 
@@ -194,7 +194,7 @@ fn under_replicated(topics: &Topics) -> Vec<Arc<Partition>> {
     let mut found = Vec::new();
     for topic in topics.all() {
         let partitions = topic.partitions().map(|(_, partition)| partition);
-        found.extend(partitions.filter(|partition| partition.is_under_replicated()).cloned());
+        found.extend(partitions.filter(|partition| partition.as_leader().is_under_replicated()).cloned());
     }
     found
 }
@@ -313,7 +313,7 @@ mod tests {
         };
         let limits = ReadLimits { max_bytes: 1, at_least_one_batch: true };
         let serving = |id| node.replication.serving_epoch(id);
-        partition.read_for_follower(&fetch, limits, &serving, clock::now()).unwrap();
+        partition.as_leader().read_for_follower(&fetch, limits, &serving, clock::now()).unwrap();
         assert_eq!(serving(BrokerId(2)), None);
         node.apply(&[fencing(-1)]);
         assert_eq!(node.replication.serving_epoch(BrokerId(2)), Some(BROKER_EPOCH));

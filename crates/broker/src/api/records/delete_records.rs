@@ -124,7 +124,7 @@ pub(super) async fn wait_for_replicas(
         let image = images.borrow_and_update().clone();
         let serving = |id| image.serving_epoch(id);
         let waiter = Waiter::new();
-        let low = partition.low_watermark(start, &waiter, &serving, now_ms());
+        let low = partition.as_leader().low_watermark(start, &waiter, &serving, now_ms());
         let low = low.map_err(|error| error.code())?;
         if low >= start {
             return Ok(low);

@@ -379,7 +379,7 @@ impl Cluster {
             writeln!(text, "broker {id}, epoch {}, fenced: {fenced:?}", node.epoch).unwrap();
             let Some(partition) = self.partition(*id, topic) else { continue };
             let ends = partition.with_open_log(|log| (log.end_offset(), log.durable_offset()));
-            let (following, report) = (partition.following(), partition.durable_report());
+            let (following, report) = (partition.following(), partition.as_follower().durable_report());
             let high_watermark = partition.high_watermark();
             writeln!(text, "  {following:?} {report:?} {ends:?} {high_watermark} {:?}", partition.failure())
                 .unwrap();

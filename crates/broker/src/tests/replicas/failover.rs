@@ -121,7 +121,7 @@ async fn a_deposed_leader_that_had_more_is_in_sync_again_once_it_has_cut_its_log
     assert_eq!(produce(&client, "t", batch_of(&["b".into()], PRODUCER, 0, 1), 1).await.0, ErrorCode::None);
     cluster.metadata.pass(20_000, &[new]);
     let partition = cluster.partition(new.id, "t").unwrap();
-    until("the other to lead", || partition.lead_view().is_some()).await;
+    until("the other to lead", || partition.as_leader().lead_view().is_some()).await;
     new.files.heal();
     cluster.metadata.pass(10, &[old, new]);
     cluster.until_in_sync("t", 2).await;

@@ -218,7 +218,7 @@ async fn a_commit_that_is_stuck_holds_up_neither_others_nor_a_stop() {
     let is_open = || partition.with_open_log(|log| log.end_offset()) > Some(partition.high_watermark());
     until("a commit that nobody acknowledges", is_open).await;
     cluster.metadata.pass(20_000, &[&cluster.nodes[&last]]);
-    until("the other to leave the ISR", || partition.is_under_replicated()).await;
+    until("the other to leave the ISR", || partition.as_leader().is_under_replicated()).await;
     let client = cluster.nodes[&last].client().await;
     let refused = tokio::time::timeout(DEADLINE, commit(&client, 42)).await;
     assert_eq!(refused.unwrap(), ErrorCode::CoordinatorNotAvailable);
@@ -265,7 +265,7 @@ async fn a_commit_that_has_failed_and_is_in_the_log_nevertheless_is_seen_at_once
     let partition = cluster.partition(leader, OFFSETS).unwrap();
     let is_open = || partition.with_open_log(|log| log.end_offset()) > Some(partition.high_watermark());
     until("a commit that nobody acknowledges", is_open).await;
-    partition.handle_left(BrokerId(3 - leader), cluster.metadata.partition(OFFSETS).leader_epoch);
+    partition.as_leader().handle_left(BrokerId(3 - leader), cluster.metadata.partition(OFFSETS).leader_epoch);
     assert_eq!(stuck.await.unwrap(), ErrorCode::NotCoordinator);
     assert_eq!(cluster.nodes[&leader].state.groups.view().shards_loading, 1);
     // Nobody else came to lead, and it goes on alone.

@@ -88,7 +88,7 @@ fn a_log_with_damage_before_intact_batches_is_not_opened_before_its_repair() {
     assert_eq!(again.file().len(), leader.file().len());
     leader.lead(2, 2, &[1], 1);
     again.follow(1, 2);
-    assert!(matches!(again.partition.fetch_position(NOW), Err(PartitionError::Storage(_))));
+    assert!(matches!(again.partition.as_follower().fetch_position(NOW), Err(PartitionError::Storage(_))));
     assert!(again.repair(&[&leader]));
     assert_eq!((again.file(), again.question().offset), (leader.file(), Offset(8)));
 }
@@ -100,7 +100,7 @@ fn a_follower_that_is_eligible_says_that_it_is_damaged_before_it_cuts() {
     let again = damaged_in(&follower, 3);
     again.change(|spec| spec.is_eligible = true);
     again.follow(1, 0);
-    assert!(again.partition.fetch_position(NOW).is_err());
+    assert!(again.partition.as_follower().fetch_position(NOW).is_err());
     assert!(again.partition.is_damaged(), "the controller is to hear of it");
     assert_eq!(again.file().len(), leader.file().len());
     // Then it is eligible no more, and follows in a new epoch.
@@ -181,7 +181,10 @@ fn a_follower_that_was_reported_as_damaged_fetches_nothing_before_its_repair() {
     assert!(one.partition.confirm_damage(Offset(2)));
     two.lead(1, 1, &[2], 1);
     one.follow_damaged(2, 1);
-    assert!(one.partition.fetch_position(NOW).is_err(), "its leader would count on what is damaged");
+    assert!(
+        one.partition.as_follower().fetch_position(NOW).is_err(),
+        "its leader would count on what is damaged"
+    );
     assert!(one.partition.counts_as_damaged(true) && one.repair(&[&two]));
     assert_eq!((one.file(), one.partition.is_damaged()), (two.file(), false));
     // What is met from now on waits for the next leadership.

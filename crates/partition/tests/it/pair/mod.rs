@@ -96,7 +96,7 @@ fn a_leader_whose_follower_has_left_refuses_clients_until_it_is_back() {
     let mut context = Context::from_waker(Waker::noop());
     let mut committed = pin!(leader.partition.committed(&appended));
     assert!(committed.as_mut().poll(&mut context).is_pending());
-    leader.partition.handle_left(BrokerId(2), LeaderEpoch(0));
+    leader.partition.as_leader().handle_left(BrokerId(2), LeaderEpoch(0));
     assert!(matches!(committed.as_mut().poll(&mut context), Poll::Ready(Err(PartitionError::NotLeader))));
     let refused = leader.try_append(1, ProducerId::NONE, -1, -1).unwrap_err();
     assert!(matches!(refused, PartitionError::NotLeader), "{refused}");
@@ -197,7 +197,7 @@ fn a_file_that_could_not_be_made_leaves_no_gap() {
 fn whether_another_leads_is_told_while_somebody_works_on_the_partition() {
     let (leader, follower) = pair();
     leader.catch_up(&follower);
-    leader.partition.handle_left(BrokerId(2), LeaderEpoch(0));
+    leader.partition.as_leader().handle_left(BrokerId(2), LeaderEpoch(0));
     assert!(leader.partition.is_stale_leader());
     leader.partition.open_now(NOW).unwrap();
     let (partition, (answer, answered)) = (leader.partition.clone(), mpsc::channel());
@@ -230,16 +230,16 @@ fn who_is_late_is_proposed_to_leave_and_who_has_all_to_come_back() {
     leader.partition.set_lag_limit(1000);
     leader.append(5);
     leader.partition.flush_now();
-    assert!(leader.partition.tick(&serving, 0), "somebody is behind");
-    let deadline = leader.partition.next_deadline().unwrap();
-    leader.partition.tick(&serving, deadline);
+    assert!(leader.partition.as_leader().tick(&serving, 0), "somebody is behind");
+    let deadline = leader.partition.as_leader().next_deadline().unwrap();
+    leader.partition.as_leader().tick(&serving, deadline);
     let proposal = leader.owner.proposals.lock().unwrap().pop().unwrap();
     assert_eq!(proposal.isr, [(BrokerId(1), 1)]);
     let shrunk = ProposalAnswer { leader_epoch: LeaderEpoch(0), partition_epoch: 1, isr: vec![BrokerId(1)] };
-    leader.partition.handle_proposal_answer(&proposal, Ok(shrunk), &serving, deadline);
+    leader.partition.as_leader().handle_proposal_answer(&proposal, Ok(shrunk), &serving, deadline);
     leader.lead(0, 1, &[1], 1);
     assert_eq!(leader.high_watermark(), 5);
-    assert!(!leader.partition.tick(&serving, deadline), "whom nobody waits for is not watched");
+    assert!(!leader.partition.as_leader().tick(&serving, deadline), "whom nobody waits for is not watched");
     leader.catch_up(&follower);
     follower.partition.flush_now();
     leader.hear(&follower);
@@ -253,12 +253,12 @@ fn a_leader_whose_log_failed_lets_nobody_leave() {
     leader.lead(0, 0, &[1, 2], 1);
     leader.partition.set_lag_limit(1000);
     leader.append(5);
-    assert!(leader.partition.tick(&serving, 0), "somebody is behind");
-    let deadline = leader.partition.next_deadline().unwrap();
+    assert!(leader.partition.as_leader().tick(&serving, 0), "somebody is behind");
+    let deadline = leader.partition.as_leader().next_deadline().unwrap();
     leader.partition.take_offline("damaged");
-    assert!(!leader.partition.tick(&serving, deadline), "nobody is watched any more");
+    assert!(!leader.partition.as_leader().tick(&serving, deadline), "nobody is watched any more");
     leader.lead(0, 1, &[1, 2], 2);
-    assert!(!leader.partition.tick(&serving, deadline + 1000));
+    assert!(!leader.partition.as_leader().tick(&serving, deadline + 1000));
     assert_eq!(*leader.owner.proposals.lock().unwrap(), [], "the other one has the records");
 }
 
@@ -268,10 +268,10 @@ fn a_leader_without_a_file_descriptor_for_its_log_lets_nobody_leave_and_is_watch
     leader.partition.set_lag_limit(1000);
     leader.files.set_open_max(0);
     assert!(leader.partition.open_now(NOW).is_err());
-    assert!([0, 5000].iter().all(|steady_ms| leader.partition.tick(&serving, *steady_ms)));
+    assert!([0, 5000].iter().all(|steady_ms| leader.partition.as_leader().tick(&serving, *steady_ms)));
     assert_eq!(*leader.owner.proposals.lock().unwrap(), [], "they get no answer from it");
     assert!(leader.partition.retire().is_none());
-    assert!(!leader.partition.tick(&serving, 5000));
+    assert!(!leader.partition.as_leader().tick(&serving, 5000));
 }
 
 #[test]
@@ -487,7 +487,7 @@ fn a_replica_of_an_emptied_log_may_join_once_a_sync_has_noted_where_it_begins() 
     leader.catch_up(&follower);
     let syncs = [Operation::Sync, Operation::SyncDir];
     assert!(!follower.files.history()[before..].iter().any(|operation| syncs.contains(operation)));
-    let durable = || follower.partition.durable_report().map(|(_, durable)| durable);
+    let durable = || follower.partition.as_follower().durable_report().map(|(_, durable)| durable);
     assert_eq!((follower.bounds(), durable()), ((5, 5), Some(Offset(0))));
     follower.partition.flush_now();
     assert_eq!(durable(), Some(Offset(5)));
@@ -549,15 +549,18 @@ fn answers_to_old_questions_change_nothing() {
     };
     leader.catch_up(&follower);
     assert_eq!(
-        follower.partition.handle_fetched(&*follower.owner, &late, NOW).unwrap(),
+        follower.partition.as_follower().handle_fetched(&*follower.owner, &late, NOW).unwrap(),
         FetchEffect::Dropped
     );
     follower.follow(1, 4);
     assert_eq!(
-        follower.partition.handle_fetched(&*follower.owner, &late, NOW).unwrap(),
+        follower.partition.as_follower().handle_fetched(&*follower.owner, &late, NOW).unwrap(),
         FetchEffect::Dropped
     );
-    assert!(follower.partition.durable_report().is_none(), "the logs were not compared in this leadership");
+    assert!(
+        follower.partition.as_follower().durable_report().is_none(),
+        "the logs were not compared in this leadership"
+    );
 }
 
 #[test]
@@ -580,7 +583,9 @@ fn producers_go_on_where_they_were_when_the_leader_changes() {
 fn a_follower_of_an_earlier_life_or_another_leadership_is_refused() {
     let (leader, follower) = pair();
     let mut question = FollowerFetch { broker_epoch: 8, ..follower.question() };
-    let ask = |question: &FollowerFetch| leader.partition.read_for_follower(question, LIMITS, &serving, TIME);
+    let ask = |question: &FollowerFetch| {
+        leader.partition.as_leader().read_for_follower(question, LIMITS, &serving, TIME)
+    };
     assert!(ask(&question).is_ok());
     question.broker_epoch = 7;
     assert!(matches!(ask(&question), Err(PartitionError::StaleBrokerEpoch)));
@@ -598,18 +603,18 @@ fn a_parked_follower_is_woken_by_an_append_and_by_the_end_of_the_leadership() {
     leader.append(1);
     let ready_list = Arc::new(ottla_partition::wait::ReadyList::default());
     let woken = || ready_list.poll_take(Waker::noop()) == Some(vec![7]);
-    leader.partition.watch_bounds((Offset(0), Offset(1)), LeaderEpoch(0), &ready_list, 7);
+    leader.partition.as_leader().watch_bounds((Offset(0), Offset(1)), LeaderEpoch(0), &ready_list, 7);
     assert!(!woken());
     leader.append(1);
     assert!(woken());
-    leader.partition.watch_bounds((Offset(1), Offset(2)), LeaderEpoch(0), &ready_list, 7);
+    leader.partition.as_leader().watch_bounds((Offset(1), Offset(2)), LeaderEpoch(0), &ready_list, 7);
     assert!(woken(), "the log does not start there");
-    leader.partition.watch_bounds((Offset(0), Offset(2)), LeaderEpoch::NONE, &ready_list, 7);
+    leader.partition.as_leader().watch_bounds((Offset(0), Offset(2)), LeaderEpoch::NONE, &ready_list, 7);
     assert!(!woken(), "whoever names no epoch waits as well");
-    leader.partition.watch_bounds((Offset(0), Offset(2)), LeaderEpoch(0), &ready_list, 7);
+    leader.partition.as_leader().watch_bounds((Offset(0), Offset(2)), LeaderEpoch(0), &ready_list, 7);
     leader.follow(2, 1);
     assert!(woken());
-    leader.partition.watch_bounds((Offset(0), Offset(2)), LeaderEpoch(0), &ready_list, 7);
+    leader.partition.as_leader().watch_bounds((Offset(0), Offset(2)), LeaderEpoch(0), &ready_list, 7);
     assert!(woken(), "at once");
 }
 
@@ -662,7 +667,7 @@ fn a_deletion_is_not_confirmed_from_a_directory_that_has_failed() {
     leader.append(5);
     leader.partition.flush_now();
     let start = leader.partition.delete_records(Offset(3), NOW).unwrap();
-    let low = || leader.partition.low_watermark(start, &Waiter::new(), &|_| None, NOW).ok();
+    let low = || leader.partition.as_leader().low_watermark(start, &Waiter::new(), &|_| None, NOW).ok();
     assert_eq!(low(), Some(start));
     leader.owner.directory.fence("its checkpoint cannot be written");
     assert_eq!(low(), None);

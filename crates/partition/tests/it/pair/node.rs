@@ -252,7 +252,7 @@ impl Node {
     }
 
     pub fn question(&self) -> FollowerFetch {
-        let position = self.partition.fetch_position(NOW).unwrap().unwrap();
+        let position = self.partition.as_follower().fetch_position(NOW).unwrap().unwrap();
         FollowerFetch {
             id: BrokerId(self.id),
             broker_epoch: self.life,
@@ -276,11 +276,12 @@ impl Node {
     ) -> Result<FetchEffect, PartitionError> {
         let question = follower.question();
         let (leader_epoch, offset) = (question.leader_epoch, question.offset);
-        match self.partition.read_for_follower(&question, LIMITS, &serving, TIME) {
+        match self.partition.as_leader().read_for_follower(&question, LIMITS, &serving, TIME) {
             Ok(read) => {
-                let report = follower.partition.fetch_position(NOW).unwrap().unwrap().compaction;
+                let report =
+                    follower.partition.as_follower().fetch_position(NOW).unwrap().unwrap().compaction;
                 if let Some(report) = report.filter(|_| read.diverging.is_none()) {
-                    self.partition.handle_compaction_report(&question, report);
+                    self.partition.as_leader().handle_compaction_report(&question, report);
                 }
                 let mut records = vec![0; read.slice.as_ref().map_or(0, |slice| slice.len_bytes())];
                 if let Some(slice) = &read.slice {
@@ -297,11 +298,17 @@ impl Node {
                     records: &records,
                     start_producers: read.start_producers.as_ref(),
                 };
-                follower.partition.handle_fetched(&*follower.owner, &data, NOW)
+                follower.partition.as_follower().handle_fetched(&*follower.owner, &data, NOW)
             }
             Err(PartitionError::OffsetOutOfRange { start, end, .. }) => {
                 let asked = Fetched { leader_epoch, offset, diverging: None };
-                follower.partition.handle_out_of_range(&asked, start, self.partition.leader_tiers(), end, NOW)
+                follower.partition.as_follower().handle_out_of_range(
+                    &asked,
+                    start,
+                    self.partition.as_leader().leader_tiers(),
+                    end,
+                    NOW,
+                )
             }
             Err(error) => panic!("{error}"),
         }
@@ -327,7 +334,7 @@ impl Node {
                 leader_epoch: following.epoch,
                 durable: *durable,
             };
-            self.partition.handle_durable_report(&report, &serving, TIME).unwrap();
+            self.partition.as_leader().handle_durable_report(&report, &serving, TIME).unwrap();
         }
         reports.len()
     }

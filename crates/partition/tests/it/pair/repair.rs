@@ -201,7 +201,7 @@ fn neither_a_consumer_nor_a_follower_skips_records_because_of_a_wrong_offset() {
         let one = start();
         new.follow(1, 4);
         one.serve(&new).unwrap();
-        let refused = one.partition.read_for_follower(
+        let refused = one.partition.as_leader().read_for_follower(
             &new.question(),
             LIMITS,
             &super::node::serving,

@@ -70,7 +70,7 @@ fn a_follower_that_the_high_watermark_waits_for_is_not_held() {
     assert_eq!(woken(&parked), Some(vec![]));
     let report =
         DurableReport { id: BrokerId(2), broker_epoch: 2, leader_epoch: LeaderEpoch(1), durable: Offset(5) };
-    leaders[0].partition.handle_durable_report(&report, &serving, TIME).unwrap();
+    leaders[0].partition.as_leader().handle_durable_report(&report, &serving, TIME).unwrap();
     assert_eq!(woken(&parked), Some(vec![0]));
 }
 

@@ -231,7 +231,7 @@ fn a_follower_keeps_what_only_its_leader_has_removed() {
     follower.follow(1, 1);
     leader.catch_up(&follower);
     assert_eq!(follower.bounds(), (0, 15));
-    assert!(follower.partition.durable_report().is_some(), "it is in sync without the bucket");
+    assert!(follower.partition.as_follower().durable_report().is_some(), "it is in sync without the bucket");
 }
 
 #[test]
@@ -257,7 +257,8 @@ fn records_are_deleted_through_the_controller_even_while_a_follower_waits_for_th
     let request = leader.partition.check_deletion(Offset(3), NOW).unwrap().unwrap();
     assert!(matches!(request.change, TierChange::RaiseStart(Offset(3))));
     leader.learn(tier(3, 10, 0));
-    let low = || leader.partition.low_watermark(Offset(3), &Waiter::new(), &serving, NOW).unwrap().0;
+    let low =
+        || leader.partition.as_leader().low_watermark(Offset(3), &Waiter::new(), &serving, NOW).unwrap().0;
     leader.serve(&follower).unwrap();
     assert_eq!(low(), 0);
     follower.partition.flush_now();
