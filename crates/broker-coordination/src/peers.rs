@@ -2,6 +2,7 @@
 //! asked. What waits in a queue goes out as one request, and a request does not wait for the responses to earlier ones.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -65,6 +66,8 @@ impl Peers {
 
     /// Runs `task` until the stop, which drops it wherever it waits.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        // Boxed, so that the runtime's code for a task is compiled once for all callers.
+        let task: Pin<Box<dyn Future<Output = ()> + Send>> = Box::pin(task);
         self.tasks.spawn_on(self.stop.clone().run_until_cancelled_owned(task), &self.runtime);
     }
 

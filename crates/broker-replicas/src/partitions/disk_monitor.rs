@@ -32,6 +32,8 @@ const PRESENCE_CHECK: Duration = Duration::from_secs(1);
 const RETAIN_WHILE_FULL: Duration = Duration::from_secs(5);
 
 /// Watches the directories until `stop` is cancelled.
+// Inlined so that the tasks are compiled with the broker's startup, which `make run` does not optimize.
+#[inline]
 pub fn start(
     partitions: &Arc<Partitions>,
     assignments: &Arc<DirectoryAssignments>,

@@ -35,6 +35,8 @@ const JOURNAL_AGE: Duration = Duration::from_secs(60);
 const SYNCS_TICK: Duration = Duration::from_secs(2);
 
 /// Starts the timers; they end when `stop` is cancelled.
+// Inlined so that the tasks are compiled with the broker's startup, which `make run` does not optimize.
+#[inline]
 pub fn start(partitions: &Arc<Partitions>, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
     let (config, producers) = (&partitions.config, Arc::new(AtomicU64::new(0)));
     let level = |count: &AtomicU64| Level::of(count.load(Ordering::Relaxed), PRODUCERS_MAX as u64);
@@ -68,9 +70,18 @@ pub fn every<T: Send + Sync + 'static>(
     period: Duration,
     part: &Arc<T>,
     stop: &CancellationToken,
-    work: impl Fn(&T) + Clone + Send + 'static,
+    work: impl Fn(&T) + Send + Sync + 'static,
 ) -> JoinHandle<()> {
-    let (part, stop) = (part.clone(), stop.clone());
+    let part = part.clone();
+    spawn_periodic(period, stop.clone(), Arc::new(move || work(&part)))
+}
+
+/// The part of [`every`] that is not generic, so that its task is compiled once.
+fn spawn_periodic(
+    period: Duration,
+    stop: CancellationToken,
+    work: Arc<dyn Fn() + Send + Sync>,
+) -> JoinHandle<()> {
     let period = period.max(PERIOD_MIN);
     tokio::spawn(async move {
         let mut ticks = interval_at(tokio::time::Instant::now() + period, period);
@@ -81,8 +92,8 @@ pub fn every<T: Send + Sync + 'static>(
                 _ = ticks.tick() => {}
                 () = stop.cancelled() => return,
             }
-            let (part, work) = (part.clone(), work.clone());
-            if let Err(error) = tokio::task::spawn_blocking(move || work(&part)).await {
+            let work = work.clone();
+            if let Err(error) = tokio::task::spawn_blocking(move || work()).await {
                 tracing::error!(%error, "log maintenance panicked");
             }
         }

@@ -16,6 +16,7 @@ mod lookups;
 mod memory;
 mod shelf;
 
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, Once};
 
 use bytes::Bytes;
@@ -178,8 +179,9 @@ impl TieredReads {
 
     /// Runs `task` until the stop.
     fn spawn(&self, task: impl Future<Output: Send> + Send + 'static) {
-        let task = self.stop.clone().run_until_cancelled_owned(task);
-        self.tasks.spawn_on(async move { drop(task.await) }, &self.runtime);
+        // Boxed, so that the runtime's code for a task is compiled once for all callers.
+        let task: Pin<Box<dyn Future<Output = ()> + Send>> = Box::pin(async move { drop(task.await) });
+        self.tasks.spawn_on(self.stop.clone().run_until_cancelled_owned(task), &self.runtime);
     }
 
     /// A broker that never reads from a bucket has no timer for it.
