@@ -110,7 +110,7 @@ quick: programs ## build and run the README's program in Rust, outside of the wo
 
 tour: tools ## write and read a text with every codec, with a kill -9 in between, by kcat and Python clients
 	$(SETUP) kcat python
-	cargo build --locked --profile quick -p ottla-broker
+	cargo build --locked --profile quick -p ottla-broker -p ottla
 	integration-tests/tour.sh quick
 
 check: lints ## formatting, lints, types, generated files, house rules, licences, manifests; the tiers lint their own Go and Java
@@ -151,7 +151,7 @@ bench: tools ## measure the programs of `make dist` beside Kafka and the limits 
 	$(SETUP) librdkafka openssl python java franz seaweedfs
 	programs=$${OTTLA_BIN:-$$(scripts/static)}; OTTLA_BIN=$$programs cargo bench --locked --profile quick \
 		--config=profile.quick.package.{ottla-{integration-tests,client-sdk},rdkafka{,-sys},futures-{core,util},tracing{,-core}}.opt-level=2 \
-		--config=profile.quick.package.ottla-{cluster,storage,process}.opt-level=0 \
+		--config=profile.quick.package.ottla-{cluster,storage}.opt-level=0 \
 		-p ottla-integration-tests --features clients --bench figures -- $(ARGS)
 
 fuzz: tools ## fuzz every decoder and parser for FUZZ_SECONDS each (default 60; needs a nightly compiler)

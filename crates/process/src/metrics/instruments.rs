@@ -15,11 +15,13 @@ impl Counter {
     }
 
     /// Adds `n`.
+    #[inline]
     pub fn add(&self, n: u64) {
         self.0.fetch_add(n, Relaxed);
     }
 
     /// The count now.
+    #[inline]
     pub fn get(&self) -> u64 {
         self.0.load(Relaxed)
     }
@@ -41,6 +43,7 @@ pub struct LatencyHistogram {
 
 impl LatencyHistogram {
     /// Counts one duration.
+    #[inline]
     pub fn observe(&self, took: Duration) {
         let ns = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         let us = ns.div_ceil(1000);
