@@ -53,15 +53,16 @@ pub enum NextStep {
     Retry,
     /// Nothing: the shard will be resigned.
     AwaitEnd,
-    /// Tell the operator, and call [`Driver::fail`](crate::shard::Driver::fail).
+    /// Tell the operator, and call [`Driver::fail`](crate::shard::Driver::fail). Damage has been reported, so either another replica
+    /// will lead, or [the shard is loaded again](crate::shard::Driver::reload_if_repaired) after the repair.
     Fail,
 }
 
 impl LoadError {
-    /// May block on files.
     #[must_use]
     pub fn next_step(&self, partition: &Arc<Partition>) -> NextStep {
         match self {
+            Self::Partition(PartitionError::Storage(_)) if partition.has_known_damage() => NextStep::Fail,
             // Opening the log needs some space, and reading it needs file descriptors. While there are too few replicas, they may
             // differ. And a leader whose followers have left it briefly cannot be read from, though nobody resigns this shard.
             Self::Partition(
@@ -71,10 +72,6 @@ impl LoadError {
             )
             | Self::NotLeader => NextStep::Retry,
             Self::Stopped => NextStep::AwaitEnd,
-            // If another replica is in sync it will lead, and its broker loads the log.
-            Self::Batch(offset, _) if partition.confirm_damage(*offset) && !partition.is_led_alone() => {
-                NextStep::AwaitEnd
-            }
             Self::Partition(_) | Self::Io(_) | Self::Batch(..) | Self::Record(..) => NextStep::Fail,
         }
     }
@@ -127,7 +124,11 @@ pub fn load<M: Machine>(
         if is_stopping() {
             return Err(LoadError::Stopped);
         }
-        let (next, replayed) = replay(&mut machine, &whole(&slice)?, from)?;
+        let replayed =
+            whole(&slice).map_err(LoadError::from).and_then(|bytes| replay(&mut machine, &bytes, from));
+        // The verification reports damage, which starts its repair.
+        let (next, replayed) =
+            replayed.inspect_err(|_| drop(partition.verifier().verify_batches(from, slice.len_bytes())))?;
         if next == from {
             return Err(std::io::Error::from(std::io::ErrorKind::UnexpectedEof).into());
         }

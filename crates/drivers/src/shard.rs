@@ -72,7 +72,7 @@ pub enum Stage {
     Serving,
     /// Writes in progress are finished, and new requests are refused.
     Stopping,
-    /// The log is damaged.
+    /// The log cannot be loaded before it is repaired.
     Failed,
     Resigned,
 }
@@ -258,6 +258,13 @@ impl<M: Machine, A> Driver<M, A> {
     pub fn fail(&mut self) {
         if self.stage == Stage::Loading {
             self.stage = Stage::Failed;
+        }
+    }
+
+    /// Has a shard that has failed loaded again, unless its log is still known to be damaged. To be called after a repair.
+    pub fn reload_if_repaired(&mut self) {
+        if self.stage == Stage::Failed && !self.partition.is_damaged() {
+            self.stage = Stage::Loading;
         }
     }
 

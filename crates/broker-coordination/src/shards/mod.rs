@@ -170,7 +170,7 @@ impl<H: Host> InternalTopic for Shards<H> {
         if let Some(before) = before {
             before.resign();
         }
-        self.tasks.spawn_on(shard.run(), &self.runtime);
+        self.tasks.spawn_on(shard.run(self.logs.repairs.subscribe()), &self.runtime);
     }
 
     fn resign(&self, index: i32) {

@@ -58,6 +58,7 @@ struct Next {
     /// The oldest write whose outcome the machine has not received, with its number.
     store: Option<(u64, Appended)>,
     deadline_ms: Option<i64>,
+    awaits_repair: bool,
 }
 
 impl<H: Host> driver::Host<H::Machine, Asker<H>> for &Shard<H> {
@@ -278,14 +279,15 @@ impl<H: Host> Shard<H> {
         inner.driver.unload_if_isolated(&self).map(|unloaded| self.dismiss(inner, unloaded)).is_some()
     }
 
-    /// The shard's task: loads the log, and runs until the leadership ends or the broker stops.
-    pub(super) async fn run(self: Arc<Self>) {
+    /// The shard's task: loads the log, and runs until the leadership ends or the broker stops. `repairs` changes when any log of
+    /// this broker is repaired. It exists before the first load, so that a repair during a failing load is not missed.
+    pub(super) async fn run(self: Arc<Self>, mut repairs: watch::Receiver<()>) {
         let stop = self.context.stop.clone();
         self.clone().load().await;
-        stop.run_until_cancelled(self.drive(false)).await;
+        stop.run_until_cancelled(self.drive(&mut repairs, false)).await;
         self.lock().driver.stop();
         // Writes on too few replicas are never committed. `resign` notifies clients that wait for them, while responses can still be sent.
-        tokio::time::timeout(DRAIN_MAX / 2, self.drive(true)).await.ok();
+        tokio::time::timeout(DRAIN_MAX / 2, self.drive(&mut repairs, true)).await.ok();
         self.resign();
     }
 
@@ -346,7 +348,7 @@ impl<H: Host> Shard<H> {
 
     /// Informs the machine about finished writes and the time, until the shard is resigned or, when it is `ending`, until all writes are
     /// finished. Cancel-safe: what it waits for is determined again.
-    async fn drive(self: &Arc<Self>, ending: bool) {
+    async fn drive(self: &Arc<Self>, repairs: &mut watch::Receiver<()>, ending: bool) {
         let mut awaited: Option<(u64, PendingCommit)> = None;
         loop {
             let Some(next) = self.next(ending) else { return };
@@ -373,6 +375,11 @@ impl<H: Host> Shard<H> {
                         tokio::time::sleep(SHARD_PAUSE).await;
                     }
                     // Does nothing, unless `handle_commits` has dropped the loaded state.
+                    self.clone().load().await;
+                    false
+                }
+                Ok(()) = repairs.changed(), if next.awaits_repair => {
+                    self.lock().driver.reload_if_repaired();
                     self.clone().load().await;
                     false
                 }
@@ -403,7 +410,7 @@ impl<H: Host> Shard<H> {
         }
         let deadline_ms = inner.driver.deadline_ms();
         (inner.awaits_store, inner.sleeps_until_ms) = (store.is_some(), deadline_ms);
-        Some(Next { store, deadline_ms })
+        Some(Next { store, deadline_ms, awaits_repair: inner.driver.stage() == Stage::Failed })
     }
 
     /// See [`Driver::handle_commits`]. Returns true when more may follow after requests had a turn.

@@ -26,7 +26,7 @@ use ottla_storage::directory::LogDirectory;
 use ottla_storage::files::{is_no_space, is_passing};
 use ottla_storage::journal::Journal;
 use ottla_storage::names::TopicPartition;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use crate::disks::directories::AbsentDirectory;
 use crate::disks::lock;
@@ -62,6 +62,8 @@ pub struct Logs {
     pub(super) mended: Mutex<Vec<(Uuid, i32)>>,
     /// Notified when a log may need a repair.
     pub damage: Notify,
+    /// Changes whenever a log has been repaired.
+    pub repairs: watch::Sender<()>,
     /// When a lack of file descriptors for logs was last logged. Guards nothing else.
     out_of_files: Mutex<Option<Instant>>,
 }
@@ -151,6 +153,7 @@ impl Logs {
             move_requested: Notify::new(),
             mended: Mutex::default(),
             damage: Notify::new(),
+            repairs: watch::Sender::new(()),
             out_of_files: Mutex::default(),
         })
     }

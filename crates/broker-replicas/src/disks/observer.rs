@@ -133,6 +133,7 @@ impl HealthObserver for Logs {
     fn repaired(&self, key: &PartitionKey) {
         tracing::warn!(partition = %key, "repaired a damaged log");
         lock(&self.mended).push((key.topic_id, key.index));
+        self.repairs.send_replace(());
         self.trouble.notify_one();
     }
 

@@ -155,7 +155,7 @@ impl<M: Hosted> Coordinator<M> {
         }
     }
 
-    /// Whether its log cannot be loaded until an operator helps.
+    /// Whether its log cannot be loaded until it is repaired, or an operator helps.
     pub(super) fn has_failed(&self) -> bool {
         self.0.as_ref().is_some_and(|shard| shard.driver.stage() == Stage::Failed)
     }
@@ -210,7 +210,8 @@ impl<M: Hosted> Coordinator<M> {
                 }
             }
             Stage::Serving => shard.compare_with_log(env, history),
-            Stage::Loading | Stage::Stopping | Stage::Failed | Stage::Resigned => {}
+            Stage::Failed => shard.driver.reload_if_repaired(),
+            Stage::Loading | Stage::Stopping | Stage::Resigned => {}
         }
         std::mem::take(&mut shard.outbox.told)
     }

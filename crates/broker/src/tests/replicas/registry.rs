@@ -1,4 +1,4 @@
-//! The schema registry after an unclean election of `_schemas`.
+//! The schema registry after an unclean election of `_schemas`, and after damage in it.
 
 use ottla_cluster::features::SCHEMAS_LEVEL;
 use ottla_registry::TOPIC;
@@ -31,9 +31,9 @@ async fn catch_up(cluster: &Cluster) {
     }
 }
 
-/// Nobody leads, and broker 2 has id 1 alone. Only broker 3 has seen id 2, and id 1 of another context, and has read up to offset 4.
-async fn before_an_unclean_election() -> Cluster {
-    let mut cluster = Cluster::start(3).await;
+/// Brokers 1 and 2 of three have the topic.
+async fn with_one_schema() -> Cluster {
+    let cluster = Cluster::start(3).await;
     cluster.metadata.finalize(SCHEMAS_LEVEL);
     cluster.metadata.create_on(TOPIC, &[1, 2]);
     // Otherwise the registry would ask a controller to protect the topic.
@@ -41,6 +41,12 @@ async fn before_an_unclean_election() -> Cluster {
     cluster.metadata.configure(2, TOPIC, "min.insync.replicas", "1");
     catch_up(&cluster).await;
     assert_eq!(register(&cluster, 3, "kept", "int").await, 1);
+    cluster
+}
+
+/// Nobody leads, and broker 2 has id 1 alone. Only broker 3 has seen id 2, and id 1 of another context, and has read up to offset 4.
+async fn before_an_unclean_election() -> Cluster {
+    let mut cluster = with_one_schema().await;
     let behind = cluster.stop_node(2).await;
     fence_the_dead(&cluster).await;
     assert_eq!(register(&cluster, 3, "lost", "long").await, 2);
@@ -90,5 +96,22 @@ async fn a_broker_notices_a_truncation_although_the_log_has_grown_back() {
     for broker in [3, 2] {
         assert_eq!(ask(&cluster, broker, "GET /subjects", "").await, json!(["kept", "x", "y", "z"]));
     }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_topic_is_repaired_and_then_read_without_a_restart() {
+    let mut cluster = with_one_schema().await;
+    let intact = cluster.stop_node(2).await;
+    fence_the_dead(&cluster).await;
+    let damaged = cluster.stop_node(1).await;
+    fence_the_dead(&cluster).await;
+    damaged.flip("/data/_schemas-0/00000000000000000000.log".as_ref(), 80, 1).unwrap();
+    cluster.start_node(1, damaged).await;
+    catch_up(&cluster).await;
+    assert!(ask(&cluster, 1, "GET /subjects", "").await["error_code"].is_number());
+    cluster.start_node(2, intact).await;
+    until("the schema is read", || async { ask(&cluster, 1, "GET /subjects", "").await == json!(["kept"]) })
+        .await;
     cluster.stop().await;
 }
