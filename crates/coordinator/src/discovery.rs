@@ -166,7 +166,7 @@ impl QuorumDiscovery {
     }
 }
 
-fn identity(answer: &QuorumHelloResponse) -> VoterId {
+pub(crate) fn identity(answer: &QuorumHelloResponse) -> VoterId {
     VoterId { id: answer.node_id, directory_id: answer.directory_id }
 }
 

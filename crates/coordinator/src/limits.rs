@@ -57,6 +57,8 @@ pub const ELECTION_TIMEOUT_MS_MIN: u64 = 500;
 /// The longest election timeout. For this time after they have heard a leader, nodes vote for no other. So a crashed leader is replaced
 /// within twice this time, or three times if two nodes ask for votes simultaneously.
 pub const ELECTION_TIMEOUT_MS_MAX: u64 = 1000;
+/// How often a restarted candidate leaves the election to a voter with a longer log. That voter may be unable to win.
+pub const FIRST_ELECTION_DEFERRALS_MAX: u32 = 5;
 /// Interval of a leader's heartbeats, and how long it waits for the answer. That is twice the latency to the most distant coordinator,
 /// with some reserve for a busy machine.
 pub const HEARTBEAT_MS: u64 = 300;

@@ -292,6 +292,12 @@ impl LocalNode {
         disk.send(DiskRequest::StoreAcknowledged).ok();
     }
 
+    /// The last entry of this node's log, while it runs.
+    pub(crate) fn last_entry(&self) -> Option<EntryId> {
+        let (_, disk) = self.state().running.clone()?;
+        disk.view().last
+    }
+
     /// Checks that neither this node nor a candidate whose log ends with `last` has lost entries.
     ///
     /// # Errors
@@ -386,6 +392,11 @@ impl LocalNode {
     /// What the other nodes have said about themselves.
     pub(crate) fn hellos(&self) -> BTreeMap<VoterId, Hello> {
         self.state().hellos.clone()
+    }
+
+    /// Whether another node was heard as leader since this one has started.
+    pub(crate) fn has_heard_leader(&self) -> bool {
+        self.state().led_at.is_some()
     }
 
     /// Remembers that another node was heard as leader.

@@ -9,6 +9,7 @@
 pub(crate) mod acknowledged;
 mod connections;
 pub(crate) mod disk;
+mod first_election;
 pub(crate) mod local_node;
 pub(crate) mod log_store;
 pub(crate) mod membership;

@@ -23,6 +23,7 @@ use ottla_transport::client::{Client, ClientOptions};
 use super::acknowledged::Acknowledged;
 use super::connections::{PeerConnections, SharedConnection};
 use super::disk::size_bytes;
+use super::first_election::FirstElection;
 use super::local_node::LocalNode;
 use super::snapshot::Snapshot;
 use super::wire::{self, Route};
@@ -40,11 +41,12 @@ pub(crate) struct Peers {
     /// Shared connections: the library creates a new [`Peer`] for each vote, and others for heartbeats and entries. The lock is only held
     /// briefly.
     connections: Arc<Mutex<BTreeMap<VoterId, Arc<PeerConnections>>>>,
+    first_election: Arc<FirstElection>,
 }
 
 impl Peers {
     pub(crate) fn new(local_node: Arc<LocalNode>, cluster_id: String) -> Self {
-        Self { local_node, cluster_id, connections: Arc::default() }
+        Self { local_node, cluster_id, connections: Arc::default(), first_election: Arc::default() }
     }
 
     fn connections(&self, target: VoterId) -> Arc<PeerConnections> {
@@ -64,6 +66,7 @@ pub(crate) struct Peer {
     /// The node's addresses in the log when this was created.
     node: VoterNode,
     connections: Arc<PeerConnections>,
+    first_election: Arc<FirstElection>,
     /// Whether it has sent a snapshot. The library creates a separate [`Peer`] for that.
     sends_snapshots: bool,
 }
@@ -74,7 +77,8 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
     async fn new_client(&mut self, target: VoterId, node: &VoterNode) -> Peer {
         let route = Route { cluster_id: self.cluster_id.clone(), from: self.local_node.me, to: target };
         let (local_node, connections) = (self.local_node.clone(), self.connections(target));
-        Peer { local_node, route, node: node.clone(), connections, sends_snapshots: false }
+        let first_election = self.first_election.clone();
+        Peer { local_node, route, node: node.clone(), connections, first_election, sends_snapshots: false }
     }
 }
 
@@ -142,7 +146,20 @@ impl Peer {
         wait_max: Duration,
     ) -> Result<RaftVoteResponse, Unreachable<TypeConfig>> {
         request.acknowledged = self.local_node.merge_acknowledged(Acknowledged::default()).to_vote();
-        let response: RaftVoteResponse = self.call(&self.connections.small, &request, wait_max).await?;
+        self.first_election.note_request(self.route.to);
+        let response: Result<RaftVoteResponse, _> =
+            self.call(&self.connections.small, &request, wait_max).await;
+        // A voter that knows of this node's lost entries refuses with a storage error. Other errors come from nodes that are not that voter.
+        let is_of_voter = |response: &&RaftVoteResponse| {
+            [ErrorCode::None.code(), ErrorCode::KafkaStorageError.code()].contains(&response.error_code)
+        };
+        let theirs = response
+            .as_ref()
+            .ok()
+            .filter(is_of_voter)
+            .and_then(|it| wire::read_vote_response(it).last_log_id);
+        self.first_election.note_response(self.route.to, theirs, wire::read_vote(&request).last_log_id);
+        let response = response?;
         self.accepted(response.error_code, response.error_message.as_ref())?;
         Ok(response)
     }
@@ -186,7 +203,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = wire::vote_request(&self.route, wire::PRE_VOTE, &rpc);
-        Ok(wire::read_vote_response(&self.vote_call(request, option.hard_ttl()).await?))
+        let mut response = wire::read_vote_response(&self.vote_call(request, option.hard_ttl()).await?);
+        if response.vote_granted && !self.local_node.has_heard_leader() {
+            response.vote_granted = !self.first_election.defers(option.hard_ttl() / 2).await;
+        }
+        Ok(response)
     }
 
     async fn full_snapshot(

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::local_node::LocalNode;
 use super::plan::{MembershipChange, PlanInput, plan};
 use super::{Raft, TypeConfig, VoterId, VoterNode, leader};
-use crate::discovery::say_hello;
+use crate::discovery::{identity, say_hello};
 use crate::driver::Command;
 use crate::error::RequestError;
 use crate::limits::{CAUGHT_UP_ENTRIES, LEARNER_GONE, NODE_LIVES, RECONCILE_INTERVAL};
@@ -75,6 +75,8 @@ pub(crate) struct MembershipReconciler {
     heard: BTreeMap<VoterId, Instant>,
     /// The last change that had to wait, with the reason. Empty after a change was made.
     put_off: String,
+    /// Whether it was logged that too few voters have their logs.
+    has_reported_lost_quorum: bool,
 }
 
 impl MembershipReconciler {
@@ -85,7 +87,16 @@ impl MembershipReconciler {
         may_join: bool,
     ) -> Self {
         let (heard, put_off) = (BTreeMap::new(), String::new());
-        Self { local_node, queue, addresses, may_join, is_willing: may_join, heard, put_off }
+        Self {
+            local_node,
+            queue,
+            addresses,
+            may_join,
+            is_willing: may_join,
+            heard,
+            put_off,
+            has_reported_lost_quorum: false,
+        }
     }
 
     /// Runs until it is stopped.
@@ -160,7 +171,7 @@ impl MembershipReconciler {
 
     /// Says hello to the leader while this node does not vote, or the log has outdated data about it. It also does so while no leader is
     /// heard: a voter is not notified of its removal, and according to its own log it would vote forever.
-    async fn announce(&self, metrics: &RaftMetrics<TypeConfig>) {
+    async fn announce(&mut self, metrics: &RaftMetrics<TypeConfig>) {
         let me = self.local_node.me;
         let members = &metrics.membership_config;
         let (own, is_voter) = (self.local_node.node(), members.voter_ids().any(|voter| voter == me));
@@ -173,8 +184,29 @@ impl MembershipReconciler {
             addresses.extend(self.local_node.endpoint(*id, node).map(|endpoint| endpoint.to_string()));
         }
         let addresses: Vec<_> = addresses.into_iter().collect();
-        // The answers do not matter: the leader remembers this node.
-        drop(say_hello(&self.local_node, &addresses, true, self.is_willing).await);
+        let answers = say_hello(&self.local_node, &addresses, true, self.is_willing).await;
+        let answers = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+        // If anybody knows a leader, the voters in this node's log may just be outdated.
+        if !self.local_node.is_led() && answers.clone().all(|answer| answer.leader_id < 0) {
+            let found: Vec<_> = answers.filter(|answer| answer.error_code == 0).map(identity).collect();
+            self.report_lost_quorum(&members.voter_ids().collect::<Vec<_>>(), &found);
+        }
+    }
+
+    /// Logs once that no majority is left, because voters were `found` with another directory id, and so without their logs.
+    fn report_lost_quorum(&mut self, voters: &[VoterId], found: &[VoterId]) {
+        let is_lost =
+            |voter: &&VoterId| found.iter().any(|node| node.id == voter.id && !voters.contains(node));
+        let lost: Vec<i32> = voters.iter().filter(is_lost).map(|voter| voter.id).collect();
+        let lacks_majority = !lost.is_empty() && 2 * lost.len() >= voters.len();
+        if lacks_majority && !std::mem::replace(&mut self.has_reported_lost_quorum, true) {
+            tracing::error!(
+                nodes = ?lost,
+                "the metadata quorum cannot elect a leader, because these voters have lost their metadata logs. Start them with their \
+                 original data directories if those still exist. Otherwise stop all nodes and run recover-quorum, as described in \
+                 docs/cluster.md"
+            );
+        }
     }
 
     /// Collects the input of [`plan`].
@@ -249,18 +281,39 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn what_makes_a_change_wait_is_told_once() {
-        let me = VoterId { id: 1, directory_id: Uuid([1; 16]) };
+    fn voter(id: i32, directory: u8) -> VoterId {
+        VoterId { id, directory_id: Uuid([directory; 16]) }
+    }
+
+    /// What the reconciler of node 1 logs during `work`.
+    fn logged(work: impl FnOnce(&mut MembershipReconciler)) -> String {
+        let me = voter(1, 1);
         let local_node = LocalNode::new(me, VoterNode::default(), None, Credentials::default(), None, false);
         let mut reconciler =
             MembershipReconciler::new(Arc::new(local_node), mpsc::channel(1).0, Vec::new(), false);
-        let forget = |id| MembershipChange::RemoveLearners([VoterId { id, ..me }].into());
         let log = tempfile::NamedTempFile::new().unwrap();
         let lines = tracing_subscriber::fmt().with_ansi(false).with_writer(log.reopen().unwrap());
         // With only one subscriber, tracing disables for good a line that a thread without it reaches first.
         let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
-        tracing::subscriber::with_default(lines.finish(), || {
+        tracing::subscriber::with_default(lines.finish(), || work(&mut reconciler));
+        std::fs::read_to_string(log.path()).unwrap()
+    }
+
+    #[test]
+    fn recover_quorum_is_advised_once_when_a_majority_has_lost_its_logs() {
+        let voters = [1, 2, 3].map(|id| voter(id, 1));
+        for (third_directory, count) in [(1, 0), (9, 1)] {
+            let found = [voter(2, 9), voter(3, third_directory)];
+            let text =
+                logged(|reconciler| (0..2).for_each(|_| reconciler.report_lost_quorum(&voters, &found)));
+            assert_eq!(text.matches("recover-quorum").count(), count, "{text}");
+        }
+    }
+
+    #[test]
+    fn what_makes_a_change_wait_is_told_once() {
+        let forget = |id| MembershipChange::RemoveLearners([voter(id, 1)].into());
+        let text = logged(|reconciler| {
             reconciler.log_result(&forget(2), Err(RequestError::NotLeader));
             reconciler.log_result(&forget(2), Err(RequestError::NotLeader));
             reconciler.log_result(&forget(2), Err(RequestError::NoSpace));
@@ -268,7 +321,6 @@ mod tests {
             reconciler.log_result(&forget(3), Ok(()));
             reconciler.log_result(&forget(3), Err(RequestError::NoSpace));
         });
-        let text = std::fs::read_to_string(log.path()).unwrap();
         assert_eq!(text.matches("cannot change the metadata quorum").count(), 4, "{text}");
     }
 

@@ -127,6 +127,12 @@ pub(crate) fn vote_response(answer: &VoteResponse<TypeConfig>) -> RaftVoteRespon
     }
 }
 
+/// The response to a vote that ends in an error. It still tells the candidate where this node's log ends.
+pub(crate) fn refused_vote(last: Option<&EntryId>) -> RaftVoteResponse {
+    let (last_index, last_term) = place(last);
+    RaftVoteResponse { last_index, last_term, ..RaftVoteResponse::default() }
+}
+
 /// The reverse of [`vote_response`].
 pub(crate) fn read_vote_response(response: &RaftVoteResponse) -> VoteResponse<TypeConfig> {
     let vote =

@@ -88,7 +88,7 @@ pub(super) async fn vote(state: Arc<ServerState>, request: RaftVoteRequest) -> R
     answered.unwrap_or_else(|Refusal { code, why }| RaftVoteResponse {
         error_code: code.code(),
         error_message: Some(why.as_str().into()),
-        ..RaftVoteResponse::default()
+        ..wire::refused_vote(state.local_node.last_entry().as_ref())
     })
 }
 

@@ -106,6 +106,26 @@ fn a_node_with_entries_that_the_quorum_has_lost_stops_and_says_what_to_do() {
     });
 }
 
+/// Nothing on the disks of the damaged node and the lagging one shows the loss, so only the third node's response to a candidate does.
+#[test]
+fn the_longest_log_wins_when_all_voters_restart_together() {
+    for seed in 30..38 {
+        simulate(async {
+            let mut world = started(seed).await;
+            world.stop(1).await;
+            decide(&world, 1..2).await;
+            let copy = on_disk(&world.nodes[0].files);
+            decide(&world, 2..4).await;
+            let before = image(&world, 2);
+            world.crash(0, End::Closed);
+            world.stop(2).await;
+            world.nodes[0].files = copy;
+            (0..3).for_each(|slot| world.start(slot, World::voters()));
+            assert_continues(&world, &before).await;
+        });
+    }
+}
+
 fn contents(files: &FaultyFiles, path: &Path) -> Option<Vec<u8>> {
     ottla_storage::checkpoint::read_whole(files, path).unwrap()
 }
