@@ -179,8 +179,11 @@ pub fn budget_warnings(budgets: &[BudgetUsage]) -> Vec<String> {
 }
 
 /// The state of a cluster, as its metadata shows it.
+#[derive(Default)]
 pub struct Health<'a> {
     pub controller: Option<i32>,
+    /// False while a cluster starts, and no broker is unfenced yet.
+    pub has_brokers: bool,
     /// Empty, too, if the cluster does not tell.
     pub offline_brokers: Vec<Broker>,
     pub troubled: Vec<Troubled<'a>>,
@@ -221,6 +224,7 @@ impl<'a> Health<'a> {
             );
             Health {
                 controller,
+                has_brokers: !cluster.brokers.is_empty(),
                 offline_brokers: offline_brokers.unwrap_or_default(),
                 troubled,
                 nearly_full_budgets,
@@ -236,11 +240,12 @@ impl<'a> Health<'a> {
         self.troubled.iter().filter(|one| one.trouble == trouble).count()
     }
 
-    /// Whether there is a controller, every partition has a leader and its replicas in sync, and no broker has a problem with its storage.
+    /// Whether there are a controller and a broker, every partition has a leader and its replicas in sync, and no storage has a problem.
     /// A broker that is offline and has no replicas is only a complaint, and so are a budget that is nearly full, a storage warning
     /// and a stale copy.
     pub fn is_healthy(&self) -> bool {
         self.controller.is_some()
+            && self.has_brokers
             && self.storage_problems.is_empty()
             && self.count(Trouble::BeingMoved) == self.troubled.len()
     }
@@ -250,6 +255,9 @@ impl<'a> Health<'a> {
         let mut complaints = Vec::new();
         if self.controller.is_none() {
             complaints.push((true, "no controller answers".to_owned()));
+        }
+        if !self.has_brokers {
+            complaints.push((true, "no broker is online".to_owned()));
         }
         if is_silent {
             complaints.push((false, "a leader does not answer in time at its advertised address".to_owned()));
@@ -305,6 +313,7 @@ mod tests {
             standby: None,
             controller: Some(1),
             offline_brokers: Vec::new(),
+            has_brokers: true,
             troubled,
             nearly_full_budgets: Vec::new(),
         };
@@ -335,6 +344,7 @@ mod tests {
             standby: None,
             controller: Some(1),
             offline_brokers: Vec::new(),
+            has_brokers: true,
             troubled: Vec::new(),
             nearly_full_budgets,
         };
@@ -344,6 +354,13 @@ mod tests {
             "the budget d is 87% full on broker 3: at 100% a client gets no more",
         ];
         assert_eq!(health.complaints(&[], false), expected.map(|text| (false, text.to_owned())));
+    }
+
+    #[test]
+    fn a_cluster_without_brokers_is_not_healthy() {
+        let health = Health { controller: Some(1), ..Health::default() };
+        assert!(!health.is_healthy());
+        assert_eq!(health.complaints(&[], false), [(true, "no broker is online".to_owned())]);
     }
 
     #[test]
