@@ -1,5 +1,6 @@
 //! The subcommands `check` and `mend`: find damage in the logs on this broker's disks, and remove it from logs that no other replica has.
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,8 +10,8 @@ use clap::Args;
 use ottla_broker_node::config::BrokerConfig;
 use ottla_process::runner;
 use ottla_protocol::ids::Offset;
-use ottla_storage::checkpoint::{OffsetCheckpoint, RECOVERY_POINT_FILE};
-use ottla_storage::directory::{DirectoryError, LockedDirectory};
+use ottla_storage::checkpoint::{LOG_START_OFFSET_FILE, OffsetCheckpoint, RECOVERY_POINT_FILE};
+use ottla_storage::directory::{ACCEPT_LOSS_FILE, DirectoryError, LockedDirectory};
 use ottla_storage::files::Files;
 use ottla_storage::files::real::RealFiles;
 use ottla_storage::journal::{self, JournalContents};
@@ -47,7 +48,11 @@ struct ExaminedLog {
 /// # Errors
 /// Something is damaged, or cannot be read.
 pub(crate) fn check(config: &BrokerConfig, args: &CheckArgs) -> anyhow::Result<()> {
-    let found = examine(&config.log_dirs, &args.partitions)?;
+    let lost = lost_logs(&config.log_dirs, &args.partitions)?;
+    let others: Vec<String> = args.partitions.iter().filter(|name| !lost.contains(name)).cloned().collect();
+    let is_done = others.is_empty() && !args.partitions.is_empty();
+    let found = if is_done { Vec::new() } else { examine(&config.log_dirs, &others)? };
+    refuse_lost(&lost)?;
     let damaged: Vec<String> = found
         .iter()
         .filter(|log| !log.findings.holes.is_empty())
@@ -92,6 +97,7 @@ pub(crate) fn mend(config: &BrokerConfig, args: &MendArgs) -> anyhow::Result<()>
             warnings.iter().try_for_each(|warning| say(warning))?;
         }
     }
+    refuse_lost(&lost_logs(&config.log_dirs, &args.partitions)?)?;
     for ExaminedLog { partition, log_dir, findings } in examine(&config.log_dirs, &args.partitions)? {
         mending::mend(&*files, &log_dir.join(partition.dir_name()), &findings)?;
         say(&match findings.holes.len() {
@@ -102,6 +108,50 @@ pub(crate) fn mend(config: &BrokerConfig, args: &MendArgs) -> anyhow::Result<()>
         })?;
     }
     drop(locks);
+    Ok(())
+}
+
+/// The partitions among `named`, or among all, that have no segment although a checkpoint shows that they had records.
+fn lost_logs(log_dirs: &[PathBuf], named: &[String]) -> anyhow::Result<Vec<String>> {
+    // The directory may have been moved to another log directory by hand.
+    let has_segments = |partition: &TopicPartition| {
+        let listings =
+            log_dirs.iter().filter_map(|log_dir| RealFiles.list(&log_dir.join(partition.dir_name())).ok());
+        listings.flatten().any(|entry| entry.name.ends_with(".log"))
+    };
+    let mut lost = Vec::new();
+    for log_dir in existing(log_dirs) {
+        let mut suspects = with_records(log_dir);
+        suspects.retain(|it| (named.is_empty() || named.contains(&it.to_string())) && !has_segments(it));
+        if suspects.is_empty() {
+            continue;
+        }
+        // A running broker may have written the first segment meanwhile, or deleted the partition.
+        let journal = read_journal(log_dir)?;
+        suspects.retain(|it| !journal.has_log(&it.dir_name()) && !has_segments(it));
+        lost.extend(suspects.intersection(&with_records(log_dir)).map(ToString::to_string));
+    }
+    Ok(lost)
+}
+
+/// The partitions that have records according to the checkpoints.
+fn with_records(log_dir: &Path) -> BTreeSet<TopicPartition> {
+    let points = recovery_points(log_dir).offsets.into_iter();
+    let starts = OffsetCheckpoint::read(&RealFiles, &log_dir.join(LOG_START_OFFSET_FILE)).unwrap_or_default();
+    points
+        .filter(|(partition, point)| *point > starts.get(partition).unwrap_or_default())
+        .map(|(partition, _)| partition)
+        .collect()
+}
+
+fn refuse_lost(lost: &[String]) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        lost.is_empty(),
+        "all segments of {} are missing. The broker fetches the records again once another replica leads. If no other replica has them, \
+         restore the partition's directory from a copy, or accept the loss: create it with only an empty file {ACCEPT_LOSS_FILE}, and \
+         restart the broker",
+        lost.join(", ")
+    );
     Ok(())
 }
 
@@ -276,6 +326,26 @@ mod tests {
     }
 
     #[test]
+    fn a_removed_or_emptied_directory_is_lost_if_it_had_records() {
+        let root = tempfile::tempdir().unwrap();
+        let log_dirs = ["a", "b"].map(|name| root.path().join(name));
+        for dir in ["a/emptied-0", "a/intact-0", "b/moved-0"] {
+            std::fs::create_dir_all(root.path().join(dir)).unwrap();
+        }
+        for dir in ["a/intact-0", "b/moved-0"] {
+            std::fs::write(root.path().join(dir).join("00000000000000000000.log"), "").unwrap();
+        }
+        let write = |file, topics: &[&str]| {
+            let offsets = topics.iter().map(|topic| (TopicPartition::new(*topic, 0), Offset(9))).collect();
+            OffsetCheckpoint { offsets }.write(&RealFiles, &log_dirs[0].join(file)).unwrap();
+        };
+        write(RECOVERY_POINT_FILE, &["emptied", "expired", "intact", "moved", "removed"]);
+        write(LOG_START_OFFSET_FILE, &["expired"]);
+        assert_eq!(lost_logs(&log_dirs, &[]).unwrap(), ["emptied-0", "removed-0"]);
+        assert_eq!(lost_logs(&log_dirs, &["intact-0".into(), "removed-0".into()]).unwrap(), ["removed-0"]);
+    }
+
+    #[test]
     fn records_in_the_journal_are_not_missing_and_the_journal_is_verified() {
         let log_dir = tempfile::tempdir().unwrap();
         let identity =
@@ -314,6 +384,7 @@ mod tests {
             found.map(|found| found.iter().map(|log| log.findings.holes.len()).collect::<Vec<_>>())
         };
         assert_eq!((holes(&[]).unwrap(), holes(&["t-0", "t-1"]).unwrap()), (vec![0], vec![0, 0]));
+        assert!(lost_logs(&log_dirs, &[]).unwrap().is_empty());
         let journal = std::fs::File::options().write(true).open(log_dir.path().join(".ottla-journal-0"));
         journal.unwrap().set_len(2 * 4096).unwrap();
         let error = format!("{:#}", holes(&[]).unwrap_err());
