@@ -16,15 +16,23 @@ mod workload;
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::process::{Command, Stdio};
+use std::sync::Mutex;
 use std::time::Instant;
 
 use ottla_test_support::{TimedOut, by_tier};
 
-use worker::{Outcome, Report, Share};
+use worker::{Outcome, PREPARED_LINE, Report, Share};
 
 const TEST_NAME: &str = "tests::sweep::one_spoiled_file_on_the_last_leader_loses_nothing";
 /// Set for a worker, to its number and the number of workers.
 const WORKER_VARIABLE: &str = "OTTLA_SWEEP_WORKER";
+/// A case keeps about a quarter of a core busy. Much of that goes to heartbeats and timers, so more workers than the machine can run only
+/// add to the processor time, until nodes miss their heartbeats.
+const WORKERS_PER_CORE: u64 = 2;
+const WORKERS_MAX: u64 = 12;
+
+/// Held while a worker prepares its base state, which keeps a whole core busy.
+static PREPARING: Mutex<()> = Mutex::new(());
 
 /// The cases of `make test`.
 const USUAL: &str = "crash plain-0/partition.metadata flipped-end,\
@@ -42,7 +50,8 @@ fn one_spoiled_file_on_the_last_leader_loses_nothing() {
             &selection,
         );
     }
-    let (began, count) = (Instant::now(), by_tier(2, 12));
+    let cores = std::thread::available_parallelism().unwrap().get() as u64;
+    let (began, count) = (Instant::now(), by_tier(1, WORKERS_MAX.min(WORKERS_PER_CORE * cores)));
     let mut reports: Vec<Report> = std::thread::scope(|scope| {
         let spawn = |number| scope.spawn(move || run_worker(Share { number, count }));
         let workers: Vec<_> = (0..count).map(spawn).collect();
@@ -78,9 +87,11 @@ fn one_spoiled_file_on_the_last_leader_loses_nothing() {
 fn run_worker(Share { number, count }: Share) -> Vec<Report> {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--exact", TEST_NAME, "--nocapture"]).env(WORKER_VARIABLE, format!("{number}/{count}"));
+    let mut turn = Some(PREPARING.lock().unwrap());
     let mut worker = command.stdout(Stdio::piped()).spawn().unwrap();
-    let lines = BufReader::new(worker.stdout.take().unwrap()).lines();
-    let reports = lines.filter_map(|line| Report::parse(&line.unwrap()));
+    let lines = BufReader::new(worker.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let lines = lines.inspect(|line| drop(turn.take_if(|_| line.ends_with(PREPARED_LINE))));
+    let reports = lines.filter_map(|line| Report::parse(&line));
     let mut reports: Vec<Report> = reports.inspect(|report| println!("{report}")).collect();
     let status = worker.wait().unwrap();
     if !status.success() {

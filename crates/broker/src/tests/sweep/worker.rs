@@ -18,6 +18,8 @@ use super::{base, cases, check};
 const CASE_MAX: Duration = Duration::from_secs(600);
 /// Marks a report among the other output of a test program.
 const REPORT_PREFIX: &str = "sweep report\t";
+/// Printed when the base state is complete.
+pub const PREPARED_LINE: &str = "sweep base state prepared";
 
 /// The log of all nodes in the current case.
 static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
@@ -93,6 +95,7 @@ pub fn run(share: Share, selection: &str) {
     let Some(base) = attempt(&format!("base state {}", share.number), || base::prepare(&ports)) else {
         return;
     };
+    println!("{PREPARED_LINE}");
     for case in cases::all(&base) {
         let name = case.to_string();
         if share.includes(&name)
