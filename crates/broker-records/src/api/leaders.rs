@@ -25,7 +25,7 @@ pub struct LeaderView {
 }
 
 impl LeaderView {
-    /// `served` is this broker's side of the topic. If this broker leads the partition but its log has failed, no leader is shown.
+    /// `served` is this broker's side of the topic. If the leader's log is known to have failed, no leader is shown.
     #[must_use]
     pub fn new(
         state: &State,
@@ -36,7 +36,8 @@ impl LeaderView {
     ) -> Self {
         let own = state.config.node_id;
         let replica = served.and_then(|served| served.partition(index).ok());
-        let id = if is_gone(state, partition.leader, replica) { -1 } else { partition.leader.0 };
+        let is_offline = partition.is_leader_offline || is_gone(state, partition.leader, replica);
+        let id = if is_offline { -1 } else { partition.leader.0 };
         let code = if id < 0 { ErrorCode::LeaderNotAvailable } else { ErrorCode::None };
         let mut offline: Vec<i32> = image.offline_replicas(partition).map(|id| id.0).collect();
         if replica.is_some_and(|replica| replica.has_failed()) && !offline.contains(&own) {

@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use ottla_broker_node::limits::START_RETRY_PAUSE;
 use ottla_broker_node::membership::lifecycle::Lifecycle;
-use ottla_cluster::controller::{FULL_DIRECTORY, LOST_DIRECTORY};
+use ottla_cluster::controller::{FULL_DIRECTORY, LOST_DIRECTORY, OFFLINE_LOG_DIRECTORY};
+use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{MetadataDelta, MetadataImage};
 use ottla_coordinator::CoordinatorHandle;
 use ottla_partition::PartitionKey;
@@ -120,7 +121,13 @@ impl DirectoryAssignments {
         // The only replica in sync continues as well as it can.
         let has_others = partition.leader.0 >= 0 && partition.isr != [self.me];
         let own = if self.is_damaged(topic_id, index, known == LOST_DIRECTORY) {
-            LOST_DIRECTORY
+            let is_offline = partition.leader == self.me
+                && image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL
+                && self.topics.get(topic_id)?.partition(index).is_ok_and(|replica| replica.has_failed());
+            if is_offline { OFFLINE_LOG_DIRECTORY } else { LOST_DIRECTORY }
+        } else if partition.is_leader_offline && partition.leader == self.me {
+            // The directory has not changed, but its report tells the controller of the repair.
+            return self.logs.place_as_known(&key, known);
         } else if has_others && self.logs.is_short_of_room(&key) {
             FULL_DIRECTORY
         } else if known == FULL_DIRECTORY {
@@ -244,7 +251,9 @@ mod tests {
     use ottla_partition::observers::HealthObserver as _;
     use ottla_partition::partition::OpenLog as _;
     use ottla_partition::{Partition, TopicSettings};
-    use ottla_protocol::generated::records::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
+    use ottla_protocol::generated::records::{
+        FeatureLevelRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+    };
     use ottla_storage::files::faulty::FaultyFiles;
     use ottla_storage::log::{LogConfig, OnDamage};
 
@@ -372,5 +381,28 @@ mod tests {
         let told = assignments.wanted().clone();
         assignments.handle_response(&told, &AssignReplicasToDirsResponse::default());
         assert_eq!(wanted(&assignments), BTreeMap::new());
+
+        // A controller that knows of offline leaders is told that this one serves nothing.
+        let (mut image, feature_level) = (image, DISK_CHECKS_LEVEL);
+        let level = FeatureLevelRecord { name: OTTLA_FEATURE.into(), feature_level, ..Default::default() };
+        image.apply(&level.into(), &mut MetadataDelta::default()).unwrap();
+        assert_eq!(assignments.due(&image, TOPIC, 0), Some(OFFLINE_LOG_DIRECTORY));
+    }
+
+    #[test]
+    fn an_offline_leader_reports_its_directory_once_it_is_repaired() {
+        let ((_, own), logs) = (DIRECTORY, fixtures::logs(&FaultyFiles::new(), &[DIRECTORY], &[]));
+        let assignments = DirectoryAssignments::new(BrokerId(1), logs, Arc::default());
+        let mut image = image(own, &[1]);
+        for (leader_offline, expected) in [(1, Some(own)), (-1, None)] {
+            let change = PartitionChangeRecord {
+                topic_id: TOPIC,
+                partition_id: 0,
+                leader_offline,
+                ..Default::default()
+            };
+            image.apply(&change.into(), &mut MetadataDelta::default()).unwrap();
+            assert_eq!(assignments.due(&image, TOPIC, 0), expected);
+        }
     }
 }

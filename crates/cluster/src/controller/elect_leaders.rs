@@ -6,7 +6,7 @@ use ottla_protocol::generated::elect_leaders::{
 };
 use ottla_protocol::wire::Str;
 
-use super::partition_change::{Election, NO_LEADER};
+use super::partition_change::{Election, LOST_DIRECTORY, NO_LEADER};
 use super::{Controller, Outcome, Refusal};
 use crate::image::MetadataRecord;
 
@@ -83,9 +83,10 @@ impl Controller<'_> {
         let (needed, unavailable) = match election {
             Election::Preferred => (!is_preferred, ErrorCode::PreferredLeaderNotAvailable),
             Election::Next => (true, ErrorCode::EligibleLeadersNotAvailable),
-            Election::Clean | Election::Unclean | Election::Forced => {
-                (partition.leader == NO_LEADER, ErrorCode::EligibleLeadersNotAvailable)
-            }
+            Election::Clean | Election::Unclean | Election::Forced => (
+                partition.leader == NO_LEADER || partition.is_leader_offline,
+                ErrorCode::EligibleLeadersNotAvailable,
+            ),
         };
         if !needed {
             return Err((
@@ -98,8 +99,16 @@ impl Controller<'_> {
         if election == Election::Next {
             change.begin_epoch();
         }
+        let replaces_leader = election == Election::Forced && partition.is_leader_offline;
+        if replaces_leader {
+            // Only a replica that has a log is better than the present leader.
+            change.set_election(Election::Unclean);
+            change.set_directory(partition.leader, LOST_DIRECTORY);
+            change.mark_lost(partition.leader);
+        }
         let text = || format!("No eligible leader is available for {topic}-{number}");
-        let record = change.record().ok_or_else(|| (unavailable, text()))?;
+        let record = change.record().filter(|record| !replaces_leader || record.leader != NO_LEADER.0);
+        let record = record.ok_or_else(|| (unavailable, text()))?;
         let said =
             (election == Election::Next).then(|| moved(topic, number, partition.leader.0, record.leader));
         let record = MetadataRecord::from(record);

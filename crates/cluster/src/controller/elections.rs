@@ -1,14 +1,16 @@
 //! What happens to partitions when brokers come, go or change, and which elections a topic allows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_protocol::generated::records::BrokerRegistrationChangeRecord;
 use ottla_protocol::ids::{BrokerId, Uuid};
 
+use super::broker_heartbeat::registration_of;
 use super::partition_change::{Election, NO_LEADER, PartitionChange, TopicRequirements};
 use super::{Controller, INTERNAL_TOPICS};
 use crate::config::topic_key;
-use crate::features::{ELIGIBLE_LEADERS_LEVEL, OTTLA_FEATURE};
+use crate::features::{DISK_CHECKS_LEVEL, ELIGIBLE_LEADERS_LEVEL, OTTLA_FEATURE};
 use crate::image::{MetadataRecord, PartitionImage, Resource, TopicImage};
 use crate::limits::ELECTIONS_PER_REBALANCE_MAX;
 use crate::planted::{Bug, planted};
@@ -60,8 +62,10 @@ impl Controller<'_> {
 
     /// Handles the consequences of configuration records that were just decided; `before` does not have them yet. Partitions without a
     /// leader get one where unclean elections are now allowed. Where the new `min.insync.replicas` is met, the list of eligible replicas
-    /// is emptied, unless the partition has no leader and waits for one of them. It is also emptied where a topic has become durable:
-    /// what was acknowledged from memory may never have reached an eligible replica's disk.
+    /// is emptied, unless the partition has no leader and waits for one of them.
+    ///
+    /// Where a topic has become durable, what was acknowledged from memory may never reach a replica's disk. That is noted with its
+    /// brokers. Below the feature level for that, the list of eligible replicas is emptied instead.
     pub(super) fn elect_after_config_change(
         &mut self,
         records: &[MetadataRecord],
@@ -78,6 +82,9 @@ impl Controller<'_> {
             };
             durable.extend(self.image.topics().filter(|topic| is_new(&topic.name)).map(|topic| topic.id));
         }
+        if self.image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL {
+            changes.extend(self.note_formerly_replicated(&std::mem::take(&mut durable)));
+        }
         if !durable.is_empty() || sets(MIN_INSYNC_KEY) {
             let edit = |change: &mut PartitionChange<'_>| {
                 if durable.contains(&change.topic_id()) {
@@ -87,6 +94,24 @@ impl Controller<'_> {
             changes.extend(self.change_partitions(|partition| !partition.eligible.is_empty(), edit));
         }
         changes
+    }
+
+    /// Adds topics that have just become durable to the registrations of their brokers. The returned records are applied already.
+    fn note_formerly_replicated(&mut self, topics: &BTreeSet<Uuid>) -> Vec<MetadataRecord> {
+        let mut by_broker: BTreeMap<BrokerId, BTreeSet<Uuid>> = BTreeMap::new();
+        for topic in topics.iter().filter_map(|id| self.image.topic_by_id(id)) {
+            for id in topic.partitions.iter().flat_map(|partition| &partition.replicas) {
+                by_broker.entry(*id).or_default().insert(topic.id);
+            }
+        }
+        let record = |(id, topics): (BrokerId, BTreeSet<Uuid>)| {
+            let formerly_replicated_topics = topics.into_iter().collect();
+            let unchanged = registration_of(self.image.broker(id)?);
+            Some(BrokerRegistrationChangeRecord { formerly_replicated_topics, ..unchanged }.into())
+        };
+        let records: Vec<MetadataRecord> = by_broker.into_iter().filter_map(record).collect();
+        self.apply_records(&records);
+        records
     }
 
     /// Returns leadership to preferred leaders that are in sync, a limited number at a time. True when there are more.

@@ -10,7 +10,9 @@ use ottla_protocol::generated::records::BrokerRegistrationChangeRecord;
 use ottla_protocol::ids::{BrokerId, Uuid};
 
 use super::broker_heartbeat::registration_of;
-use super::partition_change::{FULL_DIRECTORY, LOST_DIRECTORY, NO_LEADER, PartitionChange, has_directory};
+use super::partition_change::{
+    FULL_DIRECTORY, LOST_DIRECTORY, NO_LEADER, OFFLINE_LOG_DIRECTORY, PartitionChange, has_directory,
+};
 use super::placement::directory;
 use super::{Controller, Outcome};
 use crate::image::{BrokerImage, MetadataRecord, PartitionImage, TopicImage};
@@ -23,7 +25,7 @@ pub struct DirectoryAssignment {
     /// Its number.
     pub partition: i32,
     /// Id of the directory. [`LOST_DIRECTORY`]: the replica is damaged, and others should lead. [`FULL_DIRECTORY`]: the disk is full, and
-    /// others should lead if they can.
+    /// others should lead if they can. [`OFFLINE_LOG_DIRECTORY`]: the replica is damaged, and serves nothing.
     pub directory: Uuid,
 }
 
@@ -72,13 +74,16 @@ impl Controller<'_> {
         if !partition.replicas.contains(&broker.id) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        if directory == LOST_DIRECTORY {
-            return Ok(self.handle_damaged(broker.id, topic, number, partition));
+        let mut change = self.change_of(topic, number, partition);
+        change.set_log_offline(broker.id, directory == OFFLINE_LOG_DIRECTORY);
+        if [LOST_DIRECTORY, OFFLINE_LOG_DIRECTORY].contains(&directory) {
+            let noted =
+                || change.record().filter(|record| record.leader_offline != 0).map(MetadataRecord::from);
+            return Ok(self.handle_damaged(broker.id, topic, number, partition).or_else(noted));
         }
         if directory == FULL_DIRECTORY {
             return Ok(self.handle_full(broker.id, topic, number, partition));
         }
-        let mut change = self.change_of(topic, number, partition);
         // If the partition has no leader, this replica may be able to lead now.
         change.set_election(self.election_for(topic));
         let known = change.directory(broker.id);

@@ -57,7 +57,7 @@ pub use internal_topics::InternalTopicSettings;
 pub use list_config_resources::list_config_resources;
 pub use list_partition_reassignments::list_partition_reassignments;
 pub use log_directories::DirectoryAssignment;
-pub use partition_change::{FULL_DIRECTORY, LOST_DIRECTORY};
+pub use partition_change::{FULL_DIRECTORY, LOST_DIRECTORY, OFFLINE_LOG_DIRECTORY};
 pub use soft_state::{RECONNECT_MS, SoftState};
 pub use stale_directories::stale_directories;
 pub use tick::TickEvent;

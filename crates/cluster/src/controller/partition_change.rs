@@ -21,7 +21,7 @@ use ottla_protocol::ids::{BrokerId, Uuid};
 use super::placement::{directory, is_active};
 use super::reassignment::Reassignment;
 use crate::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
-use crate::image::{MetadataImage, PartitionImage};
+use crate::image::{BrokerImage, MetadataImage, PartitionImage};
 use crate::planted::{Bug, planted};
 
 /// The leader of a partition that has none.
@@ -32,6 +32,8 @@ const NO_LEADER_CHANGE: i32 = -2;
 pub const LOST_DIRECTORY: Uuid = Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
 /// Directory of a replica whose disk is full: it may neither be in sync nor lead. One of the ids that no directory has (KIP-858).
 pub const FULL_DIRECTORY: Uuid = Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 99]);
+/// Reported instead of [`LOST_DIRECTORY`] by a leader that cannot open its log at all. It is never stored as a replica's directory.
+pub const OFFLINE_LOG_DIRECTORY: Uuid = Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 98]);
 
 /// What a topic requires of its replicas.
 #[derive(Clone, Copy, Debug)]
@@ -75,6 +77,7 @@ pub(super) struct PartitionChange<'a> {
     adding: Vec<BrokerId>,
     removing: Vec<BrokerId>,
     recovering: bool,
+    is_leader_offline: bool,
     begins_epoch: bool,
     elects_preferred_when_moved: bool,
 }
@@ -102,6 +105,7 @@ impl<'a> PartitionChange<'a> {
             adding: partition.adding.clone(),
             removing: partition.removing.clone(),
             recovering: partition.recovering,
+            is_leader_offline: partition.is_leader_offline,
             begins_epoch: false,
             elects_preferred_when_moved: false,
         }
@@ -151,9 +155,17 @@ impl<'a> PartitionChange<'a> {
         self.suspects.extend(&self.partition.eligible);
     }
 
-    /// Whether a broker that stops uncleanly may lose acknowledged records.
-    pub(super) fn is_in_memory(&self) -> bool {
-        self.requirements.is_in_memory && !planted(Bug::ForgetfulReplicaEligible)
+    /// Whether the process with this registration may lose acknowledged records if it stops uncleanly.
+    pub(super) fn is_in_memory(&self, broker: Option<&BrokerImage>) -> bool {
+        let was_in_memory = broker.is_some_and(|it| it.formerly_replicated_topics.contains(&self.topic_id()));
+        (self.requirements.is_in_memory || was_in_memory) && !planted(Bug::ForgetfulReplicaEligible)
+    }
+
+    /// Notes whether a replica cannot open its log. That is kept only while it leads as the only member of the ISR.
+    pub(super) fn set_log_offline(&mut self, id: BrokerId, is_offline: bool) {
+        if id == self.partition.leader {
+            self.is_leader_offline = is_offline;
+        }
     }
 
     /// Sets whether the leader still has to recover from an unclean election.
@@ -229,6 +241,8 @@ impl<'a> PartitionChange<'a> {
         if self.recovering != old.recovering {
             self.record.leader_recovery_state = i8::from(self.recovering);
         }
+        let is_offline = self.is_leader_offline && elected.leader == old.leader && self.isr == [old.leader];
+        self.record.leader_offline = i8::from(is_offline) - i8::from(old.is_leader_offline);
         (self.record != unchanged).then_some(self.record)
     }
 

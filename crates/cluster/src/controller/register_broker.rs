@@ -46,7 +46,7 @@ impl Controller<'_> {
             if ended_in_order {
                 return;
             }
-            if change.is_in_memory() {
+            if change.is_in_memory(before.as_deref()) {
                 change.mark_suspect(id);
             } else if change.partition().isr != [id] {
                 change.leave_isr(id);
@@ -89,7 +89,7 @@ impl Controller<'_> {
         let ended_in_order = has_ended_in_order(before.as_deref(), request);
         let record = RegisterBrokerRecord { fenced: true, ..registration(request, context.index) };
         self.begin_life(record, request, before.as_deref(), |change, id| {
-            if change.is_in_memory() && !ended_in_order {
+            if change.is_in_memory(before.as_deref()) && !ended_in_order {
                 change.mark_suspect(id);
             } else {
                 change.leave_isr(id);
@@ -109,6 +109,7 @@ impl Controller<'_> {
             in_controlled_shutdown: before.in_controlled_shutdown,
             log_dirs: before.log_dirs.clone(),
             directory_epochs: before.directory_epoch_records(),
+            formerly_replicated_topics: before.formerly_replicated_topics.iter().copied().collect(),
             ..registration(request, before.epoch)
         };
         let mut records: Vec<MetadataRecord> = vec![record.into()];

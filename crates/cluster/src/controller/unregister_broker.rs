@@ -38,7 +38,13 @@ impl Controller<'_> {
         self.apply_records(&records);
         records.extend(self.change_partitions(
             |partition| partition.isr.contains(&id) || partition.eligible.contains(&id),
-            |change| if change.is_in_memory() { change.mark_suspect(id) } else { change.leave_isr(id) },
+            |change| {
+                if change.is_in_memory(Some(&broker)) {
+                    change.mark_suspect(id)
+                } else {
+                    change.leave_isr(id)
+                }
+            },
         ));
         Outcome { records, response: UnregisterBrokerResponse::default() }
     }

@@ -112,6 +112,7 @@ impl MetadataImage {
                 .iter()
                 .map(|it| (it.directory_id, it.broker_epoch))
                 .collect(),
+            formerly_replicated_topics: record.formerly_replicated_topics.iter().copied().collect(),
         };
         Arc::make_mut(&mut self.brokers).insert(id, Arc::new(broker));
         delta.brokers_changed.insert(id);
@@ -135,6 +136,7 @@ impl MetadataImage {
             broker.log_dirs.clone_from(&record.log_dirs);
         }
         broker.directory_epochs.extend(record.current_log_dirs.iter().map(|dir| (*dir, record.broker_epoch)));
+        broker.formerly_replicated_topics.extend(&record.formerly_replicated_topics);
         Ok(())
     }
 
@@ -199,6 +201,7 @@ impl MetadataImage {
             partition_epoch: record.partition_epoch,
             recovering: record.leader_recovery_state == RECOVERING,
             loss_epoch: LeaderEpoch(record.loss_epoch),
+            is_leader_offline: record.leader_offline,
         });
         let place = usize::try_from(record.partition_id).unwrap_or(usize::MAX);
         let (owner, count, now) = (topic.owner.clone(), topic.partitions.len(), partition.clone());
@@ -254,6 +257,11 @@ impl MetadataImage {
         self.topics.remove_mut(&id);
         self.names.remove_mut(&topic.name);
         self.retire_tier(id, topic.tier_generation());
+        for broker in Arc::make_mut(&mut self.brokers).values_mut() {
+            if broker.formerly_replicated_topics.contains(&id) {
+                Arc::make_mut(broker).formerly_replicated_topics.remove(&id);
+            }
+        }
         if let Some(spelling) = collision_key(&topic.name) {
             self.spellings.remove_mut(&spelling);
         }
@@ -331,6 +339,9 @@ fn change(partition: &mut PartitionImage, record: &PartitionChangeRecord) {
     }
     if record.leader_recovery_state >= 0 {
         partition.recovering = record.leader_recovery_state == RECOVERING;
+    }
+    if record.leader_offline != 0 {
+        partition.is_leader_offline = record.leader_offline > 0;
     }
     partition.loss_epoch = partition.loss_epoch.max(LeaderEpoch(record.loss_epoch));
     if record.leader != NO_LEADER_CHANGE {

@@ -10,7 +10,7 @@ mod snapshot;
 mod tier;
 mod usage;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -105,6 +105,9 @@ pub struct BrokerImage {
     /// For each log directory, the last broker epoch that it had stored while the broker was unfenced. Includes directories that are
     /// offline at present.
     pub directory_epochs: BTreeMap<Uuid, i64>,
+    /// The topics that have changed from `ottla.durability=replicated` to `durable` since it has registered. The controller does not learn
+    /// when their earlier records are synced, so an unclean stop may still lose some.
+    pub formerly_replicated_topics: BTreeSet<Uuid>,
 }
 
 /// An address of a broker.
@@ -171,6 +174,9 @@ pub struct PartitionImage {
     /// The first leader epoch after the last accepted loss of committed records, such as an unclean election; 0 if there was none.
     /// Followers give up what they have from before it if their leader lacks it.
     pub loss_epoch: LeaderEpoch,
+    /// Whether the leader is the only in-sync replica, and cannot open its log. It stays the leader, so that it can continue after a
+    /// repair, but an operator may replace it by an unclean election.
+    pub is_leader_offline: bool,
 }
 
 impl PartitionImage {

@@ -139,6 +139,7 @@ fn broker_record(broker: &BrokerImage) -> MetadataRecord {
         in_controlled_shutdown: broker.in_controlled_shutdown,
         log_dirs: broker.log_dirs.clone(),
         directory_epochs: broker.directory_epoch_records(),
+        formerly_replicated_topics: broker.formerly_replicated_topics.iter().copied().collect(),
         ..RegisterBrokerRecord::default()
     };
     record.into()
@@ -173,6 +174,7 @@ fn partition_record(topic_id: Uuid, partition_id: i32, partition: &PartitionImag
         eligible_leader_replicas: some(&partition.eligible),
         last_known_elr: some(&partition.last_eligible),
         loss_epoch: partition.loss_epoch.0,
+        leader_offline: partition.is_leader_offline,
         ..PartitionRecord::default()
     };
     record.into()
@@ -230,6 +232,7 @@ mod tests {
             features: vec![feature],
             rack: Some("r".into()),
             log_dirs: vec![Uuid([9; 16])],
+            formerly_replicated_topics: vec![Uuid([77; 16])],
             ..RegisterBrokerRecord::default()
         };
         record.into()
@@ -251,6 +254,7 @@ mod tests {
             eligible_leader_replicas: Some(vec![2]),
             last_known_elr: Some(vec![3]),
             loss_epoch: 3,
+            leader_offline: true,
             ..PartitionRecord::default()
         };
         record.into()

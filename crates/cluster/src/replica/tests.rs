@@ -62,6 +62,7 @@ fn a_partition_asks_for_no_more_replicas_than_it_has() {
             partition_epoch: 0,
             recovering: false,
             loss_epoch: LeaderEpoch(0),
+            is_leader_offline: false,
         };
         Leadership::of(&partition, 2).min_insync_replicas
     };

@@ -709,6 +709,8 @@ pub struct PartitionData {
     pub accepted_objection: i8,
     /// Ottla only, for followers: all assigned replicas have compacted below this offset, so tombstones and markers may be removed there; -1 if it is not given. (versions 12+, tag 10020)
     pub removal_offset: i64,
+    /// Ottla only, for the repair of another replica: this one is compacted below this offset; -1 if it is not given. (versions 12+, tag 10021)
+    pub cleaned_offset: i64,
     /// Aborted transactions with records in the response; null with read_uncommitted. (versions 4+, nullable in 4+)
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
     /// Replica from which the consumer should fetch instead; -1 for none. (versions 11+)
@@ -736,6 +738,7 @@ impl Default for PartitionData {
             uploaded_end_offset: -1,
             accepted_objection: 0,
             removal_offset: -1,
+            cleaned_offset: -1,
             aborted_transactions: None,
             preferred_read_replica: -1,
             records: Records::Null,
@@ -771,6 +774,7 @@ impl PartitionData {
                 10003 => out.uploaded_end_offset = r.i64(),
                 10010 => out.accepted_objection = r.i8(),
                 10020 => out.removal_offset = r.i64(),
+                10021 => out.cleaned_offset = r.i64(),
                 _ => return false,
             }
             true
@@ -837,6 +841,11 @@ impl PartitionData {
             if self.removal_offset != -1 {
                 w.tag(10020, |w| {
                     w.i64(self.removal_offset);
+                });
+            }
+            if self.cleaned_offset != -1 {
+                w.tag(10021, |w| {
+                    w.i64(self.cleaned_offset);
                 });
             }
         });

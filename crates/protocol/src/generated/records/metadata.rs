@@ -37,6 +37,8 @@ pub struct RegisterBrokerRecord {
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
     /// Ottla only: the last broker epoch that each log directory is known to have stored. (versions 3+, tag 10000)
     pub directory_epochs: Vec<BrokerDirectoryEpoch>,
+    /// Ottla only: topics that have changed from `replicated` to `durable` during this registration. (versions 3+, tag 10001)
+    pub formerly_replicated_topics: Vec<Uuid>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -56,6 +58,7 @@ impl Default for RegisterBrokerRecord {
             log_dirs: Vec::new(),
             cordoned_log_dirs: None,
             directory_epochs: Vec::new(),
+            formerly_replicated_topics: Vec::new(),
             unknown_tags: Tags::default(),
         }
     }
@@ -86,6 +89,7 @@ impl RegisterBrokerRecord {
                 10000 if version >= 3 => {
                     out.directory_epochs = r.array(1, |r| BrokerDirectoryEpoch::read(r, version))
                 }
+                10001 if version >= 3 => out.formerly_replicated_topics = r.array(16, Reader::uuid),
                 _ => return false,
             }
             true
@@ -125,6 +129,9 @@ impl RegisterBrokerRecord {
         if version < 3 && !self.directory_epochs.is_empty() {
             w.refuse("RegisterBrokerRecord.DirectoryEpochs", version);
         }
+        if version < 3 && !self.formerly_replicated_topics.is_empty() {
+            w.refuse("RegisterBrokerRecord.FormerlyReplicatedTopics", version);
+        }
         w.tags(&self.unknown_tags, |w| {
             if version >= 3 && !self.log_dirs.is_empty() {
                 w.tag(0, |w| {
@@ -139,6 +146,11 @@ impl RegisterBrokerRecord {
             if version >= 3 && !self.directory_epochs.is_empty() {
                 w.tag(10000, |w| {
                     w.array(&self.directory_epochs, |w, x| x.write(w, version));
+                });
+            }
+            if version >= 3 && !self.formerly_replicated_topics.is_empty() {
+                w.tag(10001, |w| {
+                    w.array(&self.formerly_replicated_topics, Writer::uuid);
                 });
             }
         });
@@ -423,6 +435,8 @@ pub struct PartitionRecord {
     pub last_known_elr: Option<Vec<i32>>,
     /// Ottla only: first leader epoch after the last accepted loss of committed records; 0 if there was none. (versions 0+, tag 10000)
     pub loss_epoch: i32,
+    /// Ottla only: the leader is the only in-sync replica, and cannot open its log. (versions 0+, tag 10001)
+    pub leader_offline: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -444,6 +458,7 @@ impl Default for PartitionRecord {
             eligible_leader_replicas: None,
             last_known_elr: None,
             loss_epoch: 0,
+            leader_offline: false,
             unknown_tags: Tags::default(),
         }
     }
@@ -472,6 +487,7 @@ impl PartitionRecord {
                 1 if version >= 2 => out.eligible_leader_replicas = r.nullable_array(4, Reader::i32),
                 2 if version >= 2 => out.last_known_elr = r.nullable_array(4, Reader::i32),
                 10000 => out.loss_epoch = r.i32(),
+                10001 => out.leader_offline = r.bool(),
                 _ => return false,
             }
             true
@@ -523,6 +539,11 @@ impl PartitionRecord {
             if self.loss_epoch != 0 {
                 w.tag(10000, |w| {
                     w.i32(self.loss_epoch);
+                });
+            }
+            if self.leader_offline {
+                w.tag(10001, |w| {
+                    w.bool(self.leader_offline);
                 });
             }
         });
@@ -629,6 +650,8 @@ pub struct PartitionChangeRecord {
     pub last_known_elr: Option<Vec<i32>>,
     /// Ottla only: first leader epoch after a loss of committed records that is accepted now; 0 if unchanged. (versions 0+, tag 10000)
     pub loss_epoch: i32,
+    /// Ottla only: 1 if the leader cannot open its log, -1 if that no longer holds, 0 if unchanged. (versions 0+, tag 10001)
+    pub leader_offline: i8,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -648,6 +671,7 @@ impl Default for PartitionChangeRecord {
             eligible_leader_replicas: None,
             last_known_elr: None,
             loss_epoch: 0,
+            leader_offline: 0,
             unknown_tags: Tags::default(),
         }
     }
@@ -672,6 +696,7 @@ impl PartitionChangeRecord {
                 6 if version >= 2 => out.eligible_leader_replicas = r.nullable_array(4, Reader::i32),
                 7 if version >= 2 => out.last_known_elr = r.nullable_array(4, Reader::i32),
                 10000 => out.loss_epoch = r.i32(),
+                10001 => out.leader_offline = r.i8(),
                 _ => return false,
             }
             true
@@ -743,6 +768,11 @@ impl PartitionChangeRecord {
             if self.loss_epoch != 0 {
                 w.tag(10000, |w| {
                     w.i32(self.loss_epoch);
+                });
+            }
+            if self.leader_offline != 0 {
+                w.tag(10001, |w| {
+                    w.i8(self.leader_offline);
                 });
             }
         });
@@ -1199,6 +1229,8 @@ pub struct BrokerRegistrationChangeRecord {
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
     /// Ottla only: log directories that have stored `BrokerEpoch`. (versions 2+, tag 10000)
     pub current_log_dirs: Vec<Uuid>,
+    /// Ottla only: topics on this broker that change from `replicated` to `durable` now. (versions 2+, tag 10001)
+    pub formerly_replicated_topics: Vec<Uuid>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -1217,6 +1249,7 @@ impl BrokerRegistrationChangeRecord {
                 2 if version >= 2 => out.log_dirs = r.array(16, Reader::uuid),
                 3 if version >= 3 => out.cordoned_log_dirs = r.nullable_array(16, Reader::uuid),
                 10000 if version >= 2 => out.current_log_dirs = r.array(16, Reader::uuid),
+                10001 if version >= 2 => out.formerly_replicated_topics = r.array(16, Reader::uuid),
                 _ => return false,
             }
             true
@@ -1242,6 +1275,9 @@ impl BrokerRegistrationChangeRecord {
         if version < 2 && !self.current_log_dirs.is_empty() {
             w.refuse("BrokerRegistrationChangeRecord.CurrentLogDirs", version);
         }
+        if version < 2 && !self.formerly_replicated_topics.is_empty() {
+            w.refuse("BrokerRegistrationChangeRecord.FormerlyReplicatedTopics", version);
+        }
         w.tags(&self.unknown_tags, |w| {
             if self.fenced != 0 {
                 w.tag(0, |w| {
@@ -1266,6 +1302,11 @@ impl BrokerRegistrationChangeRecord {
             if version >= 2 && !self.current_log_dirs.is_empty() {
                 w.tag(10000, |w| {
                     w.array(&self.current_log_dirs, Writer::uuid);
+                });
+            }
+            if version >= 2 && !self.formerly_replicated_topics.is_empty() {
+                w.tag(10001, |w| {
+                    w.array(&self.formerly_replicated_topics, Writer::uuid);
                 });
             }
         });

@@ -162,6 +162,7 @@ FieldSchema::new("LocalStartOffset", Type::Int64, 12, i16::MAX).tag(10002, 12, i
 FieldSchema::new("UploadedEndOffset", Type::Int64, 12, i16::MAX).tag(10003, 12, i16::MAX).default("-1").about("Ottla only, for followers: end of the committed uploads, as the leader knows it; -1 if there are none."),
 FieldSchema::new("AcceptedObjection", Type::Int8, 12, i16::MAX).tag(10010, 12, i16::MAX).about("Ottla only, with `DivergingEpoch`: the lowest `Objection` for which the leader yields to the follower; 0 for none."),
 FieldSchema::new("RemovalOffset", Type::Int64, 12, i16::MAX).tag(10020, 12, i16::MAX).default("-1").about("Ottla only, for followers: all assigned replicas have compacted below this offset, so tombstones and markers may be removed there; -1 if it is not given."),
+FieldSchema::new("CleanedOffset", Type::Int64, 12, i16::MAX).tag(10021, 12, i16::MAX).default("-1").about("Ottla only, for the repair of another replica: this one is compacted below this offset; -1 if it is not given."),
 FieldSchema::new("AbortedTransactions", Type::Struct(&ABORTED_TRANSACTION), 4, i16::MAX).array().nullable(4, i16::MAX).default("null").ignorable().about("Aborted transactions with records in the response; null with read_uncommitted."),
 FieldSchema::new("PreferredReadReplica", Type::Int32, 11, i16::MAX).default("-1").is("brokerId").about("Replica from which the consumer should fetch instead; -1 for none."),
 FieldSchema::new("Records", Type::Records, 0, i16::MAX).nullable(0, i16::MAX).default("null").about("Whole record batches; the last one may be truncated."),

@@ -31,42 +31,29 @@ static BROKER_DIRECTORY_EPOCH: StructSchema = StructSchema {
 };
 
 pub(super) static REGISTER_BROKER_RECORD: Schema = Schema {
-    name: "RegisterBrokerRecord",
-    kind: Kind::Metadata,
-    key: Some(0),
-    versions: Versions { min: 0, max: 4 },
-    flexible_since: Some(0),
-    description: "Registers a broker.",
-    fields: &[
-        FieldSchema::new("BrokerId", Type::Int32, 0, i16::MAX).is("brokerId"),
-        FieldSchema::new("IsMigratingZkBroker", Type::Bool, 2, i16::MAX).default("false"),
-        FieldSchema::new("IncarnationId", Type::Uuid, 0, i16::MAX)
-            .about("Random id, new with each start of the process."),
-        FieldSchema::new("BrokerEpoch", Type::Int64, 0, i16::MAX)
-            .about("Epoch of the broker's registration."),
-        FieldSchema::new("EndPoints", Type::Struct(&BROKER_ENDPOINT), 0, i16::MAX).array(),
-        FieldSchema::new("Features", Type::Struct(&BROKER_FEATURE), 0, i16::MAX).array(),
-        FieldSchema::new("Rack", Type::Str, 0, i16::MAX)
-            .nullable(0, i16::MAX)
-            .default("null")
-            .about("The broker's rack; null if it has none."),
-        FieldSchema::new("Fenced", Type::Bool, 0, i16::MAX)
-            .default("true")
-            .about("Whether the broker is fenced, so that it leads no partitions."),
-        FieldSchema::new("InControlledShutdown", Type::Bool, 1, i16::MAX).default("false"),
-        FieldSchema::new("LogDirs", Type::Uuid, 3, i16::MAX).array().tag(0, 3, i16::MAX),
-        FieldSchema::new("CordonedLogDirs", Type::Uuid, 4, i16::MAX)
-            .array()
-            .nullable(4, i16::MAX)
-            .tag(1, 4, i16::MAX)
-            .default("null"),
-        FieldSchema::new("DirectoryEpochs", Type::Struct(&BROKER_DIRECTORY_EPOCH), 3, i16::MAX)
-            .array()
-            .tag(10000, 3, i16::MAX)
-            .about("Ottla only: the last broker epoch that each log directory is known to have stored."),
-    ],
-    recode: recode::<crate::generated::records::metadata::RegisterBrokerRecord>,
-    decode: decode::<crate::generated::records::metadata::RegisterBrokerRecord>,
+name: "RegisterBrokerRecord",
+kind: Kind::Metadata,
+key: Some(0),
+versions: Versions { min: 0, max: 4 },
+flexible_since: Some(0),
+description: "Registers a broker.",
+fields: &[
+FieldSchema::new("BrokerId", Type::Int32, 0, i16::MAX).is("brokerId"),
+FieldSchema::new("IsMigratingZkBroker", Type::Bool, 2, i16::MAX).default("false"),
+FieldSchema::new("IncarnationId", Type::Uuid, 0, i16::MAX).about("Random id, new with each start of the process."),
+FieldSchema::new("BrokerEpoch", Type::Int64, 0, i16::MAX).about("Epoch of the broker's registration."),
+FieldSchema::new("EndPoints", Type::Struct(&BROKER_ENDPOINT), 0, i16::MAX).array(),
+FieldSchema::new("Features", Type::Struct(&BROKER_FEATURE), 0, i16::MAX).array(),
+FieldSchema::new("Rack", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).default("null").about("The broker's rack; null if it has none."),
+FieldSchema::new("Fenced", Type::Bool, 0, i16::MAX).default("true").about("Whether the broker is fenced, so that it leads no partitions."),
+FieldSchema::new("InControlledShutdown", Type::Bool, 1, i16::MAX).default("false"),
+FieldSchema::new("LogDirs", Type::Uuid, 3, i16::MAX).array().tag(0, 3, i16::MAX),
+FieldSchema::new("CordonedLogDirs", Type::Uuid, 4, i16::MAX).array().nullable(4, i16::MAX).tag(1, 4, i16::MAX).default("null"),
+FieldSchema::new("DirectoryEpochs", Type::Struct(&BROKER_DIRECTORY_EPOCH), 3, i16::MAX).array().tag(10000, 3, i16::MAX).about("Ottla only: the last broker epoch that each log directory is known to have stored."),
+FieldSchema::new("FormerlyReplicatedTopics", Type::Uuid, 3, i16::MAX).array().tag(10001, 3, i16::MAX).about("Ottla only: topics that have changed from `replicated` to `durable` during this registration."),
+],
+recode: recode::<crate::generated::records::metadata::RegisterBrokerRecord>,
+decode: decode::<crate::generated::records::metadata::RegisterBrokerRecord>,
 };
 
 pub(super) static UNREGISTER_BROKER_RECORD: Schema = Schema {
@@ -124,6 +111,7 @@ FieldSchema::new("Directories", Type::Uuid, 1, i16::MAX).array().about("Id of th
 FieldSchema::new("EligibleLeaderReplicas", Type::Int32, 2, i16::MAX).array().nullable(2, i16::MAX).tag(1, 2, i16::MAX).default("null").is("brokerId").about("Eligible leader replicas (KIP-966): not in sync, but with all committed records."),
 FieldSchema::new("LastKnownElr", Type::Int32, 2, i16::MAX).array().nullable(2, i16::MAX).tag(2, 2, i16::MAX).default("null").is("brokerId").about("Replicas that were eligible, and may have lost records since."),
 FieldSchema::new("LossEpoch", Type::Int32, 0, i16::MAX).tag(10000, 0, i16::MAX).about("Ottla only: first leader epoch after the last accepted loss of committed records; 0 if there was none."),
+FieldSchema::new("LeaderOffline", Type::Bool, 0, i16::MAX).tag(10001, 0, i16::MAX).about("Ottla only: the leader is the only in-sync replica, and cannot open its log."),
 ],
 recode: recode::<crate::generated::records::metadata::PartitionRecord>,
 decode: decode::<crate::generated::records::metadata::PartitionRecord>,
@@ -167,6 +155,7 @@ FieldSchema::new("Directories", Type::Uuid, 1, i16::MAX).array().nullable(1, i16
 FieldSchema::new("EligibleLeaderReplicas", Type::Int32, 2, i16::MAX).array().nullable(2, i16::MAX).tag(6, 2, i16::MAX).default("null").is("brokerId").about("Eligible leader replicas (KIP-966): not in sync, but with all committed records."),
 FieldSchema::new("LastKnownElr", Type::Int32, 2, i16::MAX).array().nullable(2, i16::MAX).tag(7, 2, i16::MAX).default("null").is("brokerId").about("Replicas that were eligible, and may have lost records since."),
 FieldSchema::new("LossEpoch", Type::Int32, 0, i16::MAX).tag(10000, 0, i16::MAX).about("Ottla only: first leader epoch after a loss of committed records that is accepted now; 0 if unchanged."),
+FieldSchema::new("LeaderOffline", Type::Int8, 0, i16::MAX).tag(10001, 0, i16::MAX).about("Ottla only: 1 if the leader cannot open its log, -1 if that no longer holds, 0 if unchanged."),
 ],
 recode: recode::<crate::generated::records::metadata::PartitionChangeRecord>,
 decode: decode::<crate::generated::records::metadata::PartitionChangeRecord>,
@@ -318,6 +307,10 @@ pub(super) static BROKER_REGISTRATION_CHANGE_RECORD: Schema = Schema {
             .array()
             .tag(10000, 2, i16::MAX)
             .about("Ottla only: log directories that have stored `BrokerEpoch`."),
+        FieldSchema::new("FormerlyReplicatedTopics", Type::Uuid, 2, i16::MAX)
+            .array()
+            .tag(10001, 2, i16::MAX)
+            .about("Ottla only: topics on this broker that change from `replicated` to `durable` now."),
     ],
     recode: recode::<crate::generated::records::metadata::BrokerRegistrationChangeRecord>,
     decode: decode::<crate::generated::records::metadata::BrokerRegistrationChangeRecord>,

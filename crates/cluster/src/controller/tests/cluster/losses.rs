@@ -65,3 +65,59 @@ fn the_crash_of_the_last_in_sync_replica_is_an_accepted_loss_only_if_records_wer
         assert_eq!(epochs(&c), (1, 2, loss_epoch), "{durability}");
     }
 }
+
+#[test]
+fn the_first_crash_after_a_topic_has_become_durable_may_have_lost_records() {
+    let mut c =
+        led_alone(DISK_CHECKS_LEVEL, &[("min.insync.replicas", "2"), ("ottla.durability", "replicated")]);
+    c.script.alter(2, "a", &[("ottla.durability", 0, Some("durable"))]);
+    // A repeated registration is no restart.
+    c.admit(1, 1);
+    let crash_and_return = |c: &mut Cluster, process| {
+        [3, 2, 1].into_iter().for_each(|id| c.kill(id));
+        c.admit(1, process);
+        c.beat(1);
+        epochs(c).0
+    };
+    assert_eq!(crash_and_return(&mut c, 2), -1, "the partition waits for an eligible replica");
+    c.beat(2);
+    assert_eq!(epochs(&c).0, 2);
+    c.beat(3);
+    c.isr("a", &[2, 1]);
+    assert_eq!(crash_and_return(&mut c, 3), 1, "the second process had everything on disk");
+}
+
+/// Broker 1 reports this directory for its replica. Returns whether the leader is offline afterwards.
+fn report(c: &mut Cluster, directory: Uuid) -> bool {
+    let (topic, epoch) = (c.script.image().topic_by_name("a").unwrap().id, c.epoch(1));
+    let assignments = [DirectoryAssignment { topic, partition: 0, directory }];
+    let results =
+        c.script.decide(|controller, _| controller.assign_directories(BrokerId(1), epoch, &assignments));
+    assert_eq!(results, [ErrorCode::None]);
+    c.script.image().partition(topic, 0).unwrap().is_leader_offline
+}
+
+#[test]
+fn only_an_operator_replaces_a_last_in_sync_replica_that_cannot_open_its_log() {
+    let mut c = led_alone(DISK_CHECKS_LEVEL, &[("unclean.leader.election.enable", "true")]);
+    assert!(report(&mut c, OFFLINE_LOG_DIRECTORY));
+    [2, 3].into_iter().for_each(|id| c.kill(id));
+    c.elect(1, None);
+    assert!(c.script.text.contains("ELIGIBLE_LEADERS_NOT_AVAILABLE"), "{}", c.script.text);
+    c.beat(3);
+    assert_eq!(epochs(&c), (1, 0, 0));
+    c.elect(1, None);
+    assert_eq!(epochs(&c), (3, 1, 1));
+    assert!(!report(&mut c, OFFLINE_LOG_DIRECTORY), "a late report says nothing about the new leader");
+}
+
+#[test]
+fn a_leader_that_serves_again_is_not_replaced_by_an_unclean_election() {
+    let mut c = led_alone(DISK_CHECKS_LEVEL, &[]);
+    let own = c.script.image().topic_by_name("a").unwrap().partitions[0].directory_on(BrokerId(1));
+    for directory in [own, LOST_DIRECTORY] {
+        assert!(report(&mut c, OFFLINE_LOG_DIRECTORY) && !report(&mut c, directory));
+        c.elect(1, None);
+        assert_eq!(epochs(&c), (1, 0, 0));
+    }
+}
