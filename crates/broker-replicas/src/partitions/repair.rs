@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_broker_clients::clock::now_ms;
+use ottla_cluster::replica::CompactionReport;
 use ottla_partition::repair::{REPAIR_READ_BYTES, Repair, RepairStep, ReplicaBatches};
 use ottla_partition::{Partition, PartitionKey};
 use ottla_protocol::generated::ErrorCode;
@@ -165,6 +166,10 @@ async fn ask(
         first_offset,
         high_watermark: Offset(data.high_watermark),
         end_offset: Offset(data.last_stable_offset.max(data.high_watermark)),
+        compaction: CompactionReport {
+            cleaned_to: Offset(data.cleaned_offset),
+            removal_offset: Offset(data.removal_offset),
+        },
         records: data.records.as_bytes().cloned().unwrap_or_default(),
     })
 }
@@ -184,14 +189,18 @@ pub async fn serve(partitions: Arc<Partitions>, request: FetchRequest) -> FetchR
         topic.partition(index)?.read_for_repair(Offset(from), now_ms()).map_err(|error| error.code())
     };
     let data = match spawn_blocking(read).await.unwrap_or(Err(ErrorCode::KafkaStorageError)) {
-        Ok(ReplicaBatches { first_offset, high_watermark, end_offset, records }) => PartitionData {
-            partition_index: index,
-            high_watermark: high_watermark.0,
-            last_stable_offset: end_offset.0,
-            log_start_offset: first_offset.0,
-            records: Records::Bytes(records),
-            ..Default::default()
-        },
+        Ok(ReplicaBatches { first_offset, high_watermark, end_offset, compaction, records }) => {
+            PartitionData {
+                partition_index: index,
+                high_watermark: high_watermark.0,
+                last_stable_offset: end_offset.0,
+                log_start_offset: first_offset.0,
+                cleaned_offset: compaction.cleaned_to.0,
+                removal_offset: compaction.removal_offset.0,
+                records: Records::Bytes(records),
+                ..Default::default()
+            }
+        }
         Err(code) => PartitionData { partition_index: index, error_code: code.code(), ..Default::default() },
     };
     let topic = FetchableTopicResponse { topic_id, partitions: vec![data], ..Default::default() };

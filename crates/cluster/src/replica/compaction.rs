@@ -20,6 +20,16 @@ pub struct CompactionReport {
     pub removal_offset: Offset,
 }
 
+impl CompactionReport {
+    /// Whether one of two replicas may replace its batches from this offset on by the other's. Each must have applied all tombstones
+    /// that the other may have removed there. Otherwise the result could have a value without the tombstone that deletes it.
+    #[must_use]
+    pub fn is_compatible_with(self, other: Self, from: Offset) -> bool {
+        let applied_to = |report: Self| report.cleaned_to.max(report.removal_offset).max(from);
+        self.removal_offset <= applied_to(other) && other.removal_offset <= applied_to(self)
+    }
+}
+
 /// What a replica has heard from the others in one leader epoch.
 #[derive(Debug, Default)]
 pub struct CompactionProgress {

@@ -95,6 +95,7 @@ impl Missing<'_> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_cluster::replica::CompactionReport;
     use ottla_protocol::records::{Builder, Compression, HEADER_BYTES};
 
     use super::*;
@@ -115,6 +116,7 @@ mod tests {
             first_offset: Offset(0),
             high_watermark: Offset(high_watermark),
             end_offset: Offset(20),
+            compaction: CompactionReport::default(),
             records: records.into(),
         }
     }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_cluster::planted::{Bug, planted};
-use ottla_cluster::replica::Following;
+use ottla_cluster::replica::{CompactionReport, Following};
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_protocol::records::Batches;
 use ottla_storage::repair::SegmentRewrite;
@@ -41,6 +41,8 @@ pub struct ReplicaBatches {
     pub high_watermark: Offset,
     /// Where its log ends, as far as it knows.
     pub end_offset: Offset,
+    /// How far it is compacted.
+    pub compaction: CompactionReport,
     /// Its batches from the requested offset on, committed or not. Empty if it has no more.
     pub records: Bytes,
 }
@@ -77,6 +79,8 @@ struct Copying {
     rewrite: SegmentRewrite,
     /// The first offset of the current part that is still missing.
     next: Offset,
+    /// Whether some of the current part came from a replica whose compaction is not compatible with this one's.
+    is_incompatible: bool,
     /// `None` between two rounds.
     round: Option<Round>,
     has_paused: bool,
@@ -163,7 +167,8 @@ impl Repair {
             return Ok((None, None));
         }
         let may_resize = self.partition.replacer().may_resize();
-        copying.handle(others, response, may_resize)?;
+        let own = self.partition.replacer().compaction_of(&mut self.partition.lock())?;
+        copying.handle(others, response, may_resize, own)?;
         if copying.rewrite.part().is_none() {
             if self.partition.replacer().awaits_sync(&copying.rewrite) {
                 return Ok((Some(Work::Copying(copying)), Some(RepairStep::Pause)));
@@ -219,7 +224,7 @@ impl Repair {
 impl Copying {
     fn of(rewrite: SegmentRewrite) -> Box<Self> {
         let next = rewrite.part().map_or(Offset(0), |(part, _)| part.from);
-        Box::new(Self { rewrite, next, round: None, has_paused: false })
+        Box::new(Self { rewrite, next, is_incompatible: false, round: None, has_paused: false })
     }
 
     /// Begins a round, or takes the response of the replica that was asked.
@@ -228,6 +233,7 @@ impl Copying {
         others: &[BrokerId],
         response: Option<ReplicaBatches>,
         may_resize: bool,
+        own: CompactionReport,
     ) -> Result<(), PartitionError> {
         let Some(mut round) = self.round.take() else {
             self.round = Some(Round { replicas: others.to_vec(), began_at: self.next, lacking: Vec::new() });
@@ -235,7 +241,7 @@ impl Copying {
             return Ok(());
         };
         match response {
-            Some(response) if self.take(&response)? && self.end_parts(may_resize) => {}
+            Some(response) if self.take(&response, own)? && self.end_parts(may_resize) => {}
             Some(_) => round.lacking.extend(round.replicas.pop()),
             None => drop(round.replicas.pop()),
         }
@@ -244,13 +250,14 @@ impl Copying {
     }
 
     /// Adds what the response has of the current part. False if that is nothing.
-    fn take(&mut self, response: &ReplicaBatches) -> Result<bool, PartitionError> {
+    fn take(&mut self, response: &ReplicaBatches, own: CompactionReport) -> Result<bool, PartitionError> {
         let Some((part, until)) = self.rewrite.part() else { return Ok(false) };
         let view = self.rewrite.view();
         let missing =
             Missing { part, offsets: self.next..until, gaps_below: view.gaps_below(), epochs: view.epochs() };
         let Some(taken) = missing.take(response) else { return Ok(false) };
         self.rewrite.push(&response.records[..taken.size_bytes])?;
+        self.is_incompatible |= !own.is_compatible_with(response.compaction, self.next);
         self.next = taken.next;
         Ok(true)
     }
@@ -258,6 +265,7 @@ impl Copying {
     /// Moves on while the current part lacks nothing. False if its replacement was refused, and begins again.
     fn end_parts(&mut self, may_resize: bool) -> bool {
         while let Some((part, _)) = self.rewrite.part().filter(|(_, until)| self.next >= *until) {
+            let may_resize = !std::mem::take(&mut self.is_incompatible) && may_resize;
             // Bytes that stand for no offset are just dropped.
             let is_ended = self.rewrite.end_part(may_resize || part.from >= self.next);
             self.next = self.rewrite.part().map_or(self.next, |(part, _)| part.from);

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use ottla_cluster::replica::Following;
+use ottla_cluster::replica::{CompactionReport, Following};
 use ottla_protocol::ids::Offset;
 use ottla_storage::directory::LogDirectory;
 use ottla_storage::log::{Log, LogError, Swapped};
@@ -15,6 +15,7 @@ use crate::error::PartitionError;
 use crate::follow::progress_of;
 use crate::partition::{Inner, Partition, SyncUrgency};
 use crate::state_lock::StateLock;
+use crate::tombstones::report_of;
 
 /// The damage that is being repaired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,6 +118,15 @@ impl Replacer<'_> {
     pub(super) fn may_resize(&self) -> bool {
         let config = self.state.lock().log_config();
         !config.compact_enabled || config.coordinates_compaction
+    }
+
+    /// How far the log is compacted, even if damage keeps it closed.
+    pub(super) fn compaction_of(&self, inner: &mut Inner) -> Result<CompactionReport, PartitionError> {
+        if let Some((closed, directory)) = self.closed_log(inner)? {
+            let cleaned_to = directory.open_existing_from(&self.context.name()).cleaned_to;
+            return Ok(CompactionReport { cleaned_to, removal_offset: closed.removal_offset()? });
+        }
+        Ok(inner.core.slot.log().and_then(|log| report_of(log)).unwrap_or_default())
     }
 
     /// Whether a sync has to end before the segment of an open log can be replaced. It is requested then.

@@ -65,7 +65,17 @@ impl Partition {
                 (Some(view), first_offset..Offset(i64::MAX), directory.high_watermark(&self.context().name()))
             }
         };
+        let compaction = self.replacer().compaction_of(&mut inner)?;
         let (first_offset, end_offset) = (offsets.start, offsets.end);
-        Ok((view, ReplicaBatches { first_offset, high_watermark, end_offset, records: bytes::Bytes::new() }))
+        Ok((
+            view,
+            ReplicaBatches {
+                first_offset,
+                high_watermark,
+                end_offset,
+                compaction,
+                records: bytes::Bytes::new(),
+            },
+        ))
     }
 }

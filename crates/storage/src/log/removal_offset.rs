@@ -1,11 +1,14 @@
 //! The file with a log's *removal offset*: below it, the log may lack tombstones and transaction markers, and has none of the values
 //! that those tombstones delete. The replicas of a partition agree on it; see `cluster::replica::compaction`.
 
+use std::path::Path;
+
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 
 use super::store::SegmentStore;
 use super::{Log, LogError};
 use crate::checkpoint::{read_whole, write_atomically};
+use crate::descriptors::Descriptors;
 use crate::files::{Entry, is_passing};
 
 const FILE: &str = "removal-offset";
@@ -39,6 +42,14 @@ impl RemovalOffset {
         (decoded.encode().as_bytes() == contents).then_some(decoded)
     }
 
+    /// Reads the file of the log in `dir`; `None` if it is absent or damaged.
+    pub(crate) fn read_file(descriptors: &Descriptors, dir: &Path) -> Result<Option<Self>, LogError> {
+        match descriptors.with_reclaim(|| read_whole(&**descriptors.files(), &dir.join(FILE))) {
+            Err(error) if is_passing(&error) => Err(LogError::io(format!("cannot read {FILE}"), error)),
+            read => Ok(read.ok().flatten().and_then(|contents| Self::decode(&contents))),
+        }
+    }
+
     /// Reads the file, if it is among `entries`. Adds a warning if it is damaged. It then counts as absent: tombstones stay until the
     /// offset has been learned again from the other replicas.
     pub(super) fn read(
@@ -49,13 +60,7 @@ impl RemovalOffset {
         if !entries.iter().any(|entry| entry.name == FILE) {
             return Ok(Self::default());
         }
-        let decoded =
-            match store.descriptors.with_reclaim(|| read_whole(store.files(), &store.dir.join(FILE))) {
-                Err(error) if is_passing(&error) => {
-                    return Err(LogError::io(format!("cannot read {FILE}"), error));
-                }
-                read => read.ok().flatten().and_then(|contents| Self::decode(&contents)),
-            };
+        let decoded = Self::read_file(&store.descriptors, &store.dir)?;
         warnings.extend(decoded.is_none().then(|| {
             let path = store.dir.join(FILE);
             format!(

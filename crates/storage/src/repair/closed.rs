@@ -12,7 +12,7 @@ use crate::aborts::remove_index;
 use crate::descriptors::Descriptors;
 use crate::epochs::LeaderEpochs;
 use crate::files::{Files, remove_if_there};
-use crate::log::{LogError, SegmentList, read_gaps_below, write_gaps_below};
+use crate::log::{LogError, RemovalOffset, SegmentList, read_gaps_below, write_gaps_below};
 use crate::mending::begin_segment;
 use crate::names::{RESUME_FILES, base_offset_of, segment_path};
 use crate::segment::Segment;
@@ -64,6 +64,14 @@ impl ClosedLog {
             self.segments.insert(0, (from, 0));
         }
         Ok(())
+    }
+
+    /// The stored removal offset; 0 if there is none, or its file is damaged.
+    ///
+    /// # Errors
+    /// `Io` if no file descriptor is left.
+    pub fn removal_offset(&self) -> Result<Offset, LogError> {
+        Ok(RemovalOffset::read_file(&self.descriptors, &self.dir)?.unwrap_or_default().offset)
     }
 
     /// The first offset of the first segment; `None` if there is none.
