@@ -42,8 +42,7 @@ fn snapshot(disk: &FaultyFiles) -> FaultyFiles {
 pub fn prepare(ports: &Ports) -> anyhow::Result<Base> {
     let disks = IDS.map(|_| FaultyFiles::new());
     let (mut nodes, mut acknowledged, mut earlier) = (Nodes::new(ports), Acknowledged::new(), Vec::new());
-    IDS.into_iter().zip(&disks).for_each(|(id, disk)| nodes.spawn(id, disk));
-    IDS.into_iter().try_for_each(|id| nodes.await_ready(id))?;
+    nodes.start_all(&disks)?;
     block_on(async {
         let client = ports.client().await?;
         let admin = client.admin();

@@ -10,6 +10,7 @@
 mod base;
 mod cases;
 mod check;
+mod offline_leader;
 mod support;
 mod worker;
 mod workload;

@@ -122,6 +122,12 @@ impl<'a> Nodes<'a> {
         self.running.insert(id, Embedded::spawn_on(self.ports.config(id), disk.shared()).unwrap());
     }
 
+    /// Starts all nodes, and waits until they serve.
+    pub fn start_all(&mut self, disks: &[FaultyFiles; 3]) -> anyhow::Result<()> {
+        IDS.into_iter().zip(disks).for_each(|(id, disk)| self.spawn(id, disk));
+        IDS.into_iter().try_for_each(|id| self.await_ready(id))
+    }
+
     /// Waits until a node serves, or has ended.
     pub fn await_start(&mut self, id: i32) -> anyhow::Result<Result<(), String>> {
         let began = Instant::now();
