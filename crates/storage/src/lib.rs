@@ -21,3 +21,4 @@ pub mod producers;
 pub mod repair;
 mod resume_point;
 mod segment;
+pub mod wrong_epochs;

@@ -14,12 +14,14 @@ use ottla_protocol::ids::Offset;
 use ottla_protocol::records::BatchHeader;
 
 use crate::checksums::{read_checked, write_checked};
+use crate::directory::CLEAN_SHUTDOWN_FILE;
 use crate::files::{Entry, Files, Open, copy_part, remove_if_there};
 use crate::log::{
     CLEANED_SUFFIX, LogError, SIDE_EXTENSIONS, SegmentList, UNSYNCED_MARK, read_gaps_below, write_gaps_below,
 };
 use crate::names::{DAMAGED_EXTENSION, MENDED_FILE, RESUME_FILES, base_offset_of, segment_path};
 use crate::segment::{BatchScanner, RELATIVE_MAX};
+use crate::wrong_epochs::{EpochCheck, PlacedBatch, WrongEpoch};
 
 /// First line of that file. Early files have no such line, only the offset, and are read as well.
 const MENDED_VERSION: &str = "0";
@@ -59,12 +61,22 @@ pub struct Findings {
     pub whole_bytes: u64,
     /// The holes between them, in the order of the log.
     pub holes: Vec<Hole>,
+    /// The whole batches with a damaged leader epoch.
+    pub wrong_epochs: Vec<WrongEpoch>,
     /// The segments with damaged bytes.
     damaged: Vec<ExaminedSegment>,
     /// The first segment, which may be missing. It is kept even if it is empty: followers would delete what lies below the next one.
     first_segment: Option<PathBuf>,
     /// Where the log has to begin again, if its end is lost.
     lost_end: Option<Offset>,
+}
+
+impl Findings {
+    /// The offset of the first damage; `None` if the log is intact.
+    #[must_use]
+    pub fn first_damage(&self) -> Option<Offset> {
+        self.holes.iter().map(|hole| hole.from).chain(self.wrong_epochs.iter().map(WrongEpoch::offset)).min()
+    }
 }
 
 /// A segment's whole batches, and what follows the last one.
@@ -103,7 +115,13 @@ pub fn examine(files: &dyn Files, dir: &Path, recovery_point: Offset) -> Result<
         let unsynced: Vec<Offset> = base_offsets(&entries, UNSYNCED_MARK).collect();
         let Some(&first) = segments.first() else { return Ok(Findings::default()) };
         let gaps_below = read_gaps_below(files, dir)?;
-        let mut walk = Examination { files, dir, gaps_below, expected: first, found: Findings::default() };
+        // The file of leader epochs is written when a segment or the log is closed.
+        let is_closed = files.exists(&dir.with_file_name(CLEAN_SHUTDOWN_FILE))?;
+        let last_synced = segments.iter().copied().rfind(|base| *base < recovery_point).unwrap_or(first);
+        let epochs =
+            EpochCheck::new(files, dir, &entries, if is_closed { recovery_point } else { last_synced });
+        let mut walk =
+            Examination { files, dir, gaps_below, epochs, expected: first, found: Findings::default() };
         let list = SegmentList::among(&entries);
         let listed_first = list.map_or(first, |list| list.first.min(first));
         walk.found.first_segment = Some(segment_path(dir, listed_first, "log"));
@@ -174,6 +192,7 @@ struct Examination<'a> {
     files: &'a dyn Files,
     dir: &'a Path,
     gaps_below: Offset,
+    epochs: EpochCheck,
     /// The next expected offset.
     expected: Offset,
     found: Findings,
@@ -211,6 +230,8 @@ impl Examination<'_> {
             segment.add(at..position);
             self.found.whole_bytes += header.size_bytes() as u64;
             self.expected = header.next_offset();
+            let batch = PlacedBatch { segment: base_offset, position: at, header };
+            self.found.wrong_epochs.extend(self.epochs.check(batch));
         }
         Ok(segment)
     }
@@ -294,8 +315,9 @@ fn wrong_offset(header: &BatchHeader, expected: Offset) -> String {
 /// # Errors
 /// `Io`.
 pub fn mend(files: &dyn Files, dir: &Path, found: &Findings) -> Result<(), LogError> {
-    let Some(last) = found.holes.last() else { return Ok(()) };
     let mend = || -> io::Result<()> {
+        found.wrong_epochs.iter().try_for_each(|wrong| wrong.correct(files, dir))?;
+        let Some(last) = found.holes.last() else { return Ok(()) };
         if let Some(first) = &found.first_segment
             && !files.exists(first)?
         {

@@ -55,7 +55,7 @@ pub(crate) fn check(config: &BrokerConfig, args: &CheckArgs) -> anyhow::Result<(
     refuse_lost(&lost)?;
     let damaged: Vec<String> = found
         .iter()
-        .filter(|log| !log.findings.holes.is_empty())
+        .filter(|log| log.findings.first_damage().is_some())
         .map(|log| log.partition.to_string())
         .collect();
     if damaged.is_empty() {
@@ -101,6 +101,7 @@ pub(crate) fn mend(config: &BrokerConfig, args: &MendArgs) -> anyhow::Result<()>
     for ExaminedLog { partition, log_dir, findings } in examine(&config.log_dirs, &args.partitions)? {
         mending::mend(&*files, &log_dir.join(partition.dir_name()), &findings)?;
         say(&match findings.holes.len() {
+            0 if !findings.wrong_epochs.is_empty() => format!("{partition} is repaired; no record is lost"),
             0 => format!("{partition} is intact: nothing was changed"),
             _ => {
                 format!("{partition} is repaired; the damaged bytes are kept in its directory as *.damaged-*")
@@ -199,6 +200,9 @@ fn examine(log_dirs: &[PathBuf], named: &[String]) -> anyhow::Result<Vec<Examine
                 look(dir, recovery_point, &journal)
             };
             let Some(findings) = examine_one(log_dir, &partition, &points, look)? else { continue };
+            for wrong in &findings.wrong_epochs {
+                say(&format!("{partition}: {wrong}"))?;
+            }
             for hole in &findings.holes {
                 say(&format!("{partition}: {hole}"))?;
             }
@@ -253,7 +257,7 @@ fn examine_one(
     let mut seen = None;
     loop {
         let examined = look(&dir, known.1);
-        if examined.as_ref().is_ok_and(|findings| findings.holes.is_empty()) {
+        if examined.as_ref().is_ok_and(|findings| findings.first_damage().is_none()) {
             return examined.map(Some);
         }
         if !dir.exists() {
@@ -264,7 +268,7 @@ fn examine_one(
         let is_same_log = now.0 == known.0 && now.1 >= known.1;
         // A broker may be writing there, or have cut the filler behind the end, so that only damage found twice in one place counts. An
         // error has no place.
-        let place = examined.as_ref().ok().and_then(|found| found.holes.first()).map(|hole| hole.from);
+        let place = examined.as_ref().ok().and_then(Findings::first_damage);
         if is_same_log && seen == Some(place) {
             return examined.map(Some);
         }

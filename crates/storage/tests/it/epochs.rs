@@ -3,11 +3,13 @@
 use std::io;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_storage::checksums::IN_USE_FILE;
 use ottla_storage::descriptors::Descriptors;
 use ottla_storage::epochs::LeaderEpochs;
-use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation, Survival};
+use ottla_storage::files::{Files as _, Open};
 use ottla_storage::log::{Log, LogConfig, OpenFrom, SyncTicket};
+use ottla_storage::mending::{examine, mend};
 
 use crate::crash_run::{batch, dir};
 
@@ -188,5 +190,29 @@ fn a_sync_and_a_truncation_at_the_same_time_do_not_fail_for_their_epochs() {
         });
         assert_eq!(epochs_on_disk(&files), *log.epochs(), "{epoch}");
         log.sync_end(ticket).unwrap();
+    }
+}
+
+#[test]
+fn a_flipped_leader_epoch_is_found_and_corrected() {
+    let files = FaultyFiles::new();
+    files.create_dir_all(&dir()).unwrap();
+    files.open(&dir().with_file_name(IN_USE_FILE), Open::Create).unwrap();
+    let mut log = open(&files, Offset(0));
+    [2, 3].into_iter().for_each(|epoch| append(&mut log, epoch));
+    log.roll().unwrap();
+    log.sync().unwrap();
+    [3, 6, 6, 6].into_iter().for_each(|epoch| append(&mut log, epoch));
+    log.sync().unwrap();
+    let findings = || examine(&files, &dir(), log.recovery_point()).unwrap();
+    assert_eq!(findings().first_damage(), None, "the file need not have the epochs of the active segment");
+    let whole_bytes = findings().whole_bytes;
+    // Only the file shows the first flip, and only the neighbours show the second.
+    for (segment, batches_before, offset) in [(0, 0, 0), (4, 2, 8)] {
+        let position = batches_before * whole_bytes / 6 + 15;
+        files.flip(&dir().join(format!("{segment:020}.log")), position, 1).unwrap();
+        assert_eq!(findings().first_damage(), Some(Offset(offset)));
+        mend(&files, &dir(), &findings()).unwrap();
+        assert_eq!((findings().first_damage(), findings().whole_bytes), (None, whole_bytes));
     }
 }
