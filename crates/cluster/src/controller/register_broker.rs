@@ -150,6 +150,8 @@ impl Controller<'_> {
                     change.mark_suspect(id);
                 }
                 Self::update_directory(change, &broker, &directories, only);
+                // An operator may have repaired the log. Otherwise the new process reports it again.
+                change.set_log_offline(id, false);
                 edit(change, id);
             },
         ));

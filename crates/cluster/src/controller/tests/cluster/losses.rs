@@ -121,3 +121,13 @@ fn a_leader_that_serves_again_is_not_replaced_by_an_unclean_election() {
         assert_eq!(epochs(&c), (1, 0, 0));
     }
 }
+
+#[test]
+fn a_single_broker_that_restarts_is_no_longer_an_offline_leader() {
+    let mut c = led_alone(DISK_CHECKS_LEVEL, &[]);
+    assert!(report(&mut c, OFFLINE_LOG_DIRECTORY));
+    let request = BrokerRegistrationRequest { incarnation_id: Uuid([9; 16]), ..registration(1, c.epoch(1)) };
+    c.script.decide(|controller, context| controller.register_broker(&request, context));
+    let partition = &c.script.image().topic_by_name("a").unwrap().partitions[0];
+    assert_eq!((partition.leader, partition.is_leader_offline), (BrokerId(1), false));
+}
