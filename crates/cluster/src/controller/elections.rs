@@ -9,18 +9,12 @@ use ottla_protocol::ids::{BrokerId, Uuid};
 use super::broker_heartbeat::registration_of;
 use super::partition_change::{Election, NO_LEADER, PartitionChange, TopicRequirements};
 use super::{Controller, INTERNAL_TOPICS};
-use crate::config::topic_key;
+use crate::config::keys::topic;
+use crate::config::{Durability, Key, Value};
 use crate::features::{DISK_CHECKS_LEVEL, ELIGIBLE_LEADERS_LEVEL, OTTLA_FEATURE};
 use crate::image::{MetadataRecord, PartitionImage, Resource, TopicImage};
 use crate::limits::ELECTIONS_PER_REBALANCE_MAX;
 use crate::planted::{Bug, planted};
-
-/// Whether replicas outside the ISR may be elected.
-const UNCLEAN_KEY: &str = "unclean.leader.election.enable";
-/// How many replicas have to be in sync for acks=all.
-const MIN_INSYNC_KEY: &str = "min.insync.replicas";
-/// Where records have to be before they are acknowledged.
-const DURABILITY_KEY: &str = "ottla.durability";
 
 impl Controller<'_> {
     /// Applies `edit` to every partition for which `concerns` is true, and elects leaders where they are missing, uncleanly if the topic
@@ -74,9 +68,13 @@ impl Controller<'_> {
         let sets = |key: &str| {
             records.iter().any(|record| matches!(record, MetadataRecord::Config(set) if set.name == key))
         };
-        let mut changes = if sets(UNCLEAN_KEY) { self.elect_leaderless() } else { Vec::new() };
+        let mut changes = if sets(topic::UNCLEAN_LEADER_ELECTION_ENABLE.name) {
+            self.elect_leaderless()
+        } else {
+            Vec::new()
+        };
         let mut durable: BTreeSet<Uuid> = BTreeSet::new();
-        if sets(DURABILITY_KEY) {
+        if sets(topic::OTTLA_DURABILITY.name) {
             let is_new = |name: &str| {
                 before.requirements_of(name).is_in_memory && !self.requirements_of(name).is_in_memory
             };
@@ -85,7 +83,7 @@ impl Controller<'_> {
         if self.image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL {
             changes.extend(self.note_formerly_replicated(&std::mem::take(&mut durable)));
         }
-        if !durable.is_empty() || sets(MIN_INSYNC_KEY) {
+        if !durable.is_empty() || sets(topic::MIN_INSYNC_REPLICAS.name) {
             let edit = |change: &mut PartitionChange<'_>| {
                 if durable.contains(&change.topic_id()) {
                     change.mark_eligible_suspect();
@@ -169,9 +167,8 @@ impl Controller<'_> {
         if self.image.feature(OTTLA_FEATURE) < ELIGIBLE_LEADERS_LEVEL {
             return TopicRequirements { min_insync_replicas: 0, is_in_memory: false };
         }
-        let durability =
-            self.topic_value(topic, DURABILITY_KEY).filter(|_| !INTERNAL_TOPICS.contains(&topic));
-        let is_in_memory = durability.is_some_and(|durability| durability == "replicated");
+        let is_in_memory = self.topic_value(topic, topic::OTTLA_DURABILITY) == Durability::Replicated
+            && !INTERNAL_TOPICS.contains(&topic);
         TopicRequirements { min_insync_replicas: self.min_insync(topic), is_in_memory }
     }
 
@@ -181,18 +178,17 @@ impl Controller<'_> {
     }
 
     fn min_insync(&self, topic: &str) -> usize {
-        self.topic_value(topic, MIN_INSYNC_KEY).and_then(|value| value.parse().ok()).unwrap_or(1)
+        usize::try_from(self.topic_value(topic, topic::MIN_INSYNC_REPLICAS)).expect("the key is at least 1")
     }
 
     /// `unclean.leader.election.enable` of a topic.
     pub(super) fn allows_unclean(&self, topic: &str) -> bool {
-        self.topic_value(topic, UNCLEAN_KEY).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        self.topic_value(topic, topic::UNCLEAN_LEADER_ELECTION_ENABLE)
     }
 
     /// The value of a topic's key, for brokers without values of their own.
-    fn topic_value(&self, topic: &str, name: &str) -> Option<String> {
-        let key = topic_key(name).expect("only keys of topics are asked for");
+    fn topic_value<T: Value>(&self, topic: &str, key: Key<T>) -> T {
         let set = self.image.config(&Resource::Topic(topic.to_owned()));
-        self.topic_layers(set).value(key).map(|value| value.trim().to_owned())
+        self.topic_layers(set).get(key)
     }
 }
