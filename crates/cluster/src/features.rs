@@ -60,6 +60,9 @@ pub const SHARE_BACKOFF_LEVEL: i16 = 10;
 /// From this level on nodes write the files, records and fields by which a damaged or stale disk is recognized and repaired. A node that
 /// does not know them would leave them outdated, and a later start would take an intact disk for a damaged one.
 pub const DISK_CHECKS_LEVEL: i16 = 11;
+/// From this level on brokers can be degraded and cordoned. A node that does not know the record cannot apply the log, and a leader would
+/// commit alone after a slow replica has left its ISR.
+pub const BROKER_CONDITIONS_LEVEL: i16 = 11;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized, and brokers of earlier releases do
 /// not list it.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";

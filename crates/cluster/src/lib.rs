@@ -9,6 +9,7 @@ pub mod error_text;
 pub mod features;
 pub mod image;
 pub mod invariants;
+pub mod latency;
 pub mod limits;
 pub mod machine;
 pub mod ownership;

@@ -62,3 +62,7 @@ pub const PERIOD_MS_MAX: i64 = 1000 * 365 * 24 * 3_600_000;
 
 /// Bytes of an id or a name that a sentence contains, so that it fits a string of the protocol.
 pub const SHOWN_BYTES_MAX: usize = 300;
+/// A partition that a slow replica has left needs this many in-sync replicas, even if `min.insync.replicas` is lower.
+pub const DEGRADED_ISR_MIN: usize = 2;
+/// The most brokers whose responses one broker times.
+pub const TIMED_PEERS_MAX: usize = 8;

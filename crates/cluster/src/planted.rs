@@ -91,6 +91,10 @@ pub enum Bug {
     CloneDoesNotWait,
     /// After a claim, a sweep removes the files of the other history.
     SweepIgnoresClaim,
+    /// A leader with `min.insync.replicas=1` commits alone although a replica has only left the ISR for being slow.
+    CommitsAloneWhenDegraded,
+    /// A slow replica leaves an ISR that has only one other member.
+    DegradedBelowTwo,
 }
 
 #[cfg(feature = "planted-bugs")]

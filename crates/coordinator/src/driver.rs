@@ -25,6 +25,8 @@ use crate::raft::quorum::Quorum;
 
 /// Delay before a leader that cannot commit anything tries again.
 const UNABLE_PAUSE_MS: i64 = 100;
+/// Interval between the attempts of a degraded node to hand over its leadership. Nothing is decided during an attempt.
+const TRANSFER_PAUSE_MS: i64 = 10_000;
 
 /// Passes its outcome to a waiting request; `Ok` contains the index from which on the metadata contains its effect.
 pub(crate) type CommitCallback = Box<dyn FnOnce(Result<i64, RequestError>) + Send>;
@@ -108,6 +110,8 @@ pub(crate) struct LeaderState {
     soft_state: SoftState,
     /// When to check, once, for nodes that died together with the previous leader.
     dead_broker_check_ms: Option<i64>,
+    /// The earliest time at which this node hands over its leadership if it is degraded.
+    transfer_ms: i64,
 }
 
 impl LeaderState {
@@ -127,7 +131,8 @@ impl LeaderState {
             return;
         }
         let unheard = quorum.unheard();
-        for broker in image.brokers().filter(|broker| !broker.fenced) {
+        // A degraded node is known to respond late, and keeps its whole session.
+        for broker in image.brokers().filter(|it| !it.fenced && it.condition.degradation.is_none()) {
             // Only a coordinator in the broker's own process says something about the broker; one in another process may have the same
             // id.
             if broker.features.contains_key(COORDINATOR_FEATURE) && unheard.contains(&broker.id.0) {
@@ -241,6 +246,7 @@ impl Driver {
             }
             if is_due {
                 self.tick().await;
+                self.hand_over_if_degraded().await;
             }
         }
         // A Raft task that panicked leaves no reason.
@@ -251,6 +257,21 @@ impl Driver {
         }
         let stopped = self.quorum.stop().await;
         failure.map_or(stopped, |why| Err(RequestError::Fenced(why)))
+    }
+
+    /// Lets another voter lead if the broker in this process is degraded. This node stays a voter.
+    async fn hand_over_if_degraded(&mut self) {
+        let (image, now_ms) = (self.published.image(), (self.monotonic)());
+        let Some(leader_state) = self.leader_state.as_mut().filter(|it| it.transfer_ms <= now_ms) else {
+            return;
+        };
+        let combined =
+            image.degraded_brokers().filter(|(broker, _)| broker.features.contains_key(COORDINATOR_FEATURE));
+        let degraded: Vec<i32> = combined.map(|(broker, _)| broker.id.0).collect();
+        if degraded.contains(&self.local_node.me.id) {
+            leader_state.transfer_ms = now_ms + TRANSFER_PAUSE_MS;
+            self.quorum.transfer_away_from(&degraded).await;
+        }
     }
 
     /// Processes ended control connections. Their brokers have a moment to reconnect.
@@ -289,7 +310,12 @@ impl Driver {
         self.leader_state = term.map(|term| {
             let now_ms = (self.monotonic)();
             let soft_state = SoftState::new(&self.published.image(), &self.settings, now_ms);
-            LeaderState { term, soft_state, dead_broker_check_ms: Some(now_ms + DEAD_BROKER_CHECK_MS) }
+            LeaderState {
+                term,
+                soft_state,
+                dead_broker_check_ms: Some(now_ms + DEAD_BROKER_CHECK_MS),
+                transfer_ms: now_ms,
+            }
         });
     }
 

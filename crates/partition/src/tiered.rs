@@ -287,6 +287,12 @@ impl TieredReplica<'_> {
         }
     }
 
+    /// Ends the local retention of the segments below `end`. They still have to be released. Returns whether more are due than before.
+    #[must_use]
+    pub fn evict_below(&self, end: Offset) -> bool {
+        self.state.lock().core.slot.log().is_some_and(|log| log.retention().evict_below(end))
+    }
+
     /// Replaces the log of a leader that must restart by one that begins at the uploaded `end`, with the producers of `ending` and the
     /// markers of the transactions that are open there. Does nothing if there is no need for that any more.
     ///

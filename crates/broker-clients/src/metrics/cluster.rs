@@ -2,10 +2,11 @@
 
 use std::fmt::Error;
 
-use ottla_cluster::image::{MetadataDelta, MetadataImage, PartitionImage, TopicImage};
+use ottla_cluster::image::{Degradation, MetadataDelta, MetadataImage, PartitionImage, TopicImage};
 use ottla_process::metrics::{counter, gauge};
 use ottla_protocol::ids::BrokerId;
 use prometheus_client::encoding::DescriptorEncoder;
+use prometheus_client::metrics::MetricType;
 
 use super::{Counter, Metrics, look};
 
@@ -18,6 +19,10 @@ pub struct ClusterView {
     pub brokers: u64,
     /// Registered brokers that may not serve.
     pub brokers_fenced: u64,
+    /// Registered brokers that get no new replicas.
+    pub brokers_cordoned: u64,
+    /// The brokers that are degraded for being slow.
+    pub degraded: Vec<(BrokerId, Degradation)>,
     /// Partitions of all topics.
     pub partitions: u64,
     /// Partitions of all topics without a leader.
@@ -56,6 +61,8 @@ impl ClusterView {
         for broker in image.brokers() {
             view.brokers += 1;
             view.brokers_fenced += u64::from(broker.fenced);
+            view.brokers_cordoned += u64::from(image.is_cordoned(broker.id));
+            view.degraded.extend(broker.condition.degradation.map(|it| (broker.id, it)));
         }
         for topic in image.topics() {
             if topic.is_closed() {
@@ -69,7 +76,7 @@ impl ClusterView {
                     continue;
                 }
                 let factor = partition.replication_factor();
-                let min = (*min.get_or_insert_with(|| min_isr(topic))).min(factor);
+                let min = partition.min_isr(*min.get_or_insert_with(|| min_isr(topic)));
                 let isr = partition.isr.len();
                 view.led += 1;
                 view.under_replicated += u64::from(partition.is_under_replicated());
@@ -175,6 +182,8 @@ fn encode_view(e: &mut DescriptorEncoder, now: &ClusterView) -> Result<(), Error
             "Registered brokers that may not serve: they are starting, or their heartbeats are missing",
             now.brokers_fenced,
         ),
+        ("cluster_brokers_cordoned", "Registered brokers that are cordoned", now.brokers_cordoned),
+        ("cluster_brokers_degraded", "Brokers that are degraded for being slow", now.degraded.len() as u64),
         ("cluster_partitions", "Partitions of all topics", now.partitions),
         ("cluster_partitions_leaderless", "Partitions of all topics without a leader", now.leaderless),
         (
@@ -218,7 +227,26 @@ fn encode_view(e: &mut DescriptorEncoder, now: &ClusterView) -> Result<(), Error
     ] {
         gauge(e, name, help, value)?;
     }
-    Ok(())
+    encode_degraded(e, &now.degraded)
+}
+
+fn encode_degraded(e: &mut DescriptorEncoder, degraded: &[(BrokerId, Degradation)]) -> Result<(), Error> {
+    let mut encode = |name: &str, help: &str, seconds: fn(&Degradation) -> f64| {
+        let mut family = e.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        degraded.iter().try_for_each(|(id, it)| {
+            let id = id.to_string();
+            family
+                .encode_family(&[("broker", id.as_str()), ("cause", it.slowness.kind.name())])?
+                .encode_gauge(&seconds(it))
+        })
+    };
+    let help =
+        "When a slow broker was degraded, as Unix time, by `broker` and `cause` (`syncs` or `responses`)";
+    encode("cluster_degraded_since_seconds", help, |it| it.since_ms as f64 / 1e3)?;
+    let help = "Median latency of a slow broker when it was degraded, by `broker` and `cause`";
+    encode("cluster_degraded_latency_seconds", help, |it| f64::from(it.slowness.latency_us) / 1e6)?;
+    let help = "Highest median latency of its peers at that time, by `broker` and `cause`";
+    encode("cluster_degraded_peer_latency_seconds", help, |it| f64::from(it.slowness.peer_latency_us) / 1e6)
 }
 
 #[cfg(test)]

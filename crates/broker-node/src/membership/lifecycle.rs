@@ -86,6 +86,8 @@ pub struct HeartbeatContext {
     pub image: watch::Receiver<Arc<MetadataImage>>,
     /// Returns the ids of the offline log directories.
     pub offline_dirs: Box<dyn Fn() -> Vec<Uuid> + Send>,
+    /// Returns a heartbeat in which only the latencies and the cordoned log directories are filled in.
+    pub condition: Box<dyn Fn() -> BrokerHeartbeatRequest + Send>,
     /// Called with each new epoch of the broker.
     pub on_registered: Box<dyn Fn(i64) + Send>,
     /// Called when the controller's view of the broker changes.
@@ -311,7 +313,7 @@ impl Lifecycle {
             want_shut_down: target == TargetState::Stopping,
             offline_log_dirs: (context.offline_dirs)(),
             current_log_dirs: self.current_dirs.borrow().clone(),
-            ..BrokerHeartbeatRequest::default()
+            ..(context.condition)()
         };
         let sent = Instant::now();
         // A broker without heartbeats for a session is fenced, and has to know that by then.

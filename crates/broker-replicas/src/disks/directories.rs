@@ -53,7 +53,13 @@ impl AbsentDirectory {
     /// The directory as DescribeLogDirs shows it.
     #[must_use]
     pub fn view(&self) -> DirectoryView {
-        DirectoryView { path: self.path.clone(), failed: true, total_bytes: -1, usable_bytes: -1 }
+        DirectoryView {
+            path: self.path.clone(),
+            failed: true,
+            is_cordoned: false,
+            total_bytes: -1,
+            usable_bytes: -1,
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Manages the broker's log directories: placement of partitions, opening of logs, checkpoints, and removal of deleted partitions.
 
 mod checkpoints;
+mod cordoning;
 mod fencing;
 #[cfg(any(test, feature = "testing"))]
 pub mod fixtures;
@@ -16,9 +17,10 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ottla_broker_clients::metrics::DirectorySpace;
+use ottla_cluster::latency::LatencyWindow;
 use ottla_partition::PartitionKey;
 use ottla_protocol::ids::Uuid;
 use ottla_storage::descriptors::Descriptors;
@@ -32,6 +34,7 @@ use crate::disks::directories::AbsentDirectory;
 use crate::disks::lock;
 use crate::disks::slow::Turns;
 use crate::limits::REPLY_FILES_SHARE;
+pub use cordoning::absolute;
 pub use moving::Move;
 use placing::Places;
 use removing::Removals;
@@ -66,6 +69,8 @@ pub struct Logs {
     pub repairs: watch::Sender<()>,
     /// When a lack of file descriptors for logs was last logged. Guards nothing else.
     out_of_files: Mutex<Option<Instant>>,
+    /// The origin of the times in `sync_times`.
+    started: Instant,
 }
 
 /// One log directory and its state.
@@ -73,6 +78,9 @@ struct DirectoryState {
     directory: Arc<LogDirectory>,
     removals: Arc<Removals>,
     turns: Turns,
+    /// Guards nothing else.
+    sync_times: Mutex<LatencyWindow>,
+    is_cordoned: AtomicBool,
     /// Number of partitions in it.
     partitions: AtomicUsize,
     /// A log in it could not be opened or closed. The stop is then not marked as clean, so that the next start recovers.
@@ -110,6 +118,8 @@ pub struct DirectoryView {
     pub path: PathBuf,
     /// It is offline.
     pub failed: bool,
+    /// It gets no new partitions.
+    pub is_cordoned: bool,
     /// Size of its file system, -1 when unknown.
     pub total_bytes: i64,
     /// Free space, -1 when unknown.
@@ -132,6 +142,8 @@ impl Logs {
                 directory: Arc::new(directory),
                 removals: Arc::default(),
                 turns: Turns::default(),
+                sync_times: Mutex::default(),
+                is_cordoned: AtomicBool::new(false),
                 partitions: AtomicUsize::new(found.len()),
                 is_unclean: AtomicBool::new(false),
                 is_found_synced: AtomicBool::new(false),
@@ -155,6 +167,7 @@ impl Logs {
             damage: Notify::new(),
             repairs: watch::Sender::new(()),
             out_of_files: Mutex::default(),
+            started: Instant::now(),
         })
     }
 
@@ -179,6 +192,21 @@ impl Logs {
         self.directories.iter().map(|place| place.directory.journal())
     }
 
+    /// Notes a sync in the directory that has this journal.
+    pub(super) fn note_sync(&self, journal: &Journal, size_bytes: u64, took: Duration) {
+        journal.note_sync(size_bytes, took);
+        if let Some(place) =
+            self.directories.iter().find(|it| std::ptr::eq(&**it.directory.journal(), journal))
+        {
+            lock(&place.sync_times).add_sync(self.started.elapsed(), took, size_bytes);
+        }
+    }
+
+    /// The median time of recent syncs in the slowest directory; `None` if there were too few.
+    pub(crate) fn slowest_sync_us(&self) -> Option<i32> {
+        self.directories.iter().filter_map(|it| lock(&it.sync_times).median_us(self.started.elapsed())).max()
+    }
+
     /// Has small files get checksums; see [`LogDirectory::use_checksums`]. After a failure, the next call tries again.
     pub(crate) fn use_checksums(&self) {
         for directory in self.online() {
@@ -196,10 +224,17 @@ impl Logs {
 
     /// The directories as DescribeLogDirs shows them.
     pub fn directories(&self) -> impl Iterator<Item = DirectoryView> {
-        let opened = self.directories.iter().map(|DirectoryState { directory, .. }| {
+        let opened = self.directories.iter().map(|DirectoryState { directory, is_cordoned, .. }| {
+            let is_cordoned = is_cordoned.load(Ordering::Relaxed);
             let DirectorySpace { total_bytes, usable_bytes, .. } = DirectorySpace::of(directory.path());
             let failed = directory.fenced().is_some();
-            DirectoryView { path: directory.path().to_owned(), failed, total_bytes, usable_bytes }
+            DirectoryView {
+                path: directory.path().to_owned(),
+                failed,
+                is_cordoned,
+                total_bytes,
+                usable_bytes,
+            }
         });
         opened.chain(self.absent.iter().map(AbsentDirectory::view))
     }

@@ -95,7 +95,7 @@ impl DiskObserver for LogObserver {
     }
 
     fn synced(&self, took: Duration, sample: Option<(&Journal, u64)>) {
-        sample.inspect(|(journal, size_bytes)| journal.note_sync(*size_bytes, took));
+        sample.inspect(|(journal, size_bytes)| self.logs.note_sync(journal, *size_bytes, took));
         self.metrics.fdatasync.observe(took);
     }
 }

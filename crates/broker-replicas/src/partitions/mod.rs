@@ -1,6 +1,7 @@
 //! This broker's replicas: reconciling them with the metadata, replication and upkeep.
 
 pub mod cleaner;
+pub mod condition;
 pub mod directory_assignments;
 pub mod disk_monitor;
 pub mod maintenance;

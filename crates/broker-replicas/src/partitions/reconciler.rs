@@ -6,8 +6,11 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use ottla_broker_clients::clock::now_ms;
 use ottla_broker_node::config::{BrokerConfig, effective};
-use ottla_cluster::features::{DISK_CHECKS_LEVEL, JOURNAL_LEVEL, OTTLA_FEATURE, WRITE_BEHIND_LEVEL};
-use ottla_cluster::image::{MetadataDelta, MetadataImage, TopicImage};
+use ottla_cluster::config::keys::broker::CORDONED_LOG_DIRS;
+use ottla_cluster::features::{
+    BROKER_CONDITIONS_LEVEL, DISK_CHECKS_LEVEL, JOURNAL_LEVEL, OTTLA_FEATURE, WRITE_BEHIND_LEVEL,
+};
+use ottla_cluster::image::{MetadataDelta, MetadataImage, Resource, TopicImage};
 use ottla_cluster::machine::DeletedTopics;
 use ottla_coordinator::recover_quorum::is_recovered_between;
 use ottla_drivers::reconcile::{Host, ReconciledTopic, Replicas, ReplicationRates, reconcile};
@@ -80,6 +83,14 @@ impl Reconciler {
         if image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL {
             self.observer.logs.use_checksums();
             self.observer.logs.journals().for_each(|journal| journal.record_synced_frames());
+        }
+        let own = Resource::Broker(BrokerId(self.config.node_id));
+        let may_cordon =
+            delta.configs_changed.contains(&own) || delta.features_changed.contains(OTTLA_FEATURE);
+        if may_cordon && image.feature(OTTLA_FEATURE) >= BROKER_CONDITIONS_LEVEL {
+            self.observer
+                .logs
+                .set_cordoned(&effective::layers(&self.config, image, &own).get(CORDONED_LOG_DIRS));
         }
         if !delta.topics_removed.is_empty() {
             let deleted = delta.topics_removed.values().map(|topic| (Str::from(&*topic.name), topic.id));

@@ -40,6 +40,7 @@ use ottla_broker_records::api::state::State;
 use ottla_broker_replicas::disks::logs::Logs;
 use ottla_broker_replicas::disks::observer::LogObserver;
 use ottla_broker_replicas::partitions::Partitions;
+use ottla_broker_replicas::partitions::condition::ConditionMonitor;
 use ottla_broker_replicas::partitions::directory_assignments::DirectoryAssignments;
 use ottla_broker_replicas::partitions::reconciler::Reconciler;
 use ottla_broker_replicas::partitions::replication::Replication;
@@ -138,11 +139,14 @@ impl Broker {
 
         let (logs, registered, health) = (logs.clone(), replication.clone(), shell.health.clone());
         let (followers, partitions) = (state.followers.clone(), state.partitions.clone());
+        let condition = ConditionMonitor::new(state.partitions.clone());
+        let reported = condition.clone();
         let context = HeartbeatContext {
             handle: handle.clone(),
             registration: joined.registration.subscribe(),
             image: images.clone(),
             offline_dirs: Box::new(move || logs.offline_ids()),
+            condition: Box::new(move || reported.heartbeat()),
             on_registered: Box::new(move |epoch| registered.set_broker_epoch(epoch)),
             on_membership: Box::new(move |standing| health.set_membership(standing)),
             is_isolated: Box::new(move |silence_max| {
@@ -240,6 +244,7 @@ impl Broker {
         tasks.push(tokio::spawn(state.partitions.history.clone().run(stop.clone())));
         tasks.push(maintenance::every(AUDIT_PERIOD, &state.authorization.audit, &stop, Audit::end_period));
         tasks.push(tokio::spawn(listeners.follow(server.clone(), stop.clone())));
+        tasks.push(tokio::spawn(condition.run(stop.clone())));
         tasks.extend(disk_monitor::start(&state.partitions, &assignments, &shell, &stop));
         tasks.push(tokio::spawn(mover::run(state.partitions.clone(), assignments.clone(), stop.clone())));
         tasks.push(shell.control.spawn(assignments.clone().run(

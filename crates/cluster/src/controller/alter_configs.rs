@@ -128,7 +128,12 @@ impl Controller<'_> {
         changes: &[Change<'_>],
         replace: bool,
     ) -> Result<Vec<MetadataRecord>, Refusal> {
-        let resource = self.alterable(kind, name)?;
+        // Kafka's reassignment tool removes throttles from every node that it knows, including coordinators and unregistered brokers.
+        let only_deletes = !changes.is_empty() && changes.iter().all(|it| it.operation == Operation::Delete);
+        let resource = match Resource::from_wire(kind, name) {
+            Some(node @ Resource::Broker(_)) if only_deletes => node,
+            _ => self.alterable(kind, name)?,
+        };
         let before = self.image.config(&resource);
         let mut after = before.clone();
         if replace {
@@ -241,6 +246,9 @@ impl Controller<'_> {
             return Err((ErrorCode::InvalidConfig, format!("The value of {name} is too long")));
         }
         key.validate(&value).map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
+        if name == broker::CORDONED_LOG_DIRS.name {
+            self.check_cordoned_dirs(&items(&value))?;
+        }
         if let Some(missing) = protections::missing(name, &value) {
             return Err((ErrorCode::InvalidConfig, format!("{name} would have no effect: {missing}")));
         }

@@ -136,7 +136,9 @@ impl Controller<'_> {
         if recovering && (isr.len() > 1 || !partition.recovering) {
             return Err(ErrorCode::InvalidRequest);
         }
-        let fit = |member: &BrokerState| self.is_fit(partition, member);
+        // A leader that has lost records yields even to a degraded replica.
+        let is_kept_out = |id: i32| partition.degraded.contains(&BrokerId(id)) && !may_yield;
+        let fit = |member: &BrokerState| self.is_fit(partition, member) && !is_kept_out(member.broker_id);
         if isr.iter().all(fit) { Ok(()) } else { Err(ErrorCode::IneligibleReplica) }
     }
 

@@ -75,7 +75,7 @@ impl Controller<'_> {
         match &asked.replicas {
             None => self.cancel(topic, number, partition),
             Some(replicas) => {
-                let target = validate_replicas(&self.image, replicas)?;
+                let target = validate_replicas(&self.image, replicas, &partition.replicas)?;
                 // For a partition that is being reassigned, the replicas of the target count.
                 let factor = partition.replicas.iter().filter(|id| !partition.removing.contains(id)).count();
                 if keep_factor && target.len() != factor {

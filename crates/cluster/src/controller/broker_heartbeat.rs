@@ -45,8 +45,12 @@ impl Controller<'_> {
                 return Outcome { records: Vec::new(), response };
             }
         };
+        soft_state.stragglers.handle_heartbeat(&self.image, request, now_ms);
         soft_state.touch(id, broker.epoch, request.current_metadata_offset, now_ms);
         let mut records = self.directories_offline(&broker, &request.offline_log_dirs);
+        if let Some(cordoned) = &request.cordoned_log_dirs {
+            records.extend(self.directories_cordoned(id, cordoned));
+        }
         let next = self.next_state(&broker, request, soft_state);
         match next {
             ControlState::Fenced | ControlState::ShutdownNow if !broker.fenced => {

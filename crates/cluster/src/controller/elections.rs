@@ -9,7 +9,7 @@ use ottla_protocol::ids::{BrokerId, Uuid};
 use super::broker_heartbeat::registration_of;
 use super::partition_change::{Election, NO_LEADER, PartitionChange, TopicRequirements};
 use super::{Controller, INTERNAL_TOPICS};
-use crate::config::keys::topic;
+use crate::config::keys::{broker, topic};
 use crate::config::{Durability, Key, Value};
 use crate::features::{DISK_CHECKS_LEVEL, ELIGIBLE_LEADERS_LEVEL, OTTLA_FEATURE};
 use crate::image::{MetadataRecord, PartitionImage, Resource, TopicImage};
@@ -41,12 +41,14 @@ impl Controller<'_> {
     }
 
     /// Removes a broker from every ISR of which it is not the last member, and moves its leaderships to others. The broker must already
-    /// be marked as one that may not lead.
+    /// be marked as one that may not lead. Degraded brokers return, since the cluster cannot spare them any more.
     pub(super) fn leave_isrs(&mut self, id: BrokerId) -> Vec<MetadataRecord> {
-        self.change_partitions(
+        let mut records = self.change_partitions(
             |partition| partition.leader == id || partition.isr.contains(&id),
             |change| change.leave_isr(id),
-        )
+        );
+        records.extend(self.end_degradations());
+        records
     }
 
     /// Elects leaders for partitions that have none, where possible.
@@ -90,6 +92,9 @@ impl Controller<'_> {
                 }
             };
             changes.extend(self.change_partitions(|partition| !partition.eligible.is_empty(), edit));
+        }
+        if sets(topic::MIN_INSYNC_REPLICAS.name) || sets(broker::CORDONED_LOG_DIRS.name) {
+            changes.extend(self.apply_conditions());
         }
         changes
     }
@@ -174,7 +179,7 @@ impl Controller<'_> {
 
     /// How many replicas of a partition have to be in sync: `min.insync.replicas` of its topic, but no more than it has.
     pub(super) fn min_insync_replicas(&self, topic: &str, partition: &PartitionImage) -> usize {
-        self.min_insync(topic).min(partition.replication_factor())
+        partition.min_isr(self.min_insync(topic))
     }
 
     fn min_insync(&self, topic: &str) -> usize {

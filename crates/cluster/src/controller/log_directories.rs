@@ -136,7 +136,9 @@ impl Controller<'_> {
         number: i32,
         partition: &PartitionImage,
     ) -> Option<MetadataRecord> {
-        let others = partition.isr.iter().filter(|member| **member != id).count();
+        // A replica that has left for being slow returns when it is needed.
+        let members = partition.isr.iter().chain(&partition.degraded).chain(&partition.returning);
+        let others = members.filter(|member| **member != id).count();
         if partition.isr.contains(&id) && others < self.min_insync_replicas(&topic.name, partition) {
             return None;
         }

@@ -11,6 +11,7 @@ mod alter_tiers;
 mod alter_user_scram_credentials;
 mod auto_create_topics;
 mod broker_heartbeat;
+mod conditions;
 mod create_acls;
 mod create_partitions;
 mod create_topics;
@@ -30,6 +31,7 @@ mod reassignment;
 mod register_broker;
 mod soft_state;
 mod stale_directories;
+mod stragglers;
 mod tick;
 mod tier_switch;
 mod unregister_broker;
@@ -60,6 +62,7 @@ pub use log_directories::DirectoryAssignment;
 pub use partition_change::{FULL_DIRECTORY, LOST_DIRECTORY, OFFLINE_LOG_DIRECTORY};
 pub use soft_state::{RECONNECT_MS, SoftState};
 pub use stale_directories::stale_directories;
+pub use stragglers::StragglerTiming;
 pub use tick::TickEvent;
 
 pub use crate::error_text::error_text;
@@ -104,6 +107,8 @@ pub struct Settings {
     pub broker_session_ms: i64,
     /// `leader.imbalance.check.interval.seconds` in milliseconds; `None` when `auto.leader.rebalance.enable` is false.
     pub leader_rebalance_ms: Option<i64>,
+    /// When slow brokers are degraded and return.
+    pub straggler_timing: StragglerTiming,
     /// `offsets.topic.*`
     pub offsets_topic: InternalTopicSettings,
     /// `transaction.state.log.*`
@@ -135,6 +140,7 @@ impl Settings {
             leader_rebalance_ms: layers
                 .get(broker::AUTO_LEADER_REBALANCE_ENABLE)
                 .then_some(rebalance_seconds.saturating_mul(1000).clamp(1000, PERIOD_MS_MAX)),
+            straggler_timing: StragglerTiming::default(),
             offsets_topic: InternalTopicSettings {
                 num_partitions: layers.get(broker::OFFSETS_TOPIC_NUM_PARTITIONS),
                 replication_factor: layers.get(broker::OFFSETS_TOPIC_REPLICATION_FACTOR),

@@ -13,15 +13,19 @@
 //! * A new leader begins a new leader epoch. So does the removal of a replica, whose late requests are thereby refused.
 //! * An unclean election is an accepted loss. So is the crash of the last replica that had all records in memory. The record then has the
 //!   first leader epoch after the loss, so that followers do not object to their leader's shorter log.
+//! * A degraded or cordoned broker leads only if no other member of the ISR can.
+//! * A degraded broker is kept out of an ISR for as long as that has enough other members. Until it is back, or would have left anyway
+//!   because it has failed, the partition needs two in-sync replicas: routing around it must not leave records with a single copy.
 //! * Every record begins a new partition epoch.
 
 use ottla_protocol::generated::records::PartitionChangeRecord;
 use ottla_protocol::ids::{BrokerId, Uuid};
 
-use super::placement::{directory, is_active};
+use super::placement::{directory, is_active, leader_rank};
 use super::reassignment::Reassignment;
 use crate::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
 use crate::image::{BrokerImage, MetadataImage, PartitionImage};
+use crate::limits::DEGRADED_ISR_MIN;
 use crate::planted::{Bug, planted};
 
 /// The leader of a partition that has none.
@@ -74,6 +78,8 @@ pub(super) struct PartitionChange<'a> {
     suspects: Vec<BrokerId>,
     /// Replicas that have lost their logs.
     lost: Vec<BrokerId>,
+    /// Replicas that have left the ISR because their brokers were degraded.
+    slow: Vec<BrokerId>,
     adding: Vec<BrokerId>,
     removing: Vec<BrokerId>,
     recovering: bool,
@@ -102,6 +108,7 @@ impl<'a> PartitionChange<'a> {
             isr: partition.isr.clone(),
             suspects: Vec::new(),
             lost: Vec::new(),
+            slow: [&partition.degraded[..], &partition.returning].concat(),
             adding: partition.adding.clone(),
             removing: partition.removing.clone(),
             recovering: partition.recovering,
@@ -208,6 +215,7 @@ impl<'a> PartitionChange<'a> {
     /// The record; `None` when nothing changes.
     pub(super) fn record(mut self) -> Option<PartitionChangeRecord> {
         self.complete_reassignment();
+        self.remove_degraded_from_isr();
         self.fill_isr();
         let old = self.partition;
         let unchanged = self.record.clone();
@@ -218,6 +226,7 @@ impl<'a> PartitionChange<'a> {
         if elected.unclean || (elected.leader != NO_LEADER && !self.isr.contains(&elected.leader)) {
             self.isr = vec![elected.leader];
         }
+        self.set_slow_replicas();
         self.set_eligible(&elected);
         if elected.unclean {
             self.recovering = true;
@@ -246,6 +255,49 @@ impl<'a> PartitionChange<'a> {
         (self.record != unchanged).then_some(self.record)
     }
 
+    /// Whether a replica's broker is degraded, and the partition can do without it. Replicas that are being added do not count, since a
+    /// cancellation removes them.
+    fn is_kept_out(&self, id: BrokerId) -> bool {
+        let Some(degradation) = self.image.degradation(id) else { return false };
+        let counts = |id: BrokerId| {
+            self.image.degradation(id).is_none() && !self.adding.contains(&id) && self.may_lead(id)
+        };
+        let others = self.isr.iter().filter(|id| counts(**id)).count();
+        let isr_min = usize::try_from(degradation.isr_min).unwrap_or(0).max(DEGRADED_ISR_MIN);
+        let needed = if planted(Bug::DegradedBelowTwo) { 1 } else { isr_min };
+        others >= needed.max(self.requirements.min_insync_replicas) && !self.reassignment().awaits(id)
+    }
+
+    fn remove_degraded_from_isr(&mut self) {
+        let leaving: Vec<BrokerId> = self.isr.iter().copied().filter(|id| self.is_kept_out(*id)).collect();
+        self.isr.retain(|id| !leaving.contains(id));
+        self.slow.extend(leaving);
+    }
+
+    /// The replicas that would be in the wanted ISR if their brokers had not been degraded.
+    fn slow_replicas(&self) -> impl Iterator<Item = BrokerId> {
+        let replicas = self.replicas.iter().map(|(id, _)| *id);
+        replicas.filter(|id| self.slow.contains(id) && !self.isr.contains(id) && self.can_lead(*id))
+    }
+
+    /// To be called when the ISR is final.
+    fn set_slow_replicas(&mut self) {
+        let (degraded, returning): (Vec<_>, Vec<_>) =
+            self.slow_replicas().partition(|id| self.is_kept_out(*id));
+        if degraded != self.partition.degraded {
+            self.record.degraded_replicas = Some(numbers(&degraded));
+        }
+        if returning != self.partition.returning {
+            self.record.returning_replicas = Some(numbers(&returning));
+        }
+    }
+
+    /// `min.insync.replicas`, raised as in [`PartitionImage::min_isr`].
+    fn min_insync_replicas(&self) -> usize {
+        let floor = self.slow_replicas().next().map_or(0, |_| DEGRADED_ISR_MIN);
+        self.requirements.min_insync_replicas.max(floor)
+    }
+
     /// Fills an ISR that would be empty: with an eligible replica that can lead, else with its last member. If that member has lost its
     /// log, an eligible replica takes precedence even if it cannot lead yet.
     fn fill_isr(&mut self) {
@@ -263,7 +315,7 @@ impl<'a> PartitionChange<'a> {
     /// without those being added, as in the leader.
     fn is_under_min_isr(&self) -> bool {
         let factor = self.replicas.iter().filter(|(id, _)| !self.adding.contains(id)).count();
-        self.isr.len() < self.requirements.min_insync_replicas.min(factor)
+        self.isr.len() < self.min_insync_replicas().min(factor)
     }
 
     /// Whether nothing can have been committed since the eligible replicas were determined: because too few are in sync now, or because
@@ -358,7 +410,16 @@ impl<'a> PartitionChange<'a> {
     pub(super) fn needs_others_than(&self, staying: &[BrokerId]) -> bool {
         let complete = [self.isr.clone(), self.eligible()].concat();
         let kept = complete.iter().filter(|id| staying.contains(id)).count();
-        kept < complete.len() && kept < self.requirements.min_insync_replicas.min(staying.len())
+        kept < complete.len() && kept < self.min_insync_replicas().min(staying.len())
+    }
+
+    fn reassignment(&self) -> Reassignment {
+        Reassignment {
+            replicas: self.replicas.iter().map(|(id, _)| *id).collect(),
+            isr: self.isr.clone(),
+            adding: self.adding.clone(),
+            removing: self.removing.clone(),
+        }
     }
 
     fn complete_reassignment(&mut self) {
@@ -368,14 +429,8 @@ impl<'a> PartitionChange<'a> {
         if self.partition.leader == NO_LEADER && self.eligible().iter().any(goes) {
             return;
         }
-        let moved = Reassignment {
-            replicas: self.replicas.iter().map(|(id, _)| *id).collect(),
-            isr: self.isr.clone(),
-            adding: self.adding.clone(),
-            removing: self.removing.clone(),
-        };
         if let Some((replicas, isr)) =
-            moved.completed().filter(|(staying, _)| !self.needs_others_than(staying))
+            self.reassignment().completed().filter(|(staying, _)| !self.needs_others_than(staying))
         {
             let (adding, removing) = (Vec::new(), Vec::new());
             self.set_replicas(Reassignment { replicas, isr, adding, removing });
@@ -388,17 +443,20 @@ impl<'a> PartitionChange<'a> {
     fn elect(&self) -> ElectionResult {
         let clean = |leader| ElectionResult { leader, unclean: false };
         let replicas = || self.replicas.iter().map(|(id, _)| *id);
-        let stays = |id: BrokerId| (id != NO_LEADER && self.may_lead(id)).then_some(id);
-        let preferred = || replicas().next().filter(|id| self.may_lead(*id));
+        let rank = |id: BrokerId| self.may_lead(id).then(|| leader_rank(self.image, id));
+        let best = self.isr.iter().copied().filter_map(rank).min();
+        let is_candidate = |id: BrokerId| best.is_some() && rank(id) == best;
+        let stays = |id: BrokerId| (id != NO_LEADER && is_candidate(id)).then_some(id);
+        let preferred = || replicas().next().filter(|id| is_candidate(*id));
         let in_sync = match self.election {
             Election::Preferred => preferred().or_else(|| stays(self.partition.leader)),
             Election::Next => {
                 let from_leader = replicas().skip_while(|id| *id != self.partition.leader);
-                from_leader.skip(1).chain(replicas()).find(|id| self.may_lead(*id))
+                from_leader.skip(1).chain(replicas()).find(|id| is_candidate(*id))
             }
             Election::Clean | Election::Unclean | Election::Forced => stays(self.partition.leader),
         };
-        let in_sync = in_sync.or_else(|| replicas().find(|id| self.may_lead(*id)));
+        let in_sync = in_sync.or_else(|| replicas().find(|id| is_candidate(*id)));
         if let Some(leader) = in_sync.or_else(|| self.eligible().into_iter().find(|id| self.can_lead(*id))) {
             return clean(leader);
         }

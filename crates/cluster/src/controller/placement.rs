@@ -12,7 +12,7 @@ use super::Refusal;
 use crate::image::{MetadataImage, TopicImage};
 
 /// Chooses replicas for `count` new partitions of `topic`, or of a new topic. The first replica of each is on a broker that may lead;
-/// fenced brokers are used only if the others do not suffice.
+/// fenced brokers are used only if the others do not suffice, and cordoned ones never.
 pub(super) fn place(
     image: &MetadataImage,
     topic: Option<&TopicImage>,
@@ -24,7 +24,7 @@ pub(super) fn place(
     let mut loads = Loads::new(image, topic, entropy);
     let active: Vec<BrokerId> = loads.active().collect();
     if active.is_empty() || loads.brokers.len() < replicas {
-        return Err((ErrorCode::InvalidReplicationFactor, too_few(&loads, replication_factor)));
+        return Err((ErrorCode::InvalidReplicationFactor, too_few(image, &loads, replication_factor)));
     }
     // Leaders are placed first, so that the followers can even out the remaining differences.
     let mut placed: Vec<Vec<BrokerId>> = Vec::with_capacity(count);
@@ -44,7 +44,7 @@ pub(super) fn place(
     Ok(placed)
 }
 
-/// A new partition with these replicas. Those that may lead are in sync, and the first of them leads.
+/// A new partition with these replicas. Those that may lead are in sync, and the first of them with the best [`leader_rank`] leads.
 pub(super) fn new_partition(
     image: &MetadataImage,
     topic: Uuid,
@@ -55,7 +55,7 @@ pub(super) fn new_partition(
     PartitionRecord {
         partition_id: number,
         topic_id: topic,
-        leader: isr.first().copied().unwrap_or(-1),
+        leader: isr.iter().copied().min_by_key(|id| leader_rank(image, BrokerId(*id))).unwrap_or(-1),
         isr,
         replicas: replicas.iter().map(|id| id.0).collect(),
         directories: replicas.iter().map(|id| directory(image, *id)).collect(),
@@ -67,7 +67,7 @@ pub(super) fn new_partition(
 
 /// Checks replicas that a client chose for a new partition.
 pub(super) fn validate_assignment(image: &MetadataImage, replicas: &[i32]) -> Result<Vec<BrokerId>, Refusal> {
-    let chosen = validate_replicas(image, replicas)?;
+    let chosen = validate_replicas(image, replicas, &[])?;
     if !chosen.iter().any(|id| is_active(image, *id)) {
         let text =
             "All brokers specified in the manual partition assignment are fenced or in controlled shutdown.";
@@ -76,8 +76,12 @@ pub(super) fn validate_assignment(image: &MetadataImage, replicas: &[i32]) -> Re
     Ok(chosen)
 }
 
-/// Checks replicas that a client chose: registered brokers, each once.
-pub(super) fn validate_replicas(image: &MetadataImage, replicas: &[i32]) -> Result<Vec<BrokerId>, Refusal> {
+/// Checks replicas that a client chose: registered brokers, each once. A cordoned broker has to be among the `present` replicas.
+pub(super) fn validate_replicas(
+    image: &MetadataImage,
+    replicas: &[i32],
+    present: &[BrokerId],
+) -> Result<Vec<BrokerId>, Refusal> {
     let refuse = |text: String| Err((ErrorCode::InvalidReplicaAssignment, text));
     if replicas.is_empty() {
         return refuse("The manual partition assignment includes an empty replica list.".to_owned());
@@ -94,14 +98,24 @@ pub(super) fn validate_replicas(image: &MetadataImage, replicas: &[i32]) -> Resu
                 "The manual partition assignment includes the broker {id} more than once."
             ));
         }
+        if image.is_cordoned(BrokerId(id)) && !present.contains(&BrokerId(id)) {
+            return refuse(format!(
+                "The manual partition assignment includes broker {id}, but it is cordoned."
+            ));
+        }
         seen.push(BrokerId(id));
     }
     Ok(seen)
 }
 
-/// How many brokers may lead.
+/// Among the replicas that may lead, only those with the lowest rank do.
+pub(super) fn leader_rank(image: &MetadataImage, id: BrokerId) -> (bool, bool) {
+    (image.degradation(id).is_some(), image.is_cordoned(id))
+}
+
+/// How many brokers may lead and get new replicas.
 pub(super) fn active_count(image: &MetadataImage) -> usize {
-    image.brokers().filter(|broker| is_active(image, broker.id)).count()
+    image.brokers().filter(|broker| is_active(image, broker.id) && !image.is_cordoned(broker.id)).count()
 }
 
 /// Whether a broker may lead and join an ISR.
@@ -117,7 +131,7 @@ pub(super) fn directory(image: &MetadataImage, id: BrokerId) -> Uuid {
     }
 }
 
-/// The load of every registered broker.
+/// The load of every registered broker that is not cordoned.
 pub(super) struct Loads<'a> {
     brokers: BTreeMap<BrokerId, Load<'a>>,
     /// By leader, how often each broker follows it in the topic: when a broker fails, the others should share its work.
@@ -142,7 +156,7 @@ impl<'a> Loads<'a> {
         topic: Option<&TopicImage>,
         entropy: &mut dyn FnMut() -> u64,
     ) -> Self {
-        let brokers = image.brokers().map(|broker| {
+        let brokers = image.brokers().filter(|broker| !image.is_cordoned(broker.id)).map(|broker| {
             let total = image.usage().broker_load(broker.id);
             let load = Load {
                 rack: broker.rack.as_deref(),
@@ -233,8 +247,16 @@ impl<'a> Loads<'a> {
     }
 }
 
-fn too_few(loads: &Loads<'_>, replication_factor: i16) -> String {
+fn too_few(image: &MetadataImage, loads: &Loads<'_>, replication_factor: i16) -> String {
     let registered = loads.brokers.len();
+    let cordoned = image.brokers().count() - registered;
+    if cordoned > 0 {
+        return format!(
+            "Unable to replicate the partition {replication_factor} time(s): {cordoned} broker(s) are cordoned, and only {} other \
+             broker(s) are online.",
+            loads.active().count()
+        );
+    }
     if loads.active().next().is_none() && registered > 0 {
         return "All brokers are currently fenced or in controlled shutdown.".to_owned();
     }

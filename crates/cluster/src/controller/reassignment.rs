@@ -57,10 +57,15 @@ impl Reassignment {
         let without = |ids: &[BrokerId]| -> Vec<BrokerId> {
             ids.iter().copied().filter(|id| !self.removing.contains(id)).collect()
         };
-        let (replicas, isr, adding) = (without(&self.replicas), without(&self.isr), without(&self.adding));
-        let awaited = if adding.len() < self.removing.len() { &replicas } else { &adding };
-        let is_done = awaited.iter().all(|id| isr.contains(id));
+        let (replicas, isr) = (without(&self.replicas), without(&self.isr));
+        let is_done = replicas.iter().all(|id| isr.contains(id) || !self.awaits(*id));
         (is_done && !isr.is_empty() && !replicas.is_empty()).then_some((replicas, isr))
+    }
+
+    /// Whether a replica has to be in sync for the reassignment to end.
+    pub(super) fn awaits(&self, id: BrokerId) -> bool {
+        let added = self.adding.iter().filter(|id| !self.removing.contains(id)).count();
+        !self.removing.contains(&id) && (self.adding.contains(&id) || added < self.removing.len())
     }
 }
 

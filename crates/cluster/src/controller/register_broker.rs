@@ -155,6 +155,9 @@ impl Controller<'_> {
                 edit(change, id);
             },
         ));
+        if before.is_some_and(|before| !before.fenced) {
+            records.extend(self.end_degradations());
+        }
         let response = BrokerRegistrationResponse { broker_epoch, ..BrokerRegistrationResponse::default() };
         Outcome { records, response }
     }

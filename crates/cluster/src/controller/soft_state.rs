@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_protocol::ids::BrokerId;
 
 use super::Settings;
+use super::stragglers::Stragglers;
 use crate::image::MetadataImage;
 use crate::limits::BROKER_CONNECTIONS_MAX;
 
@@ -25,6 +26,7 @@ pub struct SoftState {
     sessions: BTreeMap<BrokerId, BrokerSession>,
     pub(super) rebalance_due_ms: Option<i64>,
     pub(super) raise_due_ms: i64,
+    pub(super) stragglers: Stragglers,
     /// The latest time at which the driver should call next.
     expected_ms: Option<i64>,
 }
@@ -71,6 +73,7 @@ impl SoftState {
             sessions: BTreeMap::new(),
             rebalance_due_ms: rebalance_ms.map(|every| now_ms + every),
             raise_due_ms: now_ms,
+            stragglers: Stragglers::new(settings.straggler_timing, settings.broker_session_ms),
             expected_ms: None,
         };
         soft_state.add_sessions(image, now_ms);
@@ -108,7 +111,10 @@ impl SoftState {
     #[must_use]
     pub fn next_deadline_ms(&self) -> i64 {
         let sessions = self.sessions.values().map(|session| session.deadline_ms(self.session_ms));
-        sessions.chain(self.rebalance_due_ms).fold(self.raise_due_ms, i64::min)
+        sessions
+            .chain(self.rebalance_due_ms)
+            .chain(self.stragglers.due_ms())
+            .fold(self.raise_due_ms, i64::min)
     }
 
     /// Whether a broker's session under this registration is still valid.

@@ -1,5 +1,5 @@
-//! What the controller does without a request: it fences silent brokers, returns leadership to preferred leaders, raises
-//! internal topics to their replication factor, and re-evaluates eligible replicas and reassignments.
+//! What the controller does without a request: it fences silent brokers, degrades slow ones, returns leadership to preferred leaders,
+//! raises internal topics to their replication factor, and re-evaluates eligible replicas and reassignments.
 
 use std::fmt;
 
@@ -9,13 +9,17 @@ use super::placement::{Loads, active_count};
 use super::reassignment::{is_in_progress, start};
 use super::soft_state::SoftState;
 use super::{Context, Controller, Outcome};
-use crate::image::{MetadataImage, MetadataRecord, PartitionImage};
+use crate::image::{MetadataImage, MetadataRecord, PartitionImage, Slowness};
 
 /// Something that a tick has done, for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TickEvent {
     /// The broker's session has expired.
     Fenced(BrokerId),
+    /// The broker is persistently much slower than its peers.
+    Degraded(BrokerId, Slowness),
+    /// The broker is no longer degraded.
+    Restored(BrokerId),
     /// This many partitions are led by their preferred leader again.
     Rebalanced(usize),
     /// This many partitions of an internal topic get more replicas.
@@ -26,6 +30,8 @@ impl fmt::Display for TickEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Fenced(id) => write!(f, "broker {id} is fenced: its session expired"),
+            Self::Degraded(id, slowness) => write!(f, "broker {id} is degraded: {slowness}"),
+            Self::Restored(id) => write!(f, "broker {id} is no longer degraded"),
             Self::Rebalanced(count) => write!(f, "{count} partition(s) return to their preferred leader"),
             Self::Raised(topic, count) => write!(f, "{count} partition(s) of {topic} get more replicas"),
         }
@@ -47,6 +53,11 @@ impl Controller<'_> {
                 soft_state.forget(id);
                 response.push(TickEvent::Fenced(id));
             }
+        }
+        if soft_state.stragglers.due_ms().is_some_and(|due| due <= now_ms) {
+            let outcome = self.route_around_stragglers(&mut soft_state.stragglers, now_ms);
+            records.extend(outcome.records);
+            response.extend(outcome.response);
         }
         let mut rebalance_again = false;
         if soft_state.rebalance_due_ms.is_some_and(|due| due <= now_ms) {

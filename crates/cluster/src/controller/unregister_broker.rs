@@ -46,6 +46,9 @@ impl Controller<'_> {
                 }
             },
         ));
+        if !broker.fenced {
+            records.extend(self.end_degradations());
+        }
         Outcome { records, response: UnregisterBrokerResponse::default() }
     }
 }

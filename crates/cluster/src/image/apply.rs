@@ -10,8 +10,8 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 
 use super::usage::{copy_bytes, setting_bytes, settings_bytes};
 use super::{
-    BrokerImage, CopyRound, Endpoint, MetadataDelta, MetadataImage, MetadataRecord, PartitionImage, Resource,
-    TopicImage, collision_key,
+    BrokerCondition, BrokerImage, CopyRound, Endpoint, MetadataDelta, MetadataImage, MetadataRecord,
+    PartitionImage, Resource, TopicImage, collision_key,
 };
 
 /// A record that does not fit the image: the log is corrupt or was written by something else.
@@ -38,6 +38,10 @@ impl MetadataImage {
                 Arc::make_mut(&mut self.brokers).remove(&BrokerId(record.broker_id));
             }
             MetadataRecord::BrokerRegistrationChange(record) => self.change_broker(record, delta)?,
+            MetadataRecord::BrokerCondition(record) => {
+                self.broker_mut(record.broker_id, record.broker_epoch, delta)?.condition =
+                    BrokerCondition::from_record(record)?;
+            }
             MetadataRecord::FenceBroker(record) => {
                 self.broker_mut(record.id, record.epoch, delta)?.fenced = true;
             }
@@ -97,6 +101,7 @@ impl MetadataImage {
             let levels = (feature.min_supported_version, feature.max_supported_version);
             (feature.name.as_str().to_owned(), levels)
         });
+        let same_process = self.broker(id).filter(|known| known.epoch == record.broker_epoch);
         let broker = BrokerImage {
             id,
             epoch: record.broker_epoch,
@@ -106,6 +111,7 @@ impl MetadataImage {
             rack: record.rack.as_ref().map(|rack| rack.as_str().to_owned()),
             fenced: record.fenced,
             in_controlled_shutdown: record.in_controlled_shutdown,
+            condition: same_process.map(|known| known.condition).unwrap_or_default(),
             log_dirs: record.log_dirs.clone(),
             directory_epochs: record
                 .directory_epochs
@@ -194,6 +200,8 @@ impl MetadataImage {
             isr: brokers(&record.isr),
             eligible: brokers(record.eligible_leader_replicas.as_deref().unwrap_or_default()),
             last_eligible: brokers(record.last_known_elr.as_deref().unwrap_or_default()),
+            degraded: brokers(&record.degraded_replicas),
+            returning: brokers(&record.returning_replicas),
             removing: brokers(&record.removing_replicas),
             adding: brokers(&record.adding_replicas),
             leader: BrokerId(record.leader),
@@ -324,6 +332,12 @@ fn change(partition: &mut PartitionImage, record: &PartitionChangeRecord) {
     }
     if let Some(last_eligible) = &record.last_known_elr {
         partition.last_eligible = brokers(last_eligible);
+    }
+    if let Some(degraded) = &record.degraded_replicas {
+        partition.degraded = brokers(degraded);
+    }
+    if let Some(returning) = &record.returning_replicas {
+        partition.returning = brokers(returning);
     }
     if let Some(replicas) = &record.replicas {
         partition.replicas = brokers(replicas);

@@ -3,6 +3,7 @@
 
 mod access;
 mod apply;
+mod condition;
 mod copy;
 mod delta;
 mod record;
@@ -21,12 +22,14 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use crate::acl::Acls;
 use crate::config::{ConfigMap, Layers};
 use crate::controller::{FULL_DIRECTORY, LOST_DIRECTORY};
+use crate::limits::DEGRADED_ISR_MIN;
 use crate::ownership::Owned;
 use crate::quotas::ClientQuotas;
 
 pub use access::Users;
 pub(crate) use access::{HAD_USERS, acl_record, credential_record};
 pub use apply::ApplyError;
+pub use condition::{ALL_LOG_DIRS, BrokerCondition, Degradation, LatencyKind, Slowness};
 pub(crate) use copy::shared_note_record;
 pub use copy::{CopyRound, TopicCopy};
 pub use delta::MetadataDelta;
@@ -100,6 +103,8 @@ pub struct BrokerImage {
     pub fenced: bool,
     /// Whether it is about to stop.
     pub in_controlled_shutdown: bool,
+    /// Whether it is cordoned or degraded.
+    pub condition: BrokerCondition,
     /// Ids of its log directories.
     pub log_dirs: Vec<Uuid>,
     /// For each log directory, the last broker epoch that it had stored while the broker was unfenced. Includes directories that are
@@ -159,6 +164,10 @@ pub struct PartitionImage {
     pub eligible: Vec<BrokerId>,
     /// Replicas that were eligible and may have lost records since.
     pub last_eligible: Vec<BrokerId>,
+    /// Replicas that are kept out of the ISR because their brokers are degraded.
+    pub degraded: Vec<BrokerId>,
+    /// Replicas that were kept out, and may rejoin the ISR but have not yet.
+    pub returning: Vec<BrokerId>,
     /// Replicas that a reassignment removes.
     pub removing: Vec<BrokerId>,
     /// Replicas that a reassignment adds; cancelling it removes them again. Those that only an earlier target had are in `removing`, too.
@@ -184,6 +193,19 @@ impl PartitionImage {
     #[must_use]
     pub fn replication_factor(&self) -> usize {
         self.replicas.iter().filter(|id| !self.adding.contains(id)).count()
+    }
+
+    /// Whether a replica would be in the ISR if its broker had not been degraded.
+    #[must_use]
+    pub fn lacks_slow_replica(&self) -> bool {
+        !self.degraded.is_empty() || !self.returning.is_empty()
+    }
+
+    /// How many replicas have to be in sync to commit records, given the topic's `min.insync.replicas`.
+    #[must_use]
+    pub fn min_isr(&self, configured: usize) -> usize {
+        let floor = if self.lacks_slow_replica() { DEGRADED_ISR_MIN } else { 0 };
+        configured.max(floor).min(self.replication_factor())
     }
 
     /// Whether a replica is missing in the ISR, other than one that is being added.

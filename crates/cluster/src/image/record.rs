@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 use ottla_protocol::generated::records::{
-    AccessControlEntryRecord, BrokerRegistrationChangeRecord, BucketOwnerRecord, ClientQuotaRecord,
-    ConfigRecord, CopyRoundRecord, FeatureLevelRecord, FenceBrokerRecord, NoOpRecord, PartitionChangeRecord,
-    PartitionRecord, PartitionTierRecord, ProducerIdsRecord, RegisterBrokerRecord,
+    AccessControlEntryRecord, BrokerConditionRecord, BrokerRegistrationChangeRecord, BucketOwnerRecord,
+    ClientQuotaRecord, ConfigRecord, CopyRoundRecord, FeatureLevelRecord, FenceBrokerRecord, NoOpRecord,
+    PartitionChangeRecord, PartitionRecord, PartitionTierRecord, ProducerIdsRecord, RegisterBrokerRecord,
     RemoveAccessControlEntryRecord, RemoveTopicRecord, RemoveUserScramCredentialRecord, RetiredTierRecord,
     SharedNoteRecord, TopicCopyRecord, TopicRecord, TopicTierRecord, UnfenceBrokerRecord,
     UnregisterBrokerRecord, UserScramCredentialRecord,
@@ -154,6 +154,8 @@ metadata_records! {
     CopyRound(CopyRoundRecord) written 0,
     /// A note of the copying program that belongs to no topic was stored or removed.
     SharedNote(SharedNoteRecord) written 0,
+    /// A broker was cordoned or degraded, or no longer is.
+    BrokerCondition(BrokerConditionRecord) written 0,
     /// Nothing.
     NoOp(NoOpRecord) written 0,
 }

@@ -18,7 +18,7 @@ impl MetadataImage {
     /// nobody has to hold all of them in memory.
     pub fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
         let features = self.features().map(|(name, level)| feature_record(name, level));
-        let brokers = self.brokers().map(|broker| broker_record(broker));
+        let brokers = self.brokers().map(|broker| broker_record(broker)).chain(self.condition_records());
         let topics = self.topics().flat_map(|topic| {
             let partitions =
                 topic.partitions().map(|(number, partition)| partition_record(topic.id, number, partition));
@@ -166,6 +166,8 @@ fn partition_record(topic_id: Uuid, partition_id: i32, partition: &PartitionImag
         isr: ids(&partition.isr),
         removing_replicas: ids(&partition.removing),
         adding_replicas: ids(&partition.adding),
+        degraded_replicas: ids(&partition.degraded),
+        returning_replicas: ids(&partition.returning),
         leader: partition.leader.0,
         leader_recovery_state: i8::from(partition.recovering),
         leader_epoch: partition.leader_epoch.0,

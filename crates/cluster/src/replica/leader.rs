@@ -215,7 +215,7 @@ impl LeaderState {
         self.followers.retain(|id, _| leadership.replicas.contains(id));
         self.leadership = leadership;
         for (id, follower) in &mut self.followers {
-            follower.joins &= !self.leadership.isr.contains(id) && !self.leadership.full.contains(id);
+            follower.joins &= !self.leadership.isr.contains(id) && !self.leadership.kept_out.contains(id);
         }
     }
 
@@ -314,7 +314,7 @@ impl LeaderState {
                 any_lags = true;
             }
             let recent = follower.caught_up_ms.is_some_and(|at_ms| now_ms - at_ms <= context.join_ms());
-            let is_kept_out = self.leadership.isr.contains(id) || self.leadership.full.contains(id);
+            let is_kept_out = self.leadership.isr.contains(id) || self.leadership.kept_out.contains(id);
             follower.joins = !is_kept_out
                 && recent
                 && follower.matches

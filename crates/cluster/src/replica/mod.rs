@@ -90,8 +90,8 @@ pub struct Leadership {
     pub isr: Vec<BrokerId>,
     /// How many replicas have to be in sync before anything is committed.
     pub min_insync_replicas: usize,
-    /// Replicas without disk space, which may not join the ISR.
-    pub full: Vec<BrokerId>,
+    /// Replicas that may not join the ISR, because they have no disk space or their brokers are degraded.
+    pub kept_out: Vec<BrokerId>,
     /// Eligible leader replicas (KIP-966): they may lead next although they are not in sync. There are some only while the ISR is smaller
     /// than the controller's `min.insync.replicas`.
     pub eligible: Vec<BrokerId>,
@@ -105,16 +105,24 @@ impl Leadership {
     /// all of them (as in Kafka) except those being added: otherwise it could commit nothing until these have caught up.
     #[must_use]
     pub fn of(partition: &PartitionImage, min_insync_replicas: usize) -> Self {
-        Self {
+        let is_kept_out = |id: &BrokerId| partition.is_full_on(*id) || partition.degraded.contains(id);
+        let leadership = Self {
             epoch: partition.leader_epoch,
             partition_epoch: partition.partition_epoch,
             replicas: partition.replicas.clone(),
             isr: partition.isr.clone(),
-            min_insync_replicas: min_insync_replicas.min(partition.replication_factor()),
-            full: partition.replicas.iter().copied().filter(|id| partition.is_full_on(*id)).collect(),
+            min_insync_replicas: partition.min_isr(min_insync_replicas),
+            kept_out: partition.replicas.iter().copied().filter(is_kept_out).collect(),
             eligible: partition.eligible.clone(),
             yields_from: None,
+        };
+        if planted(Bug::CommitsAloneWhenDegraded)
+            && min_insync_replicas == 1
+            && partition.lacks_slow_replica()
+        {
+            return Self { min_insync_replicas, eligible: Vec::new(), ..leadership };
         }
+        leadership
     }
 
     /// Whether acks=all is accepted and records can be committed. False while there are eligible replicas, even if this broker's own
@@ -125,11 +133,11 @@ impl Leadership {
         self.isr.len() >= self.min_insync_replicas && self.eligible.is_empty()
     }
 
-    /// Whether, since `before`, a replica has left the ISR or has got disk space again, so that it may rejoin.
+    /// Whether, since `before`, a replica has left the ISR or is no longer kept out, so that it may rejoin.
     #[must_use]
     pub fn has_new_outsider(&self, before: &Self) -> bool {
         let has_left = before.isr.iter().any(|id| !self.isr.contains(id));
-        has_left || before.full.iter().any(|id| !self.full.contains(id))
+        has_left || before.kept_out.iter().any(|id| !self.kept_out.contains(id))
     }
 }
 

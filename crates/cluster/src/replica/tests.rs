@@ -10,7 +10,7 @@ fn leadership(isr: &[i32], min_insync_replicas: usize) -> Leadership {
         replicas: ids.clone(),
         isr: ids,
         min_insync_replicas,
-        full: Vec::new(),
+        kept_out: Vec::new(),
         eligible: Vec::new(),
         yields_from: None,
     }
@@ -55,6 +55,8 @@ fn a_partition_asks_for_no_more_replicas_than_it_has() {
             isr: ids(&[1]),
             eligible: Vec::new(),
             last_eligible: Vec::new(),
+            degraded: Vec::new(),
+            returning: Vec::new(),
             removing: Vec::new(),
             adding: ids(adding),
             leader: BrokerId(1),

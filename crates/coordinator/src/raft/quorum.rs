@@ -357,11 +357,16 @@ impl Quorum {
         tracing::warn!(
             "the disk of the metadata log is full: transferring the leadership to another coordinator"
         );
-        if transfer_leadership(&self.raft, self.me).await {
+        if transfer_leadership(&self.raft, self.me, &[]).await {
             RequestError::NotLeader
         } else {
             RequestError::NoSpace
         }
+    }
+
+    /// Hands over leadership to a voter that is not among these nodes, if there is one.
+    pub(crate) async fn transfer_away_from(&self, nodes: &[i32]) {
+        transfer_leadership(&self.raft, self.me, nodes).await;
     }
 
     /// Completes when the disk has been hanging for so long that this node has to stop and let another lead. A node that is the only
@@ -378,7 +383,7 @@ impl Quorum {
                 "the disk of the metadata log hangs: a request has not finished within {DISK_HANG_MAX:?}"
             );
             tracing::error!("{why}");
-            transfer_leadership(&raft, me).await;
+            transfer_leadership(&raft, me, &[]).await;
             RequestError::Fenced(why)
         }
     }
@@ -388,7 +393,7 @@ impl Quorum {
     /// # Errors
     /// When the node was fenced, or these cannot be closed.
     pub(crate) async fn stop(self) -> Result<(), RequestError> {
-        transfer_leadership(&self.raft, self.me).await;
+        transfer_leadership(&self.raft, self.me, &[]).await;
         self.snapshot_task.stop.notify_one();
         // A panic of the task was logged already, and the log is closed in any case.
         self.snapshot_task.task.await.ok();
@@ -408,7 +413,8 @@ impl Quorum {
 }
 
 /// Hands over leadership to the most advanced voter, so that no election timeout has to pass. Returns whether another node leads now.
-async fn transfer_leadership(raft: &Raft, me: VoterId) -> bool {
+/// The nodes in `excluded` are no candidates.
+async fn transfer_leadership(raft: &Raft, me: VoterId, excluded: &[i32]) -> bool {
     let metrics = raft.metrics().borrow_watched().clone();
     if leader(&metrics) != Some(me) {
         return false;
@@ -417,7 +423,8 @@ async fn transfer_leadership(raft: &Raft, me: VoterId) -> bool {
     let lives = |id: &VoterId| silence.get(id).is_some_and(|ago| *ago < NODE_LIVES);
     let voters: BTreeSet<_> = metrics.membership_config.voter_ids().collect();
     let others = metrics.replication.iter().flatten();
-    let others = others.filter(|(id, _)| **id != me && voters.contains(id) && lives(id));
+    let others =
+        others.filter(|(id, _)| **id != me && voters.contains(id) && lives(id) && !excluded.contains(&id.id));
     let others: Vec<_> = others.map(|(id, matching)| (*id, matching.map(|last| last.index))).collect();
     let most = others.iter().map(|(_, matching)| *matching).max();
     let best = || others.iter().filter(|(_, matching)| Some(*matching) == most).map(|(id, _)| *id);

@@ -23,6 +23,9 @@ use super::rights::Rights;
 use crate::controller_request::Origin;
 use crate::limits::DESCRIBED_RESOURCES_MAX;
 
+/// `ConfigOperation` that removes a value.
+const DELETE: i8 = 1;
+
 /// DescribeConfigs, by the metadata that this node has. It need not lead.
 pub(super) fn describe(
     state: &ServerState,
@@ -99,7 +102,9 @@ fn refusal(state: &ServerState, resource: &AlterConfigsResource) -> Option<&'sta
     };
     let is_coordinator =
         state.local_node.view().members.membership().nodes().any(|(node, _)| node.id == id.0);
-    (is_coordinator && state.driver.published.image().broker(id).is_none()).then_some(
+    // Kafka's reassignment tool deletes the throttles of every node, whether they are set or not.
+    let sets_value = resource.configs.iter().any(|config| config.config_operation != DELETE);
+    (sets_value && is_coordinator && state.driver.published.image().broker(id).is_none()).then_some(
         "this node is a coordinator and no broker: a setting for it alone would have no effect. Set it for all (--entity-default)",
     )
 }

@@ -564,7 +564,7 @@ fn a_replica_that_has_room_again_is_looked_at_although_nothing_is_written() {
             replicas: vec![BrokerId(1), BrokerId(2)],
             isr: vec![BrokerId(1)],
             min_insync_replicas: 1,
-            full: full.iter().copied().map(BrokerId).collect(),
+            kept_out: full.iter().copied().map(BrokerId).collect(),
             eligible: Vec::new(),
             yields_from: None,
         };

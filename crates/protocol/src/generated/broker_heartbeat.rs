@@ -29,6 +29,14 @@ pub struct BrokerHeartbeatRequest {
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
     /// Ottla only: the log directories in which `BrokerEpoch` is stored durably. (versions 1+, tag 10000)
     pub current_log_dirs: Vec<Uuid>,
+    /// Ottla only: median microseconds of recent syncs in the slowest log directory; 0 if there were too few. (versions 1+, tag 10001)
+    pub sync_us: i32,
+    /// Ottla only: how long other brokers have recently taken to respond to this one. (versions 1+, tag 10002)
+    pub round_trips: Vec<RoundTrip>,
+    /// Ottla only: the broker's wall clock. (versions 1+, tag 10003)
+    pub time_ms: i64,
+    /// Ottla only: `min.insync.replicas` in the broker's static configuration; 0 if it is not set. (versions 1+, tag 10004)
+    pub min_insync_replicas: i32,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -44,6 +52,10 @@ impl Default for BrokerHeartbeatRequest {
             offline_log_dirs: Vec::new(),
             cordoned_log_dirs: None,
             current_log_dirs: Vec::new(),
+            sync_us: 0,
+            round_trips: Vec::new(),
+            time_ms: 0,
+            min_insync_replicas: 0,
             unknown_tags: Tags::default(),
         }
     }
@@ -64,6 +76,10 @@ impl BrokerHeartbeatRequest {
                 0 if version >= 1 => out.offline_log_dirs = r.array(16, Reader::uuid),
                 1 if version >= 2 => out.cordoned_log_dirs = r.nullable_array(16, Reader::uuid),
                 10000 if version >= 1 => out.current_log_dirs = r.array(16, Reader::uuid),
+                10001 if version >= 1 => out.sync_us = r.i32(),
+                10002 if version >= 1 => out.round_trips = r.array(1, |r| RoundTrip::read(r, version)),
+                10003 if version >= 1 => out.time_ms = r.i64(),
+                10004 if version >= 1 => out.min_insync_replicas = r.i32(),
                 _ => return false,
             }
             true
@@ -102,6 +118,26 @@ impl BrokerHeartbeatRequest {
                     w.array(&self.current_log_dirs, Writer::uuid);
                 });
             }
+            if version >= 1 && self.sync_us != 0 {
+                w.tag(10001, |w| {
+                    w.i32(self.sync_us);
+                });
+            }
+            if version >= 1 && !self.round_trips.is_empty() {
+                w.tag(10002, |w| {
+                    w.array(&self.round_trips, |w, x| x.write(w, version));
+                });
+            }
+            if version >= 1 && self.time_ms != 0 {
+                w.tag(10003, |w| {
+                    w.i64(self.time_ms);
+                });
+            }
+            if version >= 1 && self.min_insync_replicas != 0 {
+                w.tag(10004, |w| {
+                    w.i32(self.min_insync_replicas);
+                });
+            }
         });
     }
 }
@@ -118,6 +154,47 @@ impl crate::wire::Message for BrokerHeartbeatRequest {
 
     fn write(&self, w: &mut Writer, version: i16) {
         self.write(w, version);
+    }
+}
+
+/// Part of `BrokerHeartbeatRequest`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct RoundTrip {
+    /// (versions 1+)
+    pub broker_id: i32,
+    /// (versions 1+)
+    pub median_us: i32,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl RoundTrip {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, version: i16) -> Self {
+        let mut out = Self::default();
+        if version >= 1 {
+            out.broker_id = r.i32();
+            out.median_us = r.i32();
+        }
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, version: i16) {
+        if version >= 1 {
+            w.i32(self.broker_id);
+        }
+        if version < 1 && self.broker_id != 0 {
+            w.refuse("BrokerHeartbeatRequest.BrokerId", version);
+        }
+        if version >= 1 {
+            w.i32(self.median_us);
+        }
+        if version < 1 && self.median_us != 0 {
+            w.refuse("BrokerHeartbeatRequest.MedianUs", version);
+        }
+        w.unknown_tags(&self.unknown_tags);
     }
 }
 

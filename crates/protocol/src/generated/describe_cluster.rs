@@ -226,6 +226,12 @@ pub struct DescribeClusterBroker {
     pub rack: Option<Str>,
     /// (versions 2+)
     pub is_fenced: bool,
+    /// Ottla only: whether all of its log directories are cordoned. (versions 2+, tag 10000)
+    pub is_cordoned: bool,
+    /// Ottla only: when it was degraded for being slow. (versions 2+, tag 10001)
+    pub degraded_since_ms: i64,
+    /// Ottla only: the measurements for which it was degraded; null if it is not. (versions 2+, tag 10002, nullable in 2+)
+    pub degraded_reason: Option<Str>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -241,7 +247,16 @@ impl DescribeClusterBroker {
         if version >= 2 {
             out.is_fenced = r.bool();
         }
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                10000 if version >= 2 => out.is_cordoned = r.bool(),
+                10001 if version >= 2 => out.degraded_since_ms = r.i64(),
+                10002 if version >= 2 => out.degraded_reason = r.nullable_str(),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -254,6 +269,22 @@ impl DescribeClusterBroker {
         if version >= 2 {
             w.bool(self.is_fenced);
         }
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if version >= 2 && self.is_cordoned {
+                w.tag(10000, |w| {
+                    w.bool(self.is_cordoned);
+                });
+            }
+            if version >= 2 && self.degraded_since_ms != 0 {
+                w.tag(10001, |w| {
+                    w.i64(self.degraded_since_ms);
+                });
+            }
+            if version >= 2 && self.degraded_reason.is_some() {
+                w.tag(10002, |w| {
+                    w.nullable_str(&self.degraded_reason);
+                });
+            }
+        });
     }
 }

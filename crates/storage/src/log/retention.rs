@@ -106,7 +106,16 @@ impl LogRetention<'_> {
             self.roller().roll_if_room()?;
         }
         removed.extend(self.remove_first(due.min(self.store.segments.removable(uploaded).count()), now_ms)?);
+        if removed.first().is_some_and(|first| first.base_offset < self.store.evicted_below) {
+            self.store.deleted.skip_next_delay();
+        }
         Ok(removed)
+    }
+
+    /// Makes the segments below `end` due for [`LogRetention::apply_local_retention`], whatever their age and size. Returns whether
+    /// that adds any.
+    pub fn evict_below(&mut self, end: Offset) -> bool {
+        std::mem::replace(&mut self.store.evicted_below, end) < end
     }
 
     /// Whether the removal at `now_ms` has found no room for a producer snapshot. The owner should make some, and apply retention again.

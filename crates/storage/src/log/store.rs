@@ -37,6 +37,8 @@ pub(super) struct SegmentStore {
     pub(super) gaps_below: Offset,
     pub(super) resume_files: ResumeFiles,
     pub(super) deleted: DeletedFiles,
+    /// Uploaded segments below this offset do not wait for their local retention, since the disk is nearly full.
+    pub(super) evicted_below: Offset,
     pub(super) shared_files: Arc<SharedFiles>,
     /// Counts truncations and moves. A sync that began before one says nothing about data appended after it.
     pub(super) truncations: u64,
@@ -59,6 +61,7 @@ impl SegmentStore {
             gaps_below: Offset(0),
             resume_files: ResumeFiles::default(),
             deleted: DeletedFiles::default(),
+            evicted_below: Offset(0),
             shared_files: Arc::default(),
             truncations: 0,
             is_changed: false,

@@ -221,7 +221,8 @@ impl LocalTier<'_> {
         let expired = self
             .reader()
             .expired_count(ms, now_ms, high_watermark, |it| self.locally_aged_from_ms(it, now_ms))?;
-        Ok(self.store.segments.excess_count(bytes, high_watermark).max(expired))
+        let evicted = self.store.segments.removable(self.store.evicted_below.min(high_watermark)).count();
+        Ok(self.store.segments.excess_count(bytes, high_watermark).max(expired).max(evicted))
     }
 
     /// A segment with a timestamp in the future is as old as its last write: it would keep itself and all later ones on the disk.

@@ -303,6 +303,19 @@ fn a_timestamp_in_the_future_holds_up_total_retention_but_not_the_local_one() {
 }
 
 #[test]
+fn eviction_removes_only_uploaded_segments_and_frees_their_space_at_once() {
+    let mut log = open(&FaultyFiles::new(), LogConfig { segment_bytes: 400, ..LogConfig::default() });
+    (0..8).for_each(|_| append_at(&mut log, 0));
+    assert!(log.retention().evict_below(Offset(4)));
+    assert_eq!(log.retention().apply_retention(0, Offset(8)).unwrap(), []);
+    for (uploaded, start) in [(0, 0), (2, 2), (6, 4)] {
+        log.retention().apply_local_retention(0, Offset(8), Offset(uploaded)).unwrap();
+        log.retention().remove_deleted(0).unwrap();
+        assert_eq!((log.start_offset().0, log.retention().next_removal_ms()), (start, None));
+    }
+}
+
+#[test]
 fn a_tiered_segment_that_begins_in_the_future_is_closed_by_the_clock() {
     for (timestamp, now_ms, count) in [(1 << 50, 100, 1), (1 << 50, 101, 2), (0, 101, 1)] {
         let mut log = open(&FaultyFiles::new(), LogConfig { segment_ms: 100, ..LogConfig::default() });

@@ -202,8 +202,8 @@ impl Logs {
         lock(&self.places).preferred.extract_if(all, |_, _| true).for_each(drop);
     }
 
-    /// The directory for a partition: the one it has, otherwise a healthy one, if possible with space: the preferred one, or else that
-    /// with the fewest partitions.
+    /// The directory for a partition: the one it has, otherwise a healthy one, if possible not cordoned and with space: the preferred
+    /// one, or else that with the fewest partitions.
     pub(super) fn place(&self, name: &TopicPartition) -> usize {
         self.place_in(name, None)
     }
@@ -219,7 +219,13 @@ impl Logs {
             (0..self.directories.len()).filter(|&i| self.directories[i].directory.fenced().is_none());
         let rank = |&i: &usize| {
             let place = &self.directories[i];
-            (place.directory.is_full(), preferred != Some(i), place.partitions.load(Ordering::Relaxed))
+            let is_cordoned = place.is_cordoned.load(Ordering::Relaxed);
+            (
+                is_cordoned,
+                place.directory.is_full(),
+                preferred != Some(i),
+                place.partitions.load(Ordering::Relaxed),
+            )
         };
         let place = wanted.or_else(|| healthy.min_by_key(rank)).unwrap_or(0);
         self.directories[place].partitions.fetch_add(1, Ordering::Relaxed);

@@ -10,6 +10,7 @@
 
 mod backoff;
 mod descriptions;
+mod eviction;
 #[cfg(any(test, feature = "testing"))]
 pub mod faults;
 mod host;
@@ -39,7 +40,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::partitions::Partitions;
+use crate::partitions::{Partitions, maintenance};
 use host::BrokerHost;
 use operations::Operations;
 use ownership::OwnerChecks;
@@ -89,6 +90,7 @@ pub fn start(
     let Some(remote) = partitions.remote.clone() else { return Vec::new() };
     let (host, changes) = BrokerHost::new(partitions.clone(), remote.clone(), controller.clone());
     let rounds = tokio::spawn(rounds::run(host.clone(), stop.clone()));
+    let evictions = maintenance::every(eviction::CHECK_INTERVAL, partitions, stop, eviction::evict);
     let checks = OwnerChecks::new(host.clone());
     let (partitions, controller, stop) = (partitions.clone(), controller.clone(), stop.clone());
     let others = tokio::spawn(async move {
@@ -100,7 +102,7 @@ pub fn start(
         })
         .await;
     });
-    vec![rounds, others]
+    vec![rounds, evictions, others]
 }
 
 /// The bucket of this broker.

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use ottla_broker_records::api::request::Context;
 use ottla_broker_records::api::state::State;
+use ottla_broker_replicas::disks::logs::absolute;
 use ottla_broker_replicas::limits::PREFERRED_DIRECTORIES_MAX;
 use ottla_cluster::controller::validate_topic_name;
 use ottla_cluster::features::{DIRECTORY_MOVES_LEVEL, OTTLA_FEATURE};
@@ -15,8 +16,6 @@ use ottla_protocol::generated::alter_replica_log_dirs::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsRequest,
     AlterReplicaLogDirsResponse,
 };
-
-use super::describe_log_dirs::absolute;
 
 /// Answers AlterReplicaLogDirs when it is the client's turn, since a look at the directories may wait for a disk.
 pub(crate) async fn handle(
@@ -37,6 +36,12 @@ fn alter(state: &State, request: &AlterReplicaLogDirsRequest) -> AlterReplicaLog
         match paths.iter().position(|own| *own == named) {
             None => ErrorCode::LogDirNotFound,
             Some(place) if directories[place].failed => ErrorCode::KafkaStorageError,
+            Some(place) if directories[place].is_cordoned && !is_in(state, &image, topic, index, place) => {
+                first_refusal.get_or_insert_with(|| {
+                    (format!("{topic}-{index}"), path.to_owned(), "it is cordoned".to_owned())
+                });
+                ErrorCode::InvalidReplicaAssignment
+            }
             Some(place) => assign(state, &image, topic, index, place).unwrap_or_else(|(code, why)| {
                 first_refusal.get_or_insert_with(|| (format!("{topic}-{index}"), path.to_owned(), why));
                 code
@@ -47,6 +52,12 @@ fn alter(state: &State, request: &AlterReplicaLogDirsRequest) -> AlterReplicaLog
         tracing::warn!(partition, directory, why, "refused to move a replica to another log directory");
     }
     response
+}
+
+/// Whether a replica is in this directory already. Naming it then moves nothing, or cancels a move.
+fn is_in(state: &State, image: &MetadataImage, topic: &str, index: i32, place: usize) -> bool {
+    let (logs, replica) = (&state.partitions.logs, state.partitions.partition_by_name(image, topic, index));
+    replica.is_ok_and(|it| logs.directory_count() == 1 || logs.directory_of(it.key()) == Some(place))
 }
 
 /// The code for one replica. An error has a reason for the broker's log, since the response has no room for one.

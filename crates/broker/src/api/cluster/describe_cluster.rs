@@ -34,7 +34,8 @@ pub(crate) fn handle(
             ..Default::default()
         };
     }
-    let mut brokers = state.all_endpoints(&state.image(), connection.listener());
+    let image = state.image();
+    let mut brokers = state.all_endpoints(&image, connection.listener());
     brokers.retain(|broker| request.include_fenced_brokers || !broker.fenced);
     DescribeClusterResponse {
         endpoint_type: BROKERS,
@@ -52,6 +53,9 @@ pub(crate) fn handle(
                 port: broker.port,
                 rack: broker.rack.map(Into::into),
                 is_fenced: broker.fenced,
+                is_cordoned: image.is_cordoned(broker.id),
+                degraded_since_ms: image.degradation(broker.id).map_or(0, |it| it.since_ms),
+                degraded_reason: image.degradation(broker.id).map(|it| it.slowness.to_string().into()),
                 ..Default::default()
             })
             .collect(),

@@ -1,12 +1,11 @@
 //! DescribeLogDirs: lists the partitions in each log directory and their sizes, and the copies of those that are being moved there.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::path::{Path, PathBuf};
 
 use ottla_broker_clients::clock::now_ms;
 use ottla_broker_records::api::request::Context;
 use ottla_broker_records::api::state::State;
-use ottla_broker_replicas::disks::logs::Move;
+use ottla_broker_replicas::disks::logs::{Move, absolute};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeLogDirsResult,
@@ -20,12 +19,6 @@ pub(crate) async fn handle(context: Context, request: DescribeLogDirsRequest) ->
     let work = move || describe(&describing, &request);
     let results = state.work_queues.descriptions.run_blocking(client, work).await;
     DescribeLogDirsResponse { results, ..Default::default() }
-}
-
-/// A log directory as clients see it: `./data/` is `/srv/data` for a broker that runs in `/srv`. Links are not followed, since the disk may
-/// have failed.
-pub(super) fn absolute(path: &Path) -> PathBuf {
-    std::path::absolute(path).as_deref().unwrap_or(path).components().collect()
 }
 
 /// Indexes of the requested partitions, by topic; `None` for all.
@@ -102,6 +95,7 @@ fn describe(state: &State, request: &DescribeLogDirsRequest) -> Vec<DescribeLogD
                 .collect(),
             total_bytes: directory.total_bytes,
             usable_bytes: directory.usable_bytes,
+            is_cordoned: directory.is_cordoned,
             ..Default::default()
         })
         .collect()

@@ -64,6 +64,7 @@ fn context(
         registration: watch::channel(registration).1,
         image,
         offline_dirs: Box::new(Vec::new),
+        condition: Box::new(Default::default),
         on_registered: Box::new(|_| {}),
         on_membership: Box::new(|_| {}),
         is_isolated: Box::new(|_| false),

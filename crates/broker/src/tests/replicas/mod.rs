@@ -2,6 +2,7 @@
 
 mod closest_replica;
 mod cluster;
+mod condition;
 mod copies;
 mod directory_moves;
 mod failover;

@@ -127,6 +127,10 @@ keys! {
         "num.replica.fetchers", Int, Some("1"), ClusterWide, Any,
         NotUsed("a broker has one fetcher for each leader, which fetches all partitions together"),
     );
+    pub const OTTLA_SLOW_BROKER_DETECTION_ENABLE: Key<bool> = KeyDef::new(
+        "ottla.slow.broker.detection.enable", Boolean, Some("true"), AllBrokers, Any,
+        Honoured("Whether a broker that is persistently much slower than the others hands over its leaderships and leaves the ISRs until it has recovered. Requires feature level 11."),
+    );
     pub const PROCESS_ROLES: Key<Vec<String>> = KeyDef::new(
         "process.roles", List, Some(""), ReadOnly, Any,
         Honoured("The roles of this node: broker, controller or both. If unset, ottla-broker has both, and ottla-coordinator is a controller."),

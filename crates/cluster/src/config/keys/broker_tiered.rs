@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::super::Check::{Any, AtLeast};
+use super::super::Check::{Any, AtLeast, Between};
 use super::super::Scope::{ClusterWide, ReadOnly};
 use super::super::Status::{Honoured, NotUsed};
 use super::super::Type::{Boolean, Int, Long, Text};
@@ -22,6 +22,10 @@ keys! {
         KeyDef::new("log.remote.copy.lag.bytes", Long, Some("-1"), ClusterWide, AtLeast(-1), Honoured("Default of remote.copy.lag.bytes."));
     pub const LOG_REMOTE_COPY_LAG_MS: Key<i64> =
         KeyDef::new("log.remote.copy.lag.ms", Long, Some("0"), ClusterWide, AtLeast(-1), Honoured("Default of remote.copy.lag.ms."));
+    pub const OTTLA_LOCAL_RETENTION_DISK_PERCENT: Key<u32> = KeyDef::new(
+        "ottla.local.retention.disk.percent", Int, Some("85"), ClusterWide, Between(0, 100),
+        Honoured("When a disk is fuller than this, uploaded segments of tiered topics are removed from it before their local retention ends, oldest first. 100: never."),
+    );
     pub const OTTLA_REMOTE_STORAGE: Key<Option<String>> = KeyDef::new(
         "ottla.remote.storage", Text, None, ReadOnly, Any,
         Honoured("Where tiered topics are kept: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX`, or `file:///DIRECTORY` that all brokers share. Needs remote.log.storage.system.enable."),

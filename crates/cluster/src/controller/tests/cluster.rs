@@ -219,7 +219,9 @@ impl Cluster {
                 .unwrap();
                 let (eligible, last) = (("eligible", &p.eligible), ("last eligible", &p.last_eligible));
                 let (adding, removing) = (("adding", &p.adding), ("removing", &p.removing));
-                for (what, ids) in [("of", &p.replicas), ("isr", &p.isr), eligible, last, adding, removing] {
+                let (degraded, returning) = (("degraded", &p.degraded), ("returning", &p.returning));
+                let (replicas, isr) = (("of", &p.replicas), ("isr", &p.isr));
+                for (what, ids) in [replicas, isr, eligible, last, adding, removing, degraded, returning] {
                     let ids: Vec<_> = ids.iter().map(ToString::to_string).collect();
                     if !ids.is_empty() {
                         write!(text, " {what} {}", ids.join(",")).unwrap();
@@ -257,6 +259,7 @@ impl Cluster {
 
 mod alter_partition;
 mod broker_life;
+mod conditions;
 mod elections;
 mod eligible;
 mod losses;

@@ -52,10 +52,10 @@ impl LeaderState {
             let is_known =
                 follower.matches || progress == Progress::default() || planted(Bug::ReportBeforeMatch);
             assert!(is_known, "only a log that matches counts: {id} in {self:?}");
-            let may_join = follower.matches && !led.isr.contains(id) && !led.full.contains(id);
+            let may_join = follower.matches && !led.isr.contains(id) && !led.kept_out.contains(id);
             assert!(
                 may_join || !follower.joins,
-                "only an outsider that matches and has space joins: {id} in {self:?}"
+                "only an outsider that matches and is not kept out joins: {id} in {self:?}"
             );
         }
     }

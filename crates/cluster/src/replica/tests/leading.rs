@@ -27,7 +27,7 @@ impl Script {
             replicas: (1..=3).map(BrokerId).collect(),
             isr: isr.iter().copied().map(BrokerId).collect(),
             min_insync_replicas,
-            full: Vec::new(),
+            kept_out: Vec::new(),
             eligible: Vec::new(),
             yields_from: None,
         };
@@ -327,14 +327,14 @@ fn who_has_caught_up_joins_if_it_serves() {
 fn who_has_no_room_does_not_join_and_holds_nothing_up() {
     let mut s = Script::new(Durability::Durable, &[1, 2], 1);
     s.has(2, 10);
-    s.leadership.full = vec![BrokerId(3)];
+    s.leadership.kept_out = vec![BrokerId(3)];
     s.metadata(8, &[1, 2]);
     s.has(3, 10);
     assert!(!s.replica.is_being_joined());
     s.local(20, 20);
     s.has(2, 20);
     s.check("committed 10\ncommitted 20");
-    s.leadership.full.clear();
+    s.leadership.kept_out.clear();
     s.metadata(9, &[1, 2]);
     s.has(3, 20);
     s.check("propose 1@11,2@12,3@13 on 9");

@@ -161,7 +161,7 @@ impl Node {
             replicas: vec![BrokerId(1), BrokerId(2)],
             isr: isr.iter().map(|id| BrokerId(*id)).collect(),
             min_insync_replicas,
-            full: Vec::new(),
+            kept_out: Vec::new(),
             eligible: Vec::new(),
             yields_from: None,
         };

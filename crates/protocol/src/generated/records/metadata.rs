@@ -437,6 +437,10 @@ pub struct PartitionRecord {
     pub loss_epoch: i32,
     /// Ottla only: the leader is the only in-sync replica, and cannot open its log. (versions 0+, tag 10001)
     pub leader_offline: bool,
+    /// Ottla only: replicas that are kept out of the ISR because their brokers are slow. (versions 0+, tag 10002)
+    pub degraded_replicas: Vec<i32>,
+    /// Ottla only: replicas that were kept out, and have not rejoined the ISR yet. (versions 0+, tag 10003)
+    pub returning_replicas: Vec<i32>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -459,6 +463,8 @@ impl Default for PartitionRecord {
             last_known_elr: None,
             loss_epoch: 0,
             leader_offline: false,
+            degraded_replicas: Vec::new(),
+            returning_replicas: Vec::new(),
             unknown_tags: Tags::default(),
         }
     }
@@ -488,6 +494,8 @@ impl PartitionRecord {
                 2 if version >= 2 => out.last_known_elr = r.nullable_array(4, Reader::i32),
                 10000 => out.loss_epoch = r.i32(),
                 10001 => out.leader_offline = r.bool(),
+                10002 => out.degraded_replicas = r.array(4, Reader::i32),
+                10003 => out.returning_replicas = r.array(4, Reader::i32),
                 _ => return false,
             }
             true
@@ -544,6 +552,16 @@ impl PartitionRecord {
             if self.leader_offline {
                 w.tag(10001, |w| {
                     w.bool(self.leader_offline);
+                });
+            }
+            if !self.degraded_replicas.is_empty() {
+                w.tag(10002, |w| {
+                    w.array(&self.degraded_replicas, |w, x| w.i32(*x));
+                });
+            }
+            if !self.returning_replicas.is_empty() {
+                w.tag(10003, |w| {
+                    w.array(&self.returning_replicas, |w, x| w.i32(*x));
                 });
             }
         });
@@ -652,6 +670,10 @@ pub struct PartitionChangeRecord {
     pub loss_epoch: i32,
     /// Ottla only: 1 if the leader cannot open its log, -1 if that no longer holds, 0 if unchanged. (versions 0+, tag 10001)
     pub leader_offline: i8,
+    /// Ottla only: replicas that are kept out of the ISR because their brokers are slow. (versions 0+, tag 10002, nullable in 0+)
+    pub degraded_replicas: Option<Vec<i32>>,
+    /// Ottla only: replicas that were kept out, and have not rejoined the ISR yet. (versions 0+, tag 10003, nullable in 0+)
+    pub returning_replicas: Option<Vec<i32>>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -672,6 +694,8 @@ impl Default for PartitionChangeRecord {
             last_known_elr: None,
             loss_epoch: 0,
             leader_offline: 0,
+            degraded_replicas: None,
+            returning_replicas: None,
             unknown_tags: Tags::default(),
         }
     }
@@ -697,6 +721,8 @@ impl PartitionChangeRecord {
                 7 if version >= 2 => out.last_known_elr = r.nullable_array(4, Reader::i32),
                 10000 => out.loss_epoch = r.i32(),
                 10001 => out.leader_offline = r.i8(),
+                10002 => out.degraded_replicas = r.nullable_array(4, Reader::i32),
+                10003 => out.returning_replicas = r.nullable_array(4, Reader::i32),
                 _ => return false,
             }
             true
@@ -773,6 +799,16 @@ impl PartitionChangeRecord {
             if self.leader_offline != 0 {
                 w.tag(10001, |w| {
                     w.i8(self.leader_offline);
+                });
+            }
+            if self.degraded_replicas.is_some() {
+                w.tag(10002, |w| {
+                    w.nullable_array(&self.degraded_replicas, |w, x| w.i32(*x));
+                });
+            }
+            if self.returning_replicas.is_some() {
+                w.tag(10003, |w| {
+                    w.nullable_array(&self.returning_replicas, |w, x| w.i32(*x));
                 });
             }
         });
@@ -2386,6 +2422,82 @@ impl SharedNoteRecord {
 impl crate::wire::Message for SharedNoteRecord {
     const NAME: &'static str = "SharedNoteRecord";
     const KEY: Option<i16> = Some(1006);
+    const VERSIONS: (i16, i16) = (0, 0);
+    const FLEXIBLE_SINCE: Option<i16> = Some(0);
+
+    fn read(r: &mut Reader, version: i16) -> Self {
+        Self::read(r, version)
+    }
+
+    fn write(&self, w: &mut Writer, version: i16) {
+        self.write(w, version);
+    }
+}
+
+/// Ottla only: sets whether a broker is cordoned, and whether it is degraded for being slow.
+///
+/// metadata 1007, versions 0, flexible 0+.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct BrokerConditionRecord {
+    /// (versions 0+)
+    pub broker_id: i32,
+    /// Epoch of the broker's registration. (versions 0+)
+    pub broker_epoch: i64,
+    /// Whether the broker reports all of its log directories as cordoned. (versions 0+)
+    pub all_dirs_cordoned: bool,
+    /// 0: not degraded, 1: slow syncs, 2: slow responses. The following fields are 0 if it is not degraded. (versions 0+)
+    pub degraded_by: i8,
+    /// (versions 0+)
+    pub since_ms: i64,
+    /// The broker's latency when it was degraded. (versions 0+)
+    pub latency_us: i32,
+    /// The highest latency of the brokers that it was compared with. (versions 0+)
+    pub peer_latency_us: i32,
+    /// How long it has to be fast before it returns. (versions 0+)
+    pub recovery_ms: i64,
+    /// It only leaves ISRs that keep at least this many members. (versions 0+)
+    pub isr_min: i32,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl BrokerConditionRecord {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        r.set_flexible(true);
+        let mut out = Self::default();
+        out.broker_id = r.i32();
+        out.broker_epoch = r.i64();
+        out.all_dirs_cordoned = r.bool();
+        out.degraded_by = r.i8();
+        out.since_ms = r.i64();
+        out.latency_us = r.i32();
+        out.peer_latency_us = r.i32();
+        out.recovery_ms = r.i64();
+        out.isr_min = r.i32();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.set_flexible(true);
+        w.i32(self.broker_id);
+        w.i64(self.broker_epoch);
+        w.bool(self.all_dirs_cordoned);
+        w.i8(self.degraded_by);
+        w.i64(self.since_ms);
+        w.i32(self.latency_us);
+        w.i32(self.peer_latency_us);
+        w.i64(self.recovery_ms);
+        w.i32(self.isr_min);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+impl crate::wire::Message for BrokerConditionRecord {
+    const NAME: &'static str = "BrokerConditionRecord";
+    const KEY: Option<i16> = Some(1007);
     const VERSIONS: (i16, i16) = (0, 0);
     const FLEXIBLE_SINCE: Option<i16> = Some(0);
 

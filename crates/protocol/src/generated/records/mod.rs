@@ -21,13 +21,13 @@ pub use group::{
     GroupMetadataValue, OffsetCommitKey, OffsetCommitValue,
 };
 pub use metadata::{
-    AbortTransactionRecord, AccessControlEntryRecord, BeginTransactionRecord, BrokerRegistrationChangeRecord,
-    BucketOwnerRecord, ClearElrRecord, ClientQuotaRecord, ConfigRecord, CopyRoundRecord,
-    EndTransactionRecord, FeatureLevelRecord, FenceBrokerRecord, NoOpRecord, PartitionChangeRecord,
-    PartitionRecord, PartitionTierRecord, ProducerIdsRecord, RegisterBrokerRecord, RegisterControllerRecord,
-    RemoveAccessControlEntryRecord, RemoveTopicRecord, RemoveUserScramCredentialRecord, RetiredTierRecord,
-    SharedNoteRecord, TopicCopyRecord, TopicRecord, TopicTierRecord, UnfenceBrokerRecord,
-    UnregisterBrokerRecord, UserScramCredentialRecord,
+    AbortTransactionRecord, AccessControlEntryRecord, BeginTransactionRecord, BrokerConditionRecord,
+    BrokerRegistrationChangeRecord, BucketOwnerRecord, ClearElrRecord, ClientQuotaRecord, ConfigRecord,
+    CopyRoundRecord, EndTransactionRecord, FeatureLevelRecord, FenceBrokerRecord, NoOpRecord,
+    PartitionChangeRecord, PartitionRecord, PartitionTierRecord, ProducerIdsRecord, RegisterBrokerRecord,
+    RegisterControllerRecord, RemoveAccessControlEntryRecord, RemoveTopicRecord,
+    RemoveUserScramCredentialRecord, RetiredTierRecord, SharedNoteRecord, TopicCopyRecord, TopicRecord,
+    TopicTierRecord, UnfenceBrokerRecord, UnregisterBrokerRecord, UserScramCredentialRecord,
 };
 pub use ottla::{MetadataSnapshotHeader, RaftLogEntry};
 pub use quorum::{

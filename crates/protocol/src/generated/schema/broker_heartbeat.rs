@@ -3,35 +3,37 @@
 #[allow(unused_imports, reason = "not every message has structs")]
 use crate::schema::{FieldSchema, Kind, Schema, StructSchema, Type, Versions, decode, recode};
 
-pub(super) static BROKER_HEARTBEAT_REQUEST: Schema = Schema {
-    name: "BrokerHeartbeatRequest",
-    kind: Kind::Request,
-    key: Some(63),
-    versions: Versions { min: 0, max: 2 },
-    flexible_since: Some(0),
-    description: "Heartbeat of a broker to the controller, which fences brokers without heartbeats.",
+static ROUND_TRIP: StructSchema = StructSchema {
+    name: "RoundTrip",
     fields: &[
-        FieldSchema::new("BrokerId", Type::Int32, 0, i16::MAX).is("brokerId"),
-        FieldSchema::new("BrokerEpoch", Type::Int64, 0, i16::MAX)
-            .default("-1")
-            .about("Epoch of the broker's registration."),
-        FieldSchema::new("CurrentMetadataOffset", Type::Int64, 0, i16::MAX),
-        FieldSchema::new("WantFence", Type::Bool, 0, i16::MAX),
-        FieldSchema::new("WantShutDown", Type::Bool, 0, i16::MAX),
-        FieldSchema::new("OfflineLogDirs", Type::Uuid, 1, i16::MAX).array().tag(0, 1, i16::MAX),
-        FieldSchema::new("CordonedLogDirs", Type::Uuid, 2, i16::MAX)
-            .array()
-            .nullable(2, i16::MAX)
-            .tag(1, 2, i16::MAX)
-            .default("null"),
-        FieldSchema::new("CurrentLogDirs", Type::Uuid, 1, i16::MAX)
-            .array()
-            .tag(10000, 1, i16::MAX)
-            .ignorable()
-            .about("Ottla only: the log directories in which `BrokerEpoch` is stored durably."),
+        FieldSchema::new("BrokerId", Type::Int32, 1, i16::MAX).is("brokerId"),
+        FieldSchema::new("MedianUs", Type::Int32, 1, i16::MAX),
     ],
-    recode: recode::<crate::generated::broker_heartbeat::BrokerHeartbeatRequest>,
-    decode: decode::<crate::generated::broker_heartbeat::BrokerHeartbeatRequest>,
+};
+
+pub(super) static BROKER_HEARTBEAT_REQUEST: Schema = Schema {
+name: "BrokerHeartbeatRequest",
+kind: Kind::Request,
+key: Some(63),
+versions: Versions { min: 0, max: 2 },
+flexible_since: Some(0),
+description: "Heartbeat of a broker to the controller, which fences brokers without heartbeats.",
+fields: &[
+FieldSchema::new("BrokerId", Type::Int32, 0, i16::MAX).is("brokerId"),
+FieldSchema::new("BrokerEpoch", Type::Int64, 0, i16::MAX).default("-1").about("Epoch of the broker's registration."),
+FieldSchema::new("CurrentMetadataOffset", Type::Int64, 0, i16::MAX),
+FieldSchema::new("WantFence", Type::Bool, 0, i16::MAX),
+FieldSchema::new("WantShutDown", Type::Bool, 0, i16::MAX),
+FieldSchema::new("OfflineLogDirs", Type::Uuid, 1, i16::MAX).array().tag(0, 1, i16::MAX),
+FieldSchema::new("CordonedLogDirs", Type::Uuid, 2, i16::MAX).array().nullable(2, i16::MAX).tag(1, 2, i16::MAX).default("null"),
+FieldSchema::new("CurrentLogDirs", Type::Uuid, 1, i16::MAX).array().tag(10000, 1, i16::MAX).ignorable().about("Ottla only: the log directories in which `BrokerEpoch` is stored durably."),
+FieldSchema::new("SyncUs", Type::Int32, 1, i16::MAX).tag(10001, 1, i16::MAX).ignorable().about("Ottla only: median microseconds of recent syncs in the slowest log directory; 0 if there were too few."),
+FieldSchema::new("RoundTrips", Type::Struct(&ROUND_TRIP), 1, i16::MAX).array().tag(10002, 1, i16::MAX).ignorable().about("Ottla only: how long other brokers have recently taken to respond to this one."),
+FieldSchema::new("TimeMs", Type::Int64, 1, i16::MAX).tag(10003, 1, i16::MAX).ignorable().about("Ottla only: the broker's wall clock."),
+FieldSchema::new("MinInsyncReplicas", Type::Int32, 1, i16::MAX).tag(10004, 1, i16::MAX).ignorable().about("Ottla only: `min.insync.replicas` in the broker's static configuration; 0 if it is not set."),
+],
+recode: recode::<crate::generated::broker_heartbeat::BrokerHeartbeatRequest>,
+decode: decode::<crate::generated::broker_heartbeat::BrokerHeartbeatRequest>,
 };
 
 pub(super) static BROKER_HEARTBEAT_RESPONSE: Schema = Schema {

@@ -32,6 +32,20 @@ static DESCRIBE_CLUSTER_BROKER: StructSchema = StructSchema {
             .default("null")
             .about("The broker's rack; null if it has none."),
         FieldSchema::new("IsFenced", Type::Bool, 2, i16::MAX),
+        FieldSchema::new("IsCordoned", Type::Bool, 2, i16::MAX)
+            .tag(10000, 2, i16::MAX)
+            .ignorable()
+            .about("Ottla only: whether all of its log directories are cordoned."),
+        FieldSchema::new("DegradedSinceMs", Type::Int64, 2, i16::MAX)
+            .tag(10001, 2, i16::MAX)
+            .ignorable()
+            .about("Ottla only: when it was degraded for being slow."),
+        FieldSchema::new("DegradedReason", Type::Str, 2, i16::MAX)
+            .nullable(2, i16::MAX)
+            .tag(10002, 2, i16::MAX)
+            .default("null")
+            .ignorable()
+            .about("Ottla only: the measurements for which it was degraded; null if it is not."),
     ],
 };
 

@@ -325,6 +325,7 @@ pub static ALL: &[&Schema] = &[
     &records_metadata::BUCKET_OWNER_RECORD,
     &records_metadata::COPY_ROUND_RECORD,
     &records_metadata::SHARED_NOTE_RECORD,
+    &records_metadata::BROKER_CONDITION_RECORD,
     &records_ottla::RAFT_LOG_ENTRY,
     &records_ottla::METADATA_SNAPSHOT_HEADER,
     &records_quorum::QUORUM_STATE_DATA,
