@@ -448,3 +448,17 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: new}
             exp_annotations: {summary: "1 read-only topics have no complete copy yet"}
+  - name: a slow broker is named once, with its figures
+    interval: 1m
+    input_series:
+      - {series: 'ottla_cluster_degraded_latency_seconds{instance="b1", broker="3", cause="syncs"}', values: "_ 0.204x2 stale"}
+      - {series: 'ottla_cluster_degraded_latency_seconds{instance="b2", broker="3", cause="syncs"}', values: "_ 0.204x2 stale"}
+      - {series: 'ottla_cluster_degraded_peer_latency_seconds{instance="b1", broker="3", cause="syncs"}', values: "_ 0.0011x2 stale"}
+      - {series: 'ottla_cluster_degraded_since_seconds{instance="b1", broker="3", cause="syncs"}', values: "_ 60x2 stale"}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: OttlaBrokerDegraded
+        exp_alerts:
+          - exp_labels: {severity: warning, broker: "3", cause: syncs}
+            exp_annotations: {summary: "broker 3 is degraded since 1970-01-01 00:01:00 +0000 UTC: syncs take 204ms, 1.1ms on the others"}
+      - {eval_time: 5m, alertname: OttlaBrokerDegraded}

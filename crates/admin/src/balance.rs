@@ -58,9 +58,11 @@ impl Survey {
         let (fenced, online) = (brokers::offline(admin, &cluster).await?, cluster.brokers);
         let (topics, directories) = (admin.list_topics().await?, Directories::ask(admin).await?);
         let role = |id: i32, role| if drained.contains(&id) { Role::Draining } else { role };
+        let conditions = brokers::conditions(admin).await;
+        let is_cordoned = |id: i32| conditions.iter().any(|it| it.broker == id && it.is_cordoned);
         let all = online
             .into_iter()
-            .map(|it| (it, Role::Online))
+            .map(|it| if is_cordoned(it.id) { (it, Role::Offline) } else { (it, Role::Online) })
             .chain(fenced.into_iter().map(|it| (it, Role::Offline)));
         let registered: BTreeMap<i32, Broker> = all
             .map(|(it, usual)| (it.id, Broker { id: it.id, rack: it.rack, role: role(it.id, usual) }))
@@ -80,7 +82,9 @@ impl Survey {
                     is_movable &= drained.contains(&id);
                 }
                 let (replicas, bytes) = (partition.replicas.clone(), directories.bytes(&place));
-                places.push((place, partition.leader, partition.in_sync_replicas.contains(&replicas[0])));
+                let is_avoided = conditions.iter().any(|it| it.broker == replicas[0]);
+                let may_lead = partition.in_sync_replicas.contains(&replicas[0]) && !is_avoided;
+                places.push((place, partition.leader, may_lead));
                 partitions.push(Partition { topic: number, replicas, bytes, is_movable });
             }
         }
@@ -91,6 +95,12 @@ impl Survey {
         }
         let mut notes = Vec::new();
         for Broker { id, .. } in brokers.values().filter(|broker| broker.role == Role::Offline) {
+            if is_cordoned(*id) {
+                notes.push(format!(
+                    "broker {id} is cordoned, so it gets no replicas: `ottla cluster uncordon {id}` ends that"
+                ));
+                continue;
+            }
             let effect = if registered.contains_key(id) {
                 "it gets no replicas, and keeps its own"
             } else {

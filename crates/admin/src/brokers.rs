@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use ottla_client_sdk::{
-    Admin, Broker, ClientOptions, ClusterInfo, Error, ErrorCode, Feature, LogDirectory, Quorum, Topic,
+    Admin, Broker, BrokerCondition, ClientOptions, ClusterInfo, Error, ErrorCode, Feature, LogDirectory,
+    Quorum, Topic,
 };
 use tokio::time::timeout;
 
 use crate::lookups::{PATIENCE, briefly};
+use crate::times::time_text;
 
 /// Voters contact the leader several times a second. One that has been silent for this long does not follow it.
 const VOTER_SILENT_MS_MAX: i64 = 5_000;
@@ -73,6 +75,18 @@ pub fn offline<'a>(admin: &'a Admin, cluster: &'a ClusterInfo) -> BoxFuture<'a, 
         fenced.retain(|broker| cluster.brokers.iter().all(|online| online.id != broker.id));
         Ok(fenced)
     })
+}
+
+/// The brokers that are cordoned or degraded; none if the cluster does not report them, or not soon.
+pub async fn conditions(admin: &Admin) -> Vec<BrokerCondition> {
+    briefly(PATIENCE, admin.list_broker_conditions()).await.unwrap_or_default()
+}
+
+/// Names a degraded broker, since when it is, and the measurements.
+pub fn degradation_text(condition: &BrokerCondition) -> Option<String> {
+    let degradation = condition.degradation.as_ref()?;
+    let since = time_text(degradation.since_ms).map(|time| format!(" since {time}")).unwrap_or_default();
+    Some(format!("broker {} degraded{since} ({})", condition.broker, degradation.reason))
 }
 
 /// What a broker carries.

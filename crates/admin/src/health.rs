@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use ottla_client_sdk::{
-    Admin, Broker, BudgetUsage, ClusterInfo, LogDirectory, Partition, Resource, StorageProblem, Topic,
+    Admin, Broker, BrokerCondition, BudgetUsage, ClusterInfo, LogDirectory, Partition, Resource,
+    StorageProblem, Topic,
 };
 
 use crate::brokers;
@@ -186,6 +187,7 @@ pub struct Health<'a> {
     pub has_brokers: bool,
     /// Empty, too, if the cluster does not tell.
     pub offline_brokers: Vec<Broker>,
+    pub conditions: Vec<BrokerCondition>,
     pub troubled: Vec<Troubled<'a>>,
     pub nearly_full_budgets: Vec<BudgetUsage>,
     pub storage_problems: Vec<StorageProblem>,
@@ -208,6 +210,7 @@ impl<'a> Health<'a> {
             let (
                 controller,
                 offline_brokers,
+                conditions,
                 troubled,
                 nearly_full_budgets,
                 storage_problems,
@@ -216,6 +219,7 @@ impl<'a> Health<'a> {
             ) = tokio::join!(
                 brokers::controller(admin, cluster, patience),
                 briefly(patience, brokers::offline(admin, cluster)),
+                brokers::conditions(admin),
                 troubled(admin, topics, patience),
                 nearly_full_budgets(admin),
                 storage_problems(admin),
@@ -226,6 +230,7 @@ impl<'a> Health<'a> {
                 controller,
                 has_brokers: !cluster.brokers.is_empty(),
                 offline_brokers: offline_brokers.unwrap_or_default(),
+                conditions,
                 troubled,
                 nearly_full_budgets,
                 storage_problems,
@@ -276,6 +281,8 @@ impl<'a> Health<'a> {
             }
         }
         complaints.extend(problem_texts(&self.storage_problems).into_iter().map(|text| (true, text)));
+        complaints
+            .extend(self.conditions.iter().filter_map(brokers::degradation_text).map(|text| (false, text)));
         for broker in &self.offline_brokers {
             complaints.push((false, format!("broker {} is offline", broker.id)));
         }
@@ -313,6 +320,7 @@ mod tests {
             standby: None,
             controller: Some(1),
             offline_brokers: Vec::new(),
+            conditions: Vec::new(),
             has_brokers: true,
             troubled,
             nearly_full_budgets: Vec::new(),
@@ -344,6 +352,7 @@ mod tests {
             standby: None,
             controller: Some(1),
             offline_brokers: Vec::new(),
+            conditions: Vec::new(),
             has_brokers: true,
             troubled: Vec::new(),
             nearly_full_budgets,

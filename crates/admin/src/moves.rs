@@ -2,6 +2,7 @@
 //! It keeps nothing outside of the cluster, so it may be ended at any point and run again from anywhere.
 
 pub mod directories;
+pub mod obstacles;
 pub mod plan_file;
 mod progress;
 pub mod selection;
@@ -30,6 +31,8 @@ pub const PARALLEL: u16 = 20;
 const RUNNING_MAX: usize = 1000;
 /// How many topics or brokers are asked about at a time.
 const REQUESTS_MAX: usize = 16;
+/// How often running moves are checked for obstacles.
+const OBSTACLES_CHECK: Duration = Duration::from_secs(3);
 /// The pause between two looks at the cluster doubles while no move ends.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -237,6 +240,7 @@ impl<'a, 'o> Run<'a, 'o> {
     /// Returns the partition whose move has vanished or is out of date, if there is one.
     async fn finish(mut self) -> Result<Option<TopicPartition>, Error> {
         let mut pause = PAUSE_MIN;
+        let (mut checked, mut known_obstacles) = (Instant::now(), BTreeMap::new());
         self.report().await;
         while !(self.waiting.is_empty() && self.running.is_empty()) {
             let missing = self.running.iter().filter_map(|it| Some((it.missing_since?, &it.one)));
@@ -252,6 +256,10 @@ impl<'a, 'o> Run<'a, 'o> {
             tokio::time::sleep(pause).await;
             pause = if self.end_some().await? { PAUSE_MIN } else { (2 * pause).min(PAUSE_MAX) };
             self.report().await;
+            if checked.elapsed() >= OBSTACLES_CHECK {
+                known_obstacles = self.report_obstacles(&known_obstacles).await;
+                checked = Instant::now();
+            }
         }
         self.progress.end(self.observer);
         Ok(None)
@@ -260,6 +268,16 @@ impl<'a, 'o> Run<'a, 'o> {
     async fn report(&mut self) {
         let left = self.running.iter().map(|it| &it.one).chain(&self.waiting);
         self.progress.update(self.admin, left, self.observer).await;
+    }
+
+    /// Reports those that are not `known` yet, and returns all.
+    async fn report_obstacles(&self, known: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+        let running: Vec<&Move> = self.running.iter().map(|it| &it.one).collect();
+        let found = obstacles::find(self.admin, &running).await;
+        for (_, sentence) in found.iter().filter(|(reason, _)| !known.contains_key(*reason)) {
+            (self.observer)(Event::Remark(sentence.clone()));
+        }
+        found
     }
 
     /// A move may have waited for hours. If one is out of date, this begins none and returns its partition.

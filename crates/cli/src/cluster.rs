@@ -14,7 +14,9 @@ use ottla_admin::error::is_unreachable;
 use ottla_admin::health::{self, Health, Trouble, Troubled};
 use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::reach::{Reach, UnreachableBroker};
-use ottla_client_sdk::{BudgetUsage, Error, ErrorCode, LogDirectory, QuorumNode, StorageProblem, Uuid};
+use ottla_client_sdk::{
+    Admin, BudgetUsage, Error, ErrorCode, LogDirectory, QuorumNode, StorageProblem, Uuid,
+};
 use serde::Serialize;
 use serde_json::json;
 
@@ -40,7 +42,7 @@ pub struct ClusterArgs {
 #[derive(Debug, Default, Subcommand)]
 pub enum ClusterCommand {
     /// Shows the brokers: address, rack, number of led and of hosted partitions, and whether they are fenced
-    /// (registered, but offline)
+    /// (registered, but offline), cordoned or degraded (slow)
     #[default]
     Brokers,
     /// Shows the metadata quorum: its leader, its voters, and how far they are behind; exit code 1 if there is no
@@ -53,8 +55,18 @@ pub enum ClusterCommand {
     #[command(after_help = "Examples:
   ottla cluster balance
   ottla cluster balance --execute --throttle 20MiB
-  ottla cluster balance --drain 4 --execute")]
+  ottla cluster balance --drain 4 --cordon --execute")]
     Balance(balance::BalanceArgs),
+    /// Keeps new partitions and leaderships away from a broker, also across restarts; its replicas stay in sync
+    Cordon {
+        /// The broker's id
+        broker: i32,
+    },
+    /// Lets a cordoned broker get new partitions and lead again
+    Uncordon {
+        /// The broker's id
+        broker: i32,
+    },
     /// Unregisters a broker that will not return; move its partitions to others first, or replace it
     Unregister {
         /// The broker's id
@@ -100,6 +112,8 @@ pub async fn run(command: Option<ClusterCommand>, session: &mut Session) -> Resu
         ClusterCommand::Quorum => return quorum(session).await,
         ClusterCommand::Health => return health(session).await,
         ClusterCommand::Balance(args) => return balance::run(args, session).await,
+        ClusterCommand::Cordon { broker } => cordon(broker, true, session).await?,
+        ClusterCommand::Uncordon { broker } => cordon(broker, false, session).await?,
         ClusterCommand::Unregister { broker, yes } => unregister(broker, yes, session).await?,
         ClusterCommand::RemoveVoter { nodes, yes } => remove_voters(&nodes, yes, session).await?,
         ClusterCommand::Features => features(session).await?,
@@ -108,6 +122,23 @@ pub async fn run(command: Option<ClusterCommand>, session: &mut Session) -> Resu
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn cordon(broker: i32, is_cordoned: bool, session: &mut Session) -> Result<()> {
+    if !is_registered(&session.admin(), broker).await? {
+        return Err(
+            NotFound(format!("there is no broker {broker}: `ottla cluster` shows all brokers")).into()
+        );
+    }
+    session.admin().set_cordoned(broker, is_cordoned).await?;
+    let result = if is_cordoned { "cordoned" } else { "uncordoned" };
+    session.out.done(&json!({"broker": broker, "result": result}), &format!("broker {broker}: {result}"))?;
+    Ok(())
+}
+
+async fn is_registered(admin: &Admin, broker: i32) -> Result<bool> {
+    let cluster = admin.describe_cluster().await?;
+    Ok(brokers::offline(admin, &cluster).await?.iter().chain(&cluster.brokers).any(|it| it.id == broker))
 }
 
 async fn unregister(broker: i32, yes: bool, session: &mut Session) -> Result<()> {
@@ -228,6 +259,8 @@ struct BrokerRow {
     rack: Option<String>,
     is_controller: bool,
     is_fenced: bool,
+    is_cordoned: bool,
+    is_degraded: bool,
     leads: i64,
     holds: i64,
     in_sync: i64,
@@ -237,18 +270,22 @@ async fn brokers(session: &mut Session) -> Result<()> {
     let admin = session.admin();
     let cluster = admin.describe_cluster().await?;
     let offline = brokers::offline(&admin, &cluster).await?;
+    let conditions = brokers::conditions(&admin).await;
     let loads = brokers::loads(&admin.list_topics().await?, &[]);
     let controller = brokers::controller(&admin, &cluster, CONTROLLER_WAIT_MAX).await;
     let all = cluster.brokers.iter().chain(&offline).enumerate();
     let mut rows: Vec<BrokerRow> = all
         .map(|(index, broker)| {
             let load = loads.get(&broker.id).copied().unwrap_or_default();
+            let condition = conditions.iter().find(|it| it.broker == broker.id);
             BrokerRow {
                 broker: broker.id,
                 address: broker.address(),
                 rack: broker.rack.clone(),
                 is_controller: controller == Some(broker.id),
                 is_fenced: index >= cluster.brokers.len(),
+                is_cordoned: condition.is_some_and(|it| it.is_cordoned),
+                is_degraded: condition.is_some_and(|it| it.degradation.is_some()),
                 leads: load.leaders,
                 holds: load.replicas,
                 in_sync: load.in_sync,
@@ -258,7 +295,7 @@ async fn brokers(session: &mut Session) -> Result<()> {
     rows.sort_by_key(|row| row.broker);
     let id = cluster.id.as_deref().unwrap_or("without an id");
     session.out.line(&format!("cluster {id}, controller {}", name_of(controller)))?;
-    let columns = [
+    let mut columns = vec![
         Column::new("broker", "BROKER"),
         Column::new("address", "ADDRESS"),
         Column::new("rack", "RACK"),
@@ -269,6 +306,9 @@ async fn brokers(session: &mut Session) -> Result<()> {
         Column::new("holds", "HOLDS"),
         Column::new("in_sync", "IN SYNC"),
     ];
+    if !conditions.is_empty() {
+        columns.extend([Column::new("is_cordoned", "CORDONED"), Column::new("is_degraded", "DEGRADED")]);
+    }
     session.out.rows(&columns, &rows, "no brokers")?;
     Ok(())
 }
@@ -394,15 +434,17 @@ async fn health(session: &mut Session) -> Result<ExitCode> {
         return Ok(code(false));
     }
     // The partitions are worth showing without: the user may not be authorized, or a broker may hang.
-    let (directories, budgets, problems, warnings) = tokio::join!(
+    let (directories, budgets, problems, warnings, conditions) = tokio::join!(
         briefly(PATIENCE, admin.describe_log_directories()),
         health::nearly_full_budgets(&admin),
         health::storage_problems(&admin),
-        health::storage_warnings(&admin)
+        health::storage_warnings(&admin),
+        brokers::conditions(&admin)
     );
     let offline = remark_on_offline(&directories.unwrap_or_default());
     warn_of_budgets(&budgets);
     warn_of_storage(&warnings);
+    conditions.iter().filter_map(brokers::degradation_text).for_each(|text| remark(&text));
     health::problem_texts(&problems).iter().for_each(|text| remark(text));
     Ok(code(rows.is_empty() && offline == 0 && problems.is_empty()))
 }
@@ -443,6 +485,12 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
     let budgets = health.nearly_full_budgets.iter().map(|BudgetUsage { broker, name, setting, used, limit, fullness, .. }| {
         json!({"broker": broker, "budget": name, "setting": setting, "used": used, "limit": limit, "fullness": fullness})
     });
+    let degraded = health.conditions.iter().filter_map(|it| {
+        let degradation = it.degradation.as_ref()?;
+        Some(json!({"broker": it.broker, "since_ms": degradation.since_ms, "reason": degradation.reason}))
+    });
+    let cordoned: Vec<i32> =
+        health.conditions.iter().filter(|it| it.is_cordoned).map(|it| it.broker).collect();
     let as_json = |it: &StorageProblem| json!({"broker": it.broker, "kind": it.kind, "text": it.text});
     let row = json!({
         "is_healthy": is_healthy,
@@ -459,6 +507,8 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
         "storage_problems": health.storage_problems.iter().map(as_json).collect::<Vec<_>>(),
         "storage_warnings": health.storage_warnings.iter().map(as_json).collect::<Vec<_>>(),
         "standby": health.standby,
+        "degraded_brokers": degraded.collect::<Vec<_>>(),
+        "cordoned_brokers": cordoned,
     });
     let names: BTreeSet<&str> =
         health.nearly_full_budgets.iter().map(|budget| budget.name.as_str()).collect();
@@ -467,6 +517,8 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
     let more: Vec<String> = unreachable
         .iter()
         .map(|one| format!(", broker {} unreachable at {}", one.broker, one.address))
+        .chain(health.conditions.iter().filter_map(brokers::degradation_text).map(|text| format!(", {text}")))
+        .chain(cordoned.iter().map(|id| format!(", broker {id} cordoned")))
         .chain(names.iter().map(|name| format!(", budget {name} nearly full")))
         .chain(kinds.iter().map(|kind| format!(", storage problem {kind}")))
         .chain(warned.iter().map(|kind| format!(", storage warning {kind}")))

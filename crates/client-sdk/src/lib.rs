@@ -70,13 +70,14 @@ mod trace_context;
 pub mod typed;
 
 pub use admin::{
-    Acl, AclFilter, ActiveProducer, Admin, BudgetUsage, Cause, ClosedTopic, ClusterInfo, ConfigChange,
-    ConfigEntry, ConfigSource, ConfigSynonym, DescribedGroup, DescribedTransaction, Election,
-    EligibleReplicas, ErrorFilter, Fault, FaultAction, FaultEvent, FaultRule, Feature, Finding,
-    FutureReplica, GroupEvent, GroupExplanation, GroupListing, GroupMember, GroupType, ListedTransaction,
-    LogDirectory, NewPartitions, NewTopic, OpenTransaction, PartitionExplanation, Quorum, QuorumNode, Quota,
-    QuotaEntity, QuotaKey, QuotaName, Reassignment, RegistryResponse, RememberedError, RemoteStorage, Report,
-    Resource, ShareOffset, StorageProblem, TierBucket, TierCheck, TierFlaw, TierReport, TopicWriter, User,
+    Acl, AclFilter, ActiveProducer, Admin, BrokerCondition, BudgetUsage, Cause, ClosedTopic, ClusterInfo,
+    ConfigChange, ConfigEntry, ConfigSource, ConfigSynonym, Degradation, DescribedGroup,
+    DescribedTransaction, Election, EligibleReplicas, ErrorFilter, Fault, FaultAction, FaultEvent, FaultRule,
+    Feature, Finding, FutureReplica, GroupEvent, GroupExplanation, GroupListing, GroupMember, GroupType,
+    ListedTransaction, LogDirectory, NewPartitions, NewTopic, OpenTransaction, PartitionExplanation, Quorum,
+    QuorumNode, Quota, QuotaEntity, QuotaKey, QuotaName, Reassignment, RegistryResponse, RememberedError,
+    RemoteStorage, Report, Resource, ShareOffset, StorageProblem, TierBucket, TierCheck, TierFlaw,
+    TierReport, TopicWriter, User,
 };
 pub use client::{Client, ClientOptions};
 pub use committed::CommittedOffset;

@@ -10,7 +10,7 @@ use maud::{Markup, html};
 use ottla_admin::brokers::{self, Load};
 use ottla_admin::lookups::PATIENCE;
 use ottla_admin::units::{bytes_text, count_text};
-use ottla_client_sdk::{Admin, Broker, Error, LogDirectory};
+use ottla_client_sdk::{Admin, Broker, BrokerCondition, Error, LogDirectory};
 use tokio::time::timeout;
 
 use crate::format;
@@ -28,7 +28,7 @@ pub(crate) fn routes() -> Router {
 async fn list(visit: Visit) -> Result<Page, Failure> {
     let admin = visit.admin();
     let (brokers, directories) = Brokers::look_up(&admin).await?;
-    let body = html! { (page::card("", brokers.table(&visit))) (directories.err().unwrap_or_default()) };
+    let body = html! { (brokers.degradations(None)) (page::card("", brokers.table(&visit))) (directories.err().unwrap_or_default()) };
     Ok(Page::new(Section::Brokers, "Brokers", body))
 }
 
@@ -45,6 +45,7 @@ pub(crate) async fn directories(admin: &Admin) -> Result<Vec<LogDirectory>, Mark
 pub(crate) struct Brokers {
     pub online: Vec<Broker>,
     pub offline: Vec<Broker>,
+    pub conditions: Vec<BrokerCondition>,
     pub controller: Option<i32>,
     pub loads: BTreeMap<i32, Load>,
 }
@@ -52,14 +53,18 @@ pub(crate) struct Brokers {
 impl Brokers {
     async fn look_up(admin: &Admin) -> Result<(Brokers, Result<Vec<LogDirectory>, Markup>), Error> {
         let cluster = admin.describe_cluster().await?;
-        let (topics, offline, controller, directories) = tokio::join!(
+        let (topics, offline, conditions, controller, directories) = tokio::join!(
             admin.list_topics(),
             brokers::offline(admin, &cluster),
+            brokers::conditions(admin),
             brokers::controller(admin, &cluster, PATIENCE),
             directories(admin),
         );
         let loads = brokers::loads(&topics?, directories.as_deref().unwrap_or_default());
-        Ok((Brokers { online: cluster.brokers, offline: offline?, controller, loads }, directories))
+        Ok((
+            Brokers { online: cluster.brokers, offline: offline?, conditions, controller, loads },
+            directories,
+        ))
     }
 
     fn all(&self) -> impl Iterator<Item = &Broker> {
@@ -78,6 +83,20 @@ impl Brokers {
         html! {
             @if self.is_online(id) { (page::badge(Tone::Ok, "online")) } @else { (page::badge(Tone::Bad, "offline")) }
             @if self.controller == Some(id) { " " (page::badge(Tone::Info, "controller")) }
+            @if let Some(condition) = self.conditions.iter().find(|it| it.broker == id) {
+                @if condition.is_cordoned { " " (page::badge(Tone::Info, "cordoned")) }
+                @if condition.degradation.is_some() { " " (page::badge(Tone::Warn, "degraded")) }
+            }
+        }
+    }
+
+    /// A notice for each degraded broker, or only for this one.
+    fn degradations(&self, only: Option<i32>) -> Markup {
+        let shown = self.conditions.iter().filter(|it| only.is_none_or(|id| id == it.broker));
+        html! {
+            @for text in shown.filter_map(brokers::degradation_text) {
+                (page::notice(Tone::Warn, html! { strong { "Slow broker" } ": " (text) "." }))
+            }
         }
     }
 

@@ -126,7 +126,13 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
     let of_users = || topics.iter().filter(|topic| !topic.is_internal);
     let loads = loads(&topics, known_directories);
     let size = loads.values().filter_map(|load| load.bytes).reduce(i64::saturating_add);
-    let brokers = Brokers { online: cluster.brokers, offline: health.offline_brokers, controller, loads };
+    let brokers = Brokers {
+        online: cluster.brokers,
+        offline: health.offline_brokers,
+        conditions: health.conditions,
+        controller,
+        loads,
+    };
     let body = html! {
         (page::notice(tone, html! {
             strong { (word) } ": "

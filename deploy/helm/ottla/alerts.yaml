@@ -67,6 +67,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} registered brokers do not serve"
+      - alert: OttlaBrokerDegraded
+        expr: max by (namespace, broker, cause) (ottla_cluster_degraded_latency_seconds)
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $of := printf "{namespace='%s',broker='%s'}" $labels.namespace $labels.broker -}}
+            broker {{ $labels.broker }} is degraded
+            {{- with print "ottla_cluster_degraded_since_seconds" $of | query }} since {{ . | first | value | humanizeTimestamp }}{{ end }}:
+            {{ $labels.cause }} take {{ $value | humanizeDuration }}
+            {{- with print "ottla_cluster_degraded_peer_latency_seconds" $of | query }}, {{ . | first | value | humanizeDuration }} on the others{{ end }}
       - alert: OttlaCoordinatorMissing
         expr: sum by (namespace) (ottla_quorum_has_leader) < max by (namespace) (ottla_quorum_voters)
         for: 2m

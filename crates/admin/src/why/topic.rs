@@ -2,6 +2,7 @@
 //! may remain unanswered, and then leads to fewer findings.
 
 mod rules;
+mod size_limit;
 mod traffic;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,7 @@ use ottla_client_sdk::{
 };
 use ottla_protocol::settings::typed::distance;
 
+use self::size_limit::SizeLimit;
 use self::traffic::Traffic;
 use super::aborted::{self, Aborted};
 use super::{Finding, ago, is_near};
@@ -48,7 +50,9 @@ impl TopicWhy {
         Box::pin(async move {
             let mut evidence = Evidence::gather(client, name).await?;
             if evidence.missing.is_none() {
-                evidence.traffic = Traffic::ask(&client.admin(), name).await;
+                let admin = client.admin();
+                (evidence.traffic, evidence.size_limit) =
+                    tokio::join!(Traffic::ask(&admin, name), SizeLimit::ask(&admin, name));
             }
             let subject = Subject {
                 topics: [name].into(),
@@ -104,6 +108,8 @@ pub(super) struct Evidence {
     near: Vec<Near>,
     /// Only if the topic itself is asked about.
     traffic: Option<Traffic>,
+    /// Likewise, and only if it is smaller than a segment.
+    size_limit: Option<SizeLimit>,
 }
 
 #[derive(Clone, Copy, Default)]

@@ -27,6 +27,9 @@ pub struct BalanceArgs {
     /// Moves all replicas off these brokers, and no others; they may be dead
     #[arg(long, value_name = "BROKERS", value_parser = topic::brokers)]
     drain: Vec<Partitions>,
+    /// With --execute, cordons the drained brokers first, so that they get no new partitions
+    #[arg(long, requires = "drain")]
+    cordon: bool,
     /// Carries the plan out, and waits until that is done
     #[arg(long)]
     execute: bool,
@@ -98,6 +101,13 @@ async fn execute(
         bail!(
             "broker {broker} has too little free space, so nothing was changed: edit the plan of --print-plan, or add disks"
         );
+    }
+    // Only now, so that a plan that is refused changes nothing.
+    for &broker in drained {
+        if args.cordon && super::is_registered(admin, broker).await? {
+            admin.set_cordoned(broker, true).await?;
+            remark(&format!("broker {broker} is cordoned until `ottla cluster uncordon {broker}`"));
+        }
     }
     let options = moves::options(args.throttle.unwrap_or(THROTTLE), args.parallel);
     let moved: BTreeSet<TopicPartition> = proposal.moves.iter().map(Move::place).collect();

@@ -9,7 +9,7 @@ use clap::{ArgGroup, Args};
 use ottla_admin::moves::plan_file::PlanFile;
 use ottla_admin::moves::selection::{Ongoing, to_brokers, to_directory};
 use ottla_admin::moves::throttles::Throttles;
-use ottla_admin::moves::{Options, PARALLEL, Throttle, parse_throttle};
+use ottla_admin::moves::{Options, PARALLEL, Throttle, obstacles, parse_throttle};
 
 use super::replicas::brokers;
 use crate::arguments::{self, Partitions};
@@ -114,8 +114,14 @@ pub async fn run(args: MoveArgs, session: &mut Session) -> Result<ExitCode> {
         admin.reassign_partitions(&targets).await?;
     }
     moves::show(&moves, &mut session.out)?;
+    session.out.flush()?;
+    if !moves.is_empty() {
+        obstacles::find(&admin, &moves.iter().collect::<Vec<_>>())
+            .await
+            .values()
+            .for_each(|text| remark(text));
+    }
     if !targets.is_empty() {
-        session.out.flush()?;
         remark("the partitions move in the background: `ottla topic move` shows the remaining moves");
     }
     Ok(ExitCode::SUCCESS)

@@ -253,7 +253,7 @@ impl Admin {
     /// # Errors
     /// `InvalidConfig` for a key or value that the broker refuses; nothing is changed then.
     pub async fn alter_configs(&self, resource: &Resource, changes: &[ConfigChange]) -> Result<(), Error> {
-        self.change_configs(resource, changes, false).await
+        self.change_configs(resource, resource, changes, false).await
     }
 
     /// Checks whether [`Admin::alter_configs`] would accept these changes, and changes nothing.
@@ -261,11 +261,26 @@ impl Admin {
     /// # Errors
     /// The same as for [`Admin::alter_configs`].
     pub async fn validate_configs(&self, resource: &Resource, changes: &[ConfigChange]) -> Result<(), Error> {
-        self.change_configs(resource, changes, true).await
+        self.change_configs(resource, resource, changes, true).await
     }
 
+    /// Cordons all log directories of a broker, so that it gets no new replicas, or none of them (KIP-1066). This sets the broker's
+    /// `cordoned.log.dirs` to `*` or to the empty list. With Ottla, the broker also hands over its leaderships, and it may be offline.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if the broker is not registered, or the cluster's feature level is too low.
+    pub async fn set_cordoned(&self, broker: i32, is_cordoned: bool) -> Result<(), Error> {
+        let dirs = if is_cordoned { "*" } else { "" };
+        let change = ConfigChange::Set("cordoned.log.dirs".to_owned(), dirs.to_owned());
+        let is_online = self.describe_cluster().await?.brokers.iter().any(|it| it.id == broker);
+        let via = if is_online { Resource::Broker(broker) } else { Resource::Brokers };
+        self.change_configs(&via, &Resource::Broker(broker), &[change], false).await
+    }
+
+    /// The request goes to the broker that is responsible for `via`.
     async fn change_configs(
         &self,
+        via: &Resource,
         resource: &Resource,
         changes: &[ConfigChange],
         validate_only: bool,
@@ -299,7 +314,7 @@ impl Admin {
             let result = result.ok_or_else(|| resource.refused(ErrorCode::UnknownServerError, None))?;
             check(result.error_code, |code| resource.refused(code, result.error_message.as_ref()))
         };
-        self.ask_about(resource, &request, INCREMENTAL_ALTER_CONFIGS_VERSIONS, judge).await?;
+        self.ask_about(via, &request, INCREMENTAL_ALTER_CONFIGS_VERSIONS, judge).await?;
         Ok(())
     }
 

@@ -32,7 +32,7 @@ pub use explain_broker::{
 pub use faults::{Fault, FaultAction, FaultEvent, FaultRule};
 pub use findings::{Cause, Finding};
 pub use groups::{DescribedGroup, GroupListing, GroupMember, GroupType};
-pub use nodes::Feature;
+pub use nodes::{BrokerCondition, Degradation, Feature};
 pub use quorum::{Quorum, QuorumNode};
 pub use quotas::{Quota, QuotaEntity, QuotaKey, QuotaName};
 pub use registry::RegistryResponse;

@@ -39,6 +39,28 @@ pub struct Feature {
     pub supported: (i16, i16),
 }
 
+/// Why an Ottla cluster keeps work away from a broker.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BrokerCondition {
+    /// The id of the broker.
+    pub broker: i32,
+    /// Whether all of its log directories are cordoned (KIP-1066).
+    pub is_cordoned: bool,
+    /// `None` unless the controller has degraded it for being much slower than the other brokers.
+    pub degradation: Option<Degradation>,
+}
+
+/// When and why a slow broker was degraded.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Degradation {
+    /// Milliseconds since the Unix epoch.
+    pub since_ms: i64,
+    /// The measurements at that time, such as `syncs take 204 ms, 1.1 ms on the others`.
+    pub reason: String,
+}
+
 pub(super) fn refused(what: &str, code: i16, message: Option<&Str>) -> Result<(), Error> {
     let refused = |code: ErrorCode| Error::Refused {
         what: what.to_owned(),
@@ -101,12 +123,7 @@ impl Admin {
     /// # Errors
     /// [`Error::Unsupported`] for Kafka before 4.0.
     pub async fn list_fenced_brokers(&self) -> Result<Vec<Broker>, Error> {
-        let request =
-            DescribeClusterRequest { include_fenced_brokers: true, ..DescribeClusterRequest::default() };
-        let judge = |response: &DescribeClusterResponse| {
-            refused("DescribeCluster", response.error_code, response.error_message.as_ref())
-        };
-        let response = self.ask_controller(&request, DESCRIBE_CLUSTER_VERSIONS, judge).await?;
+        let response = self.describe_registered_brokers().await?;
         let fenced = response.brokers.into_iter().filter(|broker| broker.is_fenced).map(|broker| Broker {
             id: broker.broker_id,
             host: broker.host.to_string(),
@@ -116,6 +133,31 @@ impl Admin {
         let mut fenced: Vec<Broker> = fenced.collect();
         fenced.sort_by_key(|broker| broker.id);
         Ok(fenced)
+    }
+
+    /// The brokers that are cordoned or degraded, by id. Only Ottla reports them.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`] for Kafka before 4.0.
+    pub async fn list_broker_conditions(&self) -> Result<Vec<BrokerCondition>, Error> {
+        let brokers = self.describe_registered_brokers().await?.brokers.into_iter();
+        let conditions = brokers.map(|it| BrokerCondition {
+            broker: it.broker_id,
+            is_cordoned: it.is_cordoned,
+            degradation: it
+                .degraded_reason
+                .map(|reason| Degradation { since_ms: it.degraded_since_ms, reason: reason.to_string() }),
+        });
+        Ok(conditions.filter(|it| it.is_cordoned || it.degradation.is_some()).collect())
+    }
+
+    async fn describe_registered_brokers(&self) -> Result<DescribeClusterResponse, Error> {
+        let request =
+            DescribeClusterRequest { include_fenced_brokers: true, ..DescribeClusterRequest::default() };
+        let judge = |response: &DescribeClusterResponse| {
+            refused("DescribeCluster", response.error_code, response.error_message.as_ref())
+        };
+        self.ask_controller(&request, DESCRIBE_CLUSTER_VERSIONS, judge).await
     }
 
     /// Unregisters a broker that will not return. Its replicas stay assigned to it until they are moved.

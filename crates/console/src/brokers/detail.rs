@@ -31,6 +31,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     };
     let load = brokers.load(id);
     let body = html! {
+        (brokers.degradations(Some(id)))
         div.stats {
             (page::stat("Version", software.version.as_deref().unwrap_or(format::UNKNOWN)))
             (page::stat("Replicas in sync", &format!("{} of {}", count_text(load.in_sync), count_text(load.replicas))))

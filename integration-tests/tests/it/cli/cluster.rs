@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::time::Duration;
 
-use ottla_client_sdk::{Client, StartAt};
+use ottla_client_sdk::{Client, StartAt, TopicPartition};
 use ottla_integration_tests::cli::{
     TIMEOUT, end_of, interrupt, lines_of, quick_groups, rows, run, said, said_with, spawn, text,
 };
@@ -106,6 +106,49 @@ fn replicas_move_to_other_brokers_and_a_broker_is_given_up() {
         run(&cluster, &unregister).status.success().then_some(())
     });
     assert_eq!(run(&cluster, &unregister).status.code(), Some(3), "it is gone");
+}
+
+#[test]
+fn a_cordoned_broker_gets_nothing_new_and_a_move_to_a_dead_one_says_why_it_waits() {
+    let mut cluster = Cluster::combined(&[]);
+    let await_first = |cluster: &Cluster, is_cordoned: bool, leads: i64, holds: i64| {
+        wait_until(TIMEOUT, "the state of broker 1", || {
+            let row = rows(cluster, &["cluster"]).remove(0);
+            (row["is_cordoned"] == is_cordoned && row["leads"] == leads && row["holds"] == holds)
+                .then_some(())
+        });
+    };
+    said(&cluster, &["topic", "create", "t", "--partitions", "3", "--replicas", "2"]);
+    assert_eq!(run(&cluster, &["cluster", "cordon", "9"]).status.code(), Some(3));
+    assert_eq!(said(&cluster, &["cluster", "cordon", "1"]), "broker 1: cordoned\n");
+    let refused = run(&cluster, &["topic", "create", "u", "--replicas", "3"]);
+    assert!(text(&refused.stderr).contains("cordoned"), "{}", text(&refused.stderr));
+    said(&cluster, &["cluster", "uncordon", "1"]);
+    let drained = run(&cluster, &["cluster", "balance", "--drain", "1", "--cordon", "--execute"]);
+    assert!(drained.status.success(), "{}", text(&drained.stderr));
+    said(&cluster, &["topic", "create", "u", "--partitions", "3", "--replicas", "2"]);
+    await_first(&cluster, true, 0, 0);
+
+    cluster.brokers[0].stop();
+    wait_until(TIMEOUT, "it to be fenced", || {
+        (rows(&cluster, &["cluster"])[0]["is_fenced"] == true).then_some(())
+    });
+    said(&cluster, &["cluster", "uncordon", "1"]);
+    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        let admin = Client::connect(&cluster.brokers[1].address()).await.expect("it runs").admin();
+        admin
+            .reassign_partitions(&[(TopicPartition::new("t", 0), vec![1, 2])])
+            .await
+            .expect("it is uncordoned");
+    });
+    await_first(&cluster, false, 0, 1);
+    let mut mover = spawn(&cluster, &["topic", "move", "--wait"]);
+    let remarks = lines_of(mover.stderr.take());
+    wait_until(TIMEOUT, "the reason", || {
+        remarks.try_iter().find(|line| line.contains("broker 1, is offline"))
+    });
+    interrupt(mover.id());
+    end_of(&mut mover);
 }
 
 #[test]

@@ -37,6 +37,7 @@ impl Evidence {
             let writers = self.writers.as_deref().unwrap_or_default();
             findings.extend(traffic.findings(self.partitions_count, self.offsets_count(), writers));
         }
+        findings.extend(self.size_limit.as_ref().and_then(|limit| limit.finding(&self.name)));
         findings.sort_by_key(|finding| finding.is_hint);
         findings
     }
