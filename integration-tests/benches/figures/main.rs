@@ -58,7 +58,7 @@ type Part = (&'static str, usize, fn(&Options, &mut Report));
 /// It has a table of its own, which it also writes when it runs alone.
 const CLIENTS_PART: &str = "sdk";
 /// The parts that have rows in the page.
-const PAGE_PARTS: [Part; 25] = [
+const PAGE_PARTS: [Part; 26] = [
     ("produce", 1, produce::figures),
     ("sustained", 1, produce::sustained),
     ("partitions", 1, partitions::figures),
@@ -70,6 +70,7 @@ const PAGE_PARTS: [Part; 25] = [
     ("tls", 1, tls::figures),
     ("groups", 1, groups::figures),
     ("cluster-cost", 3, cluster::figures),
+    ("straggler", 3, steady::straggler),
     ("cluster-steady", 3, steady::cluster),
     ("process", 0, process::figures),
     ("recovery", 0, recovery::figures),

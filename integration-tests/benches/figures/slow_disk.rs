@@ -40,9 +40,9 @@ pub fn figures(options: &Options, report: &mut Report) {
     let (slow_ones, quick_ones): (Vec<i32>, Vec<i32>) =
         (0..count).partition(|partition| slow.join(format!("{}-{partition}", topic.name)).exists());
 
-    let tracer = Tracer::attach(broker.pid(), &slow).and_then(|mut tracer| {
+    let tracer = Tracer::attach(broker.pid(), CALLS, &tree(&slow)).and_then(|mut tracer| {
         let is_slow = wait_until(PATIENCE, "the disk to be slow", || {
-            let has_ended = tracer.0.try_wait().expect("own child").is_some();
+            let has_ended = tracer.has_ended();
             (has_ended || write(&mut connection, &topic, slow_ones[0])? >= DELAY).then_some(!has_ended)
         });
         is_slow.then_some(tracer)
@@ -92,19 +92,24 @@ fn write(connection: &mut Connection, topic: &Topic, partition: i32) -> Option<D
 }
 
 /// Dropping it ends strace.
-struct Tracer(Child);
+pub struct Tracer(Child);
 
 impl Tracer {
-    /// Delays the calls for all that is in `directory` now. `None` if strace is missing.
-    fn attach(pid: u32, directory: &Path) -> Option<Tracer> {
+    /// Delays these calls for `paths`, or for all files if there are none. `None` if strace is missing.
+    pub fn attach(pid: u32, calls: &str, paths: &[PathBuf]) -> Option<Tracer> {
         let mut command = Command::new("strace");
         command.args(["-f", "-qq", "-o", "/dev/null", "-p", &pid.to_string()]);
-        command.arg(format!("--trace={CALLS}"));
-        command.arg(format!("--inject={CALLS}:delay_enter={}", DELAY.as_micros()));
-        for path in tree(directory) {
+        command.arg(format!("--trace={calls}"));
+        command.arg(format!("--inject={calls}:delay_enter={}", DELAY.as_micros()));
+        for path in paths {
             command.arg("-P").arg(path);
         }
         command.spawn().ok().map(Tracer)
+    }
+
+    /// It ends by itself without the permission to trace.
+    pub fn has_ended(&mut self) -> bool {
+        self.0.try_wait().expect("own child").is_some()
     }
 }
 

@@ -1,5 +1,5 @@
 //! How long records take from Java's producer to Java's consumer at a steady rate (`Steady.java`), also while a cluster is
-//! restarted node by node.
+//! restarted node by node, or has a slow disk.
 
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use crate::Options;
 use crate::load::PATIENCE;
 use crate::loads::Loads;
 use crate::report::{Better, Report};
+use crate::slow_disk::Tracer;
 use crate::starvation::Waits;
 use crate::turns::{Measured, Pair, Role, Side, VARIANTS, sync_disk};
 
@@ -19,6 +20,8 @@ const TOPIC: &str = "steady";
 const TURN_MS: u64 = 3_000;
 /// Between a node's return to the ISRs and the end of its turn.
 const REST_MS: u64 = 2_000;
+/// The time that a cluster gets to route around a slow node.
+const SETTLE: Duration = Duration::from_secs(10);
 
 pub fn single(options: &Options, report: &mut Report) {
     percentiles(&Pair::single(options, &VARIANTS), &mut Loads::calm_java(), 15_000, "", report);
@@ -31,6 +34,29 @@ pub fn cluster(options: &Options, report: &mut Report) {
     if !options.tune {
         rolling(options, pair, &mut java, report);
     }
+}
+
+/// Each sync of one node takes 200 ms. The turns of a side follow each other, since an idle node soon counts as recovered.
+pub fn straggler(options: &Options, report: &mut Report) {
+    const NAME: &str = "producer to consumer while 1 of 3 nodes has a slow disk, p99, ms";
+    let (pair, mut java) = (Pair::clusters(options, &[]), Loads::calm_java());
+    pair.create_topic(TOPIC, PARTITIONS);
+    pair.warm_further(30_000, |side, length| turn(&mut java, side, TOPIC, length));
+    let mut p99s = Measured::default();
+    for side in std::iter::once(pair.ottla()).chain((!options.tune).then(|| pair.kafka())) {
+        sync_disk();
+        let mut tracer = Tracer::attach(side.pids[2], "fdatasync,fsync,syncfs", &[]);
+        turn(&mut java, side, TOPIC, SETTLE);
+        if tracer.as_mut().is_none_or(Tracer::has_ended) {
+            return report.row(NAME, &"-", "skipped: needs strace, and the permission to trace");
+        }
+        for _ in 0..options.turns() {
+            let before = Waits::of(&pair.kafka_nodes);
+            let [_, p99, _] = turn(&mut java, side, TOPIC, options.time(TURN_MS));
+            p99s.add(side.role, p99, Waits::of(&pair.kafka_nodes).threads_since(&before));
+        }
+    }
+    report.beside_kafka(NAME, &p99s, Better::Lower);
 }
 
 /// The median, the 99th percentile and the maximum of the records' milliseconds, in a turn of this length.

@@ -82,7 +82,7 @@ impl Measured {
 pub struct Side {
     pub role: Role,
     pub address: SocketAddr,
-    pids: Vec<u32>,
+    pub pids: Vec<u32>,
 }
 
 impl Side {
