@@ -103,6 +103,13 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
     (|it| it.copy && it.promotion, &[(Cluster(cluster::Bug::FencedCopyAppends), 18)]),
     (|it| it.moves, &[(Storage(storage::Bug::MovedUnsynced), 9)]),
     (
+        |it| it.slow_nodes,
+        &[
+            (Cluster(cluster::Bug::CommitsAloneWhenDegraded), 62),
+            (Cluster(cluster::Bug::DegradedBelowTwo), 62),
+        ],
+    ),
+    (
         |it| it.tiering,
         &[
             (Cluster(cluster::Bug::RemovedBeforeUpload), 0),

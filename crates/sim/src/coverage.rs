@@ -23,6 +23,7 @@ const NEEDED: &[&str] = &[
     "cut off",
     "damage on two replicas",
     "damage repaired",
+    "degradations",
     "duplicates",
     "elections",
     "epochs exhausted",

@@ -6,6 +6,7 @@ use crate::bucket::Bucket;
 use crate::message::{Address, ControlRequest, Correlation, Message, Timer};
 use crate::queue::Queue;
 use crate::random::Random;
+use crate::slow_nodes::SlowNodes;
 use crate::trace::Trace;
 
 /// Something that happens to a node.
@@ -66,6 +67,7 @@ pub(crate) struct Env {
     pub trace: Trace,
     pub net: Network,
     pub bucket: Bucket,
+    pub slow_nodes: SlowNodes,
     /// Whether there are no more faults, now and later.
     pub is_healed: bool,
     queue: Queue,
@@ -92,6 +94,7 @@ impl Env {
             trace: Trace::new(verbose),
             net: Network::default(),
             bucket: Bucket::default(),
+            slow_nodes: SlowNodes::default(),
             is_healed: false,
             queue: Queue::default(),
             correlations: 0,
@@ -195,7 +198,8 @@ impl Env {
             let message = message.clone();
             self.push(at_us, to, EventKind::Message { from, message, stream });
         }
-        let mut at_us = self.now_us + self.delay_us();
+        let mut at_us =
+            self.now_us + self.delay_us() + self.slow_nodes.message_delay_us(self.now_us, from, to);
         if !is_client && message.may_straggle() && !self.is_healed && self.random.one_in(STRAGGLER_ODDS) {
             // Long enough for a transaction to end while a leader waits for its coordinator.
             at_us += self.random.below(200_000);

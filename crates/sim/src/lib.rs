@@ -27,6 +27,7 @@ mod parallel;
 mod queue;
 mod quorum;
 mod random;
+mod slow_nodes;
 mod small_map;
 mod trace;
 mod workloads;

@@ -90,7 +90,10 @@ impl Quorum {
             clock_ms: i * 1_000_000,
         };
         let mut quorum = Self {
-            settings: Settings::new(CLUSTER.to_owned(), fixed),
+            settings: Settings {
+                straggler_timing: crate::slow_nodes::TIMING,
+                ..Settings::new(CLUSTER.to_owned(), fixed)
+            },
             entries: Vec::new(),
             image: MetadataImage::default(),
             nodes: (1..).zip(&COORDINATORS).map(node).collect(),

@@ -29,6 +29,8 @@ pub(crate) struct Workloads {
     pub reconfiguration: bool,
     /// An operator deletes a topic and creates it again.
     pub recreation: bool,
+    /// Brokers are slow at times, and are degraded for it.
+    pub slow_nodes: bool,
 }
 
 impl Workloads {
@@ -49,6 +51,7 @@ impl Workloads {
             failback: random.one_in(2),
             reconfiguration: random.one_in(4),
             recreation: random.one_in(5),
+            slow_nodes: seed % 13 == 10,
         }
     }
 

@@ -21,6 +21,7 @@ use crate::history::History;
 use crate::message::{Address, ControlRequest, Message, Timer, Tp};
 use crate::operator::ChangedSettings;
 use crate::quorum::{COORDINATORS, Quorum};
+use crate::slow_nodes::SlowNodes;
 use crate::small_map::SmallMap;
 use crate::workloads::Workloads;
 use crate::{accidents, bucket};
@@ -112,6 +113,9 @@ impl World {
             && env.random.one_in(if workloads.tiering { 2 } else { 4 });
         let config = RunConfig { allows_unclean, ..config };
         env.trace.tell(|| format!("{config:?}"));
+        if workloads.slow_nodes {
+            env.slow_nodes = SlowNodes::draw(&mut env.random, config.brokers);
+        }
         let quorum = Quorum::new(&mut env);
         let mut brokers = SmallMap::default();
         for id in 1..=config.brokers {

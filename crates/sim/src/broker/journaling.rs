@@ -153,6 +153,7 @@ impl Process {
         let slow_us = if env.random.one_in(60) { env.random.below(60_000) } else { 0 };
         let takes_us =
             env.random.between(200, 2000) + slow_us + self.hangs_until_us.saturating_sub(env.now_us);
+        let takes_us = env.slow_nodes.begin_sync(env.now_us, self.address(), takes_us);
         self.wait(env, takes_us, Timer::Flushed(job));
     }
 

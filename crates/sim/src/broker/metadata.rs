@@ -107,7 +107,7 @@ impl Process {
             want_shut_down: self.wants_to_stop,
             offline_log_dirs: offline.collect(),
             current_log_dirs: self.current_dirs.clone(),
-            ..BrokerHeartbeatRequest::default()
+            ..env.slow_nodes.heartbeat(env.now_us, self.address(), &self.image)
         };
         self.heartbeat = self.ask_controller(
             env,

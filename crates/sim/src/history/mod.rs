@@ -10,6 +10,7 @@ mod coordinators;
 mod copied;
 mod counted;
 mod damaged;
+mod degraded;
 mod deleted;
 mod directories;
 mod ending;
@@ -130,6 +131,8 @@ pub(crate) struct History {
     min_insync_replicas: usize,
     committed: SmallMap<Tp, Committed>,
     views: SmallMap<(Address, Tp), ReplicaView>,
+    /// The furthest that each replica has ever got.
+    highest_ends: SmallMap<(Address, Tp), Offset>,
     /// The producer state according to each replica's log.
     producer_batches: SmallMap<(Address, Tp), ProducerBatches>,
     /// The offset below which a replica, or the last object in the bucket, may not know the batches of producers.
@@ -180,6 +183,7 @@ impl History {
             min_insync_replicas: config.min_insync_replicas,
             committed: SmallMap::default(),
             views: SmallMap::default(),
+            highest_ends: SmallMap::default(),
             producer_batches: SmallMap::default(),
             forgotten: SmallMap::default(),
             leaders: BTreeMap::new(),
@@ -219,6 +223,7 @@ impl History {
         self.note_eligible(env, image);
         self.note_unclean(env, image);
         self.check_moved(env, image);
+        self.check_degraded(env, image);
         let before = std::mem::replace(&mut self.image, image.clone());
         self.follow_tiers(env, &before);
         self.follow_copy(env);
@@ -337,6 +342,11 @@ impl History {
         let shown = [end.0.cast_unsigned(), durable.0.cast_unsigned(), high_watermark.0.cast_unsigned()];
         env.trace.mix(&[u64::from(broker), shown[0], shown[1], shown[2]]);
         self.views.insert((broker, tp), now);
+        let highest_end = self.highest_ends.get_or_default((broker, tp));
+        *highest_end = end.max(*highest_end);
+        if high_watermark > self.end_of(tp) {
+            self.check_second_copy(env, broker, tp, high_watermark);
+        }
         if before.is_none_or(|before| (before.end, before.start) != (end, start)) {
             self.follow_producers(env, broker, tp, partition, (before, now));
         }
