@@ -364,9 +364,19 @@ impl Quorum {
         }
     }
 
-    /// Hands over leadership to a voter that is not among these nodes, if there is one.
-    pub(crate) async fn transfer_away_from(&self, nodes: &[i32]) {
-        transfer_leadership(&self.raft, self.me, nodes).await;
+    /// Hands over leadership to a voter that is not among these slow nodes, if the others that respond are a majority. Otherwise
+    /// the successor would need a slow node's vote, which may take longer than its election lasts.
+    pub(crate) async fn transfer_away_from(&self, slow: &[i32]) {
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let silence = silence(&metrics);
+        let voters: Vec<_> = metrics
+            .membership_config
+            .voter_ids()
+            .map(|voter| (voter.id, silence.get(&voter).copied()))
+            .collect();
+        if has_majority_without(slow, &voters) {
+            transfer_leadership(&self.raft, self.me, slow).await;
+        }
     }
 
     /// Completes when the disk has been hanging for so long that this node has to stop and let another lead. A node that is the only
@@ -442,6 +452,14 @@ async fn transfer_leadership(raft: &Raft, me: VoterId, excluded: &[i32]) -> bool
         }
     }
     taken_over.is_ok()
+}
+
+/// `voters` has the id of each voter, and the time since its last response.
+fn has_majority_without(slow: &[i32], voters: &[(i32, Option<Duration>)]) -> bool {
+    let healthy = voters
+        .iter()
+        .filter(|(id, silence)| !slow.contains(id) && silence.is_some_and(|ago| ago < NODE_LIVES));
+    healthy.count() > voters.len() / 2
 }
 
 /// See [`Quorum::has_majority`].
@@ -542,5 +560,13 @@ mod tests {
         until(|| quorum.is_settled()).await;
         assert_eq!(published.image().index(), index);
         quorum.stop().await.unwrap();
+    }
+
+    #[test]
+    fn a_slow_leader_is_dispensable_only_while_the_other_voters_respond() {
+        let recently = Some(Duration::ZERO);
+        for (third, expected) in [(recently, true), (Some(NODE_LIVES), false), (None, false)] {
+            assert_eq!(has_majority_without(&[1], &[(1, recently), (2, recently), (3, third)]), expected);
+        }
     }
 }
