@@ -12,6 +12,8 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 /// Topics that hold the state of groups and transactions.
 pub const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
+/// The topic of the schema registry. Clients see it as an ordinary topic.
+pub(crate) const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// Checks a name by Kafka's rules: ASCII letters, digits, `.`, `_` and `-`, at most 249, not `.` or `..`.
 ///

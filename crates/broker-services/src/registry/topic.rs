@@ -62,7 +62,7 @@ impl SchemaRegistry {
         let layers = image.layers(&Resource::Topic(TOPIC.into()), BrokerId(config.node_id), &config.fixed);
         let wanted = layers.get(broker::OFFSETS_TOPIC_REPLICATION_FACTOR);
         let live =
-            i16::try_from(image.serving_brokers().keys().filter(|id| !image.is_cordoned(**id)).count())
+            i16::try_from(image.brokers().filter(|it| !it.fenced && !it.in_controlled_shutdown).count())
                 .unwrap_or(i16::MAX);
         let bytes_max = BATCH_BYTES_MAX.to_string();
         let configs = lacking(&image).into_iter().chain([(topic::MAX_MESSAGE_BYTES.name, &*bytes_max)]);

@@ -86,7 +86,7 @@ impl Controller<'_> {
                 let like = replication_factor(topic);
                 place(
                     &self.image,
-                    Some(topic),
+                    &topic.name,
                     additional,
                     i16::try_from(like).unwrap_or(i16::MAX),
                     context.entropy,

@@ -8,6 +8,7 @@ use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicCon
 use super::placement::active_count;
 use super::{Controller, INTERNAL_TOPICS, OFFSETS_TOPIC, Refusal, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use crate::config::keys::topic;
+use crate::topic_name::SCHEMAS_TOPIC;
 
 /// Lowest value of `segment.bytes`; Kafka accepts less for `offsets.topic.segment.bytes`.
 const SEGMENT_BYTES_MIN: i32 = 1 << 20;
@@ -34,8 +35,7 @@ impl Controller<'_> {
 
     /// The schema registry's topic, which gets as many replicas as that of the offsets. One without protection is another registry's.
     pub(super) fn schemas_topic(&self) -> Option<(&'static str, InternalTopicSettings)> {
-        const NAME: &str = "_schemas";
-        self.image.is_protected(NAME).then_some((NAME, self.settings.offsets_topic))
+        self.image.is_protected(SCHEMAS_TOPIC).then_some((SCHEMAS_TOPIC, self.settings.offsets_topic))
     }
 
     /// The internal topic of this name as configured on the broker that asks, or else on the controller, with at most as many replicas as

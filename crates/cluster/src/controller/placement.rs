@@ -9,19 +9,20 @@ use ottla_protocol::generated::records::PartitionRecord;
 use ottla_protocol::ids::{BrokerId, Uuid};
 
 use super::Refusal;
-use crate::image::{MetadataImage, TopicImage};
+use crate::image::MetadataImage;
+use crate::topic_name::{INTERNAL_TOPICS, SCHEMAS_TOPIC};
 
-/// Chooses replicas for `count` new partitions of `topic`, or of a new topic. The first replica of each is on a broker that may lead;
-/// fenced brokers are used only if the others do not suffice, and cordoned ones never.
+/// Chooses replicas for `count` new partitions of the topic `name`, which may be new. The first replica of each is on a broker that may lead;
+/// fenced brokers are used only if the others do not suffice. See [`Loads::new`] for cordoned ones.
 pub(super) fn place(
     image: &MetadataImage,
-    topic: Option<&TopicImage>,
+    name: &str,
     count: usize,
     replication_factor: i16,
     entropy: &mut dyn FnMut() -> u64,
 ) -> Result<Vec<Vec<BrokerId>>, Refusal> {
     let replicas = usize::try_from(replication_factor).unwrap_or(0);
-    let mut loads = Loads::new(image, topic, entropy);
+    let mut loads = Loads::new(image, name, replicas, entropy);
     let active: Vec<BrokerId> = loads.active().collect();
     if active.is_empty() || loads.brokers.len() < replicas {
         return Err((ErrorCode::InvalidReplicationFactor, too_few(image, &loads, replication_factor)));
@@ -113,9 +114,9 @@ pub(super) fn leader_rank(image: &MetadataImage, id: BrokerId) -> (bool, bool) {
     (image.degradation(id).is_some(), image.is_cordoned(id))
 }
 
-/// How many brokers may lead and get new replicas.
+/// How many brokers may lead.
 pub(super) fn active_count(image: &MetadataImage) -> usize {
-    image.brokers().filter(|broker| is_active(image, broker.id) && !image.is_cordoned(broker.id)).count()
+    image.brokers().filter(|broker| is_active(image, broker.id)).count()
 }
 
 /// Whether a broker may lead and join an ISR.
@@ -131,7 +132,7 @@ pub(super) fn directory(image: &MetadataImage, id: BrokerId) -> Uuid {
     }
 }
 
-/// The load of every registered broker that is not cordoned.
+/// The load of every registered broker that may get replicas of a topic.
 pub(super) struct Loads<'a> {
     brokers: BTreeMap<BrokerId, Load<'a>>,
     /// By leader, how often each broker follows it in the topic: when a broker fails, the others should share its work.
@@ -150,25 +151,32 @@ struct Load<'a> {
 }
 
 impl<'a> Loads<'a> {
-    /// The load over all topics; the leaders and replicas of `topic` are also counted separately.
+    /// The load over all topics; the leaders and replicas of the topic `name` are also counted separately. Cordoned brokers are
+    /// left out, unless an internal topic needs them for its `factor` replicas: offsets must not lose their redundancy to a cordon.
     pub(super) fn new(
         image: &'a MetadataImage,
-        topic: Option<&TopicImage>,
+        name: &str,
+        factor: usize,
         entropy: &mut dyn FnMut() -> u64,
     ) -> Self {
-        let brokers = image.brokers().filter(|broker| !image.is_cordoned(broker.id)).map(|broker| {
-            let total = image.usage().broker_load(broker.id);
-            let load = Load {
-                rack: broker.rack.as_deref(),
-                is_active: is_active(image, broker.id),
-                rank: entropy(),
-                leaders_of_topic: 0,
-                leaders: total.leaders,
-                replicas_of_topic: 0,
-                replicas: total.replicas,
-            };
-            (broker.id, load)
-        });
+        let topic = image.topic_by_name(name);
+        let uncordoned = image.brokers().filter(|it| is_active(image, it.id) && !image.is_cordoned(it.id));
+        let needs_all =
+            (INTERNAL_TOPICS.contains(&name) || name == SCHEMAS_TOPIC) && uncordoned.count() < factor;
+        let brokers =
+            image.brokers().filter(|broker| needs_all || !image.is_cordoned(broker.id)).map(|broker| {
+                let total = image.usage().broker_load(broker.id);
+                let load = Load {
+                    rack: broker.rack.as_deref(),
+                    is_active: is_active(image, broker.id),
+                    rank: entropy(),
+                    leaders_of_topic: 0,
+                    leaders: total.leaders,
+                    replicas_of_topic: 0,
+                    replicas: total.replicas,
+                };
+                (broker.id, load)
+            });
         let mut loads = Self { brokers: brokers.collect(), followers: BTreeMap::new() };
         for partition in topic.iter().flat_map(|topic| &topic.partitions) {
             if let Some(leader) = partition.replicas.first() {

@@ -100,7 +100,7 @@ impl Controller<'_> {
         };
         let mut records: Vec<MetadataRecord> = Vec::new();
         if topic.partitions.iter().any(|partition| low(partition).is_some()) {
-            let mut loads = Loads::new(&self.image, Some(&topic), context.entropy);
+            let mut loads = Loads::new(&self.image, name, factor, context.entropy);
             for (number, partition) in topic.partitions() {
                 let Some(kept) = low(partition) else { continue };
                 let target = more_replicas(&mut loads, kept, factor);

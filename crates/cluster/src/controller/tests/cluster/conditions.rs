@@ -255,6 +255,19 @@ fn a_cordoned_broker_gets_no_replicas_and_leads_only_what_no_other_can() {
 }
 
 #[test]
+fn an_internal_topic_uses_a_cordoned_broker_only_if_the_others_are_too_few() {
+    for (brokers, is_used) in [(3, true), (4, false)] {
+        let mut c = Cluster::with_conditions(brokers, &[1, 2]);
+        c.set_cordoned_dirs("3", "*");
+        c.script.create(vec![topic(OFFSETS_TOPIC, 4, 3)], false);
+        for (_, partition) in c.script.image().topic_by_name(OFFSETS_TOPIC).unwrap().partitions() {
+            assert_eq!(partition.replicas.contains(&BrokerId(3)), is_used);
+            assert_ne!(partition.leader, BrokerId(3));
+        }
+    }
+}
+
+#[test]
 fn a_throttle_can_be_removed_from_a_node_that_is_no_broker() {
     let mut c = Cluster::new(1, &[]);
     for (operation, is_refused) in [(1, false), (0, true)] {
