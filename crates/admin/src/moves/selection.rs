@@ -165,7 +165,7 @@ async fn check_online(admin: &Admin, brokers: &[i32]) -> Result<(), PlanError> {
     let online = admin.describe_cluster().await?.brokers;
     match brokers.iter().find(|id| !online.iter().any(|broker| broker.id == **id)) {
         Some(absent) => Err(PlanError::NotFound(format!(
-            "there is no broker {absent}: `ottla cluster` shows all brokers"
+            "there is no broker {absent} online: `ottla cluster` shows all brokers"
         ))),
         None => Ok(()),
     }

@@ -74,7 +74,12 @@ impl Admin {
                 topic: place.topic.to_string(),
                 partition: place.partition,
                 code,
-                message: Some(format!("log directory {path} of broker {broker}")),
+                message: Some(match code {
+                    ErrorCode::InvalidReplicaAssignment => {
+                        format!("log directory {path} of broker {broker} is cordoned")
+                    }
+                    _ => format!("log directory {path} of broker {broker}"),
+                }),
             };
             (place.clone(), check(code, refused))
         };
