@@ -16,6 +16,11 @@ use crate::ErrorCode;
 use crate::client::Route;
 use crate::error::{Error, check};
 
+/// A broker's id, and its response.
+type BrokerResponse = (i32, ExplainBrokerResponse);
+/// A broker's id, and its history if it keeps one.
+type BrokerHistory = (i32, Option<ExplainedHistory>);
+
 const EXPLAIN_BROKER_VERSIONS: (i16, i16) = (0, 0);
 /// How long a broker is waited for when another one has answered. One that has just died is still listed as online.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
@@ -192,7 +197,7 @@ impl StorageProblem {
 pub fn explain_history(
     admin: &Admin,
     wanted: WantedHistory,
-) -> BoxFuture<'_, Result<Report<(i32, Option<ExplainedHistory>)>, Error>> {
+) -> BoxFuture<'_, Result<Report<BrokerHistory>, Error>> {
     Box::pin(async move {
         let request = ExplainBrokerRequest { history: Some(wanted), ..Default::default() };
         admin.report(&request, |broker, said| std::iter::once((broker, said.history))).await
@@ -372,7 +377,7 @@ impl Admin {
     fn ask_each_once<'a>(
         &'a self,
         request: &'a ExplainBrokerRequest,
-    ) -> BoxFuture<'a, Result<(Vec<(i32, ExplainBrokerResponse)>, Vec<i32>), Error>> {
+    ) -> BoxFuture<'a, Result<(Vec<BrokerResponse>, Vec<i32>), Error>> {
         Box::pin(async move {
             let brokers = self.describe_cluster().await?.brokers;
             let (answered, _) = tokio::sync::watch::channel(false);
