@@ -340,7 +340,7 @@ mod tests {
             std::fs::write(root.path().join(dir).join("00000000000000000000.log"), "").unwrap();
         }
         let write = |file, topics: &[&str]| {
-            let offsets = topics.iter().map(|topic| (TopicPartition::new(*topic, 0), Offset(9))).collect();
+            let offsets = topics.iter().map(|topic| (TopicPartition::new(topic, 0), Offset(9))).collect();
             OffsetCheckpoint { offsets }.write(&RealFiles, &log_dirs[0].join(file)).unwrap();
         };
         write(RECOVERY_POINT_FILE, &["emptied", "expired", "intact", "moved", "removed"]);

@@ -16,8 +16,8 @@ use crate::ErrorCode;
 use crate::client::Route;
 use crate::error::{Error, check};
 
-/// A broker's id, and its response.
-type BrokerResponse = (i32, ExplainBrokerResponse);
+/// The responses by broker id, and the brokers that gave none.
+type BrokerResponses = (Vec<(i32, ExplainBrokerResponse)>, Vec<i32>);
 /// A broker's id, and its history if it keeps one.
 type BrokerHistory = (i32, Option<ExplainedHistory>);
 
@@ -377,7 +377,7 @@ impl Admin {
     fn ask_each_once<'a>(
         &'a self,
         request: &'a ExplainBrokerRequest,
-    ) -> BoxFuture<'a, Result<(Vec<BrokerResponse>, Vec<i32>), Error>> {
+    ) -> BoxFuture<'a, Result<BrokerResponses, Error>> {
         Box::pin(async move {
             let brokers = self.describe_cluster().await?.brokers;
             let (answered, _) = tokio::sync::watch::channel(false);
