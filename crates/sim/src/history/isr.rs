@@ -36,6 +36,9 @@ impl History {
             // A follower that has skipped has nothing on disk until its next sync. If it crashes and leads, it begins behind the bucket.
             let has_skipped_all = transactional_end <= view.start && self.tier(tp).is_some();
             if has < end {
+                if self.reopen_unclean(address, tp, has, partition.leader_epoch) {
+                    return;
+                }
                 let what = format!(
                     "isr: broker {member} is in {isr:?} or {eligible:?} of {} with {has}, committed is {end}",
                     tp.1

@@ -25,6 +25,8 @@ pub(super) struct UncleanElection {
     is_settled: bool,
     /// Where that log ended.
     inherited_end: Offset,
+    /// The leader, and how far its log was on disk then.
+    synced: Option<(Address, Offset)>,
     /// The replicas that have led since, or have compared their log with a leader's.
     matched: BTreeSet<Address>,
     /// The last transaction that began while an overruled leader could still take its writes and markers.
@@ -37,6 +39,7 @@ impl UncleanElection {
             epoch,
             is_settled: false,
             inherited_end: Offset(0),
+            synced: None,
             matched: BTreeSet::new(),
             last_doubtful: None,
         }
@@ -139,6 +142,25 @@ impl History {
         }
     }
 
+    /// An uncleanly elected leader may crash before it has synced the records that it had at its election. If nothing was committed
+    /// since, their loss belongs to that election, which is settled again in `epoch`. Returns whether this explains a log's `end`.
+    pub(super) fn reopen_unclean(
+        &mut self,
+        broker: Address,
+        tp: Tp,
+        end: Offset,
+        epoch: LeaderEpoch,
+    ) -> bool {
+        let committed = self.end_of(tp);
+        let Some(unclean) = self.unclean_elections.get_mut(&tp) else { return false };
+        let keeps_synced = unclean.synced.is_some_and(|(leader, synced)| leader == broker && synced <= end);
+        let is_explained = self.allows_unclean && keeps_synced && committed <= unclean.inherited_end;
+        if is_explained {
+            *unclean = UncleanElection::new(epoch);
+        }
+        is_explained
+    }
+
     /// Whether it is not known yet what was lost.
     pub(super) fn is_unsettled(&self, tp: Tp) -> bool {
         self.unclean_elections.get(&tp).is_some_and(|unclean| !unclean.is_settled)
@@ -206,6 +228,7 @@ impl History {
         self.consumed.remove(&tp);
         let unclean = self.unclean_elections.get_mut(&tp).expect("it was found above");
         (unclean.is_settled, unclean.inherited_end) = (true, end);
+        unclean.synced = partition.with_open_log(|log| (broker, log.durable_start()));
         unclean.matched.insert(broker);
         true
     }
