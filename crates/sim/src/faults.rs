@@ -484,14 +484,14 @@ impl World {
         let mut others: Vec<_> =
             partition.replicas.iter().map(|id| id.0.cast_unsigned()).filter(|it| *it != victim).collect();
         let wiped = others.swap_remove(self.env.random.below(others.len() as u64) as usize);
-        // Compaction could reveal the damage of both before the wiped replica has left the ISR. That one would be its last member, and the
-        // partition would need an unclean election.
-        let is_compacted =
-            self.config.compacts && image.topic_by_name(crate::TOPIC).map(|it| it.id) != Some(tp.0);
+        // Compaction or an upload could reveal the damage of both before the wiped replica has left the ISR. That one would be its last
+        // member, and the partition would need an unclean election.
+        let is_data = image.topic_by_name(crate::TOPIC).map(|it| it.id) == Some(tp.0);
+        let is_read_soon = if is_data { self.config.tier.is_some() } else { self.config.compacts };
         if let [second] = others[..]
             && partition.removing.is_empty()
             && !self.env.random.one_in(3)
-            && !is_compacted
+            && !is_read_soon
             && self.rot_on(second, |other| other == tp).is_some()
         {
             self.env.trace.count("damage on two replicas");
