@@ -119,7 +119,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Cluster(cluster::Bug::SweepTakesPending), 34),
         ],
     ),
-    (|it| it.tiering || it.deletion, &[(Storage(storage::Bug::RemovedWithoutSnapshot), 459)]),
+    (|it| it.tiering || it.deletion, &[(Storage(storage::Bug::RemovedWithoutSnapshot), 712)]),
     (|it| it.tiering && !it.deletion, &[(Cluster(cluster::Bug::BucketIgnored), 108)]),
     (|it| it.tiering && it.transactions, &[(Cluster(cluster::Bug::CrossingAbortsForgotten), 0)]),
     (
