@@ -46,7 +46,7 @@ test-upgrade: programs last-release ## tier: a rolling upgrade from the last rel
 	$(TIMED) "upgrade" 4 scripts/test-runner upgrade $(ARGS)
 
 test-deep: test-build test-simulation ## tier: all crash images and random schedules, the sweep of damaged files, 2,000 seeds of the simulation, planted bugs
-	$(TIMED) "all crash images and schedules" 40 scripts/test-runner deep $(ARGS)
+	$(TIMED) "all crash images and schedules" 20 scripts/test-runner deep $(ARGS)
 
 test-crates: programs ## tier: the README's programs, the crates as users get them, and the fuzz targets' build
 	$(SETUP) kcat python
