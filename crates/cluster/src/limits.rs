@@ -11,6 +11,9 @@ pub const OWNERS_SHARE: usize = 8;
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// Producer ids that a broker gets by one request, as in Kafka.
 pub const PRODUCER_ID_BLOCK: i32 = 1000;
+/// Each cluster chooses its first producer id at random from this range. Kafka and Ottla before 0.1.2 begin at 0, and stay far below it.
+/// The ids stay below 2^53, so that programs which read them from JSON as floating-point numbers get them exactly.
+pub const FIRST_PRODUCER_IDS: std::ops::Range<i64> = 1_000_000_000_000_000..8_000_000_000_000_000;
 /// Length of a configuration value.
 pub const CONFIG_VALUE_BYTES_MAX: usize = 30_000;
 /// Bytes that all settings of one topic, group or broker may take: enough for four of the longest values and for all others.

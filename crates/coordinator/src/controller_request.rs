@@ -206,7 +206,7 @@ impl ControllerRequest for AllocateProducerIdsRequest {
     const RULES: Rules = Rules { may_repeat: true, ..Rules::NONE };
 
     fn decide(&self, scope: &mut DecisionScope<'_>, _: Origin) -> Outcome<AllocateProducerIdsResponse> {
-        scope.controller.allocate_producer_ids(self)
+        scope.controller.allocate_producer_ids(self, &mut scope.context)
     }
 }
 

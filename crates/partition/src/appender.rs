@@ -1,9 +1,10 @@
 //! The leader's writes to its log, under the partition's lock.
 
+use ottla_cluster::limits::FIRST_PRODUCER_IDS;
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
-use ottla_protocol::records::{Batch, BatchHeader};
-use ottla_storage::log::{Acknowledged, LogError};
-use ottla_storage::producers::SequenceCheck;
+use ottla_protocol::records::{Batch, BatchHeader, TimestampType};
+use ottla_storage::log::{Acknowledged, CopyState, LogError};
+use ottla_storage::producers::{Duplicate, SequenceCheck};
 
 use crate::append::{Acks, Appended};
 use crate::context::PartitionContext;
@@ -55,6 +56,12 @@ impl<'a> Appender<'a> {
         if header.producer_id != ProducerId::NONE
             && let SequenceCheck::Duplicate(first) = log.check_producer(header, now_ms)?
         {
+            if is_from_another_producer(log.config().copy, header, first) {
+                return Err(PartitionError::OutOfOrderSequence(format!(
+                    "producer id {} is also used by a producer of another cluster: restart this producer",
+                    header.producer_id
+                )));
+            }
             let next_offset = first.last_offset.plus(1);
             return Ok(Appended {
                 base_offset: first.base_offset,
@@ -156,4 +163,14 @@ impl<'a> Appender<'a> {
         self.ticks.request_if_needed(&self.core.replica, self.context);
         self.sync.after_growth(self.core, unsynced, eager, now_ms);
     }
+}
+
+/// Whether a batch that has the sequence of `first` is not a retry of it. The source's producers may go on writing to an opened copy, and
+/// ids from Kafka or from Ottla before 0.1.2 are not unique across clusters. The check is limited to those, since a client may set new
+/// timestamps when it retries.
+fn is_from_another_producer(copy: CopyState, header: &BatchHeader, first: Duplicate) -> bool {
+    matches!(copy, CopyState::Opened { .. })
+        && header.producer_id.0 < FIRST_PRODUCER_IDS.start
+        && header.attributes.timestamp_type() == TimestampType::CreateTime
+        && header.max_timestamp != first.timestamp
 }

@@ -535,16 +535,24 @@ fn values_are_set_unset_and_lists_changed() {
 #[test]
 fn producer_ids_come_in_blocks_to_registered_brokers() {
     let mut s = Script::with_brokers(2, &[]);
+    // An earlier release has allocated these.
+    let earlier = ottla_protocol::generated::records::ProducerIdsRecord {
+        next_producer_id: 3000,
+        ..Default::default()
+    };
+    s.commit(vec![earlier.into()]);
     let epoch = |s: &Script, id| s.image().broker(BrokerId(id)).unwrap().epoch;
     let mut ask = |broker_id, broker_epoch| {
         let request = AllocateProducerIdsRequest { broker_id, broker_epoch, ..Default::default() };
-        let response = s.decide(|controller, _| controller.allocate_producer_ids(&request));
+        let response = s.decide(|controller, context| controller.allocate_producer_ids(&request, context));
         (response.error_code, response.producer_id_start, response.producer_id_len)
     };
     let none = ErrorCode::None.code();
-    assert_eq!(ask(1, 1), (none, 0, 1000));
-    assert_eq!(ask(2, 2), (none, 1000, 1000));
-    assert_eq!(ask(1, 1), (none, 2000, 1000));
+    let (code, first, count) = ask(1, 1);
+    assert_eq!((code, count), (none, 1000));
+    assert!(crate::limits::FIRST_PRODUCER_IDS.contains(&first), "{first}");
+    assert_eq!(ask(2, 2), (none, first + 1000, 1000));
+    assert_eq!(ask(1, 1), (none, first + 2000, 1000));
     assert_eq!(ask(1, 0).0, ErrorCode::StaleBrokerEpoch.code());
     assert_eq!(ask(3, 0).0, ErrorCode::BrokerIdNotRegistered.code());
     assert_eq!((epoch(&s, 1), epoch(&s, 2)), (1, 2));

@@ -292,10 +292,11 @@ async fn the_sources_producers_are_forgotten_and_its_aborts_are_not() {
     batches.extend([transactional(4, 8), marker(5, 8, true)]);
     assert_eq!(copy.append(&broker.client, 0, &batches).await, (0, 6, -1));
     broker.alter_copy(copy, CopyAction::Open, &[6]).await;
+    let own = [10, 11, 12, 13].map(|producer| numbered_of(producer, 0));
     for (index, end) in (0..).zip([Some(End::Kill), Some(End::Stop), Some(End::PowerLoss), None]) {
         // The source's producer of that id has a higher epoch.
-        for earlier in 0..=index {
-            let produced = broker.produce("t", numbered_of(10 + earlier, 0), -1).await;
+        for (earlier, batch) in (0..=index).zip(&own) {
+            let produced = broker.produce("t", batch.clone(), -1).await;
             assert_eq!(produced, (NONE, 6 + earlier), "round {index}");
         }
         assert_eq!(broker.producer_ids("t").await.len(), usize::try_from(index + 1).unwrap());

@@ -85,14 +85,15 @@ async fn followers_forget_the_sources_producers_also_if_they_were_away() {
     alter(&cluster, copy, CopyAction::Open, &[22]).await;
     // The source's producers of these ids have a higher epoch.
     let first_of = |producer| batch_of(&["new".to_owned()], ProducerId(producer), 0, 0);
-    produce_until_acknowledged(&cluster, "t", first_of(21), 22).await;
+    let retried = first_of(21);
+    produce_until_acknowledged(&cluster, "t", retried.clone(), 22).await;
     cluster.start_node(3, away).await;
     cluster.until_in_sync("t", 3).await;
     for (dead, producer) in [(1, 22), (2, 23)] {
         cluster.kill(dead).await;
         fence_dead(&cluster).await;
         assert_eq!(cluster.leader("t").id, dead + 1);
-        produce_until_acknowledged(&cluster, "t", first_of(21), 22).await;
+        produce_until_acknowledged(&cluster, "t", retried.clone(), 22).await;
         produce_until_acknowledged(&cluster, "t", first_of(producer), producer + 1).await;
         let data = read_committed(&cluster.leader("t").client().await, "t", 20).await;
         assert_eq!((aborts_of(&data), data.last_stable_offset), (vec![(24, 20)], producer + 2));

@@ -77,7 +77,7 @@ fn run(script: &mut Script, step: &Step) {
         Step::ProducerIds { id } => {
             let broker_epoch = script.image().broker(BrokerId(*id)).map_or(-1, |broker| broker.epoch);
             let request = AllocateProducerIdsRequest { broker_id: *id, broker_epoch, ..Default::default() };
-            script.decide(|controller, _| controller.allocate_producer_ids(&request));
+            script.decide(|controller, context| controller.allocate_producer_ids(&request, context));
         }
     }
 }
