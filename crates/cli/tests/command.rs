@@ -423,3 +423,12 @@ fn keys_of_a_client_file_are_obeyed_refused_or_named() {
         assert!(ended == code && errors.contains(said), "{more}: {ended}, {errors}");
     }
 }
+
+#[tokio::test]
+async fn a_broker_that_does_not_describe_its_settings_is_not_asked_again() {
+    use ottla_client_sdk::{Client, Error, Resource};
+
+    let client = Client::connect(&mock_cluster::start([0; 3])).await.unwrap();
+    let error = client.admin().describe_configs(&Resource::Broker(2)).await.unwrap_err();
+    assert!(matches!(error, Error::Refused { .. }), "{error}");
+}

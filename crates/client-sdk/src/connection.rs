@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use crate::error::{Error, check};
 use crate::message::{AnyRequest, AnyResponse, api_key};
 use crate::oauth::Tokens;
+use crate::retry::Backoff;
 use crate::throttle::Throttle;
 
 /// Effectively disables the transport's own time limit: each call has its own, and JoinGroup may wait for minutes.
@@ -31,6 +32,9 @@ const SASL_HANDSHAKE_VERSION: i16 = 1;
 
 /// Brokers without this version of Produce delay a throttled response themselves, so that the client need not pause (KIP-219).
 const PRODUCE_PAUSES_SINCE: i16 = 6;
+
+/// Amazon MSK limits the rate of new connections with IAM, and fails the authentication of the others with this text.
+const RATE_LIMITED: &str = "Too many connects";
 
 /// Options for opening a connection.
 #[derive(Clone, Debug)]
@@ -98,10 +102,21 @@ impl Connection {
         bearer: Option<&[u8]>,
     ) -> Result<Connection, Error> {
         let limit = options.connect_max;
-        let opened = tokio::time::timeout(limit, Connection::establish(address, options, bearer)).await;
-        opened.unwrap_or_else(|_elapsed| {
-            Err(Error::Connection { broker: address.into(), source: ClientError::Timeout(limit) })
-        })
+        let (mut source, mut backoff) = (ClientError::Timeout(limit), Backoff::default());
+        let attempts = async {
+            loop {
+                match Connection::establish(address, options, bearer).await {
+                    Err(Error::Login { reason, .. }) if reason.contains(RATE_LIMITED) => {
+                        let cause = Arc::new(std::io::Error::other(reason));
+                        source = ClientError::Connect { address: address.to_owned(), source: cause };
+                    }
+                    opened => return opened,
+                }
+                tokio::time::sleep(backoff.next()).await;
+            }
+        };
+        let opened = tokio::time::timeout(limit, attempts).await;
+        opened.unwrap_or_else(|_elapsed| Err(Error::Connection { broker: address.into(), source }))
     }
 
     async fn establish(

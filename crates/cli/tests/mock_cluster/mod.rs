@@ -3,6 +3,8 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 
 use ottla_protocol::generated::alter_user_scram_credentials::AlterUserScramCredentialsResponse;
@@ -11,7 +13,7 @@ use ottla_protocol::generated::delete_topics::{
     DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse,
 };
 use ottla_protocol::generated::describe_configs::{
-    DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult,
+    DescribeConfigsRequest, DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult,
 };
 use ottla_protocol::generated::describe_log_dirs::{DescribeLogDirsResponse, DescribeLogDirsResult};
 use ottla_protocol::generated::describe_quorum::{
@@ -57,19 +59,26 @@ pub fn start_with_topic(heard_ms: [i64; 3], in_sync: &'static [&[i32]]) -> Strin
     listen(heard_ms, in_sync, None)
 }
 
-/// Accepts every login, and reports its mechanism and then its message.
-pub fn start_with_logins() -> (String, Receiver<String>) {
-    let (logins, received) = mpsc::channel();
+struct Logins {
+    reports: Sender<String>,
+    count: AtomicUsize,
+    refused_count: usize,
+}
+
+/// Reports the mechanism and then the message of each login. The first `refused_count` exceed the connection rate of Amazon MSK.
+pub fn start_with_logins(refused_count: usize) -> (String, Receiver<String>) {
+    let (reports, received) = mpsc::channel();
+    let logins = Arc::new(Logins { reports, count: AtomicUsize::new(0), refused_count });
     (listen([0; 3], &[], Some(logins)), received)
 }
 
-fn listen(heard_ms: [i64; 3], in_sync: &'static [&[i32]], logins: Option<Sender<String>>) -> String {
+fn listen(heard_ms: [i64; 3], in_sync: &'static [&[i32]], logins: Option<Arc<Logins>>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
         for stream in listener.incoming().map_while(Result::ok) {
             let logins = logins.clone();
-            std::thread::spawn(move || serve(stream, address, heard_ms, in_sync, logins.as_ref()));
+            std::thread::spawn(move || serve(stream, address, heard_ms, in_sync, logins.as_deref()));
         }
     });
     address.to_string()
@@ -80,7 +89,7 @@ fn serve(
     address: SocketAddr,
     heard_ms: [i64; 3],
     in_sync: &[&[i32]],
-    logins: Option<&Sender<String>>,
+    logins: Option<&Logins>,
 ) {
     let mut length = [0; 4];
     // Until the command has ended.
@@ -98,13 +107,18 @@ fn serve(
             ApiKey::ApiVersions => versions().write(&mut writer, version),
             ApiKey::SaslHandshake => {
                 let mechanism = SaslHandshakeRequest::read(&mut reader, version).mechanism;
-                logins.unwrap().send(mechanism.to_string()).unwrap();
+                logins.unwrap().reports.send(mechanism.to_string()).unwrap();
                 SaslHandshakeResponse::default().write(&mut writer, version);
             }
             ApiKey::SaslAuthenticate => {
                 let message = SaslAuthenticateRequest::read(&mut reader, version).auth_bytes;
-                logins.unwrap().send(String::from_utf8(message.to_vec()).unwrap()).unwrap();
-                SaslAuthenticateResponse::default().write(&mut writer, version);
+                let (logins, mut response) = (logins.unwrap(), SaslAuthenticateResponse::default());
+                logins.reports.send(String::from_utf8(message.to_vec()).unwrap()).unwrap();
+                if logins.count.fetch_add(1, Ordering::Relaxed) < logins.refused_count {
+                    response.error_code = ErrorCode::SaslAuthenticationFailed.code();
+                    response.error_message = Some("[551e2ed2]: Too many connects".into());
+                }
+                response.write(&mut writer, version);
             }
             ApiKey::Metadata => metadata(address, in_sync).write(&mut writer, version),
             ApiKey::DescribeQuorum => quorum(heard_ms).write(&mut writer, version),
@@ -112,7 +126,16 @@ fn serve(
                 deleted(&DeleteTopicsRequest::read(&mut reader, version)).write(&mut writer, version);
             }
             ApiKey::DescribeLogDirs => directories().write(&mut writer, version),
-            ApiKey::DescribeConfigs => settings().write(&mut writer, version),
+            ApiKey::DescribeConfigs => {
+                let mut response = settings();
+                // Broker 2 answers as those of Azure Event Hubs do.
+                if DescribeConfigsRequest::read(&mut reader, version).resources[0].resource_name.as_str()
+                    == "2"
+                {
+                    response.results[0].error_code = ErrorCode::UnknownTopicOrPartition.code();
+                }
+                response.write(&mut writer, version);
+            }
             ApiKey::IncrementalAlterConfigs => {
                 let responses = vec![AlterConfigsResourceResponse::default()];
                 IncrementalAlterConfigsResponse { responses, ..Default::default() }

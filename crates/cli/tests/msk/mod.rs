@@ -19,7 +19,16 @@ const KEYS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", "DUMMY"), ("AWS_SECRET_AC
 
 /// Runs a command with these lines as the end of its client file. Also returns the mechanisms and messages of its logins.
 fn run(lines: &str, args: &[&str], variables: &[(&str, &str)]) -> (Output, Vec<String>) {
-    let (address, logins) = mock_cluster::start_with_logins();
+    run_rate_limited(0, lines, args, variables)
+}
+
+fn run_rate_limited(
+    refused_count: usize,
+    lines: &str,
+    args: &[&str],
+    variables: &[(&str, &str)],
+) -> (Output, Vec<String>) {
+    let (address, logins) = mock_cluster::start_with_logins(refused_count);
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, format!("bootstrap.servers={address}\nsecurity.protocol=SASL_PLAINTEXT\n{lines}"))
         .unwrap();
@@ -86,4 +95,10 @@ fn an_option_that_is_not_supported_is_refused_unless_another_login_replaces_that
 
     let (_, logins) = run(&lines, &["--user", "ann", "--mechanism", "plain"], &[("OTTLA_PASSWORD", "x")]);
     assert_eq!(logins[..2], ["PLAIN", "\0ann\0x"]);
+}
+
+#[test]
+fn a_connection_that_exceeds_the_rate_limit_is_retried() {
+    let (output, _) = run_rate_limited(3, &format!("{IAM};"), &[], &KEYS);
+    assert!(output.status.success(), "{}", text(&output.stderr));
 }

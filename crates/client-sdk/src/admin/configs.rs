@@ -221,12 +221,20 @@ impl Admin {
             include_documentation: explain,
             ..DescribeConfigsRequest::default()
         };
-        let judge = |response: &DescribeConfigsResponse| {
+        let checked = |response: &DescribeConfigsResponse| {
             let result = response.results.first();
             let result = result.ok_or_else(|| resource.refused(ErrorCode::UnknownServerError, None))?;
             check(result.error_code, |code| resource.refused(code, result.error_message.as_ref()))
         };
+        // Azure Event Hubs gives this answer about brokers, and a retry does not change it.
+        let is_final =
+            |error: &Error| matches!(error, Error::Refused { code: ErrorCode::UnknownTopicOrPartition, .. });
+        let judge = |response: &DescribeConfigsResponse| match checked(response) {
+            Err(error) if is_final(&error) => Ok(()),
+            other => other,
+        };
         let response = self.ask_about(resource, &request, versions, judge).await?;
+        checked(&response)?;
         let entries = response.results.into_iter().flat_map(|result| result.configs).map(|config| {
             let source = ConfigSource::from_wire(config.config_source);
             let synonyms = config.synonyms.into_iter().map(|synonym| ConfigSynonym {

@@ -20,6 +20,8 @@ pub(super) const BROKERS_TOPICS: [&str; 5] = [
     "__cluster_metadata",
     "__remote_log_metadata",
 ];
+/// Amazon MSK writes to these for its own monitoring, so that a source with them would never be idle.
+const MSK_TOPICS: [&str; 2] = ["__amazon_msk_canary", "__amazon_msk_canary_state"];
 /// No cluster has this topic. A broker says so only to those who may describe it, and so presumably all topics.
 const ABSENT_TOPIC: &str = "0-absent-topic-of-an-ottla-copy";
 /// Kafka has delegation tokens only with one of these.
@@ -108,7 +110,7 @@ pub(super) fn origin(cluster_id: &str, topic: &sdk::Topic) -> String {
 }
 
 fn is_selected(name: &str, selection: &Selection) -> bool {
-    !BROKERS_TOPICS.contains(&name) && selection.has_topic(name)
+    !BROKERS_TOPICS.contains(&name) && !MSK_TOPICS.contains(&name) && selection.has_topic(name)
 }
 
 async fn topics(client: &Client, cluster_id: &str, visible: &[sdk::Topic]) -> Result<Vec<Topic>, Error> {
@@ -221,6 +223,10 @@ fn or_note<T>(
         Err(sdk::Error::Unsupported { .. }) => {
             ("it has no API for that", "if the source has any, create them on the target")
         }
+        // Azure Event Hubs gives this answer about its brokers.
+        Err(sdk::Error::Refused { code: ErrorCode::UnknownTopicOrPartition, .. }) => {
+            ("it does not describe them", "if the source has any, create them on the target")
+        }
         Err(error) => match error.code().filter(|_| !error.is_retriable()) {
             Some(code) => (code.name(), advice),
             None => return Err(Error::Source(error)),
@@ -302,6 +308,8 @@ mod tests {
     fn only_the_brokers_own_topics_are_left_out() {
         let names = ["__consumer_offsets", "__remote_log_metadata", "__debezium-heartbeat.db", "_schemas"];
         assert_eq!(names.map(|name| is_selected(name, &Selection::default())), [false, false, true, true]);
+        let of_msk = ["__amazon_msk_canary", "__amazon_msk_connect_offsets_a"];
+        assert_eq!(of_msk.map(|name| is_selected(name, &Selection::default())), [false, true]);
     }
 
     #[test]
@@ -317,6 +325,8 @@ mod tests {
             matches!(&notes[..], [note] if note.problem.contains("CLUSTER_AUTHORIZATION_FAILED")),
             "{notes:?}"
         );
+        or_note::<()>(Err(refused(ErrorCode::UnknownTopicOrPartition)), "brokers", "", &mut notes).unwrap();
+        assert_eq!(notes.len(), 2);
     }
 
     #[test]
