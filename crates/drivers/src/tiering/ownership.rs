@@ -127,6 +127,31 @@ impl Ownership {
         self.publish(host, standing, began_ms);
     }
 
+    /// For a cluster without tiered topics: only reads the mark, and publishes whether another cluster with the same id has written it.
+    /// Returns false unless the bucket is known to be free of such a mark.
+    pub async fn check_unused(&mut self, host: &impl OwnerHost) -> bool {
+        let read_ms = host.steady_ms();
+        let Ok(mark) = OwnerMark::read(host.store(), &self.cluster_id).await else { return false };
+        let is_foreign = |mark: &OwnerMark| {
+            let image = host.image();
+            !knows(image.bucket_owner(), mark) && !image.bucket_owner().may_adopt
+        };
+        // This broker's metadata may be older than the mark.
+        if mark.as_ref().is_some_and(is_foreign) && host.alter_owner(None).await.is_err() {
+            return false;
+        }
+        let standing =
+            mark.filter(is_foreign).map_or(Standing::Pending, |mark| Standing::Foreign(mark.addresses));
+        self.publish(host, standing, read_ms);
+        self.standing == Standing::Pending
+    }
+
+    /// The time between two renewals of the mark.
+    #[must_use]
+    pub fn period_ms(&self) -> i64 {
+        self.period_ms
+    }
+
     /// Makes this cluster the owner. Each leader then rebuilds its manifests above the revisions of any other history.
     ///
     /// # Errors

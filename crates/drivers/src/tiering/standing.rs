@@ -34,8 +34,9 @@ impl Standing {
             Self::Moved => "all brokers have new addresses, so this cluster may be a clone whose original is down. It deletes nothing in \
                 the bucket for a day. If it is the original, run `ottla tier claim`".to_owned(),
             Self::Foreign(addresses) => format!(
-                "another copy of this cluster, at {}, has used the bucket: one of the two is a clone, or runs on restored disks. \
-                {CONSEQUENCE}. Give a clone its own copy of the bucket, and run `ottla tier claim` where the cluster is to own its bucket",
+                "another copy of this cluster, at {}, has used the bucket: one of the two is a clone, runs on restored disks, or is a \
+                new cluster with the same id. {CONSEQUENCE}. \
+                Give a clone its own copy of the bucket, and run `ottla tier claim` where the cluster is to own its bucket",
                 printable(&addresses.join(", "))
             ),
             Self::Elsewhere => format!(

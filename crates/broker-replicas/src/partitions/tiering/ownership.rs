@@ -1,5 +1,5 @@
-//! Runs the checks of the bucket's owner mark (`ottla_drivers::tiering::ownership`) while the cluster has anything in the bucket, and tells
-//! the log and the metrics of their verdicts.
+//! Runs the checks of the bucket's owner mark (`ottla_drivers::tiering::ownership`) at the start and while the cluster has anything in the
+//! bucket, and tells the log and the metrics of their verdicts.
 
 use std::mem::discriminant;
 use std::sync::Arc;
@@ -43,6 +43,16 @@ impl OwnerChecks {
                 why,
                 "the bucket of tiered storage cannot be used: until it can, tiered topics stay on the disks"
             );
+        }
+        // A new cluster with the id of a lost one has to say so before topics are restored into it.
+        while !uses_bucket(&host.image()) {
+            let mut ownership = self.ownership.lock().await;
+            if Box::pin(ownership.check_unused(host)).await {
+                break;
+            }
+            let pause = Duration::from_millis(ownership.period_ms().unsigned_abs());
+            drop(ownership);
+            drop(tokio::time::timeout(pause, images.wait_for(|image| uses_bucket(image))).await);
         }
         while images.wait_for(|image| uses_bucket(image)).await.is_ok() {
             let mut ownership = self.ownership.lock().await;
