@@ -92,11 +92,6 @@ async fn topic_paths(store: &impl Store, place: &str) -> Result<(String, Vec<Top
         |more: String| Error::NotFound(format!("there is no backup at {place}, and no tiered topic{more}"));
     // The place has just answered, so this is a directory that does not exist.
     let directories = store.directories("").await.map_err(|error| nothing(format!(": {error}")))?;
-    let paths_in = |cluster: &str, names: &[String]| {
-        let mut paths: Vec<_> = names.iter().filter_map(|name| TopicPath::parse(cluster, name)).collect();
-        paths.sort();
-        paths
-    };
 
     let last_part = place.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
     let unknown = TopicPath { cluster_id: String::new(), topic_id: Uuid::ZERO, generation: 0 };
@@ -105,13 +100,13 @@ async fn topic_paths(store: &impl Store, place: &str) -> Result<(String, Vec<Top
     if files.iter().any(|name| own.description() == format!("{}/{name}", own.directory())) {
         return Ok((own.directory(), vec![own]));
     }
-    let of_one_cluster = paths_in("", &directories);
+    let of_one_cluster = paths_in(store, "", &directories).await.map_err(failed)?;
     if !of_one_cluster.is_empty() {
         return Ok((String::new(), of_one_cluster));
     }
 
     let listed = stream::iter(directories.iter().filter(|name| *name != LOST_AND_FOUND))
-        .map(async |name| Ok((name, paths_in(name, &store.directories(name).await?))));
+        .map(async |name| Ok((name, paths_in(store, name, &store.directories(name).await?).await?)));
     let mut clusters: BTreeMap<_, _> = listed.buffered(PARALLEL_MAX).try_collect().await.map_err(failed)?;
     clusters.retain(|_, paths| !paths.is_empty());
     if clusters.len() > 1 {
@@ -124,6 +119,32 @@ async fn topic_paths(store: &impl Store, place: &str) -> Result<(String, Vec<Top
         )));
     }
     clusters.pop_first().map(|(_, paths)| (String::new(), paths)).ok_or_else(|| nothing(String::new()))
+}
+
+/// The topics among these directories of a cluster. Azure's hierarchical namespace keeps the empty directories of deleted topics.
+async fn paths_in(store: &impl Store, cluster: &str, names: &[String]) -> Result<Vec<TopicPath>, StoreError> {
+    let found = stream::iter(names).map(async |name| {
+        let Some(path) = TopicPath::parse(cluster, name) else { return Ok(None) };
+        let directory = format!("{cluster}/{name}");
+        has_files(store, directory.trim_start_matches('/')).await.map(|has_files| has_files.then_some(path))
+    });
+    let found: Vec<_> = found.buffered(PARALLEL_MAX).try_collect().await?;
+    let mut paths = Vec::from_iter(found.into_iter().flatten());
+    paths.sort();
+    Ok(paths)
+}
+
+/// Whether a topic's directory or one of its partitions has a file.
+async fn has_files(store: &impl Store, topic: &str) -> Result<bool, StoreError> {
+    if !store.files(topic).await?.is_empty() {
+        return Ok(true);
+    }
+    for partition in store.directories(topic).await? {
+        if !store.files(&format!("{topic}/{partition}")).await?.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn below(place: &str, name: &str) -> String {

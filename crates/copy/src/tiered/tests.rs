@@ -374,3 +374,16 @@ async fn retention_during_a_restore_is_no_damage() {
     let summary = crate::engine::run(&source, &sink, Mode::Once, &options, &Heard::default()).await.unwrap();
     assert_eq!((&stored.take().logs["orders"][0], summary.has_damage), (&left, false));
 }
+
+#[tokio::test]
+async fn directories_without_files_are_neither_topics_nor_clusters() {
+    let root = tempfile::tempdir().unwrap();
+    let place = Place::parse(root.path().to_str().unwrap()).unwrap();
+    topic(&place.store, "c", 1, 1, "orders").await;
+    for cluster in ["c", "former"] {
+        let deleted = TopicPath { cluster_id: cluster.into(), topic_id: Uuid([2; 16]), generation: 1 };
+        std::fs::create_dir_all(root.path().join(deleted.partition(0).directory())).unwrap();
+    }
+    let shelf = find(&place).await.unwrap().unwrap();
+    assert_eq!((shelf.names(), shelf.unnamed), (vec!["orders".to_owned()], Vec::new()));
+}
