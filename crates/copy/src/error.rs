@@ -58,6 +58,11 @@ impl Error {
         if let Error::Target(error) = self { Error::Source(error) } else { self }
     }
 
+    /// For what was read from the target as if it were a source.
+    pub(crate) fn of_target(self) -> Self {
+        if let Error::Source(error) = self { Error::Target(error) } else { self }
+    }
+
     /// Whether the cluster that is read answers, but cannot give some records.
     #[must_use]
     pub fn is_unreadable(&self) -> bool {

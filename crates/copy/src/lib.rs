@@ -43,7 +43,9 @@ pub use ottla_registry::{TOPIC as SCHEMAS_TOPIC, Unserved};
 pub use crate::backup::fuzzing;
 use crate::backup::{BackupSink, BackupSource};
 pub use crate::backup::{Condition, Listed, Place, list, verify};
-pub use crate::cluster::failback::{Archive, Failback, Replacement, ReturnedTopic, SavedRecord, fail_back};
+pub use crate::cluster::failback::{
+    Archive, Failback, Replacement, ReturnedTopic, Safekeeping, SavedRecord, fail_back,
+};
 pub use crate::cluster::promotion::{PromotedTopic, Promotion, SKIPPED_SCHEMA_IDS, Transaction, promote};
 use crate::cluster::schemas::{Handling, StoredSchemas};
 pub use crate::cluster::unserved::unserved;
@@ -153,8 +155,9 @@ async fn restore_from(
             sink.inspect(&source.catalog().await?).await?;
         }
         notes = schemas.restore(target, options.is_dry_run).await?;
-        notes.iter().for_each(|note| observer.note(note));
     }
+    notes.extend(tiered::note_on_uploads(target, &source.catalog().await?.topics).await);
+    notes.iter().for_each(|note| observer.note(note));
     let mut summary = engine::run(source, &sink, Mode::Once, options, observer).await?;
     summary.notes.extend(notes);
     Ok(summary)

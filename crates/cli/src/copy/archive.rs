@@ -1,5 +1,5 @@
-//! The directory of `--failback`: for each replaced topic, a file of JSON lines that `ottla produce --json` takes. A file appears whole and
-//! synced, and none is ever overwritten.
+//! The directory of `--failback`: for each replaced topic, a file of JSON lines that `ottla produce --json` takes, and one file with
+//! the committed offsets. A file appears whole and synced, and none is ever overwritten.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, BufWriter, Write};
@@ -11,6 +11,7 @@ use ottla_copy::{Archive, SavedRecord};
 /// With the id and the endings, a name stays below the 255 bytes that file systems allow.
 const TOPIC_BYTES_MAX: usize = 200;
 const FILES_MAX: usize = 1000;
+const OFFSETS_STEM: &str = "committed-offsets";
 
 pub struct Directory {
     path: PathBuf,
@@ -29,6 +30,29 @@ impl Directory {
         let probe = directory.partial_path(&std::process::id().to_string());
         create(&probe)?.sync_all()?;
         fs::remove_file(probe).map(|()| directory)
+    }
+
+    /// Its absolute path.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Gives a synced partial file its name.
+    fn publish(&self, stem: &str, ending: &str) -> io::Result<String> {
+        let partial = self.partial_path(stem);
+        for number in 1..=FILES_MAX {
+            let path = self.path.join(if number == 1 {
+                format!("{stem}.{ending}")
+            } else {
+                format!("{stem}.{number}.{ending}")
+            });
+            // An interrupted run may have saved the same records.
+            if !path.try_exists()? || is_same(&path, &partial)? {
+                fs::rename(&partial, &path)?;
+                return sync_directory(&self.path).map(|()| path.display().to_string());
+            }
+        }
+        Err(io::Error::other(format!("{} has {FILES_MAX} files named {stem}", self.path.display())))
     }
 
     fn partial_path(&self, stem: &str) -> PathBuf {
@@ -60,20 +84,14 @@ impl Archive for Directory {
     fn finish(&mut self) -> io::Result<String> {
         let (file, stem) = self.partial.take().expect("a topic has begun");
         file.into_inner()?.sync_all()?;
-        let partial = self.partial_path(&stem);
-        for number in 1..=FILES_MAX {
-            let path = self.path.join(if number == 1 {
-                format!("{stem}.jsonl")
-            } else {
-                format!("{stem}.{number}.jsonl")
-            });
-            // An interrupted run may have saved the same records.
-            if !path.try_exists()? || is_same(&path, &partial)? {
-                fs::rename(&partial, &path)?;
-                return sync_directory(&self.path).map(|()| path.display().to_string());
-            }
-        }
-        Err(io::Error::other(format!("{} has {FILES_MAX} files of this topic", self.path.display())))
+        self.publish(&stem, "jsonl")
+    }
+
+    fn save_offsets(&mut self, json: &[u8]) -> io::Result<String> {
+        let mut file = create(&self.partial_path(OFFSETS_STEM))?;
+        file.write_all(json)?;
+        file.sync_all()?;
+        self.publish(OFFSETS_STEM, "json")
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use ottla_client_sdk::Client;
-use ottla_copy::{Error, Failback, Options, Replacement, ReturnedTopic};
+use ottla_copy::{Error, Failback, Note, Options, Replacement, ReturnedTopic, Safekeeping};
 use serde_json::json;
 
 use super::archive::Directory;
@@ -21,12 +21,13 @@ pub struct Arguments<'a> {
     pub directory: &'a Path,
     pub wait: Option<Duration>,
     pub is_agreed: bool,
+    pub skips_backup: bool,
 }
 
 /// Returns the topics that the migration has to leave out. The inner error is the copy's.
 pub async fn run(
     [new, old]: [&Client; 2],
-    Arguments { directory, wait, is_agreed }: Arguments<'_>,
+    Arguments { directory, wait, is_agreed, skips_backup }: Arguments<'_>,
     options: &Options,
     out: &mut OutputWriter,
 ) -> Result<Result<BTreeSet<String>, Error>> {
@@ -41,14 +42,24 @@ pub async fn run(
             return Ok(Ok(planned.left_out));
         }
         let question = format!(
-            "The topics become read-only copies. Those that have diverged are replaced, after their other records are saved in {}. Fail back?",
+            "The topics become read-only copies. Those that have diverged are replaced, after {} saved in {}. Fail back?",
+            if skips_backup {
+                "only their diverged records are"
+            } else {
+                "their diverged records and a full backup are"
+            },
             directory.display()
         );
         demand_consent(&question, false)?;
     }
     let mut archive = Directory::open(directory)
         .with_context(|| format!("nothing was done: cannot save records in {}", directory.display()))?;
-    match ottla_copy::fail_back(new, old, selection, grace, Some(&mut archive)).await {
+    let (path, reporter) = (archive.path().to_owned(), Reporter::new(out));
+    let backup_directory = (!skips_backup).then_some(path.as_path());
+    let safekeeping = Safekeeping { archive: &mut archive, backup_directory, observer: &reporter };
+    let done = ottla_copy::fail_back(new, old, selection, grace, Some(safekeeping)).await;
+    reporter.clear();
+    match done {
         Ok(done) => show(&done, false, out).map(|()| Ok(done.left_out)),
         Err(error) => Ok(Err(error)),
     }
@@ -71,6 +82,7 @@ fn show(failback: &Failback, is_planned: bool, out: &mut OutputWriter) -> Result
         json!({
             "kind": "failback", "topic": topic.name, "diverged_offsets": topic.diverged_offsets, "result": result, "reason": reason,
             "saved_records": (!is_planned).then(|| records.unwrap_or(0)), "file": file,
+            "backup": reason.and(failback.backup.as_ref()),
         })
     };
     let columns = [
@@ -84,6 +96,12 @@ fn show(failback: &Failback, is_planned: bool, out: &mut OutputWriter) -> Result
     let rows = Vec::from_iter(failback.topics.iter().map(row));
     out.rows(&columns[..if is_planned { 4 } else { 6 }], &rows, "no topic has to give way")?;
     out.flush()?;
-    drop(Reporter::with_notes(out, &failback.notes));
+    let mut notes = failback.notes.clone();
+    notes.extend(failback.backup.as_ref().map(|location| Note {
+        subject: "replaced topics".to_owned(),
+        problem: format!("they are incomplete until the copy has caught up; their former records are in a backup at {location}"),
+        advice: "keep it until then; if the new primary is lost first, use `ottla restore` with that directory".to_owned(),
+    }));
+    drop(Reporter::with_notes(out, &notes));
     Ok(())
 }

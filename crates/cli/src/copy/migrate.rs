@@ -58,6 +58,9 @@ pub struct MigrateArgs {
     /// that the source lacks
     #[arg(long, value_name = "DIR", requires = "ending")]
     failback: Option<PathBuf>,
+    /// With --failback: replaces diverged topics without a backup of them in DIR, so that only the source has their history until it is copied
+    #[arg(long, requires = "failback", conflicts_with = "promote")]
+    no_backup: bool,
     /// Also removes the copied ACLs that the source has changed or removed
     #[arg(long, conflicts_with = "no_acls")]
     sync_acls: bool,
@@ -110,7 +113,12 @@ pub async fn run(
     let ending = if mode == Mode::Follow { Ending::Never } else { Ending::Opening };
     let notes = matching::check(&args.copy, &names, ending)?;
     if let Some(directory) = &args.failback {
-        let arguments = failback::Arguments { directory, wait: args.wait.wait, is_agreed: args.yes };
+        let arguments = failback::Arguments {
+            directory,
+            wait: args.wait.wait,
+            is_agreed: args.yes,
+            skips_backup: args.no_backup,
+        };
         let Some(done) = until_stopped(failback::run([&source, &target], arguments, &options, out)).await
         else {
             return Ok(interrupted(

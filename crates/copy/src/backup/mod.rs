@@ -3,6 +3,7 @@
 //! Nothing is ever replaced or deleted, and each run writes only files with its own number. So no run can damage another one's backup.
 
 mod chunk;
+mod failback;
 pub mod fuzzing;
 mod history;
 mod manifest;
@@ -18,6 +19,7 @@ mod source;
 mod tests;
 mod verify;
 
+pub(crate) use failback::before_failback;
 pub(crate) use history::{has_backups, time};
 pub(crate) use manifest::StoredQuota;
 pub use place::Place;

@@ -25,7 +25,7 @@ pub(super) struct Past {
     pub history: History,
     last: Option<Last>,
     /// By the last manifest that can be read, also one before archived ones.
-    cluster_id: Option<String>,
+    pub cluster_id: Option<String>,
     /// On later manifests than the `last` one.
     damage: Vec<Note>,
 }

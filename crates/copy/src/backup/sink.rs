@@ -9,12 +9,12 @@ use futures_util::{StreamExt as _, stream};
 use ottla_protocol::records::Batches;
 use tokio::sync::mpsc;
 
-use super::PARALLEL_MAX;
 use super::chunk::{self, CHUNK_BYTES, Chunk};
 use super::history::History;
 use super::manifest::{Manifest, StoredAcl, StoredLog, StoredQuota, StoredTopic};
 use super::place::Place;
 use super::resume::Past;
+use super::{PARALLEL_MAX, failback};
 use crate::ends::{Held, Sink, Source};
 use crate::error::Error;
 use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Topic, now_ms};
@@ -32,6 +32,8 @@ pub(crate) struct BackupSink<'a> {
     logs: RefCell<BTreeMap<String, Log>>,
     positions: RefCell<Vec<Position>>,
     notes: RefCell<Vec<Note>>,
+    /// Only for a failback: the manifest of its previous backup, or an empty one.
+    earlier: Cell<Option<Manifest>>,
     /// What the finished backup lacks.
     pub missing: RefCell<Vec<Missing>>,
 }
@@ -58,8 +60,16 @@ impl<'a> BackupSink<'a> {
             logs: RefCell::default(),
             positions: RefCell::default(),
             notes: RefCell::default(),
+            earlier: Cell::default(),
             missing: RefCell::default(),
         })
+    }
+
+    /// One directory may serve the failbacks of both clusters.
+    pub(super) fn for_failback(mut self, earlier: Manifest) -> Self {
+        self.past.cluster_id = None;
+        self.earlier.set(Some(earlier));
+        self
     }
 
     fn with_log<T>(&self, partition: Partition<'_>, act: impl FnOnce(&mut Log) -> T) -> T {
@@ -263,7 +273,7 @@ impl Sink for BackupSink<'_> {
 
     async fn finish(&self, cuts: &ByPartition<Cut>) -> Result<(), Error> {
         let catalog = self.catalog.take();
-        let manifest = Manifest {
+        let mut manifest = Manifest {
             number: self.number(),
             time_ms: self.time_ms,
             topics: catalog
@@ -292,6 +302,9 @@ impl Sink for BackupSink<'_> {
                     reason: "the cluster cannot read them; the leader's log has the cause".to_owned(),
                 }
             }));
+        }
+        if let Some(earlier) = self.earlier.take() {
+            failback::complete(&mut manifest, earlier);
         }
         self.past.history.complete(manifest).await
     }

@@ -8,12 +8,14 @@ mod shelf;
 mod source;
 #[cfg(test)]
 mod tests;
+mod uploads;
 
 use futures_util::future::LocalBoxFuture;
 use ottla_tier::{Store, TierError};
 
 use self::shelf::Shelf;
 pub(crate) use self::source::TieredSource;
+pub(crate) use self::uploads::note_on_uploads;
 use crate::backup::{Place, has_backups};
 use crate::error::Error;
 

@@ -1,5 +1,7 @@
 //! `migrate --promote` and `--failback` between two brokers.
 
+mod safety;
+
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -189,7 +191,13 @@ fn a_planned_switch_keeps_the_records_in_both_directions() {
         assert_eq!(ottla(old, "group describe readers")[0]["committed"], turn);
     }
     assert_eq!((values(&first, "t"), ids()), (json!(["0", "1", "2", "3"]), before));
-    assert_eq!(std::fs::read_dir(&saved).expect("a directory").count(), 0);
+    // Only the replaced offsets are saved. The third failback has replaced the same ones as the first.
+    assert_eq!(std::fs::read_dir(&saved).expect("a directory").count(), 2);
+    for (name, offset) in [("committed-offsets.json", 1), ("committed-offsets.2.json", 0)] {
+        let file = std::fs::read(saved.path().join(name)).expect("a file");
+        let offsets: Value = serde_json::from_slice(&file).expect("JSON");
+        assert_eq!((&offsets[0]["group"], &offsets[0]["offset"]), (&json!("readers"), &json!(offset)));
+    }
 
     produce(&first, "t", "4\n");
     let _mirror =

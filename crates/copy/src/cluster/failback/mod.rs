@@ -3,11 +3,14 @@
 //!
 //! 1. `relations` tells from the copies' origins which topics have to give way.
 //! 2. They are sealed, and their open transactions are ended, so that the logs stand still.
-//! 3. A topic that ends at its fork is reclaimed, and keeps its records.
-//! 4. Of any other, `saving` hands over what the new primary lacks. Once that is durable, the controller replaces the topic.
+//! 3. `safekeeping` saves the committed offsets, and backs up the topics that will be replaced.
+//! 4. A topic that ends at its fork is reclaimed, and keeps its records.
+//! 5. Of any other, `saving` hands over what the new primary lacks. Once that is durable, the controller replaces the topic.
 
+pub(super) mod conflicts;
 mod relations;
-mod saving;
+mod safekeeping;
+pub(super) mod saving;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,6 +24,7 @@ use tokio::time::{Instant, sleep};
 
 pub(crate) use self::relations::refuse_old_primary;
 use self::relations::{Pair, Relations};
+pub use self::safekeeping::Safekeeping;
 pub use self::saving::{Archive, SavedRecord};
 use super::brokers::{Brokers, KnownTopic, Side};
 use super::copies::Action;
@@ -44,6 +48,8 @@ pub struct Failback {
     pub topics: Vec<ReturnedTopic>,
     /// Topics that are closed on the new primary, so that the old one's are still the originals. The migration must leave them out.
     pub left_out: BTreeSet<String>,
+    /// The location of the backup of the replaced topics, if one was made.
+    pub backup: Option<String>,
     pub notes: Vec<Note>,
 }
 
@@ -77,7 +83,7 @@ struct Step<'a> {
 }
 
 /// Makes the selected topics of `old` closed copies of those of `new`. Open transactions on `old` get `grace` to end, and are then
-/// aborted. Without an archive it is a dry run.
+/// aborted. Without `safekeeping` it is a dry run.
 ///
 /// # Errors
 /// See [`Error`]. `new` is the source, and `old` the target.
@@ -86,13 +92,13 @@ pub fn fail_back<'a>(
     old: &'a Client,
     selection: &'a Selection,
     grace: Duration,
-    archive: Option<&'a mut dyn Archive>,
+    safekeeping: Option<Safekeeping<'a>>,
 ) -> LocalBoxFuture<'a, Result<Failback, Error>> {
     Box::pin(async move {
         let (source, target) = (Brokers::new(new, Side::Source), Target::new(old));
         let Relations { new_id, old_id, mut pairs, left_out, notes } =
             Relations::of(new, &target, selection).await?;
-        let mut failback = Failback { topics: Vec::new(), left_out, notes };
+        let mut failback = Failback { topics: Vec::new(), left_out, backup: None, notes };
         if pairs.is_empty() {
             return Ok(failback);
         }
@@ -103,7 +109,7 @@ pub fn fail_back<'a>(
             true => BTreeSet::new(),
             false => standing::acls(&Target::new(new), &old_id).await.map_err(Error::of_source)?,
         };
-        let bounds = if archive.is_some() {
+        let bounds = if safekeeping.is_some() {
             target.take(Action::Seal, pairs.iter_mut().map(|pair| &mut pair.old).collect()).await?;
             let known: Vec<_> = pairs.iter().map(|pair| pair.old.known()).collect();
             end_transactions(&target, &known, grace, &mut failback.notes).await?
@@ -112,8 +118,11 @@ pub fn fail_back<'a>(
         };
         let steps = plan(&source, &target, &pairs, bounds).await?;
         failback.topics = steps.iter().map(Step::summary).collect();
-        let Some(archive) = archive else { return Ok(failback) };
+        failback.notes.extend(steps.iter().filter_map(Step::note_of_early_fork));
+        let Some(mut safekeeping) = safekeeping else { return Ok(failback) };
 
+        failback.backup = safekeeping.back_up(old, &steps).await?;
+        failback.notes.extend(safekeeping.save_offsets(old, &steps).await?);
         acls.extend(standing::acls(&target, &new_id).await?);
         failback.notes.extend(standing::keep_acls(&target, &new_id, &acls).await?);
         reclaim(&target, &steps).await?;
@@ -122,7 +131,8 @@ pub fn fail_back<'a>(
         {
             let Pair { old, new, new_origin, .. } = step.pair;
             returned.saved =
-                saving::save(&target.brokers, old.known(), &step.bounds, &step.forks, archive).await?;
+                saving::save(&target.brokers, old.known(), &step.bounds, &step.forks, safekeeping.archive)
+                    .await?;
             let wanted = WantedCopy {
                 origin: new_origin.as_str().into(),
                 partitions: new.partitions,
@@ -219,7 +229,12 @@ async fn plan<'a>(
             let Some(new_bounds) = new_bounds.get(log.index as usize) else { return Ok(fork) };
             let sides =
                 [(&target.brokers, log, bounds), (source, pair.new.known().log(log.index), new_bounds)];
-            saving::true_fork(sides, fork, pair.complete_ms().is_some(), topic.is_compacted()).await
+            let fork =
+                saving::true_fork(sides, fork, pair.complete_ms().is_some(), topic.is_compacted()).await?;
+            Ok::<_, Error>(match conflicts::first_conflict(sides, fork.cut.end).await? {
+                Some(offset) => Fork { aborted: fork.aborted, ..Fork::at(offset) },
+                None => fork,
+            })
         });
         let forks: Vec<Fork> = stream::iter(logs).buffered(SETTLING_MAX).try_collect().await?;
         let has_diverged = pair.old.partitions > pair.new.partitions
@@ -243,6 +258,21 @@ async fn plan<'a>(
 impl Step<'_> {
     fn ends(&self) -> Vec<i64> {
         self.bounds.iter().map(|bounds| bounds.end).collect()
+    }
+
+    /// Names the first partition that differs below the fork which the new primary has stored.
+    fn note_of_early_fork(&self) -> Option<Note> {
+        let Pair { old, new, is_forked, .. } = self.pair;
+        let mut forks = self.forks.iter().zip(Opening::forks_of(&new.copy, old.partitions));
+        let index = forks.position(|(found, stored)| *is_forked && found.cut.end < stored.cut.end)?;
+        Some(Note::new(
+            format!("topic {}", old.name),
+            format!(
+                "partition {index} differs between the clusters from offset {}, before the end of the copy; an unclean election or a restored disk can cause that",
+                self.forks[index].cut.end
+            ),
+            "all records from that offset on are saved: check which of them the new primary has before you write them back",
+        ))
     }
 
     fn summary(&self) -> ReturnedTopic {

@@ -20,6 +20,8 @@ pub trait Archive {
     fn add(&mut self, record: &SavedRecord<'_>) -> io::Result<()>;
     /// Makes the topic's records durable, and says where they are.
     fn finish(&mut self) -> io::Result<String>;
+    /// Durably stores a JSON document with committed offsets, and says where it is.
+    fn save_offsets(&mut self, json: &[u8]) -> io::Result<String>;
 }
 
 pub struct SavedRecord<'a> {
@@ -31,11 +33,11 @@ pub struct SavedRecord<'a> {
 }
 
 /// The same partition of one of the two clusters.
-type Side<'a> = (&'a Brokers, Log<'a>, &'a Bounds);
+pub(in crate::cluster) type Side<'a> = (&'a Brokers, Log<'a>, &'a Bounds);
 
 /// The stored fork, unless the old log has other batches below it. It does if it has lost its end, as by an unclean election, and was
 /// written again. A copy that was opened without a note does not tell of a tail, whose gaps come before a marker at its end.
-pub(super) async fn true_fork(
+pub(in crate::cluster) async fn true_fork(
     [old, new]: [Side<'_>; 2],
     fork: Fork,
     has_note: bool,
@@ -51,13 +53,7 @@ pub(super) async fn true_fork(
     if end <= start {
         return Ok(fork);
     }
-    let headers = async |(brokers, log, _): Side<'_>, from: i64| {
-        let run = fetch::read(brokers, log, from, end, false).await?;
-        Ok::<_, Error>((
-            Vec::from_iter(Batches::new(&run.batches).flatten().map(|it| it.header().clone())),
-            run.next,
-        ))
-    };
+    let headers = |side, from| read_headers(side, from, end);
     let ((ours, _), (theirs, _)) = tokio::try_join!(headers(old, end - 1), headers(new, end - 1))?;
     let has_same_end =
         ours.first().zip(theirs.first()).is_none_or(|(ours, theirs)| is_same(ours, theirs, is_compacted));
@@ -83,7 +79,17 @@ pub(super) async fn true_fork(
     Ok(Fork { aborted: fork.aborted, ..Fork::at(common_end) })
 }
 
-fn is_same(ours: &BatchHeader, theirs: &BatchHeader, is_compacted: bool) -> bool {
+/// The headers of some batches from `from` on, and where to read on.
+pub(super) async fn read_headers(
+    (brokers, log, _): Side<'_>,
+    from: i64,
+    until: i64,
+) -> Result<(Vec<BatchHeader>, i64), Error> {
+    let run = fetch::read(brokers, log, from, until, false).await?;
+    Ok((Batches::new(&run.batches).flatten().map(|it| it.header().clone()).collect(), run.next))
+}
+
+pub(super) fn is_same(ours: &BatchHeader, theirs: &BatchHeader, is_compacted: bool) -> bool {
     let identity = |it: &BatchHeader| (it.base_offset, it.last_offset_delta, it.producer_id);
     let is_cleaned =
         |it: &BatchHeader| it.records_count <= it.last_offset_delta || it.attributes.has_delete_horizon();
@@ -92,7 +98,7 @@ fn is_same(ours: &BatchHeader, theirs: &BatchHeader, is_compacted: bool) -> bool
 }
 
 /// Returns how many records were saved and where, unless there are none. No transaction is open in these logs.
-pub(super) async fn save(
+pub(in crate::cluster) async fn save(
     brokers: &Brokers,
     topic: KnownTopic<'_>,
     bounds: &[Bounds],
