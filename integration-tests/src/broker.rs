@@ -96,7 +96,12 @@ impl BrokerOptions {
         (status, broker.log_text())
     }
 
-    fn prepare(self) -> Broker {
+    fn prepare(mut self) -> Broker {
+        // What stays on disk must not depend on how full this machine is. Released programs lack the setting.
+        if self.programs.is_none() && self.overrides.iter().any(|it| it.starts_with("ottla.remote.storage="))
+        {
+            self.overrides.insert(0, "ottla.local.retention.disk.percent=100".to_owned());
+        }
         let builder = tempfile::Builder::new().prefix("ottla-it-").tempdir_in(crate::work_directory());
         let home = builder.expect("a temporary directory");
         let directory = self.directory.unwrap_or_else(|| home.path().join("data"));

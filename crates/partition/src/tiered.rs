@@ -49,6 +49,8 @@ pub struct TierView {
     pub wants_confirmation: bool,
     /// Up to where local retention would delete segments after [`TieredReplica::release_uploaded`].
     pub wants_release: Option<Offset>,
+    /// Up to where that was called already.
+    pub released: Offset,
     /// Whether it leads, and serves nobody before [`TieredReplica::restart_behind_upload`].
     pub must_restart: bool,
     /// Whether the topic is being filled by a copy, so that nothing expires.
@@ -60,7 +62,7 @@ pub(crate) struct Tiering {
     tier: PartitionTier,
     /// A follower may skip to here: the owner has read a manifest that reaches so far.
     confirmed: Offset,
-    /// Local retention may delete up to here. It rises only when segments are due, so that their objects have just been seen.
+    /// Local retention may delete up to here. It rises only when segments are due, so that their objects have just been verified.
     released: Offset,
     /// A follower goes on once this much is confirmed; 0 when it has.
     awaited: Offset,
@@ -262,6 +264,7 @@ impl TieredReplica<'_> {
             pending,
             wants_confirmation: is_waiting,
             wants_release: due_end.filter(|end| *end > released),
+            released,
             must_restart,
             is_closed_for_copy: inner.copy.is_closed(),
         }))
@@ -277,7 +280,7 @@ impl TieredReplica<'_> {
         }
     }
 
-    /// The owner has seen the objects of all local records below `end`. [`Retention::maintain`] then deletes their segments.
+    /// The owner has verified the objects of all local records below `end`. [`Retention::maintain`] then deletes their segments.
     pub fn release_uploaded(&self, generation: i32, end: Offset) {
         self.confirm_uploaded(generation, end);
         if let Some(tiering) =

@@ -230,18 +230,45 @@ impl Manifest {
         path: &PartitionPath,
         offsets: Range<Offset>,
     ) -> Result<(), TierError> {
-        let overlaps = |start: Offset, end: Offset| start.max(offsets.start) < end.min(offsets.end);
         for (index, part) in self.parts.iter().enumerate() {
-            if !overlaps(part.start, part.end) {
+            if !overlaps(&offsets, part.start, part.end) {
                 continue;
             }
             for entry in self.entries(store, path, index).await?.iter() {
-                if overlaps(entry.start, entry.end) {
+                if overlaps(&offsets, entry.start, entry.end) {
                     entry.check_exists(store, path).await?;
                 }
             }
         }
         Ok(())
+    }
+
+    /// Reads the objects of these offsets one by one and verifies their checksums, until `bytes_max` have been read. Returns the offset
+    /// up to which they are verified.
+    pub async fn verify_objects(
+        &self,
+        store: &impl Store,
+        path: &PartitionPath,
+        offsets: Range<Offset>,
+        bytes_max: u64,
+    ) -> Result<Offset, TierError> {
+        let mut read_bytes = 0;
+        for (index, part) in self.parts.iter().enumerate() {
+            if !overlaps(&offsets, part.start, part.end) {
+                continue;
+            }
+            for entry in self.entries(store, path, index).await?.iter() {
+                if !overlaps(&offsets, entry.start, entry.end) {
+                    continue;
+                }
+                entry.verify(store, path).await?;
+                read_bytes += entry.bytes;
+                if read_bytes >= bytes_max {
+                    return Ok(entry.end.min(offsets.end));
+                }
+            }
+        }
+        Ok(offsets.end)
     }
 
     /// The bare names of all files that it needs, its own included.
@@ -257,4 +284,8 @@ impl Manifest {
         }
         Ok(names)
     }
+}
+
+fn overlaps(offsets: &Range<Offset>, start: Offset, end: Offset) -> bool {
+    start.max(offsets.start) < end.min(offsets.end)
 }

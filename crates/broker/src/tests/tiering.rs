@@ -345,3 +345,27 @@ async fn a_follower_deletes_only_what_it_finds_in_its_own_bucket() {
     follower.stop().await;
     leader.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_disk_evicts_uploaded_segments_unless_copying_is_disabled() {
+    // The files are in memory, but the usage is that of the real directory.
+    let disk = tempfile::tempdir().unwrap();
+    let log_dirs = format!("log.dirs={}", disk.path().display());
+    let (bucket, broker) = started(&[&log_dirs]).await;
+    for topic in ["kept", "evicted"] {
+        broker.create_tiered(topic, &[("local.retention.bytes", "-2")]).await;
+        broker.produce_segments(topic, 2).await;
+        until("the upload", || async { tier(&broker, topic).uploaded.is_some() }).await;
+    }
+    broker.configure("kept", "remote.log.copy.disable", "true").await;
+    let files = broker.files.clone();
+    broker.stop().await;
+
+    let broker = bucket.broker(&files, &[&log_dirs, "ottla.local.retention.disk.percent=0"]).await;
+    broker.until_local_start("evicted", 1).await;
+    // This takes another check of the disk, so the first one has had its full effect.
+    broker.produce_segments("evicted", 1).await;
+    broker.until_local_start("evicted", 2).await;
+    assert_eq!(broker.local_start("kept"), 0);
+    broker.stop().await;
+}

@@ -47,6 +47,7 @@ impl TestBucket {
             format!("ottla.remote.storage=file://{}", self.path().display()),
             "remote.log.manager.task.interval.ms=10".to_owned(),
             "log.retention.check.interval.ms=20".to_owned(),
+            "ottla.local.retention.disk.percent=100".to_owned(),
         ]
     }
 

@@ -20,6 +20,8 @@ pub struct Look {
     pub is_due: bool,
     /// Whether it would send requests to the bucket.
     pub needs_bucket: bool,
+    /// Whether it would read whole objects to delete their segments, and no client waits for it.
+    pub verifies: bool,
     /// Whether it would write objects.
     pub uploads: bool,
     /// Of the closed segments whose upload is due, on the leader.
@@ -53,6 +55,10 @@ impl Upkeep {
         Ok(Look {
             is_due: needs_bucket || expires,
             needs_bucket,
+            verifies: permit.may_write
+                && view.wants_release.is_some()
+                && !view.wants_confirmation
+                && !view.must_restart,
             uploads,
             lag_bytes: due.iter().map(|segment| segment.bytes).sum(),
             lag_segments: due.len() as u64,

@@ -8,8 +8,9 @@
 //!    below the log start. The controller commits it, if the leader and the previous manifest are still the same.
 //! 4. What the committed manifest does not need is removed after `file.delete.delay.ms` (`sweep`).
 //!
-//! Before a replica deletes a segment, it sees that the committed manifest and the segment's objects exist. A leader uploads missing ones
-//! again. Uploads and deletions need a [`Permit`], which a broker has while the bucket is its cluster's own (`ownership`).
+//! Before a replica deletes a segment, it verifies the committed manifest and the segment's objects. A leader uploads missing or
+//! damaged ones again.
+//! Uploads and deletions need a [`Permit`], which a broker has while the bucket is its cluster's own (`ownership`).
 
 mod adoption;
 mod due;

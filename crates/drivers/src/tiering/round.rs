@@ -12,6 +12,10 @@ use ottla_tier::{Added, Ending, Manifest, OwnerMark, Stamp, TierError, first_rev
 
 use super::{Host, Job, Permit, Round, Upkeep, UpkeepError, due, manifest_stamp};
 
+/// A release reads objects up to this size, so that a backlog frees the disk in steps and does not hold up uploads. A leader releases
+/// twice in a round, which keeps up with the largest segments.
+const RELEASE_BYTES: u64 = 1 << 30;
+
 /// A round under way.
 pub(super) struct Running<'a, H> {
     pub(super) upkeep: &'a mut Upkeep,
@@ -80,7 +84,7 @@ impl<H: Host> Running<'_, H> {
         }
         let upload_end = |it: &Self| due::upload_end(&it.view, &it.job.settings, it.host.now_ms());
         match upload_end(self) {
-            Some(end) if self.upload(epoch, end).await? => self.done.has_more = upload_end(self).is_some(),
+            Some(end) if self.upload(epoch, end).await? => self.done.has_more |= upload_end(self).is_some(),
             _ if due::is_manifest_outdated(&self.view) => {
                 let manifest = self.manifest().await?;
                 self.commit(epoch, &manifest, &[]).await?;
@@ -94,7 +98,9 @@ impl<H: Host> Running<'_, H> {
     async fn confirm(&mut self) -> Result<(), UpkeepError> {
         let tier = self.view.tier;
         let Some(uploaded) = tier.uploaded.filter(|_| self.view.wants_confirmation) else { return Ok(()) };
-        self.check_objects(self.view.end).await?;
+        // The leader has verified their contents before it deleted its segments.
+        let offsets = self.view.local_start.max(tier.log_start)..self.view.end;
+        self.manifest().await?.check_objects(self.host.store(), &self.job.path, offsets).await?;
         self.on_partition(move |partition, _| {
             partition.tiering().confirm_uploaded(tier.generation, uploaded.end)
         })
@@ -102,14 +108,18 @@ impl<H: Host> Running<'_, H> {
         Ok(())
     }
 
-    /// Deletes the segments that are due, once their objects have been seen.
+    /// Deletes the segments that are due, once their objects have been verified. Every replica does that itself: none knows whether its
+    /// copy is the last one, since each deletes at its own time and the leadership may move in between.
     async fn release(&mut self) -> Result<(), UpkeepError> {
-        let Some(end) = self.view.wants_release.filter(|_| self.permit.may_write) else { return Ok(()) };
-        if let Err(flaw) = unless_failed(self.check_objects(end).await)? {
-            let Some(epoch) = self.view.led else { return Err(flaw.into()) };
-            self.repair_by_itself(epoch, Some(flaw)).await?;
-            self.check_objects(end).await?;
-        }
+        let Some(due) = self.view.wants_release.filter(|_| self.permit.may_write) else { return Ok(()) };
+        let end = match unless_failed(self.verify_objects(due).await)? {
+            Ok(end) => end,
+            Err(flaw) => {
+                let Some(epoch) = self.view.led else { return Err(flaw.into()) };
+                self.repair_by_itself(epoch, Some(flaw)).await?;
+                self.verify_objects(due).await?
+            }
+        };
         // A directory may have been unmounted since the permit was given, and these objects written to its mount point.
         let cluster_id = &self.job.path.topic.cluster_id;
         if self.permit.is_marked && OwnerMark::read(self.host.store(), cluster_id).await?.is_none() {
@@ -124,14 +134,18 @@ impl<H: Host> Running<'_, H> {
             partition.retention().maintain(now_ms)
         });
         self.done.has_moved_start |= maintained.await?.start_moved;
-        self.view.wants_release = None;
+        self.done.has_more |= end < due;
+        (self.view.released, self.view.wants_release) = (end, (end < due).then_some(due));
         Ok(())
     }
 
-    /// Checks that the bucket has the committed manifest, and the objects of the local records below `end`.
-    async fn check_objects(&mut self, end: Offset) -> Result<(), TierError> {
-        let start = self.view.local_start.max(self.view.tier.log_start);
-        self.manifest().await?.check_objects(self.host.store(), &self.job.path, start..end).await
+    /// Verifies the committed manifest, and the next objects of the local records below `end`. Returns where it has stopped.
+    async fn verify_objects(&mut self, end: Offset) -> Result<Offset, TierError> {
+        let start = self.view.local_start.max(self.view.tier.log_start).max(self.view.released);
+        self.manifest()
+            .await?
+            .verify_objects(self.host.store(), &self.job.path, start..end, RELEASE_BYTES)
+            .await
     }
 
     pub(super) fn next_revision(&self) -> i64 {

@@ -1,5 +1,5 @@
 //! Frees a disk that is fuller than `ottla.local.retention.disk.percent`, by ending the local retention of its oldest uploaded segments.
-//! This only marks them as due. They are removed like any other, after their replica has seen their objects in the bucket.
+//! This only marks them as due. They are removed like any other, after their replica has verified their objects in the bucket.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +17,10 @@ use crate::partitions::Partitions;
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) fn evict(partitions: &Partitions) {
+    // Nothing could be removed. The check of the bucket reports why.
+    if !partitions.remote.as_ref().is_some_and(|remote| remote.store.permit().may_write) {
+        return;
+    }
     let (Partitions { config, logs, topics, observer, .. }, image) = (partitions, partitions.image());
     let layers = effective::layers(config, &image, &Resource::Broker(BrokerId(config.node_id)));
     let (percent, tiered) = (layers.get(OTTLA_LOCAL_RETENTION_DISK_PERCENT), topics.tiered.all());
@@ -28,14 +32,18 @@ pub(super) fn evict(partitions: &Partitions) {
         if excess_bytes == 0 {
             continue;
         }
-        let replicas = tiered.iter().flat_map(|topic| topic.partitions()).map(|(_, replica)| replica);
+        // With `remote.log.copy.disable`, a topic has no local retention: its operator no longer relies on the bucket.
+        let uploading = tiered
+            .iter()
+            .filter(|topic| topic.tiering.as_ref().is_some_and(|it| !it.settings.is_copy_disabled));
+        let replicas = uploading.flat_map(|topic| topic.partitions()).map(|(_, replica)| replica);
         let replicas: Vec<&Arc<Partition>> =
             replicas.filter(|it| logs.directory_of(it.key()) == Some(place)).collect();
         let segments: Vec<_> = replicas.iter().map(|it| uploaded_segments(it).unwrap_or_default()).collect();
         for (replica, end) in replicas.into_iter().zip(oldest(&segments, excess_bytes)) {
             let Some(end) = end else { continue };
             if replica.tiering().evict_below(end) {
-                tracing::info!(partition = %replica.key(), below = end.0, percent, "removing uploaded segments early, since the disk is fuller than ottla.local.retention.disk.percent");
+                tracing::info!(partition = %replica.key(), below = end.0, percent, "the disk is fuller than ottla.local.retention.disk.percent: uploaded segments will be removed early, once they are verified in the bucket");
                 observer.outbox.wants_tiering(replica);
             }
         }

@@ -4,7 +4,7 @@
 //! 1. [`rounds`] finds that a leader has closed it, and runs `Upkeep::round`, which writes objects and a manifest.
 //! 2. [`host`] has the controller commit the manifest.
 //! 3. The reconciler passes that on to each replica (`Partition::set_tier`), and asks for another look.
-//! 4. A replica that would delete the segment first sees the manifest and the objects, in a round of its own.
+//! 4. A replica that would delete the segment first verifies the manifest and the objects, in a round of its own.
 //!
 //! All of that needs the permit that [`ownership`] renews.
 

@@ -26,6 +26,7 @@ use crate::partitions::maintenance;
 
 /// Lines about single replicas, within a pause of the [`LogGate`]. A bucket that is down fails all of them.
 const LINES_MAX: u32 = 10;
+const LANES: usize = 4;
 
 type Ended = Result<(Id, (Upkeep, Result<Round, UpkeepError>)), JoinError>;
 
@@ -36,18 +37,21 @@ enum Lane {
     Local,
     /// Reads, lists and deletes in the bucket, and writes manifests.
     Short,
+    /// Reads whole objects before their segments are deleted.
+    Verify,
     Upload,
 }
 
 impl Lane {
-    const LAST_FIRST: [Self; 3] = [Self::Upload, Self::Short, Self::Local];
+    const LAST_FIRST: [Self; LANES] = [Self::Upload, Self::Verify, Self::Short, Self::Local];
 
     fn running_max(self) -> usize {
         match self {
             // Their changes share a request to the controller.
             Self::Local => 256,
             Self::Short => 16,
-            // Each holds an object in memory.
+            // Each of these holds an object in memory. Followers verify too, so there is more to read than to upload.
+            Self::Verify => 8,
             Self::Upload => 4,
         }
     }
@@ -88,7 +92,7 @@ struct Slot {
     /// Whether it has asked for a look during its round.
     has_asked: bool,
     /// By lane.
-    is_waiting: [bool; 3],
+    is_waiting: [bool; LANES],
     fault: Option<Fault>,
     /// Its share in the metrics.
     backlog: Backlog,
@@ -102,7 +106,7 @@ impl Slot {
             upkeep: Upkeep::default(),
             running: None,
             has_asked: false,
-            is_waiting: [false; 3],
+            is_waiting: [false; LANES],
             fault: None,
             backlog: Backlog::default(),
         }
@@ -116,7 +120,7 @@ impl Slot {
 
     fn is_idle(&self) -> bool {
         self.running.is_none()
-            && self.is_waiting == [false; 3]
+            && self.is_waiting == [false; LANES]
             && self.fault.is_none()
             && self.backlog == Backlog::default()
             && self.upkeep.is_blank()
@@ -134,7 +138,7 @@ struct Scheduler {
     host: Arc<BrokerHost>,
     slots: BTreeMap<Key, Slot>,
     /// By lane.
-    queues: [Queue; 3],
+    queues: [Queue; LANES],
     rounds: JoinSet<(Upkeep, Result<Round, UpkeepError>)>,
     running: HashMap<Id, (Key, Lane)>,
     retries: BTreeSet<(Instant, Key)>,
@@ -281,9 +285,15 @@ impl Scheduler {
         } else if slot.running.is_some() {
             slot.has_asked = true;
         } else if !all.is_due {
-            (slot.is_waiting, slot.fault) = ([false; 3], None);
+            (slot.is_waiting, slot.fault) = ([false; LANES], None);
         } else if may_wait && slot.fault.is_none_or(|fault| fault.backoff.is_over()) {
-            let without_upload = if rest.needs_bucket { Lane::Short } else { Lane::Local };
+            let without_upload = if rest.verifies {
+                Lane::Verify
+            } else if rest.needs_bucket {
+                Lane::Short
+            } else {
+                Lane::Local
+            };
             for (lane, is_due) in [(without_upload, rest.is_due), (Lane::Upload, all.uploads)] {
                 if is_due && !std::mem::replace(&mut slot.is_waiting[lane as usize], true) {
                     self.queues[lane as usize].waiting.push_back(key);

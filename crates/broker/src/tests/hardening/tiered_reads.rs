@@ -120,6 +120,7 @@ async fn a_consumer_gets_all_records_within_its_limits_and_only_one_that_goes_on
     }
     broker.produce_segments("t", 6).await;
     broker.until_local_start("t", 11).await;
+    let verified = broker.series("remote_read_bytes_total");
 
     let limited = async |offset, max_bytes: usize| -> PartitionData {
         let mut request = committed_fetch("t", offset, 0);
@@ -129,12 +130,12 @@ async fn a_consumer_gets_all_records_within_its_limits_and_only_one_that_goes_on
     };
     assert_eq!(offsets_of(&limited(3, 1).await), [2]);
     assert_eq!(offsets_of(&limited(1, 2 * batch(2).len() + 10).await), [0, 2]);
-    assert!(broker.series("remote_read_bytes_total") < 2 * LARGE_BYTES as u64);
+    assert!(broker.series("remote_read_bytes_total") - verified < 2 * LARGE_BYTES as u64);
 
     let mut all = offsets_of(&broker.fetch("t", 0).await);
     assert_eq!(all, [0, 2, 4, 6]);
     all.extend(offsets_of(&broker.fetch("t", 7).await));
-    let is_ahead = || async { broker.series("remote_read_bytes_total") > 5 * LARGE_BYTES as u64 };
+    let is_ahead = || async { broker.series("remote_read_bytes_total") - verified > 5 * LARGE_BYTES as u64 };
     until("the rest is read ahead", is_ahead).await;
     broker.bucket_faults().fail(EVERYTHING);
     for offset in 8..12 {
@@ -328,11 +329,12 @@ async fn the_rate_holds_loads_back_until_it_is_raised() {
     let (_bucket, broker) = started(&[PATIENT, &format!("{RATE}=1000")]).await;
     broker.produce_segments("t", 1).await;
     push_out(&broker).await;
+    let verified = broker.series("remote_read_bytes_total");
     assert_eq!(offsets_of(&broker.fetch("t", 0).await), [0]);
     let client = Client::connect(broker.broker.addresses()[0]).await.unwrap();
     let (data, ()) = tokio::join!(read_committed(&client, "t", 1), async {
         until("the load waits", || async { broker.series("remote_read_rate_waits_total") > 0 }).await;
-        assert!(broker.series("remote_read_bytes_total") < 2 * LARGE_BYTES as u64);
+        assert!(broker.series("remote_read_bytes_total") - verified < 2 * LARGE_BYTES as u64);
         broker.configure("", RATE, "1000000000").await;
     });
     assert_eq!(offsets_of(&data), [1]);

@@ -24,6 +24,13 @@ impl Leader {
         assert!(self.named(suffix).iter().filter_map(|name| self.store.remove(name)).count() > 0);
     }
 
+    fn damage_object(&self, index: usize) {
+        let name = &self.named(".object")[index];
+        let mut bytes = self.store.get(name).unwrap().to_vec();
+        bytes[HEADER_BYTES] ^= 1;
+        self.store.put(name, bytes.into());
+    }
+
     /// Whether each flaw is repairable.
     fn flaws(&self, asked: Inspection) -> Vec<bool> {
         at_once(inspect(self, &self.job, asked))
@@ -134,6 +141,32 @@ fn lost_objects_are_uploaded_again_before_their_segments_go() {
 }
 
 #[test]
+fn a_follower_keeps_the_segment_of_a_damaged_object_and_a_leader_uploads_it_again() {
+    for is_leader in [true, false] {
+        let replica = Leader::with_uploads(-1, 3);
+        let partition = &replica.job.partition;
+        if !is_leader {
+            let role = Role::Follower(Following { leader: BrokerId(2), epoch: LeaderEpoch(1) });
+            partition.apply(ReplicaSpec { role, ..partition.spec() }, NOW);
+        }
+        replica.damage_object(1);
+        assert!(partition.tiering().evict_below(Offset(2)));
+        let outcome = (replica.round().is_ok(), replica.on_disk(), &*replica.in_bucket());
+        assert_eq!(outcome, if is_leader { (true, (2, 3), "vvv") } else { (false, (0, 3), "v?v") });
+    }
+}
+
+#[test]
+fn a_backlog_is_verified_in_steps() {
+    let leader = Leader::with_uploads(-1, 3);
+    leader.damage_object(2);
+    let (uploaded, store, path) = (leader.tier().uploaded.unwrap(), &leader.store, &leader.job.path);
+    let manifest = at_once(Manifest::read(store, path, manifest_stamp(&uploaded))).unwrap();
+    let step = |start| at_once(manifest.verify_objects(store, path, Offset(start)..Offset(3), 1)).ok();
+    assert_eq!([0, 1, 2].map(step), [Some(Offset(1)), Some(Offset(2)), None]);
+}
+
+#[test]
 fn a_repair_rebuilds_manifests_pages_and_descriptions() {
     let leader = Leader::with_uploads(0, 66);
     for suffix in [".manifest", ".page", "topic.json"] {
@@ -154,10 +187,7 @@ fn a_repair_rebuilds_manifests_pages_and_descriptions() {
 fn a_damaged_object_is_replaced_only_if_the_disk_has_its_records() {
     for (local_retention_bytes, is_repairable, values) in [(-1, true, "vvv"), (0, false, "v?v")] {
         let leader = Leader::with_uploads(local_retention_bytes, 3);
-        let name = &leader.named(".object")[1];
-        let mut bytes = leader.store.get(name).unwrap().to_vec();
-        bytes[HEADER_BYTES] ^= 1;
-        leader.store.put(name, bytes.into());
+        leader.damage_object(1);
         assert_eq!((leader.flaws(REPAIR), &*leader.in_bucket()), (vec![is_repairable], values));
     }
 }
