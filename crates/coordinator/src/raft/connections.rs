@@ -1,6 +1,7 @@
 //! Connections to another node of the quorum. They outlive their users: the library gives up a heartbeat or a vote long before a distant
 //! node is reached, and its next request uses the connection that was made meanwhile.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -22,6 +23,8 @@ pub(super) struct PeerConnections {
     pub(super) small: SharedConnection,
     /// For large entries and snapshots, which would delay other messages.
     pub(super) large: SharedConnection,
+    /// Whether the last request for the node's vote has had no response, nor has any request with entries since.
+    pub(super) is_vote_overdue: AtomicBool,
 }
 
 impl PeerConnections {

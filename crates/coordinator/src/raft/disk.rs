@@ -172,6 +172,9 @@ enum RequestSender {
     /// the log was closed.
     #[cfg(test)]
     AtOnce(Arc<Mutex<Option<Disk>>>),
+    /// A task that lets simulated time pass for syncs.
+    #[cfg(test)]
+    Slow(tokio::sync::mpsc::UnboundedSender<DiskRequest>),
 }
 
 impl DiskHandle {
@@ -190,6 +193,24 @@ impl DiskHandle {
     pub(crate) fn at_once(disk: Disk) -> io::Result<(Self, Option<JoinHandle<()>>)> {
         let (view, turns) = (disk.view.clone(), Arc::default());
         Ok((Self { requests: RequestSender::AtOnce(Arc::new(Mutex::new(Some(disk)))), view, turns }, None))
+    }
+
+    /// Serves requests in simulated time, with syncs of this duration.
+    #[cfg(test)]
+    pub(crate) fn slow<const SYNC_MS: u64>(mut disk: Disk) -> io::Result<(Self, Option<JoinHandle<()>>)> {
+        let (view, turns) = (disk.view.clone(), Arc::default());
+        let (sender, mut requests) = tokio::sync::mpsc::unbounded_channel();
+        tokio::spawn(async move {
+            while let Some(request) = requests.recv().await {
+                let syncs = 2 * u64::from(matches!(request, DiskRequest::Vote(..)))
+                    + u64::from(matches!(request, DiskRequest::Append(..)));
+                tokio::time::sleep(Duration::from_millis(syncs * SYNC_MS)).await;
+                if !disk.execute(request) {
+                    return;
+                }
+            }
+        });
+        Ok((Self { requests: RequestSender::Slow(sender), view, turns }, None))
     }
 
     /// State that can be read without a request. The lock is only held briefly.
@@ -221,6 +242,8 @@ impl DiskHandle {
     pub(crate) fn send(&self, request: DiskRequest) -> io::Result<()> {
         match &self.requests {
             RequestSender::Thread(requests) => requests.send(request).map_err(|_| ended()),
+            #[cfg(test)]
+            RequestSender::Slow(requests) => requests.send(request).map_err(|_| ended()),
             #[cfg(test)]
             RequestSender::AtOnce(disk) => {
                 let mut disk = disk.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,6 +1,7 @@
 //! The library's network: sends its messages to the other nodes of the quorum.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -183,6 +184,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         };
         let response: RaftAppendResponse = self.call(connection, &request, wait_max).await?;
         self.accepted(response.error_code, response.error_message.as_ref())?;
+        self.connections.is_vote_overdue.store(false, Ordering::Relaxed);
         let levels = Levels { min: response.level_min, max: response.level_max };
         self.local_node.note_levels(self.route.to, levels);
         Ok(wire::read_append_response(&response).map_err(|error| unreachable(&error))?)
@@ -194,7 +196,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = wire::vote_request(&self.route, wire::VOTE, &rpc);
-        Ok(wire::read_vote_response(&self.vote_call(request, option.hard_ttl()).await?))
+        self.connections.is_vote_overdue.store(true, Ordering::Relaxed);
+        let response = self.vote_call(request, option.hard_ttl()).await?;
+        self.connections.is_vote_overdue.store(false, Ordering::Relaxed);
+        Ok(wire::read_vote_response(&response))
     }
 
     async fn pre_vote(
@@ -206,6 +211,13 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let mut response = wire::read_vote_response(&self.vote_call(request, option.hard_ttl()).await?);
         if response.vote_granted && !self.local_node.has_heard_leader() {
             response.vote_granted = !self.first_election.defers(option.hard_ttl() / 2).await;
+        }
+        if response.vote_granted && self.connections.is_vote_overdue.load(Ordering::Relaxed) {
+            // A slow disk may take longer to store a vote than the library waits, and each new election has a new term to store. So
+            // the node is asked for its vote ahead of the election. Pre-votes keep their term, and fail until that vote is on disk.
+            // This response counts only as a pre-vote: the election asks again, which then needs no sync.
+            let request = wire::vote_request(&self.route, wire::VOTE, &rpc);
+            response = wire::read_vote_response(&self.vote_call(request, option.hard_ttl()).await?);
         }
         Ok(response)
     }

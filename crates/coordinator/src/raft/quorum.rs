@@ -447,9 +447,11 @@ async fn transfer_leadership(raft: &Raft, me: VoterId, excluded: &[i32]) -> bool
     let taken_over = raft.wait(Some(TRANSFER_MAX)).metrics(other, "another leads").await;
     match &taken_over {
         Ok(_) => tracing::info!(to = %next, "transferred the leadership of the metadata quorum"),
-        Err(error) => {
-            tracing::warn!(to = %next, %error, "could not transfer the leadership of the metadata quorum")
-        }
+        // A node learns of its successor only after it has synced its vote, which takes long on a slow disk.
+        Err(_) => tracing::info!(
+            to = %next,
+            "asked another coordinator to lead the metadata quorum, but its election is not confirmed yet; `ottla cluster quorum` shows the leader"
+        ),
     }
     taken_over.is_ok()
 }

@@ -323,7 +323,6 @@ fn coordinators_a_tenth_of_a_second_apart_keep_their_leader_and_find_another() {
 
 /// Makes the leader commit `count` settings of 32,000 bytes in one entry.
 async fn commit_notes(world: &World, count: i32) {
-    let leader = world.leader().await;
     let value = "x".repeat(32_000);
     let note = |number: i32| ConfigRecord {
         resource_type: 4,
@@ -331,10 +330,14 @@ async fn commit_notes(world: &World, count: i32) {
         value: Some(value.as_str().into()),
         ..ConfigRecord::default()
     };
-    let notes = (0..count).map(|number| note(number).into()).collect();
+    commit(world, (0..count).map(|number| note(number).into()).collect()).await;
+}
+
+async fn commit(world: &World, records: Vec<ottla_cluster::image::MetadataRecord>) {
+    let leader = world.leader().await;
     let (reply, answer) = tokio::sync::oneshot::channel();
     let answered: CommitCallback = Box::new(move |decided| reply.send(decided).expect("it is waited for"));
-    let decide = |_: Result<&mut DecisionScope<'_>, RequestError>| Some((notes, answered));
+    let decide = |_: Result<&mut DecisionScope<'_>, RequestError>| Some((records, answered));
     let queued = QueuedRequest { decide: Box::new(decide), rules: Rules::NONE };
     let queue = &world.nodes[leader].running().driver.queue;
     queue.send(Command::Decide(queued)).await.expect("it runs");

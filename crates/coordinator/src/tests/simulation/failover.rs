@@ -1,7 +1,10 @@
 //! How fast a leader is replaced, and how fast callers find the new one.
 
+use ottla_protocol::generated::records::BrokerConditionRecord;
+
 use super::*;
 use crate::leadership::Leadership;
+use crate::raft::disk::DiskHandle;
 
 /// Requests a change through a broker, and returns how long it took.
 async fn changes(broker: &CoordinatorHandle, ms: i32) -> Duration {
@@ -79,6 +82,73 @@ fn a_leaders_stop_costs_nothing() {
             world.pause(3000).await;
         }
         world.agree().await;
+    });
+}
+
+/// Its vote takes longer than the library waits for one, and it cannot lead itself if its log is behind.
+#[test]
+fn a_leader_is_elected_with_the_vote_of_a_node_whose_disk_is_slow() {
+    for is_behind in [true, false] {
+        simulate(async {
+            let mut world = World::new(23, &[1, 2, 3]);
+            (0..3).for_each(|slot| world.start(slot, World::voters()));
+            world.voters_become(&world.identities(3)).await;
+            let leader = world.leader().await;
+            let slow = (leader + 1) % 3;
+            world.stop(slow).await;
+            world.nodes[slow].disk = DiskHandle::slow::<600>;
+            world.start(slow, World::voters());
+            simulated(Duration::from_secs(5)).await;
+            if is_behind {
+                let [from, to] = [leader, slow].map(|slot| world.nodes[slot].running().incarnation);
+                world.network.cut(from, to);
+                world.decides(retention(1)).await;
+            }
+            world.crash(leader, End::Closed);
+            world.decides(retention(2)).await;
+            world.agree().await;
+        });
+    }
+}
+
+/// A successor would need the slow node's vote. If that comes too late, the slow node wins again, and nothing is ever decided.
+#[test]
+fn a_degraded_leader_hands_over_only_when_the_other_voters_are_a_majority() {
+    simulate(async {
+        let mut world = founded(22).await;
+        world.voters_become(&world.identities(3)).await;
+        let killed = world.leader().await;
+        world.crash(killed, End::Closed);
+        let slow = world.leader().await;
+        world.serves().await;
+        let broker = world.register_broker_on(slow, true).await;
+        let (broker_id, driver) = (world.nodes[slow].id, world.nodes[slow].running().driver.clone());
+        let broker_epoch = driver.published.image().broker(BrokerId(broker_id)).unwrap().epoch;
+        spawn_local(async move {
+            loop {
+                let request = BrokerHeartbeatRequest { broker_id, ..heartbeat(broker_epoch) };
+                // It fails while the leader changes.
+                broker.broker_heartbeat(request).await.ok();
+                simulated(Duration::from_millis(500)).await;
+            }
+        });
+        let term = driver.local_node.view().term;
+        let degraded = BrokerConditionRecord {
+            broker_id,
+            broker_epoch,
+            degraded_by: 1,
+            recovery_ms: 600_000,
+            ..Default::default()
+        };
+        commit(&world, vec![degraded.into()]).await;
+        simulated(Duration::from_secs(5)).await;
+        world.serves().await;
+        assert_eq!(driver.local_node.view().term, term);
+
+        world.start(killed, World::voters());
+        let has_successor = |_: &World| driver.local_node.view().leader.is_some_and(|it| it.id != broker_id);
+        world.until("the slow node still leads", has_successor).await;
+        world.serves().await;
     });
 }
 

@@ -13,7 +13,7 @@ use crate::controller_request::Origin;
 use crate::coordinator::CoordinatorTask;
 use crate::driver::Command;
 use crate::driver_handle::DriverHandle;
-use crate::raft::disk::DiskHandle;
+use crate::raft::disk::{DiskHandle, StartDisk};
 use crate::recover_quorum::Survivor;
 use crate::startup::DirectoryState;
 
@@ -36,6 +36,7 @@ pub(super) struct TestNode {
     /// Whether it may become a voter without an administrator.
     pub(super) auto_join: bool,
     pub(super) files: FaultyFiles,
+    pub(super) disk: StartDisk,
     address: SocketAddr,
     pub(super) running: Option<Running>,
 }
@@ -59,7 +60,15 @@ impl TestNode {
     pub(super) fn new(id: i32, rng: &SeededRng) -> Self {
         let files = FaultyFiles::new();
         make_data_dir(&files);
-        Self { id, directory_id: rng.id(), auto_join: true, files, address: address(id), running: None }
+        Self {
+            id,
+            directory_id: rng.id(),
+            auto_join: true,
+            files,
+            disk: DiskHandle::at_once,
+            address: address(id),
+            running: None,
+        }
     }
 
     pub(super) fn running(&self) -> &Running {
@@ -149,7 +158,7 @@ impl World {
             entropy: Box::new(move || rng.below(u64::MAX)),
             ..node.options(&node.files)
         };
-        let (task, startup, directory_state) = CoordinatorTask::begin(options, DiskHandle::at_once).unwrap();
+        let (task, startup, directory_state) = CoordinatorTask::begin(options, node.disk).unwrap();
         let (driver, stop) = (task.driver.clone(), task.stop.clone());
         let witness = spawn_local(watch(driver.clone(), self.invariants.clone())).abort_handle();
         let task = spawn_local(task.run(startup, directory_state));
