@@ -11,6 +11,11 @@ const WINDOW: Duration = Duration::from_secs(2);
 const SAMPLES_MIN: usize = 3;
 /// Larger syncs count with their time for this many bytes, so that a broker with more traffic does not seem slower.
 const SYNC_BYTES: u64 = 2 << 20;
+/// How often a broker times another. No multiple of the 100 ms in which Linux enforces CPU limits, so that probes meet all phases of
+/// that period.
+pub const PROBE_INTERVAL: Duration = Duration::from_millis(110);
+/// The slowest response in this time is one sample.
+const RESPONSE_PERIOD: Duration = Duration::from_millis(400);
 
 /// The recent durations of one kind of operation.
 #[derive(Clone, Debug, Default)]
@@ -50,6 +55,32 @@ impl LatencyWindow {
     }
 }
 
+/// The recent response times of another broker. A process that stalls again and again responds quickly in between, so the median of
+/// all responses would hide stalls that delay half of the writes. This takes the median of each period's slowest response.
+#[derive(Clone, Debug, Default)]
+pub struct ResponseWindow {
+    periods: LatencyWindow,
+    period_end: Duration,
+    slowest: Duration,
+}
+
+impl ResponseWindow {
+    /// Notes a response that has just arrived.
+    pub fn add(&mut self, now: Duration, took: Duration) {
+        self.slowest = self.slowest.max(took);
+        if now >= self.period_end {
+            self.periods.add(now, std::mem::take(&mut self.slowest));
+            self.period_end = now + RESPONSE_PERIOD;
+        }
+    }
+
+    /// See [`LatencyWindow::median_us`].
+    #[must_use]
+    pub fn median_us(&self, now: Duration) -> Option<i32> {
+        self.periods.median_us(now)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -66,6 +97,32 @@ mod tests {
     fn one_stall_is_one_sample() {
         assert_eq!(median_ms(&[(0, 1), (100, 1), (3100, 3000), (3101, 3000), (3102, 3000)], 3200), Some(1));
         assert_eq!(median_ms(&[(0, 1), (100, 1), (3100, 3000), (6100, 3000)], 9000), Some(3000));
+    }
+
+    /// The medians from the third second on, for a process that runs and stalls in turns.
+    fn response_medians_ms(run_ms: u32, stall_ms: u32) -> Vec<i32> {
+        let (interval_ms, cycle_ms) = (u32::try_from(PROBE_INTERVAL.as_millis()).unwrap(), run_ms + stall_ms);
+        let (mut window, mut medians, mut sent_ms) = (ResponseWindow::default(), Vec::new(), 0);
+        while sent_ms < 20_000 {
+            let took_ms = if sent_ms % cycle_ms < run_ms { 1 } else { cycle_ms - sent_ms % cycle_ms };
+            let now_ms = sent_ms + took_ms;
+            window.add(now_ms * MS, took_ms * MS);
+            if now_ms > 3000 {
+                medians.push(window.median_us(now_ms * MS).unwrap() / 1000);
+            }
+            sent_ms = now_ms.max((sent_ms + 1).next_multiple_of(interval_ms));
+        }
+        medians
+    }
+
+    #[test]
+    fn frequent_stalls_count_as_slow_responses_and_rare_ones_do_not() {
+        for run_ms in (10..=300).step_by(10) {
+            assert!(response_medians_ms(run_ms, 180).iter().all(|ms| *ms >= 70), "{run_ms}");
+        }
+        for (run_ms, stall_ms) in [(1500, 180), (5000, 3000)] {
+            assert!(response_medians_ms(run_ms, stall_ms).iter().all(|ms| *ms == 1), "{run_ms}");
+        }
     }
 
     #[test]

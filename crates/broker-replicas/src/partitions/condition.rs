@@ -11,7 +11,7 @@ use ottla_broker_node::config::effective;
 use ottla_cluster::config::keys::broker::{MIN_INSYNC_REPLICAS, OTTLA_SLOW_BROKER_DETECTION_ENABLE};
 use ottla_cluster::features::{BROKER_CONDITIONS_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::Resource;
-use ottla_cluster::latency::LatencyWindow;
+use ottla_cluster::latency::{PROBE_INTERVAL, ResponseWindow};
 use ottla_cluster::limits::{DEGRADED_ISR_MIN, TIMED_PEERS_MAX};
 use ottla_protocol::generated::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use ottla_protocol::generated::broker_heartbeat::{BrokerHeartbeatRequest, RoundTrip};
@@ -23,8 +23,6 @@ use tokio_util::sync::CancellationToken;
 use crate::partitions::Partitions;
 use crate::partitions::replication::connection::renewal;
 
-/// No multiple of the 100 ms in which Linux enforces CPU limits, so that probes meet all phases of that period.
-const PROBE_INTERVAL: Duration = Duration::from_millis(230);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
 /// How often the brokers to time are chosen.
@@ -34,7 +32,7 @@ pub struct ConditionMonitor {
     partitions: Arc<Partitions>,
     started: Instant,
     /// Guards nothing else.
-    round_trips: Mutex<BTreeMap<BrokerId, LatencyWindow>>,
+    round_trips: Mutex<BTreeMap<BrokerId, ResponseWindow>>,
 }
 
 impl ConditionMonitor {
@@ -50,7 +48,7 @@ impl ConditionMonitor {
         if image.feature(OTTLA_FEATURE) < BROKER_CONDITIONS_LEVEL {
             return BrokerHeartbeatRequest::default();
         }
-        let round_trip = |(id, window): (&BrokerId, &LatencyWindow)| {
+        let round_trip = |(id, window): (&BrokerId, &ResponseWindow)| {
             let median_us = window.median_us(self.started.elapsed())?;
             Some(RoundTrip { broker_id: id.0, median_us, ..RoundTrip::default() })
         };
@@ -128,14 +126,10 @@ impl ConditionMonitor {
             let sent = Instant::now();
             let _: ApiVersionsResponse = client.call(&ApiVersionsRequest::default(), 0).await?;
             self.round_trips().entry(id).or_default().add(self.started.elapsed(), sent.elapsed());
-            if sent.elapsed() >= PROBE_INTERVAL {
-                // An immediate probe would find a throttled process in the short time in which it runs.
-                ticks.reset();
-            }
         }
     }
 
-    fn round_trips(&self) -> MutexGuard<'_, BTreeMap<BrokerId, LatencyWindow>> {
+    fn round_trips(&self) -> MutexGuard<'_, BTreeMap<BrokerId, ResponseWindow>> {
         self.round_trips.lock().expect("no code panics while it holds the round trips")
     }
 }

@@ -10,6 +10,7 @@ use ottla_protocol::ids::{BrokerId, Uuid};
 
 use super::Refusal;
 use crate::image::MetadataImage;
+use crate::limits::DEGRADED_ISR_MIN;
 use crate::topic_name::{INTERNAL_TOPICS, SCHEMAS_TOPIC};
 
 /// Chooses replicas for `count` new partitions of the topic `name`, which may be new. The first replica of each is on a broker that may lead;
@@ -142,6 +143,8 @@ pub(super) struct Loads<'a> {
 struct Load<'a> {
     rack: Option<&'a str>,
     is_active: bool,
+    /// It is degraded, and the topic has too few replicas for it to leave the ISRs.
+    would_slow_writes: bool,
     /// Random: decides between brokers with equal loads.
     rank: u64,
     leaders_of_topic: usize,
@@ -169,6 +172,7 @@ impl<'a> Loads<'a> {
                 let load = Load {
                     rack: broker.rack.as_deref(),
                     is_active: is_active(image, broker.id),
+                    would_slow_writes: factor <= DEGRADED_ISR_MIN && broker.condition.degradation.is_some(),
                     rank: entropy(),
                     leaders_of_topic: 0,
                     leaders: total.leaders,
@@ -196,7 +200,7 @@ impl<'a> Loads<'a> {
     pub(super) fn next_leader(&self, candidates: &[BrokerId]) -> Option<BrokerId> {
         let load = |id: &BrokerId| {
             let load = self.brokers.get(id)?;
-            Some((load.leaders_of_topic, load.leaders, load.rank))
+            Some((load.would_slow_writes, load.leaders_of_topic, load.leaders, load.rank))
         };
         candidates.iter().copied().filter_map(|id| Some((load(&id)?, id))).min().map(|(_, id)| id)
     }
@@ -209,7 +213,15 @@ impl<'a> Loads<'a> {
         let key = |id: BrokerId, load: &Load<'_>| {
             let pair = followers.and_then(|followers| followers.get(&id).copied());
             let crowd = racks.iter().filter(|rack| **rack == load.rack).count();
-            (!load.is_active, crowd, load.replicas_of_topic, pair.unwrap_or(0), load.replicas, load.rank)
+            (
+                !load.is_active,
+                crowd,
+                load.would_slow_writes,
+                load.replicas_of_topic,
+                pair.unwrap_or(0),
+                load.replicas,
+                load.rank,
+            )
         };
         let free = self.brokers.iter().filter(|(id, _)| !chosen.contains(id));
         free.map(|(id, load)| (key(*id, load), *id)).min().map(|(_, id)| id)

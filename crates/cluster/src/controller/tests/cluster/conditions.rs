@@ -197,6 +197,17 @@ fn reassignments_end_and_new_partitions_avoid_a_degraded_broker() {
 }
 
 #[test]
+fn a_topic_with_one_or_two_replicas_is_not_placed_on_a_degraded_broker() {
+    for (replicas, is_used) in [(1, false), (2, false), (3, true)] {
+        let mut c = Cluster::with_first_degraded(3);
+        c.script.create(vec![topic("b", 6, replicas)], false);
+        for (_, partition) in c.script.image().topic_by_name("b").unwrap().partitions() {
+            assert_eq!(partition.replicas.contains(&BrokerId(1)), is_used);
+        }
+    }
+}
+
+#[test]
 fn a_degradation_survives_a_snapshot_and_a_new_controller() {
     let mut c = Cluster::with_first_degraded(3);
     c.admit(1, 1);
