@@ -15,7 +15,7 @@ use ottla_admin::health::{self, Health, Trouble, Troubled};
 use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::reach::{Reach, UnreachableBroker};
 use ottla_client_sdk::{
-    Admin, BudgetUsage, Error, ErrorCode, LogDirectory, QuorumNode, StorageProblem, Uuid,
+    Admin, BudgetUsage, Error, ErrorCode, LogDirectory, QuorumNode, Resource, StorageProblem, Uuid,
 };
 use serde::Serialize;
 use serde_json::json;
@@ -130,9 +130,28 @@ async fn cordon(broker: i32, is_cordoned: bool, session: &mut Session) -> Result
             NotFound(format!("there is no broker {broker}: `ottla cluster` shows all brokers")).into()
         );
     }
-    session.admin().set_cordoned(broker, is_cordoned).await?;
+    set_cordoned(&session.admin(), broker, is_cordoned).await?;
     let result = if is_cordoned { "cordoned" } else { "uncordoned" };
     session.out.done(&json!({"broker": broker, "result": result}), &format!("broker {broker}: {result}"))?;
+    Ok(())
+}
+
+/// Warns if that replaces a cordon of single log directories, which is kept in the same setting.
+async fn set_cordoned(admin: &Admin, broker: i32, is_cordoned: bool) -> Result<()> {
+    let settings = briefly(PATIENCE, admin.describe_configs(&Resource::Broker(broker))).await;
+    admin.set_cordoned(broker, is_cordoned).await?;
+    let before = settings.map(|all| {
+        all.into_iter().find(|it| it.key == "cordoned.log.dirs").and_then(|it| it.value).unwrap_or_default()
+    });
+    match before.as_deref() {
+        Some("" | "*") => {}
+        Some(paths) => remark(&format!(
+            "this replaces cordoned.log.dirs={paths} on broker {broker}: set that again to cordon only those log directories"
+        )),
+        None => remark(&format!(
+            "the settings of broker {broker} could not be read: if cordoned.log.dirs named single log directories, this replaces them"
+        )),
+    }
     Ok(())
 }
 

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::LocalBoxFuture;
-use ottla_client_sdk::{Admin, Error, Topic, TopicPartition};
+use ottla_client_sdk::{Admin, BrokerCondition, Error, Topic, TopicPartition};
 use ottla_protocol::settings::typed;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::directories::Directories;
 use super::{ANY_DIRECTORY, Move, describe_topics, in_progress};
+use crate::brokers;
 use crate::error::PlanError;
 
 const VERSION: i32 = 1;
@@ -125,7 +126,8 @@ impl PlanFile {
             let mut paths = self.partitions.iter().flat_map(|entry| entry.log_dirs.iter().flatten());
             let has_paths = paths.any(|path| path != ANY_DIRECTORY);
             let directories = if has_paths { Directories::ask(admin).await? } else { Directories::default() };
-            let cluster = Cluster { online, fenced, topics, ongoing, directories };
+            let conditions = brokers::conditions(admin).await;
+            let cluster = Cluster { online, fenced, conditions, topics, ongoing, directories };
             self.partitions.into_iter().map(|entry| cluster.check(entry)).collect()
         })
     }
@@ -136,6 +138,7 @@ struct Cluster {
     online: BTreeSet<i32>,
     /// Kafka before 4.0 does not report them.
     fenced: Option<BTreeSet<i32>>,
+    conditions: Vec<BrokerCondition>,
     topics: BTreeMap<String, Topic>,
     ongoing: BTreeMap<TopicPartition, Move>,
     directories: Directories,
@@ -171,6 +174,7 @@ impl Cluster {
                 )));
             }
         }
+        check_uncordoned(&one, &present.replicas, &self.conditions)?;
         for (broker, path) in one.to.clone().into_iter().zip(log_dirs.unwrap_or_default()) {
             if path != ANY_DIRECTORY {
                 aim_at_directory(&mut one, broker, &path, &self.directories)?;
@@ -180,10 +184,26 @@ impl Cluster {
     }
 }
 
+/// Refuses a move to a cordoned broker that is not among the `present` replicas, as the controller would.
+pub(super) fn check_uncordoned(
+    one: &Move,
+    present: &[i32],
+    conditions: &[BrokerCondition],
+) -> Result<(), PlanError> {
+    let mut cordoned = conditions.iter().filter(|it| it.is_cordoned).map(|it| it.broker);
+    match cordoned.find(|id| one.to.contains(id) && !present.contains(id)) {
+        Some(id) => Err(PlanError::Invalid(format!(
+            "{}: broker {id} is cordoned, so it cannot get a replica: run `ottla cluster uncordon {id}`, or name another",
+            one.place()
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// Names the directory of a move's replica on `broker`, unless it is there and stays there.
 ///
 /// # Errors
-/// When the broker has no such directory, or either is offline.
+/// When the broker has no such directory, either is offline, or the directory is cordoned.
 pub(super) fn aim_at_directory(
     one: &mut Move,
     broker: i32,
@@ -216,6 +236,11 @@ pub(super) fn aim_at_directory(
         )));
     }
     let is_there = directories.replica(&place, broker).is_some_and(|replica| replica.path == target.path);
+    if target.is_cordoned && !is_there {
+        return Err(PlanError::Invalid(format!(
+            "{place}: the log directory {path} of broker {broker} is cordoned: name another"
+        )));
+    }
     if !is_there || directories.future(&place, broker).is_some() {
         one.set_directory(broker, &target.path);
     }
@@ -228,19 +253,25 @@ mod tests {
 
     use super::*;
 
-    /// `t-0` is on brokers 1 and 3, of which 3 is fenced, as is 4.
+    /// `t-0` is on brokers 1 and 3, of which 3 is fenced, as is 4. Brokers 3 and 5 are cordoned.
     fn cluster() -> Cluster {
         let (mut topic, mut partition) = (Topic::default(), Partition::default());
         partition.replicas = vec![1, 3];
         topic.partitions.push(partition);
-        let mut all = vec![LogDirectory::default(); 3];
-        for (directory, path) in all.iter_mut().zip(["/a", "/b", "/broken"]) {
+        let mut all = vec![LogDirectory::default(); 4];
+        for (directory, path) in all.iter_mut().zip(["/a", "/b", "/broken", "/old"]) {
             (directory.broker, directory.path) = (1, path.to_owned());
         }
         all[0].replicas.push((TopicPartition::new("t", 0), 7));
         all[2].error = Some(ErrorCode::KafkaStorageError);
+        (all[0].is_cordoned, all[3].is_cordoned) = (true, true);
+        let mut conditions = vec![BrokerCondition::default(); 2];
+        for (condition, broker) in conditions.iter_mut().zip([3, 5]) {
+            (condition.broker, condition.is_cordoned) = (broker, true);
+        }
         Cluster {
-            online: [1, 2].into(),
+            online: [1, 2, 5].into(),
+            conditions,
             fenced: Some([3, 4].into()),
             topics: [("t".to_owned(), topic)].into(),
             directories: Directories::new(all),
@@ -301,6 +332,8 @@ mod tests {
             (plan(r#""replicas":[3],"log_dirs":["/a"]"#), invalid, "broker 3 is offline"),
             (plan(r#""replicas":[1],"log_dirs":["/c"]"#), not_found, "only /a, /b"),
             (plan(r#""replicas":[1],"log_dirs":["/broken"]"#), invalid, "/broken of broker 1 is offline"),
+            (plan(r#""replicas":[1],"log_dirs":["/old"]"#), invalid, "/old of broker 1 is cordoned"),
+            (plan(r#""replicas":[5]"#), invalid, "broker 5 is cordoned"),
         ];
         for (text, is_not_found, said) in cases {
             let error = moves(&text).unwrap_err();

@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use ottla_client_sdk::{Admin, Error, TopicPartition};
 
 use super::directories::Directories;
-use super::plan_file::aim_at_directory;
+use super::plan_file::{aim_at_directory, check_uncordoned};
 use super::{Event, Move, Observer, in_progress};
 use crate::error::PlanError;
 use crate::placement::place_replicas;
@@ -97,7 +97,7 @@ async fn reassignments(admin: &Admin, topics: &[String]) -> Result<BTreeMap<Topi
 /// `replicas` is their new number.
 ///
 /// # Errors
-/// When a broker is not online or there are too few, and errors that the cluster returns.
+/// When a broker is offline or cordoned or there are too few, and errors that the cluster returns.
 pub fn to_brokers<'a>(
     admin: &'a Admin,
     topics: &'a [String],
@@ -115,7 +115,9 @@ pub fn to_brokers<'a>(
             )));
         }
         let then = place_replicas(now.iter().map(|(_, held)| (held.as_slice(), count(held))), brokers);
-        Ok(now.into_iter().zip(then).map(|((at, from), to)| Move::new(&at, from, to)).collect())
+        let conditions = crate::brokers::conditions(admin).await;
+        let moves = now.into_iter().zip(then).map(|((at, from), to)| Move::new(&at, from, to));
+        moves.map(|one| check_uncordoned(&one, &one.from, &conditions).map(|()| one)).collect()
     })
 }
 

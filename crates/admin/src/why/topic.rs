@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::BoxFuture;
 use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{
-    Admin, Client, DescribedTransaction, Error, ErrorCode, FoundOffset, Isolation, OpenTransaction,
-    Operation, Position, Resource, Topic, TopicPartition, TopicWriter,
+    Admin, BrokerCondition, Client, DescribedTransaction, Error, ErrorCode, FoundOffset, Isolation,
+    OpenTransaction, Operation, Partition, Position, Resource, Topic, TopicPartition, TopicWriter,
 };
 use ottla_protocol::settings::typed::distance;
 
@@ -19,11 +19,11 @@ use self::size_limit::SizeLimit;
 use self::traffic::Traffic;
 use super::aborted::{self, Aborted};
 use super::{Finding, ago, is_near};
-use crate::copies;
 use crate::health::{self, Trouble};
 use crate::lookups::{Leaders, Lookups, PATIENCE, briefly};
 use crate::refusals::{Related, Subject};
 use crate::times::now_ms;
+use crate::{brokers, copies};
 
 /// A topic without a record for this long is silent.
 const SILENT_MS: i64 = 60_000;
@@ -99,6 +99,8 @@ pub(super) struct Evidence {
     closure: Option<copies::Closure>,
     /// Partitions that take no records, each with a line of evidence.
     troubled: Vec<(Trouble, String)>,
+    /// A line of evidence for each degraded broker with replicas, and whether writes still wait for it.
+    degraded: Vec<(String, bool)>,
     /// Each with its coordinator's view, if one tells it.
     open: Vec<(OpenTransaction, Option<DescribedTransaction>)>,
     aborted: Option<Aborted>,
@@ -152,13 +154,15 @@ impl Evidence {
 
     async fn gather_topic(&mut self, client: &Client, topic: Topic) {
         let (admin, names, topics) = (client.admin(), [self.name.as_str()], [topic]);
-        let (logs, newest, writers, closed, troubled) = tokio::join!(
+        let (logs, newest, writers, closed, troubled, conditions) = tokio::join!(
             logs(&admin, &topics),
             offsets(&admin, &topics, Position::MaxTimestamp),
             writers(&admin, &names),
             copies::closed(&admin),
             health::troubled(&admin, &topics, PATIENCE),
+            brokers::conditions(&admin),
         );
+        self.note_degraded(&topics[0].partitions, &conditions);
         self.written_ms = written_ms(&self.name, &newest, writers.as_deref().unwrap_or_default());
         (self.logs, self.writers, self.closure) = (logs, writers, closed.get(&self.name).copied());
         self.partitions_count = topics[0].partitions.len();
@@ -177,6 +181,15 @@ impl Evidence {
                 briefly(PATIENCE, admin.describe_configs(&Resource::Topic(self.name.clone()))).await;
             let settings = settings.into_iter().flatten().filter(|it| it.key.starts_with("retention."));
             self.retention = settings.filter_map(|it| Some(format!("{}={}", it.key, it.value?))).collect();
+        }
+    }
+
+    fn note_degraded(&mut self, partitions: &[Partition], conditions: &[BrokerCondition]) {
+        for condition in conditions {
+            if partitions.iter().any(|it| it.replicas.contains(&condition.broker)) {
+                let is_awaited = partitions.iter().any(|it| it.in_sync_replicas.contains(&condition.broker));
+                self.degraded.extend(brokers::degradation_text(condition).map(|line| (line, is_awaited)));
+            }
         }
     }
 

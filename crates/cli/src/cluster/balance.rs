@@ -80,9 +80,12 @@ async fn execute(
     admin: &Admin,
     out: &mut OutputWriter,
 ) -> Result<ExitCode> {
+    let mut to_cordon = if args.cordon { drained } else { &[] };
     while let ongoing = in_progress(admin).await?
         && !ongoing.is_empty()
     {
+        // These moves may take hours, or be stuck.
+        cordon(admin, std::mem::take(&mut to_cordon)).await?;
         remark(&format!(
             "waiting for {} moves in progress; `ottla topic move --cancel` cancels them",
             ongoing.len()
@@ -99,16 +102,11 @@ async fn execute(
     out.close_on_error(shown);
     if let Some(broker) = proposal.overfull {
         bail!(
-            "broker {broker} has too little free space, so nothing was changed: edit the plan of --print-plan, or add disks"
+            "broker {broker} has too little free space, so nothing was moved: edit the plan of --print-plan, or add disks"
         );
     }
-    // Only now, so that a plan that is refused changes nothing.
-    for &broker in drained {
-        if args.cordon && super::is_registered(admin, broker).await? {
-            admin.set_cordoned(broker, true).await?;
-            remark(&format!("broker {broker} is cordoned until `ottla cluster uncordon {broker}`"));
-        }
-    }
+    // If there was nothing to wait for, a plan that is refused has changed nothing.
+    cordon(admin, to_cordon).await?;
     let options = moves::options(args.throttle.unwrap_or(THROTTLE), args.parallel);
     let moved: BTreeSet<TopicPartition> = proposal.moves.iter().map(Move::place).collect();
     let code = moves::carry_out(admin, [proposal.elections, proposal.moves].concat(), options).await?;
@@ -121,6 +119,16 @@ async fn execute(
         return Ok(ExitCode::from(UNHEALTHY));
     }
     Ok(code)
+}
+
+async fn cordon(admin: &Admin, brokers: &[i32]) -> Result<()> {
+    for &broker in brokers {
+        if super::is_registered(admin, broker).await? {
+            super::set_cordoned(admin, broker, true).await?;
+            remark(&format!("broker {broker} is cordoned until `ottla cluster uncordon {broker}`"));
+        }
+    }
+    Ok(())
 }
 
 fn show(proposal: &Proposal, out: &mut OutputWriter) -> std::io::Result<()> {

@@ -28,7 +28,7 @@ const CREATE_TOPICS_VERSIONS: (i16, i16) = (2, 7);
 const DELETE_TOPICS_VERSIONS: (i16, i16) = (1, 6);
 const CREATE_PARTITIONS_VERSIONS: (i16, i16) = (0, 3);
 const DELETE_RECORDS_VERSIONS: (i16, i16) = (0, 2);
-const DESCRIBE_LOG_DIRS_VERSIONS: (i16, i16) = (1, 4);
+const DESCRIBE_LOG_DIRS_VERSIONS: (i16, i16) = (1, 5);
 /// The first version of DeleteTopics that identifies topics by name or id.
 const DELETE_BY_STATE_SINCE: i16 = 6;
 
@@ -149,6 +149,8 @@ pub struct LogDirectory {
     /// For those of the `replicas` that are tiered, the bytes that the partition has in remote storage. Only Ottla
     /// reports them.
     pub remote_sizes: Vec<(TopicPartition, i64)>,
+    /// Whether it takes no new replicas (KIP-1066).
+    pub is_cordoned: bool,
     /// Why the broker cannot describe it: `KafkaStorageError` if it is offline. It then has no replicas and no sizes.
     pub error: Option<ErrorCode>,
 }
@@ -418,6 +420,7 @@ impl Admin {
                     replicas,
                     future_replicas,
                     remote_sizes,
+                    is_cordoned: result.is_cordoned,
                     error: Some(code_of(result.error_code)).filter(|code| *code != ErrorCode::None),
                 });
             }

@@ -88,7 +88,10 @@ fn disks(visit: &Visit, id: i32, directories: &[LogDirectory]) -> Markup {
             tr {
                 td.mono { (disk.path) }
                 td { @match disk.error {
-                    None => (page::badge(Tone::Ok, "online")),
+                    None => {
+                        (page::badge(Tone::Ok, "online"))
+                        @if disk.is_cordoned { " " (page::badge(Tone::Info, "cordoned")) }
+                    },
                     Some(code) => span title=(code.name()) { (page::badge(Tone::Bad, "offline")) },
                 } }
                 td.num { (replicas(disk).map_or(format::UNKNOWN.to_owned(), count_text)) }

@@ -128,6 +128,16 @@ fn a_cordoned_broker_gets_nothing_new_and_a_move_to_a_dead_one_says_why_it_waits
     assert!(drained.status.success(), "{}", text(&drained.stderr));
     said(&cluster, &["topic", "create", "u", "--partitions", "3", "--replicas", "2"]);
     await_first(&cluster, true, 0, 0);
+    let refused = run(&cluster, &["topic", "move", "u", "--to", "1,2", "--dry-run"]);
+    assert!(
+        !refused.status.success() && text(&refused.stderr).contains("broker 1 is cordoned"),
+        "{refused:?}"
+    );
+    let setting = format!("cordoned.log.dirs={}", cluster.brokers[0].directory().display());
+    said(&cluster, &["config", "set", "broker", "1", &setting]);
+    let replaced = run(&cluster, &["cluster", "uncordon", "1"]);
+    assert!(text(&replaced.stderr).contains(&setting), "{replaced:?}");
+    said(&cluster, &["cluster", "cordon", "1"]);
 
     cluster.brokers[0].stop();
     wait_until(TIMEOUT, "it to be fenced", || {
@@ -149,6 +159,13 @@ fn a_cordoned_broker_gets_nothing_new_and_a_move_to_a_dead_one_says_why_it_waits
     });
     interrupt(mover.id());
     end_of(&mut mover);
+
+    let mut drainer = spawn(&cluster, &["cluster", "balance", "--drain", "3", "--cordon", "--execute"]);
+    wait_until(TIMEOUT, "the cordon despite the stuck move", || {
+        (rows(&cluster, &["cluster"])[2]["is_cordoned"] == true).then_some(())
+    });
+    interrupt(drainer.id());
+    end_of(&mut drainer);
 }
 
 #[test]

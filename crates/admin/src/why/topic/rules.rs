@@ -37,6 +37,7 @@ impl Evidence {
             let writers = self.writers.as_deref().unwrap_or_default();
             findings.extend(traffic.findings(self.partitions_count, self.offsets_count(), writers));
         }
+        findings.extend(self.slow_broker());
         findings.extend(self.size_limit.as_ref().and_then(|limit| limit.finding(&self.name)));
         findings.sort_by_key(|finding| finding.is_hint);
         findings
@@ -108,6 +109,23 @@ impl Evidence {
             lines,
             format!("Bring their brokers back, or lower `min.insync.replicas`. {BROKERS_REMEDY}"),
         ))
+    }
+
+    fn slow_broker(&self) -> Option<Finding> {
+        let is_awaited = self.degraded.iter().map(|(_, is_awaited)| *is_awaited).max()?;
+        let effect = if is_awaited {
+            "Writes with acks=all wait for it in the partitions where it is still in sync."
+        } else {
+            "It has left the in-sync replicas, so writes do not wait for it."
+        };
+        let finding = self.finding(
+            "slow-broker",
+            format!("Topic {} has replicas on a slow broker. {effect}", self.name),
+            self.degraded.iter().map(|(line, _)| line.clone()).collect(),
+            "Check the broker's disk, CPU and network. It returns automatically when it is fast again."
+                .to_owned(),
+        );
+        Some(Finding { is_hint: !is_awaited, ..finding })
     }
 
     fn producer_refused(&self, errors: &Related) -> Option<Finding> {
@@ -266,7 +284,9 @@ impl Evidence {
 
 #[cfg(test)]
 mod tests {
-    use ottla_client_sdk::{Error, RememberedError, TopicPartition, TopicWriter};
+    use ottla_client_sdk::{
+        BrokerCondition, Degradation, Error, Partition, RememberedError, TopicPartition, TopicWriter,
+    };
 
     use super::super::Log;
     use super::*;
@@ -312,6 +332,18 @@ mod tests {
     fn check(evidence: &Evidence, of_topic: &str, for_readers: &str) {
         assert_eq!(causes(&evidence.findings(&no_errors())), of_topic);
         assert_eq!(causes(&evidence.findings_for_readers()), for_readers);
+    }
+
+    #[test]
+    fn a_degraded_broker_with_replicas_is_named() {
+        let (mut partition, mut condition) = (Partition::default(), BrokerCondition::default());
+        (partition.replicas, partition.in_sync_replicas) = (vec![1, 2, 3], vec![1, 2]);
+        for (broker, expected) in [(2, "slow-broker"), (3, "slow-broker?"), (4, "")] {
+            (condition.broker, condition.degradation) = (broker, Some(Degradation::default()));
+            let mut evidence = healthy();
+            evidence.note_degraded(std::slice::from_ref(&partition), std::slice::from_ref(&condition));
+            check(&evidence, expected, "");
+        }
     }
 
     #[test]

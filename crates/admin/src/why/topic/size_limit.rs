@@ -1,4 +1,4 @@
-//! Explains a `retention.bytes` that frees nothing, because retention deletes only whole segments.
+//! Explains a `retention.bytes` or `local.retention.bytes` that frees nothing, because retention deletes only whole segments.
 
 use ottla_client_sdk::{Admin, Operation, Resource, TopicPartition};
 
@@ -7,6 +7,7 @@ use crate::units::bytes_text;
 use crate::why::Finding;
 
 pub(super) struct SizeLimit {
+    key: &'static str,
     retention_bytes: i64,
     segment_bytes: i64,
     /// The size and name of the largest partition.
@@ -14,7 +15,7 @@ pub(super) struct SizeLimit {
 }
 
 impl SizeLimit {
-    /// `None` unless `retention.bytes` applies and is smaller than a segment, and the user may see that.
+    /// `None` unless a limit applies and is smaller than a segment, and the user may see that.
     pub(super) async fn ask(admin: &Admin, topic: &str) -> Option<SizeLimit> {
         // Asking without the permission would add to the errors that brokers remember.
         let allowed = briefly(PATIENCE, admin.topic_authorized_operations(topic)).await;
@@ -23,8 +24,8 @@ impl SizeLimit {
         }
         let settings = briefly(PATIENCE, admin.describe_configs(&Resource::Topic(topic.to_owned()))).await?;
         let value = |key: &str| settings.iter().find(|it| it.key == key)?.value.as_deref();
-        let (retention_bytes, segment_bytes) =
-            (value("retention.bytes")?.parse().ok()?, value("segment.bytes")?.parse().ok()?);
+        let ((key, retention_bytes), segment_bytes) =
+            (disk_limit(value)?, value("segment.bytes")?.parse().ok()?);
         if !value("cleanup.policy")?.contains("delete") || !(1..segment_bytes).contains(&retention_bytes) {
             return None;
         }
@@ -32,28 +33,39 @@ impl SizeLimit {
         let replicas =
             directories.into_iter().flat_map(|it| it.replicas).filter(|(place, _)| place.topic == topic);
         let largest = replicas.map(|(place, bytes)| (bytes, place)).max()?;
-        Some(SizeLimit { retention_bytes, segment_bytes, largest })
+        Some(SizeLimit { key, retention_bytes, segment_bytes, largest })
     }
 
     pub(super) fn finding(&self, topic: &str) -> Option<Finding> {
-        let SizeLimit { retention_bytes, segment_bytes, largest: (bytes, place) } = self;
+        let SizeLimit { key, retention_bytes, segment_bytes, largest: (bytes, place) } = self;
         let freed_from = retention_bytes.saturating_add(*segment_bytes);
         let finding = Finding::new(
             "segment-too-large",
             format!(
-                "`retention.bytes` frees nothing in topic {topic} until a partition has about {}, because only whole segments are deleted.",
+                "`{key}` frees nothing in topic {topic} until a partition has about {}, because only whole segments are deleted.",
                 bytes_text(freed_from)
             ),
             vec![
                 format!("{place} has {}", bytes_text(*bytes)),
-                format!("retention.bytes={retention_bytes}"),
+                format!("{key}={retention_bytes}"),
                 format!("segment.bytes={segment_bytes}"),
             ],
-            "Lower `segment.bytes` to a fraction of `retention.bytes`. The present segment is deleted when the later ones hold `retention.bytes`.".to_owned(),
+            format!(
+                "Lower `segment.bytes` to a fraction of `{key}`. The present segment is deleted when the later ones hold `{key}`."
+            ),
         );
         (bytes > retention_bytes && *bytes < freed_from)
             .then(|| Finding { topic: Some(topic.to_owned()), ..finding.hint() })
     }
+}
+
+/// The setting that limits a partition's size on disk, with its value.
+fn disk_limit<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Option<(&'static str, i64)> {
+    let limit = |key: &'static str| Some((key, value(key)?.parse::<i64>().ok()?));
+    let is_tiered = value("remote.storage.enable").is_some_and(|it| it.eq_ignore_ascii_case("true"));
+    limit("local.retention.bytes")
+        .filter(|(_, bytes)| is_tiered && *bytes >= 0)
+        .or_else(|| limit("retention.bytes"))
 }
 
 #[cfg(test)]
@@ -61,10 +73,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_local_limit_applies_if_a_tiered_topic_sets_it() {
+        let (local, total) = (("local.retention.bytes", 5), ("retention.bytes", 9));
+        for (tiered, bytes, expected) in [("true", "5", local), ("true", "-2", total), ("false", "5", total)]
+        {
+            let settings = [("remote.storage.enable", tiered), (local.0, bytes), (total.0, "9")];
+            assert_eq!(disk_limit(|key| Some(settings.iter().find(|it| it.0 == key)?.1)), Some(expected));
+        }
+    }
+
+    #[test]
     fn a_partition_above_its_limit_by_less_than_a_segment_is_explained() {
         let is_explained = |bytes| {
             let largest = (bytes, TopicPartition::new("t", 0));
-            SizeLimit { retention_bytes: 10, segment_bytes: 100, largest }.finding("t").is_some()
+            SizeLimit { key: "retention.bytes", retention_bytes: 10, segment_bytes: 100, largest }
+                .finding("t")
+                .is_some()
         };
         assert_eq!([10, 11, 109, 110].map(is_explained), [false, true, true, false]);
     }
