@@ -428,7 +428,14 @@ tests:
       - {series: 'ottla_cluster_standby_age_seconds{instance="b3", namespace="primary"}', values: "0x40"}
       - {series: 'ottla_cluster_standby_topics_lacking_tombstones{instance="b1", namespace="dr"}', values: "0x29 2x5 0x5"}
       - {series: 'ottla_cluster_standby_topics_incomplete{instance="b4", namespace="new"}', values: "9x60 1x340"}
+      - {series: 'ottla_cluster_standby_topics_with_problems{instance="b1", namespace="dr"}', values: "0x9 3x19 0x10"}
     alert_rule_test:
+      - {eval_time: 14m, alertname: OttlaStandbyProblems}
+      - eval_time: 16m
+        alertname: OttlaStandbyProblems
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: dr}
+            exp_annotations: {summary: "3 topics of the standby differ from their source or are not being mirrored"}
       - {eval_time: 15m, alertname: OttlaStandbyStale}
       - eval_time: 19m
         alertname: OttlaStandbyStale

@@ -63,6 +63,9 @@ pub const DISK_CHECKS_LEVEL: i16 = 11;
 /// From this level on brokers can be degraded and cordoned. A node that does not know the record cannot apply the log, and a leader would
 /// commit alone after a slow replica has left its ISR.
 pub const BROKER_CONDITIONS_LEVEL: i16 = 11;
+/// From this level on the metadata says which process copies into a topic, and what problems it reports. A node that does not know these
+/// fields would drop them from its snapshots.
+pub const COPY_STATUS_LEVEL: i16 = 11;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized, and brokers of earlier releases do
 /// not list it.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";

@@ -49,6 +49,8 @@ pub const COPY_ORIGIN_BYTES_MAX: usize = 1024;
 pub const COPY_END_MAX: i64 = 1 << 62;
 /// Length of the note of a copy: 100 bytes for each of 10,000 partitions. Copies count towards [`SETTINGS_BYTES_MAX`].
 pub const COPY_NOTE_BYTES_MAX: usize = 1024 * 1024;
+/// Problems that mirrors may report for all topics together.
+pub const COPY_PROBLEMS_MAX: usize = 100_000;
 /// Notes of the copying program that belong to no topic. It has a few for each source, as long as the note of a copy at most.
 pub const SHARED_NOTES_MAX: usize = 256;
 /// Bytes that all of these notes may take. One response may have them all.

@@ -3,7 +3,7 @@
 //! except after a failback: then those are from before the other cluster took over.
 //! In the log it is marked by the leader epoch [`LeaderEpoch::COPIED`].
 
-use ottla_cluster::image::{MetadataImage, TopicCopy};
+use ottla_cluster::image::{CopyStage, MetadataImage, TopicCopy};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::offset_commit::OffsetCommitRequest;
 use ottla_protocol::ids::{LeaderEpoch, Uuid};
@@ -26,8 +26,8 @@ pub(super) fn closed_copy<'a>(
 ) -> Result<&'a TopicCopy, ErrorCode> {
     let topic = image.topic_by_name(topic).filter(|topic| topic_id.is_zero() || topic.id == topic_id);
     match topic.and_then(|topic| topic.copy.as_deref()) {
-        Some(copy) if copy.closed && !copy.sealed => Ok(copy),
-        Some(copy) if copy.is_opened() => Err(ErrorCode::PolicyViolation),
+        Some(copy) if copy.stage == CopyStage::Copying => Ok(copy),
+        Some(copy) if copy.stage == CopyStage::Opened => Err(ErrorCode::PolicyViolation),
         // The claim or the end of the sealing may not have arrived here yet. Clients retry this, as for a topic that has just been created.
         Some(_) | None => Err(ErrorCode::UnknownTopicOrPartition),
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
-use ottla_cluster::image::{MetadataImage, PartitionImage, PartitionTier, TopicImage};
+use ottla_cluster::image::{CopyStage, MetadataImage, PartitionImage, PartitionTier, TopicImage};
 use ottla_cluster::replica::{Following, Leadership};
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_storage::log::CopyState;
@@ -168,12 +168,12 @@ impl Partition {
 }
 
 fn copy_state(topic: &TopicImage, index: i32) -> CopyState {
-    match &topic.copy {
-        Some(copy) if copy.sealed => {
-            CopyState::Sealed { epoch: copy.epoch, mark: Offset(topic.copy_end(index)) }
-        }
-        Some(copy) if copy.closed => CopyState::Closed { epoch: copy.epoch },
-        Some(copy) if copy.is_opened() => CopyState::Opened { mark: Offset(topic.copy_end(index)) },
-        Some(_) | None => CopyState::None,
+    let Some(copy) = &topic.copy else { return CopyState::None };
+    let (epoch, mark) = (copy.epoch, Offset(topic.copy_end(index)));
+    match copy.stage {
+        CopyStage::Released => CopyState::None,
+        CopyStage::Copying => CopyState::Closed { epoch },
+        CopyStage::Opened => CopyState::Opened { mark },
+        CopyStage::Sealed => CopyState::Sealed { epoch, mark },
     }
 }

@@ -3,6 +3,7 @@
 #![warn(missing_docs)]
 
 pub mod acl;
+pub mod copies;
 pub mod error_response;
 pub mod frame;
 pub mod generated;

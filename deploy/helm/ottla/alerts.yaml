@@ -197,6 +197,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} read-only topics have no complete copy yet"
+      - alert: OttlaStandbyProblems
+        expr: max by (namespace) (ottla_cluster_standby_topics_with_problems) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} topics of the standby differ from their source or are not being mirrored"
       - alert: OttlaStandbyMayLackTombstones
         expr: max by (namespace) (ottla_cluster_standby_topics_lacking_tombstones) > 0
         labels: {severity: warning}

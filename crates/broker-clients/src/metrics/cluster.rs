@@ -4,6 +4,7 @@ use std::fmt::Error;
 
 use ottla_cluster::image::{Degradation, MetadataDelta, MetadataImage, PartitionImage, TopicImage};
 use ottla_process::metrics::{counter, gauge};
+use ottla_protocol::copies::{Problem, ProblemKind};
 use ottla_protocol::ids::BrokerId;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
@@ -45,6 +46,10 @@ pub struct ClusterView {
     pub closed_without_round: u64,
     /// Closed topics that may lack tombstones.
     pub lacking_tombstones: u64,
+    /// Topics that differ from their source, other than those that it has deleted.
+    pub problem_topics: u64,
+    /// Groups whose offsets differ from those on the source.
+    pub differing_groups: u64,
     /// The age of the oldest round of a closed topic.
     pub round_age_seconds: u64,
 }
@@ -87,12 +92,25 @@ impl ClusterView {
                 view.reassigning += u64::from(moving);
             }
         }
+        if view.closed > 0 {
+            view.count_problems(image.copy_problems(now_ms));
+        }
         view
+    }
+
+    /// `problems` are ordered by topic.
+    fn count_problems(&mut self, mut problems: Vec<Problem>) {
+        self.differing_groups = problems.iter().filter(|it| it.kind == ProblemKind::Group).count() as u64;
+        problems.retain(|it| !matches!(it.kind, ProblemKind::Group | ProblemKind::Deleted));
+        self.problem_topics = problems.chunk_by(|a, b| a.topic == b.topic).count() as u64;
     }
 
     fn count_closed(&mut self, topic: &TopicImage, now_ms: i64) {
         let round = topic.current_round();
         self.closed += 1;
+        if topic.is_copy_of_deleted() {
+            return;
+        }
         self.lacking_tombstones += u64::from(round.is_some_and(|round| round.may_lack_tombstones));
         match round.and_then(|round| round.time_ms) {
             Some(time_ms) => {
@@ -200,6 +218,16 @@ fn encode_view(e: &mut DescriptorEncoder, now: &ClusterView) -> Result<(), Error
             "cluster_standby_topics_lacking_tombstones",
             "Mirrored topics in which keys may live on that the source has deleted",
             now.lacking_tombstones,
+        ),
+        (
+            "cluster_standby_topics_with_problems",
+            "Topics that differ from their source or are not being mirrored, except those that the source has deleted",
+            now.problem_topics,
+        ),
+        (
+            "cluster_standby_groups_differing",
+            "Groups whose offsets differ from those on the source",
+            now.differing_groups,
         ),
         (
             "cluster_standby_age_seconds",

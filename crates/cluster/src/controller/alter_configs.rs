@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_configs;
+use ottla_protocol::generated::alter_copies::WantedSetting;
 use ottla_protocol::generated::incremental_alter_configs::{
     AlterConfigsResourceResponse, AlterableConfig, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
@@ -94,7 +95,7 @@ impl Controller<'_> {
         let twice = named_twice(asked.iter().map(|(kind, name, _)| (*kind, name.as_str())));
         for (kind, name, changes) in asked {
             let altered =
-                once(&twice, (kind, name)).and_then(|()| self.alter(kind, name, &changes?, replace));
+                once(&twice, (kind, name)).and_then(|()| self.alter(kind, name, &changes?, replace, false));
             let mut response = AlterConfigsResourceResponse {
                 resource_type: kind,
                 resource_name: name.detached(),
@@ -109,7 +110,26 @@ impl Controller<'_> {
         Outcome { records: self.apply_unless(validate_only, records), response: responses }
     }
 
-    fn apply_unless(&mut self, validate_only: bool, mut records: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
+    /// The records for changes by the run that has claimed the topic.
+    pub(super) fn alter_copy_settings(
+        &self,
+        topic: &str,
+        settings: &[WantedSetting],
+    ) -> Result<Vec<MetadataRecord>, Refusal> {
+        let changes = settings.iter().map(|setting| Change {
+            name: &setting.name,
+            operation: if setting.value.is_some() { Operation::Set } else { Operation::Delete },
+            value: setting.value.as_deref(),
+        });
+        let (kind, _) = Resource::Topic(topic.to_owned()).to_wire();
+        self.alter(kind, topic, &changes.collect::<Vec<_>>(), false, true)
+    }
+
+    pub(super) fn apply_unless(
+        &mut self,
+        validate_only: bool,
+        mut records: Vec<MetadataRecord>,
+    ) -> Vec<MetadataRecord> {
         if validate_only {
             return Vec::new();
         }
@@ -127,6 +147,7 @@ impl Controller<'_> {
         name: &str,
         changes: &[Change<'_>],
         replace: bool,
+        is_from_holder: bool,
     ) -> Result<Vec<MetadataRecord>, Refusal> {
         // Kafka's reassignment tool removes throttles from every node that it knows, including coordinators and unregistered brokers.
         let only_deletes = !changes.is_empty() && changes.iter().all(|it| it.operation == Operation::Delete);
@@ -182,6 +203,10 @@ impl Controller<'_> {
             self.topic_layers(&after)
                 .validate_group(before)
                 .map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
+        }
+        // Last, so that this refusal tells the mirror that nothing else is wrong with its change.
+        if !is_from_holder {
+            self.check_mirrored_settings(&resource, before, &after)?;
         }
         Ok(difference(&resource, before, &after).into_iter().chain(switch).collect())
     }

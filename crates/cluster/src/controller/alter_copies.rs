@@ -1,6 +1,7 @@
 //! AlterCopies: closes topics while other logs are copied into them, and opens them afterwards.
 
 mod rounds;
+mod upkeep;
 
 use bytes::Bytes;
 use ottla_protocol::generated::ErrorCode;
@@ -13,8 +14,8 @@ use ottla_protocol::ids::Uuid;
 
 use super::quota::RequestBudget;
 use super::{Context, Controller, INTERNAL_TOPICS, Outcome, Refusal, code_and_message, named_twice};
-use crate::features::{OTTLA_FEATURE, STANDBY_LEVEL, check_copies_level};
-use crate::image::{CopyRound, MetadataRecord, Resource, TopicCopy, TopicImage, copy_bytes};
+use crate::features::{COPY_STATUS_LEVEL, OTTLA_FEATURE, STANDBY_LEVEL, check_copies_level};
+use crate::image::{CopyRound, CopyStage, MetadataRecord, Resource, TopicCopy, TopicImage, copy_bytes};
 use crate::limits::{
     COPIES_PER_REQUEST_MAX, COPY_END_MAX, COPY_NOTE_BYTES_MAX, COPY_ORIGIN_BYTES_MAX,
     PARTITIONS_PER_REQUEST_MAX, REQUEST_RECORDS_BYTES_MAX,
@@ -39,8 +40,16 @@ pub enum CopyAction {
     Seal = 6,
     /// Makes a sealed topic a closed copy that keeps its records.
     Reclaim = 7,
-    /// Replaces a sealed topic by an empty closed copy.
+    /// Replaces a sealed or claimed topic by an empty closed copy.
     Replace = 8,
+    /// Replaces the problems of a copy.
+    Report = 9,
+    /// Shows that the run is alive.
+    Heartbeat = 10,
+    /// Changes settings and adds partitions, also where clients may not.
+    Configure = 11,
+    /// Deletes a copy.
+    Discard = 12,
 }
 
 impl CopyAction {
@@ -57,6 +66,10 @@ impl CopyAction {
             Self::Seal,
             Self::Reclaim,
             Self::Replace,
+            Self::Report,
+            Self::Heartbeat,
+            Self::Configure,
+            Self::Discard,
         ];
         all.into_iter().find(|action| *action as i8 == code)
     }
@@ -92,9 +105,11 @@ impl Controller<'_> {
     ) -> Result<Outcome<AlterCopiesResponse>, Refusal> {
         let action = CopyAction::from_code(request.action)
             .ok_or_else(|| invalid(format!("Unknown action {}.", request.action)))?;
-        if request.action >= CopyAction::Round as i8 && !self.has_standby_level() {
+        let is_upkeep = request.action >= CopyAction::Report as i8;
+        let level = if is_upkeep { COPY_STATUS_LEVEL } else { STANDBY_LEVEL };
+        if request.action >= CopyAction::Round as i8 && self.image.feature(OTTLA_FEATURE) < level {
             let text = format!(
-                "A standby needs {OTTLA_FEATURE} {STANDBY_LEVEL}: upgrade all nodes, then run `ottla cluster upgrade`."
+                "A standby needs {OTTLA_FEATURE} {level}: upgrade all nodes, then run `ottla cluster upgrade`."
             );
             return Err((ErrorCode::UnsupportedVersion, text));
         }
@@ -112,10 +127,15 @@ impl Controller<'_> {
         }
         let (records, budget) = (Vec::new(), RequestBudget::default());
         let mut changes = Changes { records, budget, partitions_left: PARTITIONS_PER_REQUEST_MAX };
+        if is_upkeep {
+            self.keep_up(action, &request.topics, &mut changes, context)?;
+            return Ok(Outcome { records: changes.records, response });
+        }
+        let has_status = self.image.feature(OTTLA_FEATURE) >= COPY_STATUS_LEVEL;
         for wanted in &request.topics {
             let topic = self.copied_topic(wanted.topic_id)?;
             let old = topic.copy.as_deref().cloned().unwrap_or_default();
-            let mut new = changed(topic, &old, action, wanted)?;
+            let mut new = changed(topic, &old, action, wanted, has_status)?;
             if action == CopyAction::Open && !self.has_standby_level() {
                 new.note = Bytes::new();
             }
@@ -124,7 +144,10 @@ impl Controller<'_> {
                 _ => wanted.topic_id,
             };
             self.change_copy(topic_id, &new, &mut changes)?;
-            response.topics.push(described(topic_id, new, &self.copied_topic(topic_id)?.round));
+            if has_status {
+                self.change_status(topic_id, action, wanted, &mut changes)?;
+            }
+            response.topics.push(described(self.copied_topic(topic_id)?, new));
         }
         response.shared_notes = self.describe_notes(&request.shared_notes);
         Ok(Outcome { records: changes.records, response })
@@ -148,8 +171,11 @@ impl Controller<'_> {
         let topic = self.copied_topic(topic_id)?;
         let old = topic.copy.as_deref().cloned().unwrap_or_default();
         let mut records = vec![new.record(topic_id)];
-        let (closes, opens) = (new.closed && !old.closed, new.is_opened() && old.closed);
-        let reclaims = old.sealed && new.closed && !new.sealed;
+        let (closes, opens) = (
+            new.stage.is_closed() && !old.stage.is_closed(),
+            new.stage == CopyStage::Opened && old.stage.is_closed(),
+        );
+        let reclaims = (old.stage, new.stage) == (CopyStage::Sealed, CopyStage::Copying);
         if closes || opens || reclaims {
             records.extend(self.new_leader_epochs(topic));
         }
@@ -222,92 +248,91 @@ impl Controller<'_> {
     }
 }
 
-/// The copy after the action.
+/// The table of transitions: the copy after the action. Whatever it does not list is refused.
 fn changed(
     topic: &TopicImage,
     old: &TopicCopy,
     action: CopyAction,
     wanted: &WantedCopy,
+    may_replace_copies: bool,
 ) -> Result<TopicCopy, Refusal> {
+    use CopyAction::{Claim, Describe, Note, Open, Reclaim, Release, Replace, Seal};
+    use CopyStage::{Copying, Opened, Released, Sealed};
+
     let name = &*topic.name;
     let is_same_run = topic.copy.is_some() && wanted.copy_epoch == old.epoch;
-    let is_sealer = is_same_run && old.sealed;
-    match action {
-        CopyAction::Describe => Ok(old.clone()),
-        CopyAction::Claim => claimed(name, old, &wanted.origin),
-        CopyAction::Note if is_holder(old, wanted) => noted(name, old, &wanted.note),
-        CopyAction::Open if is_holder(old, wanted) => {
-            opened(topic, &noted(name, old, &wanted.note)?, &wanted.end_offsets)
+    match (old.stage, action, is_same_run) {
+        (_, Describe, _) => Ok(old.clone()),
+        // A mirror only takes over from the run that it has seen, and not from a promotion that has just begun.
+        (Copying, Claim, false) if wanted.holder > 0 => Err(fenced(name, old)),
+        (Released | Copying, Claim, _) => claimed(name, old, &wanted.origin),
+        (Copying, Note, true) => noted(name, old, &wanted.note),
+        (Copying, Open, true) => opened(topic, &noted(name, old, &wanted.note)?, &wanted.end_offsets),
+        (Opened, Open, true) if old.end_offsets == wanted.end_offsets => Ok(old.clone()),
+        (Opened, Open, true) => {
+            Err(invalid(format!("The topic {name} has been opened with other end offsets.")))
         }
-        CopyAction::Open if is_same_run && old.is_opened() => match old.end_offsets == wanted.end_offsets {
-            true => Ok(old.clone()),
-            false => Err(invalid(format!("The topic {name} has been opened with other end offsets."))),
-        },
-        CopyAction::Release if is_sealer => Ok(TopicCopy { closed: false, sealed: false, ..old.clone() }),
+        (Sealed, Release, true) => Ok(TopicCopy { stage: CopyStage::writable(&old.origin), ..old.clone() }),
         // It would be open without a mark, with the producers of another cluster.
-        CopyAction::Release if is_holder(old, wanted) && old.is_failback => {
+        (Copying, Release, true) if old.is_failback => {
             let text =
                 format!("A failback has made {name} a copy of {:?}: it can only be opened.", old.origin);
             Err((ErrorCode::ProducerFenced, text))
         }
         // The epoch stays, so that the next claim fences this run.
-        CopyAction::Release if is_same_run && !old.is_opened() => {
-            Ok(TopicCopy { epoch: old.epoch, ..TopicCopy::default() })
-        }
-        CopyAction::Seal if old.closed && !old.sealed => {
+        (Released | Copying, Release, true) => Ok(TopicCopy { epoch: old.epoch, ..TopicCopy::default() }),
+        (Copying, Seal, _) => {
             let text =
                 format!("The topic {name} is a copy of {:?}: only an open topic can be sealed.", old.origin);
             Err((ErrorCode::PolicyViolation, text))
         }
-        CopyAction::Seal => {
-            Ok(TopicCopy { epoch: next_epoch(name, old)?, closed: true, sealed: true, ..old.clone() })
+        (Released | Opened | Sealed, Seal, _) => {
+            Ok(TopicCopy { epoch: next_epoch(name, old)?, stage: Sealed, ..old.clone() })
         }
-        CopyAction::Reclaim | CopyAction::Replace if is_sealer => {
-            let origin = checked_origin(name, &wanted.origin)?;
-            // The caller may have asked a broker that lags, and would give up the partitions that it has not seen.
-            let (count, seen) = (topic.partitions.len(), wanted.end_offsets.len());
-            if seen > 0 && seen != count {
-                return Err(invalid(format!(
-                    "The topic {name} has {count} partition(s), not {seen}: repeat the failback."
-                )));
-            }
-            Ok(TopicCopy {
-                origin,
-                epoch: old.epoch,
-                closed: true,
-                is_failback: true,
-                ..TopicCopy::default()
-            })
-        }
-        CopyAction::Reclaim if is_holder(old, wanted) && old.is_failback && old.origin == *wanted.origin => {
-            Ok(old.clone())
-        }
-        CopyAction::Reclaim | CopyAction::Replace if !old.sealed => {
+        (Sealed, Reclaim | Replace, true) => restarted(topic, old, wanted),
+        (Copying, Replace, true) if may_replace_copies => restarted(topic, old, wanted),
+        (Copying, Reclaim, true) if old.is_failback && old.origin == *wanted.origin => Ok(old.clone()),
+        (Released | Copying | Opened, Reclaim | Replace, _) => {
             Err((ErrorCode::ProducerFenced, format!("The topic {name} is not sealed.")))
         }
-        CopyAction::Note
-        | CopyAction::Open
-        | CopyAction::Release
-        | CopyAction::Round
-        | CopyAction::Reclaim
-        | CopyAction::Replace => Err(fenced(name, old)),
+        _ => Err(fenced(name, old)),
     }
+}
+
+/// A copy of the wanted origin, which remembers nothing of the earlier one.
+fn restarted(topic: &TopicImage, old: &TopicCopy, wanted: &WantedCopy) -> Result<TopicCopy, Refusal> {
+    let (name, is_sealed) = (&*topic.name, old.stage == CopyStage::Sealed);
+    let origin = checked_origin(name, &wanted.origin)?;
+    // The caller may have asked a broker that lags, and would give up the partitions that it has not seen.
+    let (count, seen) = (topic.partitions.len(), wanted.end_offsets.len());
+    if seen > 0 && seen != count {
+        let run = if is_sealed { "failback" } else { "command" };
+        return Err(invalid(format!(
+            "The topic {name} has {count} partition(s), not {seen}: repeat the {run}."
+        )));
+    }
+    let is_failback = is_sealed || old.is_failback;
+    Ok(TopicCopy { origin, epoch: old.epoch, stage: CopyStage::Copying, is_failback, ..TopicCopy::default() })
 }
 
 /// Whether the request is from the run that copies into the topic.
 fn is_holder(copy: &TopicCopy, wanted: &WantedCopy) -> bool {
-    copy.closed && !copy.sealed && wanted.copy_epoch == copy.epoch
+    copy.stage == CopyStage::Copying && wanted.copy_epoch == copy.epoch
 }
 
-fn described(topic_id: Uuid, copy: TopicCopy, round: &CopyRound) -> DescribedCopy {
+fn described(topic: &TopicImage, copy: TopicCopy) -> DescribedCopy {
+    let (round, status) = (&topic.round, &topic.copy_status);
     DescribedCopy {
-        topic_id,
+        topic_id: topic.id,
+        holder: status.holder,
+        seen_ms: status.seen_ms,
+        problems: status.problems.iter().map(Into::into).collect(),
         origin: copy.origin.into(),
         copy_epoch: copy.epoch,
-        closed: copy.closed,
+        closed: copy.stage.is_closed(),
         note: copy.note,
         end_offsets: copy.end_offsets,
-        sealed: copy.sealed,
+        sealed: copy.stage == CopyStage::Sealed,
         is_failback: copy.is_failback,
         round_time_ms: round.time_ms.unwrap_or(-1),
         round_offsets: round.end_offsets.to_vec(),
@@ -318,14 +343,11 @@ fn described(topic_id: Uuid, copy: TopicCopy, round: &CopyRound) -> DescribedCop
 
 fn claimed(name: &str, old: &TopicCopy, origin: &str) -> Result<TopicCopy, Refusal> {
     let origin = checked_origin(name, origin)?;
-    if old.is_opened() || old.sealed {
-        return Err(fenced(name, old));
-    }
-    if old.closed && old.origin != origin {
+    if old.stage == CopyStage::Copying && old.origin != origin {
         let text = format!("The topic {name} is a copy of {:?}, not of {origin:?}.", old.origin);
         return Err((ErrorCode::PolicyViolation, text));
     }
-    Ok(TopicCopy { origin, epoch: next_epoch(name, old)?, closed: true, ..old.clone() })
+    Ok(TopicCopy { origin, epoch: next_epoch(name, old)?, stage: CopyStage::Copying, ..old.clone() })
 }
 
 fn checked_origin(name: &str, origin: &str) -> Result<String, Refusal> {
@@ -350,7 +372,7 @@ fn noted(name: &str, old: &TopicCopy, note: &Bytes) -> Result<TopicCopy, Refusal
 
 fn opened(topic: &TopicImage, old: &TopicCopy, end_offsets: &[i64]) -> Result<TopicCopy, Refusal> {
     check_ends(topic, end_offsets, topic.partitions.len())?;
-    Ok(TopicCopy { closed: false, end_offsets: end_offsets.to_vec(), ..old.clone() })
+    Ok(TopicCopy { stage: CopyStage::Opened, end_offsets: end_offsets.to_vec(), ..old.clone() })
 }
 
 fn check_ends(topic: &TopicImage, end_offsets: &[i64], count_min: usize) -> Result<(), Refusal> {
@@ -367,14 +389,13 @@ fn check_ends(topic: &TopicImage, end_offsets: &[i64], count_min: usize) -> Resu
 }
 
 fn fenced(name: &str, copy: &TopicCopy) -> Refusal {
-    let text = if copy.sealed {
-        format!("A failback has sealed the topic {name}: its epoch is {}.", copy.epoch)
-    } else if copy.closed {
-        format!("Another run has taken over the copy into {name}: its epoch is {}.", copy.epoch)
-    } else if copy.is_opened() {
-        format!("The copy into {name} is finished, and the topic is open.")
-    } else {
-        format!("The topic {name} is not closed for a copy.")
+    let text = match copy.stage {
+        CopyStage::Sealed => format!("A failback has sealed the topic {name}: its epoch is {}.", copy.epoch),
+        CopyStage::Copying => {
+            format!("Another run has taken over the copy into {name}: its epoch is {}.", copy.epoch)
+        }
+        CopyStage::Opened => format!("The copy into {name} is finished, and the topic is open."),
+        CopyStage::Released => format!("The topic {name} is not closed for a copy."),
     };
     (ErrorCode::ProducerFenced, text)
 }

@@ -40,7 +40,10 @@ impl Controller<'_> {
             let plan = if twice.contains(topic.name.as_str()) {
                 Err((ErrorCode::InvalidRequest, "Duplicate topic name.".to_owned()))
             } else {
-                self.plan_partitions(topic, left, context).and_then(|new| budget.charge(new))
+                self.plan_partitions(topic, left, context).and_then(|new| {
+                    self.check_mirrored_partitions(&topic.name)?;
+                    budget.charge(new)
+                })
             };
             match plan {
                 Ok(mut new) => {
@@ -61,7 +64,7 @@ impl Controller<'_> {
         }
     }
 
-    fn plan_partitions(
+    pub(super) fn plan_partitions(
         &self,
         request: &CreatePartitionsTopic,
         partitions_left: usize,

@@ -45,14 +45,7 @@ impl Controller<'_> {
             let found = match named {
                 Some(named) if !answered.insert(named) => continue,
                 Some(_) => Err((ErrorCode::InvalidRequest, "Duplicate topic name or id.".to_owned())),
-                None => self.find(state).and_then(|topic| {
-                    refuse_internal(&topic.name, "it cannot be deleted")?;
-                    if self.image.is_protected(&topic.name) {
-                        let text = protection_text(&topic.name, "it cannot be deleted");
-                        return Err((ErrorCode::TopicDeletionDisabled, text));
-                    }
-                    Ok(topic)
-                }),
+                None => self.deletable(state),
             };
             match found {
                 Ok(topic) => {
@@ -82,6 +75,16 @@ impl Controller<'_> {
             None if !state.topic_id.is_zero() => Some((state.topic_id, "")),
             Some(_) | None => None,
         }
+    }
+
+    pub(super) fn deletable(&self, state: &DeleteTopicState) -> Result<Arc<TopicImage>, Refusal> {
+        let topic = self.find(state)?;
+        refuse_internal(&topic.name, "it cannot be deleted")?;
+        if self.image.is_protected(&topic.name) {
+            let text = protection_text(&topic.name, "it cannot be deleted");
+            return Err((ErrorCode::TopicDeletionDisabled, text));
+        }
+        Ok(topic)
     }
 
     fn find(&self, state: &DeleteTopicState) -> Result<Arc<TopicImage>, Refusal> {

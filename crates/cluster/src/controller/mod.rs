@@ -23,6 +23,7 @@ mod internal_topics;
 mod list_config_resources;
 mod list_partition_reassignments;
 mod log_directories;
+mod mirrored;
 mod partition_change;
 mod placement;
 mod protected_policy;

@@ -50,7 +50,7 @@ impl Controller<'_> {
     }
 
     /// A topic's settings on each broker, since any may get a replica, and on one that is yet to join.
-    fn layers_by_broker(&self, topic: &str) -> impl Iterator<Item = (BrokerId, Layers<'_>)> {
+    pub(super) fn layers_by_broker(&self, topic: &str) -> impl Iterator<Item = (BrokerId, Layers<'_>)> {
         let ids = self.image.brokers().map(|broker| broker.id).chain([BrokerId(-1)]);
         ids.map(move |id| (id, self.image.topic_layers(topic, id, &self.settings.fixed)))
     }

@@ -10,8 +10,8 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 
 use super::usage::{copy_bytes, setting_bytes, settings_bytes};
 use super::{
-    BrokerCondition, BrokerImage, CopyRound, Endpoint, MetadataDelta, MetadataImage, MetadataRecord,
-    PartitionImage, Resource, TopicImage, collision_key,
+    BrokerCondition, BrokerImage, CopyRound, CopyStatus, Endpoint, MetadataDelta, MetadataImage,
+    MetadataRecord, PartitionImage, Resource, TopicImage, collision_key,
 };
 
 /// A record that does not fit the image: the log is corrupt or was written by something else.
@@ -171,6 +171,7 @@ impl MetadataImage {
             hashed_as_kafka: record.hashed_as_kafka,
             copy: None,
             round: CopyRound::default(),
+            copy_status: CopyStatus::default(),
             tier: None,
             partitions: Vec::new(),
         };

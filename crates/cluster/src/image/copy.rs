@@ -13,21 +13,46 @@ use ottla_protocol::ids::Uuid;
 use super::usage::copy_bytes;
 use super::{ApplyError, MetadataDelta, MetadataImage, MetadataRecord, TopicImage};
 
-/// What is known of the copy into a topic. It is closed, sealed, opened, or released: then only its epoch is left.
+/// Where a topic is in the life of a copy. `controller::alter_copies::changed` has the transitions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CopyStage {
+    /// An ordinary topic. Only the epoch is left of any earlier claim.
+    #[default]
+    Released,
+    /// Only the run that has claimed it may write to it.
+    Copying,
+    /// The copy is finished, and clients may write to it.
+    Opened,
+    /// A failback has closed it, but it is no copy yet. Except for the epoch, the other fields are those from before.
+    Sealed,
+}
+
+impl CopyStage {
+    /// The stage of a topic that clients may write to.
+    pub(crate) fn writable(origin: &str) -> Self {
+        if origin.is_empty() { Self::Released } else { Self::Opened }
+    }
+
+    /// Whether clients may not write to the topic, and retention removes nothing.
+    #[must_use]
+    pub fn is_closed(self) -> bool {
+        matches!(self, Self::Copying | Self::Sealed)
+    }
+}
+
+/// What is known of the copy into a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicCopy {
     /// Names the log that is copied; empty after a release.
     pub origin: String,
     /// Rises with each claim and sealing, which fences earlier runs of the copying program.
     pub epoch: i32,
-    /// Whether clients may not write to the topic, and retention removes nothing.
-    pub closed: bool,
+    /// Decides who may write to the topic.
+    pub stage: CopyStage,
     /// Only the copying program reads it.
     pub note: Bytes,
     /// The log end of each partition when the topic was opened; empty before that.
     pub end_offsets: Vec<i64>,
-    /// Whether the closed topic is no copy yet. But for the epoch, the other fields are those from before.
-    pub sealed: bool,
     /// Whether it was reclaimed or replaced.
     pub is_failback: bool,
 }
@@ -69,21 +94,15 @@ pub(crate) fn shared_note_record(name: &str, value: &Bytes) -> MetadataRecord {
 }
 
 impl TopicCopy {
-    /// Whether the copy is finished.
-    #[must_use]
-    pub fn is_opened(&self) -> bool {
-        !self.closed && !self.origin.is_empty()
-    }
-
     pub(crate) fn record(&self, topic_id: Uuid) -> MetadataRecord {
         let record = TopicCopyRecord {
             topic_id,
             origin: self.origin.as_str().into(),
             copy_epoch: self.epoch,
-            closed: self.closed,
+            closed: self.stage.is_closed(),
             note: self.note.clone(),
             end_offsets: self.end_offsets.clone(),
-            sealed: self.sealed,
+            sealed: self.stage == CopyStage::Sealed,
             is_failback: self.is_failback,
             ..TopicCopyRecord::default()
         };
@@ -92,6 +111,12 @@ impl TopicCopy {
 }
 
 impl TopicImage {
+    /// `Released` also if nothing was ever copied into it.
+    #[must_use]
+    pub fn copy_stage(&self) -> CopyStage {
+        self.copy.as_ref().map_or(CopyStage::Released, |copy| copy.stage)
+    }
+
     /// Whether another log is being copied into it, or it is sealed.
     #[must_use]
     pub fn is_closed(&self) -> bool {
@@ -101,19 +126,19 @@ impl TopicImage {
     /// Whether a failback has closed it, and has not made it a copy yet.
     #[must_use]
     pub fn is_sealed(&self) -> bool {
-        self.copy.as_ref().is_some_and(|copy| copy.sealed)
+        self.copy_stage() == CopyStage::Sealed
     }
 
     /// The round of the copy that is under way. An open or sealed topic may have been written to since its last one.
     #[must_use]
     pub fn current_round(&self) -> Option<&CopyRound> {
-        (self.is_closed() && !self.is_sealed()).then_some(&self.round)
+        (self.copy_stage() == CopyStage::Copying).then_some(&self.round)
     }
 
     /// The epoch of the run that may append batches; `None` unless the topic is closed.
     #[must_use]
     pub fn copy_epoch(&self) -> Option<i32> {
-        self.copy.as_ref().filter(|copy| copy.closed).map(|copy| copy.epoch)
+        self.copy.as_ref().filter(|copy| copy.stage.is_closed()).map(|copy| copy.epoch)
     }
 
     /// Where a partition ended when the topic was opened: the producers of the batches below are those of another cluster. 0 before
@@ -150,7 +175,7 @@ impl MetadataImage {
                 round.end_offsets = end_offsets.as_slice().into();
             }
         }
-        Ok(())
+        record.statuses.iter().try_for_each(|status| self.set_copy_status(status))
     }
 
     pub(super) fn set_copy(
@@ -161,11 +186,14 @@ impl MetadataImage {
         let copy = Arc::new(TopicCopy {
             origin: record.origin.as_str().to_owned(),
             epoch: record.copy_epoch,
-            closed: record.closed,
+            stage: match (record.sealed, record.closed) {
+                (true, _) => CopyStage::Sealed,
+                (false, true) => CopyStage::Copying,
+                (false, false) => CopyStage::writable(&record.origin),
+            },
             // A slice would keep the whole entry or snapshot in memory.
             note: Bytes::copy_from_slice(&record.note),
             end_offsets: record.end_offsets.clone(),
-            sealed: record.sealed,
             is_failback: record.is_failback,
         });
         let topic = self.topic_mut(record.topic_id)?;

@@ -5,6 +5,7 @@ mod access;
 mod apply;
 mod condition;
 mod copy;
+mod copy_status;
 mod delta;
 mod record;
 mod snapshot;
@@ -31,7 +32,8 @@ pub(crate) use access::{HAD_USERS, acl_record, credential_record};
 pub use apply::ApplyError;
 pub use condition::{ALL_LOG_DIRS, BrokerCondition, Degradation, LatencyKind, Slowness};
 pub(crate) use copy::shared_note_record;
-pub use copy::{CopyRound, TopicCopy};
+pub use copy::{CopyRound, CopyStage, TopicCopy};
+pub use copy_status::CopyStatus;
 pub use delta::MetadataDelta;
 pub use record::{MetadataRecord, RecordError};
 pub use tier::{PartitionTier, Uploaded};
@@ -145,6 +147,8 @@ pub struct TopicImage {
     pub copy: Option<Arc<TopicCopy>>,
     /// How far that copy is complete. Apart from it, since it changes every second and concerns no partition.
     pub round: CopyRound,
+    /// Who copies into it, and what problems that process reports.
+    pub copy_status: CopyStatus,
     /// `None` unless it is tiered, or has been.
     tier: Option<Arc<tier::TopicTier>>,
     /// Partition n is at index n.

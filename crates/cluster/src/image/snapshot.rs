@@ -9,8 +9,8 @@ use ottla_protocol::generated::records::{
 use ottla_protocol::ids::{BrokerId, Uuid};
 
 use super::{
-    BrokerImage, CopyRound, MetadataDelta, MetadataImage, MetadataRecord, PartitionImage, Resource,
-    TopicImage, retired_tier_record, shared_note_record,
+    BrokerImage, CopyRound, CopyStatus, MetadataDelta, MetadataImage, MetadataRecord, PartitionImage,
+    Resource, TopicImage, retired_tier_record, shared_note_record,
 };
 
 impl MetadataImage {
@@ -24,6 +24,7 @@ impl MetadataImage {
                 topic.partitions().map(|(number, partition)| partition_record(topic.id, number, partition));
             let copy = topic.copy.as_ref().map(|copy| copy.record(topic.id));
             let copy = copy.into_iter().chain(topic.round.record_after(&CopyRound::default(), topic.id));
+            let copy = copy.chain(topic.copy_status.record_after(&CopyStatus::default(), topic.id));
             std::iter::once(topic_record(topic)).chain(partitions).chain(copy).chain(topic.tier_records())
         });
         let retired = self.retired_tiers().map(|(id, generation)| retired_tier_record(id, generation, false));

@@ -1809,6 +1809,9 @@ impl Failable for alter_copies::AlterCopiesRequest {
     fn name(&self, named: &mut Named) {
         for entry in &self.topics {
             named.topic_id(&entry.topic_id);
+            for entry in &entry.problems {
+                named.group(&entry.group_id);
+            }
         }
     }
 }
@@ -2128,7 +2131,7 @@ pub const fn nameable(api: ApiKey) -> Nameable {
         ApiKey::ReportDurable => (true, false, false),
         ApiKey::ExplainClients => (false, true, false),
         ApiKey::AppendBatches => (true, false, false),
-        ApiKey::AlterCopies => (true, false, false),
+        ApiKey::AlterCopies => (true, true, false),
         ApiKey::CommitCopiedOffsets => (true, true, false),
         ApiKey::ExplainBroker => (true, true, true),
         ApiKey::CallRegistry => (true, false, false),

@@ -249,6 +249,8 @@ pub struct ExplainBrokerResponse {
     pub history: Option<ExplainedHistory>,
     /// With IncludeProblems: what an operator should know about the broker's storage, although it works. (versions 0+, tag 5)
     pub warnings: Vec<ExplainedWarning>,
+    /// With IncludeClosedTopics: where a standby differs from its source. The fields are those of AlterCopies. (versions 0+, tag 6)
+    pub copy_problems: Vec<ExplainedCopyProblem>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -277,6 +279,7 @@ impl ExplainBrokerResponse {
                 3 => out.problems = r.array(3, |r| ExplainedProblem::read(r, version)),
                 4 => out.history = r.nullable_struct(|r| ExplainedHistory::read(r, version)),
                 5 => out.warnings = r.array(3, |r| ExplainedWarning::read(r, version)),
+                6 => out.copy_problems = r.array(18, |r| ExplainedCopyProblem::read(r, version)),
                 _ => return false,
             }
             true
@@ -328,6 +331,11 @@ impl ExplainBrokerResponse {
             if !self.warnings.is_empty() {
                 w.tag(5, |w| {
                     w.array(&self.warnings, |w, x| x.write(w, version));
+                });
+            }
+            if !self.copy_problems.is_empty() {
+                w.tag(6, |w| {
+                    w.array(&self.copy_problems, |w, x| x.write(w, version));
                 });
             }
         });
@@ -832,6 +840,55 @@ impl ExplainedWarning {
     pub fn write(&self, w: &mut Writer, _version: i16) {
         w.str(&self.kind);
         w.str(&self.text);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `ExplainBrokerResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct ExplainedCopyProblem {
+    /// (versions 0+)
+    pub kind: Str,
+    /// (versions 0+)
+    pub topic: Str,
+    /// (versions 0+)
+    pub partition_index: i32,
+    /// (versions 0+)
+    pub group_id: Str,
+    /// (versions 0+)
+    pub detail: Str,
+    /// (versions 0+)
+    pub since_ms: i64,
+    /// (versions 0+)
+    pub holds_offsets: bool,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl ExplainedCopyProblem {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        let mut out = Self::default();
+        out.kind = r.str();
+        out.topic = r.str();
+        out.partition_index = r.i32();
+        out.group_id = r.str();
+        out.detail = r.str();
+        out.since_ms = r.i64();
+        out.holds_offsets = r.bool();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.str(&self.kind);
+        w.str(&self.topic);
+        w.i32(self.partition_index);
+        w.str(&self.group_id);
+        w.str(&self.detail);
+        w.i64(self.since_ms);
+        w.bool(self.holds_offsets);
         w.unknown_tags(&self.unknown_tags);
     }
 }

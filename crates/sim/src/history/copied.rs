@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use ottla_cluster::image::CopyStage;
 use ottla_protocol::ids::{Offset, ProducerId};
 use ottla_protocol::records::{Batch, Batches, DecompressLimit};
 use ottla_storage::producers::EndMarker;
@@ -48,7 +49,7 @@ impl History {
         let Some(topic) = self.image.topic_by_name(crate::COPY) else { return };
         let Some(copy) = topic.copy.clone() else { return };
         let end = self.end_of((topic.id, 0));
-        if copy.closed && !copy.sealed && self.copying.mark.is_some() {
+        if copy.stage == CopyStage::Copying && self.copying.mark.is_some() {
             let committed = std::mem::take(&mut self.copying.committed);
             self.copying = Copying { committed, is_reclaimed: true, ..Copying::default() };
         }

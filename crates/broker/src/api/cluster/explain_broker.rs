@@ -8,6 +8,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use ottla_broker_clients::admission::response_budget::ResponseBudget;
+use ottla_broker_clients::clock::now_ms;
 use ottla_broker_clients::metrics::budgets::BudgetView;
 use ottla_broker_clients::observations::recent::{Sender, cut};
 use ottla_broker_clients::security::authorization::Access;
@@ -180,6 +181,9 @@ fn handle(
             ..Default::default()
         });
         response.closed_topics = closed.collect();
+        let mut problems = image.copy_problems(now_ms());
+        problems.retain(|it| view.sees_topic(&it.topic) && (it.group.is_none() || !own_only));
+        response.copy_problems = problems.iter().map(Into::into).collect();
     }
     response
 }

@@ -89,7 +89,7 @@ fn find_partition(
     check_copies_level(image).map_err(|(code, text)| Refusal(code, Some(text)))?;
     let topic = image.topic_by_id(&request.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
     // A partition cannot tell a claim that was released from one that it has not heard of yet.
-    if topic.copy.as_ref().is_some_and(|copy| !copy.closed && copy.epoch >= request.copy_epoch) {
+    if topic.copy.as_ref().is_some_and(|copy| !copy.stage.is_closed() && copy.epoch >= request.copy_epoch) {
         return Err(PartitionError::CopyFenced("the topic is open: its copy has ended".to_owned()).into());
     }
     Ok(state.partitions.partition(topic, request.partition_index)?)
@@ -153,7 +153,7 @@ fn check_protection(
         .filter(|copy| copy.epoch >= request.copy_epoch)
         .ok_or(PartitionError::NotLeader)?;
     // A failback keeps the topic's own records on purpose, and a sealed partition refuses by itself.
-    if !copy.is_failback && !copy.sealed && partition.has_own_records(request.copy_epoch, now_ms())? {
+    if !copy.is_failback && !topic.is_sealed() && partition.has_own_records(request.copy_epoch, now_ms())? {
         return Err(Refusal(ErrorCode::PolicyViolation, Some(own_records_text(&topic.name))));
     }
     Ok(())

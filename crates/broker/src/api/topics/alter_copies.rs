@@ -10,6 +10,7 @@ use ottla_broker_records::api::state::State;
 use ottla_cluster::acl::Operation::{Describe, DescribeConfigs};
 use ottla_cluster::acl::ResourceType::Cluster;
 use ottla_cluster::controller::{CopyAction, protection_text};
+use ottla_cluster::image::CopyStage;
 use ottla_coordinator::ErrorResponse as _;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse};
@@ -41,7 +42,7 @@ async fn check_claims(state: &State, request: &AlterCopiesRequest) -> Result<(),
     for wanted in &request.topics {
         if let Some(topic) = image.topic_by_id(&wanted.topic_id)
             && image.is_protected(&topic.name)
-            && topic.copy.as_ref().is_none_or(|copy| !copy.closed && !copy.is_opened())
+            && topic.copy_stage() == CopyStage::Released
         {
             topics.insert(Str::from(&*topic.name), topic);
         }
@@ -77,7 +78,7 @@ impl Guarded for AlterCopiesRequest {
         if !may_read && !access.may_cluster() {
             return Verdict::Refused(self.error_response(refusal(Cluster).0, text(Cluster)));
         }
-        if self.action == CopyAction::Replace as i8
+        if matches!(CopyAction::from_code(self.action), Some(CopyAction::Replace | CopyAction::Discard))
             && let Some(wanted) = self.topics.iter().find(|wanted| !access.may_by_id(&wanted.topic_id))
         {
             let (code, text) = access.topic_refusal(&wanted.topic_id);

@@ -1,7 +1,9 @@
 //! Closing topics for a copy, and opening them.
 
 mod standby;
+mod upkeep;
 
+use ottla_protocol::copies::{Problem, ProblemKind};
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse, WantedCopy};
 use ottla_test_support::script::{Words, compare};
 
@@ -41,8 +43,13 @@ impl Script {
         // A topic that replaces another one gets the same settings again.
         delta.configs_changed.retain(|resource| before.config(resource) != image.config(resource));
         assert_eq!(delta, MetadataDelta::between(&before, &image));
-        if request.action == CopyAction::Round as i8 {
+        if [CopyAction::Round, CopyAction::Report, CopyAction::Heartbeat]
+            .map(|it| it as i8)
+            .contains(&request.action)
+        {
             assert!(delta.is_empty());
+        } else if request.action == CopyAction::Discard as i8 {
+            assert_eq!(delta.is_empty(), records.is_empty());
         } else {
             assert_eq!(delta.partitions_changed.is_empty(), records.is_empty());
         }
@@ -73,6 +80,10 @@ impl Script {
             "seal" => CopyAction::Seal,
             "reclaim" => CopyAction::Reclaim,
             "replace" => CopyAction::Replace,
+            "heartbeat" => CopyAction::Heartbeat,
+            "configure" => CopyAction::Configure,
+            "discard" => CopyAction::Discard,
+            "report" => CopyAction::Report,
             "show" => {
                 let topic = self.image.topic_by_name(words.subject).unwrap();
                 let partitions =
@@ -90,6 +101,11 @@ impl Script {
             round_time_ms: words.number("time", -1),
             may_lack_tombstones: words.text("lacks").is_some(),
             partitions: words.number("partitions", 0),
+            holder: words.number("holder", 0),
+            problems: words
+                .list("problems", ',')
+                .map(|topic| (&Problem::new(topic, ProblemKind::Conflict, "", 0)).into())
+                .collect(),
             ..WantedCopy::default()
         });
         let response = self.alter_copies(action as i8, wanted.collect());
@@ -213,7 +229,7 @@ fn one_wrong_topic_keeps_all_as_they_are() {
     for origin in [String::new(), "x".repeat(COPY_ORIGIN_BYTES_MAX + 1)] {
         s.assert_copies_begin(&format!("claim a origin={origin}"), "INVALID_REQUEST: The origin of a");
     }
-    assert_eq!(s.alter_copies(9, Vec::new()).error_message, Some("Unknown action 9.".into()));
+    assert_eq!(s.alter_copies(13, Vec::new()).error_message, Some("Unknown action 13.".into()));
     s.assert_copies_begin("claim a,b", "closed \"there\" 1");
     s.assert_copies_begin("open a,b ends=1,2", "INVALID_REQUEST: The topic b has 1 partition(s), but 2 end");
     for end in [-1, COPY_END_MAX + 1] {

@@ -2314,6 +2314,8 @@ pub struct CopyRoundRecord {
     pub time_ms: i64,
     /// (versions 0+)
     pub topics: Vec<TopicRound>,
+    /// From ottla.version 11 on: who copies into these topics, and what it reports. (versions 0+, tag 0)
+    pub statuses: Vec<TopicStatus>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -2325,7 +2327,14 @@ impl CopyRoundRecord {
         let mut out = Self::default();
         out.time_ms = r.i64();
         out.topics = r.array(19, |r| TopicRound::read(r, version));
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                0 => out.statuses = r.array(34, |r| TopicStatus::read(r, version)),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -2334,7 +2343,13 @@ impl CopyRoundRecord {
         w.set_flexible(true);
         w.i64(self.time_ms);
         w.array(&self.topics, |w, x| x.write(w, version));
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if !self.statuses.is_empty() {
+                w.tag(0, |w| {
+                    w.array(&self.statuses, |w, x| x.write(w, version));
+                });
+            }
+        });
     }
 }
 
@@ -2382,6 +2397,92 @@ impl TopicRound {
         w.uuid(&self.topic_id);
         w.nullable_array(&self.end_offsets, |w, x| w.i64(*x));
         w.bool(self.may_lack_tombstones);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `CopyRoundRecord`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct StoredProblem {
+    /// (versions 0+)
+    pub kind: Str,
+    /// (versions 0+)
+    pub topic: Str,
+    /// (versions 0+)
+    pub partition_index: i32,
+    /// (versions 0+)
+    pub group_id: Str,
+    /// (versions 0+)
+    pub detail: Str,
+    /// (versions 0+)
+    pub since_ms: i64,
+    /// (versions 0+)
+    pub holds_offsets: bool,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl StoredProblem {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        let mut out = Self::default();
+        out.kind = r.str();
+        out.topic = r.str();
+        out.partition_index = r.i32();
+        out.group_id = r.str();
+        out.detail = r.str();
+        out.since_ms = r.i64();
+        out.holds_offsets = r.bool();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.str(&self.kind);
+        w.str(&self.topic);
+        w.i32(self.partition_index);
+        w.str(&self.group_id);
+        w.str(&self.detail);
+        w.i64(self.since_ms);
+        w.bool(self.holds_offsets);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `CopyRoundRecord`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct TopicStatus {
+    /// (versions 0+)
+    pub topic_id: Uuid,
+    /// Identifies the process. Positive for a mirror, negative for a run that ends, 0 if it is unknown. (versions 0+)
+    pub holder: i64,
+    /// (versions 0+)
+    pub seen_ms: i64,
+    /// Null if they stay as they are. The fields are those of AlterCopies. (versions 0+, nullable in 0+)
+    pub problems: Option<Vec<StoredProblem>>,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl TopicStatus {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, version: i16) -> Self {
+        let mut out = Self::default();
+        out.topic_id = r.uuid();
+        out.holder = r.i64();
+        out.seen_ms = r.i64();
+        out.problems = r.nullable_array(18, |r| StoredProblem::read(r, version));
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, version: i16) {
+        w.uuid(&self.topic_id);
+        w.i64(self.holder);
+        w.i64(self.seen_ms);
+        w.nullable_array(&self.problems, |w, x| x.write(w, version));
         w.unknown_tags(&self.unknown_tags);
     }
 }

@@ -3,17 +3,44 @@
 #[allow(unused_imports, reason = "not every message has structs")]
 use crate::schema::{FieldSchema, Kind, Schema, StructSchema, Type, Versions, decode, recode};
 
+static WANTED_PROBLEM: StructSchema = StructSchema {
+name: "WantedProblem",
+fields: &[
+FieldSchema::new("Kind", Type::Str, 0, i16::MAX).about("`offline`, `lagging`, `diverged`, `recreated`, `conflict`, `uncopied`, `deleted`, `settings`, `missed`, `group` or `unattended`."),
+FieldSchema::new("Topic", Type::Str, 0, i16::MAX),
+FieldSchema::new("PartitionIndex", Type::Int32, 0, i16::MAX).about("-1 for the whole topic."),
+FieldSchema::new("GroupId", Type::Str, 0, i16::MAX).about("Empty unless the offsets of a group differ."),
+FieldSchema::new("Detail", Type::Str, 0, i16::MAX),
+FieldSchema::new("SinceMs", Type::Int64, 0, i16::MAX),
+FieldSchema::new("HoldsOffsets", Type::Bool, 0, i16::MAX).about("Whether the offsets of all groups wait for this topic."),
+],
+};
+
+static WANTED_SETTING: StructSchema = StructSchema {
+    name: "WantedSetting",
+    fields: &[
+        FieldSchema::new("Name", Type::Str, 0, i16::MAX),
+        FieldSchema::new("Value", Type::Str, 0, i16::MAX)
+            .nullable(0, i16::MAX)
+            .default("null")
+            .about("Null removes the setting."),
+    ],
+};
+
 static WANTED_COPY: StructSchema = StructSchema {
 name: "WantedCopy",
 fields: &[
 FieldSchema::new("TopicId", Type::Uuid, 0, i16::MAX),
 FieldSchema::new("Origin", Type::Str, 0, i16::MAX).about("For actions 1, 7 and 8: names the log that is copied."),
-FieldSchema::new("CopyEpoch", Type::Int32, 0, i16::MAX).about("For all actions but 0, 1 and 6: as the claim or the sealing has returned it. Another one is refused with PRODUCER_FENCED."),
+FieldSchema::new("CopyEpoch", Type::Int32, 0, i16::MAX).about("For all actions but 0, 1 and 6: as the claim or the sealing has returned it. Another one is refused with PRODUCER_FENCED. A mirror also needs the present one to claim a closed topic."),
 FieldSchema::new("Note", Type::Bytes, 0, i16::MAX).about("For storing a note, which only the copying program reads. Opening replaces it by this one; below ottla.version 10 by none."),
 FieldSchema::new("EndOffsets", Type::Int64, 0, i16::MAX).array().about("For opening: the log end of each partition. No batch below makes producer state. For a round: its ends. For actions 7 and 8, if given: one for each partition that the caller has looked at, which have to be all."),
-FieldSchema::new("RoundTimeMs", Type::Int64, 0, i16::MAX).tag(0, 0, i16::MAX).default("-1").about("For a round: the copy has all that the other log had at this time. With -1 the stored round stays."),
+FieldSchema::new("RoundTimeMs", Type::Int64, 0, i16::MAX).tag(0, 0, i16::MAX).default("-1").about("For a round: the copy has all that the other log had at this time. With -1 the stored round stays. For actions 1, 9 and 10: the present time."),
 FieldSchema::new("MayLackTombstones", Type::Bool, 0, i16::MAX).tag(1, 0, i16::MAX).about("For a round: the other log may have dropped tombstones before they were copied. It stays set."),
-FieldSchema::new("Partitions", Type::Int32, 0, i16::MAX).tag(2, 0, i16::MAX).about("For replacing: how many partitions the new topic gets."),
+FieldSchema::new("Partitions", Type::Int32, 0, i16::MAX).tag(2, 0, i16::MAX).about("For replacing: how many partitions the new topic gets. For action 11: how many it has at least afterwards."),
+FieldSchema::new("Holder", Type::Int64, 0, i16::MAX).tag(3, 0, i16::MAX).about("For actions 1, 9 and 10: identifies the process. Positive for a mirror, negative for a run that ends."),
+FieldSchema::new("Problems", Type::Struct(&WANTED_PROBLEM), 0, i16::MAX).array().tag(4, 0, i16::MAX).about("For action 9. They may name other topics, which have no copy."),
+FieldSchema::new("Settings", Type::Struct(&WANTED_SETTING), 0, i16::MAX).array().tag(5, 0, i16::MAX).about("For action 11."),
 ],
 };
 
@@ -31,14 +58,27 @@ kind: Kind::Request,
 key: Some(1014),
 versions: Versions { min: 0, max: 0 },
 flexible_since: Some(0),
-description: "Closes topics to clients' writes while another log is copied into them, and opens them afterwards. Actions from 5 on need ottla.version 10.",
+description: "Closes topics to clients' writes while another log is copied into them, and opens them afterwards. Actions from 5 on need ottla.version 10, and those from 9 on need 11.",
 fields: &[
-FieldSchema::new("Action", Type::Int8, 0, i16::MAX).about("0 describes. 1 claims: closes a topic that was never copied into, or raises the epoch of a closed one of the same origin. 2 stores a note. 3 opens. 4 releases: undoes a sealing, or the closing of a topic that was found to have records. 5 stores a complete round, and shared notes. 6 seals an open topic, or raises the epoch of a sealed one. 7 reclaims: makes a sealed topic a closed copy that keeps its records. 8 replaces a sealed topic, also a protected one, by an empty closed copy."),
+FieldSchema::new("Action", Type::Int8, 0, i16::MAX).about("0 describes. 1 claims: closes a topic that was never copied into, or raises the epoch of a closed one of the same origin. 2 stores a note. 3 opens. 4 releases: undoes a sealing, or the closing of a topic that was found to have records. 5 stores a complete round, and shared notes. 6 seals an open topic, or raises the epoch of a sealed one. 7 reclaims: makes a sealed topic a closed copy that keeps its records. 8 replaces a sealed topic, also a protected one, by an empty closed copy; from ottla.version 11 on also a claimed one. 9 replaces the problems of a copy. 10 is a heartbeat. 11 changes the settings of a copy, and adds partitions. 12 deletes a copy, unless it is protected."),
 FieldSchema::new("Topics", Type::Struct(&WANTED_COPY), 0, i16::MAX).array(),
 FieldSchema::new("SharedNotes", Type::Struct(&WANTED_NOTE), 0, i16::MAX).array().tag(0, 0, i16::MAX).about("Notes that belong to no topic. Action 0 asks for those with these names, and action 5 stores them."),
 ],
 recode: recode::<crate::generated::alter_copies::AlterCopiesRequest>,
 decode: decode::<crate::generated::alter_copies::AlterCopiesRequest>,
+};
+
+static DESCRIBED_PROBLEM: StructSchema = StructSchema {
+    name: "DescribedProblem",
+    fields: &[
+        FieldSchema::new("Kind", Type::Str, 0, i16::MAX),
+        FieldSchema::new("Topic", Type::Str, 0, i16::MAX),
+        FieldSchema::new("PartitionIndex", Type::Int32, 0, i16::MAX),
+        FieldSchema::new("GroupId", Type::Str, 0, i16::MAX),
+        FieldSchema::new("Detail", Type::Str, 0, i16::MAX),
+        FieldSchema::new("SinceMs", Type::Int64, 0, i16::MAX),
+        FieldSchema::new("HoldsOffsets", Type::Bool, 0, i16::MAX),
+    ],
 };
 
 static DESCRIBED_COPY: StructSchema = StructSchema {
@@ -55,6 +95,9 @@ FieldSchema::new("IsFailback", Type::Bool, 0, i16::MAX).tag(1, 0, i16::MAX).abou
 FieldSchema::new("RoundTimeMs", Type::Int64, 0, i16::MAX).tag(2, 0, i16::MAX).default("-1").about("Of the last complete round; -1 if there is none. Opening keeps the round."),
 FieldSchema::new("RoundOffsets", Type::Int64, 0, i16::MAX).array().tag(3, 0, i16::MAX).about("Its ends. Partitions that were added later have none."),
 FieldSchema::new("MayLackTombstones", Type::Bool, 0, i16::MAX).tag(4, 0, i16::MAX),
+FieldSchema::new("Holder", Type::Int64, 0, i16::MAX).tag(5, 0, i16::MAX).about("The process that has claimed it; 0 if it is unknown."),
+FieldSchema::new("SeenMs", Type::Int64, 0, i16::MAX).tag(6, 0, i16::MAX).about("When that process last reported on this topic. It sends heartbeats for only one of its topics."),
+FieldSchema::new("Problems", Type::Struct(&DESCRIBED_PROBLEM), 0, i16::MAX).array().tag(7, 0, i16::MAX).about("As in the request."),
 ],
 };
 
@@ -72,7 +115,7 @@ pub(super) static ALTER_COPIES_RESPONSE: Schema = Schema {
     key: Some(1014),
     versions: Versions { min: 0, max: 0 },
     flexible_since: Some(0),
-    description: "Closes topics to clients' writes while another log is copied into them, and opens them afterwards. Actions from 5 on need ottla.version 10.",
+    description: "Closes topics to clients' writes while another log is copied into them, and opens them afterwards. Actions from 5 on need ottla.version 10, and those from 9 on need 11.",
     fields: &[
         FieldSchema::new("ThrottleTimeMs", Type::Int32, 0, i16::MAX)
             .ignorable()
@@ -86,7 +129,7 @@ pub(super) static ALTER_COPIES_RESPONSE: Schema = Schema {
             .about("Explanation of the error; null if there is none."),
         FieldSchema::new("Topics", Type::Struct(&DESCRIBED_COPY), 0, i16::MAX)
             .array()
-            .about("In the order of the request. Empty for action 5."),
+            .about("In the order of the request. Empty for actions 5 and 9 to 12."),
         FieldSchema::new("SharedNotes", Type::Struct(&DESCRIBED_NOTE), 0, i16::MAX)
             .array()
             .tag(0, 0, i16::MAX)

@@ -194,6 +194,19 @@ static EXPLAINED_WARNING: StructSchema = StructSchema {
     ],
 };
 
+static EXPLAINED_COPY_PROBLEM: StructSchema = StructSchema {
+    name: "ExplainedCopyProblem",
+    fields: &[
+        FieldSchema::new("Kind", Type::Str, 0, i16::MAX),
+        FieldSchema::new("Topic", Type::Str, 0, i16::MAX),
+        FieldSchema::new("PartitionIndex", Type::Int32, 0, i16::MAX),
+        FieldSchema::new("GroupId", Type::Str, 0, i16::MAX),
+        FieldSchema::new("Detail", Type::Str, 0, i16::MAX),
+        FieldSchema::new("SinceMs", Type::Int64, 0, i16::MAX),
+        FieldSchema::new("HoldsOffsets", Type::Bool, 0, i16::MAX),
+    ],
+};
+
 pub(super) static EXPLAIN_BROKER_RESPONSE: Schema = Schema {
 name: "ExplainBrokerResponse",
 kind: Kind::Response,
@@ -219,6 +232,7 @@ FieldSchema::new("RemoteStorageWarning", Type::Str, 0, i16::MAX).nullable(0, i16
 FieldSchema::new("Problems", Type::Struct(&EXPLAINED_PROBLEM), 0, i16::MAX).array().tag(3, 0, i16::MAX).about("What the broker knows to be wrong with its storage."),
 FieldSchema::new("History", Type::Struct(&EXPLAINED_HISTORY), 0, i16::MAX).nullable(0, i16::MAX).tag(4, 0, i16::MAX).default("null").about("Null if none was asked for."),
 FieldSchema::new("Warnings", Type::Struct(&EXPLAINED_WARNING), 0, i16::MAX).array().tag(5, 0, i16::MAX).about("With IncludeProblems: what an operator should know about the broker's storage, although it works."),
+FieldSchema::new("CopyProblems", Type::Struct(&EXPLAINED_COPY_PROBLEM), 0, i16::MAX).array().tag(6, 0, i16::MAX).about("With IncludeClosedTopics: where a standby differs from its source. The fields are those of AlterCopies."),
 ],
 recode: recode::<crate::generated::explain_broker::ExplainBrokerResponse>,
 decode: decode::<crate::generated::explain_broker::ExplainBrokerResponse>,

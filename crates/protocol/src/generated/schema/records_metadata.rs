@@ -613,6 +613,29 @@ FieldSchema::new("MayLackTombstones", Type::Bool, 0, i16::MAX).about("The other 
 ],
 };
 
+static STORED_PROBLEM: StructSchema = StructSchema {
+    name: "StoredProblem",
+    fields: &[
+        FieldSchema::new("Kind", Type::Str, 0, i16::MAX),
+        FieldSchema::new("Topic", Type::Str, 0, i16::MAX),
+        FieldSchema::new("PartitionIndex", Type::Int32, 0, i16::MAX),
+        FieldSchema::new("GroupId", Type::Str, 0, i16::MAX),
+        FieldSchema::new("Detail", Type::Str, 0, i16::MAX),
+        FieldSchema::new("SinceMs", Type::Int64, 0, i16::MAX),
+        FieldSchema::new("HoldsOffsets", Type::Bool, 0, i16::MAX),
+    ],
+};
+
+static TOPIC_STATUS: StructSchema = StructSchema {
+name: "TopicStatus",
+fields: &[
+FieldSchema::new("TopicId", Type::Uuid, 0, i16::MAX),
+FieldSchema::new("Holder", Type::Int64, 0, i16::MAX).about("Identifies the process. Positive for a mirror, negative for a run that ends, 0 if it is unknown."),
+FieldSchema::new("SeenMs", Type::Int64, 0, i16::MAX),
+FieldSchema::new("Problems", Type::Struct(&STORED_PROBLEM), 0, i16::MAX).array().nullable(0, i16::MAX).default("null").about("Null if they stay as they are. The fields are those of AlterCopies."),
+],
+};
+
 pub(super) static COPY_ROUND_RECORD: Schema = Schema {
     name: "CopyRoundRecord",
     kind: Kind::Metadata,
@@ -624,6 +647,10 @@ pub(super) static COPY_ROUND_RECORD: Schema = Schema {
         FieldSchema::new("TimeMs", Type::Int64, 0, i16::MAX)
             .about("The copies have all that the other logs had at this time."),
         FieldSchema::new("Topics", Type::Struct(&TOPIC_ROUND), 0, i16::MAX).array(),
+        FieldSchema::new("Statuses", Type::Struct(&TOPIC_STATUS), 0, i16::MAX)
+            .array()
+            .tag(0, 0, i16::MAX)
+            .about("From ottla.version 11 on: who copies into these topics, and what it reports."),
     ],
     recode: recode::<crate::generated::records::metadata::CopyRoundRecord>,
     decode: decode::<crate::generated::records::metadata::CopyRoundRecord>,
