@@ -143,6 +143,19 @@ impl Drop for Mirror {
     }
 }
 
+/// What `ottla health` says of a standby, whether or not the cluster is healthy.
+pub fn standby_health(standby: &impl ClusterAddress) -> Value {
+    let output = run(standby, &["health", "--output", "json"]).stdout;
+    let rows = serde_json::Deserializer::from_slice(&output).into_iter::<Value>().flatten();
+    rows.last().map_or(Value::Null, |mut row| row["standby"].take())
+}
+
+/// The topic and the kind of each problem of a standby; `None` if it does not tell.
+pub fn standby_problems(standby: &impl ClusterAddress) -> Option<Vec<(String, String)>> {
+    let pair = |it: &Value| Some((it["topic"].as_str()?.to_owned(), it["kind"].as_str()?.to_owned()));
+    standby_health(standby)["problems"].as_array()?.iter().map(pair).collect()
+}
+
 pub fn quick_groups() -> Broker {
     BrokerOptions::default().set("group.initial.rebalance.delay.ms", 0).start()
 }

@@ -24,7 +24,7 @@ const GROUPS: [&str; 2] = ["--group shipping --group-protocol consumer", "--shar
 const TIERED_RECORDS: &str = "cold 0\ncold 1\n";
 
 /// A broker with its data and bucket in `place`. Nothing expires, since the fixtures are opened for years.
-fn options(place: &Path, level: i64) -> BrokerOptions {
+pub fn options(place: &Path, level: i64) -> BrokerOptions {
     let options = BrokerOptions::default()
         .directory(&place.join("data"))
         .set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")

@@ -2,11 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client_sdk::internals::CollectMap as _;
+use ottla_client_sdk::internals::{CollectMap as _, explain_copies};
 use ottla_client_sdk::{Admin, ClosedTopic};
-use serde::Serialize;
+use ottla_protocol::copies::{Problem, ProblemKind};
+use serde::{Serialize, Serializer};
+use serde_json::json;
 
 use crate::lookups::{PATIENCE, briefly};
+use crate::times::now_ms;
 use crate::units::duration_text;
 
 /// From this age on, a copy is worth a warning. The alert `OttlaStandbyStale` has the same.
@@ -83,24 +86,37 @@ pub struct Standby {
     pub is_stale: bool,
     pub may_lack_tombstones: Vec<String>,
     pub sealed: Vec<String>,
+    /// Ordered by topic.
+    #[serde(serialize_with = "serialize_problems")]
+    pub problems: Vec<Problem>,
 }
 
 impl Standby {
-    /// `None` without closed topics.
-    pub fn of(topics: &[ClosedTopic], now_ms: i64) -> Option<Standby> {
+    /// `None` without closed topics, and if the cluster does not tell in time.
+    pub async fn read(admin: &Admin) -> Option<Standby> {
+        let (topics, problems) = briefly(PATIENCE, explain_copies(admin)).await?;
+        Standby::of(&topics, &problems, now_ms())
+    }
+
+    fn of(topics: &[ClosedTopic], problems: &[Problem], now_ms: i64) -> Option<Standby> {
         let names = |is_so: fn(&&ClosedTopic) -> bool| {
             topics.iter().filter(is_so).map(|topic| topic.name.clone()).collect()
         };
-        let oldest = topics.iter().filter_map(|topic| Some((topic.round_time_ms?, &topic.name))).min();
+        // The copy of a deleted topic does not get outdated.
+        let deleted: BTreeSet<&String> =
+            problems.iter().filter(|it| it.kind == ProblemKind::Deleted).map(|it| &it.topic).collect();
+        let followed = || topics.iter().filter(|topic| !deleted.contains(&topic.name));
+        let oldest = followed().filter_map(|topic| Some((topic.round_time_ms?, &topic.name))).min();
         let age_ms = oldest.map(|(time_ms, _)| now_ms.saturating_sub(time_ms).max(0));
         (!topics.is_empty()).then(|| Standby {
             topics: topics.len(),
-            incomplete: topics.iter().filter(|topic| topic.round_time_ms.is_none()).count(),
+            incomplete: followed().filter(|topic| topic.round_time_ms.is_none()).count(),
             age_ms,
             oldest_topic: oldest.map(|(_, name)| name.clone()),
             is_stale: age_ms > Some(STALE_MS),
             may_lack_tombstones: names(|topic| topic.may_lack_tombstones),
             sealed: names(|topic| topic.is_sealed),
+            problems: problems.to_vec(),
         })
     }
 
@@ -113,12 +129,16 @@ impl Standby {
         if self.incomplete > 0 {
             text += &format!(", {} without a complete copy", self.incomplete);
         }
+        if !self.problems.is_empty() {
+            let count = self.problems.len();
+            text += &format!(", {count} problem{}", if count == 1 { "" } else { "s" });
+        }
         text
     }
 
     /// What needs an operator, each with its remedy.
     pub fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
+        let mut warnings = problem_warnings(&self.problems);
         if let (true, Some(age_ms), Some(topic)) = (self.is_stale, self.age_ms, &self.oldest_topic) {
             warnings.push(format!(
                 "the copy of topic {topic} is {} old: check that the mirror (`ottla migrate --follow`) runs and reaches its source",
@@ -141,6 +161,38 @@ impl Standby {
     }
 }
 
+/// The first problems of each kind in full, and the names of some others.
+fn problem_warnings(problems: &[Problem]) -> Vec<String> {
+    let mut by_kind: BTreeMap<ProblemKind, Vec<&Problem>> = BTreeMap::new();
+    problems.iter().for_each(|problem| by_kind.entry(problem.kind).or_default().push(problem));
+    let mut warnings = Vec::new();
+    for (kind, mut problems) in by_kind {
+        problems.dedup_by_key(|problem| problem.subject());
+        let (first, rest) = problems.split_at(problems.len().min(NAMES_MAX));
+        warnings.extend(
+            first.iter().map(|it| format!("{}: {}: {}", it.subject(), it.description(), kind.remedy())),
+        );
+        if !rest.is_empty() {
+            let names = some_names(&rest.iter().map(|it| it.subject()).collect::<Vec<_>>());
+            warnings.push(format!(
+                "the same kind of problem affects {names}: `ottla health --output json` lists all"
+            ));
+        }
+    }
+    warnings
+}
+
+fn serialize_problems<S: Serializer>(problems: &[Problem], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(problems.iter().map(problem_json))
+}
+
+pub fn problem_json(it: &Problem) -> serde_json::Value {
+    json!({
+        "topic": it.topic, "kind": it.kind.name(), "partition": it.partition, "group": it.group, "detail": it.detail,
+        "since_ms": it.since_ms, "holds_offsets": it.holds_offsets, "remedy": it.kind.remedy(),
+    })
+}
+
 fn some_names(names: &[String]) -> String {
     match names.split_at_checked(NAMES_MAX) {
         Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
@@ -160,18 +212,27 @@ mod tests {
 
     #[test]
     fn a_copy_is_as_old_as_its_oldest_topic_and_stale_after_five_minutes() {
-        assert_eq!(Standby::of(&[], 0), None);
+        assert_eq!(Standby::of(&[], &[], 0), None);
         let topics = [topic("a", Some(9000)), topic("b", Some(8000)), topic("c", None)];
-        let at = |now_ms| Standby::of(&topics, now_ms).unwrap();
+        let at = |now_ms| Standby::of(&topics, &[], now_ms).unwrap();
         assert_eq!(at(10_000).summary(), "3 topics, copy 2s old (oldest: b), 1 without a complete copy");
         assert_eq!(at(0).age_ms, Some(0), "this machine's clock may be behind");
         assert_eq!(at(308_000).warnings(), [""; 0]);
         assert!(at(308_001).warnings()[0].starts_with("the copy of topic b is 5m old"));
-        let restored = Standby::of(&topics[2..], i64::MAX).unwrap();
+        let restored = Standby::of(&topics[2..], &[], i64::MAX).unwrap();
         assert_eq!(
             (restored.summary().as_str(), restored.warnings().len()),
             ("1 topic, 1 without a complete copy", 0)
         );
+    }
+
+    #[test]
+    fn problems_are_warnings_and_the_copy_of_a_deleted_topic_has_no_age() {
+        let topics = [topic("gone", Some(0)), topic("kept", Some(999_000))];
+        let problems = [Problem::new("gone", ProblemKind::Deleted, "it was deleted", 0)];
+        let standby = Standby::of(&topics, &problems, 1_001_000).unwrap();
+        assert_eq!(standby.summary(), "2 topics, copy 2s old (oldest: kept), 1 problem");
+        assert!(matches!(&standby.warnings()[..], [one] if one.starts_with("topic gone: it was deleted: ")));
     }
 
     #[test]
@@ -181,7 +242,7 @@ mod tests {
             (topic.is_sealed, topic.may_lack_tombstones) = (topic.name == "g", topic.name != "g");
             topic.origin = Some(if topic.is_sealed { "former/id" } else { "one/two/id" }.to_owned());
         }
-        let warnings = Standby::of(&topics, 0).unwrap().warnings();
+        let warnings = Standby::of(&topics, &[], 0).unwrap().warnings();
         assert!(warnings[0].contains("in a, b, c, d, e and 1 more: delete"), "{warnings:?}");
         assert!(warnings[1].starts_with("a failback has closed g: "), "{warnings:?}");
         assert_eq!(sources(&topics), ["one/two"].into());

@@ -10,9 +10,8 @@ use ottla_client_sdk::{
 };
 
 use crate::brokers;
-use crate::copies::{self, Standby};
+use crate::copies::Standby;
 use crate::lookups::{PATIENCE, briefly};
-use crate::times::now_ms;
 use crate::units::count_text;
 
 /// The most topics whose `min.insync.replicas` is looked up: those with the fewest replicas in sync.
@@ -215,7 +214,7 @@ impl<'a> Health<'a> {
                 nearly_full_budgets,
                 storage_problems,
                 storage_warnings,
-                closed,
+                standby,
             ) = tokio::join!(
                 brokers::controller(admin, cluster, patience),
                 briefly(patience, brokers::offline(admin, cluster)),
@@ -224,7 +223,7 @@ impl<'a> Health<'a> {
                 nearly_full_budgets(admin),
                 storage_problems(admin),
                 storage_warnings(admin),
-                copies::list(admin),
+                Standby::read(admin),
             );
             Health {
                 controller,
@@ -235,7 +234,7 @@ impl<'a> Health<'a> {
                 nearly_full_budgets,
                 storage_problems,
                 storage_warnings,
-                standby: Standby::of(&closed, now_ms()),
+                standby,
             }
         })
     }

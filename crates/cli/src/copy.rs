@@ -8,6 +8,7 @@ pub mod migrate;
 mod promote;
 mod reporter;
 pub mod restore;
+mod resync;
 
 use std::num::NonZeroU64;
 use std::process::ExitCode;

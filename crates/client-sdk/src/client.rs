@@ -411,6 +411,11 @@ impl Client {
         *cluster = Arc::new(cluster.merged_with(response, request_number));
     }
 
+    pub(crate) fn forget_topic(&self, name: &str) {
+        let mut cluster = self.shared.cluster.lock().expect("no panic under this lock");
+        Arc::make_mut(&mut cluster).topics.remove(name);
+    }
+
     /// Updates the address of a broker, as reported by another broker.
     pub(crate) fn update_address(&self, id: i32, host: &str, port: i32) {
         let mut cluster = self.shared.cluster.lock().expect("no panic under this lock");

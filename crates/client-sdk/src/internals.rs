@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse, WantedNote};
 use ottla_protocol::wire::{Message, Str};
 
-pub use crate::admin::explain_broker::explain_history;
+pub use crate::admin::explain_broker::{explain_copies, explain_history};
 pub use crate::admin::findings::evidence::commit_patience_ms;
 pub use crate::admin::findings::wording::{command, option};
 use crate::connection::Connection;
@@ -51,6 +51,17 @@ pub fn check(code: i16, error: impl FnOnce(ErrorCode) -> Error) -> Result<(), Er
 #[must_use]
 pub fn cached_topic(client: &Client, name: &str) -> Option<Arc<Topic>> {
     client.cluster().topic(name, Duration::MAX)
+}
+
+/// Removes a topic from the cache, which otherwise never goes back to a lower leader epoch.
+pub fn forget_topic(client: &Client, name: &str) {
+    client.forget_topic(name);
+}
+
+/// The cluster id in the last metadata that was received.
+#[must_use]
+pub fn cached_cluster_id(client: &Client) -> Option<String> {
+    client.cluster().cluster_id.clone()
 }
 
 /// Requests the metadata of these topics, and creates none. Those that do not exist leave the cache.

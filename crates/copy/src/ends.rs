@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use tokio::sync::mpsc;
 
 use crate::error::Error;
-use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Round, Run, Topic};
+use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Round, Run, Tenure, Topic};
 use crate::report::Note;
 
 /// What is read, and never changed.
@@ -16,9 +16,9 @@ pub(crate) trait Source {
     /// The selected topics, and the rights and quotas that go with them.
     async fn catalog(&self) -> Result<Catalog, Error>;
 
-    /// Whether it has got topics or partitions since the last `catalog`. This is cheaper than that.
-    async fn has_grown(&self) -> Result<bool, Error> {
-        Ok(false)
+    /// `None` while the partition has no leader, or the connection to it is lost.
+    fn tenure(&self, _: Partition<'_>) -> Option<Tenure> {
+        None
     }
 
     /// The positions of the selected groups in these topics, and notes on those that cannot be read.

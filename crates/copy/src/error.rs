@@ -53,6 +53,18 @@ pub enum Error {
 }
 
 impl Error {
+    pub(crate) fn one_cluster() -> Self {
+        Error::Refused("source and target are the same cluster: check both addresses".to_owned())
+    }
+
+    /// Its text, followed by what a cluster has answered.
+    pub(crate) fn with_cause(&self) -> String {
+        match self {
+            Error::Source(cause) | Error::Target(cause) => format!("{self}: {cause}"),
+            _ => self.to_string(),
+        }
+    }
+
     /// For what was asked of the source in the ways of a target.
     pub(crate) fn of_source(self) -> Self {
         if let Error::Target(error) = self { Error::Source(error) } else { self }

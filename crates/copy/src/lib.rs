@@ -16,7 +16,7 @@
 //!
 //! # A standby
 //!
-//! A mirror is a copy that stays at step 2, and stores each complete round in the target's metadata (`engine::rounds`).
+//! `engine::mirror` repeats steps 1 and 2 for each topic on its own, and stores its rounds and problems in the target's metadata.
 //! `cluster::promotion` takes the place of steps 3 and 4 when the source is lost, and `cluster::failback` that of step 1 on an old primary.
 
 mod backup;
@@ -47,12 +47,13 @@ pub use crate::cluster::failback::{
     Archive, Failback, Replacement, ReturnedTopic, Safekeeping, SavedRecord, fail_back,
 };
 pub use crate::cluster::promotion::{PromotedTopic, Promotion, SKIPPED_SCHEMA_IDS, Transaction, promote};
+pub use crate::cluster::resync::{ResyncedTopic, resync};
 use crate::cluster::schemas::{Handling, StoredSchemas};
 pub use crate::cluster::unserved::unserved;
 use crate::cluster::{ClusterSink, ClusterSource};
 use crate::ends::{Sink, Source};
 pub use crate::error::Error;
-pub use crate::options::{Mode, Options, Pattern, Restore, Selection};
+pub use crate::options::{Following, Mode, Options, Pattern, Restore, Selection};
 pub use crate::report::{Missing, Note, Observer, Progress, Stage, Summary, TopicSummary};
 use crate::tiered::TieredSource;
 pub use crate::tiered::tiered_topics;
@@ -65,24 +66,30 @@ pub fn migrate<'a>(
     source: &'a Client,
     target: &'a Client,
     mode: Mode,
+    following: Following,
     options: &'a Options,
     observer: &'a dyn Observer,
 ) -> LocalBoxFuture<'a, Result<Summary, Error>> {
     Box::pin(async move {
-        cluster::failback::refuse_old_primary(source, target, &options.selection).await?;
+        cluster::failback::refuse_old_primary(source, target, &options.selection, mode).await?;
         let mut notes =
             if cluster::may_have_transactions(source).await { transactions::notes(mode) } else { Vec::new() };
         notes.extend(cluster::unserved::notes(source, &options.selection).await);
         notes.iter().for_each(|note| observer.note(note));
-        let source = ClusterSource::new(source, &options.selection);
-        let mut summary = engine::run(
-            &source,
-            &ClusterSink::for_migration(target, &options.selection),
-            mode,
-            options,
-            observer,
-        )
-        .await?;
+        let selection = &options.selection;
+        let mut summary = if mode == Mode::Follow && !options.is_dry_run {
+            let primary = ClusterSource::for_mirror(source, selection);
+            let standby = ClusterSink::for_mirror(target, selection, following).await?;
+            standby
+                .with_heartbeats(Box::pin(engine::mirror::run(
+                    &primary, &standby, following, options, observer,
+                )))
+                .await?
+        } else {
+            let (source, sink) =
+                (ClusterSource::new(source, selection), ClusterSink::for_migration(target, selection));
+            sink.with_heartbeats(Box::pin(engine::run(&source, &sink, mode, options, observer))).await?
+        };
         summary.notes.extend(notes);
         Ok(summary)
     })
@@ -158,7 +165,8 @@ async fn restore_from(
     }
     notes.extend(tiered::note_on_uploads(target, &source.catalog().await?.topics).await);
     notes.iter().for_each(|note| observer.note(note));
-    let mut summary = engine::run(source, &sink, Mode::Once, options, observer).await?;
+    let mut summary =
+        sink.with_heartbeats(Box::pin(engine::run(source, &sink, Mode::Once, options, observer))).await?;
     summary.notes.extend(notes);
     Ok(summary)
 }

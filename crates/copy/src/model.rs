@@ -28,6 +28,8 @@ pub(crate) struct Catalog {
     pub has_damage: bool,
     /// Partitions, by topic and index, that only seem empty since they are offline.
     pub offline: Vec<(String, i32)>,
+    /// Selected topics that the user may not describe.
+    pub hidden: Vec<String>,
 }
 
 /// What a standby remembers of a running source, whatever is selected. What was not read is `None`, and not taken for empty.
@@ -61,6 +63,11 @@ impl Topic {
 
     pub(crate) fn is_tiered(&self) -> bool {
         self.settings.get(TIERING).is_some_and(|setting| setting.value.trim().eq_ignore_ascii_case("true"))
+    }
+
+    /// Only its name and its number of partitions.
+    pub(crate) fn outline(&self) -> Topic {
+        Topic { name: self.name.clone(), partitions: self.partitions, ..Topic::default() }
     }
 
     pub(crate) fn each_partition(&self) -> impl Iterator<Item = Partition<'_>> {
@@ -115,6 +122,15 @@ pub(crate) struct Round {
     pub time_ms: i64,
     /// A transaction with a marker below these ends is whole in the sink.
     pub ends: ByPartition<i64>,
+}
+
+/// A time in which one process has led a partition, so that its log cannot have lost records. The epoch alone does not tell: a cluster that is
+/// restored from old disks uses its epochs again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Tenure {
+    pub leader_epoch: i32,
+    /// The number of a connection to the leader that has stayed open.
+    pub connection: u64,
 }
 
 /// Where a log begins and ends.

@@ -49,10 +49,19 @@ pub struct Options {
 pub enum Mode {
     /// Copies up to a cut, and opens the topics, whether or not the source is still written.
     Once,
-    /// Keeps up until another run takes over.
+    /// Keeps up until other runs have opened the topics.
     Follow,
     /// Like `Once`, but refuses to open topics that are still written on the source.
     Finish,
+}
+
+/// What only a mirror can be told.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Following {
+    /// Deletes the copies of topics that the source deleted this long ago.
+    pub prune_after: Option<Duration>,
+    /// Does not wait for another run to end.
+    pub takes_over: bool,
 }
 
 /// What only a restore can be told.

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use ottla_protocol::copies::Problem;
 use serde::{Deserialize, Serialize};
 
 /// Something that was not copied as it is, or that the user has to know.
@@ -16,6 +17,10 @@ pub struct Note {
 }
 
 impl Note {
+    pub(crate) fn of_problem(problem: &Problem) -> Self {
+        Self::new(problem.subject(), problem.description(), problem.kind.remedy())
+    }
+
     pub(crate) fn new(
         subject: impl Into<String>,
         problem: impl Into<String>,
@@ -60,7 +65,7 @@ pub struct Progress {
     pub offsets_left: u64,
     /// `None` until it can be estimated.
     pub time_left: Option<Duration>,
-    /// While following: for how long a lag of 0 has not been confirmed, if that is long. One of the clusters does not answer then.
+    /// While following: for how long a lag of 0 has not been confirmed, if a cluster does not answer or a topic cannot be copied.
     pub unconfirmed: Option<Duration>,
 }
 

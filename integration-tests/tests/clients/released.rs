@@ -228,8 +228,15 @@ fn copied_positions_give_way_to_those_of_clients_between_its_programs_and_these(
         };
         await_position("switched", 1);
         assert_eq!(run(&target, "consume orders --group switched --count 2"), "1\n2\n");
+        move_groups(2);
+        await_position("staying", 2);
+        drop(follower);
+        // The other version's mirror continues the same copy.
+        let copy = run(&target, "topic describe orders -o json");
+        let follower = Program::start(&mut command(other, &target, place, &format!("{migrate} --follow")));
         move_groups(4);
         await_position("staying", 4);
+        assert_eq!(run(&target, "topic describe orders -o json"), copy);
         drop(follower);
         target.kill();
 

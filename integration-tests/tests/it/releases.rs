@@ -7,12 +7,17 @@ use std::process::Command;
 
 use ottla_integration_tests::{release_data, work_directory};
 
-fn opens(release: &str, level: i64) {
+pub(crate) fn unpack(release: &str, level: i64) -> tempfile::TempDir {
     let archive =
         Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/releases/{release}-{level}.tar.gz"));
     let place = tempfile::tempdir_in(work_directory()).expect("a directory");
     let status = Command::new("tar").arg("xzf").arg(archive).arg("-C").arg(place.path()).status();
     assert!(status.expect("tar is there").success());
+    place
+}
+
+fn opens(release: &str, level: i64) {
+    let place = unpack(release, level);
     // As after a power cut, these records are only in the release's journal.
     let data = place.path().join("killed/data");
     fs::remove_dir_all(data.join("wide-0")).expect("a partition");

@@ -1,16 +1,18 @@
 //! `ottla migrate`: copies a running cluster into the one that the usual options name.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use ottla_admin::units;
 use ottla_client_sdk::Client;
-use ottla_copy::{Error, Mode};
+use ottla_copy::{Error, Following, Mode};
 
 use super::matching::{self, Ending, Names};
 use super::reporter::Reporter;
-use super::{CopyArgs, WaitArgs, connect, failback, failed, promote, until_stopped};
+use super::{CopyArgs, WaitArgs, connect, failback, failed, promote, resync, until_stopped};
 use crate::failure::OfSource;
 use crate::login::{self, Login};
 use crate::options::GlobalArgs;
@@ -27,6 +29,7 @@ use crate::settings::{Environment, Settings};
   ottla migrate --from kafka:9092 -b ottla:9092              copy once, and open the topics
   ottla migrate --from kafka:9092 -b ottla:9092 --follow     keep up while clients are switched
   ottla migrate --from kafka:9092 -b ottla:9092 --finish     compare both sides, and open the topics
+  ottla migrate --from kafka:9092 -b ottla:9092 --resync t   replace the diverged copy of topic t
   ottla migrate --promote -b standby:9092                    open the topics although the source is lost
   ottla migrate --from standby:9092 -b old:9092 --failback saved --follow
                                                              make the old primary the standby
@@ -64,7 +67,16 @@ pub struct MigrateArgs {
     /// Also removes the copied ACLs that the source has changed or removed
     #[arg(long, conflicts_with = "no_acls")]
     sync_acls: bool,
-    /// Does not ask before a promotion or a failback
+    /// With --follow: deletes the copies of topics that the source deleted this long ago, for example 7d
+    #[arg(long, value_name = "TIME", value_parser = prune_time, conflicts_with = "promote")]
+    prune: Option<Duration>,
+    /// Replaces a diverged or outdated copy by an empty one that the mirror fills, after saving the records that only it has; may be repeated
+    #[arg(long, value_name = "TOPIC", conflicts_with_all = ["promote", "finish", "failback", "quick", "wait"])]
+    resync: Vec<String>,
+    /// With --resync: the directory for the saved records [default: saved]
+    #[arg(long, value_name = "DIR", requires = "resync", conflicts_with_all = ["promote", "finish", "failback", "quick", "wait"])]
+    save_to: Option<PathBuf>,
+    /// Does not ask before a promotion, a failback or a resync
     #[arg(short, long)]
     yes: bool,
     /// Compares only the ends of the logs, not all that earlier runs have copied
@@ -89,6 +101,9 @@ pub async fn run(
 ) -> Result<ExitCode> {
     if args.promote {
         return promote::run(&connect(settings).await?, &args.copy, args.yes, out).await;
+    }
+    if args.prune.is_some() && !args.follow {
+        bail!("--prune can only be used with --follow");
     }
     if args.follow && args.wait.wait.is_some() && args.failback.is_none() {
         bail!("--wait cannot be used with --follow, except for a --failback");
@@ -140,8 +155,29 @@ pub async fn run(
             options.selection.topics = Some(Box::new(is_selected));
         }
     }
+    if !args.resync.is_empty() {
+        let directory = args.save_to.as_deref().unwrap_or(Path::new("saved"));
+        let arguments = resync::Arguments {
+            topics: &args.resync,
+            directory,
+            is_dry_run: options.is_dry_run,
+            is_agreed: args.yes,
+        };
+        match until_stopped(resync::run([&source, &target], arguments, out)).await.transpose()? {
+            None => {
+                return Ok(interrupted(
+                    "no copy is replaced before its records are saved: run the command again",
+                ));
+            }
+            Some(Err(error)) => return ended_by(error),
+            Some(Ok(())) if args.follow && !options.is_dry_run => {}
+            Some(Ok(())) => return Ok(ExitCode::SUCCESS),
+        }
+    }
+    let following = Following { prune_after: args.prune, takes_over: args.failback.is_some() };
     let reporter = Reporter::with_notes(out, &notes);
-    let done = until_stopped(ottla_copy::migrate(&source, &target, mode, &options, &reporter)).await;
+    let done =
+        until_stopped(ottla_copy::migrate(&source, &target, mode, following, &options, &reporter)).await;
     reporter.clear();
     match done {
         Some(Ok(summary)) => reporter.summarize(&summary, options.is_dry_run, outcome),
@@ -159,6 +195,14 @@ pub async fn run(
              to the topics on the target",
         )),
     }
+}
+
+/// A forgotten unit must not delete copies days too early.
+fn prune_time(text: &str) -> Result<Duration, String> {
+    if text.trim().parse::<f64>().is_ok_and(|number| number > 0.0) {
+        return Err(format!("{text} needs a unit, as in {text}h or {text}d"));
+    }
+    units::parse_duration(text)
 }
 
 fn ended_by(error: Error) -> Result<ExitCode> {

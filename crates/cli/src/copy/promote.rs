@@ -1,17 +1,21 @@
 //! `ottla migrate --promote`: opens a standby's topics without their source.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::Result;
+use ottla_admin::copies::problem_json;
 use ottla_admin::units::duration_text;
 use ottla_client_sdk::Client;
 use ottla_copy::{PromotedTopic, Promotion, SKIPPED_SCHEMA_IDS, Transaction};
+use ottla_protocol::copies::ProblemKind;
 use serde_json::{Value, json};
 
 use super::matching::{self, Ending, Names};
 use super::reporter::Reporter;
 use super::{CopyArgs, failed, until_stopped};
-use crate::output::{Column, OutputWriter};
+use crate::failure::UNHEALTHY;
+use crate::output::{Column, OutputWriter, remark};
 use crate::session::{demand_consent, interrupted};
 
 /// Transactions that people are shown. JSON has all.
@@ -41,12 +45,19 @@ pub async fn run(
         )?;
     }
     match until_stopped(ottla_copy::promote(standby, &selection, false)).await {
-        Some(Ok(promotion)) => show(&promotion, false, out).map(|()| ExitCode::SUCCESS),
+        Some(Ok(promotion)) => show(&promotion, false, out).map(|()| exit_code(&promotion)),
         Some(Err(error)) => failed(error),
         None => Ok(interrupted(
             "the topics may still be read-only, and no longer mirrored: run the command again",
         )),
     }
+}
+
+fn exit_code(promotion: &Promotion) -> ExitCode {
+    for (topic, reason) in &promotion.left {
+        remark(&format!("ottla: topic {topic} was not promoted: {reason}"));
+    }
+    if promotion.left.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) }
 }
 
 fn show(promotion: &Promotion, is_planned: bool, out: &mut OutputWriter) -> Result<()> {
@@ -67,19 +78,29 @@ fn show(promotion: &Promotion, is_planned: bool, out: &mut OutputWriter) -> Resu
     let result = if is_planned { "its failback would be undone" } else { "its failback is undone" };
     let released =
         promotion.released.iter().map(|name| json!({"kind": "topic", "topic": name, "result": result}));
+    let result = if is_planned { "cannot be promoted" } else { "not promoted" };
+    let left = promotion
+        .left
+        .iter()
+        .map(|(name, reason)| json!({"kind": "topic", "topic": name, "result": result, "reason": reason}));
     let columns = [
         Column::new("topic", "TOPIC"),
         Column::new("partitions", "PARTITIONS"),
         Column::new("complete_ms", "COMPLETE UNTIL").time(),
         Column::new("age_ms", "AGE").duration(),
         Column::new("result", "RESULT"),
+        Column::new("reason", "REASON"),
     ];
-    out.rows(&columns, &Vec::from_iter(promoted.chain(released)), "no topics")?;
+    let columns = &columns[..columns.len() - usize::from(promotion.left.is_empty())];
+    out.rows(columns, &Vec::from_iter(promoted.chain(released).chain(left)), "no topics")?;
     show_transactions(&promotion.transactions, is_planned, out)?;
     drop(Reporter::with_notes(out, &promotion.notes));
 
-    let age_ms =
-        promotion.topics.iter().map(age_ms).collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max());
+    // The copy of a topic that the source has deleted does not get outdated.
+    let deleted = promotion.problems.iter().filter(|it| it.kind == ProblemKind::Deleted);
+    let deleted = BTreeSet::from_iter(deleted.map(|it| &it.topic));
+    let followed = promotion.topics.iter().filter(|topic| !deleted.contains(&topic.name));
+    let age_ms = followed.map(age_ms).collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max());
     let aborted = promotion.transactions.iter().filter(|it| it.committed_ms.is_none()).count();
     let partial = promotion.transactions.len() - aborted;
     let (topics, quotas) = (promotion.topics.len() + promotion.released.len(), promotion.quotas);
@@ -87,6 +108,7 @@ fn show(promotion: &Promotion, is_planned: bool, out: &mut OutputWriter) -> Resu
     let totals = json!({
         "kind": "summary", "topics": topics, "age_ms": age_ms, "aborted": aborted, "possibly_partial": partial, "quotas": quotas,
         "skipped_schema_ids": skipped, "notes": promotion.notes.len(), "is_dry_run": is_planned,
+        "not_promoted": promotion.left.len(), "problems": Vec::from_iter(promotion.problems.iter().map(problem_json)),
     });
     let sentence = format!(
         "topics {topics}, parts of transactions aborted {aborted}, possibly partial {partial}, quotas {quotas}, schema ids skipped {skipped}"
@@ -100,7 +122,11 @@ fn show(promotion: &Promotion, is_planned: bool, out: &mut OutputWriter) -> Resu
         None if promotion.topics.is_empty() => {}
         None => out.line("the age of the copy is unknown: read the notes above")?,
     }
-    out.line(if is_planned { "nothing has been changed" } else { "the topics are open to clients" })?;
+    out.line(match (is_planned, promotion.left.is_empty()) {
+        (true, _) => "nothing has been changed",
+        (false, true) => "the topics are open to clients",
+        (false, false) => "only the promoted topics are open to clients: run the command again when the other copies are available",
+    })?;
     Ok(out.flush()?)
 }
 

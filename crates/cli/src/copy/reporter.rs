@@ -195,8 +195,10 @@ fn name(stage: Stage) -> &'static str {
 fn text(progress: &Progress) -> String {
     let (bytes, left) = (bytes_text(progress.bytes), progress.offsets_left);
     if let Some(time) = progress.unconfirmed {
-        let time = duration_text(time.as_secs().saturating_mul(1000));
-        return format!("following: the lag is unknown, since source or target has not answered for {time}");
+        let time = duration_text(time.as_secs().max(1).saturating_mul(1000));
+        return format!(
+            "following: the lag has been unknown for {time}, since a cluster does not answer or a topic cannot be copied"
+        );
     }
     let state = match progress.stage {
         Stage::Waiting => return "waiting for open transactions to end".to_owned(),
@@ -227,7 +229,7 @@ mod tests {
         assert_eq!(text(&at(Stage::Copying, 7)), "copying: 3 MiB done, 7 offsets left, about 3m20s left");
         assert_eq!(text(&at(Stage::Following, 0)), "following: lag 0 offsets, 3 MiB copied");
         let unconfirmed = Progress { unconfirmed: Some(Duration::from_secs(25)), ..at(Stage::Following, 0) };
-        assert!(text(&unconfirmed).ends_with("has not answered for 25s"));
+        assert!(text(&unconfirmed).contains("has been unknown for 25s"));
     }
 
     #[test]

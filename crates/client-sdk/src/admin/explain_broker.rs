@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
+use ottla_protocol::copies::Problem;
 use ottla_protocol::generated::explain_broker::{
     ExplainBrokerRequest, ExplainBrokerResponse, ExplainedError, ExplainedHistory, WantedErrors,
     WantedHistory,
@@ -204,6 +205,20 @@ pub fn explain_history(
     })
 }
 
+/// The closed topics, and the problems that their mirrors report.
+pub async fn explain_copies(admin: &Admin) -> Result<(Vec<ClosedTopic>, Vec<Problem>), Error> {
+    let request = ExplainBrokerRequest { include_closed_topics: true, ..Default::default() };
+    let response = admin.ask_controller(&request, EXPLAIN_BROKER_VERSIONS, judge).await?;
+    let topics = response.closed_topics.iter().map(|said| ClosedTopic {
+        name: said.name.to_string(),
+        origin: not_empty(&said.origin),
+        round_time_ms: (said.round_time_ms >= 0).then_some(said.round_time_ms),
+        may_lack_tombstones: said.may_lack_tombstones,
+        is_sealed: said.sealed,
+    });
+    Ok((topics.collect(), response.copy_problems.iter().map(Problem::from).collect()))
+}
+
 impl Admin {
     /// The errors that the brokers have lately answered, the most recent first. Those of other users need Describe on the cluster.
     ///
@@ -310,18 +325,7 @@ impl Admin {
     /// # Errors
     /// [`Error::Unsupported`] as for [`Admin::list_errors`].
     pub async fn list_closed_topics(&self) -> Result<Vec<ClosedTopic>, Error> {
-        let request = ExplainBrokerRequest { include_closed_topics: true, ..Default::default() };
-        let response = self.ask_controller(&request, EXPLAIN_BROKER_VERSIONS, judge).await?;
-        let topics = response.closed_topics.iter();
-        Ok(topics
-            .map(|said| ClosedTopic {
-                name: said.name.to_string(),
-                origin: not_empty(&said.origin),
-                round_time_ms: (said.round_time_ms >= 0).then_some(said.round_time_ms),
-                may_lack_tombstones: said.may_lack_tombstones,
-                is_sealed: said.sealed,
-            })
-            .collect())
+        Ok(explain_copies(self).await?.0)
     }
 
     /// The release of Ottla that a broker runs, such as `0.1.0`.

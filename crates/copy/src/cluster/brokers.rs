@@ -1,5 +1,7 @@
 //! The leaders of one cluster's partitions: who they are, connections to them, and the bounds of their logs.
 
+mod watching;
+
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -11,11 +13,13 @@ use ottla_client_sdk::{
 };
 use tokio::time::Instant;
 
+use self::watching::Witnesses;
 use crate::error::{Error, is_storage_error};
 use crate::model::Bounds;
 
 /// Connections that are kept for the next request, of all brokers together.
 const IDLE_MAX: usize = 64;
+const BRIEF_RETRIES: Duration = Duration::from_secs(2);
 /// How long storage errors have to last before they are skipped. Another replica may take over meanwhile.
 const DAMAGE_WAIT: Duration = Duration::from_secs(15);
 
@@ -88,6 +92,7 @@ pub(super) struct Brokers {
     pub unopened: RefCell<BTreeSet<TopicPartition>>,
     /// By broker id; the last one was used last.
     idle: RefCell<VecDeque<(i32, DedicatedConnection)>>,
+    witnesses: RefCell<Witnesses>,
 }
 
 impl Brokers {
@@ -100,7 +105,14 @@ impl Brokers {
             skips_damage: false,
             unopened: RefCell::default(),
             idle: RefCell::default(),
+            witnesses: RefCell::default(),
         }
+    }
+
+    /// For a caller that goes on with other partitions, and retries by itself.
+    pub(super) fn give_up_soon(&mut self) {
+        self.limits.call_max = self.limits.call_max.min(BRIEF_RETRIES);
+        self.limits.unknown_topic_max = self.limits.unknown_topic_max.min(BRIEF_RETRIES);
     }
 
     /// Whether the error is damage that is to be skipped. `since` keeps when such errors have begun.
@@ -195,10 +207,11 @@ impl Brokers {
         let ends = self.offsets(&logs, Position::End, Isolation::Uncommitted).await?;
         // The requests have only names. If the ids are still the same, they were about these topics.
         self.look_up(topics).await?;
-        let mut all = starts.into_iter().zip(stables).zip(ends).map(|((start, stable), end)| {
-            let end = end.max(start);
-            Bounds { start, stable: stable.clamp(start, end), end }
-        });
+        let mut all = starts
+            .into_iter()
+            .zip(stables)
+            .zip(ends)
+            .map(|((start, stable), end)| ordered(start, stable, end));
         let count = |topic: &KnownTopic<'_>| usize::try_from(topic.partitions).unwrap_or(0);
         Ok(topics.iter().map(|topic| all.by_ref().take(count(topic)).collect()).collect())
     }
@@ -242,4 +255,10 @@ impl Brokers {
             self.pause(&mut attempts, error, &topics).await?;
         }
     }
+}
+
+/// The three offsets are not read at one moment.
+fn ordered(start: i64, stable: i64, end: i64) -> Bounds {
+    let end = end.max(start);
+    Bounds { start, stable: stable.clamp(start, end), end }
 }

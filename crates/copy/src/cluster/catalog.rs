@@ -31,8 +31,9 @@ pub(super) const REQUESTS_MAX: usize = 16;
 /// An error names at most this many topics.
 const NAMES_MAX: usize = 10;
 
-/// Fails if a selected topic is visible but cannot be read: a copy without it, or without its retention, would lose records.
-pub(super) async fn read(client: &Client, selection: &Selection) -> Result<Catalog, Error> {
+/// Fails if a selected topic is visible but cannot be read: a copy without it, or without its retention, would lose records. A mirror
+/// `is_lenient`, since it reports such topics one by one.
+pub(super) async fn read(client: &Client, selection: &Selection, is_lenient: bool) -> Result<Catalog, Error> {
     let admin = client.admin();
     let cluster = admin.describe_cluster().await.map_err(Error::Source)?;
     let acls = admin.list_acls(&AclFilter::all()).await;
@@ -45,13 +46,26 @@ pub(super) async fn read(client: &Client, selection: &Selection) -> Result<Catal
 
     let visible = selected(&admin, selection).await?;
     let cluster_id = cluster.id.clone().unwrap_or_default();
-    let topics = topics(client, &cluster_id, &visible).await?;
+    let (mut topics, mut denied) = (Vec::new(), Vec::new());
+    for (listed, described) in visible.iter().zip(describe(client, &cluster_id, &visible).await?) {
+        match described {
+            Ok(topic) => topics.extend(topic),
+            Err(_) if is_lenient => {}
+            Err(error) if is_denied(&error) => denied.push(listed.name.as_str()),
+            Err(error) => return Err(Error::Source(error)),
+        }
+    }
+    refuse_without("DescribeConfigs", &denied)?;
     let mut catalog = Catalog { cluster_id, topics, ..Catalog::default() };
 
     if has_authorizer {
-        refuse_unreadable(&admin, &catalog.topics).await?;
+        if !is_lenient {
+            refuse_unreadable(&admin, &catalog.topics).await?;
+        }
         let known = acls.as_deref().unwrap_or_default();
-        catalog.notes = hidden_topics(&admin, selection, known, &visible).await.map_err(Error::Source)?;
+        catalog.notes = hidden_topics(&admin, selection, known, &visible, &mut catalog.hidden)
+            .await
+            .map_err(Error::Source)?;
     }
     if has_authorizer && !selection.skips_acls {
         let advice = "the user needs Describe on the cluster; or say --no-acls, and use `ottla acl add`";
@@ -89,7 +103,7 @@ pub(super) async fn read(client: &Client, selection: &Selection) -> Result<Catal
 }
 
 /// The selected topics that the user may describe.
-pub(super) async fn selected(admin: &Admin, selection: &Selection) -> Result<Vec<sdk::Topic>, Error> {
+async fn selected(admin: &Admin, selection: &Selection) -> Result<Vec<sdk::Topic>, Error> {
     let mut visible = admin.list_topics().await.map_err(Error::Source)?;
     visible.retain(|topic| !topic.is_internal && is_selected(&topic.name, selection));
     Ok(visible)
@@ -109,30 +123,28 @@ pub(super) fn origin(cluster_id: &str, topic: &sdk::Topic) -> String {
     }
 }
 
-fn is_selected(name: &str, selection: &Selection) -> bool {
+pub(super) fn is_selected(name: &str, selection: &Selection) -> bool {
     !BROKERS_TOPICS.contains(&name) && !MSK_TOPICS.contains(&name) && selection.has_topic(name)
 }
 
-async fn topics(client: &Client, cluster_id: &str, visible: &[sdk::Topic]) -> Result<Vec<Topic>, Error> {
-    let names: Vec<&str> = visible.iter().map(|topic| topic.name.as_str()).collect();
+/// Each of these topics with its settings; `None` if it was deleted meanwhile.
+pub(super) async fn describe(
+    client: &Client,
+    cluster_id: &str,
+    listed: &[sdk::Topic],
+) -> Result<Vec<Result<Option<Topic>, sdk::Error>>, Error> {
+    let names: Vec<&str> = listed.iter().map(|topic| topic.name.as_str()).collect();
     let described = settings::describe(client, &names).await.map_err(Error::Source)?;
-    let (mut topics, mut denied) = (Vec::new(), Vec::new());
-    for (topic, settings) in visible.iter().zip(described) {
-        match settings {
-            Ok(Some(settings)) => topics.push(Topic {
-                name: topic.name.to_string(),
-                origin: origin(cluster_id, topic),
-                partitions: topic.partitions_count(),
-                replication_factor: replication_factor(topic),
-                settings,
-            }),
-            // Deleted meanwhile.
-            Ok(None) => {}
-            Err(error) if is_denied(&error) => denied.push(topic.name.as_str()),
-            Err(error) => return Err(Error::Source(error)),
-        }
-    }
-    refuse_without("DescribeConfigs", &denied).map(|()| topics)
+    let topics = listed.iter().zip(described).map(|(topic, settings)| {
+        Ok(settings?.map(|settings| Topic {
+            name: topic.name.to_string(),
+            origin: origin(cluster_id, topic),
+            partitions: topic.partitions_count(),
+            replication_factor: replication_factor(topic),
+            settings,
+        }))
+    });
+    Ok(topics.collect())
 }
 
 /// Partitions that are being moved have more replicas for a while.
@@ -169,6 +181,7 @@ async fn hidden_topics(
     selection: &Selection,
     acls: &[Acl],
     visible: &[sdk::Topic],
+    hidden: &mut Vec<String>,
 ) -> Result<Vec<Note>, sdk::Error> {
     let is_hidden = async |name: &str| match admin.describe_topic(name).await {
         Err(error) if error.code().is_none() => Err(error),
@@ -197,6 +210,7 @@ async fn hidden_topics(
     for name in names {
         let is_visible = visible.binary_search_by(|topic| topic.name.as_str().cmp(name)).is_ok();
         if !is_visible && is_selected(name, selection) && is_hidden(name).await? {
+            hidden.push(name.to_owned());
             notes.push(Note::new(
                 format!("topic {name}"),
                 "it is not copied: the source's user may not describe it",

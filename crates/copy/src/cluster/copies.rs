@@ -25,6 +25,16 @@ pub(super) enum Action {
     Seal = 6,
     Reclaim = 7,
     Replace = 8,
+    Report = 9,
+    Heartbeat = 10,
+    Configure = 11,
+    Discard = 12,
+}
+
+impl Action {
+    fn returns_copies(self) -> bool {
+        !matches!(self, Self::Round | Self::Report | Self::Heartbeat | Self::Configure | Self::Discard)
+    }
 }
 
 fn refused(code: ErrorCode, message: Option<String>) -> ClientError {
@@ -48,7 +58,7 @@ pub(super) async fn ask(
     checked(&response).map(|()| response)
 }
 
-/// Returns the copies in the order of `topics`, except for a round. They are changed all at once, unless they are too many for one request.
+/// Returns the copies in the order of `topics`, if the action has any. They are changed all at once, unless they are too many for one request.
 pub(super) async fn alter(
     client: &Client,
     action: Action,
@@ -67,7 +77,7 @@ pub(super) async fn alter(
             }
             Err(error) => return Err(error),
             Ok(response) => {
-                if response.topics.len() != some.len() && action != Action::Round {
+                if response.topics.len() != some.len() && action.returns_copies() {
                     return Err(refused(ErrorCode::UnknownServerError, None));
                 }
                 described.extend(response.topics);

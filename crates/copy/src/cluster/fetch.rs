@@ -81,6 +81,9 @@ pub(super) async fn read(
             }
             Err(error) => error,
         };
+        if let (ClientError::Connection { .. }, Some((leader, _))) = (&error, brokers.leader_of(log)) {
+            brokers.distrust(leader);
+        }
         if brokers.skips(&error, &mut failing_since) {
             return Err(brokers.failed(error));
         }

@@ -13,6 +13,7 @@ mod held;
 mod opening;
 mod positions;
 pub(crate) mod promotion;
+pub(crate) mod resync;
 pub(crate) mod schemas;
 mod settings;
 mod sink;

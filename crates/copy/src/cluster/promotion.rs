@@ -5,20 +5,25 @@
 //! 3. Behind each fork comes an abort marker for each open transaction, and in `_schemas` a batch that skips ids. Their offsets follow from
 //!    the note, and a leader skips what it has.
 //! 4. The quotas are applied, and the topics are opened.
+//!
+//! Topics that are unavailable are retried for a while after the others were opened, and are then left as they are.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{Client, Quota};
+use ottla_protocol::copies::{Problem, ProblemKind};
 use ottla_protocol::generated::alter_copies::WantedCopy;
 use ottla_protocol::ids::{Offset, ProducerId};
 use ottla_protocol::records::{Builder, Compression};
 use ottla_registry::Registry;
 use ottla_tier::Crossing;
 use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
 
 use super::brokers::Log;
 use super::copies::{Action, cuts_of, is_opened};
@@ -36,6 +41,9 @@ use crate::{SCHEMAS_TOPIC, salvage};
 pub const SKIPPED_SCHEMA_IDS: i32 = 100_000;
 /// Of one partition. A round is usually complete within a second, so that there are far fewer.
 const LISTED_MAX: usize = 10_000;
+/// How long an unavailable topic is retried: enough for a broker that has just failed to lose its leaderships.
+const UNAVAILABLE_MAX: Duration = Duration::from_secs(20);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// What a promotion has done, or would do.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,6 +51,10 @@ pub struct Promotion {
     pub topics: Vec<PromotedTopic>,
     /// Topics that an unfinished failback had closed, and that take writes again.
     pub released: Vec<String>,
+    /// Selected topics that could not be opened or have no copy, each with the reason.
+    pub left: Vec<(String, String)>,
+    /// Where the mirror has last found the standby to differ from its source.
+    pub problems: Vec<Problem>,
     pub transactions: Vec<Transaction>,
     /// The quotas of the source.
     pub quotas: usize,
@@ -80,6 +92,8 @@ struct Forked {
     topic: Described,
     opening: Opening,
     bounds: Vec<Bounds>,
+    /// Where the logs end after step 3.
+    ends: Vec<i64>,
 }
 
 impl Forked {
@@ -99,8 +113,12 @@ pub fn promote<'a>(
     is_dry_run: bool,
 ) -> LocalBoxFuture<'a, Result<Promotion, Error>> {
     Box::pin(async move {
-        let target = Target::new(client);
-        let all = target.describe(|name| selection.has_topic(name)).await?;
+        let mut target = Target::new(client);
+        let mut all = target.describe(|_| true).await?;
+        let mut problems: Vec<Problem> =
+            all.iter().flat_map(|it| &it.copy.problems).map(Problem::from).collect();
+        problems.retain(|problem| selection.has_topic(&problem.topic));
+        all.retain(|it| selection.has_topic(&it.name));
         let (sealed, all): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.copy.sealed);
         let was_done = sealed.is_empty() && !all.iter().any(|it| it.copy.closed);
         let was_promoted =
@@ -114,7 +132,8 @@ pub fn promote<'a>(
         }
         target.require_standby_level("a promotion").await?;
         target.require_alter().await?;
-        let mut promotion = Promotion { was_done, ..Promotion::default() };
+        let mut promotion = Promotion { was_done, problems, ..Promotion::default() };
+        describe_problems(&mut promotion, &topics);
         let mut quotas = Vec::new();
         for source in topics.iter().filter_map(Described::source).collect::<BTreeSet<_>>() {
             if !selection.skips_quotas {
@@ -128,16 +147,24 @@ pub fn promote<'a>(
         if acts {
             target.take(Action::Claim, topics.iter_mut().collect()).await?;
         }
-        let known: Vec<_> = topics.iter().map(Described::known).collect();
-        let bounds =
-            if acts { target.settle_topics(&known).await? } else { target.brokers.bounds(&known).await? };
-        let forked = stream::iter(topics.into_iter().zip(bounds))
-            .map(|(topic, bounds)| find_forks(&target, topic, bounds));
-        let found: Vec<_> = forked.buffered(SETTLING_MAX).try_collect().await?;
-        let (topics, transactions): (Vec<_>, Vec<_>) = found.into_iter().unzip();
-        describe(&mut promotion, &topics, transactions);
+        let patience =
+            if acts { UNAVAILABLE_MAX.min(target.brokers.limits.call_max) } else { Duration::ZERO };
+        target.brokers.give_up_soon();
+        let attempts = async {
+            let mut first_failure = None;
+            loop {
+                let failed = attempt(&target, topics, acts.then_some(&quotas[..]), &mut promotion).await?;
+                if failed.is_empty() || first_failure.get_or_insert_with(Instant::now).elapsed() >= patience {
+                    return Ok::<_, Error>(failed);
+                }
+                topics = failed.into_iter().map(|(topic, _)| topic).collect();
+                sleep(RETRY_PAUSE).await;
+            }
+        };
+        let failed = target.with_heartbeats(Box::pin(attempts)).await?;
+        promotion.left.extend(failed.into_iter().map(|(topic, why)| (topic.name, why)));
+        promotion.topics.sort_by(|a, b| a.name.cmp(&b.name));
         if acts {
-            promotion.notes.extend(open(&target, &topics, &quotas).await?);
             let wanted = sealed.iter().map(|it| {
                 let copy = WantedCopy {
                     topic_id: it.copy.topic_id,
@@ -150,6 +177,88 @@ pub fn promote<'a>(
         }
         Ok(promotion)
     })
+}
+
+/// Promotes those of the topics that are available, and returns the others with the reasons. Without quotas it is a dry run.
+async fn attempt(
+    target: &Target,
+    topics: Vec<Described>,
+    quotas: Option<&[Quota]>,
+    promotion: &mut Promotion,
+) -> Result<Vec<(Described, String)>, Error> {
+    // This finds the leaders.
+    target.brokers.list().await?;
+    let results = stream::iter(topics).map(async |mut topic| {
+        let prepared = prepare(target, &mut topic, quotas.is_some()).await;
+        prepared.map_err(|error| (topic, error))
+    });
+    let results: Vec<_> = results.buffer_unordered(SETTLING_MAX).collect().await;
+    let (mut ready, mut committed, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+    for result in results {
+        match result {
+            Ok((forked, transactions)) => {
+                ready.push(forked);
+                committed.push(transactions);
+            }
+            Err((_, error @ Error::TakenOver(_))) => return Err(error),
+            Err((topic, error)) => failed.push((topic, error.with_cause())),
+        }
+    }
+    if let Some(quotas) = quotas.filter(|_| !ready.is_empty()) {
+        if promotion.topics.is_empty() {
+            promotion.notes.extend(access::add_quotas(target.client(), quotas).await?);
+        }
+        let wanted = ready.iter().map(|Forked { topic, opening, ends, .. }| {
+            let wanted =
+                WantedCopy { note: opening.note(), end_offsets: ends.clone(), ..target.wanted(&topic.name)? };
+            Ok((topic.known(), wanted))
+        });
+        target.open(wanted.collect::<Result<_, Error>>()?).await?;
+    }
+    describe(promotion, &ready, committed);
+    Ok(failed)
+}
+
+/// Finds the forks of one topic, and takes steps 2 and 3 if it `acts`.
+async fn prepare(
+    target: &Target,
+    topic: &mut Described,
+    acts: bool,
+) -> Result<(Forked, Vec<Vec<Transaction>>), Error> {
+    let known = topic.known();
+    if let Some(log) = known.logs().find(|log| target.brokers.leader_of(*log).is_none()) {
+        return Err(Error::Refused(format!("partition {} has no leader", log.index)));
+    }
+    let mut bounds =
+        if acts { target.settle_topics(&[known]).await? } else { target.brokers.bounds(&[known]).await? };
+    let (mut forked, committed) = find_forks(target, topic.clone(), bounds.remove(0)).await?;
+    if acts {
+        // The next attempt must find the same forks.
+        topic.copy.note = forked.opening.note();
+        let wanted = WantedCopy { note: topic.copy.note.clone(), ..target.wanted(&topic.name)? };
+        target.alter(Action::Note, vec![(&topic.name, wanted)]).await?;
+        let ends = stream::iter(forked.forks().zip(&forked.bounds))
+            .map(|((log, fork), bounds)| append(target, log, fork, bounds));
+        forked.ends = ends.buffered(SETTLING_MAX).try_collect().await?;
+    }
+    Ok((forked, committed))
+}
+
+/// A copy is promoted whatever its problems are, since the source is lost.
+fn describe_problems(promotion: &mut Promotion, topics: &[Described]) {
+    for problem in &promotion.problems {
+        let has_copy = topics.binary_search_by(|it| it.name.cmp(&problem.topic)).is_ok();
+        let advice = match problem.kind {
+            ProblemKind::Conflict | ProblemKind::Uncopied if !has_copy => {
+                promotion.left.push((problem.topic.clone(), problem.detail.clone()));
+                continue;
+            }
+            ProblemKind::Group => "check its offsets with `ottla group describe` before its consumers start",
+            _ if !has_copy => "clients will not find the source's records here",
+            _ => "the copy is promoted as it is, unless you leave it out with --exclude-topic",
+        };
+        promotion.notes.push(Note::new(problem.subject(), &problem.detail, advice));
+    }
 }
 
 /// Also returns, for each partition, the transactions that were committed after the last complete round.
@@ -191,7 +300,7 @@ async fn find_forks(
         is_promotion: true,
         forks: (0..).zip(forks).filter(is_special).collect_map(),
     });
-    Ok((Forked { topic, opening, bounds }, transactions))
+    Ok((Forked { topic, opening, bounds, ends: Vec::new() }, transactions))
 }
 
 /// The transactions that are open at `end`, and those with a commit marker from `round_end` on.
@@ -268,27 +377,6 @@ fn describe(promotion: &mut Promotion, topics: &[Forked], committed: Vec<Vec<Vec
     promotion.transactions.sort();
 }
 
-/// Steps 2 to 4. Returns the notes on the quotas.
-async fn open(target: &Target, topics: &[Forked], quotas: &[Quota]) -> Result<Vec<Note>, Error> {
-    let noted = |forked: &Forked| {
-        Ok::<_, Error>(WantedCopy { note: forked.opening.note(), ..target.wanted(&forked.topic.name)? })
-    };
-    let wanted = topics.iter().map(|forked| Ok((forked.topic.name.as_str(), noted(forked)?)));
-    target.alter(Action::Note, wanted.collect::<Result<_, Error>>()?).await?;
-
-    let logs = topics.iter().flat_map(|forked| forked.forks().zip(&forked.bounds));
-    let ends = stream::iter(logs).map(|((log, fork), bounds)| append(target, log, fork, bounds));
-    let ends: Vec<i64> = ends.buffered(SETTLING_MAX).try_collect().await?;
-    let notes = access::add_quotas(target.client(), quotas).await?;
-
-    let mut ends = ends.into_iter();
-    let wanted = topics.iter().map(|forked| {
-        let end_offsets = ends.by_ref().take(forked.bounds.len()).collect();
-        Ok((forked.topic.known(), WantedCopy { end_offsets, ..noted(forked)? }))
-    });
-    target.open(wanted.collect::<Result<_, Error>>()?).await.map(|()| notes)
-}
-
 /// Appends what belongs behind the fork, and returns the log's end.
 async fn append(target: &Target, log: Log<'_>, fork: Fork, bounds: &Bounds) -> Result<i64, Error> {
     let (mut batches, mut next, time_ms) = (Vec::new(), fork.end, now_ms());
@@ -330,7 +418,7 @@ async fn append(target: &Target, log: Log<'_>, fork: Fork, bounds: &Bounds) -> R
     let state = appender.settle(0).await?;
     if state.log_end_offset != next || state.first_open_offset >= 0 {
         return Err(Error::Differs(format!(
-            "{log} does not end with the abort markers that were appended, so no topic was opened: run the command again, or leave the topic out"
+            "{log} does not end with the abort markers that were appended, so its topic was not opened"
         )));
     }
     Ok(next)

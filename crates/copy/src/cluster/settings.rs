@@ -7,11 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{self as sdk, Admin, Client, ConfigChange, ErrorCode, NewTopic, Resource, internals};
+use ottla_protocol::copies::MIRRORED;
+use ottla_protocol::generated::alter_copies::{WantedCopy, WantedSetting};
 use ottla_protocol::generated::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse, DescribeConfigsResult,
 };
 
 use super::catalog::REQUESTS_MAX;
+use super::copies::{self, Action};
+use super::target::Target;
 use crate::SCHEMAS_TOPIC;
 use crate::error::Error;
 use crate::model::{Setting, TIERING, Topic};
@@ -120,22 +124,67 @@ pub(super) async fn create(client: &Client, topics: &[&Topic]) -> Result<(), Err
 }
 
 /// Gives topics that are closed the partitions and settings of the source.
-pub(super) async fn align(client: &Client, topics: &[&Topic]) -> Result<Vec<Note>, Error> {
-    let admin = client.admin();
+pub(super) async fn align(target: &Target, topics: &[&Topic]) -> Result<Vec<Note>, Error> {
+    let (client, admin) = (target.client(), target.client().admin());
+    // The usual requests come first, since they check the permissions, and work at every `ottla.version`.
+    let insist = async |result: Result<(), sdk::Error>, name: &str, partitions, changes: &[ConfigChange]| {
+        let claim = target.claim_of(name).filter(|_| result.as_ref().is_err_and(is_mirrored));
+        let Some(claim) = claim else { return result };
+        let wanted = WantedCopy {
+            partitions,
+            settings: changes.iter().map(wanted_setting).collect(),
+            ..claim.wanted()
+        };
+        copies::alter(client, Action::Configure, &[wanted]).await.map(drop)
+    };
     for_each(client, topics, async |plan, present| {
         let Topic { name, partitions, .. } = plan.topic;
         if client.topic(name).await?.partitions_count() < *partitions {
             // The count may have been an old one.
-            unless(ErrorCode::InvalidPartitions, admin.create_partitions(name, *partitions).await)?;
+            let added =
+                unless(ErrorCode::InvalidPartitions, admin.create_partitions(name, *partitions).await);
+            insist(added, name, *partitions, &[]).await?;
         }
         // If the broker that was asked does not know the new topic yet, everything is set.
         let (changes, notes) = plan.changes(&admin, &present.unwrap_or_default()).await?;
         if !changes.is_empty() {
-            admin.alter_configs(&Resource::Topic(name.clone()), &changes).await?;
+            let altered = admin.alter_configs(&Resource::Topic(name.clone()), &changes).await;
+            insist(altered, name, 0, &changes).await?;
         }
         Ok(notes)
     })
     .await
+}
+
+/// The topics that [`align`] would try to change, and the notes that need no attempt.
+pub(super) async fn drifted(client: &Client, topics: &[&Topic]) -> Result<(Vec<String>, Vec<Note>), Error> {
+    let brokers = count_brokers(client).await?;
+    let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
+    let (mut drifted, mut notes) = (Vec::new(), Vec::new());
+    for (topic, present) in topics.iter().zip(describe(client, &names).await.map_err(Error::Target)?) {
+        let plan = Plan::new(topic, brokers);
+        let is_aligned =
+            |present: Settings| plan.lacking(&present).is_empty() && plan.outdated(&present).is_empty();
+        if !present.is_ok_and(|present| present.is_none_or(is_aligned)) {
+            drifted.push(topic.name.clone());
+        }
+        notes.extend(plan.notes);
+    }
+    Ok((drifted, notes))
+}
+
+/// Whether a change is only refused because it has to come from the run that has claimed the topic.
+fn is_mirrored(error: &sdk::Error) -> bool {
+    matches!(error, sdk::Error::Topic { code: ErrorCode::PolicyViolation, message: Some(why), .. } if why.contains(MIRRORED))
+}
+
+fn wanted_setting(change: &ConfigChange) -> WantedSetting {
+    let (name, value) = match change {
+        ConfigChange::Set(name, value) => (name, Some(value.into())),
+        ConfigChange::Reset(name) => (name, None),
+        _ => unreachable!("a plan only sets and resets"),
+    };
+    WantedSetting { name: name.into(), value, ..WantedSetting::default() }
 }
 
 /// The settings in effect for each of these topics; `None` if it does not exist.
@@ -190,17 +239,7 @@ async fn for_each(
     topics: &[&Topic],
     act: impl AsyncFn(&Plan<'_>, Option<Settings>) -> Result<Vec<Note>, sdk::Error>,
 ) -> Result<Vec<Note>, Error> {
-    let admin = client.admin();
-    // A broker that is restarting must not cost a topic a replica.
-    let online = admin.describe_cluster().await.map_err(Error::Target)?.brokers;
-    let fenced = admin.list_fenced_brokers().await;
-    let fenced = match fenced {
-        Err(sdk::Error::Unsupported { .. }) => Vec::new(),
-        fenced => fenced.map_err(Error::Target)?,
-    };
-    let brokers: BTreeSet<i32> = online.iter().chain(&fenced).map(|broker| broker.id).collect();
-    let brokers = i16::try_from(brokers.len()).unwrap_or(i16::MAX).max(1);
-
+    let brokers = count_brokers(client).await?;
     let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
     let present = describe(client, &names).await.map_err(Error::Target)?;
     let notes = stream::iter(topics.iter().zip(present)).map(async |(topic, present)| {
@@ -211,6 +250,19 @@ async fn for_each(
     let notes: Vec<Vec<Note>> =
         notes.buffer_unordered(REQUESTS_MAX).try_collect().await.map_err(Error::Target)?;
     Ok(notes.into_iter().flatten().collect::<BTreeSet<_>>().into_iter().collect())
+}
+
+async fn count_brokers(client: &Client) -> Result<i16, Error> {
+    let admin = client.admin();
+    // A broker that is restarting must not cost a topic a replica.
+    let online = admin.describe_cluster().await.map_err(Error::Target)?.brokers;
+    let fenced = admin.list_fenced_brokers().await;
+    let fenced = match fenced {
+        Err(sdk::Error::Unsupported { .. }) => Vec::new(),
+        fenced => fenced.map_err(Error::Target)?,
+    };
+    let brokers: BTreeSet<i32> = online.iter().chain(&fenced).map(|broker| broker.id).collect();
+    Ok(i16::try_from(brokers.len()).unwrap_or(i16::MAX).max(1))
 }
 
 fn unless(code: ErrorCode, result: Result<(), sdk::Error>) -> Result<(), sdk::Error> {
@@ -388,6 +440,7 @@ impl<'a> Plan<'a> {
     ) -> Result<(Pairs, Vec<Note>), sdk::Error> {
         let objection = async |settings: &[(String, String)]| match validate(settings).await {
             Ok(()) => Ok(None),
+            Err(error) if is_mirrored(&error) => Ok(None),
             Err(sdk::Error::Topic { code: ErrorCode::InvalidConfig, message, .. }) => {
                 Ok(Some(message.unwrap_or_default()))
             }

@@ -1,9 +1,12 @@
 //! An Ottla as the target of a copy.
 
+mod standby;
+
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
+use futures_util::future::LocalBoxFuture;
 use ottla_client_sdk::internals::{self, Attempts, CollectMap as _};
 use ottla_client_sdk::{Client, Error as ClientError, ErrorCode, Quota, Uuid};
 use ottla_protocol::generated::alter_copies::{DescribedCopy, WantedCopy};
@@ -62,6 +65,10 @@ impl ClusterSink {
         Self { is_migration: true, syncs_acls: selection.syncs_acls, ..Self::new(client) }
     }
 
+    pub(crate) async fn with_heartbeats<T>(&self, work: LocalBoxFuture<'_, T>) -> T {
+        self.target.with_heartbeats(work).await
+    }
+
     fn client(&self) -> &Client {
         self.target.client()
     }
@@ -84,8 +91,7 @@ impl ClusterSink {
         // Cluster ids would not tell: people copy them from examples.
         let is_itself = |(topic, it): &(&Topic, KnownTopic<'_>)| source::known(topic).id == it.id;
         if self.is_migration && there.iter().filter(|(_, it)| !it.id.is_zero()).any(is_itself) {
-            let text = "source and target are the same cluster: check both addresses";
-            return Err(Error::Refused(text.to_owned()));
+            return Err(Error::one_cluster());
         }
         let wanted = |it: &KnownTopic<'_>| WantedCopy { topic_id: it.id, ..WantedCopy::default() };
         let wanted = there.iter().map(|(_, it)| (it.name, wanted(it))).collect();
@@ -142,6 +148,38 @@ impl ClusterSink {
             found.copy = copy;
         }
         Ok(closed_now)
+    }
+
+    /// Claims the topics, and undoes that if a client has written to one just before.
+    async fn close(&self, catalog: &Catalog, found: &mut [Found<'_>]) -> Result<Vec<Held>, Error> {
+        let closed_now = self.claim(found).await?;
+
+        let (closed, opened): (Vec<_>, Vec<_>) =
+            found.iter().map(|found| (found.there, found.copy.closed)).partition(|(_, closed)| *closed);
+        let closed: Vec<_> = closed.into_iter().map(|(topic, _)| topic).collect();
+        let settled = self.target.settle_topics(&closed).await?;
+        let mut bounds: BTreeMap<&str, Vec<Bounds>> =
+            closed.iter().map(|topic| topic.name).zip(settled).collect_map();
+        let is_written = |name: &&&str| bounds.get(**name).into_iter().flatten().any(|it| it.end > 0);
+        let written: Vec<_> = closed_now.iter().filter(is_written).map(|it| has_other_records(it)).collect();
+        if !written.is_empty() {
+            self.release(&closed_now).await?;
+            return Err(refusal(written));
+        }
+        let opened: Vec<_> = opened.into_iter().map(|(topic, _)| topic).collect();
+        bounds.extend(opened.iter().map(|topic| topic.name).zip(self.target.brokers.bounds(&opened).await?));
+        let bounds = found.iter().map(|found| bounds.remove(found.there.name).unwrap_or_default());
+        judge(catalog, found, bounds.collect())
+    }
+
+    /// Stores what the catalog has besides topics.
+    async fn store_access(&self, catalog: &Catalog) -> Result<Vec<Note>, Error> {
+        let mut notes = Vec::from_iter(settings::check_schemas(self.client(), &catalog.topics).await?);
+        notes.extend(self.copy_acls(catalog).await?);
+        if self.is_migration && self.target.has_standby_level().await? {
+            notes.extend(standing::keep(&self.target, catalog).await?);
+        }
+        Ok(notes)
     }
 
     async fn release(&self, names: &[&str]) -> Result<(), Error> {
@@ -218,9 +256,6 @@ impl Sink for ClusterSink {
     async fn prepare(&self, catalog: &Catalog) -> Result<(Vec<Held>, Vec<Note>), Error> {
         let mut found = self.survey(catalog).await?;
         self.examine(catalog, &found).await?;
-        // The engine has left the topics that another run has taken earlier.
-        let is_in_catalog = |name: &String| catalog.topics.binary_search_by(|it| it.name.cmp(name)).is_ok();
-        self.target.claims.borrow_mut().retain(|name, _| is_in_catalog(name));
         self.check_claims().await?;
         let missing = missing(catalog, &found);
         if !missing.is_empty() {
@@ -229,31 +264,10 @@ impl Sink for ClusterSink {
             // A client may have been faster, and have created one otherwise.
             self.examine(catalog, &found).await?;
         }
-        let closed_now = self.claim(&mut found).await?;
+        let held = self.close(catalog, &mut found).await?;
 
-        let (closed, opened): (Vec<_>, Vec<_>) =
-            found.iter().map(|found| (found.there, found.copy.closed)).partition(|(_, closed)| *closed);
-        let closed: Vec<_> = closed.into_iter().map(|(topic, _)| topic).collect();
-        let settled = self.target.settle_topics(&closed).await?;
-        let mut bounds: BTreeMap<&str, Vec<Bounds>> =
-            closed.iter().map(|topic| topic.name).zip(settled).collect_map();
-        let is_written = |name: &&&str| bounds.get(**name).into_iter().flatten().any(|it| it.end > 0);
-        let written: Vec<_> = closed_now.iter().filter(is_written).map(|it| has_other_records(it)).collect();
-        if !written.is_empty() {
-            self.release(&closed_now).await?;
-            return Err(refusal(written));
-        }
-        let opened: Vec<_> = opened.into_iter().map(|(topic, _)| topic).collect();
-        bounds.extend(opened.iter().map(|topic| topic.name).zip(self.target.brokers.bounds(&opened).await?));
-        let bounds = found.iter().map(|found| bounds.remove(found.there.name).unwrap_or_default());
-        let held = judge(catalog, &found, bounds.collect())?;
-
-        let mut notes = settings::align(self.client(), &unfinished(catalog, &held)).await?;
-        notes.extend(settings::check_schemas(self.client(), &catalog.topics).await?);
-        notes.extend(self.copy_acls(catalog).await?);
-        if self.is_migration && self.target.has_standby_level().await? {
-            notes.extend(standing::keep(&self.target, catalog).await?);
-        }
+        let mut notes = settings::align(&self.target, &unfinished(catalog, &held)).await?;
+        notes.extend(self.store_access(catalog).await?);
         self.quotas.borrow_mut().clone_from(&catalog.quotas);
         Ok((held, notes))
     }
@@ -297,7 +311,7 @@ impl Sink for ClusterSink {
             return Ok(vec![Note::new(
                 "the target",
                 "at its ottla.version it neither knows the age of the copy, nor can it be promoted",
-                "if it is to be a standby, run `ottla cluster upgrade` there, and start the mirror again",
+                "if it is to be a standby, run `ottla cluster upgrade` there",
             )]);
         }
         let wanted = round.ends.iter().filter_map(|(name, ends)| {
@@ -308,7 +322,7 @@ impl Sink for ClusterSink {
             ))
         });
         match self.target.alter(Action::Round, wanted.collect()).await {
-            // Somebody has deleted one, which `taken` finds out before the next round.
+            // Somebody has deleted one, which the mirror finds out before the next round.
             Err(Error::Target(error)) if error.code() == Some(ErrorCode::UnknownTopicId) => Ok(Vec::new()),
             kept => kept.map(|_copies| Vec::new()),
         }

@@ -1,5 +1,7 @@
 //! A running Kafka or Ottla as the source of a copy. It gets no request that changes anything.
 
+mod primary;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,13 +11,14 @@ use async_trait::async_trait;
 use ottla_client_sdk::internals::{Attempts, CollectMap as _};
 use ottla_client_sdk::{Client, ErrorCode, Uuid};
 
+use self::primary::Described;
 use super::brokers::{Brokers, KnownTopic, Side};
 use super::positions::PositionReader;
 use super::skipping::end_of_damage;
 use super::{catalog, fetch};
 use crate::ends::Source;
 use crate::error::Error;
-use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Topic};
+use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Tenure, Topic};
 use crate::options::Selection;
 use crate::report::Note;
 
@@ -30,8 +33,9 @@ pub(crate) struct ClusterSource<'a> {
     brokers: Brokers,
     selection: &'a Selection,
     positions: PositionReader,
-    /// The number of partitions of each topic in the last catalog.
-    cataloged: RefCell<BTreeMap<String, i32>>,
+    /// Whether the catalog leaves out topics that the user may not read, instead of failing.
+    is_lenient: bool,
+    described: RefCell<Described>,
     /// What `bounds` has returned last, by origin.
     last_bounds: RefCell<BTreeMap<String, Vec<Bounds>>>,
     /// What could not be read, by origin and partition.
@@ -46,7 +50,8 @@ impl<'a> ClusterSource<'a> {
             brokers,
             selection,
             positions: PositionReader::default(),
-            cataloged: RefCell::default(),
+            is_lenient: false,
+            described: RefCell::default(),
             last_bounds: RefCell::default(),
             skipped: RefCell::default(),
         }
@@ -68,9 +73,7 @@ impl<'a> ClusterSource<'a> {
 #[async_trait(?Send)]
 impl Source for ClusterSource<'_> {
     async fn catalog(&self) -> Result<Catalog, Error> {
-        let mut catalog = catalog::read(&self.brokers.client, self.selection).await?;
-        self.cataloged
-            .replace(catalog.topics.iter().map(|topic| (topic.name.clone(), topic.partitions)).collect_map());
+        let mut catalog = catalog::read(&self.brokers.client, self.selection, self.is_lenient).await?;
         if self.selection.skips_damage {
             // This finds the partitions that the catalog, and so the backup, has to name.
             self.bounds(&catalog.topics).await?;
@@ -87,10 +90,8 @@ impl Source for ClusterSource<'_> {
         Ok(catalog)
     }
 
-    async fn has_grown(&self) -> Result<bool, Error> {
-        let topics = catalog::selected(&self.brokers.client.admin(), self.selection).await?;
-        let cataloged = self.cataloged.borrow();
-        Ok(topics.iter().any(|topic| cataloged.get(topic.name.as_str()) < Some(&topic.partitions_count())))
+    fn tenure(&self, partition: Partition<'_>) -> Option<Tenure> {
+        self.brokers.tenure(known(partition.topic).log(partition.index))
     }
 
     async fn positions(&self, topics: &[Topic]) -> Result<(Vec<Position>, Vec<Note>), Error> {

@@ -2,32 +2,42 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_client_sdk::internals::{Attempts, CollectMap as _};
 use ottla_client_sdk::{Client, ErrorCode, Operation, Uuid};
 use ottla_protocol::generated::alter_copies::{DescribedCopy, WantedCopy};
+use tokio::time::sleep;
 
 use super::append::Appender;
 use super::brokers::{Brokers, KnownTopic, Log, Side};
 use super::catalog::BROKERS_TOPICS;
 use super::copies::{self, Action, is_opened};
 use crate::error::Error;
-use crate::model::Bounds;
+use crate::model::{Bounds, now_ms};
 
 /// Partitions whose leaders are asked for their state at a time.
 pub(super) const SETTLING_MAX: usize = 16;
 /// The `ottla.version` from which a cluster keeps rounds, shared notes and forks, and takes the steps of a failback.
 const STANDBY_LEVEL: i16 = 10;
+/// The one from which it keeps holders and problems, and lets a run replace and delete its copies.
+pub(super) const STATUS_LEVEL: i16 = 11;
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Target {
     pub brokers: Brokers,
     pub claims: RefCell<BTreeMap<String, Claim>>,
-    has_standby_level: Cell<bool>,
+    /// Identifies this run. It is negative, except for a mirror, and further from 0 for a later run.
+    pub holder: i64,
+    /// The cluster's `ottla.version` when it was last asked. It never goes down.
+    level: Cell<i16>,
 }
 
 /// This run's hold on a topic.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Claim {
     pub id: Uuid,
     pub epoch: i32,
@@ -66,31 +76,72 @@ impl Described {
 impl Target {
     pub(super) fn new(client: &Client) -> Self {
         let brokers = Brokers::new(client, Side::Target);
-        Self { brokers, claims: RefCell::default(), has_standby_level: Cell::new(false) }
+        let random = i64::from(RandomState::new().hash_one(0) as u16);
+        Self {
+            brokers,
+            claims: RefCell::default(),
+            holder: -((now_ms().max(1) << 16) | random),
+            level: Cell::new(0),
+        }
     }
 
     pub(super) fn client(&self) -> &Client {
         &self.brokers.client
     }
 
-    pub(super) async fn has_standby_level(&self) -> Result<bool, Error> {
-        if !self.has_standby_level.get() {
+    pub(super) async fn has_level(&self, level: i16) -> Result<bool, Error> {
+        if self.level.get() < level {
             let features = self.client().admin().describe_features().await.map_err(Error::Target)?;
-            let has_it =
-                features.iter().any(|it| it.name == "ottla.version" && it.finalized >= Some(STANDBY_LEVEL));
-            self.has_standby_level.set(has_it);
+            let own = features.iter().find(|it| it.name == "ottla.version");
+            self.level.set(own.and_then(|it| it.finalized).unwrap_or(0));
         }
-        Ok(self.has_standby_level.get())
+        Ok(self.level.get() >= level)
+    }
+
+    pub(super) async fn has_standby_level(&self) -> Result<bool, Error> {
+        self.has_level(STANDBY_LEVEL).await
     }
 
     /// `what` begins the sentence of the refusal.
-    pub(super) async fn require_standby_level(&self, what: &str) -> Result<(), Error> {
-        if self.has_standby_level().await? {
+    pub(super) async fn require_level(&self, level: i16, what: &str) -> Result<(), Error> {
+        if self.has_level(level).await? {
             return Ok(());
         }
         Err(Error::Refused(format!(
-            "{what} needs ottla.version {STANDBY_LEVEL}: upgrade the nodes of this cluster, and run `ottla cluster upgrade`"
+            "{what} needs ottla.version {level}: upgrade the nodes of this cluster, and run `ottla cluster upgrade`"
         )))
+    }
+
+    pub(super) async fn require_standby_level(&self, what: &str) -> Result<(), Error> {
+        self.require_level(STANDBY_LEVEL, what).await
+    }
+
+    /// Shows that this run is alive until `work` ends, so that no mirror takes its topics.
+    pub(super) async fn with_heartbeats<T>(&self, work: LocalBoxFuture<'_, T>) -> T {
+        let heartbeats = async {
+            let mut failures = 0;
+            loop {
+                sleep(HEARTBEAT_INTERVAL).await;
+                // The topic may be gone, so the next heartbeat tries another. The work reports any other error.
+                failures += usize::from(self.send_heartbeat(failures).await.is_err());
+            }
+        };
+        // Neither is polled again after the work has ended.
+        tokio::select! {
+            done = work => done,
+            never = heartbeats => never,
+        }
+    }
+
+    async fn send_heartbeat(&self, number: usize) -> Result<(), Error> {
+        let at = number % self.claims.borrow().len().max(1);
+        let claim = self.claims.borrow().iter().nth(at).map(|(name, claim)| (name.clone(), claim.wanted()));
+        if let Some((name, wanted)) = claim
+            && self.has_level(STATUS_LEVEL).await?
+        {
+            self.alter(Action::Heartbeat, vec![(&name, wanted)]).await?;
+        }
+        Ok(())
     }
 
     /// Copies are described to more users than may change them. Without this, a dry run would pass, and a real one create topics first.
@@ -131,7 +182,10 @@ impl Target {
         if topics.is_empty() && action != Action::Describe {
             return Ok(Vec::new());
         }
-        let (names, wanted): (Vec<_>, Vec<_>) = topics.into_iter().unzip();
+        let (names, mut wanted): (Vec<_>, Vec<WantedCopy>) = topics.into_iter().unzip();
+        if matches!(action, Action::Claim | Action::Report | Action::Heartbeat) {
+            wanted.iter_mut().for_each(|it| (it.holder, it.round_time_ms) = (self.holder, now_ms()));
+        }
         let error = match copies::alter(self.client(), action, &wanted).await {
             Ok(described) => return Ok(described),
             Err(error) => error,
@@ -169,7 +223,7 @@ impl Target {
     pub(super) async fn describe(&self, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Described>, Error> {
         let mut attempts = Attempts::new("topics", self.brokers.limits.call_max);
         loop {
-            let mut topics = self.client().admin().list_topics().await.map_err(Error::Target)?;
+            let mut topics = self.brokers.list().await?;
             topics.retain(|it| {
                 !it.is_internal && !BROKERS_TOPICS.contains(&it.name.as_str()) && is_wanted(&it.name)
             });

@@ -147,7 +147,7 @@ async fn reach_cut(
     }
     Err(still_written(
         moved,
-        "the topics stay closed, and no --follow keeps them up any more: start one again, or stop the producers and run this command again",
+        "the topics stay closed, and below ottla.version 11 a --follow has to be started again: stop the producers, and run this command again",
     ))
 }
 

@@ -2,7 +2,7 @@
 //! could refuse it was looked at.
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use tokio::time::Instant;
 
@@ -13,7 +13,7 @@ use super::tombstones::note_old_end;
 use super::transfer::Job;
 use crate::ends::{Held, Promoted, Sink};
 use crate::error::Error;
-use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Standing, Topic, now_ms};
+use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Standing, Tenure, Topic, now_ms};
 use crate::options::Mode;
 use crate::report::{Note, Summary, TopicSummary};
 
@@ -26,6 +26,8 @@ pub(super) struct Log {
     pub inherited_end: Cell<i64>,
     /// The last time at which it is known to have had all of a running source, or nothing.
     pub complete_ms: Cell<Option<i64>>,
+    /// Only what a mirror reads in this tenure is known to continue the log.
+    pub tenure: Cell<Option<Tenure>>,
     /// When it last got something.
     pub served: Cell<Option<Instant>>,
     pub copied_offsets: Cell<u64>,
@@ -42,7 +44,7 @@ impl Log {
         log
     }
 
-    fn reset(&self, bounds: &Bounds) {
+    pub(super) fn reset(&self, bounds: &Bounds) {
         self.start.set(bounds.start);
         self.end.set(bounds.end);
     }
@@ -50,6 +52,13 @@ impl Log {
     pub(super) fn work(&self, from: i64, until: i64) -> Work {
         let offsets = u64::try_from(until.saturating_sub(from)).unwrap_or(0);
         Work { offsets, bytes: offsets as f64 * self.bytes_per_offset.get().unwrap_or(1.0) }
+    }
+
+    /// Takes the size of the source's log.
+    pub(super) fn weigh(&self, bounds: &Bounds, size: u64) {
+        if size > 0 && bounds.start < bounds.end {
+            self.bytes_per_offset.set(Some(size as f64 / (bounds.end - bounds.start) as f64));
+        }
     }
 
     pub(super) fn has_size(&self) -> bool {
@@ -69,12 +78,8 @@ pub(super) struct Ledger {
     pub kept_cuts: ByPartition<Cut>,
     /// Those that an earlier run has opened.
     pub finished: BTreeSet<String>,
-    /// Whether another run has taken over, opened or promoted a topic. A mirror then ends with its last topic.
-    pub is_superseded: bool,
-    /// Those that were deleted on the source, or taken over, while they were followed.
+    /// Those that were deleted on the source during a backup.
     left: BTreeSet<String>,
-    /// The origins of the deleted ones. One that is seen again was only unknown to a broker for a while.
-    deleted: BTreeMap<String, String>,
     /// Of all these.
     pub logs: ByPartition<Log>,
 }
@@ -89,9 +94,7 @@ impl Ledger {
             cut: Vec::new(),
             kept_cuts: ByPartition::new(),
             finished: BTreeSet::new(),
-            is_superseded: false,
             left: BTreeSet::new(),
-            deleted: BTreeMap::new(),
             logs: ByPartition::new(),
         }
     }
@@ -103,13 +106,6 @@ impl Ledger {
         mut catalog: Catalog,
     ) -> Result<Vec<String>, Error> {
         link.notes.tell(catalog.notes.iter().cloned());
-        for topic in &catalog.topics {
-            if self.deleted.get(&topic.name) == Some(&topic.origin) {
-                self.deleted.remove(&topic.name);
-                self.left.remove(&topic.name);
-                self.logs.remove(&topic.name);
-            }
-        }
         if link.source.cuts().is_none()
             && let Some(promoted) = link.sink.promoted(&catalog.cluster_id).await?
         {
@@ -158,7 +154,7 @@ impl Ledger {
 
     /// Clients use the sink now, and the source may be an old primary that has returned. Takes ACLs and quotas out of the
     /// catalog, and for a mirror all topics that are not closed there.
-    fn spare_promoted(&mut self, catalog: &mut Catalog, promoted: &Promoted) -> Note {
+    fn spare_promoted(&self, catalog: &mut Catalog, promoted: &Promoted) -> Note {
         (catalog.acls, catalog.quotas, catalog.standing) = (Vec::new(), Vec::new(), Standing::default());
         if self.mode != Mode::Follow {
             let problem = format!(
@@ -171,20 +167,8 @@ impl Ledger {
                 "add those that you need with `ottla acl add` and `ottla quota set`",
             );
         }
-        let followed = self.copying.iter().map(|topic| topic.name.clone());
-        for name in followed.filter(|name| !promoted.closed.contains(name)).collect::<Vec<_>>() {
-            self.leave(&name);
-        }
-        self.is_superseded = true;
         catalog.topics.retain(|topic| promoted.closed.contains(&topic.name));
-        Note::new(
-            "the target",
-            format!(
-                "topics of this source were promoted there, such as {}: only those that are still read-only are mirrored, and no new topic, ACL or quota",
-                promoted.topic
-            ),
-            "to make the source a standby, run `ottla migrate --failback` in the other direction; after a drill, delete the promoted topics on the target, and start the mirror again",
-        )
+        note_of_promotion(&promoted.topic)
     }
 
     fn date_new_logs(&self, sink: &dyn Sink, names: &[String]) {
@@ -323,7 +307,6 @@ impl Ledger {
                 Held::Opened { .. } => {
                     self.kept_cuts.remove(&topic.name);
                     self.finished.insert(topic.name.clone());
-                    self.is_superseded = true;
                     Vec::new()
                 }
             };
@@ -336,21 +319,9 @@ impl Ledger {
         for (name, sizes) in sizes {
             let (Some(logs), Some(bounds)) = (self.logs.get(name), bounds.get(name)) else { continue };
             for ((log, bounds), &size) in logs.iter().zip(bounds).zip(sizes) {
-                if size > 0 && bounds.start < bounds.end {
-                    log.bytes_per_offset.set(Some(size as f64 / (bounds.end - bounds.start) as f64));
-                }
+                log.weigh(bounds, size);
             }
         }
-    }
-
-    /// Asks the sink how far it is, after writes whose outcome is unknown, and checks that the source still continues it.
-    pub(super) async fn recover(&self, link: &Link<'_>) -> Result<(), Error> {
-        let held = self.inspect(link).await?;
-        for (topic, bounds) in self.copying.iter().zip(&held) {
-            self.logs[&topic.name].iter().zip(bounds).for_each(|(log, bounds)| log.reset(bounds));
-        }
-        let held: Vec<Held> = held.into_iter().map(Held::Part).collect();
-        self.check(link, &self.copying, &held).await.map(drop)
     }
 
     /// The sink's bounds of the topics that are being copied.
@@ -370,36 +341,10 @@ impl Ledger {
         self.copying.binary_search_by(|topic| topic.name.as_str().cmp(name)).is_ok()
     }
 
-    /// Dates the logs that have reached the ends that the source had at this time.
-    pub(super) fn date(&self, time_ms: i64, bounds: &ByPartition<Bounds>) {
-        for (name, bounds) in bounds {
-            for (log, bounds) in self.logs.get(name).into_iter().flatten().zip(bounds) {
-                if log.end.get() >= bounds.end {
-                    log.complete_ms.update(|known| known.max(Some(time_ms)));
-                }
-            }
-        }
-    }
-
-    /// Stops following a topic. Returns whether it was followed.
-    pub(super) fn leave(&mut self, name: &str) -> bool {
-        let count = self.copying.len();
-        self.copying.retain(|topic| topic.name != name);
-        self.catalog.iter_mut().for_each(|catalog| catalog.topics.retain(|topic| topic.name != name));
-        self.left.insert(name.to_owned());
-        self.copying.len() < count
-    }
-
-    /// Stops following a topic for as long as the source does not have it.
-    pub(super) fn leave_deleted(&mut self, name: &str) {
-        let topic = self.copying.iter().find(|topic| topic.name == name);
-        self.deleted.extend(topic.map(|topic| (topic.name.clone(), topic.origin.clone())));
-        self.leave(name);
-    }
-
     /// Goes on as if the source had never had the topic. The next `admit` tells the sink.
     pub(super) fn forget(&mut self, name: &str) {
-        self.leave(name);
+        self.copying.retain(|topic| topic.name != name);
+        self.left.insert(name.to_owned());
         self.logs.remove(name);
         self.catalog = None;
     }
@@ -457,6 +402,17 @@ impl Ledger {
         let has_damage = !missing.is_empty() || self.catalog.as_ref().is_some_and(|all| all.has_damage);
         Summary { topics: topics.collect(), groups, acls, quotas, notes, missing, has_damage }
     }
+}
+
+/// What a mirror says if this topic was promoted.
+pub(super) fn note_of_promotion(topic: &str) -> Note {
+    Note::new(
+        "the target",
+        format!(
+            "topics of this source were promoted there, such as {topic}: only those that are still read-only are mirrored, and no new topic, ACL or quota"
+        ),
+        "to make the source a standby, run `ottla migrate --failback` in the other direction; after a drill, delete the promoted topics on the target, and start the mirror again",
+    )
 }
 
 pub(super) fn count_groups<'a>(positions: impl IntoIterator<Item = &'a Position>) -> usize {

@@ -42,13 +42,20 @@ struct Reading {
 pub(crate) struct Meter<'a> {
     observer: &'a dyn Observer,
     reading: Cell<Option<Reading>>,
+    is_in_doubt: Cell<bool>,
     copied_bytes: Cell<u64>,
     compared_bytes: Cell<u64>,
 }
 
 impl<'a> Meter<'a> {
     pub(super) fn new(observer: &'a dyn Observer) -> Self {
-        Self { observer, reading: Cell::new(None), copied_bytes: Cell::new(0), compared_bytes: Cell::new(0) }
+        Self {
+            observer,
+            reading: Cell::new(None),
+            is_in_doubt: Cell::new(false),
+            copied_bytes: Cell::new(0),
+            compared_bytes: Cell::new(0),
+        }
     }
 
     /// Begins a stage whose length is unknown.
@@ -62,12 +69,21 @@ impl<'a> Meter<'a> {
 
     /// The lag is only what was measured against fresh bounds: to count it down would hide what the source has got meanwhile.
     pub(super) fn set_lag(&self, left: Work) {
+        self.is_in_doubt.set(false);
         match self.reading.get() {
             Some(reading) if left.offsets > 0 && left.bytes < reading.since.1 => {
                 self.reading.set(Some(Reading { left, ..reading }));
             }
             _ => self.begin(Stage::Following, left),
         }
+    }
+
+    /// Like `set_lag`, while some topics do not tell theirs. A lag of 0 is then reported as unknown.
+    pub(super) fn doubt(&self, left: Work) {
+        if left.offsets > 0 || !self.is_in_doubt.get() {
+            self.set_lag(left);
+        }
+        self.is_in_doubt.set(left.offsets == 0);
     }
 
     /// For work that has turned up in the middle of a stage.
@@ -106,8 +122,10 @@ impl<'a> Meter<'a> {
             None
         };
         let bytes = if stage == Stage::Comparing { &self.compared_bytes } else { &self.copied_bytes }.get();
-        let unconfirmed = (stage == Stage::Following && left.offsets == 0 && measured > UNCONFIRMED_MAX)
-            .then_some(measured);
+        let unconfirmed = (stage == Stage::Following
+            && left.offsets == 0
+            && (measured > UNCONFIRMED_MAX || self.is_in_doubt.get()))
+        .then_some(measured);
         self.observer.progress(&Progress {
             stage,
             bytes,

@@ -1,17 +1,16 @@
 //! Copies between any two ends, in one task, and knows nothing of clusters or files.
 //!
 //! It keeps nothing between runs: the sink tells how far a copy has come, so that a run may end at any point. `ledger` has that for one
-//! run. `finishing` and `following` have the order of steps, `transfer` and `comparison` do them.
+//! run. `finishing` has the order of steps, `transfer` and `comparison` do them. A `mirror` uses those for each partition on its own.
 
 mod compacted;
 mod comparison;
 mod finishing;
-mod following;
 mod ledger;
 mod meter;
+pub(crate) mod mirror;
 mod notes;
 mod rate;
-mod rounds;
 #[cfg(test)]
 pub(crate) mod tests;
 pub(crate) mod tombstones;
@@ -41,7 +40,17 @@ pub(crate) struct Link<'a> {
     pub notes: Notes<'a>,
 }
 
-impl Link<'_> {
+impl<'a> Link<'a> {
+    fn new(
+        source: &'a dyn Source,
+        sink: &'a dyn Sink,
+        options: &Options,
+        observer: &'a dyn Observer,
+    ) -> Self {
+        let rate = Rate::new(options.bytes_per_second);
+        Link { source, sink, rate, meter: Meter::new(observer), notes: Notes::new(observer) }
+    }
+
     /// Reads the source within the rate limit.
     pub(crate) async fn read(&self, partition: Partition<'_>, from: i64, until: i64) -> Result<Run, Error> {
         let _turn = self.rate.turn().await;
@@ -58,8 +67,7 @@ pub(crate) async fn run(
     options: &Options,
     observer: &dyn Observer,
 ) -> Result<Summary, Error> {
-    let rate = Rate::new(options.bytes_per_second);
-    let link = Link { source, sink, rate, meter: Meter::new(observer), notes: Notes::new(observer) };
+    let link = Link::new(source, sink, options, observer);
     let steps = async {
         if mode == Mode::Finish && !options.is_dry_run {
             finishing::check_quiet(&link).await?;
@@ -100,7 +108,7 @@ async fn copy_topics(
     ledger.admit(link, link.source.catalog().await?).await?;
     match mode {
         _ if options.is_dry_run => finishing::rehearse(link, ledger).await,
-        Mode::Follow => following::follow(link, ledger).await,
+        Mode::Follow => unreachable!("only the dry run of a mirror comes here"),
         Mode::Once | Mode::Finish => finishing::finish(link, ledger, mode, options).await,
     }
 }

@@ -5,10 +5,11 @@
 
 use std::cell::Cell;
 use std::num::NonZeroU64;
+use std::pin::pin;
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::PARTITIONS_AT_ONCE;
 
@@ -17,6 +18,8 @@ const BYTES_PER_SECOND_EACH: u64 = 4 << 20;
 const PIECES_PER_SECOND: u64 = 10;
 /// So much of a pause is made up for afterwards.
 const CREDIT_MAX: Duration = Duration::from_millis(200);
+/// For how long the rate may go unused while reads wait for a turn.
+const UNUSED_MAX: Duration = Duration::from_millis(500);
 
 pub(super) struct Rate {
     bytes_per_second: Option<NonZeroU64>,
@@ -26,14 +29,22 @@ pub(super) struct Rate {
 
 impl Rate {
     pub(super) fn new(bytes_per_second: Option<NonZeroU64>) -> Self {
-        let turns = bytes_per_second.map_or(u64::MAX, |rate| rate.get() / BYTES_PER_SECOND_EACH);
-        let turns = Semaphore::new(turns.clamp(1, PARTITIONS_AT_ONCE as u64) as usize);
+        let turns = bytes_per_second
+            .map(|rate| (rate.get() / BYTES_PER_SECOND_EACH).clamp(1, PARTITIONS_AT_ONCE as u64));
+        let turns = Semaphore::new(turns.map_or(Semaphore::MAX_PERMITS, |count| count as usize));
         Self { bytes_per_second, paid_until: Cell::new(Instant::now()), turns }
     }
 
-    /// To be held from before a read until it is paid.
-    pub(super) async fn turn(&self) -> SemaphorePermit<'_> {
-        self.turns.acquire().await.expect("the semaphore is never closed")
+    /// To be held from before a read until it is paid. Reads that hang pay nothing, and the others then go ahead without a turn.
+    pub(super) async fn turn(&self) -> Option<SemaphorePermit<'_>> {
+        let mut acquired = pin!(self.turns.acquire());
+        loop {
+            match timeout(UNUSED_MAX, &mut acquired).await {
+                Ok(turn) => return Some(turn.expect("the semaphore is never closed")),
+                Err(_late) if self.paid_until.get().elapsed() >= UNUSED_MAX => return None,
+                Err(_late) => {}
+            }
+        }
     }
 
     pub(super) fn piece_bytes(&self) -> usize {

@@ -41,6 +41,6 @@ pub(crate) fn missed(topic: &str) -> Note {
     Note::new(
         format!("topic {topic}"),
         "its copy was behind for longer than its delete.retention.ms, and the source has compacted it meanwhile: keys that were deleted there may live on in the copy",
-        "while the source is there, delete the topic on the target and run the command again, which copies it anew",
+        "while the source is there, delete the topic on the target or use --resync, so that it is copied again",
     )
 }

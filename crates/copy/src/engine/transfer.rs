@@ -38,7 +38,7 @@ impl Job<'_> {
     }
 }
 
-/// Does the jobs in their order. After the deadline no read begins. A backup goes on after `Replaced`, so that the jobs of the other
+/// Does the jobs in their order. After the deadline no further read begins. A backup goes on after `Replaced`, so that the jobs of the other
 /// topics are done first.
 pub(super) async fn transfer(
     link: &Link<'_>,
@@ -46,7 +46,7 @@ pub(super) async fn transfer(
     deadline: Option<Instant>,
 ) -> Result<(), Error> {
     let deleted = &RefCell::new(BTreeSet::<String>::new());
-    stream::iter(jobs.iter().take_while(|_| !is_over(deadline)))
+    stream::iter(jobs)
         .map(Ok)
         .try_for_each_concurrent(PARTITIONS_AT_ONCE, |job| async move {
             if deleted.borrow().contains(&job.partition.topic.name) {
@@ -114,14 +114,19 @@ async fn feed(
     let mut sent =
         Sent { start: job.log.start.get(), end: job.log.end.get(), offsets: 0, bytes: 0, has_met_gap: false };
     let until = job.until.max(sent.end);
-    let mut at = sent.end.max(job.start).min(until);
+    let first = sent.end.max(job.start).min(until);
+    let mut at = first;
     loop {
         let _turn = link.rate.turn().await;
-        if is_over(deadline) {
+        // The first read is made in any case, so that a long wait for the turn is not in vain.
+        if at > first && is_over(deadline) {
             return Ok(sent);
         }
         let mut run =
             if at < until { link.source.read(job.partition, at, until).await? } else { Run::default() };
+        if job.log.tenure.get().is_some_and(|verified| link.source.tenure(job.partition) != Some(verified)) {
+            return Ok(sent);
+        }
         run.next = run.next.clamp(at, until);
         run.log_start = run.log_start.max(job.start).max(sent.start);
         if link.sink.is_continued()

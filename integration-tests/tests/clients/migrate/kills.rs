@@ -56,6 +56,8 @@ fn whatever_is_killed_both_sides_end_with_the_same_records() {
             eprintln!("killing the command");
             drop(follower);
             follower = follow(&target);
+            // It first waits for the heartbeats of the killed one to stay away.
+            follower.await_progress("the takeover", |row| row["stage"] == "following");
         } else {
             kill_brokers(&mut rng, &mut target);
         }

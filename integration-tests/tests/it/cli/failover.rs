@@ -2,6 +2,8 @@
 
 mod safety;
 
+mod mirror;
+
 use std::path::Path;
 use std::process::{Command, Stdio};
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 pub(super) const CLAIM: i8 = 1;
 pub(super) const NOTE: i8 = 2;
 pub(super) const OPEN: i8 = 3;
-const ROUND: i8 = 5;
+pub(super) const ROUND: i8 = 5;
 pub(super) const SEAL: i8 = 6;
 
 pub(super) fn alter(broker: &Broker, action: i8, topics: &[WantedCopy], shared_notes: &[WantedNote]) {
@@ -56,6 +56,7 @@ fn health_tells_the_age_of_a_copy_and_warns_without_failing() {
     assert!(stale["age_ms"].take().as_i64() > young["age_ms"].as_i64());
     let expected = json!({
         "topics": 3, "incomplete": 1, "age_ms": null, "oldest_topic": "b", "is_stale": true, "may_lack_tombstones": ["b"], "sealed": ["c"],
+        "problems": [],
     });
     assert_eq!(stale, expected);
     let health = run(&broker, &["health"]);

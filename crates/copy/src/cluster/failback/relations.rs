@@ -8,7 +8,7 @@ use crate::cluster::copies::is_opened;
 use crate::cluster::opening::Opening;
 use crate::cluster::target::{Described, Target};
 use crate::error::Error;
-use crate::options::Selection;
+use crate::options::{Mode, Selection};
 use crate::report::Note;
 
 /// A topic of the old primary that has to give way to the new one's of its name.
@@ -149,13 +149,17 @@ pub(crate) async fn refuse_old_primary(
     source: &Client,
     target: &Client,
     selection: &Selection,
+    mode: Mode,
 ) -> Result<(), Error> {
     // The migration says what is wrong with either end.
     let Ok(old_topics) = Target::new(target).describe(|name| selection.has_topic(name)).await else {
         return Ok(());
     };
-    let is_opened_there = |name: &str| find(&old_topics, name).is_some_and(|old| is_opened(&old.copy));
-    if !old_topics.iter().any(|old| is_opened(&old.copy)) {
+    // A mirror also passes over topics that have records of their own.
+    let is_passed_over =
+        |old: &Described| if mode == Mode::Follow { !old.copy.closed } else { is_opened(&old.copy) };
+    let is_opened_there = |name: &str| find(&old_topics, name).is_some_and(is_passed_over);
+    if !old_topics.iter().any(is_passed_over) {
         return Ok(());
     }
     let Ok(new_topics) = Target::new(source).describe(is_opened_there).await else { return Ok(()) };

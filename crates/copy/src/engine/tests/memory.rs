@@ -1,10 +1,13 @@
 //! Ends in memory, which check what the engine promises them.
 
+mod mirrored;
+
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use ottla_protocol::copies::Problem;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::records::Batches;
 use tokio::sync::mpsc;
@@ -14,8 +17,10 @@ use super::logs::{MemoryLog, header};
 use super::support::simulate;
 use crate::ends::{Held, Sink, Source};
 use crate::error::Error;
-use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Round, Run, Setting, Topic};
-use crate::options::{Mode, Options, Selection};
+use crate::model::{
+    Bounds, ByPartition, Catalog, Cut, Partition, Position, Round, Run, Setting, Tenure, Topic,
+};
+use crate::options::{Following, Mode, Options, Selection};
 use crate::report::{Note, Observer, Progress, Summary};
 
 pub(crate) type Logs = ByPartition<MemoryLog>;
@@ -32,8 +37,9 @@ pub(super) struct MemorySource<'a> {
     pub read_time: Duration,
     pub read_bytes: Cell<usize>,
     pub is_down: Cell<bool>,
-    /// The number of partitions in the last catalog.
-    pub cataloged_count: Cell<usize>,
+    pub leader_epoch: Cell<i32>,
+    /// Reads of this topic never return.
+    pub hanging: Cell<&'static str>,
     /// Happens whenever a partition is looked at.
     pub step: RefCell<Option<Step<'a>>>,
 }
@@ -60,7 +66,6 @@ impl MemorySource<'_> {
 #[async_trait(?Send)]
 impl Source for MemorySource<'_> {
     async fn catalog(&self) -> Result<Catalog, Error> {
-        self.cataloged_count.set(self.logs.borrow().values().flatten().count());
         let policy = if self.is_compacted { "compact" } else { "delete" };
         let settings = [("cleanup.policy", policy), ("delete.retention.ms", "86400000")]
             .map(|(name, value)| (name.to_owned(), Setting { value: value.to_owned(), is_own: true }));
@@ -80,8 +85,8 @@ impl Source for MemorySource<'_> {
         })
     }
 
-    async fn has_grown(&self) -> Result<bool, Error> {
-        Ok(self.logs.borrow().values().flatten().count() > self.cataloged_count.get())
+    fn tenure(&self, _: Partition<'_>) -> Option<Tenure> {
+        Some(Tenure { leader_epoch: self.leader_epoch.get(), connection: 0 })
     }
 
     async fn positions(&self, topics: &[Topic]) -> Result<(Vec<Position>, Vec<Note>), Error> {
@@ -111,6 +116,9 @@ impl Source for MemorySource<'_> {
     }
 
     async fn read(&self, partition: Partition<'_>, from: i64, until: i64) -> Result<Run, Error> {
+        if partition.topic.name == self.hanging.get() {
+            return std::future::pending().await;
+        }
         if !self.read_time.is_zero() {
             simulate(self.read_time).await;
         }
@@ -132,6 +140,7 @@ pub(crate) struct Stored {
     pub committed_count: usize,
     pub round: Option<Round>,
     pub missed_tombstones: BTreeSet<String>,
+    pub problems: BTreeMap<String, Vec<Problem>>,
 }
 
 pub(crate) struct MemorySink<'a, const IS_CONTINUED: bool = false> {
@@ -328,13 +337,21 @@ pub(super) fn position(topic: &str, partition: i32, offset: i64) -> Position {
     Position { group, is_share: false, topic, partition, offset, metadata: String::new() }
 }
 
-pub(super) async fn run(
+pub(super) async fn run<const IS_CONTINUED: bool>(
     source: &MemorySource<'_>,
-    sink: &dyn Sink,
+    sink: &MemorySink<'_, IS_CONTINUED>,
     mode: Mode,
     options: &Options,
     heard: &Heard,
 ) -> Result<Summary, Error> {
-    let run = crate::engine::run(source, sink, mode, options, heard);
+    let run = async {
+        match mode {
+            Mode::Follow => {
+                let following = Following { takes_over: true, ..Following::default() };
+                Box::pin(crate::engine::mirror::run(source, sink, following, options, heard)).await
+            }
+            Mode::Once | Mode::Finish => crate::engine::run(source, sink, mode, options, heard).await,
+        }
+    };
     timeout(Duration::from_secs(600), run).await.expect("the run ends")
 }

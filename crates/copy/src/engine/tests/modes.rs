@@ -1,5 +1,7 @@
 //! Scripts for each way to run.
 
+mod problems;
+
 use std::cell::RefCell;
 use std::num::NonZeroU64;
 use std::time::Duration;
@@ -115,7 +117,7 @@ async fn refusals_come_before_any_change() {
     edit(&source, 0, |all| *all = log(&[Plain(1); 2]));
     check_refused(&source, &stored, Mode::Once, "a-0 goes up to offset 6, but the source only up to 4").await;
     edit(&source, 0, |all| *all = log(&[Plain(1), Plain(1), Plain(2), Plain(1)]));
-    check_refused(&source, &stored, Mode::Follow, "a-0 has other records than the source at offset 4").await;
+    check_refused(&source, &stored, Mode::Finish, "a-0 has other records than the source at offset 4").await;
 
     edit(&source, 0, |all| *all = log(&[Plain(1); 3]));
     copy(&source, &stored, Mode::Finish).await.unwrap();
@@ -473,7 +475,8 @@ async fn following_commits_changes_rides_out_outages_and_ends_when_it_is_taken_o
         assert_eq!(stored.borrow().logs, *source.logs.borrow());
         copy(&source, &stored, Mode::Finish).await.unwrap();
     });
-    let subjects: Vec<String> = summary.unwrap().notes.into_iter().map(|note| note.subject).collect();
-    assert_eq!(subjects, ["group hidden", "the source", "the target", "topic b", "user alice"]);
-    assert_eq!(heard.notes.borrow().len(), 5);
+    let mut subjects: Vec<String> = summary.unwrap().notes.into_iter().map(|note| note.subject).collect();
+    assert_eq!(heard.notes.borrow().len(), subjects.len());
+    subjects.dedup();
+    assert_eq!(subjects, ["group hidden", "the source", "the target", "topic a", "topic b", "user alice"]);
 }

@@ -1,0 +1,116 @@
+//! Asks single leaders for the bounds of their logs, and notices when a leader may have restarted.
+
+use std::collections::BTreeMap;
+
+use ottla_client_sdk::internals::{self, CollectMap as _, DedicatedConnection};
+use ottla_client_sdk::{Error as ClientError, ErrorCode, Isolation, Position, Str, Topic};
+
+use super::{Brokers, Log, ordered};
+use crate::engine::mirror::ends::Sight;
+use crate::error::Error;
+use crate::model::Tenure;
+
+/// A connection to each leader that carries no requests. While it is open, the leader is the same process.
+#[derive(Default)]
+pub(super) struct Witnesses {
+    by_broker: BTreeMap<i32, (u64, DedicatedConnection)>,
+    opened: u64,
+}
+
+impl Brokers {
+    /// All topics. The client's cache follows them even if their epochs have gone back, as on a cluster that was restored from old disks.
+    pub(in crate::cluster) async fn list(&self) -> Result<Vec<Topic>, Error> {
+        let topics = self.client.admin().list_topics().await.map_err(|error| self.failed(error))?;
+        for topic in &topics {
+            let Some(cached) = internals::cached_topic(&self.client, &topic.name) else { continue };
+            if cached.partitions.len() > topic.partitions.len()
+                || cached
+                    .partitions
+                    .iter()
+                    .zip(&topic.partitions)
+                    .any(|(old, new)| old.leader_epoch > new.leader_epoch)
+            {
+                internals::forget_topic(&self.client, &topic.name);
+            }
+        }
+        Ok(topics)
+    }
+
+    pub(in crate::cluster) fn tenure(&self, log: Log<'_>) -> Option<Tenure> {
+        let (leader, leader_epoch) = self.leader_of(log)?;
+        Some(Tenure { leader_epoch, connection: self.witness(leader)? })
+    }
+
+    /// See [`Watched::look`](crate::engine::mirror::ends::Watched::look).
+    pub(in crate::cluster) async fn look(&self, leader: i32, logs: &[Log<'_>]) -> Vec<Result<Sight, String>> {
+        match self.try_look(leader, logs).await {
+            Ok(sights) => sights.into_iter().map(|sight| sight.map_err(|error| error.to_string())).collect(),
+            Err(error) => {
+                self.distrust(leader);
+                vec![Err(error.to_string()); logs.len()]
+            }
+        }
+    }
+
+    /// Ends the tenures of a broker after a connection to it has failed. A machine that vanishes does not close the witness.
+    pub(in crate::cluster) fn distrust(&self, broker: i32) {
+        self.witnesses.borrow_mut().by_broker.remove(&broker);
+    }
+
+    fn witness(&self, broker: i32) -> Option<u64> {
+        let witnesses = self.witnesses.borrow();
+        let (number, connection) = witnesses.by_broker.get(&broker)?;
+        (!connection.needs_replacement()).then_some(*number)
+    }
+
+    async fn try_look(
+        &self,
+        leader: i32,
+        logs: &[Log<'_>],
+    ) -> Result<Vec<Result<Sight, ClientError>>, ClientError> {
+        if self.witness(leader).is_none() {
+            let connection = DedicatedConnection::open(&self.client, leader).await?;
+            let witnesses = &mut *self.witnesses.borrow_mut();
+            witnesses.opened += 1;
+            witnesses.by_broker.insert(leader, (witnesses.opened, connection));
+        }
+        let tenures: Vec<_> = logs.iter().map(|log| self.tenure(*log)).collect();
+        let ask = async |position, isolation| {
+            let wanted: Vec<_> = logs.iter().map(|log| (log.place(), position)).collect();
+            let answers = internals::find_offsets_once(&self.client, &wanted, isolation).await;
+            let mut errors = answers.iter().filter_map(|(_, answer)| answer.as_ref().err());
+            match errors.find(|error| matches!(error, ClientError::Connection { .. })) {
+                Some(error) => Err(error.clone()),
+                None => Ok(answers.into_iter().collect_map()),
+            }
+        };
+        // In this order, since all three only grow.
+        let mut answers = [
+            ask(Position::Beginning, Isolation::Uncommitted).await?,
+            ask(Position::End, Isolation::Committed).await?,
+            ask(Position::End, Isolation::Uncommitted).await?,
+        ];
+        // The requests have only names. If the ids are still the same, they were about these topics.
+        let mut names: Vec<Str> = logs.iter().map(|log| log.topic.name.into()).collect();
+        names.dedup();
+        match internals::refresh(&self.client, &names).await {
+            // Such a topic has left the cache, and so has no tenure.
+            Ok(()) | Err(ClientError::Topic { .. }) => {}
+            Err(error) => return Err(error),
+        }
+        let sights = logs.iter().zip(tenures).map(|(log, tenure)| {
+            let [start, stable, end] = answers.each_mut().map(|answers| {
+                answers
+                    .remove(&log.place())
+                    .unwrap_or_else(|| Err(log.error(ErrorCode::OffsetNotAvailable, None)))
+            });
+            let bounds = ordered(start?.offset, stable?.offset, end?.offset);
+            let tenure = tenure.filter(|_| self.tenure(*log) == tenure);
+            Ok(Sight {
+                bounds,
+                tenure: tenure.ok_or_else(|| log.error(ErrorCode::NotLeaderOrFollower, None))?,
+            })
+        });
+        Ok(sights.collect())
+    }
+}

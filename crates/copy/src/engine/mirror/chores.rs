@@ -1,0 +1,131 @@
+//! Changes the standby's topics, each on its own, and keeps its ACLs up to date.
+
+use std::convert::Infallible;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use ottla_protocol::copies::ProblemKind;
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::lane::Side;
+use super::{Mirror, OUTAGE_PAUSE};
+use crate::error::Error;
+use crate::model::Topic;
+use crate::report::Note;
+
+const CHORES_AT_ONCE: usize = 16;
+const CHORE_MAX: Duration = Duration::from_secs(60);
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+const SETTINGS_INTERVAL: Duration = Duration::from_secs(9);
+const ACCESS_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(super) enum Chore {
+    Adopt(Rc<Topic>),
+    Align(Rc<Topic>),
+    Prune(String),
+}
+
+pub(super) async fn work(mirror: &Mirror<'_>, mut queued: UnboundedReceiver<Chore>) {
+    let chores = stream::poll_fn(|context| queued.poll_recv(context));
+    chores.for_each_concurrent(CHORES_AT_ONCE, |chore| attend(mirror, chore)).await;
+}
+
+async fn attend(mirror: &Mirror<'_>, chore: Chore) {
+    let (name, kind) = match &chore {
+        Chore::Adopt(topic) => (&topic.name, ProblemKind::Uncopied),
+        Chore::Align(topic) => (&topic.name, ProblemKind::Settings),
+        Chore::Prune(name) => (name, ProblemKind::Deleted),
+    };
+    let failure = match timeout(CHORE_MAX, perform(mirror, &chore)).await {
+        Ok(Ok(notes)) => {
+            mirror.link.notes.tell(notes);
+            None
+        }
+        Ok(Err(Error::TakenOver(_))) => None,
+        Ok(Err(Error::Refused(why))) if kind == ProblemKind::Uncopied => Some((ProblemKind::Conflict, why)),
+        Ok(Err(error)) => Some((kind, error.with_cause())),
+        Err(_late) => Some((kind, "the standby does not answer in time".to_owned())),
+    };
+    if let Some(track) = mirror.tracks.borrow_mut().get_mut(name) {
+        // Also after a success, which the broker that lists the topics may not know of yet.
+        track.retry_at = Instant::now() + if failure.is_some() { RETRY_PAUSE } else { OUTAGE_PAUSE };
+        (track.failure, track.busy_until) = (failure, mirror.tick());
+    }
+    mirror.topics_changed.notify_one();
+}
+
+/// Each chore checks again that it is wanted, since it may have waited for its turn.
+async fn perform(mirror: &Mirror<'_>, chore: &Chore) -> Result<Vec<Note>, Error> {
+    let is_gone = |name: &str| mirror.tracks.borrow().get(name).is_some_and(|track| track.state.is_gone());
+    match chore {
+        _ if mirror.is_waiting.get() => Ok(Vec::new()),
+        Chore::Adopt(topic) if !mirror.is_promoted.get() => mirror.standby.adopt(topic).await,
+        Chore::Align(topic) => mirror.standby.align(topic).await,
+        Chore::Prune(name) if is_gone(name) => {
+            mirror.standby.discard(name).await?;
+            let problem = "its copy was pruned, since the source has deleted it";
+            Ok(vec![Note::new(format!("topic {name}"), problem, "nothing to do")])
+        }
+        Chore::Adopt(_) | Chore::Prune(_) => Ok(Vec::new()),
+    }
+}
+
+/// Finds the copies whose settings differ from the source's, whichever side has changed.
+pub(super) async fn watch_settings(mirror: &Mirror<'_>) -> Infallible {
+    loop {
+        sleep(OUTAGE_PAUSE).await;
+        let topics = mirror.mirrored();
+        if topics.is_empty() {
+            continue;
+        }
+        let drifted = mirror.standby.drifted(&topics.iter().map(|topic| &**topic).collect::<Vec<_>>()).await;
+        let marked = drifted.map(|(names, notes)| {
+            mirror.link.notes.tell(notes);
+            let mut tracks = mirror.tracks.borrow_mut();
+            for name in names {
+                tracks.entry(name).and_modify(|track| track.has_drifted = true);
+            }
+        });
+        mirror.tolerate("settings of topics", marked).await;
+        tokio::join!(weigh(mirror), sleep(SETTINGS_INTERVAL));
+    }
+}
+
+/// Asks for the sizes of the logs that are far behind, for the estimate of the time left.
+async fn weigh(mirror: &Mirror<'_>) {
+    let mut lanes = mirror.lanes();
+    lanes.retain(|lane| lane.has_backlog() && !lane.log.has_size());
+    let mut topics: Vec<Rc<Topic>> = lanes.iter().map(|lane| lane.topic()).collect();
+    topics.dedup();
+    if topics.is_empty() {
+        return;
+    }
+    let sizes = mirror.primary.sizes(&topics.into_iter().map(Rc::unwrap_or_clone).collect::<Vec<_>>()).await;
+    for lane in lanes {
+        let size = sizes.get(&lane.topic().name).and_then(|sizes| sizes.get(lane.index as usize));
+        if let (Some(size), Some(sight)) = (size, lane.sight(Side::Source)) {
+            lane.log.weigh(&sight.bounds, *size);
+        }
+    }
+}
+
+pub(super) async fn keep_access(mirror: &Mirror<'_>) -> Infallible {
+    loop {
+        sleep(ACCESS_INTERVAL).await;
+        mirror.tolerate("ACLs and quotas", copy_access(mirror).await).await;
+    }
+}
+
+pub(super) async fn copy_access(mirror: &Mirror<'_>) -> Result<(), Error> {
+    let catalog = mirror.primary.catalog().await?;
+    mirror.link.notes.tell(catalog.notes.iter().cloned());
+    mirror.hidden.borrow_mut().clone_from(&catalog.hidden);
+    if !mirror.is_promoted.get() && !mirror.is_waiting.get() {
+        mirror.link.notes.tell(mirror.standby.copy_access(&catalog).await?);
+        let mut summary = mirror.summary.borrow_mut();
+        (summary.acls, summary.quotas) = (catalog.acls.len(), catalog.quotas.len());
+    }
+    Ok(())
+}

@@ -1,0 +1,117 @@
+//! Commits the offsets of complete rounds, and checks that the standby has them. It keeps those that its own clients have committed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use ottla_client_sdk::internals::CollectMap as _;
+use ottla_protocol::copies::{Problem, ProblemKind};
+use tokio::time::Instant;
+
+use super::Mirror;
+use super::lane::Lane;
+use crate::engine::ledger::count_groups;
+use crate::error::Error;
+use crate::model::{ByPartition, Position, Topic, now_ms};
+
+/// Offsets that have not changed are committed again, so that they do not expire.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
+const COMPARISON_INTERVAL: Duration = Duration::from_secs(4);
+
+pub(super) struct Groups {
+    /// The offsets of the last complete round, and its partitions.
+    committed: BTreeSet<Position>,
+    lanes: ByPartition<Rc<Lane>>,
+    renewed: Instant,
+    compared: Instant,
+}
+
+impl Groups {
+    pub(super) fn new() -> Self {
+        let now = Instant::now();
+        Self { committed: BTreeSet::new(), lanes: ByPartition::new(), renewed: now, compared: now }
+    }
+
+    pub(super) async fn commit(
+        &mut self,
+        mirror: &Mirror<'_>,
+        positions: Vec<Position>,
+        lanes: ByPartition<Rc<Lane>>,
+    ) -> Result<(), Error> {
+        self.forget_stopped();
+        let due: Vec<Position> =
+            positions.iter().filter(|it| !self.committed.contains(it)).cloned().collect();
+        // A commit that fails may have been stored in part.
+        (self.committed, self.lanes) = Default::default();
+        store(mirror, &due).await?;
+        mirror.summary.borrow_mut().groups = count_groups(&positions);
+        (self.committed, self.lanes) = (positions.into_iter().collect(), lanes);
+        Ok(())
+    }
+
+    /// Renews and compares the offsets when it is time.
+    pub(super) async fn maintain(&mut self, mirror: &Mirror<'_>) -> Result<(), Error> {
+        if self.compared.elapsed() < COMPARISON_INTERVAL {
+            return Ok(());
+        }
+        self.forget_stopped();
+        if self.lanes.is_empty() {
+            return Ok(());
+        }
+        if self.renewed.elapsed() >= RENEWAL_INTERVAL {
+            store(mirror, &Vec::from_iter(self.committed.iter().cloned())).await?;
+            self.renewed = Instant::now();
+        }
+        let (mut differing, mut surplus) = self.compare(mirror).await?;
+        if !differing.is_empty() {
+            // This repairs offsets that were deleted on the standby.
+            store(mirror, &differing).await?;
+            (differing, surplus) = self.compare(mirror).await?;
+        }
+        self.compared = Instant::now();
+        let mut problems = BTreeMap::new();
+        for (positions, what) in [
+            (differing, "differs from the source's, and the mirror cannot replace it"),
+            (surplus, "exists only on the standby"),
+        ] {
+            for Position { group, topic, partition, .. } in positions {
+                problems.entry(group).or_insert_with_key(|group| {
+                    let detail = format!("its offset in {topic}-{partition} {what}");
+                    Problem::new(&topic, ProblemKind::Group, &detail, now_ms()).of_group(group)
+                });
+            }
+        }
+        mirror.differing_groups.replace(problems.into_values().collect());
+        Ok(())
+    }
+
+    /// The committed offsets that the standby does not have, and those that it has besides.
+    async fn compare(&mut self, mirror: &Mirror<'_>) -> Result<(Vec<Position>, Vec<Position>), Error> {
+        let outline =
+            |lanes: &Vec<Rc<Lane>>| Topic { partitions: lanes.len() as i32, ..lanes[0].topic().outline() };
+        let topics: Vec<Topic> = self.lanes.values().map(outline).collect();
+        let found = mirror.standby.committed(&topics, &mirror.options.selection).await?;
+        self.forget_stopped();
+        let found = found.iter().filter(|it| self.lanes.contains_key(&it.topic));
+        let mut found = found.map(|it| ((&it.group, &it.topic, it.partition), it)).collect_map();
+        let mut differing = Vec::new();
+        for wanted in &self.committed {
+            let there = found.remove(&(&wanted.group, &wanted.topic, wanted.partition));
+            differing.extend(there.is_none_or(|there| there.offset != wanted.offset).then(|| wanted.clone()));
+        }
+        Ok((differing, found.into_values().cloned().collect()))
+    }
+
+    /// A copy that was replaced has lost its offsets, and must not get the old ones.
+    fn forget_stopped(&mut self) {
+        self.lanes.retain(|_, lanes| lanes.iter().all(|lane| !lane.is_stopped.get()));
+        self.committed.retain(|position| self.lanes.contains_key(&position.topic));
+    }
+}
+
+async fn store(mirror: &Mirror<'_>, positions: &[Position]) -> Result<(), Error> {
+    if !positions.is_empty() {
+        mirror.link.notes.tell(mirror.standby.commit(positions, false).await?);
+    }
+    Ok(())
+}
