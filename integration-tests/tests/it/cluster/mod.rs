@@ -1,5 +1,6 @@
 //! Clusters of processes: what they refuse at the start, their schema registry, a standby, and a node that is restored from a copy.
 
+mod random_standby;
 mod refusals;
 mod registry;
 mod restored;

@@ -10,7 +10,7 @@ use ottla_integration_tests::{Broker, Cluster, Node, wait_until, work_directory}
 const STALE: &str = "this log directory is an old copy";
 
 /// Replaces the directory `to` by a copy of `from`.
-fn copy(from: &Path, to: &Path) {
+pub(super) fn copy(from: &Path, to: &Path) {
     fs::remove_dir_all(to).expect("a directory");
     assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp is there").success());
 }
