@@ -14,6 +14,8 @@ use crate::units::duration_text;
 
 /// From this age on, a copy is worth a warning. The alert `OttlaStandbyStale` has the same.
 const STALE_MS: i64 = 300_000;
+/// From this `ottla.version` on, a cluster stores the problems that its mirror finds.
+const PROBLEMS_LEVEL: i16 = 11;
 /// The most topics that one sentence names.
 const NAMES_MAX: usize = 5;
 
@@ -89,13 +91,18 @@ pub struct Standby {
     /// Ordered by topic.
     #[serde(serialize_with = "serialize_problems")]
     pub problems: Vec<Problem>,
+    /// False if the cluster's `ottla.version` is too low to store them.
+    pub are_problems_known: bool,
 }
 
 impl Standby {
     /// `None` without closed topics, and if the cluster does not tell in time.
     pub async fn read(admin: &Admin) -> Option<Standby> {
         let (topics, problems) = briefly(PATIENCE, explain_copies(admin)).await?;
-        Standby::of(&topics, &problems, now_ms())
+        let standby = Standby::of(&topics, &problems, now_ms())?;
+        let features = briefly(PATIENCE, admin.describe_features()).await.unwrap_or_default();
+        let level = features.iter().find(|it| it.name == "ottla.version").and_then(|it| it.finalized);
+        Some(Standby { are_problems_known: level >= Some(PROBLEMS_LEVEL), ..standby })
     }
 
     fn of(topics: &[ClosedTopic], problems: &[Problem], now_ms: i64) -> Option<Standby> {
@@ -117,6 +124,7 @@ impl Standby {
             may_lack_tombstones: names(|topic| topic.may_lack_tombstones),
             sealed: names(|topic| topic.is_sealed),
             problems: problems.to_vec(),
+            are_problems_known: true,
         })
     }
 
@@ -132,6 +140,9 @@ impl Standby {
         if !self.problems.is_empty() {
             let count = self.problems.len();
             text += &format!(", {count} problem{}", if count == 1 { "" } else { "s" });
+        }
+        if !self.are_problems_known {
+            text += &format!(", problems unknown (they require ottla.version {PROBLEMS_LEVEL})");
         }
         text
     }
