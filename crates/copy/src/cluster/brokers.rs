@@ -175,11 +175,14 @@ impl Brokers {
     pub(super) async fn connect(&self, log: Log<'_>) -> Result<Leader, ClientError> {
         let (broker, epoch) =
             self.leader_of(log).ok_or_else(|| log.error(ErrorCode::LeaderNotAvailable, None))?;
-        let connection = match self.take_idle(broker) {
-            Some(connection) => connection,
-            None => DedicatedConnection::open(&self.client, broker).await?,
-        };
-        Ok(Leader { broker, epoch, connection })
+        Ok(Leader { broker, epoch, connection: self.connection(broker).await? })
+    }
+
+    async fn connection(&self, broker: i32) -> Result<DedicatedConnection, ClientError> {
+        match self.take_idle(broker) {
+            Some(connection) => Ok(connection),
+            None => DedicatedConnection::open(&self.client, broker).await,
+        }
     }
 
     fn take_idle(&self, broker: i32) -> Option<DedicatedConnection> {
@@ -191,11 +194,15 @@ impl Brokers {
 
     /// Takes back a connection on which all requests were answered.
     pub(super) fn keep(&self, leader: Leader) {
+        self.keep_connection(leader.broker, leader.connection);
+    }
+
+    fn keep_connection(&self, broker: i32, connection: DedicatedConnection) {
         let mut idle = self.idle.borrow_mut();
         if idle.len() == IDLE_MAX {
             idle.pop_front();
         }
-        idle.push_back((leader.broker, leader.connection));
+        idle.push_back((broker, connection));
     }
 
     /// The bounds of each partition of each topic, in three requests to each leader.

@@ -3,12 +3,16 @@
 use std::collections::BTreeMap;
 
 use ottla_client_sdk::internals::{self, CollectMap as _, DedicatedConnection};
-use ottla_client_sdk::{Error as ClientError, ErrorCode, Isolation, Position, Str, Topic};
+use ottla_client_sdk::{Error as ClientError, ErrorCode, Isolation, Position, Topic};
+use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 
 use super::{Brokers, Log, ordered};
 use crate::engine::mirror::ends::Sight;
 use crate::error::Error;
 use crate::model::Tenure;
+
+/// Earlier versions may create the topics that they ask for.
+const METADATA_VERSIONS: (i16, i16) = (4, 12);
 
 /// A connection to each leader that carries no requests. While it is open, the leader is the same process.
 #[derive(Default)]
@@ -91,26 +95,48 @@ impl Brokers {
             ask(Position::End, Isolation::Uncommitted).await?,
         ];
         // The requests have only names. If the ids are still the same, they were about these topics.
-        let mut names: Vec<Str> = logs.iter().map(|log| log.topic.name.into()).collect();
-        names.dedup();
-        match internals::refresh(&self.client, &names).await {
-            // Such a topic has left the cache, and so has no tenure.
-            Ok(()) | Err(ClientError::Topic { .. }) => {}
-            Err(error) => return Err(error),
-        }
-        let sights = logs.iter().zip(tenures).map(|(log, tenure)| {
+        let epochs = self.leader_epochs(leader, logs).await?;
+        let sights = logs.iter().zip(tenures).zip(epochs).map(|((log, tenure), epoch)| {
             let [start, stable, end] = answers.each_mut().map(|answers| {
                 answers
                     .remove(&log.place())
                     .unwrap_or_else(|| Err(log.error(ErrorCode::OffsetNotAvailable, None)))
             });
             let bounds = ordered(start?.offset, stable?.offset, end?.offset);
-            let tenure = tenure.filter(|_| self.tenure(*log) == tenure);
+            let tenure = tenure.filter(|it| epoch == Some(it.leader_epoch) && self.tenure(*log) == tenure);
             Ok(Sight {
                 bounds,
                 tenure: tenure.ok_or_else(|| log.error(ErrorCode::NotLeaderOrFollower, None))?,
             })
         });
         Ok(sights.collect())
+    }
+
+    /// The leader epoch of each log; `None` if its topic was deleted or replaced. The leader itself is asked, since another broker may hang.
+    async fn leader_epochs(&self, leader: i32, logs: &[Log<'_>]) -> Result<Vec<Option<i32>>, ClientError> {
+        let topics = logs
+            .chunk_by(|a, b| a.topic.name == b.topic.name)
+            .map(|logs| MetadataRequestTopic { name: Some(logs[0].topic.name.into()), ..Default::default() });
+        let request = MetadataRequest {
+            topics: Some(topics.collect()),
+            allow_auto_topic_creation: false,
+            ..Default::default()
+        };
+        let connection = self.connection(leader).await?;
+        let version = connection.version::<MetadataRequest>(METADATA_VERSIONS)?;
+        let response: MetadataResponse = connection.send(&request, version, &[]).await?.await?;
+        self.keep_connection(leader, connection);
+        let mut found = BTreeMap::new();
+        for topic in &response.topics {
+            for partition in &topic.partitions {
+                let key = (topic.name.as_deref(), partition.partition_index);
+                found.insert(key, (topic.topic_id, partition.leader_epoch));
+            }
+        }
+        let epochs = logs.iter().map(|log| {
+            let &(id, epoch) = found.get(&(Some(log.topic.name), log.index))?;
+            (log.topic.id.is_zero() || id == log.topic.id).then_some(epoch)
+        });
+        Ok(epochs.collect())
     }
 }
