@@ -61,6 +61,13 @@ impl Topic {
         policy.is_some_and(|policy| policy.value.split(',').any(|word| word.trim() == "compact"))
     }
 
+    /// Whether `retention.ms` allows the deletion of a record with this timestamp.
+    pub(crate) fn has_expired(&self, timestamp_ms: i64) -> bool {
+        let deletes = self.settings.get("cleanup.policy").is_none_or(|it| it.value.contains("delete"));
+        let retention_ms = self.settings.get("retention.ms").and_then(|it| it.value.parse::<i64>().ok());
+        deletes && retention_ms.is_some_and(|ms| ms >= 0 && timestamp_ms < now_ms() - ms)
+    }
+
     pub(crate) fn is_tiered(&self) -> bool {
         self.settings.get(TIERING).is_some_and(|setting| setting.value.trim().eq_ignore_ascii_case("true"))
     }

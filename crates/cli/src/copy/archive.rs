@@ -6,11 +6,13 @@ use std::io::{self, BufRead, BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use ottla_admin::record_json::JsonRecord;
-use ottla_copy::{Archive, SavedRecord};
+use ottla_copy::{Archive, Note, SavedRecord};
 
 /// With the id and the endings, a name stays below the 255 bytes that file systems allow.
 const TOPIC_BYTES_MAX: usize = 200;
 const FILES_MAX: usize = 1000;
+/// The most files that a note names.
+const NAMED_MAX: usize = 10;
 const OFFSETS_STEM: &str = "committed-offsets";
 
 pub struct Directory {
@@ -93,6 +95,22 @@ impl Archive for Directory {
         file.sync_all()?;
         self.publish(OFFSETS_STEM, "json")
     }
+}
+
+/// Names the saved records that the directory already has. An interrupted run may have replaced their topics without printing the files.
+pub fn note_of_earlier_runs(directory: &Path) -> Option<Note> {
+    // A directory that cannot be used is reported when it is opened.
+    let paths = fs::read_dir(directory).ok()?.flatten().map(|entry| entry.path());
+    let saved = paths.filter(|path| path.extension().is_some_and(|it| it == "jsonl"));
+    let mut names = Vec::from_iter(saved.map(|path| path.display().to_string()));
+    names.sort();
+    let more = names.split_off(names.len().min(NAMED_MAX)).len();
+    names.extend((more > 0).then(|| format!("and {more} more")));
+    (!names.is_empty()).then(|| Note {
+        subject: "saved records".to_owned(),
+        problem: format!("earlier runs have saved records in {}", names.join(", ")),
+        advice: "check whether they have to be written back with `ottla produce --json`".to_owned(),
+    })
 }
 
 /// Only the owner may read it, since the topic's ACLs do not apply here.

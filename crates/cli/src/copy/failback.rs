@@ -9,7 +9,7 @@ use ottla_client_sdk::Client;
 use ottla_copy::{Error, Failback, Note, Options, Replacement, ReturnedTopic, Safekeeping};
 use serde_json::json;
 
-use super::archive::Directory;
+use super::archive::{Directory, note_of_earlier_runs};
 use super::reporter::Reporter;
 use crate::output::{Column, OutputWriter};
 use crate::session::demand_consent;
@@ -32,11 +32,13 @@ pub async fn run(
     out: &mut OutputWriter,
 ) -> Result<Result<BTreeSet<String>, Error>> {
     let (selection, grace) = (&options.selection, wait.unwrap_or(GRACE));
+    let mut earlier = note_of_earlier_runs(directory);
     if options.is_dry_run || !is_agreed {
-        let planned = match ottla_copy::fail_back(new, old, selection, grace, None).await {
+        let mut planned = match ottla_copy::fail_back(new, old, selection, grace, None).await {
             Ok(planned) => planned,
             Err(error) => return Ok(Err(error)),
         };
+        planned.notes.extend(earlier.take());
         show(&planned, true, out)?;
         if options.is_dry_run || planned.topics.is_empty() {
             return Ok(Ok(planned.left_out));
@@ -60,7 +62,10 @@ pub async fn run(
     let done = ottla_copy::fail_back(new, old, selection, grace, Some(safekeeping)).await;
     reporter.clear();
     match done {
-        Ok(done) => show(&done, false, out).map(|()| Ok(done.left_out)),
+        Ok(mut done) => {
+            done.notes.extend(earlier);
+            show(&done, false, out).map(|()| Ok(done.left_out))
+        }
         Err(error) => Ok(Err(error)),
     }
 }
@@ -71,6 +76,7 @@ fn show(failback: &Failback, is_planned: bool, out: &mut OutputWriter) -> Result
             Replacement::Diverged => "it has diverged",
             Replacement::Unrelated => "the other topic is no copy of it",
             Replacement::Tombstones => "it could miss tombstones",
+            Replacement::Purged => "it has deleted records that the new primary has",
         });
         let result = match (reason.is_some(), is_planned) {
             (true, true) => "would be replaced",

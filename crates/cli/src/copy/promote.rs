@@ -99,7 +99,8 @@ fn show(promotion: &Promotion, is_planned: bool, out: &mut OutputWriter) -> Resu
     // The copy of a topic that the source has deleted does not get outdated.
     let deleted = promotion.problems.iter().filter(|it| it.kind == ProblemKind::Deleted);
     let deleted = BTreeSet::from_iter(deleted.map(|it| &it.topic));
-    let followed = promotion.topics.iter().filter(|topic| !deleted.contains(&topic.name));
+    let are_all_deleted = promotion.topics.iter().all(|topic| deleted.contains(&topic.name));
+    let followed = promotion.topics.iter().filter(|topic| are_all_deleted || !deleted.contains(&topic.name));
     let age_ms = followed.map(age_ms).collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max());
     let aborted = promotion.transactions.iter().filter(|it| it.committed_ms.is_none()).count();
     let partial = promotion.transactions.len() - aborted;
@@ -125,7 +126,7 @@ fn show(promotion: &Promotion, is_planned: bool, out: &mut OutputWriter) -> Resu
     out.line(match (is_planned, promotion.left.is_empty()) {
         (true, _) => "nothing has been changed",
         (false, true) => "the topics are open to clients",
-        (false, false) => "only the promoted topics are open to clients: run the command again when the other copies are available",
+        (false, false) => "only the promoted topics are open to clients: if other copies were offline, run the command again when they are back",
     })?;
     Ok(out.flush()?)
 }

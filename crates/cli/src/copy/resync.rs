@@ -8,7 +8,8 @@ use ottla_client_sdk::Client;
 use ottla_copy::{Error, ResyncedTopic};
 use serde_json::json;
 
-use super::archive::Directory;
+use super::archive::{Directory, note_of_earlier_runs};
+use super::reporter::Reporter;
 use crate::output::{Column, OutputWriter};
 use crate::session::demand_consent;
 
@@ -25,6 +26,7 @@ pub async fn run(
     Arguments { topics, directory, is_dry_run, is_agreed }: Arguments<'_>,
     out: &mut OutputWriter,
 ) -> Result<Result<(), Error>> {
+    let earlier = note_of_earlier_runs(directory);
     // All are checked first, so that a mistyped name changes nothing.
     let mut planned = Vec::new();
     for name in BTreeSet::from_iter(topics) {
@@ -35,6 +37,7 @@ pub async fn run(
     }
     if is_dry_run || planned.iter().all(|topic| topic.reason.is_none()) {
         show(&planned, true, out)?;
+        drop(Reporter::with_notes(out, earlier.as_slice()));
         out.line("nothing was changed")?;
         return Ok(Ok(out.flush()?));
     }
@@ -60,6 +63,7 @@ pub async fn run(
         }
     }
     show(&done, false, out)?;
+    drop(Reporter::with_notes(out, earlier.as_slice()));
     out.line(
         "the replaced copies stay read-only, and the mirror (`ottla migrate --follow`) fills them again",
     )?;

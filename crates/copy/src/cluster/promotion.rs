@@ -255,6 +255,7 @@ fn describe_problems(promotion: &mut Promotion, topics: &[Described]) {
             }
             ProblemKind::Group => "check its offsets with `ottla group describe` before its consumers start",
             _ if !has_copy => "clients will not find the source's records here",
+            ProblemKind::Offline => "if the copy is available here, it is promoted as it is",
             _ => "the copy is promoted as it is, unless you leave it out with --exclude-topic",
         };
         promotion.notes.push(Note::new(problem.subject(), &problem.detail, advice));

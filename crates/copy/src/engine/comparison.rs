@@ -49,6 +49,24 @@ async fn compare_one(link: &Link<'_>, stretch: &Stretch<'_>) -> Result<(), Error
     Err(differs(link.sink, partition, &what))
 }
 
+/// Describes the unexpired records that the source has below the start of the copy, as after a restored disk has undone a purge.
+pub(super) async fn missing_start(
+    link: &Link<'_>,
+    partition: Partition<'_>,
+    source_start: i64,
+    copy_start: i64,
+) -> Result<Option<String>, Error> {
+    if copy_start <= source_start {
+        return Ok(None);
+    }
+    // The source's start may have advanced since it was asked.
+    let run = link.read(partition, copy_start - 1, copy_start).await?;
+    let is_expired = |batch: Batch<'_>| partition.topic.has_expired(batch.header().max_timestamp);
+    let is_missing = run.log_start < copy_start && !Batches::new(&run.batches).flatten().any(is_expired);
+    Ok(is_missing
+        .then(|| format!("begins at offset {copy_start}, but the source has records from {source_start} on")))
+}
+
 async fn find_difference(
     link: &Link<'_>,
     stretch: &Stretch<'_>,
@@ -190,7 +208,7 @@ pub(super) fn differs(sink: &dyn Sink, partition: Partition<'_>, what: &str) -> 
         format!("the backup of {partition} {what}: the source has lost records since; back up to a new place")
     } else {
         format!(
-            "the copy of {partition} {what}: delete topic {topic} on the target and copy it again, or leave it out"
+            "the copy of {partition} {what}: use `ottla migrate --resync {topic}`, which saves the records that only the copy has, or delete topic {topic} on the target and copy it again, or leave it out"
         )
     })
 }

@@ -9,7 +9,7 @@ use ottla_client_sdk::internals::CollectMap as _;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Link;
-use super::comparison::{Stretch, compare, differs};
+use super::comparison::{Stretch, compare, differs, missing_start};
 use super::ledger::{Ledger, count_groups};
 use super::transfer::{Job, transfer};
 use crate::cut;
@@ -188,6 +188,11 @@ async fn copy_and_compare(
                 }
                 let what =
                     format!("has offsets {start} to {end}, but should have {} to {}", cut.start, cut.end);
+                return Err(differs(link.sink, partition, &what));
+            }
+            if ledger.mode == Mode::Finish
+                && let Some(what) = missing_start(link, partition, cut.start, start).await?
+            {
                 return Err(differs(link.sink, partition, &what));
             }
             // What this run has copied, the sink has verified by checksums.

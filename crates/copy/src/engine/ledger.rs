@@ -67,7 +67,7 @@ impl Log {
 }
 
 pub(super) struct Ledger {
-    mode: Mode,
+    pub mode: Mode,
     is_dry_run: bool,
     /// As the sink has last got it.
     catalog: Option<Catalog>,

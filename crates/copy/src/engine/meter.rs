@@ -63,6 +63,12 @@ impl<'a> Meter<'a> {
         self.begin(stage, Work::default());
     }
 
+    /// Stops the reports until a stage begins or a lag is set.
+    pub(super) fn clear(&self) {
+        self.reading.set(None);
+        self.is_in_doubt.set(false);
+    }
+
     pub(super) fn begin(&self, stage: Stage, left: Work) {
         self.reading.set(Some(Reading { stage, left, since: (Instant::now(), left.bytes) }));
     }

@@ -31,6 +31,12 @@ impl<'a> Notes<'a> {
         }
     }
 
+    /// For a change of state, which may happen more than once.
+    pub(super) fn tell_again(&self, note: Note) {
+        self.told.borrow_mut().remove(&note);
+        self.tell([note]);
+    }
+
     pub(super) fn all(&self) -> Vec<Note> {
         self.told.borrow().iter().cloned().collect()
     }

@@ -72,6 +72,8 @@ pub enum Replacement {
     Unrelated,
     /// It is compacted, and the new primary may have dropped tombstones since the fork.
     Tombstones,
+    /// It has deleted records that the new primary still retains. A mirror only appends, so it could not bring them back.
+    Purged,
 }
 
 /// What is to become of one topic.
@@ -245,14 +247,37 @@ async fn plan<'a>(
         let is_behind =
             new_bounds.iter().zip(&bounds).any(|(new, old)| old.start < old.end && old.end < new.end);
         let is_old = |safe_ms| pair.complete_ms().is_none_or(|complete_ms| complete_ms < safe_ms);
-        let replacement = match has_diverged {
-            true => Some(Replacement::Diverged),
-            false => (is_behind && deletions_remain_since_ms(&topic).is_some_and(is_old))
-                .then_some(Replacement::Tombstones),
+        let replacement = if has_diverged {
+            Some(Replacement::Diverged)
+        } else if is_behind && deletions_remain_since_ms(&topic).is_some_and(is_old) {
+            Some(Replacement::Tombstones)
+        } else {
+            let is_purged = is_purged(source, pair.new.known(), &topic, [&bounds, &new_bounds]).await?;
+            is_purged.then_some(Replacement::Purged)
         };
         Ok(Step { pair, bounds, forks, replacement })
     });
     steps.buffered(SETTLING_MAX).try_collect().await
+}
+
+/// Whether the new primary has records below the start of an old log. Expired records do not count, since the two clusters delete those
+/// at different times.
+async fn is_purged(
+    source: &Brokers,
+    new_topic: KnownTopic<'_>,
+    settings: &Topic,
+    [old, new]: [&[Bounds]; 2],
+) -> Result<bool, Error> {
+    for ((log, old), new) in new_topic.logs().zip(old).zip(new) {
+        let until = old.start.min(new.end);
+        if new.start < until {
+            let (last, _) = saving::read_headers((source, log, new), until - 1, until).await?;
+            if last.first().is_none_or(|header| !settings.has_expired(header.max_timestamp)) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 impl Step<'_> {

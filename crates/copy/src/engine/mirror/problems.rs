@@ -133,8 +133,8 @@ fn of_topic(name: &str, track: &Track, listing: &Listing) -> Vec<Problem> {
         State::Spared => {
             return vec![problem(
                 ProblemKind::Other,
-                "it is not copied, since other topics of its source were promoted",
-                false,
+                "it is not copied, since other topics of its source were promoted: promote the remaining copies, or delete the promoted topics",
+                true,
             )];
         }
         State::Taken | State::Finished => return Vec::new(),

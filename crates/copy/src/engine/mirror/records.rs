@@ -16,7 +16,7 @@ use super::lane::Lane;
 use super::seam::{self, Seam};
 use super::{Mirror, POLL_INTERVAL};
 use crate::engine::PARTITIONS_AT_ONCE;
-use crate::engine::comparison::{Stretch, check_markers_remain};
+use crate::engine::comparison::{Stretch, check_markers_remain, missing_start};
 use crate::engine::meter::Work;
 use crate::engine::tombstones::note_old_end;
 use crate::engine::transfer::{Job, transfer};
@@ -241,7 +241,16 @@ async fn verify(
         Seam::Unknown if lane.found_ms(ProblemKind::Diverged).is_some() => {
             return Err(Error::Differs("has diverged earlier".to_owned()));
         }
+        Seam::Unknown if seam::is_inside_batch(link, partition, &source.bounds, copy.end).await? => {
+            return Err(Error::Differs(format!(
+                "ends at offset {}, inside of a batch of the source",
+                copy.end
+            )));
+        }
         Seam::Same | Seam::Unknown => {}
+    }
+    if let Some(what) = missing_start(link, partition, source.bounds.start, copy.start).await? {
+        lane.find(ProblemKind::Missed, &format!("{what}, which `ottla migrate --resync` copies again"));
     }
     let undecided = Stretch { partition, log, from: copy.stable.max(start), until: copy.end };
     check_markers_remain(link, &undecided).await.map_err(|error| match error {

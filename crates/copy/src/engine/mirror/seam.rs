@@ -6,7 +6,7 @@ use ottla_protocol::records::{Batch, Batches};
 use crate::engine::Link;
 use crate::engine::compacted::Lacking;
 use crate::error::Error;
-use crate::model::{Partition, Run};
+use crate::model::{Bounds, Partition, Run};
 
 /// If a cleaner has removed the last batch, earlier ones are compared, from this many offsets before the end.
 const DEPTHS: [i64; 3] = [1, 64, 4096];
@@ -55,6 +55,21 @@ pub(super) async fn compare(
         }
     }
     Ok(Seam::Unknown)
+}
+
+/// Whether the next batch to copy begins before `end`. A copy ends between two batches, so the source has then written these offsets again.
+pub(super) async fn is_inside_batch(
+    link: &Link<'_>,
+    partition: Partition<'_>,
+    source: &Bounds,
+    end: i64,
+) -> Result<bool, Error> {
+    let from = end.max(source.start);
+    if end == 0 || from >= source.end {
+        return Ok(false);
+    }
+    let run = link.read(partition, from, from + 1).await?;
+    Ok(with_records(&run).first().is_some_and(|batch| batch.header().base_offset.0 < end))
 }
 
 fn with_records(run: &Run) -> Vec<Batch<'_>> {

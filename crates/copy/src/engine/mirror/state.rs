@@ -77,7 +77,9 @@ impl State {
             (Other, Finished) => {
                 State::Conflict("the standby has a finished copy of an earlier topic of this name")
             }
-            (_, Foreign) => State::Conflict("the standby's topic is a copy from another cluster"),
+            (_, Foreign) => State::Conflict(
+                "the standby's topic is a copy from another cluster, so check the mirror's --from first",
+            ),
             (_, Cut) => State::Conflict(
                 "a migration was interrupted while finishing it, and has to be repeated without --follow",
             ),

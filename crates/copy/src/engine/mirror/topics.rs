@@ -1,9 +1,10 @@
 //! Compares the topics of the two clusters, and decides what is to be done for each. It only asks for metadata, so no partition holds it up.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use ottla_client_sdk::Uuid;
 use ottla_protocol::copies::ProblemKind;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::{Instant, timeout};
@@ -22,6 +23,8 @@ use crate::report::Note;
 
 /// Nothing is created, changed or deleted on the word of an older listing.
 const LISTING_AGE_MAX: Duration = Duration::from_secs(5);
+/// Within this time, a mirror creates the copy of a new topic that it selects.
+const ADOPTION_MAX: Duration = Duration::from_secs(5);
 
 /// Returns the error that ends the mirror.
 pub(super) async fn keep_listing(mirror: &Mirror<'_>) -> Error {
@@ -54,8 +57,13 @@ pub(super) async fn keep_listing(mirror: &Mirror<'_>) -> Error {
 
 /// Ends when no topic is left to mirror.
 pub(super) async fn reconcile(mirror: &Mirror<'_>, chores: &UnboundedSender<Chore>) -> Result<(), Error> {
-    let mut reconciler =
-        Reconciler { mirror, chores, rivals: Rivals::default(), takes_over: mirror.following.takes_over };
+    let mut reconciler = Reconciler {
+        mirror,
+        chores,
+        rivals: Rivals::default(),
+        last_seen_ms: BTreeMap::new(),
+        takes_over: mirror.following.takes_over,
+    };
     loop {
         let began = Instant::now();
         match reconciler.pass().await {
@@ -99,6 +107,8 @@ struct Reconciler<'a> {
     mirror: &'a Mirror<'a>,
     chores: &'a UnboundedSender<Chore>,
     rivals: Rivals,
+    /// For inherited copies without a complete round: when their previous holder last reported on them.
+    last_seen_ms: BTreeMap<Uuid, i64>,
     /// Whether it claims the copies even from a run that is alive.
     takes_over: bool,
 }
@@ -114,6 +124,8 @@ impl Reconciler<'_> {
         self.update_tracks(&listed, &copies, asked);
         mirror.reconciled.set(listed.asked);
         if mirror.is_waiting.get() {
+            mirror.link.meter.clear();
+            note_uncovered(mirror);
             return Ok(());
         }
         if listed.answered.elapsed() < LISTING_AGE_MAX {
@@ -147,7 +159,7 @@ impl Reconciler<'_> {
         };
         let must_wait = !self.takes_over && copies.iter().any(has_priority);
         if mirror.is_waiting.replace(must_wait) != must_wait {
-            mirror.link.notes.tell([note_of_waiting(must_wait)]);
+            mirror.link.notes.tell_again(note_of_waiting(must_wait));
         }
         if must_wait {
             mirror.standby.resign();
@@ -162,6 +174,9 @@ impl Reconciler<'_> {
             copies.iter_mut().map(|(name, copy)| (name.as_str(), copy)).filter(is_free).collect();
         for (name, copy) in &free {
             self.rivals.note_claim(copy);
+            if copy.round_ms.is_none() && copy.seen_ms > 0 {
+                self.last_seen_ms.entry(copy.id).or_insert(copy.seen_ms);
+            }
             // No lane of an earlier claim may write under the new one.
             if let Some(track) = mirror.tracks.borrow_mut().get_mut(*name) {
                 track.enter(State::Taken);
@@ -223,19 +238,21 @@ impl Reconciler<'_> {
             if let Some(Ok(topic)) = listing.topics.get(&name) {
                 track.has_drifted |= track.topic.replace(topic.clone()).is_some_and(|known| known != *topic);
                 if let (State::Mirrored, Some(copy)) = (state, copy) {
-                    update_lanes(mirror, track, topic, copy);
+                    update_lanes(mirror, track, topic, copy, self.last_seen_ms.get(&copy.id).copied());
                 }
             }
             track.gone_ms = state.is_gone().then(|| track.gone_ms.unwrap_or_else(now_ms));
             track.holds_offsets = match state {
-                State::New | State::Unreadable | State::Recreated | State::Conflict(_) => true,
+                State::New | State::Unreadable | State::Recreated | State::Conflict(_) | State::Spared => {
+                    true
+                }
                 State::Mirrored => track.wider_since.is_some(),
                 State::Deleted => listed.answered < track.since + METADATA_LAG_MAX,
                 // A topic that is being finished is no longer written.
                 State::Taken => {
                     copy.is_some_and(|it| it.holder >= 0 || it.problems.iter().any(|it| it.holds_offsets))
                 }
-                State::Spared | State::Finished => false,
+                State::Finished => false,
             };
         }
     }
@@ -296,7 +313,13 @@ fn inherit(mirror: &Mirror<'_>, name: &str, track: &mut Track, copy: Option<&Sto
     mirror.link.notes.tell(is_doubtful.then(|| tombstones::missed(name)));
 }
 
-fn update_lanes(mirror: &Mirror<'_>, track: &mut Track, topic: &Rc<Topic>, copy: &Stored) {
+fn update_lanes(
+    mirror: &Mirror<'_>,
+    track: &mut Track,
+    topic: &Rc<Topic>,
+    copy: &Stored,
+    last_seen_ms: Option<i64>,
+) {
     track.wider_since =
         (copy.partitions > topic.partitions).then(|| track.wider_since.unwrap_or_else(Instant::now));
     track.keep_lanes(topic.each_partition().count());
@@ -304,9 +327,27 @@ fn update_lanes(mirror: &Mirror<'_>, track: &mut Track, topic: &Rc<Topic>, copy:
         lane.topic.replace(topic.clone());
     }
     for index in (0..topic.partitions).skip(track.lanes.len()) {
-        track.lanes.push(Rc::new(Lane::new(topic.clone(), index, track.findings.clone(), copy.round_ms)));
+        let lane = Lane::new(topic.clone(), index, track.findings.clone(), copy.round_ms);
+        // A first copy began no later than its last report. So an old report shows that tombstones are at risk; a recent one shows nothing.
+        let outdated_ms = last_seen_ms.filter(|ms| Some(*ms) < tombstones::deletions_remain_since_ms(topic));
+        lane.log.complete_ms.update(|round_ms| round_ms.or(outdated_ms));
+        track.lanes.push(Rc::new(lane));
         mirror.hurry.send_replace(());
     }
+}
+
+/// Names the topics that a waiting mirror selects, and the running one does not.
+fn note_uncovered(mirror: &Mirror<'_>) {
+    let tracks = mirror.tracks.borrow();
+    let uncovered =
+        tracks.iter().filter(|(_, it)| it.state == State::New && it.since.elapsed() >= ADOPTION_MAX);
+    mirror.link.notes.tell(uncovered.map(|(name, _)| {
+        Note::new(
+            format!("topic {name}"),
+            "it is not copied: this mirror is waiting, and the one that runs has made no copy of it",
+            "restart the running mirror with a selection that includes the topic, or stop it so that this one takes over",
+        )
+    }));
 }
 
 fn note_of_waiting(is_waiting: bool) -> Note {

@@ -139,6 +139,8 @@ pub(crate) struct Stored {
     pub positions: BTreeMap<(String, String, i32), i64>,
     pub committed_count: usize,
     pub round: Option<Round>,
+    pub seen_ms: i64,
+    pub is_promoted: bool,
     pub missed_tombstones: BTreeSet<String>,
     pub problems: BTreeMap<String, Vec<Problem>>,
 }

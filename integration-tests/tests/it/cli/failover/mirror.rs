@@ -41,6 +41,8 @@ fn a_reused_name_is_mirrored_only_after_a_resync_or_pruning() {
     assert_eq!(values(&standby, "t"), json!(["old"]));
     assert_eq!(saved_values(&ottla(&standby, &format!("{resync} t --yes"))), json!(["old"]));
     await_values(&standby, "t", &["new"]);
+    let repeated = json!(ottla(&standby, &format!("{resync} t --yes"))).to_string();
+    assert!(repeated.contains("earlier runs have saved records in"), "{repeated}");
 
     drop(mirror);
     assert_eq!(values(&standby, "gone"), json!(["old"]));
@@ -95,21 +97,27 @@ fn only_the_mirror_shortens_retention_and_a_promotion_names_what_differs() {
 #[test]
 fn a_second_mirror_waits_unless_it_has_other_topics() {
     let (primary, standby) = (broker(), broker());
-    ["t", "other"].iter().for_each(|name| produce(&primary, name, "0\n"));
+    ["t", "other", "extra"].iter().for_each(|name| produce(&primary, name, "0\n"));
     let mut first = Mirror::start(&primary, &standby, &["--topic", "t"]);
     await_values(&standby, "t", &["0"]);
     let mut beside = Mirror::start(&primary, &standby, &["--topic", "other"]);
     await_values(&standby, "other", &["0"]);
-    let mut second =
-        Mirror(spawn(&standby, &["migrate", "--from", &primary.bootstrap(), "--follow", "--topic", "t"]));
+    let mut second = Mirror(spawn(
+        &standby,
+        &["migrate", "--from", &primary.bootstrap(), "--follow", "--topic", "t|extra"],
+    ));
     let lines = lines_of(second.0.stderr.take());
     wait_until(TIMEOUT, "its note", || lines.try_iter().find(|line| line.contains("this one waits")));
+    wait_until(TIMEOUT, "a warning", || {
+        lines.try_iter().find(|line| line.contains("extra: it is not copied"))
+    });
     produce(&primary, "t", "1\n");
     await_values(&standby, "t", &["0", "1"]);
     assert_eq!(first.0.try_wait().expect("a child"), None);
     drop(first);
     produce(&primary, "t", "2\n");
     await_values(&standby, "t", &["0", "1", "2"]);
+    await_values(&standby, "extra", &["0"]);
     assert_fails(
         &primary,
         &format!("migrate --from {} --follow", standby.bootstrap()),
@@ -136,6 +144,7 @@ fn a_standby_of_15119d36_is_continued_before_and_after_its_upgrade() {
     ottla(&primary, "group reset billing --topic t --to 2");
     await_column(&standby, "group describe billing", "committed", &json!([2]));
     assert_eq!(standby_health(&standby)["problems"], json!([]), "nothing new is stored at level 10");
+    assert_eq!(standby_health(&standby)["are_problems_known"], false);
 
     ottla(&standby, "cluster upgrade --yes");
     await_problems(&standby, &["gone deleted"]);

@@ -72,6 +72,22 @@ fn replaced_topics_are_restored_from_the_directory_of_several_runs() {
 }
 
 #[test]
+fn a_failback_brings_back_purged_records_unless_they_have_expired() {
+    let (old, new, saved) = (broker(), broker(), directory());
+    produce(&old, "purged", "0\n1\n");
+    let lines = b"{\"value\": \"0\", \"timestamp_ms\": 1500000000000}\n";
+    said_with(&old, &["produce", "expired", "--json"], lines);
+    produce(&old, "expired", "1\n");
+    ottla(&new, &format!("migrate --from {}", old.bootstrap()));
+    for topic in ["expired", "purged"] {
+        ottla(&old, &format!("topic purge {topic} --before 1 --yes"));
+    }
+    let done = of_kind(&fail_back(&new, &old, saved.path(), ""), "failback");
+    assert_eq!(column(&done, "result"), json!(["continued", "replaced"]));
+    assert_eq!(values(&old, "purged"), json!(["0", "1"]));
+}
+
+#[test]
 fn a_failback_finds_other_records_in_the_middle_of_the_copy() {
     let (old, new, saved) = (broker(), broker(), directory());
     let (topic, topic_id) = (create(&old), create(&new).id);

@@ -70,8 +70,13 @@ impl<const IS_CONTINUED: bool> Standby for MemorySink<'_, IS_CONTINUED> {
         let copy = |name: &String, logs: &[MemoryLog]| Stored {
             id: Uuid([name.as_bytes()[0]; 16]),
             partitions: logs.len() as i32,
-            stage: if stored.opened.contains_key(name) { Stage::Opened } else { Stage::Copying },
+            stage: match (stored.opened.contains_key(name), stored.is_promoted) {
+                (true, true) => Stage::Promoted,
+                (true, false) => Stage::Opened,
+                (false, _) => Stage::Copying,
+            },
             origin: name.clone(),
+            seen_ms: stored.seen_ms,
             epoch: stored.epochs[name],
             is_ours: self.claims.borrow().contains_key(name) && !self.is_taken(name),
             round_ms: stored

@@ -129,3 +129,61 @@ async fn missed_records_are_reported_and_what_the_standby_loses_is_copied_again(
     assert_eq!(stored.borrow().logs, *source.logs.borrow());
     assert!(stored.borrow().positions.values().eq(&[2, 1]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_long_pause_before_the_first_round_is_remembered_as_missed_tombstones() {
+    for (pause_hours, is_missed) in [(48, true), (1, false)] {
+        let source = MemorySource { is_compacted: true, ..source(&[("a", &[log(&[Keyed(1)])])]) };
+        let stored = followed(&source).await;
+        let round = stored.borrow_mut().round.take().unwrap();
+        stored.borrow_mut().seen_ms = round.time_ms - pause_hours * 3_600_000;
+        edit(&source, 0, |log| {
+            let [removed, _] = [Keyed(1), Keyed(2)].map(|entry| log.push(entry, 0));
+            log.batches.remove(&removed);
+        });
+        follow(&source, &sink(&stored), &Heard::default(), simulate(SECOND)).await;
+        assert_eq!(stored.borrow().logs, *source.logs.borrow());
+        assert_eq!(stored.borrow().missed_tombstones.contains("a"), is_missed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_that_is_not_copied_after_a_partial_promotion_holds_back_offsets() {
+    let source = source(&[("a", &[log(&[])]), ("b", &[log(&[])])]);
+    let stored = followed(&source).await;
+    stored.borrow_mut().opened.insert("a".to_owned(), Vec::new());
+    stored.borrow_mut().is_promoted = true;
+    follow(&source, &sink(&stored), &Heard::default(), async {
+        simulate(5 * SECOND).await;
+        assert!(continue_other_topic(&source, &stored).await);
+        source.logs.borrow_mut().insert("output".to_owned(), vec![log(&[Plain(1)])]);
+        assert!(!continue_other_topic(&source, &stored).await);
+        assert_eq!(problems(&stored), ["output other holds"]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_ends_inside_a_batch_of_the_source_has_diverged() {
+    let source = source(&[("a", &[log(&[Keyed(1)])])]);
+    let stored = followed(&source).await;
+    edit(&source, 0, |all| {
+        *all = log(&[Plain(1)]);
+        all.trim(1);
+    });
+    follow(&source, &sink(&stored), &Heard::default(), simulate(2 * SECOND)).await;
+    assert_eq!(problems(&stored), ["a diverged holds"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_begins_after_its_source_is_reported_and_not_finished() {
+    let source = source(&[("a", &[log(&[Keyed(1); 3])])]);
+    edit(&source, 0, |log| log.trim(2));
+    let stored = followed(&source).await;
+    edit(&source, 0, |all| *all = log(&[Keyed(1); 3]));
+    follow(&source, &sink(&stored), &Heard::default(), simulate(2 * SECOND)).await;
+    assert_eq!(problems(&stored), ["a missed"]);
+    let error = copy(&source, &stored, Mode::Finish).await.unwrap_err().to_string();
+    assert!(error.contains("begins at offset 2") && error.contains("--resync a"), "{error}");
+    assert!(stored.borrow().opened.is_empty() && stored.borrow().cuts.is_empty());
+}
