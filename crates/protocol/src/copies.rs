@@ -59,7 +59,7 @@ const KINDS: [(ProblemKind, &str, &str); 12] = [
     (
         ProblemKind::Deleted,
         "deleted",
-        "delete the copy if it is no longer needed, or run the mirror with --prune",
+        "delete the copy if it is no longer needed; a mirror with --prune does that after its delay",
     ),
     (ProblemKind::Settings, "settings", "remove the cause; the mirror keeps retrying"),
     (ProblemKind::Missed, "missed", "use a longer retention on the source; this warning ends after a day"),
@@ -71,9 +71,9 @@ const KINDS: [(ProblemKind, &str, &str); 12] = [
     (
         ProblemKind::Unattended,
         "unattended",
-        "start `ottla migrate --follow`, or delete a copy that is no longer mirrored",
+        "start `ottla migrate --follow`; if the source is lost, run `ottla migrate --promote`",
     ),
-    (ProblemKind::Other, "other", "see the mirror's output"),
+    (ProblemKind::Other, "other", "the mirror's earlier notes have the details"),
 ];
 
 impl ProblemKind {
