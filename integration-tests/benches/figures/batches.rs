@@ -22,7 +22,7 @@ use crate::ms;
 
 const PATIENCE: Duration = Duration::from_secs(300);
 /// Of Produce and Fetch: the last that has the topic's name.
-const VERSION: i16 = 12;
+pub const VERSION: i16 = 12;
 pub const BATCH_RECORDS: usize = 64;
 /// As many requests as an idempotent producer has.
 const IN_FLIGHT: usize = 5;
@@ -131,12 +131,12 @@ pub fn in_parallel(partitions: i32, work: impl Fn(i32) -> usize + Sync) -> [f64;
     [bytes as f64, began.elapsed().as_secs_f64()]
 }
 
-fn named(topic: &str) -> Topic {
+pub fn named(topic: &str) -> Topic {
     Topic { name: topic.to_owned(), id: Uuid::default() }
 }
 
 /// A produce request with acks=all, and this batch for each of the partitions.
-fn body(topic: &str, partitions: &[i32], batch: &[u8]) -> Bytes {
+pub fn body(topic: &str, partitions: &[i32], batch: &[u8]) -> Bytes {
     let mut request = produce_request(&named(topic), batch, -1, VERSION);
     let data = &mut request.topic_data[0].partition_data;
     *data = partitions.iter().map(|&index| PartitionProduceData { index, ..data[0].clone() }).collect();
@@ -144,7 +144,7 @@ fn body(topic: &str, partitions: &[i32], batch: &[u8]) -> Bytes {
 }
 
 /// Sends a produce request until all its partitions take it. Returns the offset in the first one.
-fn write(connection: &mut Connection, body: &[u8]) -> i64 {
+pub fn write(connection: &mut Connection, body: &[u8]) -> i64 {
     wait_until(PATIENCE, "leaders that take a write", || {
         let correlation = connection.send_body(ApiKey::Produce, VERSION, body);
         let reply: ProduceResponse = connection.reply_to(correlation, VERSION);

@@ -8,18 +8,20 @@ use std::os::unix::fs::FileExt;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use ottla_integration_tests::wait::let_pass;
 use ottla_integration_tests::work_directory;
+use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::sample::Sample;
-use crate::{Options, median, ms};
+use crate::{Options, median_ms};
 
 /// Requests that a client has in flight, as with librdkafka.
 const IN_FLIGHT: usize = 4;
 /// About a full batch of librdkafka.
 const CHUNK: usize = 1 << 20;
 const TRIES: usize = 3;
+/// The size and the alignment of a direct write.
+const BLOCK: usize = 4096;
 
 /// MB/s of this many threads that each append to a file and sync it.
 pub fn synced_mb_s(options: &Options, threads: i32) -> f64 {
@@ -38,16 +40,35 @@ pub fn synced_mb_s(options: &Options, threads: i32) -> f64 {
     bytes as f64 / 1e6 / began.elapsed().as_secs_f64()
 }
 
-/// The median milliseconds to append these bytes and sync them.
-pub fn sync_ms(options: &Options, bytes: &[u8], pause: Duration) -> f64 {
-    let file = file();
-    let once = |_| {
-        let_pass(pause);
-        let began = Instant::now();
-        append_and_sync(&file, bytes);
-        ms(began.elapsed())
-    };
-    median((0..options.scaled(100)).map(once).collect())
+/// The median milliseconds until a server has received this request, written it, synced it and replied.
+///
+/// Like the journal, the server overwrites a file with direct writes. An append would also have to sync the file's size, and a
+/// broker could beat that.
+pub fn synced_reply_ms(request: &[u8], length: Duration) -> f64 {
+    let (file, request_bytes) = (file(), request.len());
+    // A file system that refuses direct writes also refuses the journal's.
+    fcntl_setfl(&file, OFlags::DIRECT).ok();
+    let (mut client, thread) = server(move |mut stream| {
+        let mut memory = vec![b'x'; CHUNK + BLOCK];
+        let start = memory.as_ptr().align_offset(BLOCK);
+        let aligned = &mut memory[start..start + CHUNK];
+        append_and_sync(&file, aligned);
+        let mut position = 0;
+        while stream.read_exact(&mut aligned[..request_bytes]).is_ok() {
+            file.write_all_at(&aligned[..request_bytes.next_multiple_of(BLOCK)], position as u64)
+                .expect("room on the disk");
+            file.sync_data().expect("a disk that syncs");
+            stream.write_all(b"ok").expect("the client reads");
+            position = (position + BLOCK) % CHUNK;
+        }
+    });
+    let p50 = median_ms(length, || {
+        client.write_all(request).expect("the server reads");
+        client.read_exact(&mut [0; 2]).expect("the server answers");
+    });
+    drop(client);
+    thread.join().expect("the server ends");
+    p50
 }
 
 /// Seconds of CPU per GB of a server that receives, checksums and writes, and of one that reads and sends.

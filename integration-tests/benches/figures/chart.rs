@@ -1,5 +1,7 @@
 //! Draws the ratios to Kafka as bars on a logarithmic scale, so that half and double are equally long.
 
+use crate::report::ABOUT_EQUAL;
+
 const WIDTH: usize = 1060;
 const ROW_HEIGHT: usize = 22;
 const TOP: usize = 40;
@@ -12,11 +14,12 @@ const BAR_MAX: f64 = 150.0;
 const STYLE: &str = "svg{font:13px sans-serif;fill:#1f2328}.back{fill:#fff}.win{fill:#2f81f7}.loss{fill:#db6d28}\
                      @media(prefers-color-scheme:dark){svg{fill:#e6edf3}.back{fill:#0d1117}}";
 
-/// One bar for each name and ratio.
-pub fn svg(ratios: &[(String, f64)]) -> String {
+/// One bar for each name and ratio. A row without a ratio has no bar.
+pub fn svg(ratios: &[(String, Option<f64>)]) -> String {
     // A ratio of 0 has no logarithm.
     let doublings = |ratio: f64| ratio.max(0.005).log2();
-    let widest = ratios.iter().map(|(_, ratio)| doublings(*ratio).abs()).fold(1.0, f64::max);
+    let widest =
+        ratios.iter().filter_map(|(_, ratio)| *ratio).map(|ratio| doublings(ratio).abs()).fold(1.0, f64::max);
     let height = TOP + ratios.len() * ROW_HEIGHT + 10;
     let mut lines = vec![
         format!(r#"<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" viewBox="0 0 {WIDTH} {height}">"#),
@@ -27,6 +30,11 @@ pub fn svg(ratios: &[(String, f64)]) -> String {
     ];
     for (index, (name, ratio)) in ratios.iter().enumerate() {
         let top = TOP + index * ROW_HEIGHT;
+        lines.push(text(NAMES_END, top + 12, "end", &name.replace('`', "")));
+        let Some(ratio) = ratio else {
+            lines.push(text(MIDDLE + 5.0, top + 12, "start", ABOUT_EQUAL));
+            continue;
+        };
         let length = doublings(*ratio).abs() / widest * BAR_MAX;
         let (class, left, figure_at, anchor) = if *ratio < 1.0 {
             ("loss", MIDDLE - length, MIDDLE - length - 5.0, "end")
@@ -34,7 +42,6 @@ pub fn svg(ratios: &[(String, f64)]) -> String {
             ("win", MIDDLE, MIDDLE + length + 5.0, "start")
         };
         lines.extend([
-            text(NAMES_END, top + 12, "end", &name.replace('`', "")),
             format!(r#"<rect class="{class}" x="{left:.0}" y="{top}" width="{length:.0}" height="15"/>"#),
             text(figure_at, top + 12, anchor, &format!("{ratio:.2}")),
         ]);

@@ -4,19 +4,16 @@ use crate::loads::Loads;
 use crate::report::{Better, Report};
 use crate::sample::Sample;
 use crate::turns::{Pair, Role, sync_disk};
-use crate::{Options, load};
+use crate::{Options, load, mb_s};
 
 pub fn figures(options: &Options, report: &mut Report) {
     let (pair, mut java) = (Pair::clusters(options, &[Role::Baseline]), Loads::java());
-    // Three compilers share the machine, so the first warming is long.
-    for (topic, partitions, warm_ms) in [("few", 6, 20_000), ("many", 200, 3_000)] {
-        pair.create_topic(topic, partitions);
-        pair.warm(warm_ms, |side, length| java.run::<2>("flood", side, topic, length));
-        let [written, _] =
-            pair.measure(1_500, |side, length| side.cost(|| java.run("flood", side, topic, length)));
-        let name = format!("writing to {partitions} partitions with 3 replicas, MB/s");
-        report.beside_kafka(&name, &written, Better::Higher);
-    }
+    pair.create_topic("few", 6);
+    pair.create_topic("many", 200);
+    // Three compilers share the machine, so the warming is long.
+    pair.warm(23_000, |side, length| java.run::<2>("flood", side, "many", length));
+    let [written] = pair.measure(1_500, |side, length| [mb_s(java.run("flood", side, "many", length))]);
+    report.beside_kafka("writing to 200 partitions with 3 replicas, MB/s", &written, Better::Higher);
     if options.tune {
         return;
     }

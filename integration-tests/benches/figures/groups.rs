@@ -44,13 +44,10 @@ fn joins(pair: &Pair<'_>, report: &mut Report) {
         [figure, (side.cpu_s() - before) * 1e3 / began.elapsed().as_secs_f64()]
     };
     pair.warm(5_000, |side, length| join("pause", side, length));
-    let [pause, _] = pair.measure(1_000, |side, length| join("pause", side, length));
-    let [settled, cpu] = pair.measure(1_000, |side, length| join("join", side, length));
-    for (name, figures) in [
-        ("longest gap between the others' records, ms", pause),
-        ("time to settle, ms", settled),
-        ("broker CPU, ms/s", cpu),
-    ] {
+    let [pause] = pair.measure(1_000, |side, length| [join("pause", side, length)[0]]);
+    let [cpu] = pair.measure(1_000, |side, length| [join("join", side, length)[1]]);
+    for (name, figures) in [("longest gap between the others' records, ms", pause), ("broker CPU, ms/s", cpu)]
+    {
         report.beside_kafka(&format!("a consumer joins a group of 200: {name}"), &figures, Better::Lower);
     }
 }

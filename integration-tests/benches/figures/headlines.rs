@@ -18,7 +18,7 @@ const NAMES: [&str; 9] = [
 
 pub fn choose(report: &Report) -> Vec<&Compared> {
     let mut losses: Vec<_> = report.compared.iter().filter(|row| row.is_loss()).collect();
-    losses.sort_by(|one, other| one.ratio.total_cmp(&other.ratio));
+    losses.sort_by(|one, other| one.ratio.partial_cmp(&other.ratio).expect("a loss is a number"));
     if let Some(row) = losses.first().filter(|row| row.is_starved()) {
         println!("the README lacks the page's worst loss, in which Kafka was starved: {}", row.name);
     }

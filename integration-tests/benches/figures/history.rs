@@ -34,31 +34,28 @@ fn brokers() -> [Broker; 2] {
 
 fn cpu(options: &Options, report: &mut Report) {
     let brokers = brokers();
-    for (topic, partitions, what) in
-        [("one", 1, "1 partition"), ("many", TOPIC_PARTITIONS, "1,000 partitions")]
-    {
-        let flood = Flood { topic, partitions, request_partitions: 1_000, batch_records: 1, value: &VALUE };
-        let seconds_per_byte = |broker: &Broker| {
-            let before = process::cpu_s(broker.pid());
-            let [bytes, _] = flood.run(Connection::open(broker.address()), options.time(1_000));
-            (process::cpu_s(broker.pid()) - before) / bytes
-        };
-        for broker in &brokers {
-            Connection::open(broker.address()).create_topic(topic, partitions, &[]);
-            seconds_per_byte(broker);
-        }
-        let turn = |turn: usize| {
-            let mut costs = [0.0; 2];
-            for side in [turn % 2, 1 - turn % 2] {
-                sync_disk();
-                costs[side] = seconds_per_byte(&brokers[side]);
-            }
-            100.0 * costs[0] / costs[1]
-        };
-        let percent: Sample = (0..options.turns() * TURNS_FACTOR).map(turn).collect();
-        let name = format!("batches of 1 record to {what}: broker CPU with the history, % of that without");
-        report.row(&name, &percent, "aim: below 102");
+    let (topic, partitions) = ("many", TOPIC_PARTITIONS);
+    let flood = Flood { topic, partitions, request_partitions: 1_000, batch_records: 1, value: &VALUE };
+    let seconds_per_byte = |broker: &Broker| {
+        let before = process::cpu_s(broker.pid());
+        let [bytes, _] = flood.run(Connection::open(broker.address()), options.time(1_000));
+        (process::cpu_s(broker.pid()) - before) / bytes
+    };
+    for broker in &brokers {
+        Connection::open(broker.address()).create_topic(topic, partitions, &[]);
+        seconds_per_byte(broker);
     }
+    let turn = |turn: usize| {
+        let mut costs = [0.0; 2];
+        for side in [turn % 2, 1 - turn % 2] {
+            sync_disk();
+            costs[side] = seconds_per_byte(&brokers[side]);
+        }
+        100.0 * costs[0] / costs[1]
+    };
+    let percent: Sample = (0..options.turns() * TURNS_FACTOR).map(turn).collect();
+    let name = "batches of 1 record to 1,000 partitions: broker CPU with the history, % of that without";
+    report.row(name, &percent, "aim: below 102");
 }
 
 fn memory(options: &Options, report: &mut Report) {

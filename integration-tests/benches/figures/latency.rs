@@ -12,9 +12,8 @@ use ottla_protocol::ids::Uuid;
 
 use crate::load::{PATIENCE, one_record};
 use crate::report::{Better, Report};
-use crate::sample::Sample;
 use crate::turns::{Pair, Side};
-use crate::{Options, ceilings, median, ms};
+use crate::{Options, median, ms};
 
 const TOPIC: &str = "fresh";
 /// Of Produce and Fetch: the last that has the topic's name.
@@ -40,14 +39,6 @@ pub fn figures(options: &Options, report: &mut Report) {
         "one record with `acks=1` to a consumer that polls without waiting, ms",
         &polled,
         Better::Lower,
-    );
-
-    let synced: Sample =
-        (0..options.turns()).map(|_| ceilings::sync_ms(options, &one_record(), PAUSE)).collect();
-    report.row(
-        "one record on disk and at its consumer, ms",
-        all.ottla(),
-        &format!("{synced}: a write and an fdatasync"),
     );
 }
 

@@ -1,4 +1,4 @@
-//! The records of the loads, and the load from librdkafka.
+//! The records and the pace of the loads, and the load from librdkafka.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
@@ -29,6 +29,33 @@ pub fn now_ms() -> i64 {
 /// A batch of one record.
 pub fn one_record() -> Vec<u8> {
     Batch::of(&[&VALUE], now_ms()).encode()
+}
+
+/// Words and random numbers, more than a batch holds.
+pub fn text() -> Vec<u8> {
+    let mut state = 0x2545_f491_4f6c_dd1d_u64;
+    let words = ["broker", "offset", "partition", "leader", "epoch", "record", "batch", "topic"];
+    let mut text = Vec::new();
+    while text.len() < 4 << 20 {
+        state ^= state << 13;
+        state ^= state >> 7;
+        state ^= state << 17;
+        text.extend_from_slice(words[(state % 8) as usize].as_bytes());
+        text.extend_from_slice(format!("={:x} ", state >> 40).as_bytes());
+    }
+    text
+}
+
+/// Calls `step` with 0, 1, 2 and so on at the end of each interval, for this long. Returns the number of calls, which is at least 1.
+pub fn repeat_at(interval: Duration, length: Duration, mut step: impl FnMut(usize)) -> usize {
+    let (began, mut due, mut count) = (Instant::now(), Duration::ZERO, 0);
+    while count == 0 || began.elapsed() < length {
+        due += interval;
+        let_pass(due.saturating_sub(began.elapsed()));
+        step(count);
+        count += 1;
+    }
+    count
 }
 
 #[derive(Default)]
@@ -88,47 +115,40 @@ impl<'a> Writer<'a> {
 /// Produces as fast as possible for this long, idempotent. Returns the bytes, and the seconds until all were
 /// acknowledged.
 pub fn flood(side: &Side, topic: &str, length: Duration) -> [f64; 2] {
-    flood_with(side, topic, length, &VALUE, &[])
+    flood_with(side, topic, length, &[])
 }
 
-/// [`flood`] with this value in each record, and these settings of the producer.
-pub fn flood_with(
-    side: &Side,
-    topic: &str,
-    length: Duration,
-    value: &[u8],
-    settings: &[(&str, &str)],
-) -> [f64; 2] {
-    produce(side, topic, length, value, settings, f64::INFINITY)
+/// [`flood`] with these settings of the producer.
+pub fn flood_with(side: &Side, topic: &str, length: Duration, settings: &[(&str, &str)]) -> [f64; 2] {
+    produce(side, topic, length, settings, f64::INFINITY)
 }
 
 /// [`flood`] at no more than this rate.
 pub fn paced(side: &Side, topic: &str, length: Duration, bytes_per_s: f64) -> [f64; 2] {
-    produce(side, topic, length, &VALUE, &[], bytes_per_s)
+    produce(side, topic, length, &[], bytes_per_s)
 }
 
 fn produce(
     side: &Side,
     topic: &str,
     length: Duration,
-    value: &[u8],
     settings: &[(&str, &str)],
     bytes_per_s: f64,
 ) -> [f64; 2] {
     let topic = side.topic(topic);
     let writer = Writer::connect(&side.address.to_string(), &topic, settings);
     // The first record waits for the connection and the producer id.
-    writer.send(None, value);
+    writer.send(None, &VALUE);
     writer.flush();
     let (began, mut count) = (Instant::now(), 0);
     while began.elapsed() < length {
-        (0..STEP).for_each(|_| writer.send(None, value));
+        (0..STEP).for_each(|_| writer.send(None, &VALUE));
         count += STEP;
-        let due = Duration::from_secs_f64((count * value.len()) as f64 / bytes_per_s);
+        let due = Duration::from_secs_f64((count * RECORD_BYTES) as f64 / bytes_per_s);
         if let Some(ahead) = due.checked_sub(began.elapsed()) {
             let_pass(ahead);
         }
     }
     writer.flush();
-    [(count * value.len()) as f64, began.elapsed().as_secs_f64()]
+    [(count * RECORD_BYTES) as f64, began.elapsed().as_secs_f64()]
 }

@@ -7,6 +7,7 @@ mod ceilings;
 mod chart;
 mod cluster;
 mod cold;
+mod compression;
 mod failover;
 mod groups;
 mod headlines;
@@ -22,6 +23,8 @@ mod partitions;
 mod process;
 mod produce;
 mod proxy;
+mod ranges;
+mod readers;
 mod recovery;
 mod registry;
 mod report;
@@ -40,6 +43,7 @@ mod tiering;
 mod tls;
 mod transactions;
 mod turns;
+mod writers;
 
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -58,12 +62,17 @@ type Part = (&'static str, usize, fn(&Options, &mut Report));
 /// It has a table of its own, which it also writes when it runs alone.
 const CLIENTS_PART: &str = "sdk";
 /// The parts that have rows in the page.
-const PAGE_PARTS: [Part; 26] = [
+const PAGE_PARTS: [Part; 31] = [
     ("produce", 1, produce::figures),
     ("sustained", 1, produce::sustained),
     ("partitions", 1, partitions::figures),
     ("steady", 1, steady::single),
     ("latency", 1, latency::figures),
+    ("one-writer", 1, writers::single),
+    ("connections", 1, writers::many),
+    ("fan-out", 1, readers::fan_out),
+    ("wide", 1, readers::wide),
+    ("compression", 1, compression::figures),
     ("cold", 1, cold::figures),
     ("migrate", 1, migrate::figures),
     ("transactions", 1, transactions::figures),
@@ -223,7 +232,18 @@ fn is_only_clients(parts: &[Part]) -> bool {
 
 fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
+    values[(values.len() - 1) / 2].midpoint(values[values.len() / 2])
+}
+
+/// The median milliseconds of `step`, which is repeated without pause for this long.
+fn median_ms(length: Duration, mut step: impl FnMut()) -> f64 {
+    let mut times = Vec::new();
+    load::repeat_at(Duration::ZERO, length, |_| {
+        let began = Instant::now();
+        step();
+        times.push(ms(began.elapsed()));
+    });
+    median(times)
 }
 
 fn ms(duration: Duration) -> f64 {

@@ -12,7 +12,7 @@ use crate::turns::{Measured, Pair, Role, Side};
 const TOPIC: &str = "many";
 
 pub fn figures(options: &Options, report: &mut Report) {
-    let (mut pair, mut java) = (Pair::single(options, &[Role::Baseline, Role::SlowSync]), Loads::java());
+    let (pair, mut java) = (Pair::single(options, &[Role::Baseline]), Loads::java());
     let partitions = if options.quick { 100 } else { 1_000 };
     pair.create_topic(TOPIC, partitions);
     pair.warm(15_000, |side, length| java.run::<2>("flood", side, TOPIC, length));
@@ -22,16 +22,14 @@ pub fn figures(options: &Options, report: &mut Report) {
     report.beside_kafka("one record to each of 1,000 partitions with Java, ms", &round, Better::Lower);
     let flood = pair.measure(2_000, |side, length| cost(side, || java.run("flood", side, TOPIC, length)));
     rows(report, "writing to 1,000 partitions with Java", &flood);
-    pair.dismiss(Role::SlowSync);
     drop(java);
 
-    // Requests of about 1 MB, as Java's: with its full batches, and with the thinnest.
-    for (what, batch_records, request_partitions) in [("15 records", 15, 50), ("1 record", 1, 1_000)] {
-        let flood = Flood { topic: TOPIC, partitions, request_partitions, batch_records, value: &VALUE };
-        let run = |side: &Side, length| cost(side, || flood.run(Connection::open(side.address), length));
-        pair.warm(3_000, run);
-        rows(report, &format!("writing batches of {what} to 1,000 partitions"), &pair.measure(1_500, run));
-    }
+    // Requests of about 1 MB, as Java's, but with the smallest batches.
+    let flood =
+        Flood { topic: TOPIC, partitions, request_partitions: 1_000, batch_records: 1, value: &VALUE };
+    let run = |side: &Side, length| cost(side, || flood.run(Connection::open(side.address), length));
+    pair.warm(3_000, run);
+    rows(report, "writing batches of 1 record to 1,000 partitions", &pair.measure(1_500, run));
 }
 
 /// Records a second, and the broker's seconds of CPU per GB.
@@ -42,5 +40,5 @@ fn cost(side: &Side, load: impl FnOnce() -> [f64; 2]) -> [f64; 2] {
 
 fn rows(report: &mut Report, load: &str, [rate, cpu]: &[Measured; 2]) {
     report.beside_kafka(&format!("{load}, records/s"), rate, Better::Higher);
-    report.beside_kafka(&format!("{load}, broker CPU, s/GB"), &cpu.defaults(), Better::Lower);
+    report.beside_kafka(&format!("{load}, broker CPU, s/GB"), cpu, Better::Lower);
 }

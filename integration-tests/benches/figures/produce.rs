@@ -4,8 +4,9 @@
 use std::time::Instant;
 
 use crate::loads::Loads;
+use crate::ranges::TURNS_MAX;
 use crate::report::{Better, Report};
-use crate::turns::{Measured, Pair, Role, VARIANTS, sync_disk};
+use crate::turns::{Measured, Pair, Role, sync_disk};
 use crate::{Options, ceilings, load, mb_s};
 
 pub const WRITING: &str = "writing large batches, MB/s";
@@ -13,11 +14,11 @@ pub const READING: &str = "reading 6 partitions with Java, MB/s";
 const TOPIC: &str = "large";
 const PARTITIONS: i32 = 6;
 const WARM_MS: u64 = 8_000;
-const SUSTAINED_MS: u64 = 10_000;
+const SUSTAINED_MS: u64 = 5_000;
 
 pub fn figures(options: &Options, report: &mut Report) {
     let read_cpu = (!options.tune).then(|| linger_and_read(options, report));
-    let pair = start(options, &VARIANTS);
+    let pair = start(options, &[Role::Baseline, Role::SlowSync, Role::InMemory, Role::OnDisk]);
     pair.warm(1_000, |side, length| load::flood(side, TOPIC, length));
     let [written, write_cpu] =
         pair.measure(1_500, |side, length| side.cost(|| load::flood(side, TOPIC, length)));
@@ -46,17 +47,20 @@ pub fn figures(options: &Options, report: &mut Report) {
 /// Long turns that end when the page cache is written out, so that Kafka has to use the disk too.
 pub fn sustained(options: &Options, report: &mut Report) {
     let mut rate = [Measured::default()];
-    for turn in 0..options.turns() {
+    for turn in 0..TURNS_MAX {
         let pair = start(options, &[]);
         if !pair.is_kafka_warm {
             pair.warm(WARM_MS, |side, length| load::flood(side, TOPIC, length));
         }
-        pair.take_turn(turn, &mut rate, |side| {
+        let needs_more = pair.take_turn(turn, &mut rate, |side| {
             let [bytes, seconds] = load::flood(side, TOPIC, options.time(SUSTAINED_MS));
             let began = Instant::now();
             sync_disk();
             [mb_s([bytes, seconds + began.elapsed().as_secs_f64()])]
         });
+        if !needs_more {
+            break;
+        }
     }
     report.beside_kafka("sustained writing until all is on disk, MB/s", &rate[0], Better::Higher);
 }
@@ -72,7 +76,7 @@ fn linger_and_read(options: &Options, report: &mut Report) -> Measured {
     let pair = start(options, &[]);
     pair.warm(WARM_MS, |side, length| load::flood(side, TOPIC, length));
     let [lingering] = pair.measure(4_000, |side, length| {
-        [mb_s(load::flood_with(side, TOPIC, length, &load::VALUE, &[("linger.ms", "1000")]))]
+        [mb_s(load::flood_with(side, TOPIC, length, &[("linger.ms", "1000")]))]
     });
     let mut java = Loads::java();
     pair.warm(4_000, |side, length| java.run::<2>("read", side, TOPIC, length));

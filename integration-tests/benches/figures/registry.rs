@@ -12,7 +12,7 @@ use ottla_integration_tests::{Broker, BrokerOptions, http, wait_until};
 use serde_json::json;
 
 use crate::batches::{Flood, acknowledged};
-use crate::load::{self, PATIENCE, RECORD_BYTES, now_ms};
+use crate::load::{PATIENCE, now_ms};
 use crate::report::Report;
 use crate::sample::Sample;
 use crate::turns::{Side, sync_disk};
@@ -109,25 +109,14 @@ pub fn loading(options: &Options, report: &mut Report) {
     );
 }
 
+/// Writes to each of the topics in turns, and reports the rates as ratios to that without validation.
 pub fn validation(options: &Options, report: &mut Report) {
-    compare(options, report, "librdkafka", |side, topic, id| {
-        load::flood_with(side, &topic.name, options.time(1_000), &order(id, RECORD_BYTES), &[])
-    });
-    compare(options, report, "ready batches of small records", |side, topic, id| {
+    let load = |side: &Side, topic: &Topic, id| {
         let value = &order(id, SMALL_RECORD_BYTES);
         let flood =
             Flood { topic: &topic.name, partitions: 1, request_partitions: 1, batch_records: 1_000, value };
         flood.run(Connection::open(side.address), options.time(1_000))
-    });
-}
-
-/// Runs a load on each of the topics in turns, and reports its rates as ratios to that without validation.
-fn compare(
-    options: &Options,
-    report: &mut Report,
-    name: &str,
-    load: impl Fn(&Side, &Topic, i32) -> [f64; 2],
-) {
+    };
     let mut measured = [Vec::new(), Vec::new(), Vec::new()];
     for turn in 0..options.turns() {
         // A new one, so that the disk does not fill up.
@@ -143,7 +132,8 @@ fn compare(
     let [[plain_rate, plain_cpu], ids, records] = measured.map(|turns| Sample::columns(&turns));
     for (what, [rate, cpu]) in [("checking ids", ids), ("decoding records", records)] {
         let beside = format!("{}: broker CPU / CPU without", cpu.over(&plain_cpu));
-        report.row(&format!("{what}, {name}: rate / rate without"), &rate.over(&plain_rate), &beside);
+        let name = format!("{what}, ready batches of small records: rate / rate without");
+        report.row(&name, &rate.over(&plain_rate), &beside);
     }
 }
 

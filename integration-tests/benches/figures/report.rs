@@ -10,15 +10,10 @@ use serde_json::json;
 
 use crate::sample::Sample;
 use crate::starvation::WAITING_THREADS_MAX;
-use crate::turns::{Measured, Role};
+use crate::turns::{Measured, PAIRINGS, Role};
 
-/// The rows that a measurement gives if it has both roles, with the beginning of their names.
-const PAIRINGS: [(&str, Role, Role); 4] = [
-    ("", Role::Ottla, Role::Kafka),
-    ("both acknowledge in memory: ", Role::InMemory, Role::Kafka),
-    ("both acknowledge on disk: ", Role::Ottla, Role::OnDisk),
-    ("1 ms added to each sync: ", Role::SlowSync, Role::Kafka),
-];
+/// Replaces the ratio of a row whose ranges overlap.
+pub const ABOUT_EQUAL: &str = "about equal";
 
 /// Which way a figure is better.
 #[derive(Clone, Copy)]
@@ -28,6 +23,11 @@ pub enum Better {
 }
 
 impl Better {
+    /// `None` if the ranges overlap.
+    fn clear_ratio(self, own: &Sample, other: &Sample) -> Option<f64> {
+        (!own.overlaps(other)).then(|| self.ratio(own, other))
+    }
+
     fn ratio(self, own: &Sample, other: &Sample) -> f64 {
         match self {
             Better::Higher => own.median() / other.median(),
@@ -42,8 +42,8 @@ pub struct Compared {
     pub name: String,
     pub ottla: Sample,
     pub kafka: Sample,
-    /// Above 1 where Ottla is better.
-    pub ratio: f64,
+    /// Above 1 where Ottla is better; `None` if the ranges overlap.
+    pub ratio: Option<f64>,
     /// Kafka's threads that waited for a core.
     waiting: f64,
 }
@@ -54,7 +54,7 @@ impl Compared {
     }
 
     pub fn is_loss(&self) -> bool {
-        self.ratio < 0.995
+        self.ratio.is_some_and(|ratio| ratio < 1.0)
     }
 
     pub fn marked_name(&self) -> String {
@@ -62,7 +62,11 @@ impl Compared {
     }
 
     pub fn ratio_text(&self) -> String {
-        if self.is_loss() { format!("**{:.2}**", self.ratio) } else { format!("{:.2}", self.ratio) }
+        match self.ratio {
+            None => ABOUT_EQUAL.to_owned(),
+            Some(ratio) if self.is_loss() => format!("**{ratio:.2}**"),
+            Some(ratio) => format!("{ratio:.2}"),
+        }
     }
 }
 
@@ -163,7 +167,13 @@ impl Report {
             else {
                 continue;
             };
-            let (ratio, waiting) = (better.ratio(&ottla, &kafka), measured.waiting[&other].median());
+            if own == Role::SlowSync && better.ratio(&ottla, measured.ottla()) > 1.0 {
+                println!(
+                    "  {variant}{name}: {ottla} | left out: better than without the delay, which is noise"
+                );
+                continue;
+            }
+            let (ratio, waiting) = (better.clear_ratio(&ottla, &kafka), measured.waiting[&other].median());
             let row = Compared {
                 part: self.part.clone(),
                 name: format!("{variant}{name}"),
@@ -173,10 +183,11 @@ impl Report {
                 waiting,
             };
             println!(
-                "  {}: {} | Kafka {} | {ratio:.2} | {waiting:.2} threads waited",
+                "  {}: {} | Kafka {} | {} | {waiting:.2} threads waited",
                 row.marked_name(),
                 row.ottla,
-                row.kafka
+                row.kafka,
+                row.ratio_text()
             );
             self.compared.push(row);
         }
@@ -216,7 +227,8 @@ impl Report {
 }
 
 pub fn print_baseline(name: &str, own: &Sample, baseline: &Sample, better: Better) {
-    println!("  {name}: {own} | baseline {baseline} | {:.2}", better.ratio(own, baseline));
+    let caveat = if own.overlaps(baseline) { ", but the ranges overlap" } else { "" };
+    println!("  {name}: {own} | baseline {baseline} | {:.2}{caveat}", better.ratio(own, baseline));
 }
 
 /// With fewer decimals the larger it is, and commas between thousands.

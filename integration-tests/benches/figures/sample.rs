@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use crate::median;
 use crate::report::number;
+use crate::{median, ranges};
 
-/// It is shown as its median, with the lowest and the highest value.
+/// It is shown as its median, with its [`ranges::range`].
 #[derive(Clone, Default)]
 pub struct Sample(pub Vec<f64>);
 
@@ -21,6 +21,10 @@ impl Sample {
 
     pub fn median(&self) -> f64 {
         median(self.0.clone())
+    }
+
+    pub fn overlaps(&self, other: &Sample) -> bool {
+        ranges::overlap(&self.0, &other.0)
     }
 
     /// The ratio in each turn.
@@ -41,7 +45,7 @@ impl fmt::Display for Sample {
         if self.0.len() == 1 {
             return write!(out, "{} (once)", number(median));
         }
-        let [low, high] = [f64::min, f64::max].map(|pick| number(self.0.iter().copied().fold(median, pick)));
+        let [low, high] = ranges::range(&self.0).map(number);
         write!(out, "{} ({low}–{high})", number(median))
     }
 }

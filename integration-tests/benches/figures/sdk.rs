@@ -12,13 +12,14 @@ use ottla_client_sdk::{Isolation, NewTopic, Position, TopicPartition};
 use ottla_integration_tests::{Broker, sdk};
 
 use self::work::{Cost, Work};
-use crate::Options;
 use crate::report::Report;
 use crate::sample::Sample;
 use crate::turns::sync_disk;
+use crate::{Options, load};
 
-/// The name of a size of values, its bytes, and the records of a turn.
-const SIZES: [(&str, usize, u64); 2] = [("100 B", 100, 1_500_000), ("1 KiB", 1024, 250_000)];
+/// The name of a load, its codec, the bytes of a value, and the records of a turn. One has mostly work per record, the other per byte.
+const LOADS: [(&str, &str, usize, u64); 2] =
+    [("100 B", "none", 100, 1_500_000), ("1 KiB with lz4", "lz4", 1024, 250_000)];
 
 /// One for each client, in the order of the table's columns.
 type Clients = [fn(Work<'_>) -> Cost; 3];
@@ -33,17 +34,14 @@ pub fn figures(options: &Options, report: &mut Report) {
         ("group.initial.rebalance.delay.ms", "0"),
         ("log.segment.delete.delay.ms", "0"),
     ]);
-    let (bootstrap, text) = (&broker.bootstrap(), &work::text());
-    for codec in ["none", "lz4"] {
-        for (size, value_bytes, records) in SIZES {
-            let (topic, records) = (&format!("{codec}-{value_bytes}"), options.scaled(records) as usize);
-            let work = Work { bootstrap, topic, codec, records, value_bytes, text };
-            let (produced, consumed): (Vec<_>, Vec<_>) =
-                (0..options.turns()).map(|turn| take_turns(work, turn)).unzip();
-            let load = if codec == "none" { size.to_owned() } else { format!("{size} with {codec}") };
-            add_rows(report, &format!("producing {load}"), records, &produced);
-            add_rows(report, &format!("consuming {load}"), records, &consumed);
-        }
+    let (bootstrap, text) = (&broker.bootstrap(), &load::text());
+    for (load, codec, value_bytes, records) in LOADS {
+        let (topic, records) = (&format!("{codec}-{value_bytes}"), options.scaled(records) as usize);
+        let work = Work { bootstrap, topic, codec, records, value_bytes, text };
+        let (produced, consumed): (Vec<_>, Vec<_>) =
+            (0..options.turns()).map(|turn| take_turns(work, turn)).unzip();
+        add_rows(report, &format!("producing {load}"), records, &produced);
+        add_rows(report, &format!("consuming {load}"), records, &consumed);
     }
     concurrent::figures(options, report, bootstrap);
 }

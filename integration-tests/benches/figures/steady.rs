@@ -13,22 +13,28 @@ use crate::loads::Loads;
 use crate::report::{Better, Report};
 use crate::slow_disk::Tracer;
 use crate::starvation::Waits;
-use crate::turns::{Measured, Pair, Role, Side, VARIANTS, sync_disk};
+use crate::turns::{Measured, Pair, Role, Side, sync_disk};
 
 const PARTITIONS: i32 = 24;
 const TOPIC: &str = "steady";
-const TURN_MS: u64 = 3_000;
+const TURN_MS: u64 = 2_000;
 /// Between a node's return to the ISRs and the end of its turn.
 const REST_MS: u64 = 2_000;
 /// The time that a cluster gets to route around a slow node.
 const SETTLE: Duration = Duration::from_secs(10);
 
 pub fn single(options: &Options, report: &mut Report) {
-    percentiles(&Pair::single(options, &VARIANTS), &mut Loads::calm_java(), 15_000, "", report);
+    percentiles(
+        &Pair::single(options, &[Role::Baseline, Role::SlowSync]),
+        &mut Loads::calm_java(),
+        15_000,
+        "",
+        report,
+    );
 }
 
 pub fn cluster(options: &Options, report: &mut Report) {
-    let (pair, mut java) = (Pair::clusters(options, &[Role::Baseline, Role::SlowSync]), Loads::calm_java());
+    let (pair, mut java) = (Pair::clusters(options, &[Role::Baseline]), Loads::calm_java());
     // Three compilers share the machine.
     percentiles(&pair, &mut java, 30_000, " with 3 replicas", report);
     if !options.tune {
@@ -73,7 +79,10 @@ fn during(java: &mut Loads, side: &Side, topic: &str, work: impl FnOnce()) -> [f
 fn percentiles(pair: &Pair, java: &mut Loads, warm_ms: u64, replicas: &str, report: &mut Report) {
     pair.create_topic(TOPIC, PARTITIONS);
     pair.warm_further(warm_ms, |side, length| turn(java, side, TOPIC, length));
-    let [p50, p99, _] = pair.measure(TURN_MS, |side, length| turn(java, side, TOPIC, length));
+    let [p50, p99] = pair.measure(TURN_MS, |side, length| {
+        let [p50, p99, _] = turn(java, side, TOPIC, length);
+        [p50, p99]
+    });
     for (name, figures) in [("p50", p50), ("p99", p99)] {
         let name = format!("producer to consumer at a steady rate{replicas}, {name}, ms");
         report.beside_kafka(&name, &figures, Better::Lower);

@@ -9,13 +9,17 @@ use std::time::Duration;
 use std::{fs, mem, thread};
 
 use ottla_integration_tests::kafka::Kafka;
+use ottla_integration_tests::unauthenticated::raise_descriptor_limit;
 use ottla_integration_tests::wire::Connection;
 use ottla_integration_tests::{Broker, BrokerOptions, Cluster, Node, process, work_directory};
+use ottla_protocol::generated::ApiKey;
+use rustix::net::sockopt::set_socket_linger;
 
 use crate::kept::{IN_SYNC, remove_partitions};
+use crate::load::one_record;
 use crate::sample::Sample;
 use crate::starvation::Waits;
-use crate::{Options, mb_s, slow_sync};
+use crate::{Options, batches, mb_s, ranges, slow_sync};
 
 /// Ottla has no compiler to warm, but its files and buffers have to exist.
 const OTTLA_WARM_MS: u64 = 1_000;
@@ -35,7 +39,13 @@ pub enum Role {
     OnDisk,
 }
 
-pub const VARIANTS: [Role; 4] = [Role::Baseline, Role::SlowSync, Role::InMemory, Role::OnDisk];
+/// The rows that a measurement gives if it has both roles, with the beginning of their names.
+pub const PAIRINGS: [(&str, Role, Role); 4] = [
+    ("", Role::Ottla, Role::Kafka),
+    ("both acknowledge in memory: ", Role::InMemory, Role::Kafka),
+    ("both acknowledge on disk: ", Role::Ottla, Role::OnDisk),
+    ("1 ms added to each sync: ", Role::SlowSync, Role::Kafka),
+];
 
 impl Role {
     fn is_kafka(self) -> bool {
@@ -67,6 +77,18 @@ impl Measured {
 
     pub fn ottla(&self) -> &Sample {
         &self.values[&Role::Ottla]
+    }
+
+    /// Whether another turn of this role could separate the ranges of one of its rows.
+    fn needs_turn(&self, role: Role) -> bool {
+        PAIRINGS.iter().any(|&(_, own, other)| {
+            let [Some(ottla), Some(kafka)] = [own, other].map(|role| self.values.get(&role)) else {
+                return false;
+            };
+            [own, other].contains(&role)
+                && self.values[&role].0.len() < ranges::TURNS_MAX
+                && ranges::are_undecided(&ottla.0, &kafka.0)
+        })
     }
 
     /// Only those with default settings and an ordinary disk.
@@ -106,6 +128,26 @@ impl Side {
     /// Seconds of CPU that its processes have used.
     pub fn cpu_s(&self) -> f64 {
         self.pids.iter().map(|pid| process::cpu_s(*pid)).sum()
+    }
+
+    /// Opens connections, each of which has had a response.
+    pub fn connections(&self, count: u64) -> Vec<Connection> {
+        raise_descriptor_limit();
+        let open = |_| {
+            let mut connection = Connection::open(self.address);
+            // Otherwise closed connections would keep their ports for a minute, and later turns would run out of them.
+            set_socket_linger(connection.stream(), Some(Duration::ZERO)).expect("a socket option");
+            connection.call(ApiKey::ApiVersions.code(), 0, &[]);
+            connection
+        };
+        (0..count).map(open).collect()
+    }
+
+    /// Runs a load that returns its number of operations. Returns this side's microseconds of CPU for each.
+    pub fn cpu_us_each(&self, load: impl FnOnce() -> usize) -> f64 {
+        let before = self.cpu_s();
+        let operations = load();
+        (self.cpu_s() - before) * 1e6 / operations as f64
     }
 
     /// Runs a load that returns bytes and seconds. Returns MB/s, and this side's seconds of CPU per GB.
@@ -229,11 +271,6 @@ impl<'a> Pair<'a> {
         self.brokers.push(broker);
     }
 
-    /// Leaves a role out of the further turns.
-    pub fn dismiss(&mut self, role: Role) {
-        self.sides.retain(|side| side.role != role);
-    }
-
     pub fn ottla(&self) -> &Side {
         self.sides.iter().find(|side| side.role == Role::Ottla).expect("Ottla always takes part")
     }
@@ -259,6 +296,18 @@ impl<'a> Pair<'a> {
         }
     }
 
+    /// The same with a record in each partition, so that all have a leader and a log.
+    pub fn create_written_topic(&self, name: &str, partitions: i32) {
+        self.create_topic(name, partitions);
+        let all: Vec<_> = (0..partitions).collect();
+        for side in &self.sides {
+            let mut connection = Connection::open(side.address);
+            for some in all.chunks(100) {
+                batches::write(&mut connection, &batches::body(&side.topic(name), some, &one_record()));
+            }
+        }
+    }
+
     /// Runs a load without measuring it: on Kafka for this long, which also warms a Java client, and then on the others.
     pub fn warm<T>(&self, kafka_ms: u64, mut load: impl FnMut(&Side, Duration) -> T) {
         for side in &self.sides {
@@ -278,30 +327,34 @@ impl<'a> Pair<'a> {
         self.warm(if self.is_kafka_warm || self.options.tune { kafka_ms / 2 } else { kafka_ms }, load);
     }
 
-    /// Runs a load in turns of this length, and returns its figures.
+    /// Runs a load in turns of this length, and returns its figures. Each figure whose ranges overlap causes more turns, so a load
+    /// should return only those that are reported.
     pub fn measure<const FIGURES: usize>(
         &self,
         turn_ms: u64,
         mut load: impl FnMut(&Side, Duration) -> [f64; FIGURES],
     ) -> [Measured; FIGURES] {
         let mut figures = std::array::from_fn(|_| Measured::default());
-        for turn in 0..self.options.turns() {
-            self.take_turn(turn, &mut figures, |side| load(side, self.options.time(turn_ms)));
+        let mut turn = 0;
+        while self.take_turn(turn, &mut figures, |side| load(side, self.options.time(turn_ms))) {
+            turn += 1;
         }
         figures
     }
 
-    /// Runs a load once on each side. The order alternates, since Kafka's compilers may still be busy in the turn after its own.
+    /// Runs a load once on each side that needs this turn, and returns whether any needs another. The order rotates, since Kafka's
+    /// compilers may still be busy in the turn after its own.
     pub fn take_turn<const FIGURES: usize>(
         &self,
         turn: usize,
         figures: &mut [Measured; FIGURES],
         mut load: impl FnMut(&Side) -> [f64; FIGURES],
-    ) {
-        let mut sides: Vec<_> = self.sides.iter().collect();
-        if turn.is_multiple_of(2) {
-            sides.reverse();
-        }
+    ) -> bool {
+        let is_due = |turn, side: &Side, figures: &[Measured]| {
+            turn < self.options.turns() || figures.iter().any(|figure| figure.needs_turn(side.role))
+        };
+        let rotated = self.sides.iter().cycle().skip(turn + 1).take(self.sides.len());
+        let sides: Vec<_> = rotated.filter(|side| is_due(turn, side, figures)).collect();
         for side in sides {
             sync_disk();
             let before = Waits::of(&self.kafka_nodes);
@@ -311,6 +364,7 @@ impl<'a> Pair<'a> {
                 figure.add(side.role, value, waiting);
             }
         }
+        self.sides.iter().any(|side| is_due(turn + 1, side, figures))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Real broker processes with our own client, our command and raw requests. These tests need nothing but Rust; `tests/clients` has the others.
 
+mod benchmark_ranges;
 mod cli;
 mod cluster;
 mod connections;

@@ -29,21 +29,6 @@ impl Work<'_> {
     }
 }
 
-/// Words and random numbers, more than a batch holds.
-pub fn text() -> Vec<u8> {
-    let mut state = 0x2545_f491_4f6c_dd1d_u64;
-    let words = ["broker", "offset", "partition", "leader", "epoch", "record", "batch", "topic"];
-    let mut text = Vec::new();
-    while text.len() < 4 << 20 {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        text.extend_from_slice(words[(state % 8) as usize].as_bytes());
-        text.extend_from_slice(format!("={:x} ", state >> 40).as_bytes());
-    }
-    text
-}
-
 #[derive(Clone, Copy, Default)]
 pub struct Cost {
     pub seconds: f64,
