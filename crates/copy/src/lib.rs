@@ -86,6 +86,10 @@ pub fn migrate<'a>(
                 )))
                 .await?
         } else {
+            if mode == Mode::Follow {
+                let standby = ClusterSink::for_mirror(target, selection, following).await?;
+                engine::mirror::check_start(&ClusterSource::for_mirror(source, selection), &standby).await?;
+            }
             let (source, sink) =
                 (ClusterSource::new(source, selection), ClusterSink::for_migration(target, selection));
             sink.with_heartbeats(Box::pin(engine::run(&source, &sink, mode, options, observer))).await?

@@ -84,6 +84,15 @@ pub(super) struct Ledger {
     pub logs: ByPartition<Log>,
 }
 
+/// What the sink has of a catalog.
+struct Examined {
+    held: Vec<Held>,
+    notes: Vec<Note>,
+    /// The topics that are not in the ledger yet, and their bounds on the source.
+    new_topics: Vec<Topic>,
+    bounds: ByPartition<Bounds>,
+}
+
 impl Ledger {
     pub(super) fn new(mode: Mode, is_dry_run: bool) -> Self {
         Self {
@@ -131,11 +140,13 @@ impl Ledger {
         if self.catalog.as_ref().is_some_and(is_same) {
             return Ok(Vec::new());
         }
-        let (mut held, mut notes) = link.sink.inspect(&catalog).await?;
-        let new = catalog.topics.iter().zip(&held).filter(|(topic, _)| !self.logs.contains_key(&topic.name));
-        let (new_topics, new_held): (Vec<Topic>, Vec<Held>) =
-            new.map(|(topic, held)| (topic.clone(), held.clone())).unzip();
-        let bounds = self.check(link, &new_topics, &new_held).await?;
+        let Examined { mut held, mut notes, new_topics, bounds } = match self.examine(link, &catalog).await {
+            Err(Error::Refused(_) | Error::Differs(_)) if self.mode == Mode::Follow => {
+                catalog.topics = self.without_conflicts(link, &catalog).await?;
+                self.examine(link, &catalog).await?
+            }
+            examined => examined?,
+        };
         if !self.is_dry_run {
             link.notes.tell(notes);
             (held, notes) = link.sink.prepare(&catalog).await?;
@@ -150,6 +161,36 @@ impl Ledger {
             self.weigh(&bounds, &link.source.sizes(&new_topics).await);
         }
         Ok(grown)
+    }
+
+    async fn examine(&self, link: &Link<'_>, catalog: &Catalog) -> Result<Examined, Error> {
+        let (held, notes) = link.sink.inspect(catalog).await?;
+        let new = catalog.topics.iter().zip(&held).filter(|(topic, _)| !self.logs.contains_key(&topic.name));
+        let (new_topics, new_held): (Vec<Topic>, Vec<Held>) =
+            new.map(|(topic, held)| (topic.clone(), held.clone())).unzip();
+        let bounds = self.check(link, &new_topics, &new_held).await?;
+        Ok(Examined { held, notes, new_topics, bounds })
+    }
+
+    /// A mirror reports the topics that it cannot copy, and so does its dry run. It finds them by bisection.
+    async fn without_conflicts(&self, link: &Link<'_>, catalog: &Catalog) -> Result<Vec<Topic>, Error> {
+        let (mut kept, mut pending) = (Vec::new(), vec![&catalog.topics[..]]);
+        while let Some(topics) = pending.pop() {
+            let part = Catalog { topics: topics.to_vec(), ..Catalog::default() };
+            match (self.examine(link, &part).await, topics) {
+                (Ok(_), _) => kept.extend(part.topics),
+                (Err(Error::Refused(why) | Error::Differs(why)), [topic]) => {
+                    let advice = "the mirror would report this topic, and copy the others";
+                    link.notes.tell([Note::new(format!("topic {}", topic.name), why, advice)]);
+                }
+                (Err(Error::Refused(_) | Error::Differs(_)), [_, _, ..]) => {
+                    let (first, second) = topics.split_at(topics.len() / 2);
+                    pending.extend([second, first]);
+                }
+                (Err(error), _) => return Err(error),
+            }
+        }
+        Ok(kept)
     }
 
     /// Clients use the sink now, and the source may be an old primary that has returned. Takes ACLs and quotas out of the

@@ -27,9 +27,11 @@ fn a_topic_with_other_records_is_refused_before_anything_is_changed() {
     let (source, target) = (with_topics(&["free", "taken"], &[]), broker(&[]));
     ottla(&target, "topic create taken --partitions 1");
     produce(&target, "taken", "own\n");
-    for options in ["", "--dry-run", "--follow --topic taken", "--finish"] {
+    for options in ["", "--dry-run", "--follow --topic taken", "--follow --dry-run --topic taken", "--finish"]
+    {
         assert_fails(&try_migrate(&source, &target, options), 5, "taken");
     }
+    assert!(migrate(&source, &target, "--follow --dry-run").has_note("topic taken"));
     assert_eq!(topic_names(&target), ["taken"]);
     produce(&target, "taken", "still open\n");
     assert_eq!(column(&committed(&target, "taken"), "value"), ["own", "still open"]);

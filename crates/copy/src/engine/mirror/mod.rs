@@ -137,7 +137,7 @@ impl Mirror<'_> {
     async fn start(&self) -> Result<(), Error> {
         let (listed, copies) = (self.listed(), self.standby.copies().await?);
         topics::refuse_one_cluster(&listed.listing, &copies)?;
-        self.refuse_unrelated(&listed.listing, &copies).await?;
+        refuse_unrelated(self.standby, &listed.listing, &copies).await?;
         topics::notice_promotion(self, &listed.listing, &copies);
         let is_opened = |topic: &&Rc<Topic>| {
             copies.get(&topic.name).is_some_and(|it| it.stage == Stage::Opened && it.origin == topic.origin)
@@ -155,29 +155,6 @@ impl Mirror<'_> {
             Ok(Err(error)) => self.ride_out(error).await,
             Ok(Ok(())) | Err(_) => Ok(()),
         }
-    }
-
-    /// Fails if the target has no copy of this source, and none can be made. An address or a user is probably wrong then.
-    async fn refuse_unrelated(&self, listing: &Listing, copies: &Copies) -> Result<(), Error> {
-        if copies.values().any(|copy| copy.stage != Stage::Plain && copy.cluster_id == listing.cluster_id) {
-            return Ok(());
-        }
-        let mut refusal = None;
-        for (name, topic) in &listing.topics {
-            let error = match topic {
-                Err(why) => Error::Refused(format!("topic {name}: {why}")),
-                Ok(_) if !copies.contains_key(name) => return Ok(()),
-                Ok(topic) => {
-                    let catalog = Catalog { topics: vec![Topic::clone(topic)], ..Catalog::default() };
-                    let Err(error @ Error::Refused(_)) = self.standby.inspect(&catalog).await else {
-                        return Ok(());
-                    };
-                    error
-                }
-            };
-            refusal.get_or_insert(error);
-        }
-        refusal.map_or(Ok(()), Err)
     }
 
     fn tick(&self) -> Tick {
@@ -228,6 +205,36 @@ impl Mirror<'_> {
             sleep(OUTAGE_PAUSE).await;
         }
     }
+}
+
+/// Fails if a mirror would refuse to start. Changes nothing.
+pub(crate) async fn check_start(primary: &dyn Primary, standby: &dyn Standby) -> Result<(), Error> {
+    let (listing, copies) = (primary.list(&[]).await?, standby.copies().await?);
+    topics::refuse_one_cluster(&listing, &copies)?;
+    refuse_unrelated(standby, &listing, &copies).await
+}
+
+/// Fails if the target has no copy of this source, and none can be made. An address or a user is probably wrong then.
+async fn refuse_unrelated(standby: &dyn Standby, listing: &Listing, copies: &Copies) -> Result<(), Error> {
+    if copies.values().any(|copy| copy.stage != Stage::Plain && copy.cluster_id == listing.cluster_id) {
+        return Ok(());
+    }
+    let mut refusal = None;
+    for (name, topic) in &listing.topics {
+        let error = match topic {
+            Err(why) => Error::Refused(format!("topic {name}: {why}")),
+            Ok(_) if !copies.contains_key(name) => return Ok(()),
+            Ok(topic) => {
+                let catalog = Catalog { topics: vec![Topic::clone(topic)], ..Catalog::default() };
+                let Err(error @ Error::Refused(_)) = standby.inspect(&catalog).await else {
+                    return Ok(());
+                };
+                error
+            }
+        };
+        refusal.get_or_insert(error);
+    }
+    refusal.map_or(Ok(()), Err)
 }
 
 /// Waits until it is time to poll again.

@@ -187,3 +187,15 @@ async fn a_copy_that_begins_after_its_source_is_reported_and_not_finished() {
     assert!(error.contains("begins at offset 2") && error.contains("--resync a"), "{error}");
     assert!(stored.borrow().opened.is_empty() && stored.borrow().cuts.is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_dry_run_reports_a_diverged_topic_and_plans_the_others() {
+    let logs = [log(&[Keyed(1)])];
+    let source = source(&[("0", &logs), ("a", &logs), ("b", &logs)]);
+    let (stored, heard) = (followed(&source).await, Heard::default());
+    edit(&source, 0, |all| *all = log(&[Keyed(2)]));
+    let dry = Options { is_dry_run: true, ..options() };
+    let planned = crate::engine::run(&source, &sink(&stored), Mode::Follow, &dry, &heard).await.unwrap();
+    assert!(planned.topics.iter().map(|topic| &topic.name).eq(["0", "b"]));
+    assert!(planned.notes.iter().any(|note| note.subject == "topic a"), "{planned:?}");
+}
