@@ -57,7 +57,8 @@ pub struct ProducerStatistics {
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct ConsumerStatistics {
-    /// The sum of the lags of all assigned partitions; `None` while one of them is not known.
+    /// The sum of the lags of all assigned partitions; `None` while one of them is not known, or while the consumer
+    /// waits for its assignment. It is 0 for a member to which the group has assigned no partitions.
     pub lag: Option<u64>,
     /// The assigned partitions.
     pub partitions: BTreeMap<TopicPartition, PartitionStatistics>,
@@ -114,7 +115,7 @@ pub struct PartitionStatistics {
     /// The number of offsets from `position` to `end`, if both are known. Transaction markers, aborted and compacted
     /// records count until the consumer has skipped them, which it does when the program asks for a record.
     pub lag: Option<u64>,
-    /// Whether the partition is paused.
+    /// Whether the partition is paused. A concurrent consumer pauses those that use too much of its buffer.
     pub is_paused: bool,
 }
 

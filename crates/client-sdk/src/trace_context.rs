@@ -61,6 +61,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn tracestate_may_have_white_space_around_its_commas() {
+        let parent = &b"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"[..];
+        let headers = [(TRACEPARENT, Some(parent)), (TRACESTATE, Some(b"a=1, b=2 ,\tc=3, ,d=4"))];
+        assert_eq!(read(headers.into_iter()).unwrap().trace_state().header(), "a=1,b=2,c=3,d=4");
+    }
+
+    #[test]
     fn malformed_headers_are_ignored() {
         let (trace, span) = ("0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331");
         for (parent, is_sampled) in [

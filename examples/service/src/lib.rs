@@ -28,7 +28,7 @@ pub async fn start(client: &Client) -> Result<ConcurrentConsumer, Error> {
 }
 
 async fn bill(producer: Producer, record: ConsumerRecord) -> Result<(), HandlerError> {
-    let order = Json::decode_value::<Order>(&record).map_err(HandlerError::permanent)?;
+    let order = Json::decode_value::<Order>(&record).map_err(HandlerError::from_decoding)?;
     let (Some(customer), Some(order)) = (record.key(), order) else {
         return Err(HandlerError::permanent("an order needs a key and a value"));
     };

@@ -1,7 +1,7 @@
 //! The records that were taken from the consumer and are not finished. Decides which may run; must not know tasks or
 //! clocks.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 
 use futures_util::future::{AbortHandle, AbortRegistration};
@@ -23,12 +23,19 @@ type Sequence = u64;
 /// Records of a partition with the same lane run one after the other. It is a hash: keys that collide only wait longer.
 type Lane = u64;
 
+/// Draining partitions come first: what they do not finish by their deadline makes the group repeat the work after it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Priority {
+    Draining,
+    Normal,
+}
+
 pub(super) struct Backlog {
     order: Order,
     hasher: RandomState,
     partitions: HashMap<TopicPartition, Partition>,
     /// Records that wait for nothing but a free handler. The oldest runs first, since it holds back the commit.
-    ready: BTreeMap<Sequence, TopicPartition>,
+    ready: BTreeMap<(Priority, Sequence), TopicPartition>,
     /// Records that pause after a failure.
     delayed: BTreeMap<(Instant, Sequence), TopicPartition>,
     next: Sequence,
@@ -36,11 +43,21 @@ pub(super) struct Backlog {
     records_max: usize,
     pub bytes: usize,
     bytes_max: usize,
+    ahead_max: usize,
+    /// Partitions that the consumer has to pause (true) or resume, in this order.
+    pub pauses: Vec<(TopicPartition, bool)>,
 }
 
 #[derive(Default)]
 struct Partition {
     unfinished: BTreeMap<Sequence, Unfinished>,
+    bytes: usize,
+    /// The first unfinished record and those after it, finished or not, up to `ahead_max`. Only they may run.
+    window: VecDeque<Sequence>,
+    /// The records after the window. They join their lanes when they enter it.
+    waiting: VecDeque<Sequence>,
+    /// Set while it is paused: the number of unfinished records at which it is resumed.
+    resume_at: Option<usize>,
     last_of_lane: HashMap<Lane, Sequence>,
     running: HashMap<Sequence, AbortHandle>,
     /// No record from here on has ever run.
@@ -55,6 +72,8 @@ struct Unfinished {
     lane: Option<Lane>,
     next_of_lane: Option<Sequence>,
     attempts: u32,
+    /// The failed attempts that count towards `attempts_max`.
+    failures: u32,
 }
 
 /// Names a running record.
@@ -70,11 +89,13 @@ pub(super) struct Attempt {
     pub record: ConsumerRecord,
     /// From 1 on.
     pub number: u32,
+    /// The same without earlier attempts that do not count towards `attempts_max`.
+    pub counted: u32,
     pub cancel: AbortRegistration,
 }
 
 impl Backlog {
-    pub fn new(order: Order, records_max: usize, bytes_max: usize) -> Backlog {
+    pub fn new(order: Order, records_max: usize, bytes_max: usize, ahead_max: usize) -> Backlog {
         Backlog {
             order,
             hasher: RandomState::new(),
@@ -86,6 +107,8 @@ impl Backlog {
             records_max,
             bytes: 0,
             bytes_max,
+            ahead_max,
+            pauses: Vec::new(),
         }
     }
 
@@ -101,7 +124,8 @@ impl Backlog {
         let sequence = self.next;
         self.next += 1;
         self.records += 1;
-        self.bytes += charged_bytes(record);
+        let bytes = charged_bytes(record);
+        self.bytes += bytes;
         let lane = match self.order {
             Order::Key => record.key().map(|key| self.hasher.hash_one(key)),
             Order::Partition => Some(0),
@@ -109,15 +133,47 @@ impl Backlog {
         };
         let place = TopicPartition { topic: record.topic_name().clone(), partition: record.partition() };
         let partition = self.partitions.entry(place.clone()).or_default();
-        if let Some(before) = lane.and_then(|lane| partition.last_of_lane.insert(lane, sequence)) {
-            let before = partition.unfinished.get_mut(&before).expect("a lane ends with its last record");
-            before.next_of_lane = Some(sequence);
-        } else {
-            self.ready.insert(sequence, place);
-        }
         // A copy, since each record of a slow key would otherwise keep a whole fetch in memory.
         let record = record.detached();
-        partition.unfinished.insert(sequence, Unfinished { record, lane, next_of_lane: None, attempts: 0 });
+        partition
+            .unfinished
+            .insert(sequence, Unfinished { record, lane, next_of_lane: None, attempts: 0, failures: 0 });
+        partition.bytes += bytes;
+        partition.waiting.push_back(sequence);
+        self.advance_window(&place);
+        self.pause_if_over_share(place);
+    }
+
+    fn advance_window(&mut self, place: &TopicPartition) {
+        let partition = self.partitions.get_mut(place).expect("the caller has used it");
+        while partition.window.front().is_some_and(|first| !partition.unfinished.contains_key(first)) {
+            partition.window.pop_front();
+        }
+        while partition.window.len() < self.ahead_max
+            && let Some(sequence) = partition.waiting.pop_front()
+        {
+            partition.window.push_back(sequence);
+            let lane = partition.unfinished[&sequence].lane;
+            if let Some(before) = lane.and_then(|lane| partition.last_of_lane.insert(lane, sequence)) {
+                let before = partition.unfinished.get_mut(&before).expect("a lane ends with its last record");
+                before.next_of_lane = Some(sequence);
+            } else {
+                self.ready.insert((partition.priority(), sequence), place.clone());
+            }
+        }
+    }
+
+    /// Keeps the records that wait behind one slow record from filling the buffer, which would stop all partitions. A
+    /// partition may use as much as is still free. It may always use an eighth, since each pause discards a fetch.
+    fn pause_if_over_share(&mut self, place: TopicPartition) {
+        let partition = self.partitions.get_mut(&place).expect("the caller has used it");
+        let share = |used: usize, max: usize| max.saturating_sub(used).max(max / 8);
+        let is_over = partition.bytes > share(self.bytes, self.bytes_max)
+            || partition.unfinished.len() > share(self.records, self.records_max);
+        if is_over && !partition.waiting.is_empty() && partition.resume_at.is_none() {
+            partition.resume_at = Some(partition.unfinished.len() / 2);
+            self.pauses.push((place, true));
+        }
     }
 
     /// Ends the pauses that are over, and returns when the next one is.
@@ -128,14 +184,15 @@ impl Backlog {
             if until > now {
                 return Some(until);
             }
-            self.ready.insert(sequence, first.remove());
+            let place = first.remove();
+            self.ready.insert((self.partitions[&place].priority(), sequence), place);
         }
     }
 
     /// The next attempt. Its ticket comes back by `finish`, `retry_at` or `give_up`.
     pub fn start(&mut self) -> Option<Attempt> {
         loop {
-            let (sequence, place) = self.ready.pop_first()?;
+            let ((_, sequence), place) = self.ready.pop_first()?;
             let partition = self.partitions.get_mut(&place).expect("removed with its ready records");
             if partition.drain_end.is_some_and(|end| sequence >= end) {
                 continue;
@@ -144,9 +201,10 @@ impl Backlog {
             partition.running.insert(sequence, handle);
             partition.begun_end = partition.begun_end.max(sequence + 1);
             let unfinished = partition.unfinished.get_mut(&sequence).expect("it is ready");
-            unfinished.attempts += 1;
+            unfinished.attempts = unfinished.attempts.saturating_add(1);
+            let counted = unfinished.failures + 1;
             let (record, number) = (unfinished.record.clone(), unfinished.attempts);
-            return Some(Attempt { ticket: Ticket { place, sequence }, record, number, cancel });
+            return Some(Attempt { ticket: Ticket { place, sequence }, record, number, counted, cancel });
         }
     }
 
@@ -159,17 +217,26 @@ impl Backlog {
     pub fn finish(&mut self, ticket: Ticket) {
         let Some(partition) = self.end_attempt(&ticket) else { return };
         let finished = partition.unfinished.remove(&ticket.sequence).expect("it was running");
+        let (bytes, priority, left) =
+            (charged_bytes(&finished.record), partition.priority(), partition.unfinished.len());
+        partition.bytes -= bytes;
+        let resumes =
+            partition.resume_at.take_if(|count| left <= *count && priority == Priority::Normal).is_some();
         if let Some(next) = finished.next_of_lane {
-            self.ready.insert(next, ticket.place);
+            self.ready.insert((priority, next), ticket.place.clone());
         } else if let Some(lane) = finished.lane {
             partition.last_of_lane.remove(&lane);
         }
         self.records -= 1;
-        self.bytes -= charged_bytes(&finished.record);
+        self.bytes -= bytes;
+        self.advance_window(&ticket.place);
+        self.pauses.extend(resumes.then_some((ticket.place, false)));
     }
 
-    pub fn retry_at(&mut self, ticket: Ticket, until: Instant) {
+    pub fn retry_at(&mut self, ticket: Ticket, until: Instant, is_counted: bool) {
         if let Some(partition) = self.end_attempt(&ticket) {
+            partition.unfinished.get_mut(&ticket.sequence).expect("it was running").failures +=
+                u32::from(is_counted);
             partition.give_up_if_too_late(ticket.sequence, until);
             self.delayed.insert((until, ticket.sequence), ticket.place);
         }
@@ -195,6 +262,10 @@ impl Backlog {
             let partition = self.partitions.get_mut(place).expect("removed with its delayed records");
             partition.give_up_if_too_late(*sequence, *until);
         }
+        let ready = std::mem::take(&mut self.ready).into_iter();
+        self.ready = ready
+            .map(|((_, sequence), place)| ((self.partitions[&place].priority(), sequence), place))
+            .collect();
         deadlines
     }
 
@@ -217,9 +288,10 @@ impl Backlog {
         for (_, mut partition) in self.partitions.extract_if(|place, _| gone(place)) {
             partition.cancel();
             self.records -= partition.unfinished.len();
-            self.bytes -= partition.unfinished.values().map(|it| charged_bytes(&it.record)).sum::<usize>();
+            self.bytes -= partition.bytes;
         }
         self.ready.retain(|_, place| !gone(place));
+        self.pauses.retain(|(place, _)| !gone(place));
         self.delayed.retain(|_, place| !gone(place));
     }
 
@@ -236,6 +308,10 @@ impl Backlog {
 }
 
 impl Partition {
+    fn priority(&self) -> Priority {
+        if self.drain_end.is_some() { Priority::Draining } else { Priority::Normal }
+    }
+
     fn drain_to(&mut self, end: Sequence) {
         self.drain_end = Some(self.drain_end.map_or(end, |before| before.min(end)));
     }

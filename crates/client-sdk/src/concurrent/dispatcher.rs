@@ -99,7 +99,7 @@ impl Dispatcher {
     fn apply(&mut self, ticket: Ticket, outcome: Outcome) {
         match outcome {
             Outcome::Handled | Outcome::DeadLetter => self.work.backlog().finish(ticket),
-            Outcome::RetryAt(until) => self.work.backlog().retry_at(ticket, until),
+            Outcome::RetryAt { until, is_counted } => self.work.backlog().retry_at(ticket, until, is_counted),
             Outcome::Stop(error) => {
                 self.work.backlog().give_up(&ticket);
                 self.stop(error);
@@ -110,6 +110,11 @@ impl Dispatcher {
     fn take_records(&mut self, consumer: &mut GroupConsumer, context: &mut Context<'_>) {
         while self.failure.is_none() {
             let mut backlog = self.work.backlog();
+            for (place, pauses) in backlog.pauses.drain(..) {
+                let reader = consumer.reader();
+                // It fails only for a partition that is no longer assigned.
+                let _unassigned = if pauses { reader.pause(&place) } else { reader.resume(&place) };
+            }
             if !backlog.has_room() {
                 return;
             }
@@ -137,11 +142,14 @@ impl Dispatcher {
             has_more_to_do = self.next_retry.as_mut().poll(context).is_ready();
         }
         while self.attempts.len() < self.limit {
-            let Some(Attempt { ticket, record, number, cancel }) = self.work.backlog().start() else { break };
+            let Some(Attempt { ticket, record, number, counted, cancel }) = self.work.backlog().start()
+            else {
+                break;
+            };
             let handler = self.handler.clone();
             let attempt = async move {
                 let (began, span) = (Instant::now(), record.span_in_group(Some(&handler.group)));
-                (ticket, handler.attempt(record, number).instrument(span).await, began.elapsed())
+                (ticket, handler.attempt(record, number, counted).instrument(span).await, began.elapsed())
             };
             self.attempts.spawn(Abortable::new(attempt, cancel));
             // The set has to be polled, so that it wakes this task.

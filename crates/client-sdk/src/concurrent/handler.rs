@@ -26,6 +26,9 @@ pub struct HandlerError {
 #[derive(Debug, PartialEq)]
 enum Severity {
     Retriable,
+    /// Retried however many attempts it takes.
+    #[cfg(any(feature = "json", feature = "registry"))]
+    Outage,
     Permanent,
     Fatal,
 }
@@ -41,6 +44,23 @@ impl HandlerError {
     /// writes no dead letter.
     pub fn fatal(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> HandlerError {
         HandlerError { cause: cause.into(), severity: Severity::Fatal }
+    }
+
+    /// Classifies a decoding error, so that only bad records reach the dead-letter topic.
+    ///
+    /// * A [bad record](crate::typed::DecodeError::is_bad_record) is a [permanent](Self::permanent) failure.
+    /// * While the registry is unavailable, the record is retried, even beyond
+    ///   [`attempts_max`](crate::ConcurrentOptions::attempts_max). These attempts do not count towards that limit.
+    /// * Any other error, such as wrong credentials for the registry, is [fatal](Self::fatal).
+    #[cfg(any(feature = "json", feature = "registry"))]
+    #[must_use]
+    pub fn from_decoding(error: crate::typed::DecodeError) -> HandlerError {
+        let severity = match (error.is_bad_record(), error.is_retriable()) {
+            (true, _) => Severity::Permanent,
+            (false, true) => Severity::Outage,
+            (false, false) => Severity::Fatal,
+        };
+        HandlerError { cause: error.into(), severity }
     }
 }
 
@@ -64,10 +84,8 @@ pub(super) struct RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// `None` after the last attempt.
-    fn pause_after(self, attempts: u32) -> Option<Duration> {
-        let pause = self.backoff.saturating_mul(2u32.saturating_pow(attempts - 1));
-        (attempts < self.attempts_max).then_some(pause.min(self.backoff_max))
+    fn pause_after(self, attempts: u32) -> Duration {
+        self.backoff.saturating_mul(2u32.saturating_pow(attempts - 1)).min(self.backoff_max)
     }
 }
 
@@ -75,7 +93,10 @@ pub(super) enum Outcome {
     Handled,
     /// It is acknowledged.
     DeadLetter,
-    RetryAt(Instant),
+    RetryAt {
+        until: Instant,
+        is_counted: bool,
+    },
     Stop(Error),
 }
 
@@ -90,7 +111,7 @@ pub(super) struct Handler {
 }
 
 impl Handler {
-    pub async fn attempt(&self, record: ConsumerRecord, number: u32) -> Outcome {
+    pub async fn attempt(&self, record: ConsumerRecord, number: u32, counted: u32) -> Outcome {
         let call = AssertUnwindSafe(async { (self.call)(record.clone()).await }).catch_unwind();
         let failure = match timeout(self.work_max, call).await {
             Ok(Ok(Ok(()))) => return Outcome::Handled,
@@ -99,17 +120,28 @@ impl Handler {
             Err(_elapsed) => format!("it took longer than work_max, {:?}", self.work_max).into(),
         };
         // Boxed, since every task would otherwise have the size of a producer's start.
-        Box::pin(self.handle_failure(&record, number, failure)).await
+        Box::pin(self.handle_failure(&record, number, counted, failure)).await
     }
 
-    async fn handle_failure(&self, record: &ConsumerRecord, attempts: u32, failure: HandlerError) -> Outcome {
+    async fn handle_failure(
+        &self,
+        record: &ConsumerRecord,
+        attempts: u32,
+        counted: u32,
+        failure: HandlerError,
+    ) -> Outcome {
         let (topic, partition, offset) = (record.topic().to_owned(), record.partition(), record.offset());
         let error = failure.to_string();
-        if let Some(pause) =
-            self.retry.pause_after(attempts).filter(|_| failure.severity == Severity::Retriable)
-        {
+        let retries = match failure.severity {
+            Severity::Retriable => counted < self.retry.attempts_max,
+            #[cfg(any(feature = "json", feature = "registry"))]
+            Severity::Outage => true,
+            Severity::Permanent | Severity::Fatal => false,
+        };
+        if retries {
             tracing::warn!(topic, partition, offset, attempts, error, "the handler has failed; retrying");
-            return Outcome::RetryAt(Instant::now() + with_jitter(pause));
+            let until = Instant::now() + with_jitter(self.retry.pause_after(attempts));
+            return Outcome::RetryAt { until, is_counted: failure.severity == Severity::Retriable };
         }
         let source = failure.cause.into();
         let Some(dead_letters) = self.dead_letters.as_ref().filter(|_| failure.severity != Severity::Fatal)
@@ -148,7 +180,7 @@ mod tests {
     fn pauses_double_up_to_their_maximum() {
         let seconds = Duration::from_secs;
         let policy = RetryPolicy { attempts_max: 100, backoff: seconds(1), backoff_max: seconds(5) };
-        let pauses = [1, 2, 3, 4, 99, 100].map(|attempts| Some(policy.pause_after(attempts)?.as_secs()));
-        assert_eq!(pauses, [Some(1), Some(2), Some(4), Some(5), Some(5), None]);
+        let pauses = [1, 2, 3, 4, 99, u32::MAX].map(|attempts| policy.pause_after(attempts).as_secs());
+        assert_eq!(pauses, [1, 2, 4, 5, 5, 5]);
     }
 }

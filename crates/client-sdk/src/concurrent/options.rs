@@ -37,6 +37,7 @@ pub struct ConcurrentOptions {
     order: Order,
     buffer_records: usize,
     buffer_bytes: usize,
+    ahead_max: usize,
     drain_max: Duration,
     retry: RetryPolicy,
     dead_letter_topic: Option<String>,
@@ -50,6 +51,7 @@ impl ConcurrentOptions {
             order: Order::Key,
             buffer_records: usize::MAX,
             buffer_bytes: 64 << 20,
+            ahead_max: limit.saturating_mul(4).max(1000),
             drain_max: Duration::from_secs(20),
             retry: RetryPolicy {
                 attempts_max: 10,
@@ -67,17 +69,27 @@ impl ConcurrentOptions {
     }
 
     /// Memory for unfinished records, whether they run or wait; 64 MiB by default. A record counts with its size and 512
-    /// bytes, and the last one may exceed the limit. A slow key holds up other keys only when its records fill this
-    /// buffer. [`prefetch_bytes`](crate::ConsumerOptions::prefetch_bytes) comes on top.
+    /// bytes, and the last one may exceed the limit. A partition that uses more than its share of the buffer is paused
+    /// until half of its records have finished. [`prefetch_bytes`](crate::ConsumerOptions::prefetch_bytes) comes on top.
     pub fn buffer_bytes(mut self, bytes: usize) -> Self {
         self.buffer_bytes = bytes;
         self
     }
 
-    /// Limits the buffer by the number of records, too. With a smaller buffer, other keys get less far ahead of a busy
-    /// one, so that draining ends sooner, and fewer records are handled again after a crash.
+    /// Limits the buffer by the number of records, too.
     pub fn buffer_records(mut self, count: usize) -> Self {
         self.buffer_records = count;
+        self
+    }
+
+    /// How many records of a partition may have begun, counted from its first unfinished record. The default is four times
+    /// the limit of handlers, and at least 1,000.
+    ///
+    /// This bounds the work that a rebalance or a shutdown has to drain, and the records that are repeated if it takes
+    /// longer than [`drain_max`](Self::drain_max). In return, a slow or failing record stops its partition when the other
+    /// keys are this far ahead. `usize::MAX` removes the limit.
+    pub fn ahead_max(mut self, records: usize) -> Self {
+        self.ahead_max = records;
         self
     }
 
@@ -142,7 +154,7 @@ impl ConcurrentOptions {
                 .dead_letter_topic
                 .map(|topic| DeadLetters::new(consumer.client.clone(), group.clone(), topic)),
         };
-        let backlog = Backlog::new(self.order, self.buffer_records, self.buffer_bytes);
+        let backlog = Backlog::new(self.order, self.buffer_records, self.buffer_bytes, self.ahead_max);
         let work = Arc::new(Work::new(backlog, self.drain_max));
         let consumer = self.group.start_with(Some(work.clone()))?;
         let (handle, stop) = (consumer.handle().clone(), Arc::new(Notify::new()));
@@ -152,8 +164,12 @@ impl ConcurrentOptions {
 
     fn check(&self) -> Result<(), Error> {
         let refuse = |text: &str| Err(Error::Options(text.to_owned()));
-        if [self.limit, self.buffer_records, self.buffer_bytes].contains(&0) || self.retry.attempts_max == 0 {
-            return refuse("concurrent, buffer_records, buffer_bytes and attempts_max must be at least 1");
+        if [self.limit, self.buffer_records, self.buffer_bytes, self.ahead_max].contains(&0)
+            || self.retry.attempts_max == 0
+        {
+            return refuse(
+                "concurrent, buffer_records, buffer_bytes, ahead_max and attempts_max must be at least 1",
+            );
         }
         if self.group.commit_every.is_none() {
             return refuse(

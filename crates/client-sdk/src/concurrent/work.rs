@@ -50,7 +50,7 @@ impl Work {
         match outcome {
             Outcome::Handled => meters.records.add(1),
             Outcome::DeadLetter => meters.dead_letters += 1,
-            Outcome::RetryAt(_) => meters.retries += 1,
+            Outcome::RetryAt { .. } => meters.retries += 1,
             Outcome::Stop(_) => {}
         }
     }
@@ -64,7 +64,8 @@ impl Work {
             partition.position = Some(finished);
             partition.lag = partition.lag.map(|lag| lag + taken.abs_diff(finished));
         }
-        statistics.lag = statistics.partitions.values().map(|partition| partition.lag).sum();
+        statistics.lag =
+            statistics.lag.and(statistics.partitions.values().map(|partition| partition.lag).sum());
         let mut meters = self.meters.lock().expect("no panic under this lock");
         statistics.handlers = Some(HandlerStatistics {
             records: meters.records.read(),

@@ -35,6 +35,8 @@ use crate::offsets::{FoundOffset, Position, TopicPartition};
 
 pub(super) struct Assignment {
     places: BTreeMap<TopicPartition, PartitionState>,
+    /// Set until partitions are added, even none, and again when some are removed.
+    awaits_partitions: bool,
     ready: VecDeque<FetchedBatches>,
     ready_bytes: usize,
     errors: VecDeque<Error>,
@@ -115,6 +117,7 @@ impl Assignment {
     pub fn new(report_after: Duration) -> Assignment {
         Assignment {
             places: BTreeMap::new(),
+            awaits_partitions: true,
             ready: VecDeque::new(),
             ready_bytes: 0,
             errors: VecDeque::new(),
@@ -136,6 +139,7 @@ impl Assignment {
 
     /// Adds partitions. Those that are already assigned are moved to the new position.
     pub fn add(&mut self, partitions: &[(TopicPartition, Start)]) {
+        self.awaits_partitions = false;
         for (place, start) in partitions {
             let version = self.version();
             self.drop_ready(place);
@@ -154,6 +158,7 @@ impl Assignment {
 
     /// Removes partitions.
     pub fn remove(&mut self, gone: impl Fn(&TopicPartition) -> bool) {
+        self.awaits_partitions = true;
         let places: Vec<TopicPartition> = self.places.keys().filter(|place| gone(place)).cloned().collect();
         for place in places {
             self.drop_ready(&place);

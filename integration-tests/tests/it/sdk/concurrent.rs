@@ -4,15 +4,19 @@ use std::future::pending;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use ottla_client_sdk::typed::{Decoder, SchemaRegistry};
 use ottla_client_sdk::{
     Client, Compression, ConcurrentConsumer, ConcurrentOptions, Error, ErrorCode, Fault, FaultEvent,
     GroupOptions, HandlerError, Order, Position, Record, TopicPartition,
 };
 use ottla_integration_tests::Broker;
+use ottla_integration_tests::broker::free_port;
 use ottla_integration_tests::sdk::{
     HEARTBEAT, QUICK_GROUPS, Rebalancing, client, concurrent, delivered, run, subscriptions, take, until,
 };
 use tokio::sync::{mpsc, oneshot};
+
+use super::consumer_protocol::{create, write};
 
 /// Runs a test on topic `t`, whose one partition has a record for each of these keys.
 fn with_keys(keys: &str, test: impl AsyncFnOnce(&Client, GroupOptions)) {
@@ -90,7 +94,7 @@ fn a_member_follows_its_subscription() {
 }
 
 #[test]
-fn a_slow_key_holds_up_others_only_when_it_fills_the_buffer() {
+fn a_slow_key_holds_up_others_when_it_fills_the_buffer() {
     with_keys("aabbbac", async |client, group| {
         let (consumer, mut calls) = Calls::start(group.concurrent(10).buffer_records(3));
         let [slow, other] = calls.expect([0, 2]).await;
@@ -109,6 +113,93 @@ fn a_slow_key_holds_up_others_only_when_it_fills_the_buffer() {
         let _running = calls.expect([1, 6]).await;
         consumer.handle().commit().await.unwrap();
         assert_eq!(committed(client).await, 1);
+    });
+}
+
+#[test]
+fn a_shutdown_repeats_nothing_after_other_keys_have_run_ahead_of_a_busy_one() {
+    with_keys(&"ab".repeat(1500), async |client, group| {
+        let (consumer, mut calls) = Calls::start(group.concurrent(10));
+        let [busy, other] = calls.expect([0, 1]).await;
+        succeed(other);
+        for _ in 1..500 {
+            succeed(calls.0.recv().await.unwrap().1);
+        }
+        calls.expect([]).await;
+        let finish = async {
+            succeed(busy);
+            let mut count = 501;
+            while let Some((_, call)) = calls.0.recv().await {
+                succeed(call);
+                count += 1;
+            }
+            count
+        };
+        let (closed, count) = tokio::join!(consumer.close(), finish);
+        closed.unwrap();
+        assert_eq!(committed(client).await, count);
+    });
+}
+
+#[test]
+fn a_stuck_partition_leaves_room_for_others_and_continues_in_order() {
+    with_keys(&"a".repeat(100), async |client, group| {
+        create(client, "u", 1).await;
+        let options = group.subscribe(["t", "u"]).concurrent(5).ahead_max(2).buffer_bytes(20_000);
+        let (_consumer, mut calls) = Calls::start(options);
+        let [stuck] = calls.expect([0]).await;
+        write(client, "u", [0]).await;
+        calls.answer(0, Ok(())).await;
+        succeed(stuck);
+        for expected in 1..100 {
+            let (offset, call) = calls.0.recv().await.unwrap();
+            assert_eq!(offset, expected);
+            succeed(call);
+        }
+    });
+}
+
+#[test]
+fn lag_is_unknown_before_the_assignment_and_zero_for_an_empty_one() {
+    with_keys("a", async |client, group| {
+        assert_eq!(client.consumer().start().unwrap().statistics().lag, None);
+        let admin = client.admin();
+        admin.add_fault(&Fault::error(ErrorCode::CoordinatorLoadInProgress).api("JoinGroup")).await.unwrap();
+        let consumer = group.concurrent(1).drain_max(Duration::ZERO).start(|_| pending()).unwrap();
+        assert_eq!(consumer.statistics().lag, None);
+        admin.clear_faults().await.unwrap();
+        until(async || consumer.statistics().lag == Some(1)).await;
+        consumer.handle().subscribe([""; 0]);
+        until(async || consumer.statistics().lag == Some(0)).await;
+    });
+}
+
+#[test]
+fn only_bad_records_become_dead_letters_after_a_decoding_error() {
+    with_keys("a", async |client, group| {
+        let producer = client.producer().start().await.unwrap();
+        producer.send(Record::to("t").key("a").value(&[0, 0, 0, 0, 1, 2])).await.unwrap().await.unwrap();
+        let mut reader = client.consumer().start().unwrap();
+        reader.assign_topic("t", Position::Beginning).await.unwrap();
+        let records = take(&mut reader, 2).await;
+        let down = SchemaRegistry::options(&format!("http://127.0.0.1:{}", free_port())).build().unwrap();
+        let decode = async |registry: &SchemaRegistry, index: usize| {
+            Decoder::<i32>::avro(registry, r#""int""#).decode_value(&records[index]).await.unwrap_err()
+        };
+        let (bad, outage) = (decode(&down, 0).await, decode(&down, 1).await);
+        let misconfigured = decode(&SchemaRegistry::of(client), 1).await;
+
+        let (consumer, mut calls) =
+            Calls::start(group.concurrent(1).attempts_max(2).dead_letter_topic("dead"));
+        calls.answer(0, Err(HandlerError::from_decoding(bad))).await;
+        for _ in 0..3 {
+            calls.answer(1, Err(HandlerError::from_decoding(outage.clone()))).await;
+        }
+        calls.answer(1, Err("the first attempt that counts".into())).await;
+        calls.answer(1, Err(HandlerError::from_decoding(misconfigured))).await;
+        assert_eq!(consumer.statistics().handlers.unwrap().dead_letters, 1);
+        let error = consumer.run_until(pending::<()>()).await.unwrap_err();
+        assert!(matches!(error, Error::Handler { offset: 1, attempts: 5, .. }), "{error}");
     });
 }
 

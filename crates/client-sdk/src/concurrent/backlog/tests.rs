@@ -7,7 +7,7 @@ fn place() -> TopicPartition {
 }
 
 fn backlog(order: Order, offsets: impl IntoIterator<Item = i64>) -> Backlog {
-    let mut backlog = Backlog::new(order, usize::MAX, 3 * RECORD_OVERHEAD_BYTES);
+    let mut backlog = Backlog::new(order, usize::MAX, 3 * RECORD_OVERHEAD_BYTES, 4);
     offsets.into_iter().for_each(|offset| backlog.push(&ConsumerRecord::at("t", 0, offset)));
     backlog
 }
@@ -45,7 +45,7 @@ fn a_record_that_pauses_holds_up_its_lane_only() {
     backlog.push(&ConsumerRecord::at("t", 1, 0));
     let ([first, other], until) = (start(&mut backlog), now + Duration::from_secs(1));
     assert_eq!(other.record.partition(), 1);
-    backlog.retry_at(first.ticket, until);
+    backlog.retry_at(first.ticket, until, true);
     assert_eq!(backlog.end_pauses(now), Some(until));
     assert!(backlog.start().is_none());
     assert_eq!(backlog.end_pauses(until), None);
@@ -61,7 +61,7 @@ fn a_record_that_pauses_holds_up_its_lane_only() {
 fn draining_fills_the_gaps_and_starts_nothing_behind_them() {
     let (mut backlog, now) = (backlog(Order::None, 0..4), Instant::now());
     let [first, second] = start(&mut backlog);
-    backlog.retry_at(first.ticket, now);
+    backlog.retry_at(first.ticket, now, true);
     backlog.finish(second.ticket);
     backlog.drain(&[place()], now + Duration::from_secs(1));
     assert!(backlog.start().is_none() && !backlog.is_drained(&place()));
@@ -75,11 +75,11 @@ fn draining_fills_the_gaps_and_starts_nothing_behind_them() {
 fn draining_keeps_its_first_deadline_and_waits_for_no_retry_after_it() {
     let (mut backlog, deadline) = (backlog(Order::None, 0..3), Instant::now());
     let ([first, second, third], later) = (start(&mut backlog), deadline + Duration::from_secs(1));
-    backlog.retry_at(third.ticket, later);
+    backlog.retry_at(third.ticket, later, true);
     backlog.drain(&[place()], deadline);
     assert_eq!(backlog.partitions[&place()].drain_end, Some(2));
     assert_eq!(backlog.drain(&[place()], later), [(deadline, place())]);
-    backlog.retry_at(second.ticket, later);
+    backlog.retry_at(second.ticket, later, true);
     backlog.finish(first.ticket);
     assert_eq!((backlog.is_drained(&place()), commit(&backlog, 3)), (true, 1));
 }
@@ -94,4 +94,19 @@ fn an_attempt_of_an_earlier_assignment_finishes_nothing() {
     let [_running] = start(&mut backlog);
     backlog.finish(stale.ticket);
     assert_eq!((commit(&backlog, 1), backlog.records, backlog.bytes), (0, 1, RECORD_OVERHEAD_BYTES));
+}
+
+#[test]
+fn a_draining_partition_runs_before_older_records_of_other_partitions() {
+    let (mut backlog, now) = (backlog(Order::None, []), Instant::now());
+    for (partition, offset) in [(1, 0), (0, 0), (0, 1)] {
+        backlog.push(&ConsumerRecord::at("t", partition, offset));
+    }
+    let [other, gap, last] = start(&mut backlog);
+    backlog.retry_at(other.ticket, now, true);
+    backlog.retry_at(gap.ticket, now, true);
+    backlog.finish(last.ticket);
+    backlog.end_pauses(now);
+    backlog.drain(&[place()], now + Duration::from_secs(1));
+    assert_eq!(start(&mut backlog).map(|it| it.record.partition()), [0, 1]);
 }

@@ -11,8 +11,9 @@ impl Assignment {
     pub fn statistics(&mut self) -> ConsumerStatistics {
         let partitions: BTreeMap<_, _> =
             self.places.iter().map(|(place, state)| (place.clone(), state.statistics())).collect();
+        let lag = partitions.values().try_fold(0u64, |sum, one| Some(sum.saturating_add(one.lag?)));
         ConsumerStatistics {
-            lag: partitions.values().try_fold(0u64, |sum, one| Some(sum.saturating_add(one.lag?))),
+            lag: if self.awaits_partitions && partitions.is_empty() { None } else { lag },
             partitions,
             records: self.meters.records.read(),
             bytes: self.meters.bytes.read(),

@@ -47,6 +47,10 @@ impl Member {
     pub(super) async fn start_assigned(&mut self, mut assigned: Vec<TopicPartition>) -> Result<(), Error> {
         assigned.retain(|place| !self.owned.contains(place));
         let has_begun = self.start_partitions(assigned).await?;
+        if self.owned.is_empty() && self.unauthorized.is_empty() {
+            // An empty assignment has a known lag.
+            self.handle.consumer.add(&[]);
+        }
         if let Some(listener) = &self.options.listener
             && !has_begun
         {
