@@ -90,23 +90,23 @@ impl Survey {
         }
         if let Some(id) = drained.iter().find(|id| !brokers.contains_key(id)) {
             return Err(PlanError::NotFound(format!(
-                "there is no broker {id}, and no replica on one: `ottla cluster` shows all brokers"
+                "broker {id} does not exist and has no replicas: `ottla cluster` lists the brokers"
             )));
         }
         let mut notes = Vec::new();
         for Broker { id, .. } in brokers.values().filter(|broker| broker.role == Role::Offline) {
             if is_cordoned(*id) {
                 notes.push(format!(
-                    "broker {id} is cordoned, so it gets no replicas: `ottla cluster uncordon {id}` ends that"
+                    "broker {id} is cordoned, so no replicas are assigned to it: run `ottla cluster uncordon {id}` to include it"
                 ));
                 continue;
             }
             let effect = if registered.contains_key(id) {
-                "it gets no replicas, and keeps its own"
+                "it keeps its replicas and is assigned no new ones"
             } else {
                 "its partitions cannot move"
             };
-            notes.push(format!("broker {id} is offline, so {effect}: start it, or say --drain {id}"));
+            notes.push(format!("broker {id} is offline, so {effect}: start it, or use --drain {id}"));
         }
         if let Some(place) = leaderless.first() {
             let count = leaderless.len();
@@ -174,7 +174,9 @@ impl Survey {
             self.free_bytes.get(&row.broker).is_some_and(|free| row.bytes_after - row.bytes > *free)
         };
         let overfull = rows.values().find(lacks_space).map(|row| row.broker);
-        notes.extend(overfull.map(|id| format!("broker {id} would get more bytes than its disks have free")));
+        notes.extend(
+            overfull.map(|id| format!("broker {id} does not have enough free disk space for this plan")),
+        );
         Ok(Proposal {
             moves,
             elections,
@@ -190,8 +192,9 @@ impl Survey {
     fn shortfalls(&self, plan: &Plan, is_draining: bool) -> Vec<String> {
         if is_draining {
             let count = plan.lose_racks;
-            let note =
-                format!("{count} partitions will span fewer racks, since no broker is left in one of theirs");
+            let note = format!(
+                "{count} partitions will span fewer racks, since one of their racks has no brokers left"
+            );
             return (count > 0).then_some(note).into_iter().collect();
         }
         let has_racks = self.brokers.iter().any(|broker| broker.rack != self.brokers[0].rack);
@@ -200,11 +203,11 @@ impl Survey {
             false => usual.to_owned(),
         };
         let all = [
-            (plan.are_replicas_even, "replicas", why("some cannot move")),
+            (plan.are_replicas_even, "replicas", why("some partitions cannot be moved")),
             (
                 plan.are_leaders_even,
                 "leaders",
-                "only a broker with a replica can lead, and no replica can be swapped for that".to_owned(),
+                "a leader must have a replica, and no swap of replicas improves the distribution".to_owned(),
             ),
             (plan.are_bytes_even, "bytes", why("partitions differ too much in size for any swap to help")),
         ];

@@ -27,7 +27,7 @@ pub fn in_unit_of(key: &str, value: &str) -> Result<String, String> {
     let Some(Amount { whole: amount, is_exact }) = amount else { return Ok(value.to_owned()) };
     let too_large = || format!("{value} is too large: {key} can be at most {} {own_name}", i64::MAX);
     if !is_exact || !amount.is_multiple_of(own.into()) {
-        return Err(format!("{key} counts whole {own_name}, which {value} is not"));
+        return Err(format!("{key} must be a whole number of {own_name}, but is {value}"));
     }
     i64::try_from(amount / u128::from(own)).map(|number| number.to_string()).map_err(|_error| too_large())
 }
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn nothing_is_rounded_or_wraps_around() {
-        assert!(value("log.retention.hours=90m").unwrap_err().contains("whole hours"));
+        assert!(value("log.retention.hours=90m").unwrap_err().contains("whole number of hours"));
         assert_eq!(value("retention.bytes=8388607TiB"), Ok((i64::MAX - (1 << 40) + 1).to_string()));
         for text in
             ["retention.bytes=8388608TiB", "retention.ms=999999999999d", "flush.ms=99999999999999999999s"]

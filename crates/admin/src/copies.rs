@@ -45,7 +45,7 @@ impl Closure {
                 "A migration, a mirror or a restore is copying into it: clients can read it, but their writes are refused."
             }
             Closure::Sealed => {
-                "A failback has closed it, and has not made it a copy yet: clients can read it, but their writes are refused."
+                "A failback in progress has made it read-only: clients can read it, but their writes are refused."
             }
         }
     }
@@ -53,7 +53,8 @@ impl Closure {
     pub fn remedy(self) -> &'static str {
         match self {
             Closure::Copy => {
-                "It opens when the copy ends: run `ottla migrate` with `--finish`, or with `--promote` if the source is lost, or repeat an interrupted `ottla restore`."
+                "It becomes writable when the copy ends: run `ottla migrate` with `--finish`, or with `--promote` if the \
+                 source is lost, or repeat an interrupted `ottla restore`."
             }
             Closure::Sealed => "If the failback has stopped, repeat `ottla migrate` with `--failback`.",
         }
@@ -158,13 +159,14 @@ impl Standby {
         }
         if !self.may_lack_tombstones.is_empty() {
             warnings.push(format!(
-                "keys that the source has deleted may live on in {}: delete such a topic on the standby, and the mirror copies it anew",
+                "keys that were deleted on the source may still exist in {}: delete the affected topics on the standby, so \
+                 that the mirror copies them again",
                 some_names(&self.may_lack_tombstones)
             ));
         }
         if !self.sealed.is_empty() {
             warnings.push(format!(
-                "a failback has closed {}: if it has stopped, repeat `ottla migrate` with `--failback`",
+                "a failback has made {} read-only: if it has stopped, repeat `ottla migrate` with `--failback`",
                 some_names(&self.sealed)
             ));
         }
@@ -255,7 +257,7 @@ mod tests {
         }
         let warnings = Standby::of(&topics, &[], 0).unwrap().warnings();
         assert!(warnings[0].contains("in a, b, c, d, e and 1 more: delete"), "{warnings:?}");
-        assert!(warnings[1].starts_with("a failback has closed g: "), "{warnings:?}");
+        assert!(warnings[1].starts_with("a failback has made g read-only: "), "{warnings:?}");
         assert_eq!(sources(&topics), ["one/two"].into());
     }
 }

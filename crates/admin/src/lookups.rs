@@ -129,7 +129,7 @@ impl<'a> Lookups<'a> {
                 }
                 Ok(None) => break,
                 Err(_late) => {
-                    failure = Some(format!("no answer for {patience:?}"));
+                    failure = Some(format!("no response within {patience:?}"));
                     break;
                 }
             }

@@ -128,7 +128,7 @@ pub fn parse_throttle(text: &str) -> Result<Throttle, String> {
         Ok(Ok(rate @ 1..)) => Ok(Throttle(Some(rate))),
         _ => {
             let example = units::likely_size(size).unwrap_or_else(|| "500KiB or 10MiB".to_owned());
-            Err(format!("{text:?} is not a rate: say bytes per second, for example {example}, or off"))
+            Err(format!("{text:?} is not a rate: specify bytes per second, for example {example}, or off"))
         }
     }
 }
@@ -444,7 +444,7 @@ mod tests {
         let rates = ["10MiB", "1KiB/s", "500", "off"].map(|text| parse_throttle(text).unwrap().0);
         assert_eq!(rates, [Some(10 << 20), Some(1024), Some(500), None]);
         for text in ["0", "", "-1", "10MB", "9223372036854775808"] {
-            assert!(parse_throttle(text).unwrap_err().contains("say bytes per second"), "{text}");
+            assert!(parse_throttle(text).unwrap_err().contains("specify bytes per second"), "{text}");
         }
     }
 

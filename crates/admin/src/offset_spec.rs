@@ -36,7 +36,7 @@ fn parse_offset_spec_at(text: &str, now_ms: i64) -> Result<OffsetSpec, String> {
     if let Some(count) = text.strip_prefix('-').and_then(unsigned) {
         return Ok(OffsetSpec::BeforeEnd(count));
     }
-    let wrong = || format!("{text:?} is not a place in a log: say {OFFSET_SPEC_FORMS}");
+    let wrong = || format!("{text:?} is not an offset or a time: use {OFFSET_SPEC_FORMS}");
     time_at(text, now_ms)?.map(OffsetSpec::Time).ok_or_else(wrong)
 }
 
@@ -63,7 +63,7 @@ impl OffsetSpec {
     pub fn beyond(self, ends: impl IntoIterator<Item = i64>) -> Option<String> {
         let OffsetSpec::Offset(offset) = self else { return None };
         let end = ends.into_iter().max().filter(|end| *end < offset)?;
-        let advice = likely_time(offset).map(|time| format!("; for a time, say {time}")).unwrap_or_default();
+        let advice = likely_time(offset).map(|time| format!("; for a time, use {time}")).unwrap_or_default();
         Some(format!(
             "offset {offset} is beyond the end of every selected partition, which is {end} at most{advice}"
         ))
@@ -78,7 +78,7 @@ impl OffsetSpec {
         (ahead_ms >= AHEAD_MS_MAX && found.into_iter().all(|timestamp_ms| timestamp_ms.is_none())).then(
             || {
                 format!(
-                    "this time is {} ahead, and after every record",
+                    "this time is {} in the future, and after every record",
                     duration_text(ahead_ms.unsigned_abs())
                 )
             },
@@ -134,7 +134,7 @@ mod tests {
         }
         for text in ["", "middle", "@x", "--5", "5 minutes", "2026-02-30", "+5", "99999999999999999999d"] {
             assert!(
-                parse_offset_spec_at(text, NOW).unwrap_err().contains("say beginning, end, an offset"),
+                parse_offset_spec_at(text, NOW).unwrap_err().contains("use beginning, end, an offset"),
                 "{text}"
             );
         }
@@ -145,8 +145,8 @@ mod tests {
         let beyond = |offset| OffsetSpec::Offset(offset).beyond([3, 7]);
         assert_eq!((beyond(7), OffsetSpec::Time(8).beyond([3])), (None, None));
         assert!(beyond(8).unwrap().ends_with("which is 7 at most"));
-        assert!(beyond(20_260_131).unwrap().ends_with("say 2026-01-31"));
-        assert!(beyond(1_769_860_800_000).unwrap().contains("say @1769860800000"));
+        assert!(beyond(20_260_131).unwrap().ends_with("use 2026-01-31"));
+        assert!(beyond(1_769_860_800_000).unwrap().contains("use @1769860800000"));
     }
 
     #[test]

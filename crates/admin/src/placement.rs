@@ -16,7 +16,7 @@ pub fn place_new_partitions(topic: &Topic, count: i32, brokers: &[i32]) -> Resul
     let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(1);
     if replicas > brokers.len() {
         return Err(PlanError::Invalid(format!(
-            "a partition of {} has {replicas} replicas: name as many brokers",
+            "a partition of {} has {replicas} replicas: specify at least that many brokers",
             topic.name
         )));
     }
@@ -137,7 +137,10 @@ mod tests {
         assert_eq!(shares(&new, |ids, id| ids.contains(&id), &[4, 5, 6]), [2, 2, 2]);
         assert!(place_new_partitions(&topic, 2, &[4, 5]).unwrap().is_empty());
         assert!(
-            place_new_partitions(&topic, 5, &[4]).unwrap_err().to_string().contains("name as many brokers")
+            place_new_partitions(&topic, 5, &[4])
+                .unwrap_err()
+                .to_string()
+                .contains("at least that many brokers")
         );
     }
 

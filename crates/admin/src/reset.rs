@@ -136,7 +136,9 @@ fn decide(
             };
             let offset = wanted.clamp(beginning, end.max(beginning));
             if offset != wanted && !matches!(target, Target::To(OffsetSpec::Time(_) | OffsetSpec::End)) {
-                outside.push(format!("{place} has no offset {wanted}, and gets the nearest, {offset}"));
+                outside.push(format!(
+                    "{place} has no offset {wanted}, so the nearest offset, {offset}, is used"
+                ));
             }
             Some(Outcome::Set { offset, lag: (end - offset).max(0) })
         };
@@ -145,7 +147,9 @@ fn decide(
     match &outside[..] {
         [] => {}
         [only] => remarks.push(only.clone()),
-        [first, others @ ..] => remarks.push(format!("{first}; likewise {} more partitions", others.len())),
+        [first, others @ ..] => {
+            remarks.push(format!("{first}; the same applies to {} more partitions", others.len()))
+        }
     }
     Ok(Plan { partitions, remarks })
 }
@@ -189,13 +193,17 @@ mod tests {
     fn new_offsets_stay_within_the_log_with_a_remark() {
         for (target, offset, remark) in [
             (Target::Shift(-3), 12, ""),
-            (Target::Shift(-9), 10, "t-0 has no offset 6, and gets the nearest, 10"),
-            (Target::Shift(i64::MAX), 20, "t-0 has no offset 9223372036854775807, and gets the nearest, 20"),
+            (Target::Shift(-9), 10, "t-0 has no offset 6, so the nearest offset, 10, is used"),
+            (
+                Target::Shift(i64::MAX),
+                20,
+                "t-0 has no offset 9223372036854775807, so the nearest offset, 20, is used",
+            ),
             (Target::To(OffsetSpec::BeforeEnd(99)), 10, ""),
             (
                 Target::To(OffsetSpec::Offset(99)),
                 20,
-                "t-0 has no offset 99, and gets the nearest, 20; likewise 1 more partitions",
+                "t-0 has no offset 99, so the nearest offset, 20, is used; the same applies to 1 more partitions",
             ),
         ] {
             let plan = planned(target, 20).unwrap();
@@ -217,7 +225,7 @@ mod tests {
     #[test]
     fn a_time_is_not_taken_for_an_offset() {
         let refusal = planned(Target::To(OffsetSpec::Offset(1_769_860_800_000)), 20).unwrap_err();
-        assert!(refusal.to_string().contains("for a time, say @1769860800000"), "{refusal}");
+        assert!(refusal.to_string().contains("for a time, use @1769860800000"), "{refusal}");
     }
 
     #[test]

@@ -32,7 +32,7 @@ pub fn parse_time(text: &str) -> Result<i64, String> {
         let advice = unsigned(text).and_then(likely_time).unwrap_or_else(|| {
             "for example 2026-01-31, 2026-01-31T12:00:00Z, @MILLISECONDS or an age such as 5m".to_owned()
         });
-        format!("{text:?} is not a time: say {advice}")
+        format!("{text:?} is not a time: use {advice}")
     })
 }
 
@@ -68,9 +68,9 @@ pub(crate) fn time_at(text: &str, now_ms: i64) -> Result<Option<i64>, String> {
         // A longer text would parse too, and lose its time of day.
         date.to_zoned(TimeZone::UTC).ok().map(|midnight| midnight.timestamp().as_millisecond())
     } else if let (11.., Ok(time)) = (text.len(), text.parse::<DateTime>()) {
-        return Err(format!("{text:?} has no time zone: say {time}Z for UTC, or for example {time}+01:00"));
+        return Err(format!("{text:?} has no time zone: use {time}Z for UTC, or for example {time}+01:00"));
     } else if let Some(age) = text.strip_prefix('-').filter(|age| parse_duration(age).is_ok()) {
-        return Err(format!("an age has no minus: say {age}"));
+        return Err(format!("an age cannot be negative: use {age}"));
     } else {
         parse_duration(text).ok().and_then(|age| i64::try_from(age.as_millis()).ok()).map(|age| now_ms - age)
     };
@@ -97,14 +97,14 @@ fn since_1970(number: i64) -> Option<(&'static str, i64)> {
 fn milliseconds(number: i64, sign: &str) -> Result<i64, String> {
     match since_1970(number) {
         Some((unit, ms)) if ms != number => Err(format!(
-            "{number} looks like {unit} since 1970, but these are milliseconds: say {sign}{ms}{}",
+            "{number} looks like {unit} since 1970, but milliseconds are expected: use {sign}{ms}{}",
             in_brackets(ms)
         )),
         None if number >= 10_i64.pow(13) => Err(format!(
-            "{number} milliseconds since 1970 are centuries ahead: say 13 digits, or for example 2026-01-31T12:00:00Z"
+            "{number} milliseconds since 1970 is centuries in the future: use 13 digits, or for example 2026-01-31T12:00:00Z"
         )),
         None => likely_time(number)
-            .map_or(Ok(number), |date| Err(format!("{number} looks like a date: say {date}"))),
+            .map_or(Ok(number), |date| Err(format!("{number} looks like a date: use {date}"))),
         Some(_) => Ok(number),
     }
 }
@@ -128,15 +128,15 @@ mod tests {
 
     #[test]
     fn a_time_that_can_hardly_be_meant_is_refused_with_its_likely_spelling() {
-        let noon = "say @1769860800000 (2026-01-31T12:00:00Z)";
+        let noon = "use @1769860800000 (2026-01-31T12:00:00Z)";
         for (text, likely) in [
             ("@1769860800", noon),
             ("@1769860800000000", noon),
             ("@1769860800000000000", noon),
-            ("2026-01-31 12:00", "say 2026-01-31T12:00:00Z"),
-            ("-5m", "say 5m"),
-            ("@20260131", "say 2026-01-31"),
-            ("@20260131120000", "centuries ahead"),
+            ("2026-01-31 12:00", "use 2026-01-31T12:00:00Z"),
+            ("-5m", "use 5m"),
+            ("@20260131", "use 2026-01-31"),
+            ("@20260131120000", "centuries in the future"),
         ] {
             for error in [
                 parse_offset_spec(text).unwrap_err(),
@@ -147,7 +147,7 @@ mod tests {
             }
         }
         assert!(parse_time("1769860800").unwrap_err().contains(noon));
-        assert!(parse_timestamp("1769860800").unwrap_err().contains("say 1769860800000 "));
+        assert!(parse_timestamp("1769860800").unwrap_err().contains("use 1769860800000 "));
         assert_eq!(
             ["1769860800000", "2026-01-31T12:00:00Z"].map(parse_timestamp),
             [const { Ok(1_769_860_800_000) }; 2]

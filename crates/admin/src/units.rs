@@ -47,7 +47,7 @@ pub(crate) fn with_unit(text: &str, units: &[(&str, u64)]) -> Option<Amount> {
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let ms = milliseconds(text).filter(|ms| ms.is_exact).and_then(|ms| ms.whole.try_into().ok());
     ms.map(Duration::from_millis)
-        .ok_or_else(|| format!("{text:?} is not a duration: say for example 500ms, 10s, 5m, 2h or 7d"))
+        .ok_or_else(|| format!("{text:?} is not a duration: use a value such as 500ms, 10s, 5m, 2h or 7d"))
 }
 
 /// `None` if the text is no duration.
@@ -99,7 +99,7 @@ pub fn parse_count(text: &str) -> Result<u64, String> {
         None => text.strip_suffix('M').map_or((text, 1), |number| (number, 1_000_000)),
     };
     let count = number.replace('_', "").parse::<u64>().ok().and_then(|number| number.checked_mul(factor));
-    count.ok_or_else(|| format!("{text:?} is not a count: say for example 500, 10k or 2M"))
+    count.ok_or_else(|| format!("{text:?} is not a count: use a value such as 500, 10k or 2M"))
 }
 
 /// A rate without the `/s` that it is printed with.
@@ -113,7 +113,7 @@ pub fn per_second(text: &str) -> &str {
 /// A text that says what is wrong.
 pub fn parse_rate(text: &str) -> Result<u64, String> {
     match parse_count(per_second(text))? {
-        0 => Err("nothing would be sent: say 1 or more".to_owned()),
+        0 => Err("nothing would be sent: the value must be at least 1".to_owned()),
         rate => Ok(rate),
     }
 }
@@ -127,7 +127,7 @@ pub fn parse_bytes(text: &str) -> Result<usize, String> {
         with_unit(text, SIZE_UNITS).map_or_else(|| text.parse().ok(), |bytes| bytes.whole.try_into().ok());
     bytes.ok_or_else(|| {
         let advice = likely_size(text).unwrap_or_else(|| "for example 100, 16KiB or 1MiB".to_owned());
-        format!("{text:?} is not a number of bytes: say {advice}")
+        format!("{text:?} is not a number of bytes: use {advice}")
     })
 }
 
@@ -197,7 +197,7 @@ mod tests {
                 && parse_duration("1.000s").is_err()
                 && parse_bytes("1..KiB").is_err()
         );
-        assert!(parse_bytes("10mb").unwrap_err().ends_with("say 10MiB"));
+        assert!(parse_bytes("10mb").unwrap_err().ends_with("use 10MiB"));
     }
 
     #[test]

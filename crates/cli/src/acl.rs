@@ -24,21 +24,21 @@ pub struct AclArgs {
 /// What to do with access control entries.
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {
-    /// Lists entries: all, those of a user, or those that apply to a resource
+    /// Lists ACLs, optionally only those of a user or those that apply to a resource
     List(AclFilterArgs),
-    /// Allows or denies a user operations on resources
+    /// Adds ACLs that allow or deny operations on resources for a user
     #[command(after_help = "Examples:
   ottla acl add alice --allow write --topic orders                     alice produces
   ottla acl add bob --allow read --topic 'orders*' --group readers     bob consumes
   ottla acl add '*' --deny delete --topic audit                        nobody deletes")]
     Add {
-        /// The user's name, or * for everybody
+        /// The user name, or * for all users
         #[arg(value_parser = principal)]
         who: String,
         /// Operations to allow
         #[arg(long, value_enum, ignore_case = true, value_delimiter = ',', required_unless_present = "deny")]
         allow: Vec<OperationArg>,
-        /// Operations to deny, even if other entries allow them
+        /// Operations to deny, even if other ACLs allow them
         #[arg(long, value_enum, ignore_case = true, value_delimiter = ',')]
         deny: Vec<OperationArg>,
         /// The resources.
@@ -48,14 +48,14 @@ pub enum AclCommand {
         #[arg(long, default_value = "*", value_parser = host)]
         host: String,
     },
-    /// Removes entries of a user or for a resource
+    /// Removes the ACLs of a user or a resource
     #[command(after_help = "Example:
   ottla acl remove alice --topic orders")]
     Remove {
         /// Which entries.
         #[command(flatten)]
         which: AclFilterArgs,
-        /// All entries
+        /// Removes all ACLs
         #[arg(long, conflicts_with = "who")]
         all: bool,
         /// Does not ask for confirmation
@@ -67,7 +67,7 @@ pub enum AclCommand {
 /// Which entries.
 #[derive(Debug, Args)]
 pub struct AclFilterArgs {
-    /// Entries of this user; * for those that apply to everybody
+    /// Only the ACLs of this user; * selects those that apply to all users
     #[arg(value_parser = principal)]
     who: Option<String>,
     /// For which resources.
@@ -78,7 +78,7 @@ pub struct AclFilterArgs {
 /// The resources of entries.
 #[derive(Debug, Args)]
 pub struct ResourceArgs {
-    /// A topic; NAME* for all that begin with NAME, * for all
+    /// A topic name, NAME* for a prefix, or * for all topics
     #[arg(long, value_name = "NAME")]
     topic: Vec<String>,
     /// A consumer group; NAME* and * as for --topic
@@ -105,11 +105,11 @@ pub enum OperationArg {
     Create,
     /// Delete topics, records or groups
     Delete,
-    /// Change partitions, users and access control entries
+    /// Change partitions, users and ACLs
     Alter,
-    /// See that it exists and its state; read, write, delete and alter include it
+    /// View a resource and its state; implied by read, write, delete and alter
     Describe,
-    /// See settings
+    /// View settings
     #[value(aliases = ["describe_configs", "DescribeConfigs"])]
     DescribeConfigs,
     /// Change settings
@@ -144,7 +144,7 @@ impl From<OperationArg> for Operation {
 /// Adds the type: `alice` is short for `User:alice`. This is the only type, so any other colon is part of the name.
 fn principal(text: &str) -> Result<String, String> {
     match text.strip_prefix("User:").unwrap_or(text) {
-        "" => Err("say a user's name, or *".to_owned()),
+        "" => Err("expected a user name, or *".to_owned()),
         name => Ok(format!("User:{name}")),
     }
 }
@@ -156,7 +156,7 @@ fn host(text: &str) -> Result<String, String> {
     match host == "*" || address.parse::<IpAddr>().is_ok() {
         true => Ok(host.to_owned()),
         false => {
-            Err("brokers compare addresses, not names: say for example 10.0.0.7, 10.0.0.0/8 or *".to_owned())
+            Err("expected an IP address, a network or *, such as 10.0.0.7 or 10.0.0.0/8; host names are not supported".to_owned())
         }
     }
 }
@@ -165,16 +165,16 @@ fn host(text: &str) -> Result<String, String> {
 fn check_effect(who: &str, patterns: &[ResourcePattern<'_>]) -> Result<()> {
     let name = who.strip_prefix("User:").unwrap_or(who);
     if name == "<default>" || (name.len() > 1 && name.ends_with('*') && !name.contains('=')) {
-        bail!("{name} would be taken as the name of one user: say a whole name, or * for everybody");
+        bail!("{name} would be treated as a literal user name: use a full name, or * for all users");
     }
     if let Some(meant) = name.strip_prefix("user:").or(name.strip_prefix("USER:")) {
-        bail!("{name} would be taken as the name of one user: did you mean User:{meant}?");
+        bail!("{name} would be treated as a literal user name: did you mean User:{meant}?");
     }
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     for ResourcePattern { resource_type, name, .. } in patterns {
         if *resource_type == ResourceType::Topic && *name != "*" && !name.bytes().all(is_legal) {
             bail!(
-                "no topic can have {name:?} in its name: say --topic once for each, with * only at the end"
+                "{name:?} is not valid in a topic name: repeat --topic for each topic, and use * only at the end"
             );
         }
     }
@@ -237,9 +237,9 @@ pub async fn run(command: AclCommand, session: &mut Session) -> Result<ExitCode>
             let acls = find(&which, session).await?;
             let is_all = which.who.is_none() && which.resources.patterns().is_empty();
             let empty = if is_all {
-                "no entries; `ottla acl add` makes some"
+                "no ACLs; create one with `ottla acl add`"
             } else {
-                "no entries match; `ottla acl list` shows all"
+                "no ACLs match; `ottla acl list` shows all ACLs"
             };
             show(&acls, empty, session)?;
         }
@@ -247,7 +247,7 @@ pub async fn run(command: AclCommand, session: &mut Session) -> Result<ExitCode>
             check_effect(&who, &resources.patterns())?;
             let acls = entries(&who, (&allow, &deny), &resources.patterns(), &host);
             if acls.is_empty() {
-                bail!("no resource is given: say --topic, --group, --transactional-id or --cluster");
+                bail!("a resource is required: use --topic, --group, --transactional-id or --cluster");
             }
             session.admin().create_acls(&acls).await?;
             show(&acls, "", session)?;
@@ -303,17 +303,17 @@ async fn find(which: &AclFilterArgs, session: &Session) -> Result<Vec<Acl>> {
 async fn remove(which: &AclFilterArgs, all: bool, yes: bool, session: &mut Session) -> Result<()> {
     let patterns = which.resources.patterns();
     if which.who.is_none() && patterns.is_empty() && !all {
-        bail!("no entries are selected: say whose, or --topic, --group and so on, or --all");
+        bail!("no ACLs are selected: specify a user, a resource such as --topic or --group, or --all");
     }
     // Entries that apply to a topic may also apply to others, so only those with exactly this name are removed.
     let mut acls = find(which, session).await?;
     acls.retain(|acl| patterns.is_empty() || patterns.iter().any(|one| one.is_of(acl)));
     if acls.is_empty() {
-        bail!(NotFound("no entry matches: `ottla acl list` shows all entries".to_owned()));
+        bail!(NotFound("no ACL matches: `ottla acl list` shows all ACLs".to_owned()));
     }
     for one in patterns.iter().filter(|one| !acls.iter().any(|acl| one.is_of(acl))) {
         let star = if one.pattern_type == PatternType::Prefixed { "*" } else { "" };
-        remark(&format!("ottla: no entry matches {} {}{star}", one.resource_type.name(), one.name));
+        remark(&format!("ottla: no ACL matches {} {}{star}", one.resource_type.name(), one.name));
     }
     let texts: Vec<String> = acls.iter().map(|acl| format!("  {}\n", in_words(acl))).collect();
     session.confirm(&format!("{}remove these?", texts.concat()), yes)?;

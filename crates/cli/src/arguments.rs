@@ -13,7 +13,7 @@ use ottla_client_sdk::{Error, Topic};
 pub fn transactional_id(text: &str) -> Result<String, String> {
     match i16::try_from(text.len()) {
         Ok(1..) => Ok(text.to_owned()),
-        _ => Err(format!("say an id of 1 to {} bytes", i16::MAX)),
+        _ => Err(format!("expected an id of 1 to {} bytes", i16::MAX)),
     }
 }
 
@@ -25,7 +25,7 @@ pub fn transaction_timeout(text: &str) -> Result<Duration, String> {
     let timeout = units::parse_duration(text)?;
     match i32::try_from(timeout.as_millis()) {
         Ok(1..) => Ok(timeout),
-        _ => Err("say a time from 1ms to the brokers' transaction.max.timeout.ms".to_owned()),
+        _ => Err("expected a duration from 1ms to the brokers' transaction.max.timeout.ms".to_owned()),
     }
 }
 
@@ -36,7 +36,7 @@ pub fn transaction_timeout(text: &str) -> Result<Duration, String> {
 pub fn setting(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err("say KEY=VALUE".to_owned()),
+        _ => Err("expected KEY=VALUE".to_owned()),
     }
 }
 
@@ -54,7 +54,7 @@ pub fn config(text: &str) -> Result<(String, String), String> {
 /// # Errors
 /// A text that lists the valid forms.
 pub fn partitions(text: &str) -> Result<Partitions, String> {
-    let wrong = || format!("{text:?} names no partitions: say for example 3 or 0,2 or 0-4");
+    let wrong = || format!("{text:?} is not a list of partitions: use a value such as 3 or 0,2 or 0-4");
     let mut indexes = Vec::new();
     for part in text.split(',').map(str::trim) {
         let (first, last) = part.split_once('-').unwrap_or((part, part));

@@ -41,8 +41,8 @@ pub struct ClusterArgs {
 /// What to do with a cluster.
 #[derive(Debug, Default, Subcommand)]
 pub enum ClusterCommand {
-    /// Shows the brokers: address, rack, number of led and of hosted partitions, and whether they are fenced
-    /// (registered, but offline), cordoned or degraded (slow)
+    /// Shows the brokers: address, rack, number of leaders and replicas, and whether they are fenced (registered, but offline), cordoned
+    /// or degraded (slow)
     #[default]
     Brokers,
     /// Shows the metadata quorum: its leader, its voters, and how far they are behind; exit code 1 if there is no
@@ -51,23 +51,23 @@ pub enum ClusterCommand {
     /// Shows partitions without a leader, and those with replicas that are not in sync; exit code 1 if there are any,
     /// or if a broker cannot be reached at its advertised address
     Health,
-    /// Shows a plan that evens out replicas, leaders and bytes, or that empties brokers; carries it out with --execute
+    /// Plans an even distribution of replicas, leaders and bytes, or the draining of brokers; --execute applies the plan
     #[command(after_help = "Examples:
   ottla cluster balance
   ottla cluster balance --execute --throttle 20MiB
   ottla cluster balance --drain 4 --cordon --execute")]
     Balance(balance::BalanceArgs),
-    /// Keeps new partitions and leaderships away from a broker, also across restarts; its replicas stay in sync
+    /// Excludes a broker from new partitions and from leadership, even after a restart; its replicas stay in sync
     Cordon {
         /// The broker's id
         broker: i32,
     },
-    /// Lets a cordoned broker get new partitions and lead again
+    /// Makes a cordoned broker eligible for new partitions and leadership again
     Uncordon {
         /// The broker's id
         broker: i32,
     },
-    /// Unregisters a broker that will not return; move its partitions to others first, or replace it
+    /// Unregisters a decommissioned broker; move its partitions to other brokers first, or replace it
     Unregister {
         /// The broker's id
         broker: i32,
@@ -188,7 +188,7 @@ async fn remove_voters(nodes: &[i32], yes: bool, session: &mut Session) -> Resul
     let is_ottla = admin.describe_features().await?.iter().any(|feature| feature.name == OTTLA_FEATURE);
     if is_ottla && staying.len().is_multiple_of(2) {
         bail!(
-            "{} voters would be left, but their number has to be odd: name one more or one less",
+            "{} voters would be left, but their number has to be odd: remove one more or one fewer",
             staying.len()
         );
     }
@@ -206,7 +206,7 @@ async fn remove_voters(nodes: &[i32], yes: bool, session: &mut Session) -> Resul
     try_join_all(removed).await?;
     for voter in &leaving {
         let row = json!({"node": voter.id, "result": "removed"});
-        session.out.done(&row, &format!("node {}: votes no more", voter.id))?;
+        session.out.done(&row, &format!("node {}: removed from the voters", voter.id))?;
     }
     if is_ottla {
         session.out.flush()?;
@@ -257,7 +257,7 @@ async fn upgrade(name: &str, dry_run: bool, yes: bool, session: &mut Session) ->
         admin.validate_feature(name, level).await?;
         "could be finalized"
     } else {
-        session.confirm(&format!("finalize level {level} of {name} for good?"), yes)?;
+        session.confirm(&format!("finalize level {level} of {name} permanently?"), yes)?;
         admin.upgrade_feature(name, level).await?;
         "is finalized"
     };
@@ -347,7 +347,7 @@ async fn quorum(session: &mut Session) -> Result<ExitCode> {
     let quorum = match session.admin().describe_quorum().await {
         // A broker was reached, but gets no answer from the others. Programs get the error.
         Err(error @ Error::TimedOut { .. }) if !is_unreachable(&error) && !session.out.is_json() => {
-            session.out.line("nobody leads: most voters are offline")?;
+            session.out.line("no leader: a majority of voters is offline")?;
             return Ok(code(false));
         }
         described => described.context("cannot describe the metadata quorum")?,
@@ -368,7 +368,7 @@ async fn quorum(session: &mut Session) -> Result<ExitCode> {
     });
     let rows: Vec<NodeRow> =
         voters.chain(quorum.observers.iter().map(|node| row(node, "observer"))).collect();
-    let trouble = if leader.is_some() { "" } else { ", nobody leads: most voters are offline" };
+    let trouble = if leader.is_some() { "" } else { ", no leader: a majority of voters is offline" };
     session.out.line(&format!(
         "epoch {}, committed up to {}{trouble}",
         quorum.leader_epoch, quorum.high_watermark

@@ -28,7 +28,7 @@ pub struct ConfigArgs {
 /// What to do with settings.
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// Shows the settings of a topic, a broker or a group: those that have been set, or all
+    /// Shows the settings of a topic, a broker or a group; defaults are omitted unless --all is given
     Describe {
         /// The topic, broker or group.
         #[command(flatten)]
@@ -39,7 +39,7 @@ pub enum ConfigCommand {
         #[arg(long)]
         all: bool,
     },
-    /// Sets keys of a topic, a broker or a group, and shows their old and new values
+    /// Changes settings of a topic, a broker or a group, and shows their old and new values
     #[command(after_help = "Examples:
   ottla config set topic orders retention.ms=7d retention.bytes=1GiB
   ottla config set broker 1 log.cleaner.io.max.bytes.per.second=50000000
@@ -52,7 +52,7 @@ pub enum ConfigCommand {
         /// The settings; durations and sizes may have a unit, as in 7d or 1GiB
         #[arg(required = true, value_name = "KEY=VALUE", value_parser = arguments::config)]
         settings: Vec<(String, String)>,
-        /// Does not ask before a change that deletes records
+        /// Does not ask for confirmation before a change that deletes records
         #[arg(short, long)]
         yes: bool,
     },
@@ -64,7 +64,7 @@ pub enum ConfigCommand {
         /// The keys
         #[arg(required = true)]
         keys: Vec<String>,
-        /// Does not ask before a change that deletes records
+        /// Does not ask for confirmation before a change that deletes records
         #[arg(short, long)]
         yes: bool,
     },

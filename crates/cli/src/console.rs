@@ -20,19 +20,19 @@ const DEFAULT_PORT: u16 = 8080;
   ottla --profile production console --read-only
   ottla -b kafka:9092 console --registry http://registry:8081
 
-Whoever has the printed address works with your login until the command ends.")]
+Anyone who has the printed URL can act with your credentials until the command exits.")]
 pub struct ConsoleArgs {
     /// IP address and port to serve on [default: 127.0.0.1:8080, or a free port if that is taken]
     #[arg(long, value_name = "ADDRESS", value_parser = address)]
     listen: Option<SocketAddr>,
-    /// Refuses every change
+    /// Disables all changes
     #[arg(long)]
     read_only: bool,
 }
 
 fn address(text: &str) -> Result<SocketAddr, &'static str> {
     let address = text.replacen("localhost:", "127.0.0.1:", 1).parse();
-    address.map_err(|_| "give an IP address and a port, such as 127.0.0.1:8080")
+    address.map_err(|_| "expected an IP address and a port, such as 127.0.0.1:8080")
 }
 
 pub async fn run(args: ConsoleArgs, session: &mut Session) -> Result<ExitCode> {
@@ -63,7 +63,7 @@ pub async fn run(args: ConsoleArgs, session: &mut Session) -> Result<ExitCode> {
     let url = format!("http://{address}/?token={token}");
     session.out.done(&json!({"url": url}), &url)?;
     session.out.flush()?;
-    remark("open this address in a browser; Ctrl-C ends the console");
+    remark("open this address in a browser; Ctrl-C stops the console");
     let (client, admission) = (session.options.clone(), Admission::Token(token));
     let (hosts, is_trusted) = (Vec::new(), Box::new(|_| false));
     let (name, read_only) = (session.profile.clone(), args.read_only);

@@ -36,19 +36,19 @@ pub struct CopyArgs {
     /// Only topics whose whole name matches this regular expression; may be repeated
     #[arg(short, long, value_name = "PATTERN")]
     topic: Vec<String>,
-    /// Leaves out the topics that match; may be repeated
+    /// Excludes the topics that match this regular expression; may be repeated
     #[arg(long, value_name = "PATTERN")]
     exclude_topic: Vec<String>,
-    /// Only the positions of groups that match; may be repeated
+    /// Copies committed offsets only for groups that match this regular expression; may be repeated
     #[arg(short, long, value_name = "PATTERN")]
     group: Vec<String>,
-    /// Leaves out all groups: their positions, and the access control entries that name them
+    /// Excludes all groups, with their committed offsets and ACLs
     #[arg(long, conflicts_with = "group")]
     no_groups: bool,
-    /// Leaves out access control entries
+    /// Excludes ACLs
     #[arg(long)]
     no_acls: bool,
-    /// Leaves out quotas
+    /// Excludes quotas
     #[arg(long)]
     no_quotas: bool,
     /// Reads at most this many bytes per second, for example 10MiB
@@ -93,7 +93,7 @@ impl CopyArgs {
 fn rate(text: &str) -> Result<Throttle, String> {
     match text.trim().trim_end_matches("/s").parse::<u16>() {
         Ok(number @ 1..1024) => {
-            Err(format!("{text} needs a unit: say {number}MiB, or {number}B for so many bytes per second"))
+            Err(format!("{text} needs a unit: use {number}MiB, or {number}B for bytes per second"))
         }
         _ => parse_throttle(text),
     }
@@ -102,7 +102,7 @@ fn rate(text: &str) -> Result<Throttle, String> {
 /// How long a copy of a running cluster waits for transactions.
 #[derive(Debug, Args)]
 pub struct WaitArgs {
-    /// How long to wait for the outcome of a transaction that is open at the end [default: 2m; 3s before a failback aborts it]
+    /// How long to wait for transactions that are still open at the end of the copy [default: 2m; 3s before a failback aborts it]
     #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
     wait: Option<Duration>,
 }

@@ -71,7 +71,9 @@ fn filter(args: FilterArgs) -> Result<Filter> {
         Some("any") => Some(ErrorFilter::Any),
         Some(text) => {
             let code = ErrorCode::from_name(text);
-            let advice = || format!("--error {text}: there is no such error; say any, a name or a code");
+            let advice = || {
+                format!("--error {text}: there is no such error; use an error name, an error code, or `any`")
+            };
             Some(ErrorFilter::Code(code.with_context(advice)?))
         }
     };
@@ -108,7 +110,7 @@ fn proxy(args: ProxyArgs, settings: &Settings, how: (OutputFormat, Color)) -> Re
     let options = ProxyOptions { listen: listen.clone(), upstream: upstream.clone(), advertised_host };
     let (proxy, events) = runtime
         .block_on(Proxy::bind(options, stop))
-        .with_context(|| format!("cannot listen on {listen}; name another address with --listen"))?;
+        .with_context(|| format!("cannot listen on {listen}; specify another address with --listen"))?;
     // If standard error is closed, nobody needs the message.
     drop(writeln!(io::stderr(), "ottla: {} forwards to {upstream}", proxy.local_addr()?));
     let shown = std::thread::Builder::new()
@@ -137,7 +139,7 @@ fn files(args: FileArgs, how: (OutputFormat, Color)) -> Result<ExitCode> {
     let kind = match &args.kind {
         None => None,
         Some(name) => {
-            let advice = || format!("--as {name}: there is no such kind; say one of {}", FileKind::names());
+            let advice = || format!("--as {name}: there is no such kind; use one of {}", FileKind::names());
             Some(FileKind::named(name).with_context(advice)?)
         }
     };
@@ -180,16 +182,16 @@ fn pcap(args: PcapArgs, how: (OutputFormat, Color)) -> Result<ExitCode> {
 fn pasted(args: &HexArgs, how: (OutputFormat, Color)) -> Result<ExitCode> {
     let what = match (&args.response_to, &args.message) {
         (Some(text), _) => HexInput::response_to(text)
-            .with_context(|| format!("--response-to {text}: say API:VERSION, for example Metadata:9"))?,
+            .with_context(|| format!("--response-to {text}: expected API:VERSION, for example Metadata:9"))?,
         (None, Some(text)) => HexInput::named(text).with_context(|| {
-            format!("--as {text}: say records, or NAME:VERSION, for example OffsetCommitValue:3")
+            format!("--as {text}: expected records, or NAME:VERSION, for example OffsetCommitValue:3")
         })?,
         (None, None) => HexInput::Requests,
     };
     let mut text = Vec::new();
     io::stdin().take(HEX_TEXT_BYTES_MAX as u64).read_to_end(&mut text).context("standard input")?;
-    let text =
-        ottla_protocol::text::decode(&text).context("standard input: give hex, as `xxd FILE` writes it")?;
+    let text = ottla_protocol::text::decode(&text)
+        .context("standard input: expected hex digits, such as the output of `xxd FILE`")?;
     let bytes = hex::parse(&text)?;
     let mut printer = printer(&args.show, how);
     let is_whole = what.show(&bytes, args.show.show_secrets, &mut printer)?;

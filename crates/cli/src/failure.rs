@@ -58,15 +58,15 @@ impl fmt::Display for OfSource {
     }
 }
 
-const SOURCE_HINT: &str = "  hint: the source's address, login and TLS come only from --from, --from-profile and \
-    --from-command-config; `ottla doctor` checks them as -b, --profile and --command-config";
+const SOURCE_HINT: &str = "  hint: the source's address, authentication and TLS settings come only from --from, --from-profile \
+    and --from-command-config; `ottla doctor` checks them as -b, --profile and --command-config";
 
 /// How `user` gets the `operations` on a topic or a group, which is the `kind`.
 pub fn grant(user: Option<&str>, operations: &str, kind: &str, name: &str) -> String {
     let (user, name) = (user.map_or("USER".to_owned(), shell_word), shell_word(name));
     format!(
-        "an administrator allows it with `ottla acl add {user} --allow {operations} --{kind} {name}`, unless \
-         `ottla acl list --{kind} {name}` shows an entry that denies it"
+        "an administrator can grant it with `ottla acl add {user} --allow {operations} --{kind} {name}`, unless `ottla acl \
+         list --{kind} {name}` shows an ACL that denies it"
     )
 }
 
@@ -199,27 +199,25 @@ impl Failures {
 
 /// The advice for a file that cannot be read, which precedes the reason.
 pub fn unreadable(name: impl fmt::Display) -> String {
-    format!("{name}: name a file that exists and can be read")
+    format!("{name}: specify a file that exists and can be read")
 }
 
 /// A command or option that helps, if there is one.
 fn hint(error: &anyhow::Error) -> Option<&'static str> {
     match error.downcast_ref() {
         Some(RegistryError::Refused { status: 401, .. }) => Some(
-            "say --registry-user NAME or --registry-token-file FILE: the cluster's login is not sent to a registry's URL",
+            "use --registry-user NAME or --registry-token-file FILE: the cluster's credentials are not sent to a registry's URL",
         ),
-        Some(RegistryError::Refused { code: 40401, .. }) => {
-            Some("`ottla schema list` shows the subjects there are")
-        }
+        Some(RegistryError::Refused { code: 40401, .. }) => Some("`ottla schema list` shows all subjects"),
         Some(RegistryError::Refused { code: 40402, .. }) => {
-            Some("`ottla schema list SUBJECT` shows the versions there are")
+            Some("`ottla schema list SUBJECT` shows all versions")
         }
-        Some(RegistryError::Refused { code: 40404 | 40406, .. }) => Some("--permanent deletes it for good"),
+        Some(RegistryError::Refused { code: 40404 | 40406, .. }) => Some("use --permanent for a hard delete"),
         Some(RegistryError::Refused { status: 409, .. }) => {
             Some("`ottla schema compatibility SUBJECT` shows and sets the level")
         }
         Some(RegistryError::Unreachable(why)) if why.contains("certificate") => {
-            Some("--registry-ca FILE names the trusted authorities")
+            Some("--registry-ca FILE sets the trusted CA certificates")
         }
         _ => of_error(error.chain().find_map(of_client)?),
     }
@@ -229,10 +227,10 @@ fn hint(error: &anyhow::Error) -> Option<&'static str> {
 fn wanted(error: &Error) -> Option<&'static str> {
     match error {
         Error::Connection { source: ClientError::Closed(_), .. } => Some(
-            "say --tls if the listener requires TLS, and --user NAME if it requires a login, or wait: the broker may still be starting",
+            "use --tls if the listener requires TLS, and --user NAME if it requires authentication, or wait: the broker may still be starting",
         ),
         Error::Connection { source: ClientError::Tls { .. }, .. } => Some(
-            "--ca FILE names the trusted authorities, --certificate FILE your own certificate; leave --tls out if the listener is unencrypted",
+            "--ca FILE sets the trusted CA certificates, --certificate FILE your own certificate; omit --tls if the listener is unencrypted",
         ),
         // Kafka's unencrypted listeners close the connection on a TLS handshake without an error.
         Error::Connection { source: ClientError::Connect { source, .. }, .. }
@@ -241,7 +239,7 @@ fn wanted(error: &Error) -> Option<&'static str> {
                 ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe
             ) =>
         {
-            Some("leave --tls out if the listener is unencrypted, or wait: the broker may still be starting")
+            Some("omit --tls if the listener is unencrypted, or wait: the broker may still be starting")
         }
         _ => None,
     }
@@ -251,19 +249,19 @@ fn of_error(error: &Error) -> Option<&'static str> {
     match error {
         Error::TimedOut { last, .. } => return of_error(last),
         Error::Bootstrap { last, .. } => {
-            let absent = "name the cluster with --bootstrap HOST:PORT, or start a broker: `ottla-broker`";
+            let absent = "specify the cluster with --bootstrap HOST:PORT, or start a broker: `ottla-broker`";
             return wanted(last).or(Some(absent));
         }
         Error::Login { user: None, reason, .. } if reason.ends_with("by OAUTHBEARER") => {
             return Some(
-                "say --oauth-endpoint URL and --oauth-client-id ID, or --command-config FILE with Kafka's own settings",
+                "use --oauth-endpoint URL and --oauth-client-id ID, or --command-config FILE with Kafka client properties",
             );
         }
         Error::Login { user: None, .. } => {
-            return Some("say --user NAME, or --command-config FILE with Kafka's own settings");
+            return Some("use --user NAME, or --command-config FILE with Kafka client properties");
         }
         Error::Connection { .. } => {
-            let elsewhere = "`ottla cluster` shows the addresses that clients are told to use";
+            let elsewhere = "`ottla cluster` shows the addresses that the brokers advertise";
             return wanted(error).or(Some(elsewhere));
         }
         Error::NoSuchPartition { .. } => {
@@ -274,11 +272,11 @@ fn of_error(error: &Error) -> Option<&'static str> {
         _ => {}
     }
     match error.code()? {
-        ErrorCode::UnknownTopicOrPartition => Some("`ottla topic list` shows the topics there are"),
-        ErrorCode::TopicAuthorizationFailed => Some("`ottla doctor --topic TOPIC` shows the rights you have"),
-        ErrorCode::GroupAuthorizationFailed => Some("`ottla doctor --group GROUP` shows the rights you have"),
-        ErrorCode::GroupIdNotFound => Some("`ottla group list` shows the groups there are"),
-        ErrorCode::TransactionalIdNotFound => Some("`ottla transaction list` shows the ids there are"),
+        ErrorCode::UnknownTopicOrPartition => Some("`ottla topic list` shows all topics"),
+        ErrorCode::TopicAuthorizationFailed => Some("`ottla doctor --topic TOPIC` shows your permissions"),
+        ErrorCode::GroupAuthorizationFailed => Some("`ottla doctor --group GROUP` shows your permissions"),
+        ErrorCode::GroupIdNotFound => Some("`ottla group list` shows all groups"),
+        ErrorCode::TransactionalIdNotFound => Some("`ottla transaction list` shows all transactional ids"),
         ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => {
             Some("`ottla group describe GROUP` shows the group's members")
         }
@@ -375,9 +373,9 @@ mod tests {
             (hung_up(), "--tls"),
             (bootstrap(hung_up()), "--tls"),
             (bootstrap(untrusted()), "--ca FILE"),
-            (bootstrap(untrusted()), "leave --tls out"),
-            (bootstrap(unreached(ErrorKind::UnexpectedEof)), "leave --tls out"),
-            (bootstrap(unreached(ErrorKind::ConnectionReset)), "leave --tls out"),
+            (bootstrap(untrusted()), "omit --tls"),
+            (bootstrap(unreached(ErrorKind::UnexpectedEof)), "omit --tls"),
+            (bootstrap(unreached(ErrorKind::ConnectionReset)), "omit --tls"),
             (bootstrap(unreached(ErrorKind::ConnectionRefused)), "--bootstrap HOST:PORT"),
             (silence(), "`ottla cluster`"),
             (bootstrap(silence()), "--bootstrap HOST:PORT"),

@@ -18,13 +18,12 @@ use crate::output::Column;
 use crate::session::Session;
 use names::{ApiName, ErrorName};
 
-const NOT_SERVED: &str =
-    "this cluster has no faults on demand: they need a current Ottla with ottla.faults.enable=true";
+const NOT_SERVED: &str = "fault injection is not available on this cluster: it requires a recent version of Ottla with ottla.faults.enable=true";
 
 /// Arguments of `fault`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "The brokers need ottla.faults.enable=true, and with an authorizer you need Alter on the cluster."
+    after_help = "Requires ottla.faults.enable=true on the brokers and, if an authorizer is configured, the Alter permission on the cluster."
 )]
 pub struct FaultArgs {
     /// What to do.
@@ -35,7 +34,7 @@ pub struct FaultArgs {
 /// What to do with faults.
 #[derive(Debug, Subcommand)]
 pub enum FaultCommand {
-    /// Adds a rule by which all brokers fail the requests that meet all of its conditions
+    /// Adds a rule, on all brokers, that injects a fault into requests that match all of its conditions
     #[command(
         subcommand_value_name = "ACTION",
         subcommand_help_heading = "Actions",
@@ -53,16 +52,16 @@ pub enum FaultCommand {
         #[command(flatten)]
         conditions: ConditionArgs,
     },
-    /// Lists the rules, spent ones included, and how many requests each has hit
+    /// Lists all rules, including exhausted ones, with the number of requests that each has affected
     List,
     /// Removes a rule
     Remove {
-        /// Its id, as `add` and `list` show it
+        /// The rule's id, as shown by `add` and `list`
         id: i64,
     },
     /// Removes all rules
     Clear,
-    /// Starts a rebalance in which every member loses its partitions and gets some again
+    /// Starts a rebalance that revokes and reassigns the partitions of every member
     Rebalance {
         /// The group's id
         #[arg(value_parser = NonEmptyStringValueParser::new())]
@@ -73,17 +72,17 @@ pub enum FaultCommand {
         /// The group's id
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         group: String,
-        /// Its member id or group.instance.id; without it, the coordinator chooses one
+        /// The member id or group.instance.id; without it, the coordinator chooses one
         #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
         member: Option<String>,
     },
     /// Fences a transactional producer and aborts its transaction, as if a successor had started
     Fence {
-        /// Its transactional.id
+        /// The producer's transactional.id
         #[arg(value_parser = crate::arguments::transactional_id)]
         transactional_id: String,
     },
-    /// Makes the next replica in sync the leader of each partition; without one, the leader begins a new epoch
+    /// Moves the leadership of each partition to the next in-sync replica; if there is none, only the leader epoch is incremented
     MoveLeader {
         /// The topic's name
         #[arg(value_parser = NonEmptyStringValueParser::new())]
@@ -97,21 +96,21 @@ pub enum FaultCommand {
 /// [`FaultAction`] on the command line.
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub enum ActionArg {
-    /// The request is not carried out, and gets an error
+    /// Returns an error without processing the request
     Error {
         /// One of Kafka's error codes, such as NOT_ENOUGH_REPLICAS
         #[arg(value_parser = ErrorName, hide_possible_values = true, allow_negative_numbers = true)]
         error: ErrorCode,
     },
-    /// The request is carried out, and then the connection closes without a response
+    /// Processes the request, then closes the connection without a response
     LoseResponse,
-    /// The request is carried out later
+    /// Delays the request
     Delay {
-        /// By how much, such as 2s or 500ms
+        /// The delay, such as 2s or 500ms
         #[arg(value_parser = units::parse_duration)]
         time: Duration,
     },
-    /// The request is not carried out, and the connection closes
+    /// Closes the connection without processing the request
     Disconnect,
 }
 
@@ -134,10 +133,10 @@ pub struct ConditionArgs {
     /// Requests that name this transactional.id
     #[arg(long, global = true, value_name = "ID")]
     transactional_id: Option<String>,
-    /// Lets so many of them pass first
+    /// Skips this many matching requests first
     #[arg(long, global = true, value_name = "COUNT")]
     after: Option<u64>,
-    /// Hits only so many, on all brokers together
+    /// Affects at most this many requests, counted across all brokers
     #[arg(long, global = true, value_name = "COUNT", value_parser = value_parser!(u64).range(1..))]
     times: Option<u64>,
 }

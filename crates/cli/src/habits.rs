@@ -85,7 +85,7 @@ fn translate(words: &[String]) -> Result<Option<Vec<String>>> {
         if (word == "--" || !is_option(word))
             && let Some((said, naming)) = WITHOUT_ARGUMENTS.iter().find(|(said, _)| Some(*said) == line.said)
         {
-            bail!("`ottla {said}` takes names only by {naming}: say that, or `ottla {}`", line.path);
+            bail!("`ottla {said}` accepts names only with {naming}: use that, or `ottla {}`", line.path);
         } else if word == "--" {
             ours.extend(rest.by_ref().cloned().map(Word::Argument));
         } else if !is_option(word) {

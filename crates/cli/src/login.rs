@@ -16,20 +16,20 @@ use crate::settings::read_text;
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Security")]
 pub struct SecurityArgs {
-    /// Logs in as this user [env: OTTLA_USER]; the password is read from OTTLA_PASSWORD or the terminal
+    /// Authenticates as this user [env: OTTLA_USER]; the password is read from OTTLA_PASSWORD or the terminal
     #[arg(long = "user", global = true, value_name = "NAME", id = "login_user")]
     pub user: Option<String>,
     /// Reads the password from this file
     #[arg(long, global = true, value_name = "FILE")]
     pub password_file: Option<PathBuf>,
-    /// Login mechanism: plain, scram-sha-256 or scram-sha-512 [default: scram-sha-512]
+    /// SASL mechanism: plain, scram-sha-256 or scram-sha-512 [default: scram-sha-512]
     #[arg(long, global = true, value_enum, ignore_case = true, hide_possible_values = true)]
     pub mechanism: Option<Mechanism>,
     /// Encrypts the connection (TLS)
     #[arg(long, global = true)]
     pub tls: bool,
-    /// Trusts only the certificate authorities in this file (PEM, PKCS12 or JKS) or directory instead of the system's; implies --tls.
-    /// Of a directory, the files that `openssl rehash` has linked count, or else all *.pem and *.crt
+    /// Trusts the CA certificates in this file (PEM, PKCS12 or JKS) or directory instead of the system's; implies --tls. In a directory,
+    /// the links made by `openssl rehash` are used or, if there are none, all *.pem and *.crt files
     #[arg(long, global = true, value_name = "FILE")]
     pub ca: Option<PathBuf>,
     /// Reads the password of --ca from this file, if it has one; by default from OTTLA_CA_PASSWORD
@@ -45,7 +45,7 @@ pub struct SecurityArgs {
     /// terminal
     #[arg(long, global = true, value_name = "FILE")]
     pub key_password_file: Option<PathBuf>,
-    /// A properties file as for Kafka's own tools, with security.protocol, sasl.jaas.config and so on
+    /// A properties file in the format of Kafka's tools, with security.protocol, sasl.jaas.config and so on
     #[arg(long, global = true, value_name = "FILE")]
     pub command_config: Option<PathBuf>,
     #[command(flatten)]
@@ -56,13 +56,13 @@ pub struct SecurityArgs {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mechanism {
-    /// Sends the password itself: use it only with TLS
+    /// Sends the password in clear text; use it only with TLS
     Plain,
-    /// Proves the password without sending it
+    /// Challenge-response authentication with SHA-256
     #[serde(rename = "scram-sha-256")]
     #[value(name = "scram-sha-256")]
     ScramSha256,
-    /// Proves the password without sending it
+    /// Challenge-response authentication with SHA-512
     #[default]
     #[serde(rename = "scram-sha-512")]
     #[value(name = "scram-sha-512")]
@@ -98,8 +98,8 @@ impl Login {
     pub fn complete(&self) -> Result<SaslLogin> {
         let password = match &self.password {
             Some(password) => password.clone(),
-            None => ask(&format!("password of {}: ", self.user))
-                .context("say --password-file FILE, or set OTTLA_PASSWORD")?,
+            None => ask(&format!("password for {}: ", self.user))
+                .context("use --password-file FILE, or set OTTLA_PASSWORD")?,
         };
         Ok(SaslLogin { mechanism: self.mechanism.into(), user: self.user.clone(), password })
     }
@@ -136,8 +136,8 @@ impl Encryption {
         let password = match &self.key_password {
             Some(password) => password.clone(),
             None if is_locked(key) => {
-                ask(&format!("password of {}: ", key.display())).with_context(|| {
-                    format!("{}: say --key-password-file FILE, or set OTTLA_KEY_PASSWORD", key.display())
+                ask(&format!("password for {}: ", key.display())).with_context(|| {
+                    format!("{}: use --key-password-file FILE, or set OTTLA_KEY_PASSWORD", key.display())
                 })?
             }
             None => String::new(),
@@ -169,13 +169,13 @@ fn is_locked(path: &Path) -> bool {
 /// When there is no terminal, or nothing was typed.
 pub fn ask(question: &str) -> Result<String> {
     if !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
-        bail!("there is no password, and no terminal to ask for one");
+        bail!("a password is required, but there is no terminal to prompt for it");
     }
     let terminal = console::Term::stderr();
     terminal.write_str(question)?;
     let password = terminal.read_secure_line()?;
     if password.is_empty() {
-        bail!("no password was typed");
+        bail!("no password was entered");
     }
     Ok(password)
 }
@@ -190,7 +190,9 @@ pub fn read(path: &Path) -> Result<String> {
     let mut lines: Vec<&str> = text.lines().collect();
     while lines.len() > 1 && lines.pop_if(|last| last.trim().is_empty()).is_some() {}
     match lines.join("\n").trim_end_matches('\r') {
-        "" => bail!("{}: there is no password in it: write it there, as one line", path.display()),
+        "" => {
+            bail!("{}: the file contains no password; expected the password on a single line", path.display())
+        }
         password => Ok(password.to_owned()),
     }
 }

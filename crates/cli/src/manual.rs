@@ -27,7 +27,7 @@ pub fn completions(shell: clap_complete::Shell) -> Result<ExitCode> {
 pub fn pages(directory: Option<&Path>) -> Result<ExitCode> {
     match directory {
         Some(directory) => {
-            let advice = || format!("{}: name a directory that can be written", directory.display());
+            let advice = || format!("{}: specify a writable directory", directory.display());
             std::fs::create_dir_all(directory).with_context(advice)?;
             clap_mangen::generate_to(Options::command(), directory).with_context(advice)?;
         }

@@ -18,8 +18,8 @@ use crate::session::{interrupted, stopped};
 const BAR_INTERVAL: Duration = Duration::from_secs(1);
 const LINE_INTERVAL: Duration = Duration::from_secs(2);
 
-const ADVICE: &str = "the moves that have begun go on: `ottla topic move` shows them. Run this command again to finish, or \
-    cancel with `ottla topic move --cancel`; both remove the throttles that it has set";
+const ADVICE: &str = "moves in progress continue: `ottla topic move` shows them. Run this command again to finish, or cancel \
+    with `ottla topic move --cancel`; both remove the throttles that it has set";
 
 /// Writes the moves that change anything.
 ///
@@ -72,7 +72,7 @@ pub async fn carry_out(admin: &Admin, moves: Vec<Move>, options: Options) -> Res
         Ok(None) => Ok(ExitCode::SUCCESS),
         Ok(Some(place)) => {
             remark(&format!(
-                "ottla: the move of {place} was cancelled, changed or given up, so no more were begun"
+                "ottla: the move of {place} was cancelled, changed or abandoned, so no further moves were started"
             ));
             Ok(ExitCode::from(UNHEALTHY))
         }

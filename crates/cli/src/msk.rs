@@ -80,7 +80,7 @@ impl MskIam {
         let is_other = |key: &&str| self.class(key).is_some_and(|it| ![HANDLER, OAUTH_HANDLER].contains(&it));
         match HANDLER_KEYS.into_iter().find(is_other) {
             Some(key) => {
-                bail!("{key}: ottla cannot run a Java class: leave it out to use the AWS_* variables")
+                bail!("{key}: ottla cannot run a Java class: omit it to use the AWS_* variables")
             }
             None => Ok(()),
         }
@@ -97,15 +97,15 @@ impl MskIam {
                     continue;
                 }
                 ("awsProfileName", _) => {
-                    "leave it out, and set the variables that `aws configure export-credentials --format env --profile NAME` prints"
+                    "omit it, and set the variables that `aws configure export-credentials --format env --profile NAME` prints"
                 }
                 (role, _) if role.starts_with("awsRole") => {
-                    "leave out all awsRole* options, and run ottla with the role's credentials: those of its container or instance, \
+                    "omit all awsRole* options, and run ottla with the role's credentials: those of its container or instance, \
                      AWS_ROLE_ARN with AWS_WEB_IDENTITY_TOKEN_FILE, or the keys from `aws sts assume-role`"
                 }
-                ("awsShouldUseFips", _) => "leave it out, and name a FIPS endpoint in AWS_ENDPOINT_URL_STS",
-                ("awsMskRegionProvider", _) => "leave it out, and set AWS_REGION",
-                _ => "leave it out",
+                ("awsShouldUseFips", _) => "omit it, and specify a FIPS endpoint in AWS_ENDPOINT_URL_STS",
+                ("awsMskRegionProvider", _) => "omit it, and set AWS_REGION",
+                _ => "omit it",
             };
             bail!("the option {} is not supported: {advice}", printable(name));
         }
@@ -208,8 +208,8 @@ mod tests {
         let module = |options: &str| format!("sasl.jaas.config=a.IAMLoginModule required {options};");
         assert_eq!(login(&module("awsStsRegion=\"us-west-2\" awsDebugCreds=false"), KEYS), Ok(()));
         for (more, words, why) in [
-            (module("awsProfileName=hidden"), KEYS, "awsProfileName is not supported: leave it out, and set"),
-            (module("awsRoleArn=hidden"), KEYS, "awsRoleArn is not supported: leave out all awsRole*"),
+            (module("awsProfileName=hidden"), KEYS, "awsProfileName is not supported: omit it, and set"),
+            (module("awsRoleArn=hidden"), KEYS, "awsRoleArn is not supported: omit all awsRole*"),
             (module("awsRoleSecretAccessKey=hidden"), KEYS, "awsRoleSecretAccessKey is not supported"),
             (module("awsDebugCreds=true"), KEYS, "sasl.jaas.config: the option awsDebugCreds is not"),
             (module("awsFuture=hidden"), KEYS, "awsFuture is not supported"),

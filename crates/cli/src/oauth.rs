@@ -12,7 +12,7 @@ use crate::login::ask;
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Security")]
 pub struct OAuthArgs {
-    /// Logs in with a token from this token endpoint of an identity provider (OAUTHBEARER) [env: OTTLA_OAUTH_ENDPOINT]
+    /// Authenticates with a token from this token endpoint of an identity provider (OAUTHBEARER) [env: OTTLA_OAUTH_ENDPOINT]
     #[arg(long, global = true, value_name = "URL", conflicts_with = "login_user")]
     pub oauth_endpoint: Option<String>,
     /// The client id at that endpoint [env: OTTLA_OAUTH_CLIENT_ID]; its secret is read from OTTLA_OAUTH_SECRET or the terminal
@@ -27,7 +27,8 @@ pub struct OAuthArgs {
     /// Trusts only the certificate authorities in this file for the token endpoint, instead of the system's
     #[arg(long, global = true, value_name = "FILE")]
     pub oauth_ca: Option<PathBuf>,
-    /// Logs in with the token in this file, which is read again before the token expires; OTTLA_OAUTH_TOKEN may have the token itself
+    /// Authenticates with the token in this file, which is read again before the token expires; OTTLA_OAUTH_TOKEN can contain the token
+    /// itself
     #[arg(long, global = true, value_name = "FILE", conflicts_with_all = ["login_user", "oauth_endpoint", "oauth_client_id"])]
     pub oauth_token_file: Option<PathBuf>,
 }
@@ -71,8 +72,8 @@ impl TokenSource {
         };
         let secret = match secret {
             Some(secret) => secret.clone(),
-            None => ask(&format!("secret of {client_id}: "))
-                .context("say --oauth-secret-file FILE, or set OTTLA_OAUTH_SECRET")?,
+            None => ask(&format!("secret for {client_id}: "))
+                .context("use --oauth-secret-file FILE, or set OTTLA_OAUTH_SECRET")?,
         };
         let login = OAuthLogin::client_credentials(endpoint, client_id, secret).scope(scope);
         Ok(ca.iter().fold(login, OAuthLogin::authorities))

@@ -34,16 +34,16 @@ use crate::transaction::TransactionArgs;
 use crate::user::UserArgs;
 
 const EXIT_CODES: &str = "Exit codes:
-  0  done
-  1  done, but a problem was found (health, doctor, security check, dump, transaction hanging,
+  0  success
+  1  completed, but a problem was found (health, doctor, security check, dump, transaction hanging,
      schema check, tier), or records could not be decoded,
      or records were refused, or it is unknown whether they were written,
      or a move was cancelled while the command waited for it,
      or a backup is damaged, or a copy differs from its source
-  2  the command or its input is wrong
-  3  something that was named does not exist
-  4  no broker or registry was reached, or not in time, or the place of a backup cannot be used
-  5  the cluster refused the request, or does not accept this user, or a copy was refused
+  2  invalid arguments or input
+  3  a specified resource does not exist
+  4  a broker, registry or backup location is unreachable, or a request timed out
+  5  the cluster refused the request, or authentication failed, or a copy was refused
   130  interrupted before everything was read or acknowledged
 
 Environment: OTTLA_BOOTSTRAP, OTTLA_USER, OTTLA_PASSWORD, OTTLA_KEY_PASSWORD,
@@ -55,7 +55,7 @@ Environment: OTTLA_BOOTSTRAP, OTTLA_USER, OTTLA_PASSWORD, OTTLA_KEY_PASSWORD,
 
 /// The command line of `ottla`.
 #[derive(Debug, Parser)]
-#[command(name = "ottla", version, about = "Command-line tool for clusters of Ottla and Kafka.", after_help = EXIT_CODES)]
+#[command(name = "ottla", version, about = "Command-line tool for Ottla and Kafka clusters.", after_help = EXIT_CODES)]
 pub struct Options {
     /// Options of all subcommands.
     #[command(flatten)]
@@ -67,18 +67,19 @@ pub struct Options {
 
 /// Options of all subcommands, before or after the subcommand.
 #[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Options of every command")]
+#[command(next_help_heading = "Global options")]
 pub struct GlobalArgs {
     /// Addresses of brokers [env: OTTLA_BOOTSTRAP] [default: 127.0.0.1:9092]
     #[arg(short, long, global = true, value_name = "HOST:PORT,...")]
     pub bootstrap: Option<String>,
-    /// Profile of the configuration file [env: OTTLA_PROFILE]
+    /// The profile to use from the configuration file [env: OTTLA_PROFILE]
     #[arg(long, global = true, value_name = "NAME")]
     pub profile: Option<String>,
-    /// Output format: text for people, or json with one object per line [default: text]
+    /// Output format: text, or json with one object per line [default: text]
     #[arg(short, long, global = true, value_enum, hide_possible_values = true)]
     pub output: Option<OutputFormat>,
-    /// How long the cluster may take to answer, for example 500ms, 10s or 2m [default: 15s, for health 5s, for a step of doctor 3s, during a copy 5m]
+    /// Timeout for requests to the cluster, for example 500ms, 10s or 2m [default: 15s, for health 5s, for a step of doctor 3s, during a
+    /// copy 5m]
     #[arg(long, global = true, value_name = "TIME", value_parser = units::parse_duration)]
     pub timeout: Option<Duration>,
     /// Colours: auto (on a terminal), always or never
@@ -95,7 +96,7 @@ pub struct GlobalArgs {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OutputFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     #[value(alias = "table")]
     Text,
@@ -134,39 +135,39 @@ pub enum Command {
     Schema(SchemaArgs),
     /// Shows topics, groups and clients by rate and lag: live in a terminal, or once
     Top(TopArgs),
-    /// Lists the errors that brokers have answered: to which client, how often, and why
+    /// Lists recent errors that brokers returned to clients, with their counts and causes
     Errors(ErrorsArgs),
-    /// Shows and changes settings of topics and brokers
+    /// Shows and changes settings of topics, brokers and groups
     Config(ConfigArgs),
     /// Shows brokers, the metadata quorum, and unhealthy partitions; balances and drains brokers
     Cluster(ClusterArgs),
-    /// Creates, lists and deletes users that log in with a password, and changes passwords
+    /// Creates, lists and deletes SCRAM users, and changes their passwords
     User(UserArgs),
-    /// Lists, adds and removes access control entries (ACLs)
+    /// Lists, adds and removes ACLs
     Acl(AclArgs),
     /// Lists, sets and deletes quotas of users, client ids and addresses
     Quota(QuotaArgs),
-    /// Copies a running Kafka or Ottla into this cluster: records at their offsets, positions, settings, rights, quotas
+    /// Copies a running Kafka or Ottla cluster into this one: records with their offsets, committed offsets, settings, ACLs and quotas
     Migrate(MigrateArgs),
     /// Backs up a running cluster to a directory or a bucket; lists and verifies backups
     Backup(BackupArgs),
-    /// Restores a backup or tiered storage, or some of its topics, with every offset
+    /// Restores topics from a backup or from tiered storage, preserving offsets
     Restore(RestoreArgs),
-    /// Finds security gaps of a cluster
+    /// Checks the security configuration of a cluster
     Security(CheckArgs),
     /// Makes brokers fail requests, rebalance groups, fence producers and move leaders, to test applications
     Fault(FaultArgs),
     /// Measures throughput and latency
     Bench(BenchArgs),
-    /// Serves a web page for the cluster, and prints its address
+    /// Serves the web console for the cluster, and prints its URL
     Console(ConsoleArgs),
     /// Shows in one line whether the cluster is healthy; exit code 0 if it is
     #[command(
-        after_help = "Budgets of the brokers that are nearly full are warnings, and do not change the exit code. Without \
-Describe on the cluster, neither they nor a quorum without a leader are detected."
+        after_help = "A broker resource limit (budget) that is nearly exhausted is a warning, and does not change the exit \
+            code. Checking these limits and the quorum's leader requires the Describe permission on the cluster."
     )]
     Health,
-    /// Checks a connection step by step: name, port, TLS, login, advertised addresses, rights, clock
+    /// Checks a connection step by step: DNS, port, TLS, authentication, advertised addresses, permissions, clock
     Doctor(DoctorArgs),
     /// Decodes network traffic and data files
     Dump(DumpArgs),

@@ -35,7 +35,7 @@ impl Patterns {
             })
         };
         let patterns = texts.iter().map(whole).collect::<Result<_>>();
-        let advice = || format!("{option} takes regular expressions, in which .* is any text");
+        let advice = || format!("{option} takes regular expressions, in which .* matches any text");
         patterns.map(Patterns).with_context(advice)
     }
 
@@ -89,7 +89,7 @@ pub async fn topics(admin: &Admin, arguments: Vec<String>, is_regex: bool) -> Re
     let names: Vec<String> = matching.map(|topic| topic.name.to_string()).collect();
     if names.is_empty() {
         bail!(NotFound(format!(
-            "no topic matches {}: a pattern has to match the whole name, as in 'orders.*', and leaves out internal topics",
+            "no topic matches {}: a pattern has to match the whole name, as in 'orders.*', and does not match internal topics",
             arguments
                 .iter()
                 .map(|text| format!("{text}{}", instead_of_glob(text)))

@@ -80,18 +80,18 @@ fn entries(global: &GlobalArgs) -> Result<Vec<String>> {
     let registry = &global.registry;
     if registry.registry.as_deref().map(parse_url).transpose()?.is_some_and(|remote| remote.has_login()) {
         bail!(
-            "leave the password out of --registry: say --registry-user NAME and --registry-password-file FILE"
+            "remove the password from --registry: use --registry-user NAME and --registry-password-file FILE"
         );
     }
     if global.profile.is_some() {
-        bail!("leave --profile out: a new profile has only the options of this command line");
+        bail!("omit --profile: a new profile has only the options of this command line");
     }
     match global.bootstrap.as_deref().map(typed::plain) {
         Some(addresses) if Client::options(addresses).addresses().is_err() => {
-            bail!("--bootstrap {addresses:?}: give host:port, or several with commas")
+            bail!("--bootstrap {addresses:?}: expected a comma-separated list of host:port")
         }
         None if security.command_config.is_none() && registry.registry.is_none() => {
-            bail!("name the cluster with --bootstrap HOST:PORT")
+            bail!("specify the cluster with --bootstrap HOST:PORT")
         }
         _ => {}
     }
@@ -131,7 +131,10 @@ fn entries(global: &GlobalArgs) -> Result<Vec<String>> {
         // The profile is used from other directories.
         let path = std::path::absolute(typed::path(path))?;
         fs::metadata(&path).with_context(|| crate::failure::unreadable(path.display()))?;
-        lines.push(line(key, path.to_str().with_context(|| format!("--{key}: give a path in UTF-8"))?));
+        lines.push(line(
+            key,
+            path.to_str().with_context(|| format!("--{key}: the path must be valid UTF-8"))?,
+        ));
     }
     Ok(lines)
 }
@@ -153,7 +156,9 @@ struct Outline {
 impl Outline {
     fn of(text: &str) -> Result<Outline> {
         // The file was valid before. The parser's message would quote it, and it may contain a password.
-        toml::from_str(text).ok().context("it cannot be added to: write each profile as [profiles.NAME]")
+        toml::from_str(text)
+            .ok()
+            .context("cannot add a profile to this file: write each profile as [profiles.NAME]")
     }
 }
 
@@ -163,10 +168,10 @@ fn line_end(text: &str) -> &'static str {
 
 fn with_profile(text: &str, name: &str, entries: &[String]) -> Result<String> {
     if name.is_empty() || name != typed::plain(name) || name.contains(is_unprintable) {
-        bail!("{name:?} cannot be the name of a profile: say for example shop or eu-test");
+        bail!("{name:?} is not a valid profile name: use a value such as shop or eu-test");
     }
     if Outline::of(text)?.profiles.contains_key(name) {
-        bail!("there is a profile {name} already: choose another name, or edit the file");
+        bail!("profile {name} already exists: choose another name, or edit the file");
     }
     let end = line_end(text);
     let gap = match text {

@@ -24,9 +24,9 @@ pub struct QuotaArgs {
 /// What to do with quotas.
 #[derive(Debug, Subcommand)]
 pub enum QuotaCommand {
-    /// Lists quotas: all, or those that are set for a user, a client id or an address
+    /// Lists quotas, optionally only those of a user, a client id or an IP address
     List(EntityArgs),
-    /// Sets quotas, which each broker applies by itself; others stay as they are
+    /// Sets the given quotas and leaves others unchanged; each broker enforces them independently
     #[command(after_help = "Examples:
   ottla quota set alice --produce 10MiB --fetch 20MiB         all clients of alice together
   ottla quota set alice --client-id backup --fetch 1MiB       one of her programs
@@ -51,14 +51,14 @@ pub enum QuotaCommand {
         #[arg(long, value_enum, value_delimiter = ',', value_name = "KIND")]
         only: Vec<KindArg>,
     },
-    /// Shows which quota of each kind applies to a user's client, and for whom it is set
+    /// Shows which quota of each kind applies to a user's client, and the entity that it is configured on
     #[command(after_help = "Example:
   ottla quota resolve alice --client-id billing")]
     Resolve {
-        /// The user's name; ANONYMOUS is that of clients that do not log in
+        /// The user name; ANONYMOUS for unauthenticated clients
         #[arg(value_parser = user_name, default_value = "ANONYMOUS")]
         user: String,
-        /// The client's id; without it, one that has no quotas of its own
+        /// The client id; if omitted, a client id without its own quotas is assumed
         #[arg(long, value_name = "ID")]
         client_id: Option<String>,
     },
@@ -67,7 +67,7 @@ pub enum QuotaCommand {
 /// Whom quotas are set for.
 #[derive(Debug, Args)]
 pub struct EntityArgs {
-    /// A user's name (--user is who logs in)
+    /// The user that the quota applies to (--user is the user that runs the command)
     #[arg(value_parser = user_name)]
     user: Option<String>,
     /// Each user without a quota of their own
@@ -100,7 +100,7 @@ pub struct LimitArgs {
     /// Bytes per second that may be fetched
     #[arg(long, value_name = "BYTES", value_parser = byte_rate)]
     fetch: Option<f64>,
-    /// Time for requests, in percent of one thread
+    /// Request handling time, as a percentage of one thread
     #[arg(long, value_name = "PERCENT", value_parser = |text: &str| positive(text.strip_suffix('%').unwrap_or(text)))]
     request_percentage: Option<f64>,
     /// Partitions per second that may be created or deleted
@@ -141,26 +141,26 @@ impl KindArg {
 /// Removes the type: quotas name users without it, unlike access control entries.
 fn user_name(text: &str) -> Result<String, String> {
     match text.strip_prefix("User:").unwrap_or(text) {
-        "" => Err("say a user's name".to_owned()),
+        "" => Err("expected a user name".to_owned()),
         name => Ok(name.to_owned()),
     }
 }
 
 fn byte_rate(text: &str) -> Result<f64, String> {
     match units::parse_bytes(per_second(text))? {
-        0 => Err("say 1 or more".to_owned()),
+        0 => Err("must be at least 1".to_owned()),
         bytes => Ok(bytes as f64),
     }
 }
 
 fn connection_rate(text: &str) -> Result<i32, String> {
     let rate = per_second(text).parse().ok().filter(|rate| *rate > 0);
-    rate.ok_or_else(|| format!("say a whole number from 1 to {}", i32::MAX))
+    rate.ok_or_else(|| format!("expected a whole number from 1 to {}", i32::MAX))
 }
 
 fn positive(text: &str) -> Result<f64, String> {
     let number = text.parse().ok().filter(|number: &f64| number.is_finite() && *number > 0.0);
-    number.ok_or_else(|| "say a number greater than 0".to_owned())
+    number.ok_or_else(|| "expected a number greater than 0".to_owned())
 }
 
 /// What tables show for a default, and for a part that is not named. A name that is one of these has a backslash before it.
@@ -202,7 +202,7 @@ impl EntityArgs {
         let entity = self.filter();
         if entity == QuotaEntity::default() {
             bail!(
-                "nobody is named: say a user's name, --client-id, --ip, or a default such as --default-user"
+                "an entity is required: specify a user name, --client-id, --ip, or a default such as --default-user"
             );
         }
         Ok(entity)
@@ -220,7 +220,7 @@ pub async fn run(command: QuotaCommand, session: &mut Session) -> Result<ExitCod
             let quotas = session.admin().list_quotas(&filter).await?;
             let is_all = filter == QuotaEntity::default();
             let empty = if is_all {
-                "no quotas; `ottla quota set` makes some"
+                "no quotas; create one with `ottla quota set`"
             } else {
                 "no such quotas; `ottla quota list` shows all"
             };
@@ -246,7 +246,7 @@ async fn set(who: EntityArgs, limits: &LimitArgs, session: &mut Session) -> Resu
     // It could be taken for the wildcard of `ottla acl`, and would silently limit nobody.
     let is_pattern = |name: &String| name.ends_with('*') && !name.contains('=');
     if who.user.iter().chain(&who.client_id).any(is_pattern) {
-        bail!("* is no wildcard here: say a whole name, --default-user or --default-client-id");
+        bail!("* is not a wildcard here: use a full name, --default-user or --default-client-id");
     }
     let entity = who.entity()?;
     let given = [
@@ -258,7 +258,7 @@ async fn set(who: EntityArgs, limits: &LimitArgs, session: &mut Session) -> Resu
     ];
     let values: Vec<_> = given.iter().filter_map(|(kind, value)| Some((kind.key(), (*value)?))).collect();
     if values.iter().any(|(key, _)| (*key == QuotaKey::ConnectionCreationRate) != entity.ip.is_some()) {
-        bail!("say --connections for addresses, and the other quotas for users and client ids");
+        bail!("use --connections for addresses, and the other quotas for users and client ids");
     }
     session.admin().set_quotas(&entity, &values).await?;
     values.into_iter().try_for_each(|(key, value)| tell("set", &entity, key, value, session))

@@ -12,21 +12,22 @@ use crate::output::remark;
 
 /// How to reach another schema registry.
 #[derive(Clone, Debug, Default, Args)]
-#[command(next_help_heading = "Another schema registry than the cluster's own")]
+#[command(next_help_heading = "External schema registry")]
 pub struct RegistryArgs {
-    /// Its URL, such as http://HOST:8081 [env: OTTLA_REGISTRY_URL]
+    /// The registry's URL, such as http://HOST:8081 [env: OTTLA_REGISTRY_URL]
     #[arg(long, global = true, value_name = "URL")]
     pub registry: Option<String>,
-    /// Logs in there as this user [env: OTTLA_REGISTRY_USER]; the password is read from OTTLA_REGISTRY_PASSWORD or the terminal
+    /// Authenticates to the registry as this user [env: OTTLA_REGISTRY_USER]; the password is read from OTTLA_REGISTRY_PASSWORD or the
+    /// terminal
     #[arg(long, global = true, value_name = "NAME")]
     pub registry_user: Option<String>,
-    /// Reads that password from this file
+    /// Reads the registry password from this file
     #[arg(long, global = true, value_name = "FILE")]
     pub registry_password_file: Option<PathBuf>,
-    /// Logs in there with the bearer token in this file; OTTLA_REGISTRY_TOKEN may have the token itself
+    /// Authenticates to the registry with the bearer token in this file; OTTLA_REGISTRY_TOKEN can contain the token itself
     #[arg(long, global = true, value_name = "FILE", conflicts_with = "registry_user")]
     pub registry_token_file: Option<PathBuf>,
-    /// Trusts only the certificate authorities in this file for it, instead of the system's
+    /// Trusts only the certificate authorities in this file for the registry, instead of the system's
     #[arg(long, global = true, value_name = "FILE")]
     pub registry_ca: Option<PathBuf>,
 }
@@ -79,14 +80,14 @@ impl RegistrySettings {
             Some(RegistryLogin::User(user)) => {
                 let password = match &self.password {
                     Some(password) => password.read()?,
-                    None => login::ask(&format!("password of {user} at {remote}: "))
-                        .context("say --registry-password-file FILE, or set OTTLA_REGISTRY_PASSWORD")?,
+                    None => login::ask(&format!("password for {user} at {remote}: "))
+                        .context("use --registry-password-file FILE, or set OTTLA_REGISTRY_PASSWORD")?,
                 };
                 remote.with_password(&user, &password)
             }
         };
         if remote.exposes_login() {
-            remark(&format!("warning: the login at {remote} crosses the network unencrypted"));
+            remark(&format!("warning: the credentials for {remote} are sent unencrypted"));
         }
         Ok(remote)
     }

@@ -32,7 +32,7 @@ pub enum SchemaCommand {
     List {
         /// The subject whose versions are listed
         subject: Option<String>,
-        /// Includes what is deleted, but not yet for good
+        /// Includes soft-deleted subjects and versions
         #[arg(long)]
         deleted: bool,
     },
@@ -55,11 +55,11 @@ A valid schema for a subject that does not exist yet passes. An invalid schema h
     Check {
         #[command(flatten)]
         file: FileArgs,
-        /// Compares with this version alone; by default with those that the subject's level asks for
+        /// Checks against this version only; by default the subject's compatibility level selects the versions
         #[arg(long, value_name = "NUMBER", value_parser = version)]
         version: Option<i32>,
     },
-    /// Deletes subjects or a version; their records can still be decoded, unless --permanent is said
+    /// Deletes subjects or a version; their records can still be decoded, unless --permanent is given
     Delete(DeleteArgs),
     /// Shows or sets the compatibility level of a subject, or the default of the registry
     #[command(after_help = "Examples:
@@ -71,7 +71,7 @@ full: both. Each compares with the latest version, and with -transitive with all
     Compatibility {
         /// The subject; by default the whole registry
         subject: Option<String>,
-        /// Sets it: backward, forward, full, each also with -transitive, or none
+        /// The level to set: backward, forward, full, each also with -transitive, or none
         #[arg(long, value_name = "LEVEL", value_parser = level)]
         set: Option<&'static str>,
         /// Removes the subject's own settings, so that it follows the default
@@ -88,7 +88,7 @@ pub struct DeleteArgs {
     /// Only this version
     #[arg(long, value_name = "NUMBER", value_parser = version)]
     version: Option<i32>,
-    /// Deletes for good, also what is deleted already
+    /// Deletes permanently, including soft-deleted versions
     #[arg(long)]
     permanent: bool,
     /// Does not ask for confirmation
@@ -100,12 +100,12 @@ fn version(text: &str) -> Result<i32, &'static str> {
     text.parse()
         .ok()
         .filter(|number| *number > 0)
-        .ok_or("say a number from 1: `ottla schema list SUBJECT` shows them")
+        .ok_or("expected a version number of at least 1: `ottla schema list SUBJECT` lists the versions")
 }
 
 fn level(text: &str) -> Result<&'static str, &'static str> {
     let level = LEVELS.into_iter().find(|level| level.eq_ignore_ascii_case(&text.replace('-', "_")));
-    level.ok_or("say backward, forward or full, each also with -transitive, or none")
+    level.ok_or("expected backward, forward or full, each also with -transitive, or none")
 }
 
 /// Runs the command. With another registry it needs no cluster.
@@ -172,14 +172,14 @@ async fn delete(args: DeleteArgs, registry: &Registry, out: &mut OutputWriter) -
     let DeleteArgs { subjects, version, permanent, yes } = args;
     let what = version.map_or("all versions".to_owned(), |version| format!("version {version}"));
     let effect =
-        if permanent { " for good? Records with these schemas may never be decoded again." } else { "?" };
+        if permanent { " permanently? Records with these schemas may never be decoded again." } else { "?" };
     confirm(&format!("delete {what} of {}{effect}", subjects.join(", ")), yes)?;
     let mut failures = Failures::default();
     for subject in &subjects {
         match registry.delete(subject, version, permanent).await {
             Ok(versions) => {
                 let row = json!({"subject": subject, "versions": versions, "permanent": permanent, "result": "deleted"});
-                let how = if permanent { " for good" } else { "" };
+                let how = if permanent { " permanently" } else { "" };
                 out.done(&row, &format!("subject {subject}: {what} deleted{how}"))?;
             }
             Err(error) => failures.add(error)?,

@@ -24,7 +24,7 @@ pub struct CheckArgs {
 /// What to do about security.
 #[derive(Debug, Subcommand)]
 pub enum SecurityCommand {
-    /// Lists security gaps, where they are, and how to close them; exit code 1 if there are any besides notes
+    /// Lists security problems and how to fix them; exit code 1 if there are any other than notes
     Check,
 }
 
@@ -59,7 +59,11 @@ pub async fn run(command: SecurityCommand, session: &mut Session) -> Result<Exit
         Column::new("what", "WHAT"),
         Column::new("advice", "WHAT CLOSES IT"),
     ];
-    session.out.rows(&columns, &found, "nothing is open that can be seen from here")?;
+    session.out.rows(
+        &columns,
+        &found,
+        "no security problems were found in the settings that are visible to this user",
+    )?;
     let is_closed = found.iter().all(|finding| finding.severity == Severity::Note);
     Ok(if is_closed { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
 }

@@ -96,7 +96,7 @@ impl Session {
     pub fn lacks_write(&self, topic: &str) -> String {
         let user = self.options.user();
         let who = user.unwrap_or("this user");
-        format!("{who} lacks the right Write on topic {topic}: {}", grant(user, "write", "topic", topic))
+        format!("{who} lacks the Write permission on topic {topic}: {}", grant(user, "write", "topic", topic))
     }
 
     /// Asks for confirmation before something is lost, if there is a terminal. Scripts are not asked.
@@ -140,7 +140,7 @@ pub async fn connect(options: ClientOptions) -> Result<Client> {
     if let Ok(client) = timeout(SLOW_AFTER, &mut connecting).await {
         return Ok(client?);
     }
-    remark("no broker responds yet; retrying");
+    remark("no broker has responded yet; retrying");
     Ok(connecting.await?)
 }
 
@@ -159,7 +159,7 @@ pub fn confirm(what: &str, is_agreed: bool) -> Result<()> {
     std::io::stdin().read_line(&mut answer)?;
     match answer.trim() {
         "y" | "Y" | "yes" => Ok(()),
-        _ => bail!("nothing was done: answer y, or say --yes"),
+        _ => bail!("nothing was done: answer y, or use --yes"),
     }
 }
 
@@ -198,7 +198,9 @@ pub fn stopped() -> impl Future<Output = ()> {
         tokio::time::sleep(SIGNAL_DEBOUNCE).await;
         let next = signalled();
         // In a thread of its own, since standard error may block.
-        tokio::task::spawn_blocking(|| remark("finishing the current work; Ctrl-C again ends immediately"));
+        tokio::task::spawn_blocking(|| {
+            remark("finishing the current work; press Ctrl-C again to exit immediately")
+        });
         next.await;
         std::process::exit(INTERRUPTED.into());
     });

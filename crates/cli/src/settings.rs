@@ -287,8 +287,8 @@ impl Sources<'_> {
         let is_of_profile = endpoint == profile.oauth_endpoint && client_id == profile.oauth_client_id;
         let of_profile = is_of_profile.then_some((&profile.oauth_secret, &profile.oauth_secret_file));
         Ok(ClientCredentials {
-            endpoint: endpoint.context("say --oauth-endpoint URL, or set OTTLA_OAUTH_ENDPOINT")?,
-            client_id: client_id.context("say --oauth-client-id ID, or set OTTLA_OAUTH_CLIENT_ID")?,
+            endpoint: endpoint.context("use --oauth-endpoint URL, or set OTTLA_OAUTH_ENDPOINT")?,
+            client_id: client_id.context("use --oauth-client-id ID, or set OTTLA_OAUTH_CLIENT_ID")?,
             secret: self.password(&said.oauth_secret_file, of_profile, &environment.oauth_secret)?,
             scope: self
                 .nearest(&said.oauth_scope, &profile.oauth_scope, &environment.oauth_scope)

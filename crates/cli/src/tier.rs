@@ -28,7 +28,7 @@ pub struct TierArgs {
 /// What to do with the bucket.
 #[derive(Debug, Subcommand)]
 pub enum TierCommand {
-    /// Reads all that the tiered topics have in the bucket; exit code 1 if a file is missing or damaged, or the bucket is another's
+    /// Verifies the files of tiered topics in the bucket; exit code 1 if a file is missing or damaged, or another cluster owns the bucket
     #[command(after_help = "Examples:
   ottla tier verify
   ottla tier verify --topic orders --quick")]
@@ -105,7 +105,7 @@ async fn verify(bucket: &TierBucket, selection: &Selection, session: &mut Sessio
     problems.retain(|problem| problem.kind == "bucket");
     health::problem_texts(&problems).iter().for_each(|text| remark(text));
     let is_sound = found.repairable.is_empty() && !found.has_lasting_flaw;
-    let verdict = if is_sound { "nothing is missing or damaged" } else { "see the flaws above" };
+    let verdict = if is_sound { "nothing is missing or damaged" } else { "see the problems above" };
     say(
         session,
         &format!(
@@ -132,7 +132,11 @@ async fn repair(
     if found.repairable.is_empty() {
         say(
             session,
-            if found.has_lasting_flaw { "nothing of that can be repaired" } else { "nothing needs a repair" },
+            if found.has_lasting_flaw {
+                "none of these problems can be repaired"
+            } else {
+                "nothing needs to be repaired"
+            },
         )?;
         return Ok(!found.has_lasting_flaw);
     }
@@ -152,8 +156,8 @@ async fn claim(bucket: &TierBucket, broker: i32, is_agreed: bool, session: &mut 
     say(
         session,
         &format!(
-            "After a claim, the {} tiered partitions go on from what this cluster has, and its retention applies in {location}. \
-        Any other copy of this cluster stops uploading there.",
+            "After a claim, the {} tiered partitions continue from this cluster's state, and its retention applies in \
+             {location}. Any other copy of this cluster stops uploading there.",
             partitions.len()
         ),
     )?;

@@ -52,7 +52,7 @@ pub enum TopicCommand {
         /// Only these topics
         #[arg(value_name = "TOPIC")]
         topics: Vec<String>,
-        /// Takes the names as regular expressions that match whole names
+        /// Treats the names as regular expressions that match whole names
         #[arg(short, long, requires = "topics")]
         regex: bool,
         /// Includes the cluster's internal topics
@@ -67,11 +67,11 @@ pub enum TopicCommand {
         /// Names of the topics
         #[arg(required = true, value_name = "TOPIC")]
         topics: Vec<String>,
-        /// Takes the names as regular expressions that match whole names, but no internal topics
+        /// Treats the names as regular expressions that match whole names; internal topics are excluded
         #[arg(short, long)]
         regex: bool,
     },
-    /// Explains why nothing arrives in a topic: who writes, who is refused, and what else is in the way
+    /// Diagnoses why a topic receives no records: shows its producers, rejected requests and other problems
     Why {
         /// The topic's name; it need not exist
         topic: String,
@@ -133,7 +133,7 @@ pub struct AlterArgs {
     /// New total number of partitions; afterwards, records of a key may go to another partition than before
     #[arg(short, long)]
     partitions: Option<i32>,
-    /// Adds this many partitions to those that it has
+    /// Number of partitions to add
     #[arg(long, value_name = "COUNT", conflicts_with = "partitions", value_parser = clap::value_parser!(i32).range(1..))]
     add_partitions: Option<i32>,
     /// Brokers for the new partitions, for example 1,2,5 or 1-5; by default the cluster chooses
@@ -148,7 +148,7 @@ pub struct AlterArgs {
     /// Only checks whether the topic could be altered
     #[arg(short = 'N', long)]
     dry_run: bool,
-    /// Does not ask before a change that deletes records
+    /// Does not ask for confirmation before a change that deletes records
     #[arg(short, long)]
     yes: bool,
 }
@@ -159,7 +159,7 @@ pub struct DeleteArgs {
     /// Names of the topics
     #[arg(required = true)]
     topics: Vec<String>,
-    /// Takes the names as regular expressions that match whole names, but no internal topics; scripts have to add --yes
+    /// Treats the names as regular expressions that match whole names; internal topics are excluded. Requires --yes in scripts
     #[arg(short, long)]
     regex: bool,
     /// Only shows what would be deleted
@@ -178,8 +178,8 @@ pub struct PurgeArgs {
     /// Only these partitions, for example 0,3 or 0-5
     #[arg(short, long, value_parser = arguments::partitions)]
     partitions: Option<Partitions>,
-    /// Deletes only the records before this place; by default all
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = parse_offset_spec, long_help = format!("Deletes only the records before this place; by default all. A place is {OFFSET_SPEC_FORMS}"))]
+    /// Deletes only the records before this offset or time; by default all
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = parse_offset_spec, long_help = format!("Deletes only the records before this offset or time; by default all. Accepts {OFFSET_SPEC_FORMS}"))]
     before: Option<OffsetSpec>,
     /// Does not ask for confirmation
     #[arg(short, long)]
@@ -332,7 +332,7 @@ async fn list(
         columns.push(Column::new("last_read_ms", "LAST READ").written(read_text));
     }
     let none = match names {
-        [] => "no topics yet; `ottla topic create NAME` makes one",
+        [] => "no topics yet; create one with `ottla topic create NAME`",
         _ => "no such topics; with --regex, 'orders.*' lists those that begin with orders",
     };
     session.out.rows(&columns, &rows, none)?;
@@ -530,7 +530,7 @@ async fn alter(args: AlterArgs, session: &mut Session) -> Result<()> {
             Some(session.admin().describe_topic(&topic).await?.partitions_count().saturating_add(more));
     }
     if partitions.is_none() && config.is_empty() && unset.is_empty() {
-        bail!("nothing to alter: say --partitions, --config or --unset");
+        bail!("nothing to alter: use --partitions, --config or --unset");
     }
     let admin = session.admin();
     let resource = Resource::Topic(topic.clone());
@@ -589,7 +589,8 @@ async fn purge(args: PurgeArgs, session: &mut Session) -> Result<()> {
     if is_protected(&admin, &topic.name).await {
         let name = &topic.name;
         bail!(
-            "topic {name} is protected, and cannot be purged. To lift that, run `ottla config set topic {name} {PROTECTION}=false`"
+            "topic {name} is protected, and cannot be purged. To remove the protection, run `ottla config set topic {name} \
+             {PROTECTION}=false`"
         );
     }
     let indexes = Partitions::of(args.partitions.as_ref(), &topic)?;
@@ -600,7 +601,7 @@ async fn purge(args: PurgeArgs, session: &mut Session) -> Result<()> {
         .collect();
     let found = admin.find_offsets(&wanted, Isolation::Uncommitted).await?;
     let bounds = bounds(&admin, &topic).await?;
-    let refusal = |what| anyhow!("{what}. Nothing was deleted; without --before, all records are");
+    let refusal = |what| anyhow!("{what}. Nothing was deleted; omit --before to delete all records");
     if let Some(beyond) = spec.beyond(indexes.iter().filter_map(|index| Some(bounds.get(index)?.1))) {
         return Err(refusal(beyond));
     }

@@ -101,7 +101,7 @@ pub struct AbortArgs {
     /// The topic of a hanging transaction
     #[arg(short, long, requires_all = ["partition", "start_offset"])]
     topic: Option<String>,
-    /// Its partition
+    /// The partition of the hanging transaction
     #[arg(short, long, requires = "topic")]
     partition: Option<i32>,
     /// The offset of its first record
@@ -221,7 +221,7 @@ async fn list(args: &ListArgs, session: &mut Session) -> Result<ExitCode> {
         Column::new("coordinator", "COORDINATOR"),
     ];
     let empty = match states.is_empty() && args.producer_id.is_none() {
-        true => "no transactional ids yet; `ottla produce TOPIC --transaction` makes one",
+        true => "no transactional ids yet; `ottla produce TOPIC --transaction` creates one",
         false => "no such transactions; `ottla transaction hanging` finds those that no coordinator knows",
     };
     session.out.rows(&columns, &rows, empty)?;
@@ -243,7 +243,7 @@ async fn describe(id: &str, session: &mut Session) -> Result<ExitCode> {
     session.out.done(&row, &sentence)?;
     if !session.out.is_json() {
         let columns = [Column::new("topic", "TOPIC"), Column::new("partition", "PARTITION")];
-        session.out.rows(&columns, &row.partitions, "it is open in no partition")?;
+        session.out.rows(&columns, &row.partitions, "the transaction is not open in any partition")?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -330,7 +330,7 @@ async fn hanging(names: &[String], session: &mut Session) -> Result<ExitCode> {
     session.out.rows(&columns, &rows, &format!("no hanging transactions in {} partitions", places.len()))?;
     if !rows.is_empty() {
         session.out.line(
-            "`ottla transaction abort --topic TOPIC --partition PARTITION --start-offset OFFSET` ends one",
+            "`ottla transaction abort --topic TOPIC --partition PARTITION --start-offset OFFSET` aborts one",
         )?;
         session.out.line(ABORT_WARNING)?;
     }
@@ -349,7 +349,8 @@ async fn abort_hanging(
     let admin = session.admin();
     let producer = find_hanging(&admin, &place, offset).await?.producer.id;
     let question = format!(
-        "no coordinator shows this user the transaction of producer {producer} in {place}: abort its records from offset {offset} on?"
+        "the transaction of producer {producer} in {place} is not visible to this user on any coordinator: abort its records \
+         starting at offset {offset}?"
     );
     remark(ABORT_WARNING);
     session.confirm(&question, yes)?;
@@ -357,7 +358,7 @@ async fn abort_hanging(
     let open = find_hanging(&admin, &place, offset).await?;
     admin.abort_hanging_transaction(&open).await?;
     let row = HangingRow { result: Some("aborted"), ..HangingRow::of(&open) };
-    session.out.done(&row, &format!("{place}: the transaction from offset {offset} on is aborted"))?;
+    session.out.done(&row, &format!("{place}: the transaction starting at offset {offset} is aborted"))?;
     Ok(ExitCode::SUCCESS)
 }
 

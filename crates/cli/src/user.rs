@@ -30,11 +30,11 @@ pub enum UserCommand {
   ottla user create alice
   pass show kafka/alice | ottla user create alice --new-password-file /dev/stdin")]
     Create(PasswordArgs),
-    /// Changes a user's password; existing connections stay logged in
+    /// Changes a user's password; existing connections stay authenticated
     Password(PasswordArgs),
-    /// Lists the users that log in with SCRAM; those of PLAIN are in the brokers' configuration
+    /// Lists SCRAM users; PLAIN users are defined in the brokers' configuration
     List,
-    /// Deletes users; existing connections stay logged in
+    /// Deletes users; existing connections stay authenticated
     Delete {
         /// Names of the users
         #[arg(required = true)]
@@ -53,8 +53,7 @@ pub struct PasswordArgs {
     /// Reads the new password from this file; by default from OTTLA_NEW_PASSWORD or the terminal
     #[arg(long, value_name = "FILE")]
     new_password_file: Option<PathBuf>,
-    /// Sets the password for this mechanism only, and the other one keeps its password; by default for both, since
-    /// clients differ in which one they use
+    /// Sets the password for this mechanism only; by default it is set for both SCRAM mechanisms
     #[arg(long, value_enum, ignore_case = true)]
     only: Option<Scram>,
 }
@@ -86,9 +85,9 @@ impl PasswordArgs {
         if let Some(password) = crate::settings::variable("OTTLA_NEW_PASSWORD") {
             return Ok(password);
         }
-        let password = login::ask(&format!("new password of {}: ", self.name))
-            .context("say --new-password-file FILE, or set OTTLA_NEW_PASSWORD")?;
-        if login::ask("the same again: ")? != password {
+        let password = login::ask(&format!("new password for {}: ", self.name))
+            .context("use --new-password-file FILE, or set OTTLA_NEW_PASSWORD")?;
+        if login::ask("repeat the password: ")? != password {
             bail!("the passwords differ: nothing was changed");
         }
         Ok(password)
@@ -104,7 +103,7 @@ pub async fn run(command: UserCommand, session: &mut Session) -> Result<ExitCode
         UserCommand::Create(mut args) => {
             args.name = meant(&args.name, &session.admin()).await?;
             if find(&args.name, &session.admin()).await?.is_some() {
-                bail!("user {0} exists already: `ottla user password {0}` changes the password", args.name);
+                bail!("user {0} already exists: `ottla user password {0}` changes the password", args.name);
             }
             set_password(&args, &[], "created", session).await?;
         }
@@ -153,10 +152,11 @@ async fn set_password(
     let kept = before.iter().find(|mechanism| !args.mechanisms().contains(mechanism));
     let kept = kept.map(|mechanism| mechanism.name());
     let row = json!({"user": args.name, "result": what, "mechanisms": names, "unchanged": kept});
-    let kept = kept.map_or(String::new(), |name| format!(", and by {name} with the old password"));
-    session
-        .out
-        .done(&row, &format!("user {}: {what}; logs in by {}{kept}", args.name, names.join(" or ")))?;
+    let kept = kept.map_or(String::new(), |name| format!(", and with {name} with the old password"));
+    session.out.done(
+        &row,
+        &format!("user {}: {what}; authenticates with {}{kept}", args.name, names.join(" or ")),
+    )?;
     Ok(())
 }
 
@@ -183,7 +183,7 @@ async fn list(session: &mut Session) -> Result<()> {
         Column::new("mechanisms", "LOGS IN BY"),
         Column::new("iterations", "ITERATIONS"),
     ];
-    session.out.rows(&columns, &rows, "no users yet; `ottla user create NAME` makes one")?;
+    session.out.rows(&columns, &rows, "no users yet; create one with `ottla user create NAME`")?;
     Ok(())
 }
 

@@ -67,32 +67,36 @@ fn exit_codes_tell_damage_from_misuse() {
     assert!(said.contains("error: header.CorrelationId at byte 4: 2 more bytes are needed"), "{said}");
     let misused = [
         (vec!["dump", "hex"], "zz", "line 1 is not hex from \"zz\" on: write each byte as two digits"),
-        (vec!["dump", "hex", "--as", "Nothing:0"], "", "--as Nothing:0: say records, or NAME:VERSION"),
+        (vec!["dump", "hex", "--as", "Nothing:0"], "", "--as Nothing:0: expected records, or NAME:VERSION"),
         (
             vec!["dump", "file", "/nowhere/0.log"],
             "",
-            "/nowhere/0.log: name a file that exists and can be read: No such file",
+            "/nowhere/0.log: specify a file that exists and can be read: No such file",
         ),
-        (vec!["dump", "file", "/nowhere/0"], "", "/nowhere/0: name a file that exists and can be read: No"),
-        (vec!["dump", "file", "src"], "", "src: name a file that exists and can be read: is a directory"),
-        (vec!["dump", "file", "Cargo.toml"], "", "Cargo.toml: cannot tell what it is from its name"),
-        (vec!["dump", "file", "a.log", "--as", "nope"], "", "no such kind; say one of segment, offsets"),
+        (
+            vec!["dump", "file", "/nowhere/0"],
+            "",
+            "/nowhere/0: specify a file that exists and can be read: No",
+        ),
+        (vec!["dump", "file", "src"], "", "src: specify a file that exists and can be read: is a directory"),
+        (vec!["dump", "file", "Cargo.toml"], "", "Cargo.toml: cannot infer the file type from its name"),
+        (vec!["dump", "file", "a.log", "--as", "nope"], "", "no such kind; use one of segment, offsets"),
         (
             vec!["dump", "file", "a.log", "--api", "Nope"],
             "",
             "--api Nope: there is no such API; docs/protocol lists",
         ),
-        (vec!["dump", "file", "a.log", "--error", "Nope"], "", "there is no such error; say any, a name"),
-        (vec!["dump", "pcap", "/nowhere/a.pcap"], "", "/nowhere/a.pcap: name a file that exists"),
+        (vec!["dump", "file", "a.log", "--error", "Nope"], "", "there is no such error; use an error name"),
+        (vec!["dump", "pcap", "/nowhere/a.pcap"], "", "/nowhere/a.pcap: specify a file that exists"),
         (vec!["dump", "pcap", "Cargo.toml"], "", "Cargo.toml: neither pcap nor pcapng: `tcpdump -w FILE`"),
-        (vec!["dump", "proxy", "--record", "/nowhere/a"], "", "--record /nowhere/a: name a file that can be"),
+        (vec!["dump", "proxy", "--record", "/nowhere/a"], "", "--record /nowhere/a: specify a writable file"),
         (vec!["dump", "proxy", "--listen", "127.0.0.1:99999"], "", "cannot listen on 127.0.0.1:99999"),
         (vec!["health", "--bootstrap", "localhost"], "", "\"localhost\" is not an address: give host:port"),
         (vec!["health", "--bootstrap", "PLAINTEXT://b"], "", "\"b\" is not an address: give host:port"),
-        (vec!["health", "--command-config", "/nowhere/c"], "", "/nowhere/c: name a file that exists"),
-        (vec!["health", "--user", "u", "--password-file", "/nowhere/p"], "", "/nowhere/p: name a file"),
-        (vec!["health", "--user", "u", "--password-file", "/dev/null"], "", "password in it: write it there"),
-        (vec!["man", "--directory", "/dev/null/man"], "", "/dev/null/man: name a directory"),
+        (vec!["health", "--command-config", "/nowhere/c"], "", "/nowhere/c: specify a file that exists"),
+        (vec!["health", "--user", "u", "--password-file", "/nowhere/p"], "", "/nowhere/p: specify a file"),
+        (vec!["health", "--user", "u", "--password-file", "/dev/null"], "", "the file contains no password"),
+        (vec!["man", "--directory", "/dev/null/man"], "", "/dev/null/man: specify a writable directory"),
     ];
     for (args, input, why) in misused {
         let output = run(&args, input);
@@ -277,7 +281,7 @@ fn a_cluster_is_well_only_while_most_voters_follow_a_leader() {
     let quorum = run(&["cluster", "quorum", "-b", &left], "");
     assert_eq!(quorum.status.code(), Some(1));
     let said = text(&quorum.stdout);
-    assert!(said.contains("nobody leads") && !said.contains("leader"), "{said}");
+    assert!(said.contains("no leader") && said.matches("leader").count() == 1, "{said}");
 }
 
 #[test]
@@ -345,9 +349,9 @@ fn a_password_that_stays_is_told() {
     let file = ["--new-password-file", path.to_str().unwrap(), "-b", &cluster];
     let said =
         |more: &[&str]| text(&run(&[&["user", "password", "alice"][..], &file, more].concat(), "").stdout);
-    let both = "user alice: has a new password; logs in by SCRAM-SHA-256 or SCRAM-SHA-512\n";
+    let both = "user alice: has a new password; authenticates with SCRAM-SHA-256 or SCRAM-SHA-512\n";
     assert_eq!(said(&[]), both);
-    let one = "logs in by SCRAM-SHA-256, and by SCRAM-SHA-512 with the old password\n";
+    let one = "authenticates with SCRAM-SHA-256, and with SCRAM-SHA-512 with the old password\n";
     assert!(said(&["--only", "scram-sha-256"]).ends_with(one));
 }
 

@@ -555,7 +555,7 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::TopicAuthorizationFailed
         | ErrorCode::GroupAuthorizationFailed
         | ErrorCode::TransactionalIdAuthorizationFailed
-        | ErrorCode::ClusterAuthorizationFailed => "ask the cluster's operator for the right to do this",
+        | ErrorCode::ClusterAuthorizationFailed => "ask the cluster's operator for the required permission",
         ErrorCode::InvalidPartitions => "choose a number of partitions above the current one",
         ErrorCode::InvalidReplicationFactor => "choose a replication factor of at most the number of brokers",
         ErrorCode::NonEmptyGroup => "stop the group's members first",

@@ -20,7 +20,8 @@ pub enum Error {
     },
     /// A file of a backup is in an archive such as Glacier, and cannot be read now.
     #[error(
-        "{0} is archived, as in Glacier: have the bucket restore the objects of this place (`aws s3api restore-object`, `az storage blob set-tier`), and run the command again"
+        "{0} is archived, as in Glacier: retrieve the objects at this location from the archive (`aws s3api restore-object`, \
+         `az storage blob set-tier`), and run the command again"
     )]
     Archived(String),
     /// There is no such topic or backup.

@@ -137,7 +137,7 @@ pub fn restore<'a>(
         }
         if restore.before_claim.is_some() {
             return Err(Error::Refused(
-                "this location has backups, and no tiered topics: leave out --before-claim".to_owned(),
+                "this location has backups, and no tiered topics: omit --before-claim".to_owned(),
             ));
         }
         let source = BackupSource::open(place, restore, selection, observer).await?;

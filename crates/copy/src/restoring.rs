@@ -42,7 +42,7 @@ pub(crate) fn new_names<'a>(
         // A target that lacks one of its own topics so far would create it, with the wrong partitions and cleanup.
         if new != old && new.starts_with("__") {
             return Err(Error::Refused(format!(
-                "topic {old} cannot be renamed to {new}: choose a name that does not begin with __, as the brokers' own do"
+                "topic {old} cannot be renamed to {new}: choose a name that does not begin with __, which is reserved for internal topics"
             )));
         }
         name.clone_from(new);
@@ -50,7 +50,7 @@ pub(crate) fn new_names<'a>(
     let mut taken = BTreeSet::new();
     if let Some(name) = names.values().find(|name| !taken.insert(*name)) {
         return Err(Error::Refused(format!(
-            "two topics would be restored as {name}: rename the other, or leave it out"
+            "two topics would be restored as {name}: rename the other, or exclude it"
         )));
     }
     Ok(names)
@@ -244,7 +244,7 @@ fn emptied_note(
             topic.partitions,
             time(earliest_ms)
         ),
-        format!("if that is not meant, delete the topic, and restore it up to a later time{otherwise}"),
+        format!("if that is not intended, delete the topic, and restore it up to a later time{otherwise}"),
     ))
 }
 

@@ -13,10 +13,11 @@ pub(crate) fn notes(mode: Mode) -> Vec<Note> {
     )];
     notes.extend((mode == Mode::Once).then(|| {
         Note::new(
-            "positions",
-            "if transactions were written while the source was read, a restored position may be behind a transaction's output, and the \
-             application then processes those records again",
-            "for exactly once, stop such applications before the backup or the migration, or move their groups with `ottla group reset`",
+            "committed offsets",
+            "if transactions were written while the source was read, a restored committed offset may be behind a transaction's \
+             output, and the application then processes those records again",
+            "for exactly-once processing, stop such applications before the backup or the migration, or move their groups with \
+             `ottla group reset`",
         )
     }));
     notes

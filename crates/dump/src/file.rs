@@ -63,7 +63,7 @@ pub enum FileError {
         source: io::Error,
     },
     /// The type cannot be derived from the name.
-    #[error("{}: cannot tell what it is from its name; say so with --as ({})", path.display(), FileKind::names())]
+    #[error("{}: cannot infer the file type from its name; specify it with --as ({})", path.display(), FileKind::names())]
     UnknownKind {
         /// The file.
         path: PathBuf,
@@ -74,7 +74,7 @@ pub enum FileError {
 fn advice(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied | io::ErrorKind::IsADirectory => {
-            ": name a file that exists and can be read"
+            ": specify a file that exists and can be read"
         }
         _ => "",
     }
@@ -204,7 +204,7 @@ fn read_small(path: &Path, printer: &mut Printer) -> io::Result<bytes::Bytes> {
 fn read_whole(path: &Path, bytes_max: u64) -> io::Result<bytes::Bytes> {
     let size = std::fs::metadata(path)?.len();
     if size > bytes_max {
-        let why = format!("{size} bytes are too many for a file of its kind: say with --as what it is");
+        let why = format!("{size} bytes are too many for a file of its kind: specify its type with --as");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
     }
     Ok(std::fs::read(path)?.into())

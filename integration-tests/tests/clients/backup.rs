@@ -167,8 +167,8 @@ fn backups_under_transactions_survive_kills_and_restore_whole_transactions() {
             let _killed = source.spawn("backup place --rate 2MiB", "");
             wait_until(TIMEOUT, "the moment to kill the backup", || has_come().then_some(()));
         }
-        source.hears(3, "backup place --verify", "backup 2 at place was begun and not finished");
-        target.hears(3, "restore place", "begun and not finished");
+        source.hears(3, "backup place --verify", "backup 2 at place is incomplete");
+        target.hears(3, "restore place", "is incomplete");
         source.hears(0, "backup place --list", "unfinished");
         let copied =
             source.rows("backup ./place/").into_iter().find(|row| row["topic"] == "bulk").expect("a row");
@@ -216,7 +216,7 @@ fn damage_is_named_before_anything_is_restored_and_parts_can_be_restored() {
     }
     assert!(!directory.path().join("plcae").exists());
     assert_eq!((source.back_up("place"), source.back_up("place")), (9, 0));
-    target.hears(5, "backup place", "give each cluster a place of its own");
+    target.hears(5, "backup place", "use a separate location for each cluster");
 
     let chunks = files(&directory.path().join("place"), "log");
     let chunk =

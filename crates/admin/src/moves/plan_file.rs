@@ -63,13 +63,13 @@ impl PlanFile {
     pub fn parse(text: &str) -> Result<PlanFile, PlanError> {
         let plan: PlanFile = serde_json::from_str(text).map_err(|wrong| {
             PlanError::Invalid(match text.contains("Current partition replica assignment") {
-                true => "this is all that kafka-reassign-partitions has printed: keep only the line of JSON that you mean".to_owned(),
+                true => "the file contains the whole output of kafka-reassign-partitions: keep only the line of JSON with the plan to execute".to_owned(),
                 false => format!("{wrong}: a plan looks like {FORM}"),
             })
         })?;
         if let Some(version) = plan.version.filter(|version| *version != VERSION) {
             return Err(PlanError::Invalid(format!(
-                "the plan has version {version}, but only version {VERSION} is known"
+                "the plan has version {version}, but only version {VERSION} is supported"
             )));
         }
         let mut seen = BTreeSet::new();
@@ -85,7 +85,9 @@ impl PlanFile {
                 return Err(PlanError::Invalid(format!("{place} is in the plan twice: keep one")));
             }
             if replicas.is_empty() {
-                return Err(PlanError::Invalid(format!("{place} has no replicas: name at least one broker")));
+                return Err(PlanError::Invalid(format!(
+                    "{place} has no replicas: specify at least one broker"
+                )));
             }
             let mut brokers = BTreeSet::new();
             if let Some(twice) = replicas.iter().find(|id| !brokers.insert(*id)) {
@@ -149,7 +151,7 @@ impl Cluster {
         let Entry { topic: name, partition, replicas, log_dirs, .. } = entry;
         let Some(topic) = self.topics.get(&name) else {
             return Err(PlanError::NotFound(format!(
-                "there is no topic {name}: `ottla topic list` shows the topics there are"
+                "there is no topic {name}: `ottla topic list` shows all topics"
             )));
         };
         let place = TopicPartition::new(&name, partition);
@@ -170,7 +172,7 @@ impl Cluster {
             }
             if !is_present {
                 return Err(PlanError::Invalid(format!(
-                    "{place}: broker {id} is offline, so it cannot get a replica: start it, or name another"
+                    "{place}: broker {id} is offline, so it cannot get a replica: start it, or specify another"
                 )));
             }
         }
@@ -193,7 +195,7 @@ pub(super) fn check_uncordoned(
     let mut cordoned = conditions.iter().filter(|it| it.is_cordoned).map(|it| it.broker);
     match cordoned.find(|id| one.to.contains(id) && !present.contains(id)) {
         Some(id) => Err(PlanError::Invalid(format!(
-            "{}: broker {id} is cordoned, so it cannot get a replica: run `ottla cluster uncordon {id}`, or name another",
+            "{}: broker {id} is cordoned, so it cannot get a replica: run `ottla cluster uncordon {id}`, or specify another",
             one.place()
         ))),
         None => Ok(()),
@@ -222,7 +224,7 @@ pub(super) fn aim_at_directory(
         let paths: Vec<&str> = of_broker().map(|directory| directory.path.as_str()).collect();
         if paths.is_empty() {
             return Err(PlanError::Invalid(format!(
-                "{place}: broker {broker} is offline, so no log directory of it can be named"
+                "{place}: broker {broker} is offline, so its log directories cannot be used"
             )));
         }
         return Err(PlanError::NotFound(format!(
@@ -232,13 +234,13 @@ pub(super) fn aim_at_directory(
     };
     if target.error.is_some() {
         return Err(PlanError::Invalid(format!(
-            "{place}: the log directory {path} of broker {broker} is offline: name another"
+            "{place}: the log directory {path} of broker {broker} is offline: specify another"
         )));
     }
     let is_there = directories.replica(&place, broker).is_some_and(|replica| replica.path == target.path);
     if target.is_cordoned && !is_there {
         return Err(PlanError::Invalid(format!(
-            "{place}: the log directory {path} of broker {broker} is cordoned: name another"
+            "{place}: the log directory {path} of broker {broker} is cordoned: specify another"
         )));
     }
     if !is_there || directories.future(&place, broker).is_some() {

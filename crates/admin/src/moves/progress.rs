@@ -75,8 +75,8 @@ impl Progress {
         self.due = asked + self.interval.max(asked.elapsed() * ASKING_PARTS);
         observer(Event::Progress(self.report(Instant::now(), bytes)));
         if bytes.is_some() && self.advanced.take_if(|since| since.elapsed() >= STALL).is_some() {
-            let text = "the moves get no further: a broker may be offline (`ottla cluster health`), or more is written than the \
-                throttle lets through: then interrupt this command, and run it with a higher --throttle";
+            let text = "the moves are not making progress. Check for offline brokers with `ottla cluster health`. If the write \
+                rate exceeds the throttle, interrupt this command and run it again with a higher --throttle";
             observer(Event::Remark(text.to_owned()));
         }
     }

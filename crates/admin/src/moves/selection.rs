@@ -110,7 +110,7 @@ pub fn to_brokers<'a>(
         let count = |held: &Vec<i32>| replicas.map_or(held.len(), usize::from);
         if let Some((at, held)) = now.iter().find(|(_, held)| count(held) > brokers.len()) {
             return Err(PlanError::Invalid(format!(
-                "{at} should get {} replicas: name as many brokers, or lower --replicas",
+                "{at} needs {} replicas: specify at least that many brokers, or lower --replicas",
                 count(held)
             )));
         }

@@ -167,7 +167,7 @@ impl<'a> Throttles<'a> {
         if !staying.is_empty() {
             (self.observer)(Event::Remark(format!(
                 "brokers {} stay throttled, since they are offline or other moves are in progress: `ottla topic move --wait` \
-                 removes that later",
+                 removes the throttles later",
                 staying.join(",")
             )));
         }

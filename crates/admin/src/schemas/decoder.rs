@@ -47,7 +47,7 @@ impl Decoded {
         match self {
             Decoded::Plain | Decoded::Json { .. } => None,
             Decoded::Unknown { id, error } => Some(format!("schema {id}: {error}")),
-            Decoded::Unfit { id, reason } => Some(format!("it does not fit schema {id}: {reason}")),
+            Decoded::Unfit { id, reason } => Some(format!("it does not match schema {id}: {reason}")),
         }
     }
 }
@@ -111,7 +111,7 @@ impl Decoder {
         payload: &[u8],
         json: &str,
     ) -> Result<Vec<u8>, String> {
-        let (id, old) = named(header, payload).ok_or("it names no schema")?;
+        let (id, old) = named(header, payload).ok_or("it has no schema id")?;
         let schema = self.schema((id, part.subject(topic)), true).await.map_err(|error| error.to_string())?;
         let message = match schema.kind() {
             SchemaType::Protobuf => schema.record_name(&old),
@@ -171,7 +171,8 @@ impl Cache {
         let is_vain =
             !is_likely && self.unlikely_misses.get(&key.1).is_some_and(|count| *count >= UNLIKELY_MISSES_MAX);
         is_vain.then(|| {
-            let message = "not looked up, since the registry had none of the ids like it".to_owned();
+            let message =
+                "not looked up, because similar schema ids were not found in the registry".to_owned();
             Err(RegistryError::Refused { status: 404, code: 40403, message })
         })
     }

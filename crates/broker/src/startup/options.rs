@@ -50,7 +50,7 @@ pub(crate) enum Command {
     Health(SubcommandArgs<HealthArgs>),
     /// Checks the logs on this machine's disks for damage, also while the broker runs; exit code 1 if there is any
     Check(SubcommandArgs<CheckArgs>),
-    /// Removes the damaged parts of logs that have no other replica in sync; the broker has to be stopped
+    /// Removes the damaged parts of logs that have no other in-sync replica; the broker must be stopped
     Mend(SubcommandArgs<MendArgs>),
     /// Makes this node the only voter of the metadata quorum after most voters were lost permanently; all coordinators have to be stopped
     RecoverQuorum(SubcommandArgs<RecoverQuorumArgs>),

@@ -24,13 +24,13 @@ const THROTTLE: Throttle = Throttle(Some(50 << 20));
 /// Arguments of `cluster balance`.
 #[derive(Debug, Args)]
 pub struct BalanceArgs {
-    /// Moves all replicas off these brokers, and no others; they may be dead
+    /// Moves all replicas off these brokers, which may be offline; other replicas are not moved
     #[arg(long, value_name = "BROKERS", value_parser = topic::brokers)]
     drain: Vec<Partitions>,
     /// With --execute, cordons the drained brokers first, so that they get no new partitions
     #[arg(long, requires = "drain")]
     cordon: bool,
-    /// Carries the plan out, and waits until that is done
+    /// Executes the plan and waits for it to complete
     #[arg(long)]
     execute: bool,
     /// Bytes per second that each broker may send and fetch for the moves, for example 10MiB, or off [default: 50MiB]
@@ -68,7 +68,7 @@ pub async fn run(args: BalanceArgs, session: &mut Session) -> Result<ExitCode> {
     } else {
         show(&proposal, out)?;
         if !(proposal.moves.is_empty() && proposal.elections.is_empty()) {
-            out.line("nothing was changed; say --execute to do it")?;
+            out.line("nothing was changed; add --execute to apply the plan")?;
         }
     }
     Ok(ExitCode::SUCCESS)

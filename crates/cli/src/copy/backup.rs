@@ -39,17 +39,18 @@ const OF_COPY: [&str; 10] = [
   ottla backup /mnt/backups/ottla --verify")]
 pub struct BackupArgs {
     /// A directory, file:///DIR, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
+    #[arg(value_name = "LOCATION")]
     place: String,
-    /// Lists the backups that are there; needs no cluster
+    /// Lists the backups at this location, without connecting to a cluster
     #[arg(long, conflicts_with = "verify", conflicts_with_all = OF_COPY)]
     list: bool,
-    /// Reads all of the last complete backup, and names what is damaged; needs no cluster
+    /// Reads the latest complete backup and reports any damage, without connecting to a cluster
     #[arg(long, conflicts_with_all = OF_COPY)]
     verify: bool,
     /// Verifies the backup with this number
     #[arg(long, value_name = "NUMBER", requires = "verify", conflicts_with = "list", conflicts_with_all = OF_COPY)]
     backup: Option<u64>,
-    /// Goes on past records that the cluster cannot read, names their offsets, and exits with 1
+    /// Skips records that the cluster cannot read, reports their offsets, and exits with code 1
     #[arg(long)]
     skip_damaged: bool,
     #[command(flatten)]
@@ -119,13 +120,13 @@ pub async fn run(args: BackupArgs, settings: &Settings, out: &mut OutputWriter) 
         }
         Some(Err(error)) => {
             if error.is_unreadable() && !args.skip_damaged {
-                remark("--skip-damaged backs up what can be read, and names the missing offsets");
+                remark("--skip-damaged backs up what can be read, and reports the missing offsets");
             }
             failed(error)
         }
         None if options.is_dry_run => Ok(interrupted("nothing was changed")),
         None => Ok(interrupted(
-            "this backup is not complete, and earlier ones are unchanged: the same command goes on where this one was",
+            "this backup is not complete, and earlier ones are unchanged: run the same command to resume",
         )),
     }
 }
@@ -162,11 +163,11 @@ async fn verify(place: &Place, backup: Option<u64>, out: &mut OutputWriter) -> R
     match done {
         Some(Ok(listed)) => {
             let (number, topics, bytes) = (listed.number, listed.topics.len(), bytes_text(listed.bytes));
-            out.done(&Row::of(&listed), &format!("backup {number} is whole: topics {topics}, {bytes}"))?;
+            out.done(&Row::of(&listed), &format!("backup {number} is intact: topics {topics}, {bytes}"))?;
             out.flush()?;
             Ok(ExitCode::SUCCESS)
         }
         Some(Err(error)) => failed(error),
-        None => Ok(interrupted("the backup was not read to its end")),
+        None => Ok(interrupted("the backup was not fully verified")),
     }
 }

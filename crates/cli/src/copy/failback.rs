@@ -74,7 +74,7 @@ fn show(failback: &Failback, is_planned: bool, out: &mut OutputWriter) -> Result
     let row = |topic: &ReturnedTopic| {
         let reason = topic.replacement.map(|reason| match reason {
             Replacement::Diverged => "it has diverged",
-            Replacement::Unrelated => "the other topic is no copy of it",
+            Replacement::Unrelated => "the other topic is not a copy of it",
             Replacement::Tombstones => "it could miss tombstones",
             Replacement::Purged => "it has deleted records that the new primary has",
         });
@@ -100,7 +100,7 @@ fn show(failback: &Failback, is_planned: bool, out: &mut OutputWriter) -> Result
         Column::new("file", "FILE"),
     ];
     let rows = Vec::from_iter(failback.topics.iter().map(row));
-    out.rows(&columns[..if is_planned { 4 } else { 6 }], &rows, "no topic has to give way")?;
+    out.rows(&columns[..if is_planned { 4 } else { 6 }], &rows, "no topic needs a failback")?;
     out.flush()?;
     let mut notes = failback.notes.clone();
     notes.extend(failback.backup.as_ref().map(|location| Note {

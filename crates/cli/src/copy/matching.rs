@@ -70,7 +70,8 @@ pub fn check(args: &CopyArgs, names: &Names, ending: Ending) -> Result<Vec<Note>
                 _ if !all.iter().any(|name| pattern.matches(name)) => {
                     let problem = format!("no {kind} {} matches {text}", names.owner);
                     if stops {
-                        let without = if kind == "group" { " (--no-groups copies no positions)" } else { "" };
+                        let without =
+                            if kind == "group" { " (--no-groups copies no committed offsets)" } else { "" };
                         bail!(NotFound(format!("{problem}{without}: {advice}")));
                     }
                     problem
@@ -85,8 +86,7 @@ pub fn check(args: &CopyArgs, names: &Names, ending: Ending) -> Result<Vec<Note>
     if !args.exclude_topic.is_empty()
         && selection.is_some_and(|is_selected| !names.topics.iter().any(|name| is_selected(name)))
     {
-        let (problem, advice) =
-            ("no topic is left to copy", "it overrides --topic; name fewer topics with it");
+        let (problem, advice) = ("no topic is left to copy", "it overrides --topic; exclude fewer topics");
         notes.push(Note {
             subject: "--exclude-topic".to_owned(),
             problem: problem.to_owned(),

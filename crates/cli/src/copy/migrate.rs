@@ -25,40 +25,40 @@ use crate::settings::{Environment, Settings};
 #[command(group = clap::ArgGroup::new("source").required(true).multiple(true))]
 #[command(group = clap::ArgGroup::new("ending"))]
 #[command(after_help = "Examples:
-  ottla migrate --from kafka:9092 -b ottla:9092 --dry-run    what would be copied, and what not
+  ottla migrate --from kafka:9092 -b ottla:9092 --dry-run    show what would be copied
   ottla migrate --from kafka:9092 -b ottla:9092              copy once, and open the topics
-  ottla migrate --from kafka:9092 -b ottla:9092 --follow     keep up while clients are switched
+  ottla migrate --from kafka:9092 -b ottla:9092 --follow     keep copying while clients are switched
   ottla migrate --from kafka:9092 -b ottla:9092 --finish     compare both sides, and open the topics
   ottla migrate --from kafka:9092 -b ottla:9092 --resync t   replace the diverged copy of topic t
   ottla migrate --promote -b standby:9092                    open the topics although the source is lost
   ottla migrate --from standby:9092 -b old:9092 --failback saved --follow
                                                              make the old primary the standby
 
-The source is only read. Options and variables for a login or TLS are the target's alone.
+The source is only read. Authentication and TLS options and variables apply only to the target.
 Until a topic is opened, clients can read it on the target, but not write to it.")]
 pub struct MigrateArgs {
     /// Addresses of the source's brokers
     #[arg(long, value_name = "HOST:PORT,...", group = "source")]
     from: Option<String>,
-    /// The profile with the source's addresses, login and TLS
+    /// The profile with the source's addresses, authentication and TLS settings
     #[arg(long, value_name = "NAME", group = "source")]
     from_profile: Option<String>,
-    /// A properties file for the source, as for Kafka's own tools
+    /// A properties file for the source, in the format of Kafka's tools
     #[arg(long, value_name = "FILE", group = "source")]
     from_command_config: Option<PathBuf>,
-    /// Keeps up with the source and shows the lag; the topics stay closed to clients' writes
+    /// Mirrors the source continuously and shows the lag; the topics stay read-only on the target
     #[arg(short, long, group = "ending", conflicts_with = "quick")]
     follow: bool,
-    /// Copies the rest and opens the topics, but refuses if the source is still written
+    /// Copies the remaining records and makes the topics writable; fails if the source is still receiving writes
     #[arg(long, group = "ending")]
     finish: bool,
-    /// Opens the topics of a standby without their source, and aborts the transactions that are open in them
+    /// Makes the topics of a standby writable without contacting the source, and aborts their open transactions
     #[arg(long, group = "source", conflicts_with_all = [
         "from", "from_profile", "from_command_config", "ending", "failback", "sync_acls", "quick", "group", "no_groups", "no_acls", "rate", "wait",
     ])]
     promote: bool,
-    /// With --follow or --finish: makes the old primary's topics copies of the source's, and first saves in this directory the records
-    /// that the source lacks
+    /// With --follow or --finish: turns the old primary into a standby of the source. Records that only the old primary has are first
+    /// saved in this directory
     #[arg(long, value_name = "DIR", requires = "ending")]
     failback: Option<PathBuf>,
     /// With --failback: replaces diverged topics without a backup of them in DIR, so that only the source has their history until it is copied
@@ -70,16 +70,17 @@ pub struct MigrateArgs {
     /// With --follow: deletes the copies of topics that the source deleted this long ago, for example 7d
     #[arg(long, value_name = "TIME", value_parser = prune_time, conflicts_with = "promote")]
     prune: Option<Duration>,
-    /// Replaces a diverged or outdated copy by an empty one that the mirror fills, after saving the records that only it has; may be repeated
+    /// Empties a diverged or outdated copy, so that the mirror copies the topic again. Records that exist only in the copy are saved
+    /// first; may be repeated
     #[arg(long, value_name = "TOPIC", conflicts_with_all = ["promote", "finish", "failback", "quick", "wait"])]
     resync: Vec<String>,
     /// With --resync: the directory for the saved records [default: saved]
     #[arg(long, value_name = "DIR", requires = "resync", conflicts_with_all = ["promote", "finish", "failback", "quick", "wait"])]
     save_to: Option<PathBuf>,
-    /// Does not ask before a promotion, a failback or a resync
+    /// Does not ask for confirmation before a promotion, a failback or a resync
     #[arg(short, long)]
     yes: bool,
-    /// Compares only the ends of the logs, not all that earlier runs have copied
+    /// Verifies only the ends of the logs, instead of all records that earlier runs copied
     #[arg(long)]
     quick: bool,
     #[command(flatten)]
@@ -137,7 +138,7 @@ pub async fn run(
         let Some(done) = until_stopped(failback::run([&source, &target], arguments, &options, out)).await
         else {
             return Ok(interrupted(
-                "topics of the old primary may be read-only: the same command goes on where this one was",
+                "topics of the old primary may be read-only: run the same command to resume",
             ));
         };
         let left_out = match done? {
@@ -145,7 +146,7 @@ pub async fn run(
             Err(error) => return ended_by(error),
         };
         if options.is_dry_run {
-            out.line("nothing was changed; leave --dry-run out to do it")?;
+            out.line("nothing was changed; run without --dry-run to apply the changes")?;
             return Ok(ExitCode::SUCCESS);
         }
         if !left_out.is_empty() {
@@ -184,15 +185,15 @@ pub async fn run(
         Some(Err(error)) => {
             if args.failback.is_some() {
                 remark(
-                    "ottla: the old primary's topics are read-only copies by now, and the same command goes on with them",
+                    "ottla: the old primary's topics are now read-only copies; run the same command to resume",
                 );
             }
             ended_by(error)
         }
         None if options.is_dry_run => Ok(interrupted("nothing was changed")),
         None => Ok(interrupted(
-            "the same command goes on where this one was. Until --finish or a plain run has ended, clients cannot write \
-             to the topics on the target",
+            "run the same command to resume. Until --finish or a run without --follow has completed, clients cannot write to \
+             the topics on the target",
         )),
     }
 }
@@ -215,7 +216,7 @@ fn ended_by(error: Error) -> Result<ExitCode> {
 /// The usual question does not tell the two clusters apart, and the usual advice names the target's options.
 fn complete_login(login: &mut Login, ask: impl FnOnce(&str) -> Result<String>) -> Result<()> {
     if login.password.is_none() {
-        let typed = ask(&format!("password of {} on the source: ", login.user));
+        let typed = ask(&format!("password for {} on the source: ", login.user));
         login.password = Some(typed.context("set password-file or password in the source's profile")?);
     }
     Ok(())
@@ -228,7 +229,7 @@ async fn refuse_one_cluster(source: &Client, target: &Client) -> Result<()> {
     let shared = source.brokers.iter().find(|broker| target.brokers.contains(broker));
     if let Some(broker) = shared.filter(|_| source.id == target.id) {
         bail!(
-            "source and target are the same cluster, with a broker at {}: name the target with --bootstrap or --profile",
+            "source and target are the same cluster, with a broker at {}: specify the target with --bootstrap or --profile",
             broker.address()
         );
     }
@@ -246,7 +247,7 @@ mod tests {
         let error = complete_login(&mut login, |_| bail!("no terminal")).unwrap_err();
         assert!(error.to_string().contains("the source's profile"), "{error}");
         complete_login(&mut login, |question| Ok(question.to_owned()))?;
-        assert_eq!(login.password.as_deref(), Some("password of admin on the source: "));
+        assert_eq!(login.password.as_deref(), Some("password for admin on the source: "));
         complete_login(&mut login, |_| bail!("it is known"))
     }
 }

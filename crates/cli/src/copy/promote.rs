@@ -40,7 +40,7 @@ pub async fn run(
             return Ok(ExitCode::SUCCESS);
         }
         demand_consent(
-            "What the source has got since is not copied afterwards. Promote these topics?",
+            "Records that have not been mirrored yet will not be copied. Promote these topics?",
             false,
         )?;
     }
@@ -117,7 +117,7 @@ fn show(promotion: &Promotion, is_planned: bool, out: &mut OutputWriter) -> Resu
     out.done(&totals, &sentence)?;
     match age_ms {
         Some(ms) => out.line(&format!(
-            "the copy is {} old: it may lack what the source has got since",
+            "the copy is {} old: newer records of the source may be missing",
             duration_text(ms)
         ))?,
         None if promotion.topics.is_empty() => {}

@@ -94,13 +94,17 @@ impl<'a> Reporter<'a> {
             "has_damage": summary.has_damage,
         });
         let sentence = format!(
-            "topics {topics}, partitions {partitions}, offsets {offsets} ({}), groups {groups}, access control entries {acls}, \
-             quotas {quotas}",
+            "topics {topics}, partitions {partitions}, offsets {offsets} ({}), groups {groups}, ACLs {acls}, quotas {quotas}",
             bytes.map_or_else(|| "size unknown".to_owned(), bytes_text)
         );
         out.done(&totals, &sentence)?;
-        let outcome = if is_dry_run { "nothing was changed; leave --dry-run out to do it" } else { outcome };
-        let outcome = if summary.has_damage { &format!("damage is skipped; {outcome}") } else { outcome };
+        let outcome = if is_dry_run {
+            "nothing was changed; run without --dry-run to apply the changes"
+        } else {
+            outcome
+        };
+        let outcome =
+            if summary.has_damage { &format!("damaged records were skipped; {outcome}") } else { outcome };
         out.line(&match notes {
             0 => outcome.to_owned(),
             1 => format!("{outcome}; read the note above"),
@@ -197,7 +201,7 @@ fn text(progress: &Progress) -> String {
     if let Some(time) = progress.unconfirmed {
         let time = duration_text(time.as_secs().max(1).saturating_mul(1000));
         return format!(
-            "following: the lag has been unknown for {time}, since a cluster does not answer or a topic cannot be copied"
+            "following: the lag has been unknown for {time}, since a cluster does not respond or a topic cannot be copied"
         );
     }
     let state = match progress.stage {

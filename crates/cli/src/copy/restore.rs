@@ -22,17 +22,18 @@ use crate::settings::Settings;
 #[command(after_help = "Examples:
   ottla restore /mnt/backups/ottla
   ottla restore s3://backups/ottla --topic orders --rename orders=orders-before --until 2026-01-31T12:00:00Z
-  ottla restore s3://tiers/ottla    # where ottla.remote.storage was: brings back the tiered topics
+  ottla restore s3://tiers/ottla    # restores tiered topics from the location of ottla.remote.storage
 
 Patterns match the names in the backup. Nothing is changed if a file that is needed is damaged, unless --skip-damaged is given.")]
 pub struct RestoreArgs {
     /// A directory, file:///DIR, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX, with backups or with tiered topics
+    #[arg(value_name = "LOCATION")]
     place: String,
-    /// The backup with this number, as `ottla backup PLACE --list` shows it [default: the first one after --until, else the last
+    /// The backup with this number, as `ottla backup LOCATION --list` shows it [default: the first one after --until, else the last
     /// complete one]
     #[arg(long, value_name = "NUMBER")]
     backup: Option<u64>,
-    /// Takes tiered topics as another copy of the cluster had them before the `ottla tier claim` with this number
+    /// Restores tiered topics as they were before the `ottla tier claim` with this number, when another copy of the cluster owned them
     #[arg(long, value_name = "NUMBER", conflicts_with = "backup", value_parser = clap::value_parser!(i64).range(1..))]
     before_claim: Option<i64>,
     /// Only records up to a date (2026-01-31, at 00:00 UTC), a time (2026-01-31T12:00:00Z, @MILLISECONDS) or an age (5m)
@@ -41,13 +42,13 @@ pub struct RestoreArgs {
     /// Restores a topic under another name; may be repeated
     #[arg(long, value_name = "OLD=NEW", value_parser = rename)]
     rename: Vec<(String, String)>,
-    /// Sets this on all restored topics, instead of what the backup has, for example retention.ms=-1; may be repeated
+    /// Overrides a setting on all restored topics, for example retention.ms=-1; may be repeated
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = arguments::config)]
     config: Vec<(String, String)>,
-    /// Compares only the ends of the logs, not all that an interrupted run has copied
+    /// Verifies only the ends of the logs, instead of all records that an interrupted run copied
     #[arg(long)]
     quick: bool,
-    /// Goes on past damaged or missing files, names the missing offsets, and exits with 1
+    /// Skips damaged or missing files, reports the missing offsets, and exits with code 1
     #[arg(long)]
     skip_damaged: bool,
     #[command(flatten)]
@@ -56,7 +57,7 @@ pub struct RestoreArgs {
 
 fn rename(text: &str) -> Result<(String, String), String> {
     let names = arguments::setting(text).ok().filter(|(_, new)| !new.is_empty());
-    names.ok_or_else(|| "say OLD=NEW, with the names of two topics".to_owned())
+    names.ok_or_else(|| "expected OLD=NEW, with the names of two topics".to_owned())
 }
 
 /// Runs the command.
@@ -104,7 +105,7 @@ pub async fn run(args: RestoreArgs, settings: &Settings, out: &mut OutputWriter)
         }
         Some(Err(error @ (Error::Damaged(_) | Error::DamagedTiers(_)))) if !args.skip_damaged => {
             let code = failed(error);
-            remark("--skip-damaged restores what can be read, and names the missing offsets");
+            remark("--skip-damaged restores what can be read, and reports the missing offsets");
             code
         }
         Some(Err(error)) => failed(error),
@@ -113,7 +114,7 @@ pub async fn run(args: RestoreArgs, settings: &Settings, out: &mut OutputWriter)
             // An age would be another time by then.
             let until = restore.until_ms.map(|ms| format!(" with --until @{ms}")).unwrap_or_default();
             Ok(interrupted(&format!(
-                "the same command{until} goes on where this one was. Before it has ended, clients cannot write to the topics"
+                "run the same command{until} to resume. Until it has completed, clients cannot write to the topics"
             )))
         }
     }
@@ -121,7 +122,7 @@ pub async fn run(args: RestoreArgs, settings: &Settings, out: &mut OutputWriter)
 
 /// `--config` comes too late for a topic that is open.
 fn note_unaltered(summary: &mut Summary) {
-    let problem = "an earlier run has opened it, so this --config is not applied to it";
+    let problem = "an earlier run has already restored it, so this --config is not applied to it";
     let advice = "use `ottla topic alter`; if records are gone already, delete the topic and restore again";
     for topic in summary.topics.iter().filter(|topic| topic.was_finished) {
         let subject = format!("topic {}", topic.name);

@@ -87,7 +87,7 @@ pub struct ProxyArgs {
     /// Address of the broker; by default the first one of --bootstrap, --command-config or the profile
     #[arg(long, value_name = "HOST:PORT")]
     pub upstream: Option<String>,
-    /// Host that clients get instead of the brokers'; by default the address at which they reached the proxy
+    /// Host to advertise to clients in place of the brokers' hosts; by default the address at which they reached the proxy
     #[arg(long, value_name = "HOST")]
     pub advertised_host: Option<String>,
     /// Also records the frames in this file, for `ottla dump file`
@@ -107,7 +107,7 @@ pub struct FileArgs {
     /// The files
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
-    /// What the files contain, if their names do not tell: segment, offsets, transactions, share-state, metadata, metadata-snapshot,
+    /// The file type, if it cannot be inferred from the name: segment, offsets, transactions, share-state, metadata, metadata-snapshot,
     /// index, timeindex, txnindex, snapshot, checkpoint, properties, frames; of a tiered topic: object, manifest, page, topic
     #[arg(long = "as", value_name = "KIND")]
     pub kind: Option<String>,

@@ -69,8 +69,8 @@ fn errors() -> impl Iterator<Item = &'static str> {
 
 fn unknown(text: &str, kind: &str, known: impl Iterator<Item = &'static str>, example: &str) -> String {
     match misspelled(text, &known.collect::<Vec<_>>()) {
-        Some(near) => format!("it is none of Kafka's {kind}: did you mean {near}?"),
-        None => format!("it is none of Kafka's {kind}: say for example {example}"),
+        Some(near) => format!("not one of Kafka's {kind}: did you mean {near}?"),
+        None => format!("not one of Kafka's {kind}: use a value such as {example}"),
     }
 }
 

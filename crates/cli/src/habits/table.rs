@@ -69,7 +69,7 @@ pub(super) const WITHOUT_ARGUMENTS: &[(&str, &str)] = &[
 /// Subcommands that have no equivalent.
 pub(super) const ELSEWHERE: &[(&str, &str)] = &[
     ("-L", "`ottla cluster` shows the brokers, and `ottla topic describe TOPIC` the partitions"),
-    ("-G", "say `ottla consume TOPIC --group GROUP`"),
+    ("-G", "run `ottla consume TOPIC --group GROUP`"),
     ("-Q", "`ottla consume TOPIC --from TIME --count 1 --format '{offset}'` shows the offset of a time"),
     ("acl --remove", REMOVING_ACLS),
     (
@@ -80,13 +80,13 @@ pub(super) const ELSEWHERE: &[(&str, &str)] = &[
         "cluster logdirs",
         "`ottla topic describe TOPIC` shows sizes, and `ottla cluster health` directories that have failed",
     ),
-    ("cluster quotas", "say `ottla quota`"),
+    ("cluster quotas", "run `ottla quota`"),
 ];
 
-const REMOVING_ACLS: &str = "`ottla acl remove USER --topic NAME` removes all entries of the user for it, whatever they allow or deny";
+const REMOVING_ACLS: &str = "`ottla acl remove USER --topic NAME` removes all of the user's ACLs for that topic, whatever they allow or deny";
 const FORMATTING: &str =
-    "say --format '{partition} {offset} {key} {value}', --kcat-format '%k %s\\n' or --output json";
-const PROPERTIES: &str = "put the settings for the connection into a file, and say --command-config FILE; --help shows the other options";
+    "use --format '{partition} {offset} {key} {value}', --kcat-format '%k %s\\n' or --output json";
+const PROPERTIES: &str = "put the settings for the connection into a file, and use --command-config FILE; --help shows the other options";
 const RESET: &str = "group reset";
 const CONFIG: &str = "config describe|config set|config unset";
 
@@ -102,19 +102,19 @@ pub(super) const OPTIONS: &[(&str, &[&str], Meaning)] = &[
     (
         "topic create|topic alter",
         &["--replica-assignment"],
-        Differs("let the cluster place the replicas, and then say `ottla topic move --plan FILE`"),
+        Differs("let the cluster place the replicas, and then run `ottla topic move --plan FILE`"),
     ),
     (
         "topic alter",
         &["--replication-factor"],
-        Differs("say `ottla topic move TOPIC --to BROKERS --replicas COUNT`"),
+        Differs("run `ottla topic move TOPIC --to BROKERS --replicas COUNT`"),
     ),
     ("topic alter", &["--delete-config"], Renamed("--unset")),
     ("topic add-partitions", &["--num", "-n"], Renamed("--add-partitions")),
     (
         "topic add-partitions",
         &["--partitions", "-p"],
-        Differs("say --num COUNT for so many more, or `ottla topic alter TOPIC --partitions TOTAL`"),
+        Differs("use --num COUNT to add partitions, or `ottla topic alter TOPIC --partitions TOTAL`"),
     ),
     ("topic alter-config", &["--set", "-s"], Renamed("--config")),
     ("topic alter-config", &["--delete", "-d"], Renamed("--unset")),
@@ -125,7 +125,7 @@ pub(super) const OPTIONS: &[(&str, &[&str], Meaning)] = &[
     (
         "topic describe",
         &["--print-configs", "--topics-with-overrides"],
-        Differs("say `ottla config describe topic NAME`"),
+        Differs("run `ottla config describe topic NAME`"),
     ),
     (
         "topic describe|topic list",
@@ -135,12 +135,12 @@ pub(super) const OPTIONS: &[(&str, &[&str], Meaning)] = &[
             "--under-min-isr-partitions",
             "--at-min-isr-partitions",
         ],
-        Differs("`ottla cluster health` lists the partitions that are in trouble"),
+        Differs("`ottla cluster health` lists unhealthy partitions"),
     ),
     (
         "topic describe|topic alter|topic delete",
         &["--if-exists"],
-        Differs("leave it out: the exit code is 3 if the topic does not exist"),
+        Differs("omit it: the exit code is 3 if the topic does not exist"),
     ),
     // Reading.
     ("consume", &["--from-beginning"], Flag(&["--from=beginning"])),
@@ -176,7 +176,7 @@ pub(super) const OPTIONS: &[(&str, &[&str], Meaning)] = &[
         Value(|level, _| match level {
             "read_committed" => Ok(Vec::new()),
             "read_uncommitted" => Ok(vec![flag("--uncommitted")]),
-            _ => Err("only committed records are read, unless you say --uncommitted"),
+            _ => Err("only committed records are read, unless you use --uncommitted"),
         }),
     ),
     ("consume", &["--read-committed", "-q"], Flag(&[])),
@@ -184,7 +184,7 @@ pub(super) const OPTIONS: &[(&str, &[&str], Meaning)] = &[
         "consume",
         &["-e"],
         Switch(|line| match ["--group", "-g", "-G", "--follow"].iter().any(|name| line.has(name)) {
-            true => Err("in a group and with --follow, say --idle-exit TIME"),
+            true => Err("in a group and with --follow, use --idle-exit TIME"),
             false => Ok(Vec::new()),
         }),
     ),
@@ -199,14 +199,14 @@ pub(super) const OPTIONS: &[(&str, &[&str], Meaning)] = &[
         &["--formatter", "--key-deserializer", "--value-deserializer", "--meta-only", "-D", "-s"],
         Differs(FORMATTING),
     ),
-    ("consume", &["-J"], Differs("say --output json, whose fields have other names")),
+    ("consume", &["-J"], Differs("use --output json, whose fields have other names")),
     // Writing.
     ("consume|produce", &["-K"], Renamed("--key-separator")),
     (
         "topic produce|-P",
         &["-k"],
         Differs(
-            "say --key for the key of all records, or --key-separator for the text behind the key in each line",
+            "use --key for the key of all records, or --key-separator for the text after the key in each line",
         ),
     ),
     ("produce", &["--compression-codec", "-z"], Renamed("--compression")),
@@ -222,27 +222,27 @@ pub(super) const OPTIONS: &[(&str, &[&str], Meaning)] = &[
         &["--property", "--reader-property"],
         Value(|property, line| {
             key_property(property, "parse.key=true", line)
-                .ok_or("say --key-separator, --header, --tombstones or --json")
+                .ok_or("use --key-separator, --header, --tombstones or --json")
         }),
     ),
     (
         "produce",
         &["--format", "-f", "--line-reader", "-D"],
-        Differs("each line is a record; say --key-separator, --json or --whole for other input"),
+        Differs("each line is a record; use --key-separator, --json or --whole for other input"),
     ),
     // Groups.
     ("group describe|group why|group reset|group delete|group delete-offsets", &["--group", "-g"], Subject),
     (
         "group describe|group reset|group delete",
         &["--all-groups"],
-        Differs("name a group; `ottla group list` shows all, with their lag"),
+        Differs("specify a group; `ottla group list` shows all, with their lag"),
     ),
     ("group describe", &["--members", "--offsets", "--state", "--verbose"], Flag(&[])),
     (
         "group reset|group delete-offsets",
         &["--topic", "-t"],
         Value(|topic, _| match topic.contains(':') {
-            true => Err("name only the topic; `ottla group reset` takes --partitions 0,3"),
+            true => Err("specify only the topic; `ottla group reset` takes --partitions 0,3"),
             false => Ok(vec![option("--topic", topic)]),
         }),
     ),
@@ -255,7 +255,7 @@ pub(super) const OPTIONS: &[(&str, &[&str], Meaning)] = &[
         "group seek",
         &["--to"],
         Value(|place, _| match place.bytes().all(|byte| byte.is_ascii_digit()) {
-            true => Err("say --to @MILLISECONDS for a time, or `ottla group reset --to OFFSET`"),
+            true => Err("use --to @MILLISECONDS for a time, or `ottla group reset --to OFFSET`"),
             false => Ok(vec![option("--to", place)]),
         }),
     ),
@@ -268,11 +268,11 @@ pub(super) const OPTIONS: &[(&str, &[&str], Meaning)] = &[
         &["--to-offset"],
         Value(|offset, _| match offset.parse::<u64>() {
             Ok(_) => Ok(vec![option("--to", offset)]),
-            Err(_) => Err("say an offset, --to beginning or --to end"),
+            Err(_) => Err("use an offset, --to beginning or --to end"),
         }),
     ),
     (RESET, &["--to-datetime"], Renamed("--to")),
-    (RESET, &["--by-duration"], Differs("say an age, such as --to 1h30m")),
+    (RESET, &["--by-duration"], Differs("use an age, such as --to 1h30m")),
     (
         RESET,
         &["--from-file", "--to-file", "--to-group", "--export"],
@@ -314,15 +314,15 @@ pub(super) const OPTIONS: &[(&str, &[&str], Meaning)] = &[
     (
         CONFIG,
         &["--add-config", "--delete-config"],
-        Differs("say `ottla config set` and `ottla config unset`, one after the other"),
+        Differs("run `ottla config set` and `ottla config unset`, one after the other"),
     ),
     // Rights.
     ("acl add", &["--allow-principal", "--deny-principal"], Subject),
     ("acl add", &["--operation"], Value(|operations, line| Ok(vec![option(permission(line)?, operations)]))),
     ("acl add", &["--allow-host"], Value(|host, line| host_for("--allow", host, line))),
     ("acl add", &["--deny-host"], Value(|host, line| host_for("--deny", host, line))),
-    ("acl add", &["--producer", "--idempotent"], Differs("say --allow write,create --topic NAME")),
-    ("acl add", &["--consumer"], Differs("say --allow read --topic NAME --group ID")),
+    ("acl add", &["--producer", "--idempotent"], Differs("use --allow write,create --topic NAME")),
+    ("acl add", &["--consumer"], Differs("use --allow read --topic NAME --group ID")),
     ("acl list", &["--principal"], Subject),
     (
         "acl remove",
@@ -332,7 +332,7 @@ pub(super) const OPTIONS: &[(&str, &[&str], Meaning)] = &[
     (
         "acl add|acl list|acl remove",
         &["--resource-pattern-type"],
-        Differs("leave it out, and say 'NAME*' for all that begin with NAME"),
+        Differs("omit it, and use 'NAME*' for all that begin with NAME"),
     ),
     ("acl remove", &["--force"], Flag(&["--yes"])),
     ("acl remove|topic purge", &["--no-confirm"], Flag(&["--yes"])),
@@ -342,7 +342,7 @@ pub(super) const OPTIONS: &[(&str, &[&str], Meaning)] = &[
         &["--bootstrap-server", "--bootstrap-servers", "--broker-list", "--brokers"],
         Renamed("--bootstrap"),
     ),
-    ("", &["--bootstrap-controller", "--zookeeper"], Differs("say --bootstrap with the address of a broker")),
+    ("", &["--bootstrap-controller", "--zookeeper"], Differs("use --bootstrap with the address of a broker")),
     ("", &["--consumer.config", "--producer.config", "-F"], Renamed("--command-config")),
     ("", &["--consumer-property", "--producer-property", "--command-property"], Differs(PROPERTIES)),
     (
@@ -359,13 +359,13 @@ pub(super) const OPTIONS: &[(&str, &[&str], Meaning)] = &[
         "user create|user password",
         &["--password", "--new-password", "-p"],
         Differs(
-            "other users of the machine could read it: say --new-password-file FILE, or set OTTLA_NEW_PASSWORD",
+            "other users of the machine could read it: use --new-password-file FILE, or set OTTLA_NEW_PASSWORD",
         ),
     ),
     (
         "",
         &["--password"],
-        Differs("other users of the machine could read it: say --password-file FILE, or set OTTLA_PASSWORD"),
+        Differs("other users of the machine could read it: use --password-file FILE, or set OTTLA_PASSWORD"),
     ),
     ("", &["--tls-enabled"], Flag(&["--tls"])),
     ("", &["--tls-truststore"], Renamed("--ca")),
@@ -383,7 +383,7 @@ pub(super) fn implied(line: &Line, ours: &[Word]) -> Words {
         }
         Some("group seek") if lacks(&["--topics", "--topic", "-t"]) => vec![flag("--all-topics")],
         Some("topic trim-prefix") if lacks(&["--offset", "-o", "--before"]) => {
-            return Err("say --offset PLACE, or `ottla topic purge TOPIC` to delete all records");
+            return Err("use --offset POSITION, or `ottla topic purge TOPIC` to delete all records");
         }
         // Without -l, kcat sends each file as one record.
         Some("-P") if lacks(&["-l"]) && has_files => vec![flag("--whole")],
@@ -395,9 +395,9 @@ fn start(place: &str, _: &Line) -> Words {
     match place {
         // They wait for what comes, and nothing else can be meant.
         "end" | "latest" => Ok(vec![option("--from", place), flag("--follow")]),
-        "stored" => Err("say --group ID to begin at its committed offsets"),
+        "stored" => Err("use --group ID to begin at its committed offsets"),
         _ if place.contains([':', '+']) || place.starts_with("e@") => {
-            Err("say --from PLACE and --to PLACE; --help shows their forms")
+            Err("use --from POSITION and --to POSITION; --help shows their forms")
         }
         _ => Ok(vec![option(
             "--from",
@@ -445,11 +445,11 @@ fn permission(line: &Line) -> Result<&'static str, &'static str> {
         (true, false) => Ok("--allow"),
         (false, true) => Ok("--deny"),
         _ => Err(
-            "say `ottla acl add USER` for each user, with --allow OPERATIONS or --deny OPERATIONS, and --host",
+            "run `ottla acl add USER` for each user, with --allow OPERATIONS or --deny OPERATIONS, and --host",
         ),
     }
 }
 
 fn host_for(wanted: &str, host: &str, line: &Line) -> Words {
-    (permission(line)? == wanted).then(|| vec![option("--host", host)]).ok_or("say --host")
+    (permission(line)? == wanted).then(|| vec![option("--host", host)]).ok_or("use --host")
 }

@@ -64,19 +64,19 @@ fn habits_become_valid_lines_that_mean_the_same() {
 fn what_would_mean_something_else_points_to_ours() {
     let cases = "
         topic produce t -k hush => --key for the key of all records
-        topic --delete retention.ms alter-config orders => only by --topic
-        topics --delete --topic a -- b => only by --topic
-        group --delete a describe b => only by --group
-        acls --add a --allow read --topic t => only by --allow-principal
+        topic --delete retention.ms alter-config orders => only with --topic
+        topics --delete --topic a -- b => only with --topic
+        group --delete a describe b => only with --group
+        acls --add a --allow read --topic t => only with --allow-principal
         topic trim-prefix t => ottla topic purge
         topic add-partitions t --partitions 3 => --num COUNT
         topic alter t --replication-factor 3 => ottla topic move
         group seek g --to 1622505600 => @MILLISECONDS
         group reset g --topic t:0 --to-latest => --partitions
-        group reset g --topic t --to-offset -1 => say an offset
+        group reset g --topic t --to-offset -1 => use an offset
         consume t --property print.timestamp=true => --format
         consume t -G g -e => --idle-exit
-        consume t --offset 2:5 => --to PLACE
+        consume t --offset 2:5 => --to POSITION
         configs --alter --topic t --add-config a=hush --delete-config b => one after the other
         configs --describe --entity-type topics --entity-default => defaults for brokers
         acl add --allow-principal a --deny-principal b --operation read --cluster => for each user

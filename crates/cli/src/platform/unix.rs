@@ -63,5 +63,5 @@ pub fn create_private(path: &Path) -> Result<File> {
         }
         io::Result::Ok(file)
     };
-    create().context("name a file that can be written")
+    create().context("specify a writable file")
 }

@@ -20,13 +20,13 @@ pub struct FileArgs {
     pub subject: String,
     /// The file with the schema; - is standard input
     file: PathBuf,
-    /// By default the file's ending (.avsc, .proto) or its content tells
+    /// The schema type; by default inferred from the file's extension (.avsc, .proto) or content
     #[arg(long = "type", value_name = "TYPE", value_enum, ignore_case = true)]
     kind: Option<TypeArg>,
-    /// A schema that it refers to: the name of the type, import or $ref, and where that is registered; by default the latest version
+    /// A schema reference: the name of the type, import or $ref, and its subject and version (the latest by default)
     #[arg(long, value_name = "NAME=SUBJECT[:VERSION]", value_parser = reference)]
     reference: Vec<Reference>,
-    /// Lets the registry normalize it, so that other spellings of it are the same schema
+    /// Normalizes the schema, so that equivalent definitions are treated as the same schema
     #[arg(long)]
     pub normalize: bool,
 }
@@ -45,7 +45,7 @@ const LATEST: i32 = -1;
 
 fn reference(text: &str) -> Result<Reference, &'static str> {
     let named = text.rsplit_once('=').filter(|(name, place)| !name.is_empty() && !place.is_empty());
-    let (name, place) = named.ok_or("say NAME=SUBJECT or NAME=SUBJECT:VERSION")?;
+    let (name, place) = named.ok_or("expected NAME=SUBJECT or NAME=SUBJECT:VERSION")?;
     // A subject in a context has colons of its own.
     let (subject, version) = match place.rsplit_once(':') {
         Some((subject, "latest")) => (subject, LATEST),
@@ -101,11 +101,11 @@ fn read(path: &Path) -> std::io::Result<Vec<u8>> {
 /// The same however it was saved: some registries tell schemas apart by their bytes.
 fn text(bytes: &[u8]) -> Result<String> {
     if bytes.len() as u64 > FILE_BYTES_MAX {
-        bail!("it has more than {FILE_BYTES_MAX} bytes, too many for a schema");
+        bail!("the file exceeds the maximum schema size of {FILE_BYTES_MAX} bytes");
     }
     let text = ottla_protocol::text::decode(bytes)?.replace("\r\n", "\n").replace('\r', "\n");
     if text.trim().is_empty() {
-        bail!("it is empty: write the schema into it");
+        bail!("the file is empty");
     }
     Ok(text.trim_end().to_owned())
 }
@@ -130,7 +130,7 @@ fn type_of(path: &Path, text: &str) -> Result<SchemaType> {
             keywords.iter().any(|word| text.trim_start().starts_with(word)).then_some(SchemaType::Protobuf)
         }
     };
-    kind.context("its type is not clear: say --type avro, protobuf or json")
+    kind.context("cannot infer the schema type: use --type avro, protobuf or json")
 }
 
 /// `None` for what both have, such as `{"type": "string"}`.

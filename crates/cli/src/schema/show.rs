@@ -25,13 +25,13 @@ pub struct GetArgs {
     /// The version; by default the latest
     #[arg(long, value_name = "NUMBER", value_parser = version)]
     version: Option<i32>,
-    /// The schema with this id or GUID; a subject only tells the context
+    /// The schema with this id or GUID; a subject only selects the context
     #[arg(long, value_parser = schema_id, conflicts_with_all = ["version", "diff", "deleted"])]
     id: Option<SchemaId>,
     /// Marks the lines that were removed (-) and added (+) since this version
     #[arg(long, value_name = "NUMBER", value_parser = version)]
     diff: Option<i32>,
-    /// Includes what is deleted, but not yet for good
+    /// Includes soft-deleted versions
     #[arg(long)]
     deleted: bool,
 }
@@ -40,7 +40,7 @@ fn schema_id(text: &str) -> Result<SchemaId, &'static str> {
     text.parse()
         .map(SchemaId::Id)
         .or_else(|_| text.parse().map(SchemaId::Guid))
-        .map_err(|_| "say a number or a GUID")
+        .map_err(|_| "expected a number or a GUID")
 }
 
 #[derive(Default, Serialize)]
@@ -129,7 +129,7 @@ pub async fn schema(args: GetArgs, registry: &Registry, out: &mut OutputWriter) 
         };
         return print(row, &source, out);
     }
-    let subject = args.subject.context("name a subject, or say --id")?;
+    let subject = args.subject.context("specify a subject or --id")?;
     let found = registry.version(&subject, args.version, args.deleted).await?;
     let Some(since) = args.diff else { return print(Row::of(&found), &found.source, out) };
     let (old, new) = (registry.version(&subject, Some(since), args.deleted).await?.source, &found.source);

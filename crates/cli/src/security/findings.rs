@@ -56,24 +56,31 @@ pub fn of_broker(id: i32, settings: &Settings) -> Vec<Finding> {
     };
     if value(settings, "authorizer.class.name").is_empty() {
         let advice = "set authorizer.class.name and super.users, then `ottla acl add`";
-        say(Severity::Open, format!("broker {id}"), "all clients that can connect may do everything", advice);
+        say(Severity::Open, format!("broker {id}"), "any client that can connect has full access", advice);
     } else if value(settings, "allow.everyone.if.no.acl.found").eq_ignore_ascii_case("true") {
-        let what = "resources without access control entries are open to all clients";
+        let what = "resources without ACLs are open to all clients";
         say(Severity::Open, format!("broker {id}"), what, "set allow.everyone.if.no.acl.found=false");
     }
     if value(settings, "super.users").split(';').any(|user| user.trim() == "User:ANONYMOUS") {
-        let what = "clients without a login may do everything (super.users has User:ANONYMOUS)";
-        say(Severity::Weak, format!("broker {id}"), what, "let brokers log in, and remove it");
+        let what = "unauthenticated clients have full access (super.users has User:ANONYMOUS)";
+        say(
+            Severity::Weak,
+            format!("broker {id}"),
+            what,
+            "configure authentication between brokers, and remove User:ANONYMOUS",
+        );
     }
     if value(settings, "ottla.faults.enable").trim().eq_ignore_ascii_case("true") {
         let has_rights = !value(settings, "authorizer.class.name").is_empty();
         let severity = if has_rights { Severity::Weak } else { Severity::Open };
-        let what = "whoever may alter the cluster can make requests fail on purpose (ottla.faults.enable)";
+        let what =
+            "any user with the Alter permission on the cluster can inject faults (ottla.faults.enable)";
         say(severity, format!("broker {id}"), what, "outside of tests, remove ottla.faults.enable");
     }
     if believes_any_host(settings) {
-        let what = "whoever has a certificate of the same authority can impersonate a node";
-        let advice = "once certificates name hosts, set ssl.endpoint.identification.algorithm=https";
+        let what = "anyone with a certificate from the same CA can impersonate a node";
+        let advice =
+            "once certificates contain the host names, set ssl.endpoint.identification.algorithm=https";
         say(Severity::Weak, format!("broker {id}"), what, advice);
     }
     // Kafka loads these classes.
@@ -85,7 +92,7 @@ pub fn of_broker(id: i32, settings: &Settings) -> Vec<Finding> {
     }
     let http = value(settings, HTTP);
     if !http.is_empty() && !is_local(http) {
-        let advice = "allow only the monitoring to connect to it";
+        let advice = "restrict access to your monitoring system";
         say(
             Severity::Note,
             format!("broker {id}, http {http}"),
@@ -119,17 +126,22 @@ pub fn of_registry(id: i32, settings: &Settings) -> Vec<Finding> {
         (!is_named(it, "ottla.registry.security.listener"), !has_login(it), is_among_brokers)
     });
     let Some(model) = model.filter(|_| !address.is_empty() && !is_local(address)) else { return Vec::new() };
-    let finding = |severity, what: &str| Finding {
+    let finding = |severity, what: &str| {
+        Finding {
         severity,
         place: model.place.clone(),
         what: what.to_owned(),
         advice:
-            "name a listener with SASL_SSL in ottla.registry.security.listener, or listen on 127.0.0.1 only"
+            "specify a listener with SASL_SSL in ottla.registry.security.listener, or listen on 127.0.0.1 only"
                 .to_owned(),
+    }
     };
     let mut found = Vec::new();
     if !has_login(&model) && value(settings, "authorizer.class.name").is_empty() {
-        found.push(finding(Severity::Open, "no login is required to read, register and delete schemas"));
+        found.push(finding(
+            Severity::Open,
+            "no authentication is required to read, register and delete schemas",
+        ));
     }
     match model.protocol {
         "SASL_PLAINTEXT" => {
@@ -156,10 +168,10 @@ fn of_listener(listener: &Listener<'_>, settings: &Settings) -> Vec<Finding> {
     if !has_login {
         let (what, advice) = match listener.is_for_nodes {
             true => (
-                "nodes need no login to take part in the quorum",
+                "nodes can join the quorum without authentication",
                 "use SSL, or allow only the nodes to connect",
             ),
-            false => ("no login is required", "use SASL_SSL, or listen on 127.0.0.1 only"),
+            false => ("no authentication is required", "use SASL_SSL, or listen on 127.0.0.1 only"),
         };
         found.push(finding(Severity::Open, what, advice));
     }
@@ -336,7 +348,7 @@ mod tests {
             ("listener.name.certs.ssl.client.auth", "required"),
         ];
         let expected = [
-            "Open, broker 1, IN 0.0.0.0:9092: no login is required",
+            "Open, broker 1, IN 0.0.0.0:9092: no authentication is required",
             "Weak, broker 1, IN 0.0.0.0:9092: the traffic can be read on the network",
             "Open, broker 1, OUT db1:9093: passwords cross the network unencrypted (PLAIN without TLS)",
         ];
@@ -413,7 +425,7 @@ mod tests {
             found(&[&CLOSED[..], &quorum, &settings].concat())
         };
         let place = "coordinators, CONTROLLER c1:9093 c2:9093";
-        let open = format!("Open, {place}: nodes need no login to take part in the quorum");
+        let open = format!("Open, {place}: nodes can join the quorum without authentication");
         let read = format!("Weak, {place}: the traffic can be read on the network");
         assert_eq!(by("PLAINTEXT"), [open, read]);
         let shown = format!("Open, {place}: passwords cross the network unencrypted (PLAIN without TLS)");
@@ -444,7 +456,7 @@ mod tests {
         ];
         let is_open = |checks: &[(&str, &str)]| {
             let found = found(&[&CLOSED[..], &nodes, checks].concat());
-            let what = "whoever has a certificate of the same authority can impersonate a node";
+            let what = "anyone with a certificate from the same CA can impersonate a node";
             assert!(found.iter().all(|one| *one == format!("Weak, broker 1: {what}")), "{found:?}");
             !found.is_empty()
         };
@@ -458,12 +470,9 @@ mod tests {
 
     #[test]
     fn rights_are_judged_by_what_counts_without_them() {
-        assert_eq!(found(&[]), ["Open, broker 1: all clients that can connect may do everything"]);
+        assert_eq!(found(&[]), ["Open, broker 1: any client that can connect has full access"]);
         let lax = [("authorizer.class.name", "X"), ("allow.everyone.if.no.acl.found", "true")];
-        assert_eq!(
-            found(&lax),
-            ["Open, broker 1: resources without access control entries are open to all clients"]
-        );
+        assert_eq!(found(&lax), ["Open, broker 1: resources without ACLs are open to all clients"]);
         let nobody = [("super.users", "User:admin; User:ANONYMOUS")];
         assert_eq!(found(&[&CLOSED[..], &nobody].concat()).len(), 1);
         let acls = [

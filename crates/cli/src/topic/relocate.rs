@@ -31,13 +31,13 @@ pub struct MoveArgs {
     /// New number of replicas of each partition; unchanged by default
     #[arg(short, long, requires = "to", conflicts_with_all = ["plan", "directory"], value_parser = clap::value_parser!(u16).range(1..))]
     replicas: Option<u16>,
-    /// Carries out a plan in the JSON of kafka-reassign-partitions, and waits; - is standard input
+    /// Executes a plan in the JSON format of kafka-reassign-partitions, and waits for it to complete; - is standard input
     #[arg(long, value_name = "FILE", conflicts_with = "topics")]
     plan: Option<PathBuf>,
-    /// Moves the replicas that --broker has of the topics into this log directory of it, and waits
+    /// Moves the topics' replicas on --broker to this log directory, and waits for the moves to complete
     #[arg(long, value_name = "PATH", requires_all = ["broker", "topics"])]
     directory: Option<String>,
-    /// The broker of --directory
+    /// The broker that has the log directory given by --directory
     #[arg(long, value_name = "ID", requires = "directory", conflicts_with_all = ["to", "plan", "cancel"])]
     broker: Option<i32>,
     /// With --directory, only these partitions, for example 0,3 or 0-5
@@ -80,7 +80,7 @@ pub async fn run(args: MoveArgs, session: &mut Session) -> Result<ExitCode> {
     }
     let moves = if let Some(brokers) = &args.to {
         if args.topics.is_empty() {
-            bail!("say which topics go to brokers {brokers}");
+            bail!("specify the topics to move to brokers {brokers}");
         }
         to_brokers(&admin, &args.topics, &brokers.0, args.replicas).await?
     } else if let Some(path) = &args.plan {

@@ -13,7 +13,7 @@ use crate::session::Session;
 pub struct ElectArgs {
     /// Topics; all by default
     topics: Vec<String>,
-    /// If no replica in sync is left, elects one that is not: RECORDS THAT IT LACKS ARE LOST
+    /// Elects an out-of-sync replica if no in-sync replica is available. RECORDS THAT IT DOES NOT HAVE ARE LOST
     #[arg(long, requires = "topics")]
     unclean: bool,
     /// Does not ask for confirmation
@@ -27,7 +27,7 @@ pub struct ElectArgs {
 /// A text that lists the valid forms.
 pub fn brokers(text: &str) -> Result<Partitions, String> {
     arguments::partitions(text)
-        .map_err(|_wrong| format!("{text:?} names no brokers: say for example 1,2 or 1-3"))
+        .map_err(|_wrong| format!("{text:?} is not a list of broker ids: use a value such as 1,2 or 1-3"))
 }
 
 /// Runs `topic elect`.
@@ -54,7 +54,7 @@ pub async fn elect(args: ElectArgs, session: &mut Session) -> Result<()> {
             Ok(true) => {
                 elected += 1;
                 let row = json!({"topic": at.topic.as_str(), "partition": at.partition, "result": "elected"});
-                session.out.done(&row, &format!("{at}: another replica leads"))?;
+                session.out.done(&row, &format!("{at}: a new leader was elected"))?;
             }
             Ok(false) => {}
             Err(error) => refused = refused.or(Some(error)),

@@ -86,10 +86,10 @@ impl History {
         match self.backups.get(&number) {
             Some(traces) if traces.is_finished => Ok(number),
             Some(_) => Err(Error::NotFound(format!(
-                "backup {number} at {place} was begun and not finished; the next `ottla backup` goes on where it was"
+                "backup {number} at {place} is incomplete; the next `ottla backup` resumes it"
             ))),
             None => Err(Error::NotFound(format!(
-                "there is no backup {number} at {place}; --list shows those that are"
+                "there is no backup {number} at {place}; --list shows the available backups"
             ))),
         }
     }
@@ -99,8 +99,8 @@ impl History {
         let (number, _) = self.backups.last_key_value().filter(|(_, traces)| !traces.is_finished)?;
         Some(Note::new(
             format!("backup {number}"),
-            format!("it was begun and not finished, so backup {used} is used"),
-            "unless it still runs, run `ottla backup` again, which goes on where it was",
+            format!("it is incomplete, so backup {used} is used"),
+            "unless it is still running, run `ottla backup` again to resume it",
         ))
     }
 
@@ -111,7 +111,7 @@ impl History {
         read.and_then(|file| Manifest::decode(&file, number)).map_err(|why| match why {
             Unreadable::Damaged(flaw) => Error::Damaged(vec![format!("{name} {flaw}")]),
             Unreadable::Newer(version) => Error::Refused(format!(
-                "backup {number} at {} has version {version} of the format: use the newer ottla that has made it",
+                "backup {number} at {} has format version {version}: use the newer version of ottla that created it",
                 self.place
             )),
         })
@@ -138,7 +138,7 @@ impl History {
             Note::new(
                 self.place.to_string(),
                 "the server ignores If-None-Match, or AWS_CONDITIONAL_PUT is disabled, so two runs at once are unsafe there",
-                "start a backup to this place only when the previous one has ended",
+                "start a backup to this location only when the previous one has ended",
             )
         }))
     }
@@ -147,7 +147,7 @@ impl History {
         let (number, contents) = (manifest.number, manifest.encode());
         if contents.len() as u64 > MANIFEST_BYTES_MAX {
             return Err(Error::Refused(
-                "this is too much for one backup: divide the topics among several places".into(),
+                "the selection is too large for one backup: divide the topics among several locations".into(),
             ));
         }
         self.place.write(&file(number, MANIFEST), contents.into()).await?;

@@ -78,7 +78,7 @@ impl Manifest {
         let damaged = |flaw: &str| Unreadable::Damaged(flaw.to_owned());
         let (line, body) = file.split_at(file.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1));
         let Seal { ottla_backup: version } =
-            serde_json::from_slice(line).map_err(|_| damaged("does not begin as a manifest does"))?;
+            serde_json::from_slice(line).map_err(|_| damaged("has no valid manifest header"))?;
         if line != seal(version, body).as_bytes() {
             return Err(damaged(if line.ends_with(b"\r\n") {
                 "does not match its checksum: its line ends were changed, as by a transfer in text mode"
@@ -90,7 +90,7 @@ impl Manifest {
             return Err(Unreadable::Newer(version));
         }
         let manifest: Manifest = serde_json::from_slice(body)
-            .map_err(|error| damaged(&format!("is not understood at column {}", error.column())))?;
+            .map_err(|error| damaged(&format!("cannot be parsed at column {}", error.column())))?;
         if manifest.number != number {
             return Err(damaged(&format!("is the manifest of backup {}", manifest.number)));
         }

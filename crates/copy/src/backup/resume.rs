@@ -71,8 +71,8 @@ enum Seam {
 fn archived_note() -> Note {
     Note::new(
         "archived files",
-        "files of earlier backups cannot be read, as in Glacier; partitions that end in such a file are copied anew",
-        "archive only places that get no more backups: a restore needs earlier files, too",
+        "files of earlier backups cannot be read, as in Glacier; partitions that end in such a file are copied again",
+        "archive only locations that receive no more backups: a restore needs earlier files, too",
     )
 }
 
@@ -100,8 +100,8 @@ impl Past {
         if cluster_id.is_none() && !damage.is_empty() {
             damage.push(Note::new(
                 "earlier backups",
-                "none of their manifests can be read, so it could not be checked that they are of this cluster",
-                "if they are of another, use a new place: a restore from this one takes the newest backup",
+                "none of their manifests can be read, so it is unknown whether they belong to this cluster",
+                "if they belong to another cluster, use a new location: a restore uses the newest backup",
             ));
         }
         Ok(Self { history, last, cluster_id, damage })
@@ -112,7 +112,7 @@ impl Past {
         let mut notes = self.damage.clone();
         if let Some(other) = self.cluster_id.as_ref().filter(|id| **id != catalog.cluster_id) {
             return Err(Error::Refused(format!(
-                "{} has backups of cluster {other}, and this is cluster {}: give each cluster a place of its own",
+                "{} has backups of cluster {other}, and this is cluster {}: use a separate location for each cluster",
                 self.history.place, catalog.cluster_id
             )));
         }
@@ -153,7 +153,7 @@ impl Past {
         let mut notes = Vec::new();
         if let Some(last_end) = last_end.filter(|last_end| *last_end < bounds.start) {
             let problem =
-                format!("offsets {last_end} to {} were deleted before a backup had them", bounds.start - 1);
+                format!("offsets {last_end} to {} were deleted before they were backed up", bounds.start - 1);
             notes.push(note(&problem, "back up more often than the topic's retention deletes records"));
         }
         // The cleaner changes the batches of a compacted log all the time.
@@ -165,8 +165,8 @@ impl Past {
             && (end > bounds.end || !(partition.topic.is_compacted() || was_compacted))
         {
             notes.push(note(
-                "it no longer has the records that were backed up, as after a truncation, and is copied anew",
-                "earlier backups keep what it had; restore them with --backup",
+                "it no longer has the records that were backed up, as after a truncation, and is copied again",
+                "earlier backups still contain its previous records; restore them with --backup",
             ));
         } else if last_end.is_some_and(|last_end| end < last_end) {
             notes.push(note(

@@ -238,8 +238,8 @@ impl Sink for BackupSink<'_> {
         self.notes.borrow_mut().extend((!partition.topic.is_compacted()).then(|| {
             Note::new(
                 format!("partition {partition}"),
-                "it lacks records behind those that were backed up, as if it was compacted for a while, and is copied anew",
-                "earlier backups keep what it had; restore them with --backup",
+                "records after the last backup are missing, possibly because of compaction, so it is copied again",
+                "earlier backups still contain its previous records; restore them with --backup",
             )
         }));
     }

@@ -249,9 +249,9 @@ fn catalog_without_topics(manifest: &Manifest, selection: &Selection, is_whole: 
         catalog.acls.clear();
         catalog.quotas.clear();
         catalog.notes.push(Note::new(
-            "rights and quotas",
-            "a restore of some topics, or under other names, leaves out those of the backup",
-            "see with `ottla acl list` whether the restored topics have the rights that they need",
+            "ACLs and quotas",
+            "they are not restored when topics are selected or renamed",
+            "check with `ottla acl list` that the restored topics have the ACLs that they need",
         ));
     }
     catalog
@@ -261,11 +261,11 @@ fn catalog_without_topics(manifest: &Manifest, selection: &Selection, is_whole: 
 fn time_notes(manifest: &Manifest, topics: &[Topic], until_ms: i64) -> Vec<Note> {
     let (number, begun) = (manifest.number, time(manifest.time_ms));
     if manifest.time_ms < until_ms {
-        let problem = format!("it was begun at {begun}, before the time that was asked for");
+        let problem = format!("it started at {begun}, before the requested time");
         return vec![Note::new(
             format!("backup {number}"),
             problem,
-            "what was written after it is not restored",
+            "records written after the backup are not restored",
         )];
     }
     let note = |topic: &Topic| {

@@ -248,7 +248,10 @@ async fn a_backup_copies_what_is_new_and_follows_every_change_of_the_source() {
 
     cluster.append("t", 0, &["e", "f", "g"]);
     cluster.log("t", 0).start = 6;
-    assert_has(&shelf.back_up(&cluster).await.1, "t-0: offsets 4 to 5 were deleted before a backup had them");
+    assert_has(
+        &shelf.back_up(&cluster).await.1,
+        "t-0: offsets 4 to 5 were deleted before they were backed up",
+    );
     cluster.log("t", 0).start = 7;
     assert_eq!(shelf.back_up(&cluster).await.1, "");
 
@@ -308,7 +311,7 @@ async fn a_deleted_key_stays_deleted_whatever_the_settings_were_between_two_back
         }
         cluster.set("cleanup.policy", after);
         let (offsets, problems) = shelf.back_up(&cluster).await;
-        assert_eq!((offsets, problems.contains("is copied anew")), (6, after == "delete"));
+        assert_eq!((offsets, problems.contains("is copied again")), (6, after == "delete"));
         cluster.append("t", 0, &["g"]);
         assert_eq!(shelf.back_up(&cluster).await, (1, String::new()));
     }
@@ -348,7 +351,7 @@ async fn another_cluster_is_refused_although_the_last_manifest_is_archived() {
     assert_has(&failure(shelf.run(&cluster, false).await), "backups of cluster here");
     cluster.catalog.cluster_id = "here".into();
     let (_, problems) = shelf.back_up(&cluster).await;
-    assert!(problems.contains("archived files") && !problems.contains("could not be checked"), "{problems}");
+    assert!(problems.contains("archived files") && !problems.contains("it is unknown whether"), "{problems}");
 }
 
 #[tokio::test]
@@ -390,7 +393,7 @@ async fn archived_files_end_no_later_backup_and_are_not_called_damaged() {
         cluster.append("t", 0, &["d"]);
         let (offsets, problems) = shelf.back_up(&cluster).await;
         assert_eq!((offsets, problems.lines().count()), (4, 1 + usize::from(archived.is_empty())));
-        assert_eq!(problems.contains("could not be checked"), archived.is_empty());
+        assert_eq!(problems.contains("it is unknown whether"), archived.is_empty());
         assert_has(&problems, "archived files");
         assert_eq!(shelf.back_up(&cluster).await, (0, String::new()));
         assert_eq!(shelf.conditions().await[0], if archived.is_empty() { "unreadable" } else { "complete" });
@@ -419,8 +422,8 @@ async fn an_interrupted_backup_is_known_as_such_and_the_next_goes_on_from_its_ch
     let (shelf, mut cluster) = (Shelf::new(), Cluster::with(&["t"]));
     cluster.breaks_at.set(Some(1));
     shelf.run(&cluster, false).await.unwrap_err();
-    assert_has(&failure(verify(&shelf.place, None, &Heard::default()).await), "was begun and not finished");
-    assert_has(&failure(shelf.open(Restore::default(), None).await), "was begun and not finished");
+    assert_has(&failure(verify(&shelf.place, None, &Heard::default()).await), "is incomplete");
+    assert_has(&failure(shelf.open(Restore::default(), None).await), "is incomplete");
     cluster.breaks_at.set(None);
     shelf.back_up(&cluster).await;
 
@@ -432,9 +435,9 @@ async fn an_interrupted_backup_is_known_as_such_and_the_next_goes_on_from_its_ch
     assert_eq!(verify(&shelf.place, None, &heard).await.unwrap().number, 2);
     let restored = shelf.open(Restore::default(), None).await.unwrap().catalog().await.unwrap();
     for notes in [heard.0.take(), restored.notes] {
-        assert_has(&problems(&notes), "backup 3: it was begun and not finished, so backup 2 is used");
+        assert_has(&problems(&notes), "backup 3: it is incomplete, so backup 2 is used");
     }
-    assert_has(&failure(shelf.open(number(3), None).await), "was begun and not finished");
+    assert_has(&failure(shelf.open(number(3), None).await), "is incomplete");
 
     cluster.breaks_at.set(None);
     assert!(shelf.back_up(&cluster).await.0 <= 14, "at least one chunk was stored");
@@ -499,11 +502,11 @@ async fn a_manifest_that_cannot_be_read_is_never_passed_over() {
     let body = String::from_utf8(whole).unwrap().split_once('\n').unwrap().1.to_owned();
     let sealed = |version, body: String| Some(seal(version, body.as_bytes()) + &body);
     for (file, words) in [
-        (sealed(1, body.replace("\"0-3-", "\"../../0-3-")), "00000002.json is not understood"),
+        (sealed(1, body.replace("\"0-3-", "\"../../0-3-")), "00000002.json cannot be parsed"),
         (sealed(1, body.replace("\"end\":3", "\"end\":4")), "00000002.json contradicts itself"),
         (sealed(1, body.replace("\"partitions\":1", "\"partitions\":2")), "00000002.json contradicts itself"),
         (sealed(1, body.replace("\"number\":2", "\"number\":1")), "is the manifest of backup 1"),
-        (sealed(2, "anything".into()), "has version 2 of the format"),
+        (sealed(2, "anything".into()), "has format version 2"),
         (None, "00000002.json is missing"),
     ] {
         file.map_or_else(|| fs::remove_file(&path), |file| fs::write(&path, file)).unwrap();
@@ -518,7 +521,7 @@ async fn a_manifest_that_cannot_be_read_is_never_passed_over() {
     shelf.open(number(1), None).await.unwrap();
     assert_has(&shelf.back_up(&cluster).await.1, "backup 2: it cannot be restored");
     let later = shelf.open(Restore { until_ms: Some(i64::MAX), ..Restore::default() }, None).await.unwrap();
-    assert_has(&problems(&later.catalog().await.unwrap().notes), "backup 3: it was begun at");
+    assert_has(&problems(&later.catalog().await.unwrap().notes), "backup 3: it started at");
 }
 
 #[tokio::test]
@@ -563,7 +566,7 @@ async fn a_restore_selects_renames_and_cuts_records_and_positions() {
     assert_eq!(headers.iter().map(|header| header.max_timestamp).collect::<Vec<_>>(), [1, 2]);
     assert_eq!(part.positions(&catalog.topics).await.unwrap().0, [position("u", 2)]);
     assert!(catalog.acls.is_empty() && catalog.quotas.is_empty());
-    assert_has(&problems(&catalog.notes), "rights and quotas: ");
+    assert_has(&problems(&catalog.notes), "ACLs and quotas: ");
     assert_ne!(catalog.topics[0].origin, whole.topics[0].origin);
 
     assert_has(
@@ -571,7 +574,10 @@ async fn a_restore_selects_renames_and_cuts_records_and_positions() {
         "two topics would be restored as u",
     );
     assert_has(&failure(shelf.open(renaming(&[("t", "a"), ("t", "b")]), None).await), "renamed twice");
-    assert_has(&failure(shelf.open(renaming(&[("t", "__consumer_offsets")]), None).await), "brokers' own");
+    assert_has(
+        &failure(shelf.open(renaming(&[("t", "__consumer_offsets")]), None).await),
+        "reserved for internal topics",
+    );
     assert_has(&failure(shelf.open(renaming(&[("v", "w")]), None).await), "topic v is to be renamed");
     assert_has(&failure(shelf.open(Restore::default(), Some("v")).await), "has no such topic");
 }

@@ -122,7 +122,7 @@ impl<'a> Missing<'a> {
                     missing.notes.push(Note::new(
                         "quotas",
                         "they are not copied: the target's user lacks AlterConfigs on the cluster",
-                        "allow that and run the command again, or use `ottla quota set`",
+                        "grant that permission and run the command again, or use `ottla quota set`",
                     ));
                 }
                 present => missing.find_quotas(quotas, &present.map_err(Error::Target)?),
@@ -136,16 +136,18 @@ impl<'a> Missing<'a> {
         let Some(present) = present else {
             return self.notes.push(Note::new(
                 "access control",
-                "THE TARGET HAS NO AUTHORIZER: every client may read, write and delete everything there, and the source's \
-                 access control entries are not copied",
+                "THE TARGET HAS NO AUTHORIZER: every client may read, write and delete everything there, and the source's ACLs \
+                 are not copied",
                 "set authorizer.class.name and super.users on the target, and run the command again before clients write \
-                 there; or say --no-acls",
+                 there; or use --no-acls",
             ));
         };
         for acl in wanted.iter().filter(|acl| present.binary_search(acl).is_err()) {
             match Hosts::parse(&acl.host) {
                 Some(_) => self.acls.push(acl.clone()),
-                None => self.notes.push(acl_note(acl, "its host is no address, so it applies to no client")),
+                None => self
+                    .notes
+                    .push(acl_note(acl, "its host is not an IP address, so it applies to no client")),
             }
         }
         // Denials first, so that nobody may do more than on the source for a moment, or after an interruption.
@@ -166,7 +168,7 @@ impl<'a> Missing<'a> {
                         quota.key.name(),
                         quota.value
                     ),
-                    "change it with `ottla quota set`, if the source's is the right one",
+                    "change it with `ottla quota set`, if the source's value is correct",
                 )),
             }
         }
@@ -175,9 +177,9 @@ impl<'a> Missing<'a> {
 
 fn acl_note(acl: &Acl, why: &str) -> Note {
     Note::new(
-        format!("access control entry \"{acl}\""),
+        format!("ACL \"{acl}\""),
         format!("it is not copied: {why}"),
-        "add one in its place with `ottla acl add`",
+        "add a replacement with `ottla acl add`",
     )
 }
 

@@ -133,7 +133,7 @@ impl Brokers {
         match self.side {
             Side::Source => Error::Replaced(topic.to_owned()),
             Side::Target => Error::Refused(format!(
-                "topic {topic} was deleted on the target while it was copied: run the command again to copy it anew"
+                "topic {topic} was deleted on the target while it was copied: run the command again to start a new copy"
             )),
         }
     }

@@ -68,9 +68,10 @@ pub(super) async fn read(client: &Client, selection: &Selection, is_lenient: boo
             .map_err(Error::Source)?;
     }
     if has_authorizer && !selection.skips_acls {
-        let advice = "the user needs Describe on the cluster; or say --no-acls, and use `ottla acl add`";
+        let advice =
+            "the user needs Describe on the cluster; or use --no-acls, and create them with `ottla acl add`";
         catalog.standing.acls = acls.as_ref().ok().map(|acls| acls.iter().map(access::fingerprint).collect());
-        catalog.acls = or_note(acls, "access control entries", advice, &mut catalog.notes)?;
+        catalog.acls = or_note(acls, "ACLs", advice, &mut catalog.notes)?;
         let groups = match selection.groups {
             Some(_) => admin.list_groups().await.map_err(Error::Source)?,
             None => Vec::new(),
@@ -80,8 +81,7 @@ pub(super) async fn read(client: &Client, selection: &Selection, is_lenient: boo
         catalog.acls.retain(|acl| access::concerns(acl, selection, &topics, &groups));
     }
     if !selection.skips_quotas {
-        let advice =
-            "the user needs DescribeConfigs on the cluster; or say --no-quotas, and use `ottla quota set`";
+        let advice = "the user needs DescribeConfigs on the cluster; or use --no-quotas, and set them with `ottla quota set`";
         let quotas = admin.list_quotas(&QuotaEntity::default()).await;
         catalog.standing.has_quotas = quotas.is_ok();
         catalog.quotas = or_note(quotas, "quotas", advice, &mut catalog.notes)?;
@@ -90,8 +90,8 @@ pub(super) async fn read(client: &Client, selection: &Selection, is_lenient: boo
     catalog.standing.users = users.as_ref().ok().cloned();
     let left_behind = [
         ("SCRAM users", "Describe", users.map(|names| names.iter().map(|name| note_of_user(name)).collect())),
-        ("settings of groups", "DescribeConfigs", group_settings(&admin, selection).await),
-        ("settings of brokers", "DescribeConfigs", broker_settings(&admin, &cluster).await),
+        ("group settings", "DescribeConfigs", group_settings(&admin, selection).await),
+        ("broker settings", "DescribeConfigs", broker_settings(&admin, &cluster).await),
     ];
     for (subject, right, notes) in left_behind {
         let advice =
@@ -171,7 +171,7 @@ fn refuse_without(right: &str, topics: &[&str]) -> Result<(), Error> {
         count => format!("the topics {} and {} more", topics[..NAMES_MAX].join(", "), count - NAMES_MAX),
     };
     Err(Error::Refused(format!(
-        "the source's user lacks the right {right} on {names}: allow Read and DescribeConfigs, or say --exclude-topic"
+        "the source's user lacks the {right} permission on {names}: grant Read and DescribeConfigs, or use --exclude-topic"
     )))
 }
 
@@ -198,8 +198,8 @@ async fn hidden_topics(
     if directories.is_empty() {
         return Ok(vec![Note::new(
             "topics",
-            "the source's user may not describe all topics, and those that are hidden are not copied",
-            "allow Describe on all topics; or on the cluster, to have the hidden ones named",
+            "the source's user is not authorized to describe all topics, and those that are hidden are not copied",
+            "grant Describe on all topics, or grant it on the cluster to list the hidden topics",
         )]);
     }
     let replicas = directories.iter().flat_map(|directory| &directory.replicas);
@@ -213,8 +213,8 @@ async fn hidden_topics(
             hidden.push(name.to_owned());
             notes.push(Note::new(
                 format!("topic {name}"),
-                "it is not copied: the source's user may not describe it",
-                "allow Read and DescribeConfigs on it, or say --exclude-topic",
+                "it is not copied: the source's user is not authorized to describe it",
+                "grant Read and DescribeConfigs on it, or use --exclude-topic",
             ));
         }
     }
@@ -254,7 +254,7 @@ fn note_of_user(name: &str) -> Note {
     Note::new(
         format!("user {name}"),
         "the SCRAM password is not copied, since no broker reveals it",
-        "create the user on the target with `ottla user create NAME`, unless it is there",
+        "create the user on the target with `ottla user create NAME`, unless it already exists",
     )
 }
 
@@ -293,8 +293,8 @@ async fn broker_settings(admin: &Admin, cluster: &ClusterInfo) -> Result<Vec<Not
     if has_tokens {
         notes.push(Note::new(
             "delegation tokens",
-            "the source issues them, and Ottla has none",
-            "let their holders log in with SCRAM (`ottla user create NAME`) or OAUTHBEARER",
+            "the source issues them, and Ottla does not support them",
+            "switch these clients to SCRAM (`ottla user create NAME`) or OAUTHBEARER",
         ));
     }
     Ok(notes)

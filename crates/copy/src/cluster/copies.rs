@@ -97,16 +97,16 @@ pub(super) async fn explain(client: &Client, error: ClientError) -> Error {
         let is_ottla = features.iter().any(|feature| feature.name == "ottla.version");
         return Error::Refused(String::from(match is_ottla {
             true => {
-                "the target is an Ottla that is too old to take copies: upgrade its nodes, and run `ottla cluster upgrade`"
+                "the target's version of Ottla is too old to accept copies: upgrade its nodes, and run `ottla cluster upgrade`"
             }
             false => {
-                "the target is no Ottla, and only Ottla takes records at their offsets: check its address, or copy with MirrorMaker"
+                "the target is not an Ottla cluster, so offsets cannot be preserved: check its address, or copy with MirrorMaker"
             }
         }));
     }
     match error {
         ClientError::Refused { code: ErrorCode::UnsupportedVersion, message: Some(message), .. } => {
-            Error::Refused(format!("the target takes no copies yet: {message}"))
+            Error::Refused(format!("the target does not accept copies yet: {message}"))
         }
         ClientError::Refused { code: ErrorCode::ClusterAuthorizationFailed, .. } => lack_of_alter(),
         error => Error::Target(error),
@@ -115,7 +115,8 @@ pub(super) async fn explain(client: &Client, error: ClientError) -> Error {
 
 pub(super) fn lack_of_alter() -> Error {
     Error::Refused(
-        "copying into the target needs the right Alter on the cluster: log in as a user who has it, or ask the operator for it".to_owned(),
+        "copying to the target requires the Alter permission on the cluster: authenticate as a user who has it, or ask an \
+         administrator to grant it".to_owned(),
     )
 }
 

@@ -48,12 +48,14 @@ pub(super) async fn read(
         let error = match reader.fetch(from).await {
             Ok(data) => match take(&data, from, until).map_err(|error| unreadable(log, from, &error))? {
                 Some(run) => return Ok(run),
-                None if data.high_watermark < until => {
-                    lacks(&format!("its log ends at {}, but has ended at {until}", data.high_watermark))
-                }
+                None if data.high_watermark < until => lacks(&format!(
+                    "its log ends at {}, but previously ended at {until}",
+                    data.high_watermark
+                )),
                 None if data.records.size_bytes() > 0 => {
-                    let message =
-                        format!("the leader returns no whole batch at offset {from}: check the broker's log");
+                    let message = format!(
+                        "the leader returns no complete batch at offset {from}: check the broker's log"
+                    );
                     log.error(ErrorCode::KafkaStorageError, Some(message))
                 }
                 None if ends_with_batch => lacks("check the broker's log"),
@@ -227,11 +229,11 @@ fn take(data: &PartitionData, from: i64, until: i64) -> Result<Option<Run>, Batc
 fn unreadable(log: Log<'_>, from: i64, error: &BatchError) -> Error {
     match error {
         BatchError::Magic(magic @ (0 | 1)) => Error::Refused(format!(
-            "{log} has records in message format {magic} (of Kafka before 0.11) at offset {from}, which Ottla cannot store: delete them \
-             with kafka-delete-records.sh, or leave the topic out and copy it with MirrorMaker"
+            "{log} has records in message format {magic} (of Kafka before 0.11) at offset {from}, which Ottla cannot store: \
+             delete them with kafka-delete-records.sh, or exclude the topic and copy it with MirrorMaker"
         )),
         error => Error::Corrupt(format!(
-            "{log} is damaged at offset {from}: {error}: let another replica lead it, delete the records up to there, or leave the topic out"
+            "{log} is damaged at offset {from}: {error}: elect another leader, delete the records up to that offset, or exclude the topic"
         )),
     }
 }

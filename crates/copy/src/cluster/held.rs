@@ -16,7 +16,7 @@ pub(super) fn held(topic: &Topic, copy: &DescribedCopy, mut bounds: Vec<Bounds>)
     let (name, count) = (&topic.name, topic.each_partition().count());
     if copy.sealed {
         return Err(format!(
-            "a failback has begun with topic {name}, and has to be repeated with --failback DIR"
+            "a failback was started for topic {name}, and has to be repeated with --failback DIR"
         ));
     }
     if !copy.origin.is_empty() && copy.origin != topic.origin {
@@ -40,7 +40,7 @@ pub(super) fn held(topic: &Topic, copy: &DescribedCopy, mut bounds: Vec<Bounds>)
     }
     if Opening::of(copy).is_some() {
         return Err(format!(
-            "a promotion has begun with topic {name}, and has to be repeated with --promote"
+            "a promotion was started for topic {name}, and has to be repeated with --promote"
         ));
     }
     let mut cuts = cuts_of(&copy.note)
@@ -60,7 +60,8 @@ pub(super) fn refusal(mut reasons: Vec<String>) -> Error {
         reasons.push(format!("and {more} more"));
     }
     Error::Refused(format!(
-        "on the target, {}: leave such a topic out, delete it there, or restore it under another name; if the target is an old primary, say --failback DIR",
+        "on the target, {}: exclude the topic, delete it there, or restore it under another name; if the target is an old \
+         primary, use --failback DIR",
         reasons.join("; ")
     ))
 }

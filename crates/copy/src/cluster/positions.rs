@@ -65,8 +65,8 @@ impl PositionReader {
                 Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {}
                 Err(error) if is_refusal(&error) => notes.push(Note::new(
                     format!("group {}", group.id),
-                    format!("its positions cannot be read: {error}"),
-                    "mend that and copy again before the topics are opened, or set them with `ottla group reset`",
+                    format!("its committed offsets cannot be read: {error}"),
+                    "fix the cause and copy again before the topics are opened, or set them with `ottla group reset`",
                 )),
                 Err(error) => return Err(Error::Source(error)),
             }
@@ -100,7 +100,7 @@ impl PositionReader {
         self.unstable.borrow_mut().insert(group.to_owned());
         let note = Note::new(
             format!("group {group}"),
-            "an open transaction is changing its positions, so those from before it were read",
+            "an open transaction is changing its committed offsets, so the previous ones were read",
             "stop the group's members before the copy ends; otherwise they may process that transaction's records again",
         );
         Ok((committed_positions(client, group, copied, false).await?, Some(note)))
@@ -265,8 +265,8 @@ fn not_stored(group: &str, error: ClientError, is_last: bool) -> Result<Note, Er
         // Once the topics are open, no run can make up for it.
         (Some(ErrorCode::GroupAuthorizationFailed | ErrorCode::TopicAuthorizationFailed), _) if is_last => {
             return Err(Error::Refused(format!(
-                "storing the positions of group {group} on the target needs the right Read on the group and its topics: grant it, or leave \
-                 the group out, and run the command again"
+                "storing the committed offsets of group {group} on the target requires the Read permission on the group and \
+                 its topics: grant it, or exclude the group, and run the command again"
             )));
         }
         (Some(ErrorCode::GroupIdNotFound), _) => "a group of another type has its id there".to_owned(),
@@ -276,8 +276,8 @@ fn not_stored(group: &str, error: ClientError, is_last: bool) -> Result<Note, Er
     };
     Ok(Note::new(
         format!("group {group}"),
-        format!("its positions cannot be stored on the target: {why}"),
-        "check where it reads with `ottla group describe`, and correct that with `ottla group reset`",
+        format!("its committed offsets cannot be stored on the target: {why}"),
+        "check its offsets with `ottla group describe`, and correct them with `ottla group reset`",
     ))
 }
 
@@ -311,7 +311,7 @@ async fn store_committed(
             commit(some, true).await?;
             note = Some(Note::new(
                 format!("group {group}"),
-                "some positions were stored without their metadata, which is too long for the target",
+                "some committed offsets were stored without their metadata, which is too long for the target",
                 "if the application needs it, raise offset.metadata.max.bytes on the target before the copy ends",
             ));
         }

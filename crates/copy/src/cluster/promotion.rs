@@ -256,7 +256,7 @@ fn describe_problems(promotion: &mut Promotion, topics: &[Described]) {
             ProblemKind::Group => "check its offsets with `ottla group describe` before its consumers start",
             _ if !has_copy => "clients will not find the source's records here",
             ProblemKind::Offline => "if the copy is available here, it is promoted as it is",
-            _ => "the copy is promoted as it is, unless you leave it out with --exclude-topic",
+            _ => "the copy is promoted as it is, unless you exclude it with --exclude-topic",
         };
         promotion.notes.push(Note::new(problem.subject(), &problem.detail, advice));
     }
@@ -356,12 +356,12 @@ fn describe(promotion: &mut Promotion, topics: &[Forked], committed: Vec<Vec<Vec
         if complete_ms.is_none() {
             note(
                 "no mirror has completed a round for it: it may lack any number of records, parts of transactions, and groups' offsets",
-                "check where its groups read with `ottla group describe`; a failback saves the records that it lacks",
+                "check its groups' offsets with `ottla group describe`; a failback saves the records that it lacks",
             );
         }
         if copy.may_lack_tombstones {
             note(
-                "its mirror was behind for longer than its delete.retention.ms: keys that were deleted on the source may live on in it",
+                "its mirror was behind for longer than its delete.retention.ms: keys that were deleted on the source may still exist in it",
                 "have the application delete those keys again",
             );
         }
@@ -370,7 +370,7 @@ fn describe(promotion: &mut Promotion, topics: &[Forked], committed: Vec<Vec<Vec
                 &format!(
                     "only the first {LISTED_MAX} possibly partial transactions of each partition are listed"
                 ),
-                "take all later ones as possibly partial, too",
+                "treat all later transactions as possibly partial, too",
             );
         }
         promotion.transactions.extend(committed.into_iter().flatten());

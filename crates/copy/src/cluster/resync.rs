@@ -88,7 +88,7 @@ async fn find(source: &Brokers, target: &Target, name: &str) -> Result<(Topic, D
     let described = catalog::describe(&source.client, &cluster_id, &listed).await?.pop();
     let topic = described.transpose().map_err(Error::Source)?.flatten().ok_or_else(|| {
         Error::NotFound(format!(
-            "the source has no topic {name}, or its user may not describe it, so its copy is kept"
+            "the source has no topic {name}, or its user is not authorized to describe it, so its copy is kept"
         ))
     })?;
     Ok((topic, copy))
@@ -99,7 +99,8 @@ fn refuse_finished(Described { name, copy, .. }: &Described) -> Result<(), Error
         return Ok(());
     }
     Err(Error::Refused(format!(
-        "topic {name} on the target is not a read-only copy that a mirror follows: check both addresses. An old primary needs --failback, and any other topic that is in the way of a copy has to be deleted"
+        "topic {name} on the target is not a read-only copy that a mirror follows: check both addresses. An old primary needs \
+         --failback, and any other topic that conflicts with a copy has to be deleted"
     )))
 }
 

@@ -39,7 +39,7 @@ impl StoredSchemas {
         let mut registry = Registry::default();
         for (offset, (key, value)) in (0..).zip(records) {
             let applied = registry.apply(offset, Some(key.as_bytes()), Some(value.as_bytes()));
-            applied.map_err(|why| format!("record {offset} is not understood: {why}"))?;
+            applied.map_err(|why| format!("record {offset} cannot be parsed: {why}"))?;
         }
         let settings = settings.into_iter().chain([("cleanup.policy".to_owned(), "compact".to_owned())]);
         let settings = settings.map(|(key, value)| (key, Setting { value, is_own: true })).collect_map();
@@ -54,7 +54,7 @@ impl StoredSchemas {
             Err(Error::Target(error)) if !error.is_retriable() => Ok(vec![Note::new(
                 SUBJECT,
                 format!(
-                    "their ids may be unknown on the target, or mean other schemas, since {TOPIC} cannot be used: {error}"
+                    "their ids may be unknown on the target, or refer to other schemas, since {TOPIC} cannot be used: {error}"
                 ),
                 format!(
                     "run the command again as a user who may create, read and write {TOPIC}, before anything registers a schema"
@@ -87,7 +87,7 @@ impl StoredSchemas {
         if added > 0 {
             notes.push(Note::new(
                 SUBJECT,
-                format!("the target's registry gets those of the bucket, with their ids (versions: {added})"),
+                format!("the schemas in the bucket are imported into the target's registry with their ids (versions: {added})"),
                 "brokers serve them at their ottla.registry.listener",
             ));
         }

@@ -87,7 +87,9 @@ pub(super) async fn check_schemas(client: &Client, topics: &[Topic]) -> Result<O
         Note::new(
             format!("topics that validate schemas, such as {}", topic.name),
             format!("{SCHEMAS_TOPIC} is neither copied nor on the target, so they will refuse new records"),
-            format!("copy {SCHEMAS_TOPIC}, too, or import the schemas with their ids, before producers come"),
+            format!(
+                "copy {SCHEMAS_TOPIC}, too, or import the schemas with their ids, before producers start"
+            ),
         )
     }))
 }
@@ -302,7 +304,7 @@ impl<'a> Plan<'a> {
         if gets < had {
             self.notes.push(Note::new(
                 format!("topics with replication factor {had}"),
-                format!("they get {gets}, since the target has no more brokers"),
+                format!("their replication factor is reduced to {gets}, the number of brokers on the target"),
                 "start all brokers before the copy, or add replicas later with `ottla topic move --replicas COUNT`",
             ));
         }
@@ -332,7 +334,7 @@ impl<'a> Plan<'a> {
         if let Some(size) = self.settings.get_mut(SEGMENT_BYTES).filter(is_small) {
             let was = std::mem::replace(&mut size.value, SEGMENT_BYTES_MIN.to_string());
             self.note(
-                format!("{SEGMENT_BYTES}={was} becomes {SEGMENT_BYTES_MIN}, which is the least"),
+                format!("{SEGMENT_BYTES}={was} becomes {SEGMENT_BYTES_MIN}, the minimum"),
                 "lower segment.ms if records have to be cleaned as early as before",
             );
         }
@@ -354,7 +356,7 @@ impl<'a> Plan<'a> {
                 format!(
                     "with {COPY_DISABLE}=true nothing is uploaded, so all records go to the brokers' disks"
                 ),
-                "make room for what is in remote storage, too",
+                "make sure that the disks can also hold the data in remote storage",
             );
         }
         let vendors = self.take(|key| key.starts_with("confluent.") && !is_about_schemas(key));
@@ -472,8 +474,8 @@ impl<'a> Plan<'a> {
                 if is_switch {
                     notes.push(Note::new(
                         format!("topic {}", self.topic.name),
-                        format!("{TIERING} and its companions are not copied, so all records go to the brokers' disks: {why}"),
-                        "set up tiered storage on the target first, or make room for what is in remote storage, too",
+                        format!("{TIERING} and related settings are not copied, so all records go to the brokers' disks: {why}"),
+                        "set up tiered storage on the target first, or make sure that the disks can also hold the data in remote storage",
                     ));
                     break;
                 }

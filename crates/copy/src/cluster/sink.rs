@@ -310,8 +310,8 @@ impl Sink for ClusterSink {
         if !self.target.has_standby_level().await? {
             return Ok(vec![Note::new(
                 "the target",
-                "at its ottla.version it neither knows the age of the copy, nor can it be promoted",
-                "if it is to be a standby, run `ottla cluster upgrade` there",
+                "its ottla.version is too low to track the age of the copy or to promote it",
+                "to use it as a standby, run `ottla cluster upgrade` there",
             )]);
         }
         let wanted = round.ends.iter().filter_map(|(name, ends)| {
@@ -382,7 +382,7 @@ impl Sink for ClusterSink {
         for (log, (bounds, open)) in logs().zip(settled) {
             let problem = match open {
                 _ if bounds.end != end(log) => format!("ends at {} instead of {}", bounds.end, end(log)),
-                Some(offset) => format!("has a transaction without an outcome at offset {offset}"),
+                Some(offset) => format!("has an open transaction at offset {offset}"),
                 None => continue,
             };
             return Err(Error::Differs(format!(

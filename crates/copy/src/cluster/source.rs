@@ -84,7 +84,7 @@ impl Source for ClusterSource<'_> {
             catalog.notes.push(Note::new(
                 format!("partition {}-{}", place.topic, place.partition),
                 "all its offsets are missing in this backup, since it was offline",
-                "start its brokers or repair its log, and back up again; earlier backups keep what they have of it",
+                "start its brokers or repair its log, and back up again; earlier backups still contain its previous records",
             ));
         }
         Ok(catalog)

@@ -42,7 +42,8 @@ pub(super) async fn quotas(target: &Target, source: &str) -> Result<Vec<Quota>, 
     let stored: Option<Vec<StoredQuota>> = serde_json::from_slice(&note).ok();
     stored.and_then(|all| all.iter().map(StoredQuota::read).collect()).ok_or_else(|| {
         Error::Refused(
-            "a later version of this program has stored the quotas: use that, or say --no-quotas".to_owned(),
+            "a later version of this program has stored the quotas: use that version, or add --no-quotas"
+                .to_owned(),
         )
     })
 }
@@ -96,7 +97,7 @@ async fn write(target: &Target, source: &str, what: &str, value: Bytes) -> Resul
         }) => Ok(Some(Note::new(
             format!("the source's {what}"),
             format!("the target cannot keep a list of them: {}", message.unwrap_or_default()),
-            "keep them equal on both sides yourself",
+            "synchronize them manually",
         ))),
         Err(error) => Err(Error::Target(error)),
     }

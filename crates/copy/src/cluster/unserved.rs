@@ -49,7 +49,7 @@ pub(crate) async fn notes(source: &Client, selection: &Selection) -> Vec<Note> {
             format!(
                 "it may have features that Ottla's registry does not serve, which cannot be checked: {error}"
             ),
-            "`ottla doctor --registry URL` asks that registry itself",
+            "`ottla doctor --registry URL` checks that registry directly",
         )],
     }
 }

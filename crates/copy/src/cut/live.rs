@@ -57,14 +57,16 @@ pub(crate) async fn of_live(
             }
         } else if asked.duration_since(began) >= wait_max {
             return Err(Error::Refused(format!(
-                "transactions on the source are still open after {wait_max:?} ({}): let their producers end them, wait longer with --wait, or abort one that hangs with `kafka-transactions.sh abort`, but none of a Flink job, which commits it after its restart and would lose those records; the next run goes on from here",
+                "transactions on the source are still open after {wait_max:?} ({}): let their producers end them, wait longer \
+                 with --wait, or abort one that hangs with `kafka-transactions.sh abort`. Do not abort the transaction of a \
+                 Flink job: it commits it after its restart, and would lose those records. The next run resumes the copy",
                 name(&plan.undecided)
             )));
         } else if !is_told && began.elapsed() >= SILENCE_MAX {
             is_told = true;
             link.notes.tell([Note::new(
                 "transactions",
-                format!("the copy waits for the outcome of those that are open: {}", name(&plan.undecided)),
+                format!("the copy is waiting for open transactions to end: {}", name(&plan.undecided)),
                 "let their producers end them: a Flink job commits its own at the next checkpoint, or after its restart, and loses those that are aborted; the source aborts them after their transaction.timeout.ms",
             )]);
         }

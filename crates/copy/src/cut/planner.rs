@@ -221,7 +221,8 @@ impl Planner {
             return Ok(plan.cuts);
         };
         Err(Error::Refused(format!(
-            "the transaction of producer {producer_id} at offset {offset} of {partition} has no marker: choose an earlier time, or leave out the topic"
+            "the transaction of producer {producer_id} at offset {offset} of {partition} has no marker: choose an earlier \
+             time, or exclude the topic"
         )))
     }
 
@@ -274,7 +275,7 @@ impl Planner {
 
     fn too_many(&self) -> Error {
         Error::Refused(format!(
-            "more than {} producers and transactions lie around the end of the copy: take fewer topics at a time",
+            "more than {} producers and transactions are active near the end of the copy: copy fewer topics at a time",
             self.entries_max
         ))
     }

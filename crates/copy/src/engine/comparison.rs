@@ -40,7 +40,7 @@ async fn compare_one(link: &Link<'_>, stretch: &Stretch<'_>) -> Result<(), Error
         difference = find_difference(link, &rest, lacking.as_mut()).await?;
     }
     let what = match (difference, first_lacking(&lacking)) {
-        (Some(offset), _) => format!("has other records than the source at offset {offset}"),
+        (Some(offset), _) => format!("differs from the source at offset {offset}"),
         (None, Some(offset)) => {
             format!("lacks the source's record at offset {offset}, which no later one replaces")
         }
@@ -205,10 +205,13 @@ pub(super) fn check_not_ahead(
 pub(super) fn differs(sink: &dyn Sink, partition: Partition<'_>, what: &str) -> Error {
     let topic = &partition.topic.name;
     Error::Differs(if sink.is_continued() {
-        format!("the backup of {partition} {what}: the source has lost records since; back up to a new place")
+        format!(
+            "the backup of {partition} {what}: the source has lost records since; back up to a new location"
+        )
     } else {
         format!(
-            "the copy of {partition} {what}: use `ottla migrate --resync {topic}`, which saves the records that only the copy has, or delete topic {topic} on the target and copy it again, or leave it out"
+            "the copy of {partition} {what}: use `ottla migrate --resync {topic}`, which saves the records that only the copy \
+             has, or delete topic {topic} on the target and copy it again, or exclude it"
         )
     })
 }

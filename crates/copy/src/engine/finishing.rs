@@ -68,7 +68,7 @@ pub(super) async fn check_quiet(link: &Link<'_>) -> Result<(), Error> {
     }
     Err(still_written(
         moved,
-        "nothing was changed, and a running --follow goes on: stop the producers and run the command again",
+        "nothing was changed, and a running --follow continues: stop the producers and run the command again",
     ))
 }
 
@@ -147,7 +147,8 @@ async fn reach_cut(
     }
     Err(still_written(
         moved,
-        "the topics stay closed, and below ottla.version 11 a --follow has to be started again: stop the producers, and run this command again",
+        "the topics stay read-only, and below ottla.version 11 a --follow has to be started again: stop the producers, and run \
+         this command again",
     ))
 }
 

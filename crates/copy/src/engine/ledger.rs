@@ -305,13 +305,14 @@ impl Ledger {
         let name = &topic.name;
         if self.mode == Mode::Follow {
             return Err(Error::Refused(format!(
-                "an earlier run has begun to finish topic {name}, which cannot be followed after that: run the command without --follow to open it, or delete it on the target to copy it again"
+                "an earlier run started finishing topic {name}, so it can no longer be mirrored: run the command without \
+                 --follow to open it, or delete it on the target to copy it again"
             )));
         }
         let is_same = |(ours, theirs): (&Cut, &Cut)| (ours.end, &ours.tail) == (theirs.end, &theirs.tail);
         if fixed.is_some_and(|fixed| !fixed[name].iter().zip(cuts).all(is_same)) {
             return Err(Error::Refused(format!(
-                "an earlier run has begun to finish topic {name} at another point: repeat that run, or delete the topic on the target"
+                "an earlier run started finishing topic {name} at different offsets: repeat that run, or delete the topic on the target"
             )));
         }
         Ok(())
@@ -469,7 +470,7 @@ fn check_opened(
     is_strict: bool,
 ) -> Result<Option<Note>, Error> {
     let name = &topic.name;
-    let advice = "leave the topic out, or delete it on the target to copy it again";
+    let advice = "exclude the topic, or delete it on the target to copy it again";
     let problem = match other {
         Some((partition, end, source_end)) => format!(
             "an earlier run has finished it, with {partition} up to offset {end}, but the source goes up to {source_end}"

@@ -81,7 +81,7 @@ pub(crate) async fn run(
                     link.notes.tell([Note::new(
                         format!("topic {name}"),
                         "it was deleted on the source while it was copied, and is not in this backup",
-                        "earlier backups keep what they have of it; the next one takes a new topic of that name",
+                        "earlier backups still contain it; if the topic is recreated, the next backup includes it",
                     )]);
                 }
                 groups => break groups?,

@@ -23,7 +23,8 @@ impl<'a> Notes<'a> {
         for mut note in notes {
             if told.len() >= NOTES_MAX && !told.contains(&note) {
                 let problem = format!("only the first {NOTES_MAX} are shown");
-                note = Note::new("notes", problem, "take fewer topics and groups at a time to see all");
+                note =
+                    Note::new("notes", problem, "select fewer topics and groups at a time to see all notes");
             }
             if told.insert(note.clone()) {
                 self.observer.note(&note);

@@ -29,7 +29,8 @@ pub(super) async fn note_old_end(link: &Link<'_>, partition: Partition<'_>, end:
     if Batches::new(&run.batches).flatten().all(|batch| batch.header().max_timestamp < safe_since_ms) {
         link.notes.tell([Note::new(
             format!("topic {}", partition.topic.name),
-            "its copy goes on after records that are older than its delete.retention.ms: if it has paused for that long, keys that were deleted meanwhile may live on in it",
+            "its copy resumes after records that are older than its delete.retention.ms: if it has paused for that long, keys \
+             that were deleted meanwhile may still exist in it",
             "after such a pause, delete the topic on the target and copy it again; after a shorter one, do nothing",
         )]);
     }
@@ -40,7 +41,8 @@ pub(super) async fn note_old_end(link: &Link<'_>, partition: Partition<'_>, end:
 pub(crate) fn missed(topic: &str) -> Note {
     Note::new(
         format!("topic {topic}"),
-        "its copy was behind for longer than its delete.retention.ms, and the source has compacted it meanwhile: keys that were deleted there may live on in the copy",
-        "while the source is there, delete the topic on the target or use --resync, so that it is copied again",
+        "its copy was behind for longer than its delete.retention.ms, and the source has compacted it meanwhile: keys that \
+         were deleted there may still exist in the copy",
+        "while the source is available, delete the topic on the target or use --resync, so that it is copied again",
     )
 }

@@ -62,7 +62,7 @@ impl<S: Store> TieredSource<S> {
     ) -> Result<Self, Error> {
         if restore.backup.is_some() {
             return Err(Error::Refused(
-                "this place has tiered topics, and no backups: leave out --backup".to_owned(),
+                "this location has tiered topics, and no backups: omit --backup".to_owned(),
             ));
         }
         shelf.store.before_claim = restore.before_claim;
@@ -75,10 +75,10 @@ impl<S: Store> TieredSource<S> {
             if is_damage && !selection.skips_damage {
                 damage.push(format!("{flaw}; --topic restores the other topics"));
             } else {
-                let advice = "unless the topic was deleted, bring that file back and restore again";
+                let advice = "unless the topic was deleted, recover that file and restore again";
                 catalog.notes.push(Note::new(
                     "a topic of unknown name",
-                    format!("it is left out: {flaw}"),
+                    format!("it is skipped: {flaw}"),
                     advice,
                 ));
             }
@@ -116,7 +116,8 @@ impl<S: Store> TieredSource<S> {
                 catalog.notes.push(Note::new(
                     format!("partition {}-{}", names[&partition.topic.name], partition.index),
                     format!("{}; the objects that are left have offsets from {} and below {}", shelf.flaw(error.clone())?, log.cut.start, log.cut.end),
-                    "without a manifest, check both ends: deleted records may be back, and objects that are lost there cannot be named",
+                    "without a manifest, check the start and end offsets: deleted records may reappear, and objects missing at \
+                     either end cannot be detected",
                 ));
             }
         }
@@ -293,7 +294,7 @@ impl Stored {
         let absent = absent.next().map(|(first, _)| {
             let (count, all) = (absent.count() + 1, self.logs.len());
             note(
-                format!("nothing was uploaded of {count} of its {all} partitions, such as {first}: they begin anew at offset 0"),
+                format!("nothing was uploaded of {count} of its {all} partitions, such as {first}: they begin again at offset 0"),
                 "their records were only on the brokers' disks",
             )
         });
@@ -303,15 +304,15 @@ impl Stored {
                     "the bucket lacks offsets {} to {} of partition {index}, which were never uploaded",
                     hole.start, hole.end
                 ),
-                "nothing to do: consumers pass over such gaps",
+                "nothing to do: consumers skip such gaps",
             )
         });
         let unlisted = logs().find(|(_, log)| log.has_unlisted).map(|(index, _)| {
             note(
                 format!(
-                    "partition {index} has objects of a first upload, but no manifest, so they are left out"
+                    "partition {index} has objects of a first upload, but no manifest, so they are skipped"
                 ),
-                "to take them, restore with --skip-damaged",
+                "to include them, restore with --skip-damaged",
             )
         });
         absent.into_iter().chain(hole).chain(unlisted).collect()
@@ -330,7 +331,7 @@ async fn read_schemas(
         }
         Ok(schemas) => return Ok(Some(schemas)),
         Err(_) if restore.skips_schemas => return Ok(None),
-        Err(TierError::Missing(_)) => "this place has none".to_owned(),
+        Err(TierError::Missing(_)) => "this location has none".to_owned(),
         Err(error) => {
             let flaw = shelf.flaw(error)?;
             damage.push(flaw.clone());
@@ -357,7 +358,8 @@ async fn ambiguity(
         each.push(format!("{} ({records})", shelf.address(&path.directory())));
     }
     Ok(Error::Refused(format!(
-        "{} topics are named {}, since it was made anew or tiered anew: restore it from one of {}, and the others with --exclude-topic",
+        "{} topics are named {}, since it was recreated or tiering was enabled again: restore it from one of {}, and the \
+         others with --exclude-topic",
         each.len(),
         printable(name),
         each.join(", ")
@@ -369,21 +371,22 @@ fn limits(has_transactions: bool) -> Vec<Note> {
     let mut notes = vec![
         Note::new(
             OWNER,
-            "it lacks the records that were not uploaded yet, whose offsets new records get, and topics without uploads. It may still have \
-             records that were deleted last",
+            "records and topics that were not uploaded yet are missing, and new records will reuse those offsets. Recently \
+             deleted records may reappear",
             "producers have to send the newest records again",
         ),
         Note::new(
-            "positions, rights and quotas",
+            "committed offsets, ACLs and quotas",
             format!("they are not in {OWNER}"),
-            "set them with `ottla group reset`, `ottla acl` and `ottla quota`; a position that an application keeps may lie beyond the end",
+            "set them with `ottla group reset`, `ottla acl` and `ottla quota`; an offset that an application stores itself may \
+             be beyond the end of the log",
         ),
     ];
     notes.extend(has_transactions.then(|| {
         Note::new(
             "transactions",
             "each partition ends with its last upload, so only a part of a committed transaction may be restored. Aborted ones stay hidden",
-            "check the newest transactions of applications that need them whole",
+            "check the newest transactions of applications that rely on atomicity",
         )
     }));
     notes

@@ -133,7 +133,7 @@ async fn offsets_gaps_and_starts_are_kept_and_the_notes_say_what_is_not() {
     let emptied = MemoryLog { start: 7, end: 7, ..MemoryLog::default() };
     assert_eq!(stored.logs["orders"], [gapped, MemoryLog::default(), emptied]);
     for words in
-        ["not uploaded yet", "positions, rights", "1 of its 3 partitions, such as 1", "retention.ms=-1"]
+        ["not uploaded yet", "committed offsets, ACLs", "1 of its 3 partitions, such as 1", "retention.ms=-1"]
     {
         assert!(notes.contains(words), "{words}: {notes}");
     }
@@ -189,9 +189,7 @@ async fn topics_are_selected_renamed_and_cut_at_a_time() {
     assert_eq!(Vec::from_iter(stored.logs.keys()), ["before"]);
     assert_eq!(Vec::from_iter(stored.logs["before"][0].batches.keys().copied()), [0, 2, 8, 11]);
     assert!(
-        refusal(&store, &Restore { backup: Some(1), ..Restore::default() })
-            .await
-            .contains("leave out --backup")
+        refusal(&store, &Restore { backup: Some(1), ..Restore::default() }).await.contains("omit --backup")
     );
     assert!(matches!(restored(&store, &Restore::default(), &only("absent")).await, Err(Error::NotFound(_))));
 }

@@ -171,13 +171,13 @@ fn doctor_finds_trouble_with_tls_logins_and_rights() {
     for code in [5, 1] {
         let refused = run_with(&secured, &[&["produce", "orders"], &encrypted[..]].concat(), b"x\n");
         let stderr = text(&refused.stderr);
-        assert!(stderr.contains("carol lacks the right Write on topic orders"), "{stderr}");
+        assert!(stderr.contains("carol lacks the Write permission on topic orders"), "{stderr}");
         assert_eq!(refused.status.code(), Some(code), "{stderr}");
         said(&broker, &["acl", "add", "carol", "--allow", "write", "--topic", "another"]);
     }
     let hidden = run_with(&secured, &[&["produce", "hidden"], &encrypted[..]].concat(), b"x\n");
     assert_eq!(hidden.status.code(), Some(5));
-    assert!(text(&hidden.stderr).contains("Write on topic hidden"), "{}", text(&hidden.stderr));
+    assert!(text(&hidden.stderr).contains("Write permission on topic hidden"), "{}", text(&hidden.stderr));
     said(&broker, &["acl", "add", "carol", "--allow", "write", "--topic", "orders"]);
     trusting(&asking).ends(0).has("topic", "ok", "read and write");
 }

@@ -177,7 +177,7 @@ fn a_plan_is_throttled_and_leaves_the_operators_throttles_however_it_ends() {
     let mut interrupted = begin();
     interrupt(interrupted.id());
     assert_eq!(end_of(&mut interrupted), Some(130));
-    assert!(errors_of(&mut interrupted).contains("interrupted: the moves that have begun go on"));
+    assert!(errors_of(&mut interrupted).contains("interrupted: moves in progress continue"));
     let busy = run(&cluster, &["cluster", "balance"]);
     assert!(busy.status.code() == Some(2) && text(&busy.stderr).contains("topic move --wait"), "{busy:?}");
     said(&cluster, &arguments("100MiB"));

@@ -115,7 +115,7 @@ fn users_are_made_log_in_and_go() {
 fn whoever_does_not_log_in_is_told_to() {
     let cluster = SecuredBroker::start();
     refused(&cluster.secured(&["health"], &[]), 5, "the listener requires a login by PLAIN or SCRAM-SHA-256");
-    refused(&cluster.secured(&["health"], &[]), 5, "say --user NAME");
+    refused(&cluster.secured(&["health"], &[]), 5, "use --user NAME");
     refused(&cluster.secured(&["health", "--user", "alice"], &[]), 2, "set OTTLA_PASSWORD");
 }
 
@@ -234,7 +234,7 @@ fn certificates_say_who_one_is_and_entries_what_one_may_do() {
     rows(&cluster.by("bob", &read));
     let described = cluster.by("bob", &["topic", "describe", "orders-1", "--output", "text"]);
     assert!(text(&described.stdout).contains("PARTITION"), "{}", text(&described.stderr));
-    refused(&cluster.by("bob", &["produce", "orders-1"]), 5, "lacks the right Write on topic orders-1");
+    refused(&cluster.by("bob", &["produce", "orders-1"]), 5, "lacks the Write permission on topic orders-1");
     let listed = rows(&cluster.by("client", &["acl", "list", "--topic", "orders-1"]));
     assert_eq!((listed.len(), &listed[0]["principal"]), (1, &json!("User:bob")), "{listed:?}");
     rows(&cluster.by("client", &["acl", "remove", "bob", "--topic", "orders*"]));
@@ -277,7 +277,7 @@ fn locked_keys_and_stores_are_opened() {
         rows(&list(keys, &words));
         let by_files = ["--ca-password-file", &changeit, "--key-password-file", &hush];
         rows(&list(&[keys, &by_files].concat(), &[]));
-        refused(&list(keys, &words[..1]), 2, "say --key-password-file FILE, or set OTTLA_KEY_PASSWORD");
+        refused(&list(keys, &words[..1]), 2, "use --key-password-file FILE, or set OTTLA_KEY_PASSWORD");
         refused(&list(keys, &[words[0], ("OTTLA_KEY_PASSWORD", "hash")]), 2, "password is wrong");
     }
     refused(&list(&in_one, &words[1..]), 2, "trust.p12: it is encrypted, but no password is set");
@@ -291,7 +291,7 @@ fn locked_keys_and_stores_are_opened() {
     );
     let in_jks = ["--certificate", &files.path("keys.jks")];
     rows(&list(&in_jks, &[words[0], ("OTTLA_KEY_PASSWORD", "secret")]));
-    refused(&list(&in_jks, &words[..1]), 2, "say --key-password-file FILE, or set OTTLA_KEY_PASSWORD");
+    refused(&list(&in_jks, &words[..1]), 2, "use --key-password-file FILE, or set OTTLA_KEY_PASSWORD");
 
     let profile = format!(
         "[profiles.p]\nca = {trust:?}\nca-password = \"changeit\"\ncertificate = {store:?}\nkey-password-file = {hush:?}\n"

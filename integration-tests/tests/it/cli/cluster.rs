@@ -178,7 +178,7 @@ fn voters_leave_two_at_a_time_and_levels_are_shown() {
     assert!(text(&alone.stderr).contains("2 voters would be left"), "{}", text(&alone.stderr));
     let both = remove(&["2", "3"]);
     assert!(both.status.success(), "{}", text(&both.stderr));
-    assert_eq!(text(&both.stdout), "node 2: votes no more\nnode 3: votes no more\n");
+    assert_eq!(text(&both.stdout), "node 2: removed from the voters\nnode 3: removed from the voters\n");
     let quorum = rows(&cluster, &["cluster", "quorum"]);
     let votes = quorum.iter().filter(|node| node["role"] != "observer").map(|node| node["node"].as_i64());
     assert_eq!(votes.collect::<Vec<_>>(), [Some(1)], "{quorum:?}");

@@ -38,7 +38,7 @@ fn a_second_interrupt_ends_it_in_the_middle_of_a_record_for_which_no_pipe_has_ro
     interrupt(child.id());
     let errors = lines_of(child.stderr.take());
     let word = errors.recv_timeout(TIMEOUT).in_time("a word");
-    assert!(word.contains("Ctrl-C again ends immediately"), "{word}");
+    assert!(word.contains("Ctrl-C again to exit immediately"), "{word}");
     interrupt(child.id());
     assert_eq!(end_of(&mut child), Some(130));
 }

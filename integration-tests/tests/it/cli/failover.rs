@@ -276,7 +276,7 @@ fn nothing_gives_way_to_a_cluster_that_was_never_promoted() {
     }
     let line =
         format!("migrate --from {} --failback {} --follow --yes", other.bootstrap(), saved.path().display());
-    assert_fails(&primary, &line, 5, "has to name the promoted standby");
+    assert_fails(&primary, &line, 5, "must be the promoted standby");
     produce(&primary, "t", "still open\n");
 }
 
@@ -334,7 +334,7 @@ fn a_promotion_and_a_failback_are_repeated_after_a_crash() {
     // The failback has sealed the topic. It can be undone, and it can go on.
     let seal = || alter(&old, SEAL, &[WantedCopy { topic_id: topic_id(&old), ..Default::default() }], &[]);
     seal();
-    assert_fails(&old, &format!("migrate --from {} --finish", new.bootstrap()), 5, "a failback has begun");
+    assert_fails(&old, &format!("migrate --from {} --finish", new.bootstrap()), 5, "a failback was started");
     ottla(&old, "migrate --promote --yes");
     produce(&old, "t", "stray\n");
     seal();
@@ -375,7 +375,7 @@ fn a_failback_aborts_no_transaction_whose_id_is_hidden_from_it() {
             new.bootstrap(),
             saved.path().display()
         );
-        assert_fails(&old, &line, 5, "names the transaction");
+        assert_fails(&old, &line, 5, "reports the transaction");
         ottla(&old, "acl remove other --transactional-id hidden --yes");
         transaction.commit().await.expect("committed");
     });

@@ -70,10 +70,10 @@ alice      backup     -          fetch               1KiB/s
 fn a_quota_that_would_limit_nobody_is_refused() {
     let broker = Broker::start_default();
     for (command, code, why) in [
-        ("set --produce 1MiB", 2, "nobody is named"),
+        ("set --produce 1MiB", 2, "an entity is required"),
         ("set alice", 2, "--produce"),
         ("set * --produce 1MiB", 2, "--default-user"),
-        ("set alice --produce 0", 2, "1 or more"),
+        ("set alice --produce 0", 2, "at least 1"),
         ("set alice --mutations NaN", 2, "greater than 0"),
         ("set alice --connections 1", 2, "for addresses"),
         ("set alice --default-ip --connections 1", 2, "cannot be used with"),
@@ -84,5 +84,5 @@ fn a_quota_that_would_limit_nobody_is_refused() {
         let errors = text(&output.stderr);
         assert!(output.status.code() == Some(code) && errors.contains(why), "{command}: {output:?}");
     }
-    assert_eq!(said(&broker, &words("list")), "no quotas; `ottla quota set` makes some\n");
+    assert_eq!(said(&broker, &words("list")), "no quotas; create one with `ottla quota set`\n");
 }

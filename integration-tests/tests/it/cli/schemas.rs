@@ -53,7 +53,7 @@ fn schemas_are_checked_registered_and_deleted_both_ways() {
             (format!("check {file}"), order(required), 0, "compatible (level NONE)"),
             (format!("delete {subject} --version 2"), String::new(), 0, "version 2 deleted"),
             (format!("list {subject} --deleted"), String::new(), 0, "AVRO  yes"),
-            (format!("delete {subject} --permanent"), String::new(), 0, "for good"),
+            (format!("delete {subject} --permanent"), String::new(), 0, "permanently"),
             (format!("get {subject}"), String::new(), 3, "ottla schema list"),
         ] {
             let (got, output) = outcome(&broker, &format!("schema {line} {way}"), &input);

@@ -62,7 +62,8 @@ fn health_tells_the_age_of_a_copy_and_warns_without_failing() {
     let health = run(&broker, &["health"]);
     let warnings = text(&health.stderr);
     assert!(health.status.success() && text(&health.stdout).contains("old (oldest: b)"), "{warnings}");
-    for words in ["the copy of topic b is", "may live on in b: delete", "a failback has closed c"] {
+    for words in ["the copy of topic b is", "may still exist in b: delete", "a failback has made c read-only"]
+    {
         assert!(warnings.contains(words), "{warnings}");
     }
 }

@@ -110,8 +110,8 @@ fn options_that_contradict_a_transaction_are_refused() {
         (&["--transaction", "--acks", "leader"][..], "leave --acks or --transaction out"),
         (&["--transactional-id", "id"], "--transaction\n"),
         (&["--transaction-timeout", "1s"], "--transaction\n"),
-        (&["--transaction", "--transactional-id", ""], "say an id of 1 to 32767 bytes"),
-        (&["--transaction", "--transaction-timeout", "0s"], "say a time from 1ms"),
+        (&["--transaction", "--transactional-id", ""], "expected an id of 1 to 32767 bytes"),
+        (&["--transaction", "--transaction-timeout", "0s"], "expected a duration from 1ms"),
     ] {
         assert_fails(&run_with(&broker, &[&["produce", "t"], options].concat(), b"a\n"), 2, words);
     }
@@ -236,7 +236,7 @@ fn only_a_hanging_transaction_is_aborted_in_one_partition() {
     assert_fails(&abort("2", "0"), 3, "the topic has 2 partitions");
     assert_eq!(said(&broker, &["consume", "t"]), "");
 
-    assert_eq!(text(&abort("1", "0").stdout), "t-1: the transaction from offset 0 on is aborted\n");
+    assert_eq!(text(&abort("1", "0").stdout), "t-1: the transaction starting at offset 0 is aborted\n");
     assert_eq!(said(&broker, &["transaction", "hanging", "t"]), "no hanging transactions in 2 partitions\n");
     assert_eq!(finish(child).0, Some(0));
     assert_eq!(settled(&broker), ["behind", "open"]);

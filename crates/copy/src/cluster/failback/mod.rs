@@ -185,7 +185,9 @@ async fn end_transactions(
                     }
                     None if began.elapsed() >= grace.saturating_add(UNNAMED_WAIT) => {
                         return Err(Error::Refused(format!(
-                            "no coordinator of the old primary names the transaction of producer {} in {}: allow this user Describe and Write on all transactional ids, or abort it if `ottla transaction hanging` lists it, and run the command again; the topics stay read-only",
+                            "no coordinator of the old primary reports the transaction of producer {} in {}: grant this user \
+                             Describe and Write on all transactional ids, or abort it if `ottla transaction hanging` lists it, \
+                             and run the command again; the topics stay read-only",
                             open.producer.id, open.place
                         )));
                     }

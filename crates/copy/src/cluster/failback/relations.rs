@@ -83,7 +83,8 @@ impl Relations {
         let old_topics = old.describe(|name| selection.has_topic(name)).await?;
         let new_topics = Target::new(new).describe(|_| true).await.map_err(|error| match error {
             Error::Refused(_) => Error::Refused(
-                "the cluster of --from does not tell where it has left this one: it has to be the Ottla that was promoted, and its user needs Describe on that cluster".to_owned(),
+                "the --from cluster does not report the offsets at which it was promoted: it must be the promoted Ottla \
+                 cluster, and its user needs the Describe permission on that cluster".to_owned(),
             ),
             error => error.of_source(),
         })?;
@@ -116,8 +117,8 @@ impl Relations {
                 Relation::Copy => {}
                 Relation::Returned => returned = Some(&old.name),
                 Relation::NotPromoted => note(
-                    "it is still read-only on the new primary, so it is left out",
-                    "promote it there, if it is to come from there",
+                    "it is still read-only on the new primary, so it is skipped",
+                    "promote it on the new primary to include it in the failback",
                 ),
                 relation @ (Relation::Forked | Relation::Unrelated) => pairs.push(Pair {
                     old: old.clone(),
@@ -130,7 +131,8 @@ impl Relations {
         let has_taken_over = new_topics.iter().any(|it| is_opened(&it.copy) && it.source() == Some(&old_id));
         if !has_taken_over && (!pairs.is_empty() || !left_out.is_empty()) {
             return Err(Error::Refused(
-                "no topic on the cluster of --from was opened as a copy of this cluster's, so nothing is given up here: --from has to name the promoted standby, and --bootstrap the old primary".to_owned(),
+                "no topic on the --from cluster was promoted from a copy of this cluster, so nothing was changed: --from must \
+                 be the promoted standby, and --bootstrap the old primary".to_owned(),
             ));
         }
         // Such as a service with --failback that starts again after the way back is complete.
@@ -168,10 +170,10 @@ pub(crate) async fn refuse_old_primary(
         let Some(old) = find(&old_topics, &new.name) else { continue };
         let problem = match relation((&old_id, old), (&new_id, new)) {
             Relation::Forked => {
-                "has taken over topic TOPIC from the target: say --failback DIR to make the target a copy again"
+                "has taken over topic TOPIC from the target: use --failback DIR to make the target a copy again"
             }
             Relation::NotPromoted if !new.copy.sealed && new.copy.origin == origin(&old_id, old) => {
-                "is a standby of the target, which is the primary of topic TOPIC: end this mirror, or exchange the two addresses"
+                "is a standby of the target, which is the primary of topic TOPIC: stop this mirror, or swap the two addresses"
             }
             _ => continue,
         };

@@ -187,7 +187,7 @@ impl Standby for ClusterSink {
             return Ok(vec![Note::new(
                 "the target",
                 format!(
-                    "below ottla.version {STATUS_LEVEL}, only this output names topics and groups that differ, and `ottla health` does not"
+                    "below ottla.version {STATUS_LEVEL}, only this output reports topics and groups that differ, and `ottla health` does not"
                 ),
                 "upgrade its nodes, and run `ottla cluster upgrade` there",
             )]);

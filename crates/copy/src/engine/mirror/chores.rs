@@ -46,7 +46,7 @@ async fn attend(mirror: &Mirror<'_>, chore: Chore) {
         Ok(Err(Error::TakenOver(_))) => None,
         Ok(Err(Error::Refused(why))) if kind == ProblemKind::Uncopied => Some((ProblemKind::Conflict, why)),
         Ok(Err(error)) => Some((kind, error.with_cause())),
-        Err(_late) => Some((kind, "the standby does not answer in time".to_owned())),
+        Err(_late) => Some((kind, "the request to the standby timed out".to_owned())),
     };
     if let Some(track) = mirror.tracks.borrow_mut().get_mut(name) {
         // Also after a success, which the broker that lists the topics may not know of yet.
@@ -88,7 +88,7 @@ pub(super) async fn watch_settings(mirror: &Mirror<'_>) -> Infallible {
                 tracks.entry(name).and_modify(|track| track.has_drifted = true);
             }
         });
-        mirror.tolerate("settings of topics", marked).await;
+        mirror.tolerate("topic settings", marked).await;
         tokio::join!(weigh(mirror), sleep(SETTINGS_INTERVAL));
     }
 }

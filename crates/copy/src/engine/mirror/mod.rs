@@ -189,7 +189,7 @@ impl Mirror<'_> {
             Error::Target(cause) if cause.is_retriable() => ("the target", Some(cause)),
             _ => return Err(error),
         };
-        let advice = "following goes on when it answers again; until then the lag is not up to date";
+        let advice = "mirroring resumes when it responds again; until then the lag is not up to date";
         self.link.notes.tell(cause.map(|cause| Note::new(side, cause.to_string(), advice)));
         sleep(if cause.is_some() { OUTAGE_PAUSE } else { POLL_INTERVAL }).await;
         Ok(())

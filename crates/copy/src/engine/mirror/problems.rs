@@ -66,7 +66,7 @@ fn list(mirror: &Mirror<'_>, listing: &Listing) -> Vec<Problem> {
         all.push(Problem::new(
             name,
             ProblemKind::Uncopied,
-            "the source's user may not describe it",
+            "the source's user is not authorized to describe it",
             now_ms(),
         ));
     }

@@ -235,7 +235,7 @@ async fn verify(
     let start = copy.start.max(source.bounds.start);
     match seam::compare(link, partition, start, copy.end).await? {
         Seam::DiffersAt(offset) => {
-            return Err(Error::Differs(format!("has other records than the source at offset {offset}")));
+            return Err(Error::Differs(format!("differs from the source at offset {offset}")));
         }
         // The source may just have deleted the evidence.
         Seam::Unknown if lane.found_ms(ProblemKind::Diverged).is_some() => {

@@ -49,7 +49,7 @@ pub(super) async fn keep_completing(mirror: &Mirror<'_>) -> Infallible {
     loop {
         let began = Instant::now();
         if !mirror.is_waiting.get() {
-            mirror.tolerate("offsets of groups", rounds.complete_one().await).await;
+            mirror.tolerate("committed offsets", rounds.complete_one().await).await;
         }
         sleep_until(began + ROUND_INTERVAL).await;
     }

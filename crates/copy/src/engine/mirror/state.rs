@@ -84,7 +84,7 @@ impl State {
                 "a migration was interrupted while finishing it, and has to be repeated without --follow",
             ),
             (_, Sealed) => {
-                State::Conflict("a failback has begun with it, and has to be repeated with --failback")
+                State::Conflict("a failback was started for it, and has to be repeated with --failback")
             }
         })
     }

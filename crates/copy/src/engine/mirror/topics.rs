@@ -353,7 +353,7 @@ fn note_uncovered(mirror: &Mirror<'_>) {
 fn note_of_waiting(is_waiting: bool) -> Note {
     let (problem, advice) = match is_waiting {
         true => (
-            "it is copying selected topics, or has just ended; this one waits, and takes over within five seconds of its end",
+            "it is copying selected topics, or has just stopped; this one waits, and takes over within five seconds after it stops",
             "`ottla health` on the target shows the age of the copy",
         ),
         false => {

@@ -72,7 +72,7 @@ async fn look(
             break answers;
         }
         patience = POLL_INTERVAL;
-        lanes.iter().for_each(|lane| lane.see(side, asked, Err(format!("broker {leader} does not answer"))));
+        lanes.iter().for_each(|lane| lane.see(side, asked, Err(format!("broker {leader} does not respond"))));
     };
     for ((lane, answer), copied_end) in lanes.iter().zip(answers).zip(copied_ends) {
         let end = answer.as_ref().ok().map(|sight| sight.bounds.end);

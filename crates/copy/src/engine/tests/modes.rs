@@ -117,7 +117,7 @@ async fn refusals_come_before_any_change() {
     edit(&source, 0, |all| *all = log(&[Plain(1); 2]));
     check_refused(&source, &stored, Mode::Once, "a-0 goes up to offset 6, but the source only up to 4").await;
     edit(&source, 0, |all| *all = log(&[Plain(1), Plain(1), Plain(2), Plain(1)]));
-    check_refused(&source, &stored, Mode::Finish, "a-0 has other records than the source at offset 4").await;
+    check_refused(&source, &stored, Mode::Finish, "a-0 differs from the source at offset 4").await;
 
     edit(&source, 0, |all| *all = log(&[Plain(1); 3]));
     copy(&source, &stored, Mode::Finish).await.unwrap();
