@@ -92,7 +92,7 @@ pub struct TopicTraffic {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LedPartition {
     /// The topic's name.
-    pub topic: String,
+    pub topic: Arc<str>,
     /// The partition's number.
     pub index: i32,
     /// First offset that consumers do not see yet.

@@ -197,11 +197,15 @@ fn groups(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> {
     )?;
     let help = "Committed offset, by `group`, `topic` and `partition`";
     let mut family = e.encode_descriptor("group_committed_offset", help, None, MetricType::Gauge)?;
-    for committed in &now.committed {
-        let index = committed.index.to_string();
-        let group = label(&committed.group);
-        let labels = [("group", group.as_str()), ("topic", &committed.topic), ("partition", &index)];
-        family.encode_family(&labels)?.encode_gauge(&committed.offset)?;
+    for of_group in now.committed.chunk_by(|a, b| a.group == b.group) {
+        let group = label(&of_group[0].group);
+        for committed in of_group {
+            let labels = (
+                [("group", group.as_str()), ("topic", committed.topic.as_str())],
+                [("partition", committed.index)],
+            );
+            family.encode_family(&labels)?.encode_gauge(&committed.offset)?;
+        }
     }
     counter(e, "group_rebalances", "Completed rebalances", metrics.group_rebalances.get())?;
     gauge(
@@ -262,8 +266,7 @@ fn log_sizes(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> 
         "End of a led partition as consumers see it, by `topic` and `partition`; missing without records";
     let mut family = e.encode_descriptor("partition_high_watermark", help, None, MetricType::Gauge)?;
     for partition in &now.led {
-        let index = partition.index.to_string();
-        let labels = [("topic", partition.topic.as_str()), ("partition", &index)];
+        let labels = ([("topic", &*partition.topic)], [("partition", partition.index)]);
         family.encode_family(&labels)?.encode_gauge(&partition.high_watermark)?;
     }
     let help = "Age of the oldest open transaction in any led partition";

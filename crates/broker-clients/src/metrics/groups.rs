@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_groups::GroupSummary;
+use ottla_protocol::wire::Str;
 
 use crate::limits::METRICS_SERIES_MAX;
 
@@ -10,9 +11,9 @@ use crate::limits::METRICS_SERIES_MAX;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedView {
     /// The group's id.
-    pub group: String,
+    pub group: Str,
     /// The topic's name.
-    pub topic: String,
+    pub topic: Str,
     /// The partition's number.
     pub index: i32,
     /// The next offset that the group reads.
@@ -48,8 +49,8 @@ impl GroupsView {
         self.offsets += group.offsets_count() as u64;
         let room = METRICS_SERIES_MAX.saturating_sub(self.committed.len());
         self.committed.extend(group.committed().take(room).map(|(topic, index, offset)| CommittedView {
-            group: group.id().to_string(),
-            topic: topic.to_string(),
+            group: group.id().clone(),
+            topic: topic.clone(),
             index,
             offset,
         }));

@@ -57,6 +57,11 @@ pub fn is_id_of_broker(client_id: &str) -> bool {
     parts.is_some_and(|(id, _purpose)| id.parse::<u32>().is_ok())
 }
 
+/// Whether a client reads records only to report on them, so that its reads are not a topic's traffic.
+pub fn is_id_of_inspector(client_id: &str) -> bool {
+    client_id == "ottla-lag-probe"
+}
+
 /// What is remembered of a name.
 pub fn cut(name: &str) -> &str {
     &name[..name.floor_char_boundary(OBSERVED_NAME_BYTES_MAX)]

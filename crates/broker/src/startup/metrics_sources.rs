@@ -177,6 +177,6 @@ fn note_led(view: &mut LogsView, key: &PartitionKey, (end, lags): (Offset, Vec<(
         *most = records.max(*most);
     }
     if end.0 > 0 && view.led.len() < METRICS_SERIES_MAX {
-        view.led.push(LedPartition { topic: key.topic.to_string(), index: key.index, high_watermark: end.0 });
+        view.led.push(LedPartition { topic: key.topic.clone(), index: key.index, high_watermark: end.0 });
     }
 }

@@ -93,8 +93,10 @@ impl History {
 
     /// The traffic of each topic since the start, by name.
     pub fn totals(&self) -> Vec<TopicTraffic> {
-        let (inner, image) = (self.sweep().0, self.images.borrow().clone());
-        let named = inner.totals.iter().filter_map(|(id, traffic)| {
+        let Inner { store, totals, .. } = &mut *self.lock();
+        self.sweep_partitions(store, totals);
+        let image = self.images.borrow().clone();
+        let named = totals.iter().filter_map(|(id, traffic)| {
             let topic = if id.is_zero() { Arc::default() } else { image.topic_by_id(id)?.name.clone() };
             let measures = [Measure::RecordsIn, Measure::BytesIn, Measure::RecordsOut, Measure::BytesOut];
             Some(TopicTraffic { topic, counts: measures.map(|measure| traffic.get(measure).unsigned_abs()) })
@@ -106,7 +108,7 @@ impl History {
 
     /// Also returns the time.
     fn sweep(&self) -> (MutexGuard<'_, Inner>, i64) {
-        let mut inner = self.inner.lock().expect("no code panics while it holds the history");
+        let mut inner = self.lock();
         let Inner { clock, store, totals } = &mut *inner;
         let now_ms = clock.read(now_ms());
         store.skew_ms = clock.skew_ms;
@@ -115,6 +117,24 @@ impl History {
                 .into_iter()
                 .for_each(|kind| store.lose(kind, now_ms));
         }
+        self.sweep_partitions(store, totals);
+        store.follow_sources();
+        self.sweep_groups(store);
+        self.tallies.take_clients().into_iter().for_each(|(key, change)| store.add(key, change));
+        // Taken last, so that it has all topics that were counted.
+        let image = self.images.borrow().clone();
+        totals.retain(|id, _| id.is_zero() || image.topic_by_id(id).is_some());
+        store.advance(now_ms, |id| image.topic_by_id(id).is_some());
+        self.used_bytes.store(store.used_bytes, Ordering::Relaxed);
+        (inner, now_ms)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().expect("no code panics while it holds the history")
+    }
+
+    /// Visits only the partitions that were used since the last call.
+    fn sweep_partitions(&self, store: &mut Store, totals: &mut HashMap<Uuid, Traffic>) {
         let image = self.images.borrow().clone();
         let owner = |id: &Uuid| self.tallies.owner(image.topic_by_id(id).map(|topic| &topic.owner));
         let topics = self.tallies.take_partitions(|key, change| {
@@ -129,15 +149,6 @@ impl History {
             let total = totals.entry(if has_room { id } else { Uuid::ZERO }).or_default();
             *total = total.plus(traffic);
         }
-        store.follow_sources();
-        self.sweep_groups(store);
-        self.tallies.take_clients().into_iter().for_each(|(key, change)| store.add(key, change));
-        // Taken last, so that it has all topics that were counted.
-        let image = self.images.borrow().clone();
-        totals.retain(|id, _| id.is_zero() || image.topic_by_id(id).is_some());
-        store.advance(now_ms, |id| image.topic_by_id(id).is_some());
-        self.used_bytes.store(store.used_bytes, Ordering::Relaxed);
-        (inner, now_ms)
     }
 
     fn sweep_groups(&self, store: &mut Store) {

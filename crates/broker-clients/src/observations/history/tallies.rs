@@ -1,4 +1,4 @@
-//! What requests have added since the last sweep. A batch costs one lookup by its partition's address, and a request one by its
+//! What requests have added since the last sweep. A batch costs one lookup of its partition's block, and a request one by its
 //! connection's number.
 
 use std::collections::{BTreeMap, HashMap};
@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 use super::curves::{Values, place};
 use super::store::{Change, Key, Source, UNKNOWN, bounds};
 use crate::limits::{HISTORY_CONNECTION_TOPICS_MAX, HISTORY_TALLIES_MAX};
-use crate::observations::recent::{Sender, is_id_of_broker};
+use crate::observations::recent::{Sender, is_id_of_broker, is_id_of_inspector};
 
 /// Counts of partitions, topics and clients: the first of [`Values`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -80,6 +80,20 @@ impl Hasher for NumberHasher {
 
 type ByNumber<T> = DashMap<u64, T, BuildHasherDefault<NumberHasher>>;
 
+/// A topic's neighbouring partitions share a block of tallies. Requests mostly list them in order, so a wide request walks through
+/// memory. With a hash table entry for each partition, it would miss the CPU's cache for every batch.
+const BLOCK_PARTITIONS: u32 = 64;
+
+/// The topic, and the number of the block in it.
+#[derive(Clone, PartialEq, Eq)]
+struct BlockKey(Uuid, u32);
+
+impl Hash for BlockKey {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        hasher.write_u64(u128::from_le_bytes(self.0.0) as u64 ^ u64::from(self.1));
+    }
+}
+
 struct PartitionTally {
     partition: Arc<Partition>,
     /// Its bounds before the first of the requests.
@@ -114,7 +128,7 @@ pub struct Progress {
 #[derive(Default)]
 pub struct Tallies {
     is_on: bool,
-    partitions: ByNumber<PartitionTally>,
+    partitions: DashMap<BlockKey, Vec<Option<PartitionTally>>, BuildHasherDefault<NumberHasher>>,
     /// What is not the sum of a topic's partitions.
     topics: DashMap<Uuid, Traffic>,
     connections: ByNumber<ConnectionTally>,
@@ -261,7 +275,17 @@ impl Tallies {
                 before: before(),
                 traffic: Traffic::default(),
             };
-            let mut tally = self.partitions.entry(Arc::as_ptr(partition).addr() as u64).or_insert_with(new);
+            let (topic_id, index) = (partition.key().topic_id, partition.key().index.unsigned_abs());
+            let mut block = self.partitions.entry(BlockKey(topic_id, index / BLOCK_PARTITIONS)).or_default();
+            let slot = (index % BLOCK_PARTITIONS) as usize;
+            if block.len() <= slot {
+                block.resize_with(slot + 1, || None);
+            }
+            let tally = block[slot].get_or_insert_with(new);
+            // The replica may have left this broker and returned since the last sweep.
+            if !Arc::ptr_eq(&tally.partition, partition) {
+                tally.partition = partition.clone();
+            }
             tally.traffic = tally.traffic.plus(traffic);
         }
     }
@@ -319,7 +343,8 @@ impl Tallies {
         mut add: impl FnMut(&PartitionKey, Change),
     ) -> HashMap<Uuid, Traffic> {
         let mut topics: HashMap<Uuid, Traffic> = take(&self.topics).collect();
-        for (_, PartitionTally { partition, before, traffic }) in take(&self.partitions) {
+        let tallies = take(&self.partitions).flat_map(|(_, block)| block).flatten();
+        for PartitionTally { partition, before, traffic } in tallies {
             let of_topic = topics.entry(partition.key().topic_id).or_default();
             *of_topic = of_topic.plus(traffic.and(Measure::ProducerIds, 0));
             let (levels, source) = (Some([before, bounds(&partition)]), Some(Source::of(&partition)));
@@ -339,7 +364,9 @@ impl Tallies {
             if *traffic != Traffic::default() {
                 let sender = Sender::of(info);
                 // It may be yet to say who it is. Probes of the port never do.
-                let is_nobody = sender.client_id.is_empty() || is_id_of_broker(sender.client_id);
+                let is_nobody = sender.client_id.is_empty()
+                    || is_id_of_broker(sender.client_id)
+                    || is_id_of_inspector(sender.client_id);
                 if sender.user.is_some()
                     && !(is_nobody && traffic.and(Measure::Connections, 0) == Traffic::default())
                 {
