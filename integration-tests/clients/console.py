@@ -736,7 +736,7 @@ def a_user_has_only_their_rights(visitor: Visitor) -> None:
     assert "CLUSTER_AUTHORIZATION_FAILED" in rights and "User:alice" not in text_of(rights), rights
     assert "salaries" not in visitor.fetch("schemas")
     clients = visitor.fetch("clients", window="1h")
-    assert "clients of other users are missing" in clients and "as admin" not in clients, clients
+    assert "clients are not shown" in clients and "as admin" not in clients, clients
     assert "city" not in visitor.fetch("subject", 403, name="salaries-key")
     assert "TOPIC_AUTHORIZATION_FAILED" in visitor.post("topics/new", 403, name="mine", partitions="1")
     assert "AUTHORIZATION_FAILED" in visitor.post("records/send", 403, topic="news", value="a rumour")

@@ -20,9 +20,10 @@ use crate::lag::{self, Lag, ListedGroup};
 use crate::lookups::{Leaders, Lookups, PATIENCE, briefly};
 use crate::times::now_ms;
 use crate::units::duration_text;
+use crate::why::stuck::{StatusFields, Survey};
 
 /// What to say where [`clients`] has no answer.
-pub const NO_CLIENTS: &str = "this cluster does not tell what its clients do: only Ottla has this, and an older release of Ottla lacks it too";
+pub const NO_CLIENTS: &str = "this cluster does not report client activity: that requires a recent release of Ottla with the history enabled";
 
 /// Consumers commit every 5 s by default, and the lag goes up and down by what they read in between.
 const COMMIT_PAUSE_MS: i64 = 6000;
@@ -63,10 +64,12 @@ impl Coverage {
         // A broker that is asked for a window may begin a little after it, at the bound of an interval.
         if history.times_ms.first().is_some_and(|first_ms| history.since_ms > from_ms.max(*first_ms) + 1000) {
             let age = duration_text(now_ms - history.since_ms);
-            gaps.push(format!("a broker started {age} ago, and what it served before is missing"));
+            gaps.push(format!("a broker started {age} ago, so its earlier traffic is missing"));
         }
         if history.is_incomplete {
-            gaps.push("the least active are missing, since the brokers had no room for them".to_owned());
+            gaps.push(
+                "the least active entries are missing because the history reached a size limit".to_owned(),
+            );
         }
         let window_ms = begin_ms.map_or(0, |begin_ms| now_ms - begin_ms);
         Coverage { is_sampled: false, window_ms, since_ms: history.since_ms, gaps }
@@ -107,6 +110,11 @@ pub struct GroupActivity {
     pub lag: Option<i64>,
     /// The sum of those partitions whose lag is known.
     pub lag_min: Option<i64>,
+    /// Like `lag` and `lag_min`, for [`Lag::unread`].
+    pub unread: Option<i64>,
+    pub unread_min: Option<i64>,
+    #[serde(flatten)]
+    pub status: StatusFields,
     /// Negative while it catches up.
     pub lag_change_per_second: Option<f64>,
     pub lag_trend: Option<Trend>,
@@ -188,7 +196,7 @@ async fn sampled_topics(
     samples: &mut Samples,
 ) -> Result<Activity<TopicActivity>, Error> {
     let mut lookups = Lookups::partial(admin, PATIENCE);
-    let (leaders, mut sample) = (leaders(topics), Sample::at(now_ms()));
+    let (leaders, mut sample) = (Leaders::of(topics), Sample::at(now_ms()));
     let (ends, directories) = tokio::join!(
         lookups.offsets(&leaders, Position::End, Isolation::Uncommitted),
         briefly(PATIENCE, admin.describe_log_directories()),
@@ -213,9 +221,7 @@ async fn sampled_topics(
     let mut coverage = samples.add(sample, window);
     coverage.add_gaps(lookups);
     if directories.is_none() {
-        coverage
-            .gaps
-            .push("the brokers do not tell the sizes of their logs, so bytes are unknown".to_owned());
+        coverage.gaps.push("the brokers did not report log sizes, so byte rates are unknown".to_owned());
     }
     let rows = topics.iter().map(|topic| {
         let rate = |counter| coverage.per_second(samples.growth(&topic.name, counter)?);
@@ -228,17 +234,6 @@ async fn sampled_topics(
         }
     });
     Ok(Activity { rows: rows.collect(), coverage })
-}
-
-fn leaders<'a>(topics: impl IntoIterator<Item = &'a Topic>) -> Leaders {
-    let mut leaders = Leaders::default();
-    for topic in topics {
-        for partition in &topic.partitions {
-            let Some(leader) = partition.leader else { continue };
-            leaders.add(leader, TopicPartition { topic: topic.name.clone(), partition: partition.index });
-        }
-    }
-    leaders
 }
 
 /// All groups that the user may describe. `samples` is as for [`topics`].
@@ -255,12 +250,15 @@ pub fn groups<'a>(
         let (groups, history) = tokio::try_join!(admin.list_groups(), History::ask(admin, &query))?;
         let mut lookups = Lookups::partial(admin, PATIENCE);
         let at_ms = now_ms();
-        let listed = lag::of_groups(&mut lookups, &Vec::from_iter(&groups)).await?;
+        let groups = Vec::from_iter(&groups);
+        let listed = lag::of_groups(&mut lookups, &groups).await?;
+        let Survey { statuses, gap } = Survey::of(admin, &groups, Some(&listed)).await;
         let mut coverage = match &history {
             Some(history) => Coverage::of(history, window),
             None => samples.add(sample_of_groups(&listed, at_ms), window),
         };
         coverage.add_gaps(lookups);
+        coverage.gaps.extend(gap);
         let rows = groups.iter().map(|group| {
             let listed = listed.get(&group.id);
             let progress = match &history {
@@ -268,9 +266,10 @@ pub fn groups<'a>(
                 None => Progress {
                     advanced: samples.growth(&group.id, Counter::Committed),
                     lag_change: samples.growth(&group.id, Counter::Lag),
+                    window_ms: coverage.window_ms,
                 },
             };
-            group_row(group, listed, progress, &coverage)
+            GroupActivity { status: statuses.get(&group.id).into(), ..group_row(group, listed, progress) }
         });
         Ok(Activity { rows: rows.collect(), coverage })
     })
@@ -280,6 +279,7 @@ pub fn groups<'a>(
 struct Progress {
     advanced: Option<i64>,
     lag_change: Option<i64>,
+    window_ms: i64,
 }
 
 fn sample_of_groups(groups: &BTreeMap<String, ListedGroup>, at_ms: i64) -> Sample {
@@ -287,7 +287,7 @@ fn sample_of_groups(groups: &BTreeMap<String, ListedGroup>, at_ms: i64) -> Sampl
     for (id, group) in groups {
         for partition in &group.partitions {
             for (counter, value) in
-                [(Counter::Committed, partition.committed), (Counter::Lag, partition.lag())]
+                [(Counter::Committed, partition.committed), (Counter::Lag, partition.unread())]
             {
                 let Some(value) = value else { continue };
                 sample.add(id, counter, &partition.place, value);
@@ -304,14 +304,19 @@ fn remembered_progress(
     window: Duration,
 ) -> Progress {
     let group = Subject::Group(id.to_owned());
-    let [advanced, rewound] =
-        [Measure::Advanced, Measure::Rewound].map(|it| history.sum(&group, it, window).0);
+    // After a change of coordinator or leader, earlier commits or writes are missing, which would look like a jump of the lag.
+    let logs = listed.iter().flat_map(|it| &it.partitions).map(|it| Subject::Partition(it.place.clone()));
+    let since_ms =
+        logs.map(|log| history.known_since_ms(&log)).fold(history.known_since_ms(&group), i64::max);
+    let window = window.min(Duration::from_millis((history.now_ms() - since_ms).max(1).unsigned_abs()));
+    let [(advanced, window_ms), (rewound, _)] =
+        [Measure::Advanced, Measure::Rewound].map(|it| history.sum(&group, it, window));
     let lag_change = listed.map(|listed| {
         let measured = listed.partitions.iter().filter(|partition| partition.lag().is_some());
         let written: i64 = measured.map(|partition| log_growth(history, &partition.place, window)).sum();
         written.saturating_add(rewound).saturating_sub(advanced)
     });
-    Progress { advanced: Some(advanced), lag_change }
+    Progress { advanced: Some(advanced), lag_change, window_ms }
 }
 
 /// The markers of transactions take offsets too, so the log's end counts from where it is known, and the records only before.
@@ -326,15 +331,12 @@ fn log_growth(history: &History, place: &TopicPartition, window: Duration) -> i6
     growth + before.map(|(.., records)| records).sum::<i64>()
 }
 
-fn group_row(
-    group: &GroupListing,
-    listed: Option<&ListedGroup>,
-    progress: Progress,
-    coverage: &Coverage,
-) -> GroupActivity {
+fn group_row(group: &GroupListing, listed: Option<&ListedGroup>, progress: Progress) -> GroupActivity {
+    let coverage = Coverage { window_ms: progress.window_ms, ..Coverage::default() };
+    let unread = listed.map(|listed| Lag::unread(&listed.partitions)).unwrap_or_default();
     let lag = listed.map(|listed| Lag::in_records(&listed.partitions)).unwrap_or_default();
     // A new group has not been behind by what was written before its first commit.
-    let change = progress.lag_change.zip(lag.least()).map(|(change, lag)| change.min(lag));
+    let change = progress.lag_change.zip(unread.least()).map(|(change, lag)| change.min(lag));
     let trend = change.filter(|_| coverage.window_ms > 0).map(|change| {
         let ripple = progress.advanced.unwrap_or(0).saturating_mul(COMMIT_PAUSE_MS) / coverage.window_ms;
         match change {
@@ -351,6 +353,9 @@ fn group_row(
         offsets_per_second: progress.advanced.and_then(|advanced| coverage.per_second(advanced)),
         lag: lag.exact(),
         lag_min: lag.least(),
+        unread: unread.exact(),
+        unread_min: unread.least(),
+        status: StatusFields::default(),
         lag_change_per_second: change.and_then(|change| coverage.per_second(change)),
         lag_trend: trend,
     }
@@ -369,9 +374,10 @@ pub async fn clients(admin: &Admin, window: Duration) -> Result<Option<Activity<
 pub fn remembered_clients(history: &History, window: Duration) -> Activity<ClientActivity> {
     let mut coverage = Coverage::of(history, window);
     if history.is_own_only {
-        coverage
-            .gaps
-            .push("the clients of other users are missing: they need Describe on the cluster".to_owned());
+        coverage.gaps.push(
+            "other users' clients are not shown: that requires the Describe permission on the cluster"
+                .to_owned(),
+        );
     }
     let rows = history.series.iter().filter_map(|(subject, series)| {
         let Subject::Client(name) = subject else { return None };
@@ -423,7 +429,8 @@ pub fn last_uses<'a>(
         };
         let quiet = topics.iter().copied().filter(|topic| last(topic, Measure::BytesIn).is_none());
         let mut lookups = Lookups::partial(admin, PATIENCE);
-        let found = lookups.offsets(&leaders(quiet), Position::MaxTimestamp, Isolation::Uncommitted).await?;
+        let found =
+            lookups.offsets(&Leaders::of(quiet), Position::MaxTimestamp, Isolation::Uncommitted).await?;
         let mut newest: BTreeMap<&str, BTreeSet<i64>> = BTreeMap::new();
         for (place, found) in &found {
             newest.entry(&place.topic).or_default().extend(found.timestamp_ms.filter(|ms| *ms >= 0));

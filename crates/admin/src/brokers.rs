@@ -77,6 +77,17 @@ pub fn offline<'a>(admin: &'a Admin, cluster: &'a ClusterInfo) -> BoxFuture<'a, 
     })
 }
 
+/// Adds the fenced brokers, which a report has not asked, to those that have not responded to it.
+pub(crate) async fn add_fenced(admin: &Admin, silent: &mut Vec<i32>) -> Result<(), Error> {
+    match admin.list_fenced_brokers().await {
+        Err(Error::Unsupported { .. }) => {}
+        fenced => silent.extend(fenced?.iter().map(|broker| broker.id)),
+    }
+    silent.sort_unstable();
+    silent.dedup();
+    Ok(())
+}
+
 /// The brokers that are cordoned or degraded; none if the cluster does not report them, or not soon.
 pub async fn conditions(admin: &Admin) -> Vec<BrokerCondition> {
     briefly(PATIENCE, admin.list_broker_conditions()).await.unwrap_or_default()

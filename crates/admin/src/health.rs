@@ -48,6 +48,7 @@ impl Trouble {
 pub struct Troubled<'a> {
     pub trouble: Trouble,
     pub topic: &'a str,
+    pub is_internal: bool,
     pub partition: &'a Partition,
     /// Those that should be in sync, which leaves out what a move is still copying.
     pub replicas: Vec<i32>,
@@ -64,7 +65,7 @@ impl Troubled<'_> {
     }
 }
 
-/// In the order of the topics. It asks the cluster only if replicas are behind, and does without answers that take longer than `patience`.
+/// Users' topics come first. It asks the cluster only if replicas are behind, and does without answers that take longer than `patience`.
 pub fn troubled<'a: 'call, 'call>(
     admin: &'call Admin,
     topics: &'a [Topic],
@@ -102,9 +103,17 @@ fn find<'a>(topics: &'a [Topic], adding: &HashMap<(&str, i32), &[i32]>) -> Vec<T
             let mut replicas = partition.replicas.clone();
             replicas.retain(|id| !adding.contains(id) || partition.in_sync_replicas.contains(id));
             let trouble = Trouble::among(&replicas, partition).unwrap_or(Trouble::BeingMoved);
-            troubled.push(Troubled { trouble, topic: name, partition, replicas, min_isr: None });
+            troubled.push(Troubled {
+                trouble,
+                topic: name,
+                is_internal: topic.is_internal,
+                partition,
+                replicas,
+                min_isr: None,
+            });
         }
     }
+    troubled.sort_by_key(|one| one.is_internal);
     troubled
 }
 
@@ -168,11 +177,13 @@ pub fn budget_warnings(budgets: &[BudgetUsage]) -> Vec<String> {
             0 => String::new(),
             count => format!(" (and nearly full on {count} more)"),
         };
-        let remedy =
-            setting.as_ref().map(|setting| format!(", so raise {setting} or use less")).unwrap_or_default();
+        let remedy = setting
+            .as_ref()
+            .map(|setting| format!(", so increase {setting} or reduce usage"))
+            .unwrap_or_default();
         let percent = (fullness * 100.0).floor();
         warnings.push(format!(
-            "the budget {name} is {percent}% full on broker {broker}{others}: at 100% a client gets no more{remedy}"
+            "the budget {name} is {percent}% full on broker {broker}{others}: at 100% requests are rejected{remedy}"
         ));
     }
     warnings
@@ -258,13 +269,13 @@ impl<'a> Health<'a> {
     pub fn complaints(&self, directories: &[LogDirectory], is_silent: bool) -> Vec<(bool, String)> {
         let mut complaints = Vec::new();
         if self.controller.is_none() {
-            complaints.push((true, "no controller answers".to_owned()));
+            complaints.push((true, "no controller is available".to_owned()));
         }
         if !self.has_brokers {
             complaints.push((true, "no broker is online".to_owned()));
         }
         if is_silent {
-            complaints.push((false, "a leader does not answer in time at its advertised address".to_owned()));
+            complaints.push((false, "a leader is not responding at its advertised address".to_owned()));
         }
         for (trouble, is_grave, text) in [
             (Trouble::NoLeader, true, "without a leader"),
@@ -358,8 +369,8 @@ mod tests {
         };
         assert!(health.is_healthy());
         let expected = [
-            "the budget a is 99% full on broker 2 (and nearly full on 1 more): at 100% a client gets no more, so raise a.max or use less",
-            "the budget d is 87% full on broker 3: at 100% a client gets no more",
+            "the budget a is 99% full on broker 2 (and nearly full on 1 more): at 100% requests are rejected, so increase a.max or reduce usage",
+            "the budget d is 87% full on broker 3: at 100% requests are rejected",
         ];
         assert_eq!(health.complaints(&[], false), expected.map(|text| (false, text.to_owned())));
     }
@@ -389,5 +400,16 @@ mod tests {
             (Some((Trouble::UnderReplicated, vec![1, 2])), false)
         );
         assert_eq!(judged(None, &[1], &[3], Some(2)), (Some((Trouble::NoLeader, vec![1, 2])), false));
+    }
+
+    #[test]
+    fn users_topics_come_before_internal_ones() {
+        let topics = [("__consumer_offsets", true), ("orders", false)].map(|(name, is_internal)| {
+            let mut topic = Topic::default();
+            (topic.name, topic.is_internal, topic.partitions) =
+                (name.into(), is_internal, vec![Partition::default()]);
+            topic
+        });
+        assert_eq!(find(&topics, &HashMap::new())[0].topic, "orders");
     }
 }

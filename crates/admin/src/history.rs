@@ -58,7 +58,7 @@ pub struct History {
     pub series: BTreeMap<Subject, Series>,
     /// Since when all brokers that have answered are running, at most as far back as was asked for.
     pub since_ms: i64,
-    /// The brokers that did not answer in time, or are too old to have a history.
+    /// The brokers that are down, did not answer in time, or are too old to have a history.
     pub silent_brokers: Vec<i32>,
     /// Whether something was forgotten or left out for lack of room, so that an absence proves nothing.
     pub is_incomplete: bool,
@@ -88,6 +88,7 @@ impl History {
             let mut silent_brokers = report.silent_brokers;
             silent_brokers
                 .extend(report.entries.iter().filter(|(_, said)| said.is_none()).map(|(broker, _)| broker));
+            crate::brokers::add_fenced(admin, &mut silent_brokers).await?;
             let answers: Vec<_> = report.entries.into_iter().filter_map(|(_, said)| said).collect();
             Ok(History::merged(&answers).map(|history| History { silent_brokers, ..history }))
         })

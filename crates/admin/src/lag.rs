@@ -1,5 +1,6 @@
 //! How far groups are behind. What is unknown is never counted as 0.
 
+mod readable;
 mod time;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,8 +10,9 @@ use futures_util::future::BoxFuture;
 use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{Admin, DescribedGroup, Error, GroupListing, GroupMember, GroupType, TopicPartition};
 
+pub use self::readable::Readable;
 pub use self::time::{TIMED_PARTITIONS_MAX, measure_time};
-use crate::lookups::{End, Lookups};
+use crate::lookups::{End, Leaders, Lookups};
 
 /// The lag of all partitions of a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,6 +30,11 @@ impl Lag {
         Lag::of(partitions, ConsumedPartition::lag, i64::saturating_add)
     }
 
+    /// The sum of [`ConsumedPartition::unread`].
+    pub fn unread(partitions: &[ConsumedPartition]) -> Lag {
+        Lag::of(partitions, ConsumedPartition::unread, i64::saturating_add)
+    }
+
     /// The age of the oldest unread record, in milliseconds.
     pub fn in_time(partitions: &[ConsumedPartition]) -> Lag {
         Lag::of(partitions, |partition| partition.lag_ms, i64::max)
@@ -39,9 +46,8 @@ impl Lag {
         combine: fn(i64, i64) -> i64,
     ) -> Lag {
         let sum = partitions.iter().filter_map(lag).reduce(combine);
-        // Many clients commit nothing for a partition that never had a record.
-        let is_unused =
-            |partition: &ConsumedPartition| partition.committed.is_none() && partition.log_end == Some(0);
+        // Many clients commit nothing for a partition in which there is nothing to read.
+        let is_unused = |partition: &ConsumedPartition| partition.committed.is_none() && partition.is_empty();
         let is_complete = partitions.iter().all(|partition| lag(partition).is_some() || is_unused(partition));
         match sum {
             Some(sum) if is_complete => Lag::Exactly(sum),
@@ -90,6 +96,7 @@ pub struct ConsumedPartition {
     pub member: Option<Arc<GroupMember>>,
     /// The age of the first unread record, once [`measure_time`] has found it.
     pub lag_ms: Option<i64>,
+    pub readable: Readable,
 }
 
 impl ConsumedPartition {
@@ -98,7 +105,28 @@ impl ConsumedPartition {
         self.committed.zip(self.log_end).is_some_and(|(committed, end)| committed > end)
     }
 
-    /// `None` if it is unknown.
+    /// The first offset of the log that the group has not committed.
+    pub fn next(&self) -> i64 {
+        self.committed.unwrap_or(0).max(self.readable.start)
+    }
+
+    /// Whether it is known that no record is left to read, at least until an open transaction ends.
+    pub fn is_caught_up(&self) -> bool {
+        self.share_lag == Some(0)
+            || self.readable.none_from.or(self.end).is_some_and(|end| self.next() >= end)
+    }
+
+    fn is_empty(&self) -> bool {
+        self.is_caught_up() && self.held_back() == Some(0)
+    }
+
+    /// The lag that people are shown. It leaves out deleted records, and is 0 if only markers and aborted records are left.
+    pub fn unread(&self) -> Option<i64> {
+        let lag = self.lag()?;
+        Some(if self.is_caught_up() { 0 } else { self.end.map_or(lag, |end| lag.min(end - self.next())) })
+    }
+
+    /// The offsets from the committed one to the end; `None` if that is unknown.
     pub fn lag(&self) -> Option<i64> {
         let lag = self.share_lag.or_else(|| Some((self.end? - self.committed?).max(0)));
         lag.filter(|_| !self.is_beyond_end())
@@ -148,13 +176,13 @@ pub async fn of_group(
     group: &DescribedGroup,
 ) -> Result<Vec<ConsumedPartition>, Error> {
     let committed = committed(lookups.admin, group).await?;
-    let leaders = lookups.leaders(&places(group, &committed)).await?;
-    Ok(with_ends(group, &committed, &lookups.ends(&leaders).await?))
+    Ok(partitions_of(lookups, &[(group.clone(), committed)], &|_| true).await?.concat())
 }
 
 /// A group of a list.
 pub struct ListedGroup {
     pub members: usize,
+    pub described: DescribedGroup,
     pub partitions: Vec<ConsumedPartition>,
 }
 
@@ -176,25 +204,52 @@ pub async fn of_groups(
 pub async fn of_groups_in(
     lookups: &mut Lookups<'_>,
     groups: &[&GroupListing],
-    is_wanted: impl Fn(&TopicPartition) -> bool,
+    is_wanted: impl Fn(&TopicPartition) -> bool + Sync,
 ) -> Result<BTreeMap<String, ListedGroup>, Error> {
     let asked = groups.iter().map(|group| progress(lookups.admin, group)).collect();
     let groups = lookups.all("groups", asked).await?;
-    let wanted =
-        groups.iter().flat_map(|(group, committed)| places(group, committed)).filter(&is_wanted).collect();
-    let leaders = lookups.leaders(&wanted).await?;
-    let ends = lookups.ends(&leaders).await?;
-    let listed = groups.into_iter().map(|(group, committed)| {
-        let mut partitions = with_ends(&group, &committed, &ends);
-        partitions.retain(|partition| is_wanted(&partition.place));
-        (group.id, ListedGroup { members: group.members.len(), partitions })
+    let partitions = partitions_of(lookups, &groups, &is_wanted).await?;
+    let listed = groups.into_iter().zip(partitions).map(|((described, _), partitions)| {
+        (described.id.clone(), ListedGroup { members: described.members.len(), described, partitions })
     });
     Ok(listed.collect())
+}
+
+/// For each group its own [`places`], and the other partitions of their topics that have records.
+fn partitions_of<'a>(
+    lookups: &'a mut Lookups<'_>,
+    groups: &'a [(DescribedGroup, Committed)],
+    is_wanted: &'a (dyn Fn(&TopicPartition) -> bool + Sync),
+) -> BoxFuture<'a, Result<Vec<Vec<ConsumedPartition>>, Error>> {
+    Box::pin(async move {
+        let wanted =
+            groups.iter().flat_map(|(group, committed)| places(group, committed)).filter(is_wanted).collect();
+        let topics = lookups.topics(&wanted).await?;
+        let leaders = Leaders::of(&topics);
+        let ends = lookups.ends(&leaders).await?;
+        let counts = topics.iter().map(|topic| (&topic.name, topic.partitions_count())).collect_map();
+        let mut all = Vec::new();
+        for (group, committed) in groups {
+            let mut places = places(group, committed);
+            for topic in BTreeSet::from_iter(places.iter().map(|place| place.topic.clone())) {
+                let indexes = 0..counts.get(&topic).copied().unwrap_or(0);
+                places.extend(indexes.map(|partition| TopicPartition { topic: topic.clone(), partition }));
+            }
+            places.retain(is_wanted);
+            all.push(with_ends(group, committed, places, &ends));
+        }
+        readable::examine(lookups.admin, &leaders, all.iter_mut().flatten().collect()).await;
+        for partitions in &mut all {
+            partitions.retain(|it| it.committed.is_some() || it.member.is_some() || !it.is_empty());
+        }
+        Ok(all)
+    })
 }
 
 async fn progress(admin: &Admin, listed: &GroupListing) -> Result<(DescribedGroup, Committed), Error> {
     let mut group = DescribedGroup::default();
     (group.id, group.group_type) = (listed.id.clone(), listed.group_type);
+    group.protocol_type.clone_from(&listed.protocol_type);
     // Members may have partitions for which nothing is committed.
     if listed.state.as_deref() != Some("Empty") {
         group = admin.describe_group(&listed.id).await?;
@@ -206,6 +261,7 @@ async fn progress(admin: &Admin, listed: &GroupListing) -> Result<(DescribedGrou
 fn with_ends(
     group: &DescribedGroup,
     committed: &Committed,
+    places: BTreeSet<TopicPartition>,
     ends: &BTreeMap<TopicPartition, End>,
 ) -> Vec<ConsumedPartition> {
     let mut owners: BTreeMap<&TopicPartition, Arc<GroupMember>> = BTreeMap::new();
@@ -213,13 +269,14 @@ fn with_ends(
         let shared = Arc::new(member.clone());
         owners.extend(member.partitions.iter().map(|place| (place, Arc::clone(&shared))));
     }
-    let consumed_partitions = places(group, committed).into_iter().map(|place| ConsumedPartition {
+    let consumed_partitions = places.into_iter().map(|place| ConsumedPartition {
         committed: committed.get(&place).map(|(offset, _)| *offset),
         share_lag: committed.get(&place).and_then(|(_, lag)| *lag),
         end: ends.get(&place).map(|end| end.offset),
         log_end: ends.get(&place).map(|end| end.log_end),
         member: owners.get(&place).cloned(),
         lag_ms: None,
+        readable: Readable::default(),
         place,
     });
     consumed_partitions.collect()
@@ -239,6 +296,7 @@ mod tests {
             log_end: ends.map(|[_, log_end]| log_end),
             member: None,
             lag_ms: None,
+            readable: Readable::default(),
         });
         partitions.collect()
     }

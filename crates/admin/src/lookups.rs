@@ -26,12 +26,36 @@ pub async fn briefly<T>(patience: Duration, lookup: impl Future<Output = Result<
 pub struct Leaders(BTreeMap<i32, Vec<TopicPartition>>);
 
 impl Leaders {
+    /// All partitions of the topics that have a leader.
+    pub fn of<'a>(topics: impl IntoIterator<Item = &'a Topic>) -> Leaders {
+        let mut leaders = Leaders::default();
+        for topic in topics {
+            for partition in &topic.partitions {
+                let Some(leader) = partition.leader else { continue };
+                leaders.add(leader, TopicPartition { topic: topic.name.clone(), partition: partition.index });
+            }
+        }
+        leaders
+    }
+
     pub fn add(&mut self, leader: i32, place: TopicPartition) {
         self.0.entry(leader).or_default().push(place);
     }
 
+    pub(crate) fn filtered(&self, is_wanted: impl Fn(&TopicPartition) -> bool) -> Leaders {
+        let wanted = |places: &[TopicPartition]| places.iter().filter(|it| is_wanted(it)).cloned().collect();
+        Leaders(self.0.iter().map(|(leader, places)| (*leader, wanted(places))).collect_map())
+    }
+
+    /// The partitions of each request, with their leader.
+    pub(crate) fn requests(&self) -> impl Iterator<Item = (i32, &[TopicPartition])> {
+        self.0
+            .iter()
+            .flat_map(|(leader, places)| places.chunks(PARTITIONS_PER_LOOKUP_MAX).map(|some| (*leader, some)))
+    }
+
     fn chunks(&self) -> impl Iterator<Item = &[TopicPartition]> {
-        self.0.values().flat_map(|places| places.chunks(PARTITIONS_PER_LOOKUP_MAX))
+        self.requests().map(|(_, places)| places)
     }
 }
 
@@ -56,6 +80,11 @@ impl<'a> Lookups<'a> {
 
     /// Leaves out partitions that do not exist, have no leader, or that the user may not describe.
     pub(crate) async fn leaders(&mut self, places: &BTreeSet<TopicPartition>) -> Result<Leaders, Error> {
+        Ok(Leaders::of(&self.topics(places).await?).filtered(|place| places.contains(place)))
+    }
+
+    /// The topics of the partitions, except those that do not exist or that the user may not describe.
+    pub(crate) async fn topics(&mut self, places: &BTreeSet<TopicPartition>) -> Result<Vec<Topic>, Error> {
         let admin = self.admin;
         let mut names: Vec<&str> = places.iter().map(|place| place.topic.as_str()).collect();
         names.dedup();
@@ -65,16 +94,11 @@ impl<'a> Lookups<'a> {
             let lookups = names.iter().map(|name| visible_topic(admin, name)).collect();
             self.all("topics", lookups).await?
         };
-        let mut leaders = Leaders::default();
-        for topic in topics.iter().flatten() {
-            for partition in &topic.partitions {
-                let place = TopicPartition { topic: topic.name.clone(), partition: partition.index };
-                if let Some(leader) = partition.leader.filter(|_| places.contains(&place)) {
-                    leaders.add(leader, place);
-                }
-            }
-        }
-        Ok(leaders)
+        Ok(topics
+            .into_iter()
+            .flatten()
+            .filter(|topic| names.binary_search(&topic.name.as_str()).is_ok())
+            .collect())
     }
 
     /// Like [`Lookups::leaders`], but complete lookups leave out nothing: the client waits for a leader, or says what is wrong.

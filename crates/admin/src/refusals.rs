@@ -8,12 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::BoxFuture;
 use ottla_client_sdk::{Admin, Error, ErrorCode, ErrorFilter, RememberedError, Report, TopicWriter};
 
+use crate::lookups::{PATIENCE, briefly};
 use crate::times::now_ms;
 use crate::why::is_near;
 
 /// What to say of a cluster that answers [`Error::Unsupported`].
 pub const NOT_REMEMBERED: &str =
-    "this cluster does not remember the errors that it answers (Kafka and older releases of Ottla do not)";
+    "this cluster does not record recent errors (Kafka and older releases of Ottla do not)";
 /// An error that last occurred longer ago may be mended. Clients ask for metadata this often by default.
 const RECENT_MS: i64 = 300_000;
 /// The most errors that are shown for a group or a topic.
@@ -31,16 +32,38 @@ pub struct Refusals<T> {
 /// # Errors
 /// [`Error::Unsupported`] for Kafka; errors that keep all brokers from answering.
 pub async fn list(admin: &Admin, filter: &ErrorFilter) -> Result<Refusals<RememberedError>, Error> {
-    let report = admin.list_errors(filter).await?;
+    let mut report = admin.list_errors(filter).await?;
+    crate::brokers::add_fenced(admin, &mut report.silent_brokers).await?;
     Ok(Refusals { gaps: gaps(&report), entries: merged(report.entries) })
+}
+
+/// Adds the broker's reason to a refusal that `client_id` has just received without one. Many responses have no field for a message.
+pub async fn add_reason(admin: &Admin, client_id: &str, error: &mut Error) {
+    let (topic, code, message) = match error {
+        Error::Topic { topic, code, message: message @ None }
+        | Error::Partition { topic, code, message: message @ None, .. } => {
+            (Some(topic.clone()), *code, message)
+        }
+        Error::Refused { code, message: message @ None, .. } => (None, *code, message),
+        _ => return,
+    };
+    let mut filter = ErrorFilter::default();
+    (filter.client_id, filter.error) = (Some(client_id.to_owned()), Some(code.name().to_owned()));
+    (filter.topics, filter.age_max) = (Vec::from_iter(topic), Some(PATIENCE));
+    let latest =
+        briefly(2 * PATIENCE, admin.list_errors(&filter)).await.and_then(|it| it.entries.into_iter().next());
+    *message = latest.map(|one| one.reason).filter(|reason| reason != code.description());
 }
 
 /// Why a report may lack errors.
 pub fn gaps(report: &Report<RememberedError>) -> Vec<String> {
-    let silent = report.silent_brokers.iter().map(|id| format!("broker {id} does not tell its errors"));
+    let silent = report.silent_brokers.iter().map(|id| format!("the errors of broker {id} are unavailable"));
     let others = [
-        (report.is_own_only, "other users are left out: seeing them takes Describe on the cluster"),
-        (report.is_incomplete, "some errors were left out or forgotten for lack of room"),
+        (
+            report.is_own_only,
+            "other users' errors are not shown: that requires the Describe permission on the cluster",
+        ),
+        (report.is_incomplete, "some errors are missing because a size limit was reached"),
     ];
     silent.chain(others.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text.to_owned())).collect()
 }
@@ -115,8 +138,8 @@ impl Tie {
     pub fn doubt(self) -> Option<&'static str> {
         match self {
             Tie::Group | Tie::Topic => None,
-            Tie::Member => Some("tied to the group only by its client id"),
-            Tie::Unknown => Some("it may be another program"),
+            Tie::Member => Some("matched to the group only by its client id"),
+            Tie::Unknown => Some("this may be an unrelated client"),
         }
     }
 }
@@ -147,7 +170,7 @@ impl Subject<'_> {
                 Err(error) => {
                     let gap = match error {
                         Error::Unsupported { .. } => NOT_REMEMBERED.to_owned(),
-                        error => format!("the brokers do not tell their errors: {error}"),
+                        error => format!("cannot list recent errors: {error}"),
                     };
                     Related { entries: Vec::new(), gaps: vec![gap] }
                 }

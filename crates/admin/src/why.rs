@@ -8,6 +8,7 @@ mod shapes;
 pub mod stuck;
 pub mod topic;
 
+use ottla_client_sdk::TopicPartition;
 use ottla_protocol::settings::typed::{distance, letters};
 
 use crate::times::ago;
@@ -23,11 +24,13 @@ pub struct Finding {
     pub cause: &'static str,
     pub text: String,
     pub evidence: Vec<String>,
-    /// Settings and commands stand between backticks.
+    /// Settings and commands stand between backticks. It may have several lines.
     pub remedy: String,
     pub topic: Option<String>,
     /// Whether it may be intended.
     pub is_hint: bool,
+    /// Where the group is stuck. The record to show or skip is the first one at or after this offset.
+    pub record: Option<(TopicPartition, i64)>,
 }
 
 impl Finding {
@@ -36,7 +39,7 @@ impl Finding {
             let more = evidence.split_off(EVIDENCE_LINES_MAX - 1).len();
             evidence.push(format!("and {more} more"));
         }
-        Finding { cause, text, evidence, remedy, topic: None, is_hint: false }
+        Finding { cause, text, evidence, remedy, topic: None, is_hint: false, record: None }
     }
 
     fn hint(self) -> Finding {
@@ -47,7 +50,7 @@ impl Finding {
 impl From<ottla_client_sdk::Finding> for Finding {
     fn from(found: ottla_client_sdk::Finding) -> Finding {
         let ottla_client_sdk::Finding { cause, text, evidence, remedy, topic, is_hint, .. } = found;
-        Finding { cause: cause.name(), text, evidence, remedy, topic, is_hint }
+        Finding { cause: cause.name(), text, evidence, remedy, topic, is_hint, record: None }
     }
 }
 

@@ -482,7 +482,9 @@ fn warn_of_storage(warnings: &[StorageProblem]) {
 pub fn remark_on_offline(directories: &[LogDirectory]) -> usize {
     let offline: Vec<_> = health::offline_directories(directories).collect();
     for LogDirectory { broker, path, .. } in &offline {
-        remark(&format!("broker {broker}: the log directory {path} is offline: the broker's log says why"));
+        remark(&format!(
+            "broker {broker}: the log directory {path} is offline after a storage error: check its disk"
+        ));
     }
     offline.len()
 }

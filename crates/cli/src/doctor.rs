@@ -32,10 +32,10 @@ const STEP_MAX: Duration = Duration::from_secs(3);
   ottla doctor -b db1:9092
   ottla doctor -b db1:9094 --ca ca.pem --user alice --topic orders --group readers")]
 pub struct DoctorArgs {
-    /// Also checks the rights to read and write this topic
+    /// Also checks the Read and Write permissions on this topic
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
-    /// Also checks the right to read in this group
+    /// Also checks the Read permission on this group
     #[arg(long, value_name = "ID")]
     group: Option<String>,
 }
@@ -110,7 +110,7 @@ async fn check_advertised(
         let check = step.failed(UNHEALTHY, "the bootstrap addresses belong to different clusters");
         let check = check.evidence(other.identity()).evidence(arrived.identity());
         return Ok(vec![
-            check.remedy("name brokers of only one cluster: a client uses whichever answers first"),
+            check.remedy("list brokers of only one cluster: a client uses whichever responds first"),
         ]);
     }
     match earlier.iter().find(|other| other.cluster.brokers == *brokers) {

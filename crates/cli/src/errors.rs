@@ -23,8 +23,8 @@ const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 /// Arguments of `errors`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Errors of the normal course, such as NOT_LEADER_OR_FOLLOWER, are listed only if they persist. Those of
-other users need the right to describe the cluster. A broker forgets its errors when it restarts.
+    after_help = "Transient errors, such as NOT_LEADER_OR_FOLLOWER, are listed only if they persist. Seeing the errors of
+other users requires the Describe permission on the cluster. A broker's list is cleared when it restarts.
 
 Examples:
   ottla errors --since 10m
@@ -34,7 +34,7 @@ pub struct ErrorsArgs {
     /// Only errors of this client id
     #[arg(long, value_name = "ID")]
     client_id: Option<String>,
-    /// Only errors of this user (--user is your own login)
+    /// Only errors of this user (--user is the user that you authenticate as)
     #[arg(long, value_name = "USER")]
     principal: Option<String>,
     /// Only errors about this topic; may be repeated
@@ -65,7 +65,7 @@ fn api_name(typed: &str) -> Result<String, String> {
     let found = names.iter().find(|name| letters(name) == letters(typed));
     found.map(|name| (*name).to_owned()).ok_or_else(|| {
         let advice = misspelled(typed, &names).unwrap_or("for example Produce, Fetch or JoinGroup");
-        format!("there is no such API: say {advice}")
+        format!("unknown API: try {advice}")
     })
 }
 
@@ -102,11 +102,10 @@ fn doubt_about_error(typed: &str) -> Option<String> {
     let (name, names) =
         (typed.to_uppercase(), ErrorCode::ALL.iter().map(|code| code.name()).collect::<Vec<_>>());
     let advice = misspelled(&name, &names).map_or_else(
-        || "leave out --error to see the names of those that have occurred".to_owned(),
+        || "omit --error to see the names of those that have occurred".to_owned(),
         |near| format!("did you mean {near}?"),
     );
-    (!names.contains(&name.as_str()))
-        .then(|| format!("ottla: {typed:?} is none of Kafka's error codes: {advice}"))
+    (!names.contains(&name.as_str())).then(|| format!("ottla: {typed:?} is not a Kafka error code: {advice}"))
 }
 
 fn explain_absence(filter: &ErrorFilter, entries: &[RememberedError]) {
@@ -121,8 +120,7 @@ async fn list(filter: &ErrorFilter, session: &mut Session) -> Result<()> {
     explain_absence(filter, &listed.entries);
     // The most recent one ends up next to the prompt.
     let rows: Vec<ErrorRow> = listed.entries.iter().rev().map(|one| ErrorRow::of(one, None)).collect();
-    let none =
-        if *filter == ErrorFilter::default() { "the brokers remember no errors" } else { "no such errors" };
+    let none = if *filter == ErrorFilter::default() { "no recent errors" } else { "no matching errors" };
     table(&rows, none, &mut session.out)
 }
 
@@ -186,7 +184,7 @@ impl Shown {
 pub fn show_related(errors: &Related, out: &mut OutputWriter) -> Result<()> {
     let rows: Vec<ErrorRow> = errors.entries.iter().map(|(tie, one)| ErrorRow::of(one, Some(*tie))).collect();
     if !rows.is_empty() {
-        out.line("errors that brokers have answered:")?;
+        out.line("recent errors:")?;
         table(&rows, "", out)?;
     }
     errors.gaps.iter().try_for_each(|gap| out.paragraph("", gap))?;
@@ -292,14 +290,14 @@ mod tests {
     #[test]
     fn an_api_is_named_in_any_spelling() {
         assert_eq!(api_name("offset-commit").as_deref(), Ok("OffsetCommit"));
-        assert_eq!(api_name("prodcue"), Err("there is no such API: say Produce".to_owned()));
+        assert_eq!(api_name("prodcue"), Err("unknown API: try Produce".to_owned()));
     }
 
     #[test]
     fn an_unknown_error_gets_a_remark() {
         assert_eq!(doubt_about_error("invalid_record"), None);
         assert!(doubt_about_error("INVALID_RECORDS").unwrap().ends_with("did you mean INVALID_RECORD?"));
-        assert!(doubt_about_error("timeout").unwrap().contains("leave out --error"));
+        assert!(doubt_about_error("timeout").unwrap().contains("omit --error"));
     }
 
     #[test]

@@ -14,6 +14,8 @@ struct FindingRow<'a> {
     cause: &'static str,
     hint: bool,
     topic: Option<&'a str>,
+    partition: Option<i32>,
+    offset: Option<i64>,
     text: &'a str,
     evidence: &'a [String],
     remedy: &'a str,
@@ -29,17 +31,40 @@ pub fn show(
     findings: &[Finding],
     out: &mut OutputWriter,
 ) -> Result<()> {
-    for Finding { cause, text, evidence, remedy, topic, is_hint } in findings {
+    for finding @ Finding { cause, text, evidence, remedy, topic, is_hint, record } in findings {
         if out.is_json() {
             let (hint, topic) = (*is_hint, topic.as_deref());
-            out.json(&FindingRow { kind, group, cause, hint, topic, text, evidence, remedy })?;
+            let (partition, offset) =
+                record.as_ref().map(|(place, offset)| (place.partition, *offset)).unzip();
+            out.json(&FindingRow {
+                kind,
+                group,
+                cause,
+                hint,
+                topic,
+                partition,
+                offset,
+                text,
+                evidence,
+                remedy,
+            })?;
         }
-        out.paragraph("", &format!("{} ({cause}): {text}", if *is_hint { "hint" } else { "problem" }))?;
+        out.paragraph("", &headline(finding))?;
         for line in evidence {
             out.paragraph("  - ", line)?;
         }
-        out.paragraph("  ", remedy)?;
+        for line in remedy.lines() {
+            // A command on a line of its own can be copied as it is.
+            match line.strip_prefix('`').and_then(|it| it.strip_suffix('`')).filter(|it| !it.contains('`')) {
+                Some(command) => out.line(&format!("    {command}"))?,
+                None => out.paragraph("  ", line)?,
+            }
+        }
         out.line("")?;
     }
     Ok(out.flush()?)
+}
+
+pub fn headline(Finding { cause, text, is_hint, .. }: &Finding) -> String {
+    format!("{} ({cause}): {text}", if *is_hint { "hint" } else { "problem" })
 }

@@ -13,6 +13,7 @@ use clap::{Args, Subcommand};
 use ottla_admin::lag::{self, Lag};
 use ottla_admin::lookups::Lookups;
 use ottla_admin::units::duration_text;
+use ottla_admin::why::stuck::{Status, StatusFields, Survey};
 use ottla_client_sdk::{DescribedGroup, GroupMember, GroupType, TopicPartition};
 use serde::Serialize;
 use serde_json::Value;
@@ -49,22 +50,22 @@ pub enum GroupCommand {
     Describe {
         /// The group's id
         group: String,
-        /// Also shows the lag in time, which is the age of the first unread record; needs the right to read the topics
+        /// Also shows the lag in time, which is the age of the first unread record; requires the Read permission on the topics
         #[arg(long)]
         time_lag: bool,
     },
-    /// Explains why a group gets nothing: findings, errors of its clients, last rebalances, progress of each partition
+    /// Diagnoses a group that is not consuming: findings, client errors, recent rebalances, and the progress of each partition
     Why {
         /// The group's id
         group: String,
     },
-    /// Sets the offsets of a group without members
+    /// Resets the committed offsets of a group that has no active members
     #[command(after_help = "Examples:
   ottla group reset readers --topic orders --to beginning --dry-run
   ottla group reset readers --topic orders --partitions 0-3 --to 2026-01-31T12:00:00Z
   ottla group reset readers --all-topics --shift -100")]
     Reset(ResetArgs),
-    /// Deletes groups without members, with their offsets
+    /// Deletes groups that have no active members, including their offsets
     Delete {
         /// Ids of the groups
         #[arg(required = true)]
@@ -73,7 +74,7 @@ pub enum GroupCommand {
         #[arg(short, long)]
         yes: bool,
     },
-    /// Deletes a group's offsets for topics that it does not read any more
+    /// Deletes a group's offsets for topics that it no longer consumes
     #[command(alias = "offset-delete")]
     DeleteOffsets(DeleteOffsetsArgs),
 }
@@ -106,9 +107,23 @@ struct GroupRow<'a> {
     lag_min: Option<i64>,
     /// The records behind open transactions, which are no part of the lag.
     held_back: Option<i64>,
-    /// Only for the table.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lag_shown: Option<Value>,
+    unread: Option<i64>,
+    unread_min: Option<i64>,
+    #[serde(flatten)]
+    status: StatusFields,
+}
+
+/// The lag in a list of groups, with a plus sign if it is a lower bound.
+pub fn lag_column() -> Column {
+    Column::new("unread_min", "LAG").written(|row, key| {
+        Some(format!("{}{}", row[key].as_i64()?, if row["unread"].is_null() { "+" } else { "" }))
+    })
+}
+
+/// What a list says of a row with [`StatusFields`], unless the group keeps up.
+pub fn mark(row: &Value) -> Option<&'static str> {
+    let marks = [("is_stuck", "STUCK"), ("is_falling_behind", "FALLING BEHIND")];
+    marks.into_iter().find(|(field, _)| row[field] == true).map(|(_, mark)| mark)
 }
 
 /// Highlights groups that are rebalancing or dead.
@@ -140,11 +155,16 @@ async fn list(group_type: Option<&str>, with_lag: bool, session: &mut Session) -
     for (what, why) in lookups.gaps {
         remark(&format!("ottla: the lag of some {what} is unknown: {why}"));
     }
+    let survey =
+        if listed.is_empty() { Survey::default() } else { Survey::of(&admin, &wanted, Some(&listed)).await };
+    if let Some(gap) = &survey.gap {
+        remark(&format!("ottla: {gap}"));
+    }
     let rows: Vec<GroupRow> = wanted
         .iter()
         .map(|group| {
-            let lag =
-                listed.get(&group.id).map(|group| Lag::in_records(&group.partitions)).unwrap_or_default();
+            let partitions = listed.get(&group.id).map_or(&[][..], |group| &group.partitions);
+            let (lag, unread) = (Lag::in_records(partitions), Lag::unread(partitions));
             GroupRow {
                 group: &group.id,
                 state: group.state.as_deref(),
@@ -152,11 +172,10 @@ async fn list(group_type: Option<&str>, with_lag: bool, session: &mut Session) -
                 group_type: group.group_type.name(),
                 lag: lag.exact(),
                 lag_min: lag.least(),
-                held_back: listed.get(&group.id).and_then(|group| lag::held_back(&group.partitions)),
-                lag_shown: (!session.out.is_json()).then(|| match lag {
-                    Lag::AtLeast(lag) => format!("{lag}+").into(),
-                    Lag::Exactly(_) | Lag::Unknown => lag.exact().into(),
-                }),
+                held_back: lag::held_back(partitions),
+                unread: unread.exact(),
+                unread_min: unread.least(),
+                status: survey.statuses.get(&group.id).into(),
             }
         })
         .collect();
@@ -166,10 +185,15 @@ async fn list(group_type: Option<&str>, with_lag: bool, session: &mut Session) -
         Column::new("protocol_type", "TYPE"),
         Column::new("group_type", "GROUP-TYPE"),
     ];
-    columns.extend(with_lag.then_some(Column::new("lag_shown", "LAG")));
+    columns.extend(with_lag.then(lag_column));
     columns.extend(held_back_column(rows.iter().map(|row| row.held_back)));
+    if survey.statuses.values().any(|status| *status != Status::Normal) {
+        columns.push(
+            Column::new("is_stuck", "PROGRESS").written(|row, _| Some(mark(row).unwrap_or("-").to_owned())),
+        );
+    }
     let none = if groups.is_empty() {
-        "no groups yet; `ottla consume TOPIC --group ID` makes one"
+        "no groups yet; `ottla consume TOPIC --group ID` creates one"
     } else {
         "no groups of this type"
     };
@@ -188,6 +212,7 @@ struct PartitionRow<'a> {
     committed: Option<i64>,
     end: Option<i64>,
     lag: Option<i64>,
+    unread: Option<i64>,
     held_back: Option<i64>,
     lag_ms: Option<i64>,
     member_id: Option<&'a str>,
@@ -237,6 +262,7 @@ async fn describe(id: &str, with_time: bool, session: &mut Session) -> Result<()
             committed: partition.committed,
             end: partition.end,
             lag: partition.lag(),
+            unread: partition.unread(),
             held_back: partition.held_back(),
             lag_ms: partition.lag_ms,
             member_ids: readers.remove(&partition.place).unwrap_or_default(),
@@ -250,7 +276,7 @@ async fn describe(id: &str, with_time: bool, session: &mut Session) -> Result<()
             rows.push(PartitionRow::of(&group, None));
         }
     }
-    let mut lag = Lag::in_records(&consumed_partitions).text(|lag| lag.to_string());
+    let mut lag = Lag::unread(&consumed_partitions).text(|lag| lag.to_string());
     if with_time {
         lag += &format!(", lag in time {}", Lag::in_time(&consumed_partitions).text(duration_text));
     }
@@ -272,6 +298,11 @@ async fn describe(id: &str, with_time: bool, session: &mut Session) -> Result<()
             .out
             .line(&format!("records held back by open transactions: {count}; see `ottla group why`"))?;
     }
+    if let count @ 1.. = rows.iter().filter_map(|row| Some(row.lag? - row.unread?)).sum::<i64>() {
+        session
+            .out
+            .line(&format!("transaction markers, aborted and deleted records not counted as lag: {count}"))?;
+    }
     let beyond = consumed_partitions.iter().filter(|partition| partition.is_beyond_end()).count();
     if beyond > 0 {
         session.out.line(&format!("offsets beyond the end of their log: {beyond}; see `ottla group why`"))?;
@@ -285,7 +316,7 @@ async fn describe(id: &str, with_time: bool, session: &mut Session) -> Result<()
         Column::new("partition", "PARTITION"),
         Column::new("committed", if is_share { "START" } else { "COMMITTED" }),
         Column::new("end", "END"),
-        Column::new("lag", "LAG").highlight(|lag| {
+        Column::new("unread", "LAG").highlight(|lag| {
             if lag.as_i64().is_some_and(|lag| lag > 0) { Highlight::Doubtful } else { Highlight::Plain }
         }),
     ];

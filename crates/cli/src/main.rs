@@ -113,7 +113,13 @@ fn run(options: Options) -> Result<ExitCode> {
             client = client.client_id(Fault::CLIENT_ID);
         }
         let mut session = Session::start(&settings, client, out).await?;
-        let code = against_cluster(options.command, &mut session).await;
+        let mut code = against_cluster(options.command, &mut session).await;
+        if let Err(error) = &mut code
+            && failure::exit_code(error) == failure::REFUSED
+            && let Some(error) = error.downcast_mut()
+        {
+            ottla_admin::refusals::add_reason(&session.admin(), "ottla-cli", error).await;
+        }
         session.out.flush()?;
         code
     });

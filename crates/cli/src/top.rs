@@ -31,7 +31,7 @@ const INTERVAL_MIN: Duration = Duration::from_millis(500);
 #[derive(Debug, Args)]
 #[command(
     after_help = "In a terminal the tables are live until you press q or Ctrl-C; otherwise they are printed once.
-Kafka keeps no history: there the rates come from samples, and reads and clients are unknown.
+Kafka keeps no history, so against Kafka the rates are sampled, and reads and clients are not shown.
 
 Examples:
   ottla top
@@ -39,7 +39,7 @@ Examples:
   ottla top clients --sort producers --window 10m --limit 5 --output json"
 )]
 pub struct TopArgs {
-    /// What to show; by default all three
+    /// The table to show [default: all three]
     view: Option<View>,
     /// The order of the rows [default: lag for groups, otherwise rate]
     #[arg(short, long, value_name = "BY")]
@@ -47,13 +47,13 @@ pub struct TopArgs {
     /// At most this many rows in each table [default: all, or as many as fit the terminal]
     #[arg(short = 'n', long, value_name = "ROWS", value_parser = clap::value_parser!(u32).range(1..))]
     limit: Option<u32>,
-    /// Rates are averages over about this time, at most 1h
+    /// The time window over which rates are averaged, at most 1h
     #[arg(short, long, value_name = "TIME", default_value = "1m", value_parser = span)]
     window: Duration,
     /// The time between two updates [default: 2s; with Kafka and --once, 5s between the two samples]
     #[arg(short, long, value_name = "TIME", value_parser = span)]
     interval: Option<Duration>,
-    /// Prints the tables once, also in a terminal
+    /// Prints the tables once, even in a terminal
     #[arg(long)]
     once: bool,
     /// Includes the cluster's internal topics
@@ -63,7 +63,7 @@ pub struct TopArgs {
 
 fn span(text: &str) -> Result<Duration, String> {
     let span = Some(parse_duration(text)?).filter(|span| (INTERVAL_MIN..=HOUR).contains(span));
-    span.ok_or_else(|| "choose a time from 500ms to 1h".to_owned())
+    span.ok_or_else(|| "expected a duration from 500ms to 1h".to_owned())
 }
 
 /// Runs the command.

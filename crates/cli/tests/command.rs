@@ -310,7 +310,7 @@ fn doctor_finds_a_wrong_clock_and_brokers_that_share_an_address() {
     let said = text(&output.stdout);
     assert_eq!(output.status.code(), Some(4), "{said}");
     assert!(said.contains("where clients also look for broker 2"), "{said}");
-    assert!(said.contains("behind this machine's") && said.contains("there it is 2001-09-09"), "{said}");
+    assert!(said.contains("behind this machine's") && said.contains("controller time 2001-09-09"), "{said}");
 }
 
 #[test]
@@ -358,7 +358,9 @@ fn a_password_that_stays_is_told() {
 #[test]
 fn an_offline_directory_is_named() {
     let health = run(&["cluster", "health", "-b", &mock_cluster::start([NOW; 3])], "");
-    let line = |id| format!("broker {id}: the log directory /b  [2J is offline: the broker's log says why\n");
+    let line = |id| {
+        format!("broker {id}: the log directory /b  [2J is offline after a storage error: check its disk\n")
+    };
     assert_eq!((health.status.code(), text(&health.stderr)), (Some(1), line(1) + &line(2)));
 }
 

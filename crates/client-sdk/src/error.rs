@@ -518,7 +518,7 @@ fn why(code: ErrorCode, said: &Option<String>) -> String {
         (None, None) if code.is_retriable() => {
             "a temporary error that has lasted too long: try again later".to_owned()
         }
-        (None, None) => "see the broker's log for the reason".to_owned(),
+        (None, None) => code.description().to_owned(),
     }
 }
 
@@ -580,7 +580,9 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::ShareSessionNotFound | ErrorCode::InvalidShareSessionEpoch => {
             "the session with the broker has ended, and with it the locks: continue with the next records"
         }
-        ErrorCode::OutOfOrderSequenceNumber => "records before it were lost: check the broker's log",
+        ErrorCode::OutOfOrderSequenceNumber => {
+            "the partition lacks earlier records of this producer, for example after an unclean leader election"
+        }
         ErrorCode::InvalidTransactionTimeout => {
             "choose a timeout of at most the brokers' transaction.max.timeout.ms"
         }
@@ -659,7 +661,7 @@ mod tests {
             (
                 ErrorCode::PolicyViolation,
                 None,
-                "topic t: POLICY_VIOLATION: see the broker's log for the reason",
+                "topic t: POLICY_VIOLATION: A policy of the cluster forbids the request.",
             ),
             (
                 ErrorCode::ThrottlingQuotaExceeded,

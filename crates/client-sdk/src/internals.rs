@@ -12,7 +12,8 @@ use ottla_protocol::wire::{Message, Str};
 
 pub use crate::admin::explain_broker::{explain_copies, explain_history};
 pub use crate::admin::findings::evidence::commit_patience_ms;
-pub use crate::admin::findings::wording::{command, option};
+pub use crate::admin::findings::wording::{command, counted, option};
+pub use crate::admin::peek::{Peeked, Peeker};
 use crate::connection::Connection;
 use crate::message::api_key;
 use crate::retry::{Retries, TIMEOUT_MAX};

@@ -100,7 +100,7 @@ impl<'a> Curves<'a> {
     pub fn note(&self) -> Markup {
         let history = self.history;
         let since_ms = self.subjects.iter().map(|subject| history.known_since_ms(subject)).max();
-        self.note_since(since_ms.unwrap_or(history.since_ms))
+        self.note_since(since_ms.unwrap_or(0).max(history.since_ms))
     }
 
     /// For charts of the whole cluster, which one new topic does not make younger.

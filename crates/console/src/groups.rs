@@ -54,7 +54,7 @@ async fn list(visit: Visit) -> Result<Page, Failure> {
             type_name(group.group_type, &group.protocol_type).into(),
             known.and_then(|known| Some(known.partitions.first()?.place.topic.as_str())).into(),
             known.map(|known| known.members).into(),
-            known.and_then(|known| Lag::in_records(&known.partitions).least()).into(),
+            known.and_then(|known| Lag::unread(&known.partitions).least()).into(),
         ]
     });
     let listed = match of_all {
@@ -108,7 +108,7 @@ pub(crate) fn type_name(group_type: GroupType, protocol_type: &str) -> String {
 
 /// The lag, and beside it what open transactions hold back.
 pub(crate) fn lag_cell(partitions: &[ConsumedPartition]) -> Markup {
-    html! { (Lag::in_records(partitions).text(count_text)) (held_back(lag::held_back(partitions))) }
+    html! { (Lag::unread(partitions).text(count_text)) (held_back(lag::held_back(partitions))) }
 }
 
 fn held_back(count: Option<i64>) -> Markup {

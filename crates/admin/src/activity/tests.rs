@@ -51,9 +51,9 @@ fn what_is_missing_is_said() {
         remembered_clients(&history, MINUTE).coverage.gaps,
         [
             "no history from brokers 2, 3, so the rates may be too low",
-            "a broker started 20s ago, and what it served before is missing",
-            "the least active are missing, since the brokers had no room for them",
-            "the clients of other users are missing: they need Describe on the cluster",
+            "a broker started 20s ago, so its earlier traffic is missing",
+            "the least active entries are missing because the history reached a size limit",
+            "other users' clients are not shown: that requires the Describe permission on the cluster",
         ]
     );
 }
@@ -80,10 +80,11 @@ fn trend(lag: i64, written: [i64; 3], ends: [i64; 3], advanced: [i64; 3]) -> (Op
         log_end: end,
         member: None,
         lag_ms: None,
+        readable: Default::default(),
     };
-    let listed = ListedGroup { members: 1, partitions: vec![partition] };
+    let listed = ListedGroup { members: 1, described: Default::default(), partitions: vec![partition] };
     let progress = remembered_progress(&history, "g", Some(&listed), MINUTE);
-    let row = group_row(&GroupListing::default(), Some(&listed), progress, &Coverage::of(&history, MINUTE));
+    let row = group_row(&GroupListing::default(), Some(&listed), progress);
     (row.lag_trend, row.lag_change_per_second)
 }
 
@@ -153,4 +154,12 @@ fn retention_and_partitions_that_come_or_go_cause_no_spikes_in_samples() {
     let taken: [(i64, &[_]); 2] = [(0, &[(1, 0), (2, 90), (3, 9000)]), (1000, &[(1, 7), (2, 10), (4, 9000)])];
     assert_eq!(sampled(Counter::Bytes, &taken), (Some(7), 1000));
     assert_eq!(sampled(Counter::Lag, &taken), (Some(-73), 1000));
+}
+
+#[test]
+fn a_group_with_a_new_coordinator_is_rated_over_the_time_that_is_known() {
+    let mut history = history(vec![(Subject::Group("g".to_owned()), vec![(Measure::Advanced, [0, 0, 600])])]);
+    history.series.values_mut().for_each(|series| series.since_ms = 60_000);
+    let row = group_row(&GroupListing::default(), None, remembered_progress(&history, "g", None, MINUTE));
+    assert_eq!(row.offsets_per_second, Some(20.0));
 }

@@ -23,13 +23,13 @@ pub fn measure_time<'a>(client: &'a Client, partitions: &'a mut [ConsumedPartiti
     Box::pin(async move {
         let mut behind = Vec::new();
         for partition in partitions {
-            match (partition.lag(), partition.committed) {
+            match (partition.unread(), partition.committed) {
                 (Some(0), _) => partition.lag_ms = Some(0),
-                (Some(_), Some(offset)) => behind.push((offset, partition)),
+                (Some(_), Some(_)) => behind.push((partition.next(), partition)),
                 _ => {}
             }
         }
-        behind.sort_by_key(|(_, partition)| Reverse(partition.lag()));
+        behind.sort_by_key(|(_, partition)| Reverse(partition.unread()));
         behind.truncate(TIMED_PARTITIONS_MAX);
         if behind.is_empty() {
             return;

@@ -18,17 +18,17 @@ use crate::lag::ConsumedPartition;
 use crate::lookups::{Lookups, PATIENCE, briefly};
 
 /// Of more partitions, coarser curves are asked for.
-const FINE_PARTITIONS_MAX: usize = 500;
+pub(super) const FINE_PARTITIONS_MAX: usize = 500;
 /// The most topics of a group whose settings are looked up.
 const CONFIGURED_TOPICS_MAX: usize = 20;
 /// What happens in this many intervals repeats.
 const REPEATS_MIN: usize = 3;
 /// Attempts go on if the last is no older. Kubernetes restarts a program that crashes after five minutes at most.
-const ATTEMPTS_APART_MS_MAX: i64 = 360_000;
+pub(super) const ATTEMPTS_APART_MS_MAX: i64 = 360_000;
 /// Attempts that fail are a finding after this time.
 const FAILING_MS: i64 = 60_000;
 /// A reader has a backlog if it commits records that have waited this long.
-const BACKLOG_MS: i64 = 15_000;
+pub(super) const BACKLOG_MS: i64 = 15_000;
 /// So many offsets at the end of a log may all be markers, such as one for each producer of a parallel sink.
 const MARKERS_MAX: i64 = 32;
 /// Trends are looked for in these windows; a group that commits rarely shows only in a long one.
@@ -59,11 +59,13 @@ pub(super) struct Course {
 
 /// The curves of a partition, and of the group in it.
 pub(super) struct Track {
-    place: TopicPartition,
+    pub place: TopicPartition,
     member_id: Option<String>,
     offset: Option<i64>,
     /// The last stable offset.
     stable: i64,
+    /// Whether a record is left to read; `None` if the log could not be examined.
+    has_unread: Option<bool>,
     since_ms: i64,
     committed: Curve,
     commits: Curve,
@@ -124,27 +126,11 @@ impl Course {
         consumed: &'a [ConsumedPartition],
     ) -> BoxFuture<'a, Option<Course>> {
         Box::pin(async move {
-            let (age_max, step) = match consumed.len() {
-                ..=FINE_PARTITIONS_MAX => (HOUR, Duration::ZERO),
-                _ => (HOUR / 6, Duration::from_secs(30)),
-            };
-            let (groups, kinds) = ([group.id.as_str()], [Kind::Group, Kind::GroupPartition]);
-            let query = Query { kinds: &kinds, groups: &groups, age_max, step, ..Query::default() };
-            let of_group = briefly(2 * PATIENCE, History::ask(admin, &query)).await??;
+            let [of_group, of_topics] = Course::histories(admin, &[(group, consumed)]).await?;
             if of_group.silent_brokers.contains(&group.coordinator) {
                 return None;
             }
-            let visible = consumed.iter().filter(|it| it.end.is_some());
-            let mut topics: Vec<&str> = visible.map(|it| it.place.topic.as_str()).collect();
-            topics.dedup();
             let is_share = group.group_type == GroupType::Share;
-            let kinds =
-                if is_share { &[Kind::Partition, Kind::GroupPartition][..] } else { &[Kind::Partition] };
-            let query = Query { kinds, topics: &topics, age_max, step, ..Query::default() };
-            let of_topics = match topics.is_empty() {
-                true => History::default(),
-                false => briefly(2 * PATIENCE, History::ask(admin, &query)).await??,
-            };
             let mut course = Course::new(group, consumed, &of_group, &of_topics);
             let asked = course.topics().filter(|tracks| {
                 is_share || tracks.iter().any(|it| course.is_behind(it) || course.skip(it).is_some())
@@ -153,6 +139,35 @@ impl Course {
             course.retention = join_all(asked).await.into_iter().flatten().collect();
             course.count_readers(&of_topics);
             Some(course)
+        })
+    }
+
+    /// The histories of groups and of their topics, for [`Course::new`].
+    pub fn histories<'a>(
+        admin: &'a Admin,
+        groups: &'a [(&DescribedGroup, &[ConsumedPartition])],
+    ) -> BoxFuture<'a, Option<[History; 2]>> {
+        let consumed = || groups.iter().flat_map(|(_, consumed)| *consumed);
+        let (age_max, step) = match consumed().count() {
+            ..=FINE_PARTITIONS_MAX => (HOUR, Duration::ZERO),
+            _ => (HOUR / 6, Duration::from_secs(30)),
+        };
+        let ids: Vec<&str> = groups.iter().map(|(group, _)| group.id.as_str()).collect();
+        let visible = consumed().filter(|it| it.end.is_some());
+        let topics = Vec::from_iter(visible.map(|it| it.place.topic.as_str()).collect::<BTreeSet<_>>());
+        let has_share = groups.iter().any(|(group, _)| group.group_type == GroupType::Share);
+        Box::pin(async move {
+            let kinds = [Kind::Group, Kind::GroupPartition];
+            let query = Query { kinds: &kinds, groups: &ids, age_max, step, ..Query::default() };
+            let of_groups = briefly(2 * PATIENCE, History::ask(admin, &query)).await??;
+            let kinds =
+                if has_share { &[Kind::Partition, Kind::GroupPartition][..] } else { &[Kind::Partition] };
+            let query = Query { kinds, topics: &topics, age_max, step, ..Query::default() };
+            let of_topics = match topics.is_empty() {
+                true => History::default(),
+                false => briefly(2 * PATIENCE, History::ask(admin, &query)).await??,
+            };
+            Some([of_groups, of_topics])
         })
     }
 
@@ -204,6 +219,11 @@ impl Course {
                 member_id: it.member.as_ref().map(|member| member.id.clone()),
                 offset: it.committed,
                 stable: it.end?,
+                has_unread: if it.is_caught_up() {
+                    Some(false)
+                } else {
+                    (it.readable.one_at >= Some(it.next())).then_some(true)
+                },
                 since_ms: since_ms.max(of_group.known_since_ms(&own)).max(of_topics.known_since_ms(&log)),
                 committed: Curve::of(of_group, &own, Measure::Committed),
                 commits: Curve::of(of_group, &own, Measure::Commits),
@@ -269,15 +289,19 @@ impl Course {
         let attended_ms = self.attended_since_ms().filter(|_| track.member_id.is_some());
         // Without an offset it may have begun at the end.
         let next = track.offset.or_else(|| track.end.around(attended_ms?))?;
-        let count = Some(track.stable - next).filter(|count| *count > 0)?;
+        let count =
+            Some(track.stable - next).filter(|count| *count > 0 && track.has_unread != Some(false))?;
         let moved_ms = track.moved_ms(self.now_ms);
         let (arrived_ms, markers) =
             track.arrival(next).map_or((None, 0), |(ms, markers)| (Some(ms), markers));
         let known_ms = moved_ms.max(arrived_ms);
         let stands_ms = known_ms.unwrap_or(track.since_ms).max(track.since_ms);
         let restarts = self.restarts(stands_ms).filter(|_| !self.has_abandoned(track));
-        // Of what came before the history, it is unknown whether it is records.
-        if arrived_ms.is_none() && count <= if restarts.is_some() { 1 } else { MARKERS_MAX } {
+        // Where the log could not be examined, the history has to tell records from markers. It can do so after its first interval.
+        let is_examined = track.has_unread.is_some() && track.offset.is_some();
+        let are_markers_known =
+            is_examined || (arrived_ms.is_some() && track.end.0.first().is_some_and(|it| it.value <= next));
+        if !are_markers_known && count <= if restarts.is_some() { 1 } else { MARKERS_MAX } {
             return None;
         }
         let recommits_ms = self.repeats_since_ms(&track.commits, stands_ms);
@@ -285,7 +309,7 @@ impl Course {
         Some(Wait {
             ms: self.now_ms - stands_ms.max(tried_ms),
             is_longer: known_ms.is_none() && tried_ms <= stands_ms + FAILING_MS,
-            count: if count <= markers { 0 } else { count },
+            count: if count <= markers && !is_examined { 0 } else { count },
             restarts: restarts.map_or(0, |(_, count)| count),
             recommits: recommits_ms.map_or(0, |_| track.commits.total(stands_ms)),
         })
@@ -306,7 +330,7 @@ impl Course {
     }
 
     /// The partitions that stand still for so long that it is a finding, the one that has done so for longest first.
-    fn standstills(&self) -> Vec<(&Track, Wait)> {
+    pub fn standstills(&self) -> Vec<(&Track, Wait)> {
         // A member that works through a backlog leaves its other partitions for later.
         let is_busy = |it: &&Track| {
             it.advanced_ms().is_some_and(|ms| self.now_ms - ms < LASTING_MS) && it.delay_ms() >= BACKLOG_MS
@@ -331,15 +355,16 @@ impl Course {
     fn is_behind(&self, track: &Track) -> bool {
         let age_ms = |offset| self.now_ms - track.end.passing(offset).map_or(track.since_ms, |it| it.end_ms);
         let markers = |offset| track.arrival(offset).map_or(MARKERS_MAX, |(_, markers)| markers.max(1));
-        track
-            .offset
-            .is_some_and(|offset| track.stable - offset > markers(offset) && age_ms(offset) >= 2 * BACKLOG_MS)
+        track.offset.is_some_and(|offset| {
+            track.has_unread.unwrap_or_else(|| track.stable - offset > markers(offset))
+                && age_ms(offset) >= 2 * BACKLOG_MS
+        })
     }
 
     /// How the lag of some partitions together changes, if they have a backlog. It is taken when an offset has advanced, so that the time
     /// between two commits does not count.
     fn trend(&self, tracks: &[&Track]) -> Option<Trend> {
-        if !tracks.iter().any(|it| it.delay_ms() >= BACKLOG_MS && it.offset < Some(it.stable)) {
+        if !tracks.iter().any(|it| it.delay_ms() >= BACKLOG_MS && it.has_unread != Some(false)) {
             return None;
         }
         let times: BTreeSet<i64> =

@@ -53,7 +53,7 @@ impl Surroundings {
             let mut written: Vec<&str> = visible.map(|it| it.consumed.place.topic.as_str()).collect();
             written.dedup();
             written.truncate(WRITTEN_TOPICS_MAX);
-            for waiting in partitions.iter().filter(|it| it.consumed.lag().is_some_and(|lag| lag > 0)) {
+            for waiting in partitions.iter().filter(|it| it.consumed.unread().is_some_and(|lag| lag > 0)) {
                 read.remove(waiting.consumed.place.topic.as_str());
             }
             let examined = read.iter().take(EXAMINED_TOPICS_MAX).map(|name| Evidence::gather(client, name));

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use ottla_client_sdk::internals::{commit_patience_ms, option};
+use ottla_client_sdk::internals::{commit_patience_ms, counted, option};
 use ottla_client_sdk::{
     Admin, Cause, DescribedGroup, Error, GroupExplanation, GroupType, Isolation, PartitionExplanation,
     Position,
@@ -13,6 +13,7 @@ use ottla_client_sdk::{
 use tokio::time::Instant;
 
 use super::course::{Course, Wait};
+use super::stuck::Status;
 use super::{Finding, SHORT_HISTORY_MS, span};
 use crate::lag::{self, ConsumedPartition};
 use crate::lookups::{Lookups, PATIENCE};
@@ -31,18 +32,25 @@ const TURN_MAX: Duration = Duration::from_secs(300);
 pub enum Progress {
     Moving,
     Done,
+    /// It makes no progress now, but not for long enough to be stuck, or no consumer is trying.
+    Waiting,
     Stuck,
     /// Only [`Why::watch`] can tell.
     Unknown,
 }
 
 impl Progress {
+    /// For people.
+    pub fn label(self) -> &'static str {
+        if self == Progress::Waiting { "waiting" } else { self.name() }
+    }
+
     /// For programs; it does not change.
     pub fn name(self) -> &'static str {
         match self {
             Progress::Moving => "moving",
             Progress::Done => "done",
-            Progress::Stuck => "stuck",
+            Progress::Waiting | Progress::Stuck => "stuck",
             Progress::Unknown => "unknown",
         }
     }
@@ -89,15 +97,28 @@ impl Why {
         })
     }
 
-    /// Adds the findings of the group's history to those of [`super::group::findings`], and removes what it refutes. Problems that were
-    /// there stay the first.
+    /// Adds the findings of the group's history to those of [`super::group::findings`], and removes what it refutes. Leading findings
+    /// that are [final](Why::is_final) stay the first.
     pub fn revise(&self, findings: &mut Vec<Finding>) {
         if self.has_moved() {
             findings.retain(|finding| finding.cause != Cause::NobodyReads.name());
         }
+        if !self.partitions.is_empty() && self.partitions.iter().all(WatchedPartition::is_done) {
+            findings.retain(|finding| !assumes_unread_records(finding));
+        }
         if let Some(course) = &self.course {
             course.revise(findings);
         }
+    }
+
+    /// Whether [`Why::revise`] neither removes a finding nor puts another before it.
+    pub fn is_final(finding: &Finding) -> bool {
+        !finding.is_hint && !assumes_unread_records(finding)
+    }
+
+    /// `None` if the brokers keep no history.
+    pub fn status(&self) -> Option<Status> {
+        self.course.as_ref().map(Course::status)
     }
 
     /// `None` if the brokers keep no history.
@@ -105,11 +126,13 @@ impl Why {
         let course = self.course.as_ref()?;
         let (catch_up_ms, known_ms) = (course.catch_up_ms(), course.now_ms - course.since_ms);
         let catches_up = catch_up_ms.map(|ms| {
-            format!("The group is catching up: at this pace it takes about {}.", span(ms.max(1000)))
+            format!(
+                "The group is catching up. At the current rate, that will take about {}.",
+                span(ms.max(1000))
+            )
         });
-        let is_new = (known_ms < SHORT_HISTORY_MS).then(|| {
-            format!("The brokers know only the last {} of this group and its partitions.", span(known_ms))
-        });
+        let is_new = (known_ms < SHORT_HISTORY_MS)
+            .then(|| format!("The history of this group covers only the last {}.", span(known_ms)));
         let sentences = catches_up.into_iter().chain(is_new).collect();
         Some(Outlook { known_since_ms: course.since_ms, catch_up_ms, sentences })
     }
@@ -141,6 +164,9 @@ impl Why {
             explanation.as_ref().map_or((&[][..], &[][..]), |it| (&it.partitions, &it.events));
         let left_ms = events.iter().rfind(|event| event.member_id.is_some()).map(|event| event.timestamp_ms);
         let usual_patience_ms = commit_patience_ms(&group.id, Some(&group));
+        let stuck = course.as_ref().map(|it| {
+            BTreeSet::from_iter(it.standstills().into_iter().map(|(track, _)| track.place.clone()))
+        });
         let partitions = consumed.into_iter().map(|consumed| {
             let told = told.iter().find(|told| told.place == consumed.place).cloned();
             let commit_ms = told.as_ref().and_then(|told| told.commit_timestamp_ms);
@@ -154,6 +180,7 @@ impl Why {
             let advanced_ms = seen.and_then(|(course, track)| Some(course.now_ms - track.advanced_ms()?));
             let wait = seen.and_then(|(course, track)| course.wait(track));
             WatchedPartition {
+                is_stuck: stuck.as_ref().map(|stuck| stuck.contains(&consumed.place)),
                 advanced_ago: advanced_ms.map(|ms| Duration::from_millis(ms.unsigned_abs())),
                 // A history that has just begun says too little.
                 wait: wait.filter(|wait| !wait.is_longer || wait.ms > patience_ms),
@@ -230,21 +257,31 @@ impl Why {
 
     /// The progress of one of the partitions, and the reason.
     pub fn verdict(&self, partition: &WatchedPartition) -> (Progress, String) {
-        judge(self.group.group_type, &self.group.state, partition)
+        match (judge(self.group.group_type, &self.group.state, partition), partition.is_stuck) {
+            ((Progress::Stuck, reason), Some(false)) => (Progress::Waiting, reason),
+            ((Progress::Moving | Progress::Unknown, _), Some(true)) => {
+                (Progress::Stuck, "the committed offset is not advancing".to_owned())
+            }
+            (verdict, _) => verdict,
+        }
     }
+}
+
+fn assumes_unread_records(finding: &Finding) -> bool {
+    [Cause::NobodyReads, Cause::NotFetching, Cause::NotCommitting].iter().any(|it| it.name() == finding.cause)
 }
 
 /// Explains a state.
 pub fn state_meaning(group: &DescribedGroup) -> &'static str {
     match group.state.as_str() {
         "Stable" if group.group_type == GroupType::Share => "its members share the partitions",
-        "Stable" => "each partition has its member",
+        "Stable" => "all partitions are assigned",
         "NotReady" => "topics of its topology are missing or have the wrong number of partitions",
-        "Empty" => "nobody is in it; its offsets are kept",
-        "PreparingRebalance" => "it waits for all members to join",
-        "CompletingRebalance" => "its leader is deciding who gets what",
-        "Assigning" => "its coordinator is deciding who gets what",
-        "Reconciling" => "its members are letting go of partitions and taking others over",
+        "Empty" => "it has no active members; its offsets are retained",
+        "PreparingRebalance" => "it is waiting for all members to rejoin",
+        "CompletingRebalance" => "the group leader is computing the assignment",
+        "Assigning" => "the coordinator is computing the assignment",
+        "Reconciling" => "partitions are being revoked and reassigned",
         _ => "see the events",
     }
 }
@@ -252,6 +289,8 @@ pub fn state_meaning(group: &DescribedGroup) -> &'static str {
 /// What is known of a partition.
 pub struct WatchedPartition {
     pub consumed: ConsumedPartition,
+    /// Whether it makes its group stuck; `None` if the brokers keep no history.
+    pub is_stuck: Option<bool>,
     /// The broker's explanation of its owner, if it keeps any.
     pub told: Option<PartitionExplanation>,
     /// When and how long ago its offset was committed, if the broker reports that.
@@ -283,9 +322,7 @@ enum Turn {
 
 impl WatchedPartition {
     fn is_done(&self) -> bool {
-        self.consumed.share_lag == Some(0)
-            || self.wait.is_some_and(|wait| wait.count == 0)
-            || self.consumed.end.is_some_and(|end| self.consumed.committed.unwrap_or(0) >= end)
+        self.consumed.is_caught_up() || self.wait.is_some_and(|wait| wait.count == 0)
     }
 
     /// One record can hold back the start offset of a share group while later ones are acknowledged.
@@ -327,8 +364,7 @@ impl WatchedPartition {
 fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (Progress, String) {
     let consumed = &partition.consumed;
     if consumed.end.is_none() {
-        let why =
-            "the topic was deleted, or the partition has no leader that answers, or you may not describe it";
+        let why = "the topic was deleted, the partition's leader is unavailable, or you lack the Describe permission";
         return (Progress::Stuck, why.to_owned());
     }
     // Behind an open transaction the log goes on, and a reader of uncommitted records with it.
@@ -341,11 +377,11 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
         let list = format!("`ottla transaction list {}`", option("topic", &consumed.place.topic));
         return (
             Progress::Done,
-            format!("all that can be read has been; an open transaction holds back the rest: {list}"),
+            format!("all committed records have been read; an open transaction holds back the rest: {list}"),
         );
     }
     if partition.is_done() {
-        return (Progress::Done, "all that is there has been read".to_owned());
+        return (Progress::Done, "no unread records".to_owned());
     }
     let is_shared = group_type == GroupType::Share;
     if partition.moves() && is_shared {
@@ -356,16 +392,16 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
     if partition.moves() {
         let why = match &consumed.member {
             None if !partition.has_moved => format!(
-                "it was committed without a member{ago}: by a program that does not join, such as Flink or Spark, or by a reset"
+                "it was committed without a member{ago}: by an application that does not join the group, such as Flink or Spark, or by a reset"
             ),
-            _ => "its committed offset is moving".to_owned(),
+            _ => "the committed offset is advancing".to_owned(),
         };
         return (Progress::Moving, why);
     }
     if let Some(wait) = partition.wait.filter(|_| consumed.member.is_some() && !partition.is_overdue()) {
         return (
             Progress::Moving,
-            format!("no commit is due yet: its records have waited for {}", span(wait.ms)),
+            format!("no commit is due yet: records have been unread for {}", span(wait.ms)),
         );
     }
     let standing = partition
@@ -373,18 +409,15 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
         .zip(consumed.committed)
         .map(|(wait, offset)| format!("at offset {offset} {}", wait.text()));
     if let Some(standing) = standing.as_ref().filter(|_| partition.wait.is_some_and(|it| it.restarts > 0)) {
-        return (Progress::Stuck, format!("{standing}: its members start, get no further, and go"));
+        return (Progress::Stuck, format!("{standing}: the consumers keep restarting without committing"));
     }
     if partition.awaits_rare_commit() {
-        let why = "its records are new, and Kafka Streams and Kafka Connect commit rarely";
+        let why = "the unread records are recent, and Kafka Streams and Kafka Connect commit infrequently";
         return (Progress::Moving, why.to_owned());
     }
     if partition.turn == Turn::Awaited {
-        let reader = consumed.member.as_ref().map_or("its reader", |member| &member.client_id);
-        return (
-            Progress::Moving,
-            format!("it waits its turn: {reader} is working through another partition"),
-        );
+        let reader = consumed.member.as_ref().map_or("its consumer", |member| &member.client_id);
+        return (Progress::Moving, format!("{reader} is processing the backlog of another partition first"));
     }
     // What is overdue needs no watch. An old commit alone says nothing: the topic may have been quiet until now.
     let is_overdue = partition.committed_ago.is_some_and(|ago| ago > partition.patience)
@@ -392,43 +425,44 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
     if partition.may_be_stuck() && !partition.is_watched && !is_overdue {
         return (
             Progress::Unknown,
-            "records wait; `ottla group why` watches whether they are read".to_owned(),
+            "there are unread records; `ottla group why` checks whether they are being consumed".to_owned(),
         );
     }
     let Some(member) = &consumed.member else {
         let why = match state {
             "Empty" if partition.is_read_outside => {
-                "the group has no members: start one, unless a program such as Flink reads without joining and commits rarely"
+                "the group has no members: start one, unless an application such as Flink reads without joining and commits infrequently"
             }
             "Empty" => "the group has no members: start one",
             "Stable" => "no member reads this topic",
             "NotReady" => "the group waits for the topics of its topology",
-            _ => "the group is rebalancing: nobody has the partition now",
+            _ => "the group is rebalancing: the partition is currently unassigned",
         };
         return (Progress::Stuck, why.to_owned());
     };
     if is_shared {
-        let why = match consumed.committed.zip(consumed.lag()) {
+        let why = match consumed.committed.zip(consumed.unread()) {
             Some((start, lag)) => format!(
-                "{lag} records from offset {start} on are not acknowledged: its members hang, are busy, or have released them, after which they wait for the group's backoff if it has one"
+                "{} from offset {start} on: the consumers are blocked or busy, or released records are waiting for the group's backoff",
+                counted(lag, "unacknowledged record")
             ),
             None => "no member has fetched from it yet".to_owned(),
         };
         return (Progress::Stuck, why);
     }
-    let last = match (consumed.committed, consumed.lag()) {
-        (Some(offset), Some(lag)) => format!("committed {offset} last{ago}, {lag} behind"),
+    let last = match (consumed.committed, consumed.unread()) {
+        (Some(offset), Some(lag)) => format!("last committed offset {offset}{ago} (lag {lag})"),
         _ => "has not committed anything yet".to_owned(),
     };
     let why = if partition.turn == Turn::Overdue {
-        "its program reads other partitions, and has paused this one or gives it no turn"
+        "the consumer is reading other partitions, and has paused or is starving this one"
     } else if consumed.committed.is_some() {
-        "its program hangs, is busy with a record, or does not commit"
+        "the consumer is blocked, is busy with a record, or does not commit"
     } else {
-        "no record has arrived since it started, or its program hangs or does not commit"
+        "no record has arrived since it started, or the consumer is blocked or does not commit"
     };
     let standing = standing.map(|text| format!("; {text}")).unwrap_or_default();
-    (Progress::Stuck, format!("{} has it and {last}: {why}{standing}", member.client_id))
+    (Progress::Stuck, format!("client {} {last}: {why}{standing}", member.client_id))
 }
 
 #[cfg(test)]
@@ -453,9 +487,11 @@ mod tests {
             log_end: end,
             member,
             lag_ms: None,
+            readable: Default::default(),
         };
         WatchedPartition {
             consumed,
+            is_stuck: None,
             told: None,
             commit_ms: None,
             committed_ago: None,
@@ -479,14 +515,18 @@ mod tests {
     fn a_partition_stands_for_a_reason() {
         let cases = [
             ("Stable", partition(Some(5), None, true), "stuck: the topic was deleted"),
-            ("Stable", partition(Some(5), Some(5), true), "done: all that is there"),
+            ("Stable", partition(Some(5), Some(5), true), "done: no unread records"),
             ("Stable", partition(Some(6), Some(5), true), "stuck: its offset 6 is beyond the end"),
-            ("Stable", partition(None, Some(0), true), "done: all that is there"),
+            ("Stable", partition(None, Some(0), true), "done: no unread records"),
             ("Empty", partition(Some(5), Some(9), false), "stuck: the group has no members"),
             ("Stable", partition(Some(5), Some(9), false), "stuck: no member reads"),
             ("PreparingRebalance", partition(None, Some(9), false), "stuck: the group is rebalancing"),
-            ("Stable", partition(None, Some(9), true), "stuck: app has it and has not committed anything"),
-            ("Stable", partition(Some(5), Some(9), true), "stuck: app has it and committed 5 last, 4 behind"),
+            ("Stable", partition(None, Some(9), true), "stuck: client app has not committed anything"),
+            (
+                "Stable",
+                partition(Some(5), Some(9), true),
+                "stuck: client app last committed offset 5 (lag 4)",
+            ),
         ];
         for (state, partition, expected) in cases {
             let judged = judged(state, &partition);
@@ -511,7 +551,7 @@ mod tests {
         partition.observe(5, Some(9));
         let (progress, why) = judge(GroupType::Share, "Stable", &partition);
         assert!(
-            progress == Progress::Stuck && why.starts_with("9 records from offset 5 on are not"),
+            progress == Progress::Stuck && why.starts_with("9 unacknowledged records from offset 5"),
             "{why}"
         );
         partition.observe(5, Some(8));
@@ -571,7 +611,7 @@ mod tests {
             why.find_turns();
             assert_eq!(verdicts(&why), ["moving", expected, "done", "stuck"], "{has_backlog} {waited_s}");
         }
-        assert!(why.verdict(&why.partitions[1]).1.ends_with("gives it no turn"));
+        assert!(why.verdict(&why.partitions[1]).1.ends_with("is starving this one"));
     }
 
     #[test]
@@ -601,14 +641,15 @@ mod tests {
     fn a_partition_moves_while_its_offset_advances() {
         let mut partition = partition(Some(5), Some(1005), true);
         partition.committed_ago = Some(Duration::from_secs(3600));
-        let expected = "stuck: app has it and committed 5 last, 60 min ago, 1000 behind: its program hangs";
+        let expected =
+            "stuck: client app last committed offset 5, 60 min ago (lag 1000): the consumer is blocked";
         assert!(judged("Stable", &partition).starts_with(expected), "{}", judged("Stable", &partition));
         partition.has_moved = true;
-        assert_eq!(judged("Stable", &partition), "moving: its committed offset is moving");
+        assert_eq!(judged("Stable", &partition), "moving: the committed offset is advancing");
         partition.has_moved = false;
         partition.committed_ago = Some(Duration::from_secs(4));
         assert!(judged("Stable", &partition).starts_with("stuck"), "a commit alone is no progress");
         partition.advanced_ago = partition.committed_ago;
-        assert_eq!(judged("Stable", &partition), "moving: its committed offset is moving");
+        assert_eq!(judged("Stable", &partition), "moving: the committed offset is advancing");
     }
 }

@@ -1,99 +1,175 @@
-//! Which of all groups are stuck, for lists. One coarse history picks the suspects, and only those are looked at.
+//! Which groups are stuck or fall behind, for lists. This only selects the groups that have a backlog. They are then judged by the same
+//! code and on the same history as in `ottla group why`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use ottla_client_sdk::internals::CollectMap as _;
-use ottla_client_sdk::{Admin, DescribedGroup, Error, GroupMember, GroupType};
+use futures_util::future::{BoxFuture, join_all};
+use ottla_client_sdk::{Admin, DescribedGroup, Error, GroupListing};
+use serde::Serialize;
 
-use super::course::Course;
+use super::course::{ATTEMPTS_APART_MS_MAX, BACKLOG_MS, Course, FINE_PARTITIONS_MAX};
 use super::shapes::Curve;
 use crate::history::{History, Kind, Measure, Query, Subject};
-use crate::lag;
+use crate::lag::{self, ConsumedPartition, ListedGroup};
 use crate::lookups::{Lookups, PATIENCE};
 
-const AGE_MAX: Duration = Duration::from_secs(300);
-const STEP: Duration = Duration::from_secs(20);
-/// A partition that has not advanced for this long makes its group a suspect.
-const QUIET_MS: i64 = 40_000;
-/// The most groups whose offsets are looked up.
-const SUSPECTS_MAX: usize = 200;
+/// The most groups whose offsets are looked up only for a survey.
+const LOOKED_UP_MAX: usize = 1000;
+/// The most batches of groups whose history is fetched. One takes some megabytes.
+const BATCHES_MAX: usize = 8;
 
-/// The ids of the groups that get nowhere, each with a short reason. It is empty for a cluster without a history.
-///
-/// # Errors
-/// Errors that keep all brokers from answering.
-pub fn stuck_groups(admin: &Admin) -> BoxFuture<'_, Result<BTreeMap<String, String>, Error>> {
-    Box::pin(async move {
-        let kinds = [Kind::Group, Kind::GroupPartition, Kind::Partition];
-        let query = Query { kinds: &kinds, age_max: AGE_MAX, step: STEP, ..Query::default() };
-        let Some(history) = History::ask(admin, &query).await? else { return Ok(BTreeMap::new()) };
-        let (listed, standing) = (admin.list_groups().await?, standing(&history));
-        let mut suspects: Vec<_> = listed
-            .iter()
-            .filter_map(|group| {
-                let counts = |measure| history.sum(&Subject::Group(group.id.clone()), measure, AGE_MAX).0 > 0;
-                let is_tried = group.state.as_deref() != Some("Empty")
-                    || counts(Measure::Joins)
-                    || counts(Measure::Commits);
-                // A member that hangs leaves no trace, just like one that has nothing to read.
-                let stands = standing.get(group.id.as_str()).copied();
-                (is_tried && stands != Some(false)).then_some((
-                    stands.is_none(),
-                    !counts(Measure::Joins),
-                    group,
-                ))
-            })
-            .collect();
-        suspects.sort_by_key(|(is_traceless, is_settled, _)| (*is_traceless, *is_settled));
-        let suspects: Vec<_> = suspects.into_iter().take(SUSPECTS_MAX).map(|(.., group)| group).collect();
-        let looked_up = lag::of_groups(&mut Lookups::partial(admin, PATIENCE), &suspects).await?;
-        let reasons = suspects.iter().filter_map(|listed| {
-            let found = looked_up.get(&listed.id)?;
-            let mut group = DescribedGroup::default();
-            (group.id, group.group_type) = (listed.id.clone(), listed.group_type);
-            group.protocol_type.clone_from(&listed.protocol_type);
-            group.members = vec![GroupMember::default(); found.members];
-            // A share group's start offset may stay while all else is acknowledged.
-            let is_done =
-                group.group_type == GroupType::Share && found.partitions.iter().all(|it| it.lag() == Some(0));
-            let reason = Course::new(&group, &found.partitions, &history, &history).stuck_reason();
-            Some((group.id, reason.filter(|_| !is_done)?))
-        });
-        Ok(reasons.collect_map())
-    })
+type Batch<'a> = Vec<(&'a DescribedGroup, &'a [ConsumedPartition])>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Status {
+    Normal,
+    FallingBehind,
+    /// With a text such as `at offset 5 of orders-0 (2 min)`.
+    Stuck(String),
 }
 
-/// For each group that has committed lately, whether it is behind and does not advance in some partition of its topics.
-fn standing(history: &History) -> BTreeMap<&str, bool> {
-    let mut ends: BTreeMap<&str, Vec<_>> = BTreeMap::new();
-    let mut read = Vec::new();
-    for subject in history.series.keys() {
-        match subject {
-            Subject::Partition(place) => {
-                let end = Curve::of(history, subject, Measure::LogEnd).around(history.now_ms() - QUIET_MS);
-                ends.entry(place.topic.as_str()).or_default().push((place, end));
+impl Status {
+    pub fn stuck_reason(&self) -> Option<&str> {
+        match self {
+            Status::Stuck(reason) => Some(reason),
+            Status::Normal | Status::FallingBehind => None,
+        }
+    }
+}
+
+/// A status in the JSON of all commands. All fields are null if it is unknown.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct StatusFields {
+    pub is_stuck: Option<bool>,
+    pub stuck_reason: Option<String>,
+    pub is_falling_behind: Option<bool>,
+}
+
+impl From<Option<&Status>> for StatusFields {
+    fn from(status: Option<&Status>) -> StatusFields {
+        StatusFields {
+            is_stuck: status.map(|it| it.stuck_reason().is_some()),
+            stuck_reason: status.and_then(Status::stuck_reason).map(str::to_owned),
+            is_falling_behind: status.map(|it| *it == Status::FallingBehind),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Survey {
+    /// By group id. Groups that could not be judged are missing, as all are in a cluster without a history.
+    pub statuses: BTreeMap<String, Status>,
+    /// Why groups are missing, if the cluster has a history.
+    pub gap: Option<String>,
+}
+
+impl Survey {
+    /// `listed` has the offsets of the groups, if the caller has looked them up.
+    pub fn of<'a>(
+        admin: &'a Admin,
+        groups: &'a [&GroupListing],
+        listed: Option<&'a BTreeMap<String, ListedGroup>>,
+    ) -> BoxFuture<'a, Survey> {
+        Box::pin(async move {
+            survey(admin, groups, listed).await.unwrap_or_else(|error| Survey::failed(&error.to_string()))
+        })
+    }
+
+    pub fn failed(why: &str) -> Survey {
+        Survey { gap: Some(format!("cannot determine which groups are stuck: {why}")), ..Survey::default() }
+    }
+}
+
+async fn survey(
+    admin: &Admin,
+    groups: &[&GroupListing],
+    listed: Option<&BTreeMap<String, ListedGroup>>,
+) -> Result<Survey, Error> {
+    let [attempts, backlog] =
+        [ATTEMPTS_APART_MS_MAX, 2 * BACKLOG_MS].map(|ms| Duration::from_millis(ms.unsigned_abs()));
+    let of_groups = Query { kinds: &[Kind::Group], age_max: attempts, step: attempts, ..Query::default() };
+    let of_logs = Query { kinds: &[Kind::Partition], age_max: backlog, ..Query::default() };
+    let (Some(of_groups), Some(of_logs)) =
+        tokio::try_join!(History::ask(admin, &of_groups), History::ask(admin, &of_logs))?
+    else {
+        return Ok(Survey::default());
+    };
+    let (mut statuses, mut active) = (BTreeMap::new(), Vec::new());
+    for &group in groups {
+        let has = |measure| of_groups.sum(&Subject::Group(group.id.clone()), measure, attempts).0 > 0;
+        if group.state.as_deref() != Some("Empty") || has(Measure::Joins) || has(Measure::Commits) {
+            active.push((has(Measure::Advanced), group));
+        } else {
+            statuses.insert(group.id.clone(), Status::Normal);
+        }
+    }
+    // If not all can be judged, those that have not advanced matter most.
+    active.sort_by_key(|(has_advanced, _)| *has_advanced);
+    let active: Vec<_> = active.into_iter().map(|(_, group)| group).collect();
+    let listed = match listed {
+        Some(listed) => listed,
+        None => {
+            &lag::of_groups(
+                &mut Lookups::partial(admin, PATIENCE),
+                &active[..active.len().min(LOOKED_UP_MAX)],
+            )
+            .await?
+        }
+    };
+    let mut suspects = Vec::new();
+    for group in active.iter().filter_map(|group| listed.get(&group.id)) {
+        if group.partitions.iter().any(|it| has_backlog(it, &of_logs)) {
+            suspects.push((&group.described, &group.partitions[..]));
+        } else {
+            statuses.insert(group.described.id.clone(), Status::Normal);
+        }
+    }
+    let batches = batches(suspects);
+    let asked: Vec<_> =
+        batches.iter().take(BATCHES_MAX).map(|batch| Course::histories(admin, batch)).collect();
+    for (histories, batch) in join_all(asked).await.into_iter().zip(&batches) {
+        let Some([of_groups, of_topics]) = histories else { continue };
+        for (group, partitions) in batch {
+            // Its coordinator always returns a series for a group that is asked for by name.
+            if of_groups.series.contains_key(&Subject::Group(group.id.clone())) {
+                statuses.insert(
+                    group.id.clone(),
+                    Course::new(group, partitions, &of_groups, &of_topics).status(),
+                );
             }
-            Subject::GroupPartition(group, place) => read.push((group.as_str(), place, subject)),
-            Subject::Topic(_) | Subject::Group(_) | Subject::Client(_) => {}
         }
     }
-    let mut standing = BTreeMap::new();
-    for of_topic in read.chunk_by(|a, b| a.0 == b.0 && a.1.topic == b.1.topic) {
-        let (group, place, _) = of_topic[0];
-        let stands = ends.get(place.topic.as_str()).into_iter().flatten().any(|(place, end)| {
-            let Ok(index) = of_topic.binary_search_by(|it| it.1.cmp(place)) else { return *end > Some(0) };
-            let step = Curve::of(history, of_topic[index].2, Measure::Committed).standstill();
-            step.is_some_and(|it| Some(it.value) < *end && history.now_ms() - it.end_ms >= QUIET_MS)
-        });
-        // Of an idle partition the end is unknown here.
-        let is_unknown = !ends.contains_key(place.topic.as_str());
-        if stands || !is_unknown {
-            *standing.entry(group).or_default() |= stands;
+    let gap = (statuses.len() < groups.len()).then(|| {
+        format!(
+            "only {} of {} groups were checked for being stuck, because there are too many or a broker did not respond",
+            statuses.len(),
+            groups.len()
+        )
+    });
+    Ok(Survey { statuses, gap })
+}
+
+/// Whether unread records may be older than [`BACKLOG_MS`]. A partition without a curve has been idle, so all its records are.
+fn has_backlog(partition: &ConsumedPartition, of_logs: &History) -> bool {
+    let ends = Curve::of(of_logs, &Subject::Partition(partition.place.clone()), Measure::LogEnd);
+    let earlier_end = ends.around(of_logs.now_ms() - BACKLOG_MS).or(partition.end);
+    !partition.is_caught_up() && partition.committed < earlier_end
+}
+
+/// Joins groups as long as each gets the resolution of the history that it would get alone.
+fn batches(groups: Batch<'_>) -> Vec<Batch<'_>> {
+    let (mut batches, mut count) = (Vec::<Batch<'_>>::new(), 0);
+    for group in groups {
+        count += group.1.len();
+        if let Some(batch) = batches.last_mut().filter(|_| count <= FINE_PARTITIONS_MAX) {
+            batch.push(group);
+        } else {
+            batches.push(vec![group]);
+            count = group.1.len();
         }
     }
-    standing
+    batches
 }
 
 #[cfg(test)]
@@ -103,19 +179,34 @@ mod tests {
     use super::*;
     use crate::why::shapes::tests::{draw, history};
 
-    #[test]
-    fn a_group_that_advances_everywhere_is_no_suspect() {
-        let mut history = history(120);
-        for index in 0..2 {
-            let place = TopicPartition::new("t", index);
-            draw(&mut history, &Subject::Partition(place.clone()), Measure::LogEnd, |s| s);
-            for (group, last) in [("well", 999), ("stuck", 5), ("half", 999)] {
-                let subject = Subject::GroupPartition(group.to_owned(), place.clone());
-                if group != "half" || index == 0 {
-                    draw(&mut history, &subject, Measure::Committed, |s| s.min(last));
-                }
-            }
+    fn partition(topic: &str, committed: i64) -> ConsumedPartition {
+        ConsumedPartition {
+            place: TopicPartition::new(topic, 0),
+            committed: Some(committed),
+            share_lag: None,
+            end: Some(120),
+            log_end: Some(120),
+            member: None,
+            lag_ms: None,
+            readable: lag::Readable::default(),
         }
-        assert_eq!(standing(&history), [("half", true), ("stuck", true), ("well", false)].into());
+    }
+
+    #[test]
+    fn old_unread_records_are_a_backlog_also_in_an_idle_partition() {
+        let mut history = history(120);
+        draw(&mut history, &Subject::Partition(TopicPartition::new("busy", 0)), Measure::LogEnd, |s| s);
+        let cases = [("busy", 115), ("busy", 100), ("idle", 119), ("idle", 120)];
+        assert_eq!(
+            cases.map(|(topic, offset)| has_backlog(&partition(topic, offset), &history)),
+            [false, true, true, false]
+        );
+    }
+
+    #[test]
+    fn a_large_group_does_not_coarsen_the_history_of_others() {
+        let (group, partitions) = (DescribedGroup::default(), vec![partition("t", 0); 501]);
+        let groups = [200, 300, 1, 501, 1].map(|count| (&group, &partitions[..count]));
+        assert_eq!(Vec::from_iter(batches(groups.into()).iter().map(Vec::len)), [2, 1, 1, 1]);
     }
 }

@@ -254,7 +254,7 @@ impl Evidence {
         let least = if self.is_known() { "" } else { "at least " };
         let written = self.written_ms.map(|ms| format!(", last written to {}", ago(ms))).unwrap_or_default();
         format!(
-            "partitions {}, offsets in use {least}{offsets}{written}{}",
+            "partitions {}, retained offsets {least}{offsets}{written}{}",
             self.partitions_count,
             rates.unwrap_or_default()
         )
@@ -274,31 +274,19 @@ fn written_ms(
     seen.chain(stamped.filter(|ms| (0..=now_ms() + SILENT_MS).contains(ms))).max()
 }
 
-fn leaders(topics: &[Topic]) -> Leaders {
-    let mut leaders = Leaders::default();
-    for topic in topics {
-        for partition in &topic.partitions {
-            if let Some(leader) = partition.leader {
-                leaders.add(leader, TopicPartition { topic: topic.name.clone(), partition: partition.index });
-            }
-        }
-    }
-    leaders
-}
-
 async fn offsets(
     admin: &Admin,
     topics: &[Topic],
     position: Position,
 ) -> BTreeMap<TopicPartition, FoundOffset> {
     let mut lookups = Lookups::partial(admin, PATIENCE);
-    lookups.offsets(&leaders(topics), position, Isolation::Uncommitted).await.unwrap_or_default()
+    lookups.offsets(&Leaders::of(topics), position, Isolation::Uncommitted).await.unwrap_or_default()
 }
 
 async fn logs(admin: &Admin, topics: &[Topic]) -> BTreeMap<TopicPartition, Log> {
     // In this order, no start is beyond its end.
     let starts = offsets(admin, topics, Position::Beginning).await;
-    let ends = Lookups::partial(admin, PATIENCE).ends(&leaders(topics)).await.unwrap_or_default();
+    let ends = Lookups::partial(admin, PATIENCE).ends(&Leaders::of(topics)).await.unwrap_or_default();
     let logs = ends.into_iter().filter_map(|(place, end)| {
         let log = Log { start: starts.get(&place)?.offset, stable: end.offset, end: end.log_end };
         Some((place, log))

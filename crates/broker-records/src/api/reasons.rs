@@ -8,6 +8,7 @@ use ottla_broker_clients::observations::recent::Sender;
 use ottla_broker_clients::security::authorization::refusal;
 use ottla_cluster::acl::ResourceType;
 use ottla_cluster::controller::protection_text;
+use ottla_partition::PartitionError;
 use ottla_protocol::generated::create_topics::CreatableTopicResult;
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::wire::{ResponseError, Subject};
@@ -29,6 +30,15 @@ pub(super) fn patience_ms(api: ApiKey, code: ErrorCode, subject: &Subject<'_>) -
     Some(match code {
         // It is how versions are negotiated (KIP-511).
         E::UnsupportedVersion if api == ApiKey::ApiVersions => return None,
+        // These are steps of every join (KIP-394) and every rebalance, however often those happen.
+        E::MemberIdRequired => return None,
+        E::RebalanceInProgress
+            if matches!(api, ApiKey::Heartbeat | ApiKey::JoinGroup | ApiKey::SyncGroup) =>
+        {
+            return None;
+        }
+        // The partition has the requested leader already.
+        E::ElectionNotNeeded => return None,
         // The login tells it, with the user and a reason that the client does not get.
         E::SaslAuthenticationFailed => return None,
         // That something does not exist answers the question, and refuses nothing.
@@ -54,7 +64,6 @@ pub(super) fn patience_ms(api: ApiKey, code: ErrorCode, subject: &Subject<'_>) -
         | E::ShareSessionLimitReached => 0,
         // These come with rebalances and new leaders, and clients go on by themselves.
         E::RebalanceInProgress
-        | E::MemberIdRequired
         | E::IllegalGeneration
         | E::StaleMemberEpoch
         | E::OutOfOrderSequenceNumber
@@ -145,7 +154,7 @@ fn missing_right(call: &Call, kind: ResourceType) -> Option<String> {
     let api = call.key;
     let (_, operation) = call.rights.iter().find(|(of, _)| *of == kind)?;
     let or_create = if api == ApiKey::Metadata { ", and Create to have a missing one created" } else { "" };
-    Some(format!("the user lacks a right: {} needs {operation:?} on the {kind:?}{or_create}", api.name()))
+    Some(format!("{} requires the {operation:?} permission on the {kind:?}{or_create}", api.name()))
 }
 
 fn explain(call: &Call, code: ErrorCode, subject: &Subject<'_>) -> Option<String> {
@@ -160,7 +169,7 @@ fn explain(call: &Call, code: ErrorCode, subject: &Subject<'_>) -> Option<String
             state.config.transactions.machine.timeout_ms_max
         ),
         ErrorCode::OffsetMetadataTooLarge => format!(
-            "the text that is committed with an offset exceeds offset.metadata.max.bytes ({})",
+            "the offset's metadata exceeds offset.metadata.max.bytes ({})",
             groups.offset_metadata_bytes_max
         ),
         ErrorCode::GroupMaxSizeReached if call.key == ApiKey::JoinGroup => format!(
@@ -170,8 +179,17 @@ fn explain(call: &Call, code: ErrorCode, subject: &Subject<'_>) -> Option<String
         ErrorCode::InvalidRequest if call.key == ApiKey::JoinGroup => {
             "the member's subscription or one of its names is longer than a group can store".into()
         }
-        ErrorCode::PolicyViolation if call.key == ApiKey::DeleteRecords && state.image().is_protected(subject.topic) => {
-            protection_text(subject.topic, "its records cannot be deleted")
+        ErrorCode::PolicyViolation if call.key == ApiKey::DeleteRecords => {
+            let image = state.image();
+            match image.topic_by_name(subject.topic)? {
+                _ if image.is_protected(subject.topic) => protection_text(subject.topic, "its records cannot be deleted"),
+                topic if topic.is_sealed() => PartitionError::Sealed.to_string(),
+                topic if topic.is_closed() => PartitionError::Closed.to_string(),
+                _ => PartitionError::CompactedOnly.to_string(),
+            }
+        }
+        ErrorCode::InvalidTopicException if call.key == ApiKey::DeleteRecords => {
+            "records cannot be deleted from an internal topic".into()
         }
         ErrorCode::InconsistentGroupProtocol => {
             "the member has no assignor (partition.assignment.strategy) in common with the others, or the group is of another type".into()
@@ -193,7 +211,7 @@ fn explain(call: &Call, code: ErrorCode, subject: &Subject<'_>) -> Option<String
             let offered = state.authentication.offered(&call.connection);
             let offered: Vec<&str> = offered.iter().map(|name| name.as_str()).collect();
             match code {
-                _ if offered.is_empty() => "the listener has no logins: set security.protocol to PLAINTEXT or SSL".into(),
+                _ if offered.is_empty() => "the listener does not use SASL: set security.protocol to PLAINTEXT or SSL".into(),
                 ErrorCode::IllegalSaslState => return None,
                 _ => format!("sasl.mechanism must be one that the listener offers: {}", offered.join(", ")),
             }
@@ -213,5 +231,13 @@ mod tests {
             patience_ms(ApiKey::Produce, ErrorCode::NotEnoughReplicas, &subject)
         });
         assert_eq!(patience, [Some(0), Some(ERROR_PATIENCE_MS)]);
+    }
+
+    #[test]
+    fn steps_of_a_rebalance_are_never_errors_but_failing_commits_are() {
+        let patience = |api, code| patience_ms(api, code, &Subject::default());
+        assert_eq!(patience(ApiKey::JoinGroup, ErrorCode::MemberIdRequired), None);
+        assert_eq!(patience(ApiKey::Heartbeat, ErrorCode::RebalanceInProgress), None);
+        assert_eq!(patience(ApiKey::OffsetCommit, ErrorCode::RebalanceInProgress), Some(ERROR_PATIENCE_MS));
     }
 }

@@ -20,9 +20,12 @@ use crate::failure::UNREACHABLE;
 /// Files of certificates that cannot be used.
 pub async fn check(options: &ClientOptions, bootstrap: &Reached, limit: Duration) -> Result<Vec<Check>> {
     if bootstrap.cluster.brokers.is_empty() {
-        let check =
-            Step::Advertised.at(&bootstrap.address).failed(UNREACHABLE, "the cluster names no broker");
-        return Ok(vec![check.remedy("wait until one has started, and give all of them this listener")]);
+        let check = Step::Advertised
+            .at(&bootstrap.address)
+            .failed(UNREACHABLE, "the cluster's metadata lists no brokers");
+        return Ok(vec![
+            check.remedy("wait until a broker has started, and configure this listener on all brokers"),
+        ]);
     }
     let checks =
         bootstrap.cluster.brokers.iter().map(|broker| check_broker(options, bootstrap, broker, limit));
@@ -70,10 +73,12 @@ async fn check_broker(
         (Some(Ok(false)), _) => misled("another broker of the cluster answers").remedy(own_address),
         (_, Some(twin)) => misled(&format!("clients also look for broker {}", twin.id)).remedy(own_address),
         (None | Some(Err(Error::Unsupported { .. })), None) => {
-            step.ok(format!("{told}, where the same cluster answers; the broker does not tell its id"))
+            step.ok(format!("{told}, where the same cluster answers; the broker does not report its id"))
         }
         (Some(Err(error)), None) => step
-            .warning(format!("{told}, where the same cluster answers, but not whether it is this broker"))
+            .warning(format!(
+                "{told}, where the same cluster answers, but the broker's id could not be verified"
+            ))
             .evidence(without_advice(&error)),
     })
 }
@@ -86,7 +91,9 @@ fn remedy(bootstrap: &str, advertised: &str, is_unknown: bool) -> String {
             || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified())
     };
     let cause = if is_unknown {
-        format!("{far} may be the name of a container or a service, which only its own network knows")
+        format!(
+            "{far} may be the name of a container or a service, which resolves only inside its own network"
+        )
     } else if is_local(far) && !is_local(near) {
         format!("to a client, {far} is its own machine or container, not the broker's")
     } else if far == near || is_local(far) {

@@ -37,7 +37,7 @@ fn judge(broker: &Broker, storage: RemoteStorage) -> Option<Check> {
         },
         (Some(place), Some(problem)) => {
             step.failed(UNHEALTHY, format!("broker {id} cannot use {place}")).evidence(problem).remedy(
-                "check the bucket, and the broker's address and credentials for it: meanwhile its disks may fill up, and old records be unreadable",
+                "check the bucket, and the broker's address and credentials for it: until this is fixed, its disks may fill up and old records may be unreadable",
             )
         }
         (None, Some(problem)) => step

@@ -54,7 +54,7 @@ impl Step {
 
     /// This step, skipped because another one has failed.
     pub fn unreached(self, address: &str) -> Check {
-        self.at(address).skipped("needs the step that failed")
+        self.at(address).skipped("an earlier step failed")
     }
 }
 

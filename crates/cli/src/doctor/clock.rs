@@ -19,20 +19,18 @@ pub async fn check(reached: &Reached) -> Check {
     let asked_ms = now_ms();
     let quorum = match reached.probe.admin().describe_quorum().await {
         Ok(quorum) => quorum,
-        Err(Error::Unsupported { .. }) => return step.skipped("the broker has no API that shows a clock"),
+        Err(Error::Unsupported { .. }) => return step.skipped("the broker does not report its time"),
         Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
-            return step.skipped("only users with Describe on the cluster are shown a clock");
+            return step.skipped("comparing clocks requires the Describe permission on the cluster");
         }
         Err(error) => {
-            return step
-                .skipped("the controller, whose clock is compared, does not answer")
-                .evidence(without_advice(&error));
+            return step.skipped("the controller is not responding").evidence(without_advice(&error));
         }
     };
     let answered_ms = now_ms();
     let leader = quorum.voters.iter().find(|voter| Some(voter.id) == quorum.leader);
     let Some(leader) = leader.filter(|leader| leader.last_fetch_ms > 0) else {
-        return step.skipped("the controller does not tell its time");
+        return step.skipped("the controller does not report its time");
     };
     // The leader has read its clock at some time between the two readings here.
     let ahead_ms = leader.last_fetch_ms - leader.last_fetch_ms.min(answered_ms).max(asked_ms);
@@ -43,6 +41,6 @@ pub async fn check(reached: &Reached) -> Check {
     let way = if ahead_ms > 0 { "ahead of" } else { "behind" };
     let shown = |ms| time_text(ms).unwrap_or_else(|| format!("{ms} ms"));
     step.warning(format!("{whose} is {} {way} this machine's", duration_text(ahead_ms.unsigned_abs())))
-        .evidence(format!("there it is {}, here {}", shown(leader.last_fetch_ms), shown(answered_ms)))
-        .remedy("set both by NTP: records' timestamps, retention, tokens and certificates depend on them")
+        .evidence(format!("controller time {}, local time {}", shown(leader.last_fetch_ms), shown(answered_ms)))
+        .remedy("synchronize both clocks with NTP: record timestamps, retention, tokens and certificates depend on them")
 }

@@ -33,7 +33,11 @@ pub struct Reached {
 impl Reached {
     /// Says which cluster answers at the address.
     pub fn identity(&self) -> String {
-        format!("{} is of cluster {}", self.address, self.cluster.id.as_deref().unwrap_or("without an id"))
+        format!(
+            "{} belongs to cluster {}",
+            self.address,
+            self.cluster.id.as_deref().unwrap_or("without an id")
+        )
     }
 }
 
@@ -99,8 +103,9 @@ impl Attempt<'_> {
         let found: Vec<SocketAddr> = match within(self.limit, lookup_host(self.address)).await {
             Ok(found) => found.take(IP_ADDRESSES_MAX).collect(),
             Err(error) => {
-                let check = step.failed(UNREACHABLE, format!("the name {host} is not known here"));
-                let remedy = "check its spelling; names of containers and of services are only known inside their network";
+                let check = step.failed(UNREACHABLE, format!("cannot resolve the host name {host}"));
+                let remedy =
+                    "check its spelling; container and service names resolve only inside their network";
                 self.checks.push(check.evidence(error).remedy(remedy));
                 return None;
             }
@@ -108,7 +113,7 @@ impl Attempt<'_> {
         let listed: Vec<String> = found.iter().map(|one| one.ip().to_string()).collect();
         self.checks.push(step.ok(match host.parse::<IpAddr>() {
             Ok(_) => format!("{host} is an IP address"),
-            Err(_) => format!("{host} is {}", listed.join(", ")),
+            Err(_) => format!("{host} resolves to {}", listed.join(", ")),
         }));
         Some(found)
     }
@@ -123,11 +128,11 @@ impl Attempt<'_> {
         }
         let errors: Vec<io::Error> = tried.into_iter().filter_map(Result::err).collect();
         let check = match errors.iter().any(|error| error.kind() == ErrorKind::ConnectionRefused) {
-            true => step.failed(UNREACHABLE, "nothing listens at this port").remedy(
+            true => step.failed(UNREACHABLE, "nothing is listening on this port").remedy(
                 "start the broker, or compare host and port with its `listeners`; a container's port has to be published",
             ),
             false => step.failed(UNREACHABLE, "the port cannot be reached").remedy(
-                "check that the machine is running, and that routes and firewalls let this one connect to it",
+                "check that the machine is running, and that routes and firewalls allow connections to it",
             ),
         };
         let evidence = found.iter().zip(errors).map(|(one, error)| format!("{one}: {error}"));
@@ -157,10 +162,12 @@ impl Attempt<'_> {
         let check = if has_tls && other.is_ok() {
             tls.failed(UNREACHABLE, "the listener does not use TLS")
                 .evidence("a broker answers there without it; no password was sent")
-                .remedy("use the port of a listener with SSL or SASL_SSL, or leave --tls, --ca and --certificate out")
+                .remedy(
+                    "use the port of a listener with SSL or SASL_SSL, or omit --tls, --ca and --certificate",
+                )
         } else if !has_tls && (other.is_ok() || speaks_tls) {
             tls.failed(UNREACHABLE, "the listener requires TLS")
-                .remedy("say --tls, or --ca FILE if its certificate is from an authority of your own")
+                .remedy("use --tls, or --ca FILE if its certificate is signed by a private CA")
         } else if first_line.starts_with("HTTP/") {
             protocol
                 .failed(UNREACHABLE, "this is a web server, such as a broker's port for health and metrics")
@@ -168,7 +175,7 @@ impl Attempt<'_> {
                 .remedy(other_port)
         } else if !speaks_tls && !first_line.is_empty() {
             protocol
-                .failed(UNREACHABLE, "what listens there is not a broker")
+                .failed(UNREACHABLE, "the server on this port is not a broker")
                 .evidence(format!("it answers {first_line:?}"))
                 .remedy(other_port)
         } else if matches!(error, Error::Connection { source: ClientError::Tls { .. }, .. }) {
@@ -177,13 +184,13 @@ impl Attempt<'_> {
             )
         } else if matches!(error, Error::Connection { source: ClientError::Timeout(_), .. }) {
             protocol.failed(UNREACHABLE, "the port accepts connections, but nothing answers").remedy(
-                "check that it is a broker's port, and that the broker does not hang; --timeout waits longer",
+                "check that it is a broker's port, and that the broker does not hang, or increase --timeout",
             )
         } else {
             let certificate = if has_tls { "; it may also require --certificate FILE" } else { "" };
-            protocol.failed(UNREACHABLE, "the connection ends without a broker's answer").remedy(format!(
-                "see the broker's log: it may be starting, or have too many connections, or a proxy or a published \
-                 port of a container leads to where it does not listen{certificate}"
+            protocol.failed(UNREACHABLE, "the connection was closed without a response").remedy(format!(
+                "the broker may be starting or have too many connections, or a proxy or a published \
+                 port of a container forwards to the wrong address{certificate}"
             ))
         };
         check.evidence(said)
@@ -209,12 +216,12 @@ impl Attempt<'_> {
         };
         let is_exposed = !self.options.has_tls() && !peer.ip().is_loopback();
         self.checks.push(match (mechanism, self.options.user()) {
-            (None, _) => step.ok("the listener asks for none"),
+            (None, _) => step.ok("the listener does not require authentication"),
             (Some(mechanism @ ("PLAIN" | "OAUTHBEARER")), _) if is_exposed => step
-                .warning(format!("logged in by {mechanism}, which shows the secret to the network"))
-                .remedy("use a listener with SASL_SSL, and say --tls"),
-            (Some(mechanism), Some(user)) => step.ok(format!("logged in as {user} by {mechanism}")),
-            (Some(mechanism), None) => step.ok(format!("logged in by {mechanism}")),
+                .warning(format!("authenticated with {mechanism}, which sends the credentials unencrypted"))
+                .remedy("use a listener with SASL_SSL, and use --tls"),
+            (Some(mechanism), Some(user)) => step.ok(format!("authenticated as {user} with {mechanism}")),
+            (Some(mechanism), None) => step.ok(format!("authenticated with {mechanism}")),
         });
         Some(Reached { address: self.address.to_owned(), probe: own.unwrap_or(anonymous), cluster })
     }
@@ -232,27 +239,27 @@ fn refusal(step: Check, error: &Error, mechanism: Option<&str>, offered: &[Strin
     });
     let ways = match ways.collect::<Vec<_>>().join(", or ") {
         ways if ways.is_empty() => "use a listener with PLAIN, SCRAM or OAUTHBEARER".to_owned(),
-        ways => format!("say {ways}"),
+        ways => format!("use {ways}"),
     };
     match (error, mechanism) {
         (Error::Token { .. }, _) => step
-            .failed(failure::of_cluster(error), "there is no token to log in with")
+            .failed(failure::of_cluster(error), "cannot obtain an OAuth token")
             .evidence(error)
             .remedy("check --oauth-endpoint, --oauth-client-id, the secret and the scope, or the token's file"),
         (Error::Login { .. }, None) => {
-            step.failed(REFUSED, "the listener requires a login, but none was given").evidence(offers).remedy(ways)
+            step.failed(REFUSED, "the listener requires authentication, but no credentials were given").evidence(offers).remedy(ways)
         }
         (Error::Login { reason, .. }, Some(_)) if offered.is_empty() => step
-            .failed(REFUSED, "a login was given, but the listener asks for none")
+            .failed(REFUSED, "credentials were given, but the listener does not use SASL")
             .evidence(reason)
-            .remedy("use the port of a listener with SASL, or leave the login out: --user, OTTLA_USER, the profile's"),
+            .remedy("use the port of a listener with SASL, or remove the credentials from --user, OTTLA_USER and the profile"),
         (Error::Login { .. }, Some(mechanism)) if !offered.iter().any(|name| name == mechanism) => {
             step.failed(REFUSED, format!("the listener does not offer {mechanism}")).evidence(offers).remedy(ways)
         }
         (Error::Login { reason, .. }, Some("OAUTHBEARER")) => step
-            .failed(REFUSED, "the broker refuses the token")
+            .failed(REFUSED, "the broker rejected the token")
             .evidence(reason)
-            .remedy("compare its issuer, audience and expiry with the broker's sasl.oauthbearer.*; the broker's log says which is wrong"),
+            .remedy("compare its issuer, audience and expiry with the broker's sasl.oauthbearer.*; `ottla errors` shows an administrator which check failed"),
         (Error::Login { reason, .. }, Some(mechanism)) => {
             let users = match mechanism {
                 "PLAIN" => "the users of PLAIN are in the listener's sasl.jaas.config",
@@ -262,9 +269,9 @@ fn refusal(step: Check, error: &Error, mechanism: Option<&str>, offered: &[Strin
             check.evidence(reason).remedy(format!("check both; {users}"))
         }
         _ => step
-            .failed(UNREACHABLE, "the broker stops answering before it describes the cluster")
+            .failed(UNREACHABLE, "the broker did not return the cluster's metadata")
             .evidence(without_advice(error))
-            .remedy("see the broker's log: it may be starting, or cut off from its controller; --timeout waits longer"),
+            .remedy("the broker may be starting, or unable to reach its controller: try again, or increase --timeout"),
     }
 }
 
@@ -281,12 +288,12 @@ fn tls_reason(error: &Error) -> Option<&str> {
 /// What mends the certificate that the client's reason speaks of; `None` if it speaks of none.
 fn certificate_remedy(reason: &str) -> Option<&'static str> {
     let remedies = [
-        ("requires a certificate", "say --certificate FILE, and --key-file FILE if the key is not in it"),
+        ("requires a certificate", "use --certificate FILE, and --key-file FILE if the key is not in it"),
         (
             "this side's",
-            "say --certificate FILE with one that is valid, and from an authority in the broker's trust store",
+            "use --certificate FILE with a valid certificate from a CA in the broker's trust store",
         ),
-        ("trusted authority", "say --ca FILE with the authority that has signed the broker's certificate"),
+        ("trusted authority", "use --ca FILE with the CA that signed the broker's certificate"),
         (
             "certificate is for",
             "connect by a name that is in the certificate, or add this one to its subjectAltName",

@@ -23,9 +23,9 @@ pub async fn of_remote(settings: &RegistrySettings, limit: Duration) -> Check {
     let step = Step::Registry.at(&remote.to_string());
     match Registry::remote(&remote).reach().await {
         Ok(()) => step.ok(format!("the registry at {remote} answers")),
-        Err(error) => step
-            .failed(exit_code(&error.clone().into()), error.to_string())
-            .remedy("check --registry, its login (--registry-user, --registry-token-file) and --registry-ca"),
+        Err(error) => step.failed(exit_code(&error.clone().into()), error.to_string()).remedy(
+            "check --registry, its credentials (--registry-user, --registry-token-file) and --registry-ca",
+        ),
     }
 }
 

@@ -20,7 +20,7 @@ pub async fn of_topic(options: &ClientOptions, reached: &Reached, topic: &str, m
             Some(ErrorCode::UnknownTopicOrPartition) => {
                 let create = format!("`ottla topic create {}` creates it", shell_word(topic));
                 let check = step.failed(NOT_FOUND, format!("topic {topic} does not exist"));
-                return check.remedy(format!("`ottla topic list` shows the topics there are, {create}"));
+                return check.remedy(format!("`ottla topic list` lists the existing topics, {create}"));
             }
             _ => return unanswered(step, &error),
         },
@@ -67,25 +67,26 @@ pub async fn of_group(options: &ClientOptions, reached: &Reached, group: &str, i
     };
     let who = options.user().unwrap_or("this user");
     if allowed.contains(&Operation::Read) {
-        return step.ok(format!("{who} may read in group {group}"));
+        return step.ok(format!("{who} may consume in group {group}"));
     }
-    let check = step.failed(REFUSED, format!("{who} may not read in group {group}"));
+    let check = step.failed(REFUSED, format!("{who} may not consume in group {group}"));
     check.evidence(listed(&allowed)).remedy(grant(options.user(), "read", "group", group))
 }
 
 fn listed(allowed: &[Operation]) -> String {
     let names: Vec<&str> = allowed.iter().map(|operation| operation.name()).collect();
     match names.is_empty() {
-        true => "not even Describe is allowed, so the broker does not tell whether it exists".to_owned(),
+        true => "the Describe permission is missing too, so the broker does not reveal whether it exists"
+            .to_owned(),
         false => format!("allowed: {}", names.join(", ")),
     }
 }
 
 fn unanswered(step: Check, error: &Error) -> Check {
     match error {
-        Error::Unsupported { .. } => step.skipped("the broker is too old to tell a user's rights"),
+        Error::Unsupported { .. } => step.skipped("the broker is too old to report a user's permissions"),
         _ => step
-            .failed(failure::of_cluster(error), "the broker does not tell the rights")
+            .failed(failure::of_cluster(error), "cannot determine the user's permissions")
             .evidence(without_advice(error)),
     }
 }

@@ -34,10 +34,10 @@ pub struct ResetArgs {
     /// Only these partitions, for example 0,3 or 0-5
     #[arg(short, long, value_parser = arguments::partitions)]
     partitions: Option<Partitions>,
-    /// The place in the log to which the offsets are set
-    #[arg(long, value_name = "PLACE", group = "where", allow_hyphen_values = true, value_parser = parse_offset_spec, long_help = format!("The place in the log to which the offsets are set. A place is {OFFSET_SPEC_FORMS}"))]
+    /// The offset or time to reset to
+    #[arg(long, value_name = "PLACE", group = "where", allow_hyphen_values = true, value_parser = parse_offset_spec, long_help = format!("The offset or time to reset to. It can be {OFFSET_SPEC_FORMS}"))]
     to: Option<OffsetSpec>,
-    /// Moves the offset by this number of records, forward or (with a minus) back
+    /// Shifts the offsets by this number; a negative number moves them back
     #[arg(long, value_name = "COUNT", group = "where", allow_hyphen_values = true)]
     shift: Option<i64>,
     /// Creates a share group if the group does not exist
@@ -80,13 +80,13 @@ pub async fn run(args: ResetArgs, session: &mut Session) -> Result<()> {
     // Checked before the offsets are fetched, since they may not be stable while members commit.
     reset::refuse_members(&group)?;
     if args.share && group.group_type != GroupType::Share {
-        bail!("group {} is a {} group: leave --share out", args.group, group.group_type);
+        bail!("group {} is a {} group: omit --share", args.group, group.group_type);
     }
     let committed =
         if is_new_group && args.share { Committed::new() } else { reset::committed(&admin, &group).await? };
     let places = places(&args, &admin, &committed).await?;
     if places.is_empty() {
-        bail!("group {} has committed nothing: name topics with --topic", args.group);
+        bail!("group {} has no committed offsets: specify topics with --topic", args.group);
     }
     let target =
         args.to.map(Target::To).or(args.shift.map(Target::Shift)).expect("clap requires one of them");
@@ -99,7 +99,7 @@ pub async fn run(args: ResetArgs, session: &mut Session) -> Result<()> {
     for (place, committed, outcome) in &plan.partitions {
         let (new, lag) = match *outcome {
             Outcome::Set { offset, lag } => (offset, lag),
-            Outcome::NothingToShift => bail!("{place}: there is no committed offset to shift: say --to"),
+            Outcome::NothingToShift => bail!("{place}: there is no committed offset to shift: use --to"),
             Outcome::Unanswered => continue,
         };
         let (topic, partition) = (place.topic.to_string(), place.partition);
@@ -128,12 +128,12 @@ pub async fn run(args: ResetArgs, session: &mut Session) -> Result<()> {
         Column::new("partition", "PARTITION"),
         Column::new("committed", "COMMITTED"),
         Column::new("new", "NEW"),
-        Column::new("lag", "LAG THEN"),
+        Column::new("lag", "NEW LAG"),
         Column::new("result", "RESULT"),
     ];
     session.out.rows(&columns, &rows, "no partitions")?;
     if args.dry_run {
-        session.out.line("nothing was changed; leave --dry-run out to do it")?;
+        session.out.line("nothing was changed; run without --dry-run to apply the reset")?;
     }
     Ok(())
 }
@@ -160,7 +160,7 @@ async fn places(args: &ResetArgs, admin: &Admin, committed: &Committed) -> Resul
             let lack =
                 format!("group {} has no offsets for partitions {}", args.group, Partitions(vain.clone()));
             if places.is_empty() {
-                bail!(NotFound(format!("{lack}: `ottla group describe` shows those that it has")));
+                bail!(NotFound(format!("{lack}: `ottla group describe` lists its offsets")));
             } else if !vain.is_empty() {
                 remark(&format!("ottla: {lack}"));
             }

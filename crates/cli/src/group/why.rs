@@ -5,8 +5,9 @@ use anyhow::Result;
 use ottla_admin::lookups::Lookups;
 use ottla_admin::times::time_text;
 use ottla_admin::why::group::{self, Surroundings};
-use ottla_admin::why::progress::{COMMITS_APART_MAX, Outlook, Why, state_meaning};
-use ottla_client_sdk::{Admin, Cause, DescribedGroup, GroupEvent, GroupExplanation, GroupType};
+use ottla_admin::why::progress::{COMMITS_APART_MAX, Outlook, Progress, Why, state_meaning};
+use ottla_admin::why::stuck::{Status, StatusFields};
+use ottla_client_sdk::{Admin, DescribedGroup, GroupEvent, GroupExplanation, GroupType};
 use serde::Serialize;
 
 use crate::output::{Column, Highlight, remark};
@@ -25,6 +26,9 @@ struct EventRow<'a> {
     member_id: Option<&'a str>,
     client_id: Option<&'a str>,
     text: &'a str,
+    /// How many events the row stands for, and the time of the first.
+    #[serde(skip)]
+    repeats: (usize, i64),
 }
 
 #[derive(Serialize)]
@@ -33,6 +37,8 @@ struct OutlookRow<'a> {
     group: &'a str,
     known_since_ms: i64,
     catch_up_ms: Option<i64>,
+    #[serde(flatten)]
+    status: StatusFields,
 }
 
 /// A partition.
@@ -44,7 +50,9 @@ struct PartitionRow<'a> {
     partition: i32,
     /// `moving`, `done` or `stuck`.
     progress: &'static str,
+    is_stuck: Option<bool>,
     lag: Option<i64>,
+    unread: Option<i64>,
     held_back: Option<i64>,
     member_id: Option<&'a str>,
     previous_member_id: Option<&'a str>,
@@ -61,26 +69,34 @@ pub async fn run(id: &str, session: &mut Session) -> Result<()> {
     let admin = session.admin();
     // These come first also because a group that does not exist may have some.
     let mut found = group::findings(&admin, id).await?;
-    let shown = found.iter().take_while(|finding| !finding.is_hint).count();
+    let shown = found.iter().take_while(|finding| Why::is_final(finding)).count();
     findings::show("finding", Some(id), &found[..shown], &mut session.out)?;
     let mut why = Why::ask(&mut Lookups::complete(&admin), id).await;
     if let Ok(why) = &mut why {
-        // Where the cluster has no history, only a watch shows whether somebody reads.
-        if found.iter().any(|finding| finding.cause == Cause::NobodyReads.name()) {
-            watch(why, &admin).await?;
-        }
+        watch(why, &admin).await?;
         why.revise(&mut found);
     }
     findings::show("finding", Some(id), &found[shown..], &mut session.out)?;
     let around = Surroundings::of(&session.client, id, &found, why.as_ref().ok()).await;
     findings::show("topic-finding", Some(id), &around.topic_findings, &mut session.out)?;
+    let first = found.iter().chain(&around.topic_findings).min_by_key(|finding| finding.is_hint);
+    if let (None, Ok(why)) = (first, &why) {
+        session.out.paragraph("", &summary(why, &around))?;
+        session.out.line("")?;
+    }
     errors::show_related(&around.errors, &mut session.out)?;
-    let mut why = why?;
-    watch(&mut why, &admin).await?;
+    let why = why?;
+    let status = why.status();
     headline(&why.group, why.explanation.as_ref(), session)?;
     if let Some(Outlook { known_since_ms, catch_up_ms, sentences }) = why.outlook() {
         if session.out.is_json() {
-            session.out.json(&OutlookRow { kind: "outlook", group: id, known_since_ms, catch_up_ms })?;
+            session.out.json(&OutlookRow {
+                kind: "outlook",
+                group: id,
+                known_since_ms,
+                catch_up_ms,
+                status: status.as_ref().into(),
+            })?;
         }
         sentences.iter().try_for_each(|sentence| session.out.paragraph("", sentence))?;
     }
@@ -88,12 +104,57 @@ pub async fn run(id: &str, session: &mut Session) -> Result<()> {
         events(id, &explanation.events, session)?;
         session.out.line("")?;
     }
-    show(&why, session)
+    show(&why, session)?;
+    // The tables may have pushed the finding off the screen.
+    session.out.line("")?;
+    if let Some(Status::Stuck(reason)) = status.filter(|_| first.is_some_and(|it| it.record.is_none())) {
+        session.out.paragraph("", &format!("The group is stuck {reason}."))?;
+    }
+    Ok(session.out.paragraph("", &first.map_or_else(|| summary(&why, &around), findings::headline))?)
+}
+
+/// The result for a group without findings.
+fn summary(why: &Why, around: &Surroundings) -> String {
+    let verdicts = why.partitions.iter().map(|partition| why.verdict(partition));
+    let halted: Vec<_> =
+        verdicts.filter(|(it, _)| matches!(it, Progress::Waiting | Progress::Stuck)).collect();
+    match halted.first() {
+        Some((_, reason)) => {
+            format!("No progress in {} of {} partitions: {reason}.", halted.len(), why.partitions.len())
+        }
+        None if around.errors.entries.is_empty() => "No problems found.".to_owned(),
+        None => "No findings, but check the recent errors.".to_owned(),
+    }
+}
+
+/// Keeps only the latest of three or more equal events, with their number and the time of the first. Member ids change with every restart, so
+/// they are not compared.
+fn folded(events: &[GroupEvent]) -> Vec<(&GroupEvent, (usize, i64))> {
+    let key = |event: &GroupEvent| {
+        let mut words: Vec<&str> = event.text.split(' ').collect();
+        for index in 1..words.len() {
+            if matches!(words[index - 1], "member" | "replaced") {
+                words[index] = "";
+            }
+        }
+        (event.kind.clone(), event.client_id.clone(), words.join(" "))
+    };
+    let keys: Vec<_> = events.iter().map(key).collect();
+    let rows = events.iter().enumerate().filter_map(|(index, event)| {
+        let same: Vec<usize> = (0..keys.len()).filter(|other| keys[*other] == keys[index]).collect();
+        match same[..] {
+            [first, _, .., last] => {
+                (index == last).then_some((event, (same.len(), events[first].timestamp_ms)))
+            }
+            _ => Some((event, (1, event.timestamp_ms))),
+        }
+    });
+    rows.collect()
 }
 
 async fn watch(why: &mut Why, admin: &Admin) -> Result<()> {
     if why.may_be_stuck() {
-        remark(&format!("watching the commits of the members for {} s", COMMITS_APART_MAX.as_secs()));
+        remark(&format!("watching the group's commits for {} s", COMMITS_APART_MAX.as_secs()));
         why.watch(admin).await?;
     }
     Ok(())
@@ -119,16 +180,21 @@ fn headline(
     if explanation.is_none() {
         session.out.paragraph(
             "",
-            "this broker keeps no explanations (Ottla's do); the following is derived from offsets and members",
+            "this cluster does not record group events; the following is derived from offsets and members",
         )?;
     }
     Ok(())
 }
 
 fn events(id: &str, events: &[GroupEvent], session: &mut Session) -> Result<()> {
+    let events = match session.out.is_json() {
+        true => events.iter().map(|event| (event, (1, event.timestamp_ms))).collect(),
+        false => folded(events),
+    };
     let rows: Vec<EventRow> = events
-        .iter()
-        .map(|event| EventRow {
+        .into_iter()
+        .map(|(event, repeats)| EventRow {
+            repeats,
             kind: "event",
             group: id,
             time: time_text(event.timestamp_ms).unwrap_or_else(|| "-".to_owned()),
@@ -149,12 +215,17 @@ fn events(id: &str, events: &[GroupEvent], session: &mut Session) -> Result<()> 
             _ => Highlight::Plain,
         }),
     ];
-    let text = ("WHAT HAPPENED", |row: &EventRow| row.text.to_owned());
+    let text = ("WHAT HAPPENED", |row: &EventRow| match row.repeats {
+        (1, _) => row.text.to_owned(),
+        (count, first_ms) => {
+            format!("{} ({count} times since {})", row.text, time_text(first_ms).unwrap_or_default())
+        }
+    });
     session.out.rows_with_sentences(
         &columns,
         &rows,
         text,
-        "nothing happened since its coordinator started",
+        "no events since the group's coordinator started",
     )?;
     Ok(())
 }
@@ -172,7 +243,9 @@ fn show(why: &Why, session: &mut Session) -> Result<()> {
                 group: &why.group.id,
                 topic: consumed.place.topic.as_str(),
                 partition: consumed.place.partition,
-                progress: progress.name(),
+                progress: if session.out.is_json() { progress.name() } else { progress.label() },
+                is_stuck: partition.is_stuck,
+                unread: consumed.unread(),
                 lag: consumed.lag(),
                 held_back: consumed.held_back(),
                 member_id: consumed.member.as_ref().map(|member| member.id.as_str()),
@@ -188,9 +261,10 @@ fn show(why: &Why, session: &mut Session) -> Result<()> {
         Column::new("partition", "PARTITION"),
         Column::new("progress", "PROGRESS").highlight(|progress| match progress.as_str() {
             Some("stuck") => Highlight::Bad,
+            Some("waiting") => Highlight::Doubtful,
             _ => Highlight::Good,
         }),
-        Column::new("lag", "LAG"),
+        Column::new("unread", "LAG"),
     ];
     columns.extend(super::held_back_column(rows.iter().map(|row| row.held_back)));
     columns.extend([Column::new("since_generation", "SINCE"), Column::new("member_id", "MEMBER").brief()]);
@@ -202,4 +276,29 @@ fn show(why: &Why, session: &mut Session) -> Result<()> {
         "no partitions: nothing is assigned or committed",
     )?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_crash_loop_is_folded_and_other_events_stay() {
+        let texts = [
+            "a-1 joined",
+            "a-1 left (closed)",
+            "a-2 joined",
+            "a-2 left (poll timeout)",
+            "a-3 joined",
+            "a-3 left (closed)",
+        ];
+        let events = (0..).zip(texts).map(|(ms, text)| {
+            let mut event = GroupEvent::default();
+            (event.timestamp_ms, event.text) = (ms, format!("member {text}"));
+            event
+        });
+        let events = Vec::from_iter(events);
+        let rows = folded(&events).into_iter().map(|(event, repeats)| (event.timestamp_ms, repeats));
+        assert_eq!(Vec::from_iter(rows), [(1, (1, 1)), (3, (1, 3)), (4, (3, 0)), (5, (1, 5))]);
+    }
 }

@@ -23,7 +23,7 @@ const DRAW_INTERVAL: Duration = Duration::from_millis(200);
 const LATE_AFTER: Duration = Duration::from_secs(4);
 /// The most sentences under a table.
 const REMARKS_MAX: usize = 4;
-const FOOTER: &str = "q or Ctrl-C ends";
+const FOOTER: &str = "Press q or Ctrl-C to quit";
 
 struct Section {
     view: View,

@@ -1,7 +1,6 @@
 //! The three tables: their rows, columns and orders.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -9,7 +8,6 @@ use clap::ValueEnum;
 use ottla_admin::activity::{self, Activity, Coverage, GroupActivity, Samples};
 use ottla_admin::times::ago;
 use ottla_admin::units::{bytes_text, compact_text, duration_text};
-use ottla_admin::why::stuck::stuck_groups;
 use ottla_client_sdk::Admin;
 use serde::Serialize;
 use serde_json::Value;
@@ -58,7 +56,7 @@ impl Sort {
             Sort::In => &["bytes_in_per_second"],
             Sort::Out => &["bytes_out_per_second"],
             Sort::Records => &["records_in_per_second", "records_out_per_second"],
-            Sort::Lag => &["lag_min"],
+            Sort::Lag => &["unread_min"],
             Sort::Connections => &["new_connections"],
             Sort::Producers => &["new_producer_ids"],
             Sort::Throttled => &["throttled_share"],
@@ -107,12 +105,13 @@ impl Look {
         let window = duration_text((self.coverage.window_ms + 500) / 1000 * 1000);
         let rates = match (self.coverage.is_sampled, self.coverage.window_ms) {
             _ if count == 0 => return format!("no {kind}s"),
-            (true, 0) => "rates come with the next sample".to_owned(),
+            (true, 0) => "waiting for a second sample".to_owned(),
             (true, _) => format!("sampled over {window}"),
             (false, _) => format!("over the last {window}"),
         };
         let part = if shown < count { format!(", {shown} of {count}") } else { String::new() };
-        format!("{kind}s by {}{part}, {rates}", self.sort.name())
+        let gap = if self.coverage.gaps.is_empty() { "" } else { " (incomplete)" };
+        format!("{kind}s by {}{part}, {rates}{gap}", self.sort.name())
     }
 }
 
@@ -125,15 +124,6 @@ struct Row<'a, T> {
     known_since_ms: i64,
     is_sampled: bool,
     is_complete: bool,
-}
-
-#[derive(Serialize)]
-struct GroupRow {
-    #[serde(flatten)]
-    row: GroupActivity,
-    /// `None` if the cluster does not tell.
-    is_stuck: Option<bool>,
-    stuck_reason: Option<String>,
 }
 
 impl View {
@@ -172,11 +162,7 @@ impl View {
                 topics.rows.retain(|row| selection.has_internal || !row.is_internal);
                 sorted(topics, sort).map(Some)
             }
-            View::Groups => {
-                let (groups, stuck) =
-                    tokio::join!(activity::groups(admin, selection.window, samples), stuck_groups(admin));
-                marked(groups?, stuck.map_err(|error| error.to_string()), sort).map(Some)
-            }
+            View::Groups => marked(activity::groups(admin, selection.window, samples).await?, sort).map(Some),
             View::Clients => {
                 activity::clients(admin, selection.window).await?.map(|it| sorted(it, sort)).transpose()
             }
@@ -214,9 +200,7 @@ impl View {
                     Value::Bool(true) => Highlight::Bad,
                     _ => Highlight::Plain,
                 }),
-                Column::new("lag_min", "LAG").written(|row, key| {
-                    Some(format!("{}{}", row[key].as_i64()?, if row["lag"].is_null() { "+" } else { "" }))
-                }),
+                crate::group::lag_column(),
                 Column::new("lag_trend", "TREND").written(trend_text).highlight(|trend| {
                     match trend.as_str() {
                         Some("rising") => Highlight::Doubtful,
@@ -260,23 +244,12 @@ fn sorted<T: Serialize>(Activity { rows, coverage }: Activity<T>, sort: Sort) ->
     Ok(Look { rows, sort, coverage, stuck: Vec::new() })
 }
 
-fn marked(
-    Activity { rows, mut coverage }: Activity<GroupActivity>,
-    stuck: Result<BTreeMap<String, String>, String>,
-    sort: Sort,
-) -> Result<Look> {
-    coverage.gaps.extend(stuck.as_ref().err().map(|why| format!("which groups are stuck is unknown: {why}")));
-    let stuck = stuck.ok().filter(|_| !coverage.is_sampled);
-    let rows = rows.into_iter().map(|row| GroupRow {
-        is_stuck: stuck.as_ref().map(|stuck| stuck.contains_key(&row.group)),
-        stuck_reason: stuck.as_ref().and_then(|stuck| stuck.get(&row.group).cloned()),
-        row,
+fn marked(groups: Activity<GroupActivity>, sort: Sort) -> Result<Look> {
+    let sentences = groups.rows.iter().filter_map(|GroupActivity { group, status, .. }| {
+        let reason = status.stuck_reason.as_ref()?;
+        Some(format!("group {group} is stuck {reason}; see `ottla group why {}`", shell_word(group)))
     });
-    let look = sorted(Activity { rows: rows.collect(), coverage }, sort)?;
-    let sentences = stuck.iter().flatten().map(|(group, reason)| {
-        format!("group {group} is stuck: {reason}; `ottla group why {}` says more", shell_word(group))
-    });
-    Ok(Look { stuck: sentences.collect(), ..look })
+    Ok(Look { stuck: sentences.collect(), ..sorted(groups, sort)? })
 }
 
 /// What is seldom does not look like nothing.
@@ -284,8 +257,8 @@ fn rate_text(rate: f64) -> String {
     if rate > 0.0 && rate < 0.1 { "<0.1".to_owned() } else { compact_text(rate) }
 }
 
-fn state_text(row: &Value, key: &str) -> Option<String> {
-    Some(if row[key] == true { "STUCK" } else { row["state"].as_str().unwrap_or("-") }.to_owned())
+fn state_text(row: &Value, _key: &str) -> Option<String> {
+    Some(crate::group::mark(row).or(row["state"].as_str()).unwrap_or("-").to_owned())
 }
 
 fn trend_text(row: &Value, key: &str) -> Option<String> {
@@ -296,6 +269,7 @@ fn trend_text(row: &Value, key: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use ottla_admin::activity::{TopicActivity, Trend};
+    use ottla_admin::why::stuck::Status;
 
     use super::*;
     use crate::options::{Color, OutputFormat};
@@ -336,15 +310,18 @@ mod tests {
             members: Some(1),
             offsets_per_second: Some(0.0),
             lag: None,
-            lag_min: Some(95),
+            lag_min: Some(99),
+            unread: None,
+            unread_min: Some(95),
+            status: None.into(),
             lag_change_per_second: Some(1.5),
             lag_trend: Some(Trend::Rising),
         };
-        let look = |is_sampled, stuck| {
-            let coverage = Coverage { is_sampled, ..Coverage::default() };
-            marked(Activity { rows: vec![behind.clone()], coverage }, stuck, Sort::Lag).unwrap()
+        let look = |status: Option<Status>| {
+            let rows = vec![GroupActivity { status: status.as_ref().into(), ..behind.clone() }];
+            marked(Activity { rows, coverage: Coverage::default() }, Sort::Lag).unwrap()
         };
-        let stuck = look(false, Ok([("my app".to_owned(), "at offset 5".to_owned())].into()));
+        let stuck = look(Some(Status::Stuck("at offset 5".to_owned())));
         assert_eq!(
             OutputWriter::new(OutputFormat::Text, Color::Never).fitted(
                 &View::Groups.columns(false),
@@ -356,13 +333,9 @@ mod tests {
                 "my app  STUCK  95+  rising 1.5/s          0        1  classic"
             ]
         );
-        assert_eq!(stuck.stuck, ["group my app is stuck: at offset 5; `ottla group why 'my app'` says more"]);
-        assert_eq!(look(false, Ok(BTreeMap::new())).rows[0]["is_stuck"], false);
-        assert_eq!(look(true, Ok(BTreeMap::new())).rows[0]["is_stuck"], Value::Null);
-        let failed = look(false, Err("no answer".to_owned()));
-        assert_eq!(
-            (&failed.rows[0]["is_stuck"], &failed.rows[0]["is_complete"]),
-            (&Value::Null, &false.into())
-        );
+        assert_eq!(stuck.stuck, ["group my app is stuck at offset 5; see `ottla group why 'my app'`"]);
+        assert_eq!(look(Some(Status::Normal)).rows[0]["is_stuck"], false);
+        assert_eq!(look(None).rows[0]["is_stuck"], Value::Null);
+        assert_eq!(state_text(&look(Some(Status::FallingBehind)).rows[0], "").unwrap(), "FALLING BEHIND");
     }
 }

@@ -36,7 +36,7 @@ pub async fn run(name: &str, session: &mut Session) -> Result<()> {
     out.paragraph("", &format!("topic {name}: {}", why.summary?))?;
     match &why.writers {
         Some(all) => writers(all, out),
-        None => Ok(out.line("this cluster does not tell who writes")?),
+        None => Ok(out.line("this cluster does not report a topic's producers")?),
     }
 }
 
@@ -64,5 +64,5 @@ fn writers(writers: &[TopicWriter], out: &mut OutputWriter) -> Result<()> {
     if rows.iter().any(|row| row.transactional_id.is_some()) {
         columns.push(Column::new("transactional_id", "TRANSACTIONAL ID"));
     }
-    Ok(out.rows(&columns, &rows, "the brokers name no writer")?)
+    Ok(out.rows(&columns, &rows, "no recent producers")?)
 }

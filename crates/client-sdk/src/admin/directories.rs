@@ -78,6 +78,9 @@ impl Admin {
                     ErrorCode::InvalidReplicaAssignment => {
                         format!("log directory {path} of broker {broker} is cordoned")
                     }
+                    ErrorCode::PolicyViolation => format!(
+                        "broker {broker} has too many directory assignments for partitions that do not exist: create the partition first"
+                    ),
                     _ => format!("log directory {path} of broker {broker}"),
                 }),
             };

@@ -11,6 +11,7 @@ mod group_types;
 mod groups;
 mod nodes;
 mod operations;
+pub(crate) mod peek;
 mod quorum;
 mod quotas;
 mod registry;

@@ -111,6 +111,24 @@ impl FetchedBatches {
         }
     }
 
+    /// The last offset of the first complete batch with visible records, if there is one. No record is decoded.
+    pub fn first_visible_batch(mut self) -> Result<Option<i64>, BatchError> {
+        loop {
+            let rest = self.bytes.slice(self.at..);
+            let header = match BatchHeader::parse(&rest) {
+                Ok(header) if header.size_bytes() <= rest.len() => header,
+                Ok(_) | Err(BatchError::Truncated { .. }) => return Ok(None),
+                Err(error) => return Err(error),
+            };
+            if header.records_count > 0
+                && self.is_shown(&header, &rest.slice(HEADER_BYTES..header.size_bytes()))?
+            {
+                return Ok(Some(header.last_offset().0));
+            }
+            self.at += header.size_bytes();
+        }
+    }
+
     /// Appends the visible records of one batch.
     fn open(
         &mut self,

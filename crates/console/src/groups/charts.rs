@@ -51,7 +51,7 @@ pub(super) async fn cards(visit: &Visit, id: &str, partitions: &[ConsumedPartiti
     let asked =
         if topics.is_empty() { Ok(None) } else { curves::ask(&visit.admin(), query, series_count).await };
 
-    let (records, time) = (Lag::in_records(partitions), Lag::in_time(partitions));
+    let (records, time) = (Lag::unread(partitions), Lag::in_time(partitions));
     let [sampled_records, sampled_time] =
         visit.remember(|memory: &mut Memory| memory.add(id, times::now_ms(), [records, time]));
     let lag_card = |name: &str, points| {
@@ -99,20 +99,38 @@ fn card(title: &str, unit: Unit, now: Lag, mut series: Series, why: &str) -> Mar
     chart::card(title, unit, &[series])
 }
 
-/// The lag at the end of each interval, in the partitions of which both offsets are known then.
+/// The lag at the end of each interval. Times for which a partition's history is missing are left out: a partial sum would look like a jump.
 fn lags(history: &History, id: &str, partitions: &[ConsumedPartition]) -> Vec<(i64, f64)> {
-    let mut sums: BTreeMap<i64, f64> = BTreeMap::new();
-    for ConsumedPartition { place, .. } in partitions {
-        let ends = history.intervals(&Subject::Partition(place.clone()), Measure::LogEnd);
-        let ends: BTreeMap<i64, i64> = ends.map(|(_, at_ms, end)| (at_ms, end)).collect();
-        let subject = Subject::GroupPartition(id.to_owned(), place.clone());
-        for (_, at_ms, committed) in history.intervals(&subject, Measure::Committed) {
-            if let Some(end) = ends.get(&at_ms) {
-                *sums.entry(at_ms).or_default() += (end - committed).max(0) as f64;
+    let (mut sums, mut missing) = (BTreeMap::<i64, f64>::new(), BTreeSet::new());
+    for ConsumedPartition { place, readable, .. } in partitions {
+        let (log, own) =
+            (Subject::Partition(place.clone()), Subject::GroupPartition(id.to_owned(), place.clone()));
+        let [starts, ends, offsets] =
+            [(&log, Measure::LogStart), (&log, Measure::LogEnd), (&own, Measure::Committed)].map(
+                |(subject, measure)| {
+                    BTreeMap::from_iter(
+                        history.intervals(subject, measure).map(|(_, at_ms, level)| (at_ms, level)),
+                    )
+                },
+            );
+        let since_ms = history.series.get(&own).map_or(0, |series| series.since_ms);
+        for at_ms in &history.times_ms {
+            match (offsets.get(at_ms), ends.get(at_ms)) {
+                (Some(committed), Some(end)) => {
+                    let next = *committed.max(starts.get(at_ms).unwrap_or(&0));
+                    let is_caught_up = readable.none_from.is_some_and(|offset| next >= offset);
+                    *sums.entry(*at_ms).or_default() +=
+                        if is_caught_up { 0.0 } else { (end - next).max(0) as f64 };
+                }
+                // The group had not committed yet.
+                (None, _) if *at_ms > since_ms => {}
+                _ => {
+                    missing.insert(*at_ms);
+                }
             }
         }
     }
-    sums.into_iter().collect()
+    sums.into_iter().filter(|(at_ms, _)| !missing.contains(at_ms)).collect()
 }
 
 #[cfg(test)]
@@ -122,11 +140,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lag_of_the_past_begins_with_the_first_commit() {
+    fn the_lag_of_the_past_begins_with_the_first_commit_and_has_no_partial_sums() {
         let places = [0, 1].map(|index| TopicPartition::new("t", index));
         let logs = places.clone().map(Subject::Partition);
         let offsets = places.clone().map(|place| Subject::GroupPartition("g".to_owned(), place));
-        let history = curves::tests::history(
+        let mut history = curves::tests::history(
             &[0, 5, 10, 15],
             &[
                 (&logs[0], Measure::LogEnd, &[10, 20, 30]),
@@ -143,8 +161,11 @@ mod tests {
             log_end: None,
             member: None,
             lag_ms: None,
+            readable: Default::default(),
         });
         assert_eq!(lags(&history, "g", &partitions), [(10, 19.0), (15, 25.0)]);
+        history.series.get_mut(&logs[0]).unwrap().curves.insert(Measure::LogEnd, vec![-1, -1, 30]);
+        assert_eq!(lags(&history, "g", &partitions), [(15, 25.0)], "the earlier leader is down");
     }
 
     #[test]

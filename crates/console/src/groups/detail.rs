@@ -82,7 +82,7 @@ async fn details(visit: &Visit, id: &str, described: Result<&Why, &Error>) -> Ma
     let group = &why.group;
     let mut partitions: Vec<_> = why.partitions.iter().map(|partition| partition.consumed.clone()).collect();
     lag::measure_time(&visit.client, &mut partitions).await;
-    let (records, time) = (Lag::in_records(&partitions), Lag::in_time(&partitions));
+    let (records, time) = (Lag::unread(&partitions), Lag::in_time(&partitions));
     let charts = charts::cards(visit, &group.id, &partitions).await;
     html! {
         div.stats {
@@ -179,7 +179,7 @@ fn partitions_card(visit: &Visit, why: &Why, partitions: &[ConsumedPartition]) -
         }
     }
     let paging = Paging::new(visit, partitions.len());
-    let lag_max = partitions.iter().filter_map(ConsumedPartition::lag).max();
+    let lag_max = partitions.iter().filter_map(ConsumedPartition::unread).max();
     let lag_ms_max = partitions.iter().filter_map(|progress| progress.lag_ms).max();
     let bar = |value: Option<i64>, max: Option<i64>, format: fn(i64) -> String| {
         html! {
@@ -210,9 +210,9 @@ fn partitions_card(visit: &Visit, why: &Why, partitions: &[ConsumedPartition]) -
             readers.get(&one.place).map(|(client, _)| *client).into(),
             one.committed.into(),
             one.end.into(),
-            one.lag().into(),
+            one.unread().into(),
             one.lag_ms.into(),
-            why.verdict(watched).0.name().into(),
+            why.verdict(watched).0.label().into(),
             Key::Unknown,
         ]
     });
@@ -235,7 +235,7 @@ fn partitions_card(visit: &Visit, why: &Why, partitions: &[ConsumedPartition]) -
                 }
                 td.num { (offset(progress.committed)) }
                 td.num { (offset(progress.end)) }
-                td.num.nowrap { (bar(progress.lag(), lag_max, count_text)) (held_back(progress.held_back())) }
+                td.num.nowrap { (bar(progress.unread(), lag_max, count_text)) (held_back(progress.held_back())) }
                 td.num.nowrap { (bar(progress.lag_ms, lag_ms_max, duration_text)) }
                 (progress::cell(why, watched))
                 td { @if !visit.read_only { div.row.setting-actions {

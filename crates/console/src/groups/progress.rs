@@ -5,6 +5,7 @@ use ottla_admin::refusals;
 use ottla_admin::why::Finding;
 use ottla_admin::why::group::Surroundings;
 use ottla_admin::why::progress::{Progress, WatchedPartition, Why};
+use ottla_admin::why::stuck::Status;
 use ottla_client_sdk::GroupEvent;
 
 use crate::format;
@@ -29,6 +30,7 @@ fn verdict(why: &Why, findings: &[Finding], around: &Surroundings) -> Markup {
     let verdicts: Vec<_> = why.partitions.iter().map(|partition| why.verdict(partition)).collect();
     let with =
         |wanted| verdicts.iter().filter(move |(progress, _)| *progress == wanted).map(|(_, reason)| reason);
+    let (status, halted) = (why.status(), || with(Progress::Stuck).chain(with(Progress::Waiting)));
     let has_errors = around
         .errors
         .entries
@@ -37,22 +39,23 @@ fn verdict(why: &Why, findings: &[Finding], around: &Surroundings) -> Markup {
     let all_findings = || findings.iter().chain(&around.topic_findings);
     let (tone, title, text) = if all_findings().any(|finding| !finding.is_hint) {
         return html! {};
-    } else if let Some(reason) = with(Progress::Stuck).next() {
-        let title =
-            format!("No progress in {} of {} partitions", with(Progress::Stuck).count(), verdicts.len());
+    } else if let Some(reason) = status.as_ref().and_then(Status::stuck_reason) {
+        (Tone::Warn, "Stuck".to_owned(), reason)
+    } else if let Some(reason) = halted().next() {
+        let title = format!("No progress in {} of {} partitions", halted().count(), verdicts.len());
         (Tone::Warn, title, reason.as_str())
     } else if has_errors {
         (
             Tone::Warn,
             "Recent errors".to_owned(),
-            "brokers have refused its clients, or producers to its topics",
+            "brokers have returned errors to its consumers, or to producers of its topics",
         )
     } else if let Some(reason) = with(Progress::Unknown).next() {
         (Tone::Neutral, "Progress is unknown".to_owned(), reason.as_str())
     } else if all_findings().next().is_some() {
         return html! {};
     } else {
-        (Tone::Ok, "No findings".to_owned(), "none of the usual causes keeps this group from reading")
+        (Tone::Ok, "No findings".to_owned(), "no problems were detected for this group")
     };
     page::notice(tone, html! { strong { (title) } ": " (with_code(text)) "." })
 }
@@ -61,11 +64,12 @@ pub(super) fn cell(why: &Why, partition: &WatchedPartition) -> Markup {
     let (progress, reason) = why.verdict(partition);
     let tone = match progress {
         Progress::Moving | Progress::Done => Tone::Ok,
+        Progress::Waiting => Tone::Warn,
         Progress::Stuck => Tone::Bad,
         Progress::Unknown => Tone::Neutral,
     };
     let assigned = partition.told.as_ref().map(|told| &told.reason);
-    html! { td title=[assigned] { (page::badge(tone, progress.name())) div.muted.small { (with_code(&reason)) } } }
+    html! { td title=[assigned] { (page::badge(tone, progress.label())) div.muted.small { (with_code(&reason)) } } }
 }
 
 /// The most recent first.

@@ -1,10 +1,8 @@
-//! The groups that get nowhere, wherever groups are listed.
-
-use std::collections::BTreeMap;
+//! The groups that are stuck or fall behind, wherever groups are listed.
 
 use maud::{Markup, html};
 use ottla_admin::lookups::PATIENCE;
-use ottla_admin::why::stuck::stuck_groups;
+use ottla_admin::why::stuck::{Status, Survey};
 use ottla_client_sdk::{Admin, GroupListing};
 
 use crate::page::{self, Tone};
@@ -15,60 +13,71 @@ use crate::why::with_code;
 /// How many the overview names.
 const NAMED_MAX: usize = 10;
 
-/// Their ids, each with the reason.
-pub(crate) struct Stuck(Result<BTreeMap<String, String>, String>);
+pub(crate) struct Stuck(Survey);
 
 impl Stuck {
     /// Only all brokers together list the groups, and one that has just died must not hold up a page.
     pub async fn ask(admin: &Admin) -> Stuck {
-        Stuck(match tokio::time::timeout(2 * PATIENCE, stuck_groups(admin)).await {
-            Ok(found) => found.map_err(|error| error.to_string()),
-            Err(_late) => Err("a broker does not answer in time".to_owned()),
-        })
+        let survey = async {
+            match admin.list_groups().await {
+                Ok(groups) => Survey::of(admin, &Vec::from_iter(&groups), None).await,
+                Err(error) => Survey::failed(&error.to_string()),
+            }
+        };
+        let survey = tokio::time::timeout(2 * PATIENCE, survey).await;
+        Stuck(survey.unwrap_or_else(|_late| Survey::failed("a broker did not respond in time")))
     }
 
-    fn reason(&self, group: &GroupListing) -> Option<&String> {
-        self.0.as_ref().ok()?.get(&group.id)
+    /// The rank, tone and text of a group's badge, if it has one.
+    fn mark(&self, group: &GroupListing) -> Option<(i64, Tone, &'static str)> {
+        match self.0.statuses.get(&group.id)? {
+            Status::Stuck(_) => Some((0, Tone::Bad, "Stuck")),
+            Status::FallingBehind => Some((1, Tone::Warn, "Falling behind")),
+            Status::Normal => None,
+        }
     }
 
     /// What is searched of a group's state.
     pub fn words(&self, group: &GroupListing) -> String {
-        format!("{} {}", if self.reason(group).is_some() { "stuck" } else { "" }, state(group))
+        format!("{} {}", self.mark(group).map_or("", |(.., text)| text).to_lowercase(), state(group))
     }
 
-    /// Stuck groups come first.
+    /// Stuck groups come first, then those that fall behind.
     pub fn key(&self, group: &GroupListing) -> Key {
-        if self.reason(group).is_some() { Key::Number(0) } else { group.state.as_deref().into() }
+        self.mark(group).map_or_else(|| group.state.as_deref().into(), |(rank, ..)| rank.into())
     }
 
-    /// The state of a group. It is green only if the group is not stuck.
+    /// The state of a group. It is green only if the group keeps up.
     pub fn cell(&self, group: &GroupListing) -> Markup {
-        let reason = self.reason(group);
+        let status = self.0.statuses.get(&group.id);
+        let reason = status.and_then(Status::stuck_reason);
         let tone = match state(group) {
-            "Stable" if self.0.is_ok() && reason.is_none() => Tone::Ok,
+            "Stable" if status.map_or(self.0.gap.is_none(), |it| *it == Status::Normal) => Tone::Ok,
             "Stable" | "Empty" | "unknown" => Tone::Neutral,
             "Dead" => Tone::Bad,
             _ => Tone::Warn,
         };
         html! {
             td {
-                @if reason.is_some() { (page::badge(Tone::Bad, "Stuck")) " " }
+                @if let Some((_, tone, text)) = self.mark(group) { (page::badge(tone, text)) " " }
                 (page::badge(tone, state(group)))
                 @if let Some(reason) = reason { div.muted.small { (with_code(reason)) } }
             }
         }
     }
 
-    /// Why no group is marked, if the brokers have not told.
+    /// Why marks may be missing.
     pub fn gap(&self) -> Markup {
-        html! { @if let Err(error) = &self.0 { p.muted.small { "It is unknown which groups are stuck: " (error) "." } } }
+        html! { @if let Some(gap) = &self.0.gap { p.muted.small { "Incomplete: " (gap) "." } } }
     }
 
     /// Nothing if no group is stuck.
     pub fn notice(&self, visit: &Visit) -> Markup {
-        let Some(groups) = self.0.as_ref().ok().filter(|groups| !groups.is_empty()) else {
+        let groups: Vec<_> =
+            self.0.statuses.iter().filter_map(|(id, it)| Some((id, it.stuck_reason()?))).collect();
+        if groups.is_empty() {
             return self.gap();
-        };
+        }
         page::notice(
             Tone::Warn,
             html! {
@@ -79,6 +88,7 @@ impl Stuck {
                         li { a href=(visit.link("/groups", &[("sort", "state")])) { "and " (groups.len() - NAMED_MAX) " more" } }
                     }
                 }
+                (self.gap())
             },
         )
     }
@@ -94,12 +104,19 @@ mod tests {
 
     #[test]
     fn a_stuck_group_is_not_green_and_comes_first() {
-        let [well, held] = ["a", "b"].map(|id| {
+        let [well, held, slow] = ["a", "b", "c"].map(|id| {
             let mut group = GroupListing::default();
             (group.id, group.state) = (id.to_owned(), Some("Stable".to_owned()));
             group
         });
-        let stuck = Stuck(Ok([("b".to_owned(), "at offset 5".to_owned())].into()));
+        let statuses = [
+            ("a", Status::Normal),
+            ("b", Status::Stuck("at offset 5".to_owned())),
+            ("c", Status::FallingBehind),
+        ];
+        let stuck =
+            Stuck(Survey { statuses: statuses.map(|(id, it)| (id.to_owned(), it)).into(), gap: None });
+        assert!(stuck.cell(&slow).0.contains(">Falling behind<") && stuck.key(&slow) < stuck.key(&well));
         assert!(stuck.cell(&well).0.contains("badge ok") && !stuck.words(&well).contains("stuck"));
         let cell = stuck.cell(&held).0;
         assert!(

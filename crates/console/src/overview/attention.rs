@@ -19,10 +19,10 @@ fn look(trouble: Trouble) -> (Tone, &'static str) {
     }
 }
 
-/// The worst come first.
+/// Users' topics come first, and among them the worst.
 pub(super) fn card(visit: &Visit, troubled: &[Troubled]) -> Markup {
     let mut troubled: Vec<&Troubled> = troubled.iter().collect();
-    troubled.sort_by_key(|one| one.trouble);
+    troubled.sort_by_key(|one| (one.is_internal, one.trouble));
     let table =
         Table::named(visit, "attention", ["Topic", "#Partition", "Trouble", "Leader", "Replicas", "In sync"]);
     table.sort(&mut troubled, |Troubled { trouble, topic, partition, .. }| {

@@ -58,7 +58,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
             type_name(one.group.group_type, &one.group.protocol_type).into(),
             one.members().into(),
             one.partitions.len().into(),
-            Lag::in_records(&one.partitions).least().into(),
+            Lag::unread(&one.partitions).least().into(),
             Key::Unknown,
         ]
     });

@@ -67,11 +67,14 @@ fn doctor_says_what_listens_at_an_address() {
     );
 
     // With an empty label, no name server is asked.
-    doctor("kafka..invalid:9092", &[]).ends(4).has("name", "failed", "not known").has("port", "skipped", "");
+    doctor("kafka..invalid:9092", &[])
+        .ends(4)
+        .has("name", "failed", "cannot resolve")
+        .has("port", "skipped", "");
     let closed = local(free_port());
     doctor(&closed, &["--topic", "t"])
         .ends(4)
-        .has("port", "failed", "nothing listens")
+        .has("port", "failed", "nothing is listening")
         .has("topic", "skipped", "");
     doctor(&format!("{closed},{}", broker.bootstrap()), &[]).ends(1).has("clock", "ok", "");
     doctor(&local(http), &[]).ends(4).has("protocol", "failed", "web server");
@@ -131,7 +134,7 @@ fn doctor_finds_trouble_with_tls_logins_and_rights() {
     doctor(&secured, &carol).ends(4).has("tls", "failed", "requires TLS").has("login", "skipped", "");
     let encrypted = [&["--ca", &ca], &carol[..]].concat();
     doctor(&plain, &encrypted).ends(4).has("tls", "failed", "does not use TLS").has("login", "skipped", "");
-    doctor(&secured, &["--ca", &stranger]).ends(4).has("tls", "failed", "say --ca FILE");
+    doctor(&secured, &["--ca", &stranger]).ends(4).has("tls", "failed", "use --ca FILE");
     doctor(&local(words), &["--ca", &ca]).ends(4).has("tls", "failed", "is for localhost");
     // Whether the broker's alert or its reset arrives first decides the step.
     let unknown = doctor(&format!("localhost:{certified}"), &["--ca", &ca]);
@@ -141,12 +144,12 @@ fn doctor_finds_trouble_with_tls_logins_and_rights() {
         unknown.1
     );
 
-    trusting(&[]).ends(5).has("login", "failed", "none was given").has(
+    trusting(&[]).ends(5).has("login", "failed", "no credentials").has(
         "login",
         "failed",
         "--mechanism plain",
     );
-    doctor(&plain, &carol).ends(5).has("login", "failed", "asks for none");
+    doctor(&plain, &carol).ends(5).has("login", "failed", "does not use SASL");
     trusting(&["--user", "carol", "--password-file", &right]).ends(5).has(
         "login",
         "failed",
@@ -154,16 +157,16 @@ fn doctor_finds_trouble_with_tls_logins_and_rights() {
     );
     trusting(&[&carol[..5], &[&wrong]].concat()).ends(5).has("login", "failed", "password is wrong");
     trusting(&["--oauth-token-file", &right]).ends(5).has("login", "failed", "does not offer OAUTHBEARER");
-    trusting(&["--oauth-token-file", &absent]).has("login", "failed", "no token");
+    trusting(&["--oauth-token-file", &absent]).has("login", "failed", "cannot obtain");
 
     said(&broker, &["topic", "create", "orders"]);
     let asking = [&carol[..], &["--topic", "orders", "--group", "my readers"]].concat();
     trusting(&asking)
         .ends(5)
-        .has("login", "ok", "as carol by PLAIN")
+        .has("login", "ok", "as carol with PLAIN")
         .has("topic", "failed", "`ottla acl add carol --allow read --topic orders`")
         .has("group", "failed", "`ottla acl add carol --allow read --group 'my readers'`")
-        .has("clock", "skipped", "Describe on the cluster");
+        .has("clock", "skipped", "Describe permission on the cluster");
     said(&broker, &["acl", "add", "carol", "--allow", "read", "--topic", "orders", "--group", "my readers"]);
     trusting(&asking).ends(0).has("topic", "warning", "--allow write").has("group", "ok", "");
 

@@ -245,7 +245,7 @@ fn not_fetching(broker: &Broker) {
     read(&member, 3);
     member.pause(&member.assignment().expect("a partition")).expect("paused");
     said_with(broker, &["produce", "paused"], b"4\n5\n");
-    expect(broker, "paused", &[&member], "not-fetching", "2 records wait in paused-0");
+    expect(broker, "paused", &[&member], "not-fetching", "2 unread records in paused-0");
 }
 
 fn not_committing(broker: &Broker) {
@@ -298,5 +298,5 @@ fn a_partition_without_a_leader_is_named() {
         (member.assignment().ok()?.count() == 3).then_some(())
     });
     cluster.brokers[2].stop();
-    expect(&cluster, "g", &[&member], "no-leader", "1 of the 3 partitions of topic t");
+    expect(&cluster, "g", &[&member], "no-leader", "Topic t has no leader for 1 of its 3 partitions");
 }

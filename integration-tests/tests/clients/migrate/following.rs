@@ -34,7 +34,7 @@ fn consumers_switch_first_and_then_producers() {
     }
     assert_eq!(ottla(&target, "topic why t")[0]["cause"], "closed-by-copy");
     assert!(column(&ottla(&target, "doctor"), "text").contains(&"topic t is closed by a copy".into()));
-    assert_fails(&run(&target, &words("topic purge t --yes")), 5, "POLICY_VIOLATION");
+    assert_fails(&run(&target, &words("topic purge t --yes")), 5, "POLICY_VIOLATION: the topic is read-only");
 
     let await_position = |target: &Broker, group: &str, offset: i64| {
         wait_until(WAIT_MAX, "a copied position", || (positions(target, group) == [offset]).then_some(()));

@@ -96,6 +96,11 @@ fn replicas_move_to_other_brokers_and_a_broker_is_given_up() {
             rows(&cluster, &["cluster"]).iter().map(|row| row["is_fenced"] == true).collect::<Vec<_>>();
         (fenced == [true, false, false]).then_some(())
     });
+    assert_eq!(
+        rows(&cluster, &["top", "topics", "--window", "1s"])[0]["is_complete"],
+        false,
+        "its history is missing"
+    );
     wait_until(TIMEOUT, "it to be shown as eligible", || {
         let described = rows(&cluster, &["topic", "describe", "strict"]);
         (described[0]["eligible_leader_replicas"] == json!([1])).then_some(())
@@ -263,7 +268,7 @@ fn a_program_that_hangs_is_found() {
     });
     let why = stuck["reason"].as_str().expect("a text");
     assert_eq!((&stuck["progress"], &stuck["lag"]), (&json!("stuck"), &json!(2)), "{why}");
-    assert!(why.contains("ottla has it and committed 1 last") && why.contains(" s ago, 2 behind"), "{why}");
+    assert!(why.contains("ottla last committed offset 1") && why.contains(" s ago (lag 2)"), "{why}");
     runtime.block_on(async {
         member.recv().await.expect("a record");
         member.close().await.expect("closed");

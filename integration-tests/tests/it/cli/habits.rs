@@ -79,6 +79,13 @@ fn groups_are_listed_with_their_lag_and_forget_a_topic() {
     assert_eq!(lags(), json!([[3, 3], [null, null], [0, 0], [2, 2], [2, 2]]));
 }
 
+#[test]
+fn a_refusal_without_a_message_gets_the_brokers_reason() {
+    let broker = Broker::start_default();
+    said(&broker, &words("topic create t --config cleanup.policy=compact"));
+    assert_says(&broker, "topic purge t", 5, "POLICY_VIOLATION: cleanup.policy does not allow");
+}
+
 /// Runs a command that has to end with this exit code, and to say this on standard error.
 #[track_caller]
 fn assert_says(broker: &Broker, line: &str, code: i32, part: &str) {

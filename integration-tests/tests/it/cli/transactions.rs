@@ -306,6 +306,36 @@ fn reading_ends_at_a_marker_and_before_an_open_transaction() {
 }
 
 #[test]
+fn markers_aborted_and_deleted_records_are_not_unread() {
+    let broker = broker();
+    said_with(&broker, &["produce", "t", "-p", "0", "--transaction"], b"first\n");
+    let child = open_transaction(&broker, "id", &[]);
+    interrupt(child.id());
+    assert_eq!(finish(child).0, Some(130));
+    assert_eq!(settled(&broker), ["first"]);
+    for (group, offset) in [("behind", "0"), ("done", "1")] {
+        said(&broker, &["group", "reset", group, "--topic", "t", "--partitions", "0", "--to", offset]);
+    }
+    let lags = || -> Value {
+        rows(&broker, &["group", "list"]).iter().map(|row| json!([row["lag"], row["unread"]])).collect()
+    };
+    let fetched =
+        || broker.metrics().lines().find(|it| it.starts_with("ottla_topic_fetched_bytes")).map(str::to_owned);
+    let before = fetched().expect("the topic was read");
+    assert_eq!(lags(), json!([[4, 4], [3, 0]]));
+    assert_eq!(fetched(), Some(before), "checking the log is not traffic");
+    assert_eq!(rows(&broker, &["group", "why", "done"]).pop().expect("a partition")["progress"], "done");
+    let why = said(&broker, &["group", "why", "behind"]);
+    let (result, _) = why.split_once("\n\n").expect("paragraphs");
+    assert!(why.trim_end().ends_with(result) && why.contains(" waiting "), "{why}");
+
+    said_with(&broker, &["produce", "t", "-p", "1"], b"never committed\n");
+    assert!(said(&broker, &["group", "describe", "behind"]).contains("lag at least 4"));
+    said(&broker, &["topic", "purge", "t"]);
+    assert_eq!(lags(), json!([[4, 0], [3, 0]]));
+}
+
+#[test]
 fn dump_shows_markers_aborted_transactions_and_the_coordinators_records() {
     let mut broker = broker();
     said_with(&broker, &["produce", "t", "-p", "0", "--transaction", "--transactional-id", "id"], b"kept\n");

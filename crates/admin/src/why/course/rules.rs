@@ -1,11 +1,12 @@
 //! The findings that come from the shapes of a group's curves. A healthy group has none, so a rule that lacks evidence says nothing.
 
 use ottla_client_sdk::Cause;
-use ottla_client_sdk::internals::{command, option};
+use ottla_client_sdk::internals::{command, counted, option};
 
 use super::{Course, FAILING_MS, REPEATS_MIN, Track, Trend, Wait};
 use crate::units::{compact_text, count_text};
 use crate::why::shapes::{LASTING_MS, lopsided};
+use crate::why::stuck::Status;
 use crate::why::{Finding, span};
 
 /// One jump is a finding for this long, if it is over this many offsets. A rebalance may repeat a few records.
@@ -20,15 +21,15 @@ const HINDRANCES: [Cause; 4] =
     [Cause::GroupDenied, Cause::TopicDenied, Cause::NoLeader, Cause::OpenTransaction];
 
 impl Wait {
-    /// `for 6 min, 98 restarts`
+    /// `(6 min, 98 restarts)`
     pub fn text(&self) -> String {
         let least = if self.is_longer { "at least " } else { "" };
         let attempts = match (self.restarts, self.recommits) {
             (0, 0) => String::new(),
-            (0, count) => format!(", committed {} times over", count_text(count)),
+            (0, count) => format!(", {} commits of the same offset", count_text(count)),
             (count, _) => format!(", {} restarts", count_text(count)),
         };
-        format!("for {least}{}{attempts}", span(self.ms))
+        format!("({least}{}{attempts})", span(self.ms))
     }
 }
 
@@ -79,15 +80,25 @@ impl Course {
         findings.sort_by_key(|finding| finding.is_hint);
     }
 
-    /// Why it is stuck, in a few words.
-    pub fn stuck_reason(&self) -> Option<String> {
+    /// The only place that decides whether a group is stuck or falls behind.
+    pub fn status(&self) -> Status {
+        let falls_behind = |tracks: &[Track]| self.falls_behind(&Vec::from_iter(tracks), tracks).is_some();
+        match self.stuck_reason() {
+            Some(reason) => Status::Stuck(reason),
+            None if self.topics().any(falls_behind) => Status::FallingBehind,
+            None => Status::Normal,
+        }
+    }
+
+    /// Follows the word "stuck".
+    pub(super) fn stuck_reason(&self) -> Option<String> {
         match self.standstills().first() {
             Some((track, wait)) => Some(track.standing(wait)),
             // Without partitions it may be a job that starts, finds nothing to read, and ends.
             None if self.tracks.is_empty() => None,
-            None => {
-                self.failed_starts().map(|(ms, count)| format!("{count} restarts in {}, no commit", span(ms)))
-            }
+            None => self
+                .failed_starts()
+                .map(|(ms, count)| format!("without a commit ({}, {count} restarts)", span(ms))),
         }
     }
 
@@ -104,7 +115,7 @@ impl Course {
         let options =
             format!("--partitions {} --from {offset} --count 1 --output json", track.place.partition);
         format!(
-            "{} shows the record. To skip it, stop all members, since a reset needs an empty group, and run {}. If the record that is shown has a higher offset, reset to the one after that.",
+            "\nShow the record:\n{}\nTo skip it, stop all consumers and reset the group to the offset after that record:\n{}",
             command("consume", &track.place.topic, &options),
             self.reset(track, offset.saturating_add(1))
         )
@@ -113,40 +124,53 @@ impl Course {
     fn stands_still(&self, standing: &[(&Track, Wait)]) -> Option<Finding> {
         let (track, wait) = standing.first()?;
         let lines = standing.iter().map(|(track, wait)| {
-            format!("{}; {} records wait", track.standing(wait), count_text(wait.count))
+            format!("{} {}", counted(wait.count, "unread record"), track.standing(wait))
         });
         let mut lines: Vec<String> = lines.collect();
         let moving = self.tracks.iter().filter(|it| it.advanced_ms() > Some(self.now_ms - wait.ms / 2));
         if let count @ 1.. = moving.filter(|it| it.place != track.place).count() {
-            lines.insert(1, format!("meanwhile the group has advanced in {count} other partitions"));
+            lines.insert(
+                1,
+                format!("meanwhile the group has advanced in {}", counted(count as i64, "other partition")),
+            );
+        }
+        if track.has_unread.is_none() {
+            lines.insert(1, "these may be aborted records: the log could not be checked, which requires the Read permission".to_owned());
         }
         let guess = match (wait.restarts, wait.recommits) {
-            (1.., _) => "Its members start, get no further, and go: their logs say what they fail at.",
+            (1.., _) => "The consumers keep restarting without committing. Check their logs.",
             _ if self.is_share => {
-                "Its members hold that record, release it, or have stopped to fetch. With `ottla.share.retry.backoff.ms`, a released record may be waiting for its next delivery."
+                "The consumers are holding that record, keep releasing it, or have stopped fetching. With `ottla.share.retry.backoff.ms`, a released record may be waiting for its next delivery."
             }
-            (_, 1..) => "Its program runs, and tries a record again and again, or has paused the partition.",
-            _ => "Its program hangs or is busy at a record, has paused the partition, or does not commit.",
+            (_, 1..) => "The consumer is running, but keeps retrying a record or has paused the partition.",
+            _ => {
+                "The consumer is blocked or busy with a record, has paused the partition, or does not commit."
+            }
         };
         let commands = match (track.offset, track.start.last()) {
             (Some(offset), _) => format!(
-                " If a record is to blame, it is this one, a later one if the program commits in batches, or with auto commit the one before. {}",
+                " The record at offset {offset} may be the cause. It can also be a later one if the application commits in batches, or the previous one with auto commit.{}",
                 self.show_and_skip(track, offset)
             ),
             (None, Some(start)) => format!(
-                " With `auto.offset.reset=earliest` it has begun at offset {start}. {}",
+                " With `auto.offset.reset=earliest` the group starts at offset {start}.{}",
                 self.show_and_skip(track, start)
             ),
             (None, None) => String::new(),
         };
-        let text = format!("The group gets nowhere: it has been {}.", track.standing(wait));
+        let text = format!("The group is stuck {}.", track.standing(wait));
         let finding = Finding::new("stands-still", text, lines, format!("{guess}{commands}"));
-        Some(Finding { is_hint: wait.restarts + wait.recommits == 0 && wait.ms < BUSY_MS_MAX, ..finding })
+        let record = track.offset.or(track.start.last()).map(|offset| (track.place.clone(), offset));
+        Some(Finding {
+            record,
+            is_hint: wait.restarts + wait.recommits == 0 && wait.ms < BUSY_MS_MAX,
+            ..finding
+        })
     }
 
     /// For how long and how often members have come and gone, in a group that has never committed.
     fn failed_starts(&self) -> Option<(i64, i64)> {
-        let is_empty = !self.tracks.is_empty() && self.tracks.iter().all(|it| it.stable == 0);
+        let is_empty = !self.tracks.is_empty() && self.tracks.iter().all(|it| it.has_unread == Some(false));
         if is_empty || !self.reads_topics || self.tracks.iter().any(|it| it.offset.is_some()) {
             return None;
         }
@@ -160,7 +184,7 @@ impl Course {
             "restarts-without-commit",
             format!("The group has had {} restarts in {}, and has never committed an offset.", count_text(count), span(ms)),
             Vec::new(),
-            "Each start reads the same records again, or with `auto.offset.reset=latest` misses some. Let the program commit, or look in its log for what it fails at.".to_owned(),
+            "Each start reads the same records again, or with `auto.offset.reset=latest` misses some. Make the application commit its offsets, or check its log for crashes.".to_owned(),
         );
         Some(finding.hint())
     }
@@ -174,7 +198,7 @@ impl Course {
             let goes_on = self.now_ms - last.end_ms <= 2 * distance_ms + FAILING_MS / 2;
             let levels = track.committed.0.iter().filter(|it| it.end_ms >= first.end_ms).map(|it| it.value);
             let line = format!(
-                "in {} it went back at least {} times in {}, by {} offsets in all, and was between offset {} and {}",
+                "in {} it went back at least {} times in {}, by {} offsets in total, and was between offset {} and {}",
                 track.place,
                 steps.len(),
                 span(self.now_ms - first.begin_ms),
@@ -187,9 +211,9 @@ impl Course {
         let lines = Some(looping.collect::<Vec<_>>()).filter(|lines| !lines.is_empty())?;
         Some(Finding::new(
             "offset-goes-back",
-            format!("The group's offset in topic {} goes back again and again, so records are read repeatedly.", tracks[0].place.topic),
+            format!("The group's offset in topic {} keeps moving backwards, so records are read repeatedly.", tracks[0].place.topic),
             lines,
-            "Either two programs commit with this `group.id`, for example with `assign`: give each its own. Or one seeks back after a failure, or commits out of order.".to_owned(),
+            "If two applications commit with this `group.id`, for example with `assign`, give each its own. Otherwise check for a consumer that seeks back after a failure or commits out of order.".to_owned(),
         ))
     }
 
@@ -208,7 +232,7 @@ impl Course {
             "offset-rewound",
             format!("The group's offset in topic {} has jumped back, so it reads records again.", tracks[0].place.topic),
             lines,
-            "Unless somebody has reset it on purpose, look for a seek, an old checkpoint, or another program with this `group.id`.".to_owned(),
+            "If this was not an intentional reset, check for a seek, an old checkpoint, or another application with this `group.id`.".to_owned(),
         );
         Some(finding.hint())
     }
@@ -239,12 +263,10 @@ impl Course {
         }
         let finding = Finding::new(
             "records-skipped",
-            format!(
-                "The group has skipped at least {count} records of topic {topic}, which no broker had sent to it."
-            ),
+            format!("The group has skipped at least {count} records of topic {topic} without fetching them."),
             lines.collect(),
             format!(
-                "Unless that was a reset on purpose, look for a seek to the end, or another program with this `group.id`. To read them, stop all members and run {}.",
+                "If this was not an intentional reset, check for a seek to the end, or another application with this `group.id`. To read them, stop all consumers and run {}.",
                 self.reset(track, first.from)
             ),
         );
@@ -262,7 +284,7 @@ impl Course {
         let trend = whole.or(each.first().map(|(_, trend)| *trend))?;
         let rates = |it: &Trend| {
             format!(
-                "reads {} records a second while {} are written",
+                "reads {} records/s while {} records/s are written",
                 compact_text(it.read),
                 compact_text(it.written)
             )
@@ -276,15 +298,15 @@ impl Course {
             all.iter().map(|it| it.written.sum(self.now_ms - LASTING_MS, self.now_ms)).collect();
         let remedy = if let Some((index, share)) = lopsided(&written, all.len()) {
             lines.insert(0, format!("{} gets {:.0} % of the records", all[index].place, share * 100.0));
-            "More members do not help with one hot partition: let the producers spread their keys, or process faster."
+            "Adding consumers does not help with a hot partition. Distribute the keys more evenly, or speed up processing."
         } else if !each.is_empty() && each.len() * 2 <= moving.len() {
-            "The other partitions keep up: look at the members that have these, and at their records."
+            "The other partitions keep up. Check the consumers and the records of the partitions listed above."
         } else {
-            "Process faster, or add members. Each partition is read by only one, so that may take more partitions."
+            "Speed up processing, or add consumers. A partition has only one consumer in a group, so you may also need more partitions."
         };
         let topic = &all[0].place.topic;
         let text = format!(
-            "The group falls behind in topic {topic}: it {}. Its lag has grown from {} to {} in {}.",
+            "The group is falling behind in topic {topic}: it {}. Its lag has grown from {} to {} in {}.",
             rates(&trend),
             count_text(trend.from.1),
             count_text(trend.to.1),
@@ -320,7 +342,7 @@ impl Course {
                 Some(ms) if ms < 1000.0 => "may be deleted at any moment".to_owned(),
                 Some(ms) => format!("may be deleted in about {}", span(ms as i64)),
                 None if retention?.expiring.contains(&track.place.partition) => {
-                    format!("have had three quarters of their {}", span(retention?.ms?))
+                    format!("have reached three quarters of the retention time ({})", span(retention?.ms?))
                 }
                 None => return None,
             };
@@ -349,9 +371,9 @@ impl Course {
         let [sent, settled] = [sent, settled].map(|thirds| count_text(thirds.iter().sum::<f64>() as i64));
         let finding = Finding::new(
             "redelivered",
-            format!("Records of topic {topic} are delivered again and again."),
+            format!("Records of topic {topic} are being redelivered repeatedly."),
             vec![format!("in {} brokers have sent {sent} records, and all groups have finished {settled}", span(LASTING_MS))],
-            "Its members release them or let their locks expire, unless others read without a group. After `share.delivery.count.limit` deliveries a record is given up.".to_owned(),
+            "The consumers release the records or let their locks expire, unless other clients read the topic without a group. After `share.delivery.count.limit` deliveries, a record is no longer delivered.".to_owned(),
         );
         repeats.then(|| finding.hint())
     }

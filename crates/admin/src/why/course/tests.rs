@@ -5,8 +5,10 @@ use std::sync::Arc;
 use ottla_client_sdk::{Cause, GroupMember};
 
 use super::*;
+use crate::lag::Readable;
 use crate::why::Finding;
 use crate::why::shapes::tests::{draw, history};
+use crate::why::stuck::Status;
 
 /// A level, or all that was counted, up to a second.
 type At = fn(i64) -> i64;
@@ -45,6 +47,7 @@ impl Scene {
             log_end: Some(end(now_s)),
             member: self.group.members.first().cloned().map(Arc::new),
             lag_ms: None,
+            readable: Default::default(),
         });
         let changes = move |s: i64| (1..=s / 5).map(move |n| committed(n * 5) - committed(n * 5 - 5));
         self.with(Measure::LogStart, |_| 0)
@@ -105,7 +108,7 @@ fn commits_of_the_same_offset_are_no_progress() {
     scene.check(
         &["stands-still"],
         &[
-            "at offset 5 of t-0 for 115 s, committed 115 times over",
+            "at offset 5 of t-0 (115 s, 115 commits of the same offset)",
             "`ottla consume t --partitions 0 --from 5 --count 1 --output json`",
             "`ottla group reset 'my group' --topic t --partitions 0 --to 6`",
         ],
@@ -121,8 +124,8 @@ fn a_crash_loop_is_found_with_and_without_members() {
         let scene = Scene::of(400).group(Measure::Members, members).partition(STEADY, AT_5);
         let course = scene.group(Measure::Joins, |s| s / 4).group(Measure::Leaves, |s| s / 4).course(None);
         let found = vec![finding(Cause::NobodyReads)];
-        check(&course, found, &["stands-still"], &["at offset 5 of t-0 for 6 min, 99 restarts"]);
-        assert_eq!(course.stuck_reason().unwrap(), "at offset 5 of t-0 for 6 min, 99 restarts");
+        check(&course, found, &["stands-still"], &["at offset 5 of t-0 (6 min, 99 restarts)"]);
+        assert_eq!(course.stuck_reason().unwrap(), "at offset 5 of t-0 (6 min, 99 restarts)");
     }
     let scene = Scene::of(120).group(Measure::Members, |_| 0);
     let scene = scene.group(Measure::Joins, |s| s / 4).group(Measure::Leaves, |s| s / 4);
@@ -132,9 +135,9 @@ fn a_crash_loop_is_found_with_and_without_members() {
 #[test]
 fn one_partition_stands_unless_it_waits_for_its_turn() {
     let scene = |other: At| Scene::of(120).partition(STEADY, AT_5).partition(|s| 9000 + s, other);
-    scene(|s| 9000 + s).check(&["stands-still"], &["advanced in 1 other partitions"]);
+    scene(|s| 9000 + s).check(&["stands-still"], &["advanced in 1 other partition"]);
     scene(|s| 50 * s).check(&[], &[]);
-    Scene::of(120).partition(|_| 90, |_| 5).check(&["stands-still"], &["for at least 115 s"]);
+    Scene::of(120).partition(|_| 90, |_| 5).check(&["stands-still"], &["(at least 115 s)"]);
     Scene::of(60).partition(STEADY, AT_5).check(&[], &[]);
 }
 
@@ -142,7 +145,7 @@ fn one_partition_stands_unless_it_waits_for_its_turn() {
 fn a_lag_that_grows_is_a_finding_and_one_that_sinks_has_an_end() {
     Scene::of(120)
         .partition(STEADY, |s| s)
-        .check(&["falls-behind"], &["reads 1 records a second while 10 are"]);
+        .check(&["falls-behind"], &["reads 1 records/s while 10 records/s are"]);
     let many = (0..20).fold(Scene::of(120), |scene, _| scene.partition(STEADY, STEADY));
     many.partition(STEADY, |s| 5 * s)
         .check(&["falls-behind"], &["in t-20 it reads 5", "other partitions keep up"]);
@@ -276,4 +279,34 @@ fn a_few_offsets_from_before_the_history_may_be_markers() {
         scene.with(Measure::Commits, |s| s / 10).course(None).stuck_reason()
     };
     assert!(quiet(|_| 9).is_none() && quiet(|_| 500).is_some());
+}
+
+#[test]
+fn an_examined_log_decides_whether_a_group_is_stuck_at_any_age() {
+    for seconds in [120, 400, 3600] {
+        let status = |end: At, readable| {
+            let mut scene = Scene::of(seconds).partition(end, |_| 5);
+            scene.consumed[0].readable = readable;
+            scene.course(None).status()
+        };
+        let (unknown, many): (_, At) = (Readable::default(), |s| if s < 10 { 5 } else { 500 });
+        assert!(status(|_| 6, Readable { one_at: Some(5), ..unknown }).stuck_reason().is_some());
+        assert!(status(many, unknown).stuck_reason().is_some());
+        assert_eq!(status(many, Readable { none_from: Some(5), ..unknown }), Status::Normal);
+        assert_eq!(status(many, Readable { start: 500, ..unknown }), Status::Normal);
+    }
+}
+
+#[test]
+fn a_marker_in_the_first_interval_of_the_history_is_not_an_unread_record() {
+    let scene = Scene::of(120).partition(|s| s.min(1) * 11, |s| s.min(1) * 10);
+    scene.with(Measure::RecordsIn, |s| s.min(1) * 10).check(&[], &[]);
+}
+
+#[test]
+fn the_status_and_the_record_follow_the_findings() {
+    assert_eq!(Scene::of(120).partition(STEADY, |s| s).course(None).status(), Status::FallingBehind);
+    let mut found = Vec::new();
+    Scene::of(120).partition(STEADY, AT_5).course(None).revise(&mut found);
+    assert_eq!(found[0].record, Some((TopicPartition::new("t", 0), 5)));
 }

@@ -61,7 +61,7 @@ impl Evidence {
 
     fn topic_missing(&self) -> Option<Finding> {
         let create = match self.missing.as_ref()?.code() {
-            Some(ErrorCode::InvalidTopicException) => ": no topic can have it".to_owned(),
+            Some(ErrorCode::InvalidTopicException) => ": it is not a valid topic name".to_owned(),
             _ => format!(", or create the topic: {}", command("topic create", &self.name, "")),
         };
         let question =
@@ -77,7 +77,7 @@ impl Evidence {
 
     fn closed_by_copy(&self) -> Option<Finding> {
         let closure = self.closure?;
-        let text = format!("Topic {} is closed. {}", self.name, closure.meaning());
+        let text = format!("Topic {} is read-only. {}", self.name, closure.meaning());
         Some(self.finding("closed-by-copy", text, Vec::new(), closure.remedy().to_owned()))
     }
 
@@ -92,7 +92,7 @@ impl Evidence {
 
     fn no_leader(&self) -> Option<Finding> {
         let (lines, some) = self.troubled(Trouble::NoLeader)?;
-        let text = format!("Nobody can write to {some}, for lack of a leader.");
+        let text = format!("There is no leader for {some}, so producers cannot write there.");
         Some(self.finding(
             "no-leader",
             text,
@@ -105,9 +105,9 @@ impl Evidence {
         let (lines, some) = self.troubled(Trouble::UnderMinIsr)?;
         Some(self.finding(
             "too-few-replicas",
-            format!("Too few replicas are in sync in {some}: writes with acks=all are refused, and others stay invisible."),
+            format!("Too few replicas are in sync in {some}: writes with acks=all are rejected, and other writes are not visible to consumers."),
             lines,
-            format!("Bring their brokers back, or lower `min.insync.replicas`. {BROKERS_REMEDY}"),
+            format!("Start the missing brokers, or lower `min.insync.replicas`. {BROKERS_REMEDY}"),
         ))
     }
 
@@ -157,9 +157,9 @@ impl Evidence {
         }
         let finding = self.finding(
             "producer-refused",
-            format!("Brokers have refused writes to topic {}.", self.name),
+            format!("Brokers have rejected writes to topic {}.", self.name),
             lines,
-            "The errors below have the reasons. A producer learns of them only from its delivery reports, and with `acks=0` never.".to_owned(),
+            "See the errors below for the reasons. A producer sees them only in its delivery reports, and not at all with `acks=0`.".to_owned(),
         );
         Some(Finding { is_hint, ..finding })
     }
@@ -184,10 +184,10 @@ impl Evidence {
         let count = self.logs.values().map(|log| log.end - log.stable).fold(0, i64::saturating_add);
         Some(self.finding(
             "open-transaction",
-            format!("An open transaction hides {count} records of topic {} from readers of committed records.", self.name),
+            format!("An open transaction hides {count} records of topic {} from read_committed consumers.", self.name),
             lines,
             format!(
-                "Let its producer commit, or find it with `ottla transaction list --open {}` and abort it. {}",
+                "Wait for the producer to commit, or find the transaction with `ottla transaction list --open {}` and abort it. {}",
                 option("topic", &self.name),
                 OpenTransaction::ABORT_WARNING
             ),
@@ -212,9 +212,9 @@ impl Evidence {
         }));
         let finding = self.finding(
             "only-aborted",
-            format!("The newest records of topic {} are in aborted transactions, which readers of committed records skip.", self.name),
+            format!("The newest records of topic {} are in aborted transactions, which read_committed consumers skip.", self.name),
             lines,
-            "Let the producer commit. The broker aborts a transaction that outlasts `transaction.timeout.ms`, or whose `transactional.id` another producer takes.".to_owned(),
+            "Check why the producer does not commit. The broker aborts a transaction that exceeds `transaction.timeout.ms`, or whose `transactional.id` is taken over by another producer.".to_owned(),
         );
         Some(Finding { is_hint: aborted.committed_ms.is_some(), ..finding })
     }
@@ -222,9 +222,9 @@ impl Evidence {
     fn records_deleted(&self) -> Option<Finding> {
         let finding = self.finding(
             "records-deleted",
-            format!("Topic {} has had records, but all of them are deleted.", self.name),
+            format!("All records of topic {} have been deleted.", self.name),
             self.retention.clone(),
-            "Unless it was purged, raise `retention.ms`. It counts from a record's own timestamp, so old ones, and seconds in place of milliseconds, expire at once.".to_owned(),
+            "If the topic was not purged, increase `retention.ms`. Retention uses record timestamps, so records expire immediately if their timestamps are old, or in seconds instead of milliseconds.".to_owned(),
         );
         self.is_emptied().then(|| finding.hint())
     }
@@ -264,17 +264,21 @@ impl Evidence {
             "similar-topic",
             format!("Records go to topic {}, not to {}.", busy.first()?.name, self.name),
             lines.collect(),
-            "Give producers and consumers the same name. With `auto.create.topics.enable`, a misspelled name becomes a topic.".to_owned(),
+            "Configure the same topic name in producers and consumers. With `auto.create.topics.enable`, a misspelled name creates a new topic.".to_owned(),
         ).hint())
     }
 
     fn nobody_writes(&self) -> Option<Finding> {
         let text = match self.written_ms {
-            Some(ms) => format!("Nobody writes to topic {}: its last record came {}.", self.name, ago(ms)),
-            None => format!("Nobody has written to topic {}.", self.name),
+            Some(ms) => format!(
+                "No producer is writing to topic {}. The last record was written {}.",
+                self.name,
+                ago(ms)
+            ),
+            None => format!("No records have been written to topic {}.", self.name),
         };
         let remedy = format!(
-            "Check that the producer runs, connects to this cluster, and flushes before it ends. Run `ottla doctor {}` on its host, with its address and login.",
+            "Check that the producer is running, connects to this cluster, and flushes before it exits. Run `ottla doctor {}` on its host, with its bootstrap address and credentials.",
             option("topic", &self.name)
         );
         let lines = Vec::from_iter(self.traffic.as_ref().and_then(Traffic::former_rate));

@@ -51,7 +51,7 @@ impl SizeLimit {
                 format!("segment.bytes={segment_bytes}"),
             ],
             format!(
-                "Lower `segment.bytes` to a fraction of `{key}`. The present segment is deleted when the later ones hold `{key}`."
+                "Lower `segment.bytes` to a fraction of `{key}`. The current segment is deleted once the later segments reach `{key}`."
             ),
         );
         (bytes > retention_bytes && *bytes < freed_from)

@@ -65,16 +65,21 @@ impl Traffic {
         let [written, sent] = [Measure::RecordsIn, Measure::RecordsOut]
             .map(|measure| compact_text(self.whole.rate(&subject, measure, Duration::from_secs(60))));
         let known = match self.whole.now_ms() - self.whole.known_since_ms(&subject) {
-            ms @ ..SHORT_HISTORY_MS => format!(" (the brokers know only its last {})", span(ms)),
+            ms @ ..SHORT_HISTORY_MS => format!(" (the history covers only the last {})", span(ms)),
             _ => String::new(),
         };
-        format!(", records a second {written} in and {sent} out{known}")
+        let gap = if self.whole.silent_brokers.is_empty() {
+            ""
+        } else {
+            " (incomplete: a broker's history is missing)"
+        };
+        format!(", {written} records/s in and {sent} out{known}{gap}")
     }
 
     /// What it got before it fell silent, if that was steady.
     pub fn former_rate(&self) -> Option<String> {
         let shift = self.curve(Measure::RecordsIn).shift(self.whole.now_ms())?;
-        Some(format!("until then it got {} records a second", compact_text(shift.before)))
+        Some(format!("until then it received {} records/s", compact_text(shift.before)))
     }
 
     /// `offsets_count` is how many offsets its logs have.
@@ -138,9 +143,9 @@ impl Traffic {
         let lines = Some(lines.collect::<Vec<_>>()).filter(|lines| is_all || !lines.is_empty())?;
         Some(Finding::new(
             "short-lived-producers",
-            format!("A program makes a new producer for each record, or for a few: topic {} has had {of_topic}.", self.name),
+            format!("An application creates a new producer for every few records: topic {} has had {of_topic}.", self.name),
             lines,
-            "Create one producer and keep it; threads can share it. Each new one connects, authenticates and fetches metadata, cannot batch, and brokers remember its id for `producer.id.expiration.ms`.".to_owned(),
+            "Create one producer and reuse it; it is thread-safe. Each new producer has to connect, authenticate and fetch metadata, and brokers keep its id for `producer.id.expiration.ms`.".to_owned(),
         ))
     }
 
@@ -150,7 +155,7 @@ impl Traffic {
             let (paused_ms, ms) = self.clients.sum(subject, Measure::ThrottledMs, window);
             let rate = |measure| self.clients.rate(subject, measure, window);
             let line = format!(
-                "client {} at {} was told to pause for {} in {}, and writes {} a second",
+                "client {} at {} was throttled for {} of the last {}, and writes {}/s",
                 name.client_id,
                 name.host,
                 span(paused_ms.min(ms)),
@@ -166,9 +171,9 @@ impl Traffic {
         let resolve = command("quota resolve", user, &option("client-id", &first.client_id));
         Some(Finding::new(
             "producer-throttled",
-            format!("A quota holds back producers of topic {}.", self.name),
+            format!("Producers of topic {} are throttled by a quota.", self.name),
             lines,
-            format!("{resolve} shows for whom it is set. Raise it with `ottla quota set`."),
+            format!("{resolve} shows which quota applies. Increase it with `ottla quota set`."),
         ))
     }
 
@@ -197,9 +202,9 @@ impl Traffic {
                 "Partition {place} gets {:.0} % of the records, although the topic has {partitions_count} partitions.",
                 share * 100.0
             ),
-            vec![format!("it has got {} records in {}", count_text(records), span(ms))],
+            vec![format!("it received {} records in {}", count_text(records), span(ms))],
             format!(
-                "One member of a group has to read them all. Look for a hot key, or a producer that names the partition: {keys} shows the last keys."
+                "A single consumer in each group has to read them all. Check for a hot key, or a producer that sets the partition explicitly: {keys} shows the last keys."
             ),
         );
         (records >= LOPSIDED_RECORDS_MIN && bytes >= LOPSIDED_BYTES_MIN).then(|| finding.hint())
@@ -215,16 +220,16 @@ impl Traffic {
             true => (
                 "writes-dropped",
                 "dropped",
-                "Look for a producer that has stopped, or that gets less to write.",
+                "Look for a producer that has stopped, or that receives less input.",
             ),
             false => (
                 "writes-surged",
                 "surged",
-                "Look for a new producer, a replay, or a program that writes in a loop.",
+                "Look for a new producer, a replay, or an application that writes in a loop.",
             ),
         };
         let text = format!(
-            "Writes to topic {} have {verb} from {} to {} records a second, about {} ago.",
+            "Writes to topic {} have {verb} from {} to {} records/s, about {} ago.",
             self.name,
             compact_text(shift.before),
             compact_text(shift.after),
@@ -235,7 +240,7 @@ impl Traffic {
                 cause,
                 text,
                 Vec::new(),
-                format!("{remedy} `ottla top` shows the clients by their rates."),
+                format!("{remedy} `ottla top` lists clients by throughput."),
             )
             .hint(),
         )
@@ -248,14 +253,14 @@ impl Traffic {
         let repeats = sent.iter().zip(written).all(|(sent, written)| *sent >= usual(written));
         let finding = Finding::new(
             "read-repeatedly",
-            format!("The same records of topic {} are read again and again.", self.name),
+            format!("The same records of topic {} are being read repeatedly.", self.name),
             vec![format!(
                 "it has {} records, and brokers have sent {} in {}",
                 count_text(offsets_count),
                 count_text(sent.iter().sum::<f64>() as i64),
                 span(LASTING_MS)
             )],
-            "Look for a consumer that seeks back, restarts without committing, or takes a new `group.id` each time. `ottla top` shows the clients by their rates.".to_owned(),
+            "Look for a consumer that seeks back, restarts without committing, or uses a new `group.id` each time. `ottla top` lists clients by throughput.".to_owned(),
         );
         repeats.then(|| finding.hint())
     }

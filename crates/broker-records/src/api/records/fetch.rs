@@ -9,6 +9,7 @@ use ottla_broker_clients::clock::now_ms;
 use ottla_broker_clients::limits::FETCH_SAMPLE_PERIOD;
 use ottla_broker_clients::observations::FetchSample;
 use ottla_broker_clients::observations::history::{Tallies, Traffic};
+use ottla_broker_clients::observations::recent::is_id_of_inspector;
 use ottla_broker_clients::security::authorization::Access;
 use ottla_broker_replicas::partitions::reading::{Awaited, LogReader, ReadPass};
 use ottla_broker_replicas::partitions::repair::{self, REPAIR_REPLICA_ID};
@@ -633,7 +634,7 @@ impl Fetch {
     }
 
     fn finish(&self, call: &Call, round: ReadRound) -> Fetched {
-        if round.bytes > 0 {
+        if round.bytes > 0 && !is_id_of_inspector(call.sender().client_id) {
             self.count(call.state.tallies(), &round);
         }
         call.state.metrics.fetched_bytes.add(round.bytes as u64);

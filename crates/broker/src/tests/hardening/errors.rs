@@ -245,7 +245,7 @@ async fn errors_and_writers_of_other_users_need_describe_on_the_cluster() {
         (seen.join(", "), told.own_only)
     };
     assert_eq!(seen().await, ("User:alice refused , User:alice wrote open".to_owned(), true));
-    assert_eq!(all(&eve).await[0].reason, "the user lacks a right: Produce needs Write on the Topic");
+    assert_eq!(all(&eve).await[0].reason, "Produce requires the Write permission on the Topic");
     allow(&broker, "alice", Operation::Describe, ResourceType::Cluster, CLUSTER_NAME).await;
     let all =
         "User:ANONYMOUS wrote open, User:alice refused secret, User:alice wrote open, User:eve refused open";

@@ -6,7 +6,7 @@ use super::evidence::{
     Evidence, RECENT_MS, Readers, is_foreign, is_of, is_open, is_same_client, is_within, may_be_observer,
     readers_of,
 };
-use super::wording::{self, command, option, seen, span};
+use super::wording::{self, command, counted, option, seen, span};
 use super::{Cause, Finding};
 use crate::admin::{GroupEvent, GroupMember};
 use crate::offsets::TopicPartition;
@@ -66,14 +66,16 @@ fn nobody_reads(evidence: &Evidence) -> Option<Finding> {
         Some(ms) if has_commits => format!("its last commit was {} ago", span(ms)),
         Some(ms) => format!("it has had no members for {}", span(ms)),
         None if logs().any(|log| log.committed.is_some() && log.aged > Some(log.next() + 1)) => format!(
-            "unread records are older than {}; the cluster does not tell when it last committed",
+            "unread records are older than {}; the cluster does not report when the group last committed",
             span(evidence.patience_ms())
         ),
         None => return None,
     };
     let waiting = evidence.logs.iter().filter(|(_, log)| log.waiting() > 0);
     let mut lines = vec![silence];
-    lines.extend(waiting.map(|(place, log)| format!("{} records wait in {place}", log.waiting())));
+    lines.extend(
+        waiting.map(|(place, log)| format!("{} in {place}", counted(log.waiting(), "unread record"))),
+    );
     let count = logs().map(|log| log.waiting().max(0)).fold(0, i64::saturating_add);
     let is_attempt = |event: &&GroupEvent| {
         event.kind == "joined"
@@ -82,14 +84,14 @@ fn nobody_reads(evidence: &Evidence) -> Option<Finding> {
     };
     let remedy = match evidence.events.iter().filter(is_attempt).count() {
         attempts @ 2.. => format!(
-            "Members have joined {attempts} times and left without a commit: look in their logs for the reason."
+            "Members have joined {attempts} times and left without committing. Check the consumers' logs."
         ),
         _ => format!(
-            "Start its consumers, or delete the group if it is not needed: {}. A program that does not join may be running: Flink commits only at checkpoints.",
+            "Start its consumers, or delete the group if it is not needed: {}. An application that does not join the group may still be reading. Flink, for example, commits only at checkpoints.",
             command("group delete", &evidence.id, "")
         ),
     };
-    let text = format!("Nobody seems to read: the group has no members, and is {count} behind.");
+    let text = format!("The group has no active members and a lag of {count}.");
     let finding = Finding::new(Cause::NobodyReads, text, lines, remedy);
     (count > 0).then(|| finding.hint_if(true))
 }
@@ -113,7 +115,10 @@ fn no_subscription(evidence: &Evidence) -> Option<Finding> {
             });
             let lines = waiting
                 .map(|it| seen(it, &format!("looked for its coordinator {} ago", span(it.group_age_ms))));
-            ("A client has looked for the group, but has neither joined it nor committed.", lines.collect())
+            (
+                "A client has looked up the group's coordinator, but has neither joined nor committed.",
+                lines.collect(),
+            )
         }
         Some(group) => {
             let is_settled =
@@ -123,12 +128,13 @@ fn no_subscription(evidence: &Evidence) -> Option<Finding> {
             if !is_stable || group.members.iter().any(has_topic) {
                 return None;
             }
-            let lines = group.members.iter().map(|member| format!("{} has none", wording::member(member)));
+            let lines =
+                group.members.iter().map(|member| format!("{} has no subscription", wording::member(member)));
             ("No member of the group subscribes to a topic.", lines.collect())
         }
     };
     let remedy = format!(
-        "Unless `ottla errors {}` shows a refusal, it has no topic: a pattern has to match one that it may describe (`ottla topic list`), and partitions that it assigns itself have to exist.",
+        "Check `ottla errors {}`. If there are none, check the subscription: a pattern must match a topic that the client may describe (`ottla topic list`), and manually assigned partitions must exist.",
         option("group", &evidence.id)
     );
     (!lines.is_empty())
@@ -159,11 +165,13 @@ fn spare_members(evidence: &Evidence) -> Option<Finding> {
     }
     let mut lines = vec![format!("members: {count}, partitions of topic {}: {width}", widest.name)];
     lines.extend(
-        spare.iter().map(|member| format!("member {}, {}, has none", member.id, wording::member(member))),
+        spare
+            .iter()
+            .map(|member| format!("member {}, {}, has no partitions", member.id, wording::member(member))),
     );
     let alter = command("topic alter", &widest.name, &format!("--partitions {count}"));
     let mut remedy = format!(
-        "Run fewer members, or add partitions, which moves keys: {alter}. To give each program all records, give each its own `group.id`."
+        "Run fewer consumers, or add partitions with {alter}, which changes the partition of existing keys. If each application needs all records, give each its own `group.id`."
     );
     if partitions_count >= count {
         remedy.push_str(
@@ -171,7 +179,7 @@ fn spare_members(evidence: &Evidence) -> Option<Finding> {
         );
     }
     let text = format!(
-        "No partition is left for {} of the {count} members: each partition is read by only one.",
+        "No partition is assigned to {} of the {count} members, because a partition has only one consumer in a group.",
         spare.len()
     );
     Some(Finding::new(Cause::MoreMembersThanPartitions, text, lines, remedy).about(&widest.name))
@@ -200,21 +208,18 @@ fn not_fetching(evidence: &Evidence, member: &GroupMember, stable_ms: i64) -> Op
         .fold(stable_ms.min(connected_ms).min(evidence.complete_ms), i64::min);
     let waiting = member.partitions.iter().filter_map(|place| {
         let lag = evidence.logs.get(place)?.waiting();
-        (lag > 0).then(|| format!("{lag} records wait in {place}"))
+        (lag > 0).then(|| format!("{} in {place}", counted(lag, "unread record")))
     });
     let mut lines: Vec<String> = waiting.collect();
     if silent_ms < evidence.patience_ms() || lines.is_empty() {
         return None;
     }
-    lines.insert(
-        0,
-        format!("no broker has had a fetch of its partitions with its client id for {}", span(silent_ms)),
-    );
+    lines.insert(0, format!("its client id has not fetched from its partitions for {}", span(silent_ms)));
     let finding = Finding::new(
         Cause::NotFetching,
-        format!("Member {}, {}, stays in the group but does not fetch.", member.id, wording::member(member)),
+        format!("Member {}, {}, is in the group but is not fetching.", member.id, wording::member(member)),
         lines,
-        "Its program hangs, is busy, has paused its partitions, or cannot reach their leaders. Look at its threads, and run `ottla doctor` on its host. A lower `max.poll.interval.ms` hands its partitions over sooner.".to_owned(),
+        "The consumer is blocked or busy, has paused its partitions, or cannot reach their leaders. Take a thread dump, and run `ottla doctor` on its host. A lower `max.poll.interval.ms` gets its partitions reassigned sooner.".to_owned(),
     );
     Some(finding.hint_if(silent_ms < BUSY_MS_MAX))
 }
@@ -261,7 +266,7 @@ fn not_committing<'a>(
         Cause::NotCommitting,
         format!("Member {}, {}, fetches but does not commit. After a restart it reads the same records again, or skips some.", member.id, wording::member(member)),
         lines,
-        "Commit after processing, or set `enable.auto.commit=true`. If the program does so, it is stuck at its first records.".to_owned(),
+        "Commit after processing, or set `enable.auto.commit=true`. If the application already does, it has not finished processing its first records.".to_owned(),
     );
     Some(finding.hint_if(reading_ms < BUSY_MS_MAX))
 }
@@ -330,11 +335,11 @@ fn endless_rebalances(evidence: &Evidence) -> Vec<Finding> {
         }
         let remedy = match last.kind.as_str() {
             "timed-out" => {
-                "Its heartbeats stop: look for crashes, long pauses and network faults, or raise `session.timeout.ms` (the group's `consumer.session.timeout.ms` with the consumer protocol)."
+                "The consumer stops sending heartbeats. Check for crashes, long pauses and network problems, or increase `session.timeout.ms` (the group's `consumer.session.timeout.ms` with the consumer protocol)."
             }
-            "changed" | "rebalancing" => "Let it subscribe once, and to the same topics each time.",
+            "changed" | "rebalancing" => "Subscribe only once, and do not keep changing the subscription.",
             _ => {
-                "If it is slow between two polls, raise `max.poll.interval.ms` or lower `max.poll.records`. If it restarts, keep it running, or give it a `group.instance.id`."
+                "If processing takes too long between polls, increase `max.poll.interval.ms` or lower `max.poll.records`. If the consumer restarts, fix the cause or give it a `group.instance.id`."
             }
         };
         let lines = events
@@ -342,7 +347,7 @@ fn endless_rebalances(evidence: &Evidence) -> Vec<Finding> {
             .rev()
             .map(|event| format!("{} ago: {}", span(evidence.age_ms(event.timestamp_ms)), event.text));
         let text = format!(
-            "Client {client} has made the group rebalance {count} times in {}.",
+            "Client {client} has caused {count} rebalances in {}.",
             span(evidence.age_ms(first.timestamp_ms))
         );
         findings.push(

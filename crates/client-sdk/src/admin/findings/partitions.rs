@@ -53,7 +53,7 @@ fn no_leader(evidence: &Evidence) -> Vec<Finding> {
         if !leaderless.is_empty() {
             let (count, all) = (leaderless.len(), topic.partitions.len());
             let text = format!(
-                "Nobody can read {count} of the {all} partitions of topic {name}, for lack of a leader."
+                "Topic {name} has no leader for {count} of its {all} partitions, so consumers cannot read them."
             );
             findings.push(finding(name, text, leaderless));
         }
@@ -93,7 +93,7 @@ fn out_of_range<'a>(evidence: &Evidence, logs: &Logs<'a>, readers: &Readers<'a>)
     let topic = &logs.first().filter(|_| !lines.is_empty())?.0.topic;
     let text = if is_beyond {
         format!(
-            "An offset of the group is beyond the end of topic {topic}: it was set wrongly, or the log has lost records."
+            "An offset of the group is beyond the end of topic {topic}: it was set incorrectly, or the log has lost records."
         )
     } else {
         format!(
@@ -102,7 +102,7 @@ fn out_of_range<'a>(evidence: &Evidence, logs: &Logs<'a>, readers: &Readers<'a>)
     };
     let reset = reset(evidence, topic, &format!("--partitions {} --to beginning", indexes.join(",")));
     let remedy = format!(
-        "Stop the members and run {reset}, or with `--to end`. Otherwise their `auto.offset.reset` decides."
+        "Stop the consumers and run {reset}, or use `--to end`. Otherwise `auto.offset.reset` determines where they resume."
     );
     Some(Finding::new(Cause::OffsetOutOfRange, text, lines, remedy).about(topic))
 }
@@ -147,11 +147,11 @@ fn started_at_end<'a>(evidence: &Evidence, logs: &Logs<'a>, readers: &Readers<'a
     let finding = Finding::new(
         Cause::StartedAtEnd,
         format!(
-            "The group had no offset and started at the end of topic {topic}. Nothing was written since."
+            "The group had no committed offset and started at the end of topic {topic}. No records have been written since."
         ),
         lines,
         format!(
-            "To read the older records, stop the members and run {reset}. With `{setting}=earliest` new groups begin there."
+            "To read the older records, stop the consumers and run {reset}. Set `{setting}=earliest` to make new groups start at the beginning."
         ),
     );
     Some(finding.about(topic).hint_if(evidence.is_share()))
@@ -220,19 +220,19 @@ fn open_transactions<'a>(evidence: &'a Evidence, readers: &Readers<'a>) -> Vec<F
             let (producer, ago, start) =
                 (one.producer.id, span(evidence.age_ms(written_ms)), one.start_offset);
             findings.push(unnamed(
-                format!("A transaction of producer {producer}, which last wrote {ago} ago, holds the group back. It hangs, or you may not describe its id."),
-                format!("If `ottla transaction hanging` shows it to an administrator: `ottla transaction abort {topic} --partition {index} --start-offset {start}`. {ABORT_WARNING}"),
+                format!("A transaction of producer {producer}, which last wrote {ago} ago, is blocking the group. It is a hanging transaction, or you lack the Describe permission on its transactional id."),
+                format!("If `ottla transaction hanging` lists it for an administrator, abort it with `ottla transaction abort {topic} --partition {index} --start-offset {start}`. {ABORT_WARNING}"),
             ));
         }
         if open.is_none() && here.is_empty() && log.aged.is_some_and(|aged| aged > log.stable) {
             findings.push(unnamed(
-                format!("A transaction that is older than {} holds the group back. The cluster does not tell you whose it is.", span(evidence.patience_ms())),
-                format!("An administrator sees it with `ottla transaction list --open {topic}`."),
+                format!("A transaction that is older than {} is blocking the group. Its producer could not be determined.", span(evidence.patience_ms())),
+                format!("An administrator can find it with `ottla transaction list --open {topic}`."),
             ));
         }
     }
     findings.extend(known.into_values().map(|(transaction, lines, is_certain)| {
-        held_by(evidence, transaction, "No record after its first one can be read.", lines)
+        held_by(evidence, transaction, "Consumers cannot read past its first record.", lines)
             .hint_if(!is_certain)
     }));
     findings
@@ -250,12 +250,11 @@ fn withheld_offsets<'a>(evidence: &'a Evidence, readers: &Readers<'a>) -> Vec<Fi
         return Vec::new();
     }
     let finding = |transaction| {
-        let line = "the coordinator answers UNSTABLE_OFFSET_COMMIT when it is asked for the group's offsets"
-            .to_owned();
+        let line = "the coordinator returns UNSTABLE_OFFSET_COMMIT for the group's offsets".to_owned();
         held_by(
             evidence,
             transaction,
-            "It commits offsets, so that new members cannot learn where to begin.",
+            "It contains offset commits, so new members cannot fetch their starting offsets.",
             vec![line],
         )
         .hint_if(evidence.complete_ms == 0 || evidence.committing_transactions.len() > 1)
@@ -275,12 +274,12 @@ fn held_by(
         let timeout = span(i64::try_from(transaction.timeout.as_millis()).unwrap_or(i64::MAX));
         let abort = command("transaction abort", id, "");
         format!(
-            "Let its producer commit, wait until it is {timeout} old and times out, or discard its records: {abort}. {ABORT_WARNING}"
+            "Wait for the producer to commit or for the transaction timeout ({timeout}), or abort it with {abort}. {ABORT_WARNING}"
         )
     } else {
-        "It ends as soon as all its partitions can be written to: `ottla cluster health`.".to_owned()
+        "It completes as soon as all its partitions are writable. Check `ottla cluster health`.".to_owned()
     };
     let text =
-        format!("Transaction {} has been open for {age} and holds the group back. {effect}", quoted(id));
+        format!("Transaction {} has been open for {age} and is blocking the group. {effect}", quoted(id));
     Finding::new(Cause::OpenTransaction, text, lines, remedy)
 }

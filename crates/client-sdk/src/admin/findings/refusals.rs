@@ -117,7 +117,10 @@ fn group_denied(evidence: &Evidence, refused: &[Refused<'_>]) -> Option<Finding>
     };
     let finding = Finding::new(
         Cause::GroupDenied,
-        format!("A client may not use group {}, so it can neither join nor commit.", evidence.id),
+        format!(
+            "A client is not authorized to access group {}, so it can neither join nor commit.",
+            evidence.id
+        ),
         lines(refused, "got GROUP_AUTHORIZATION_FAILED"),
         allow_read(user(first), "group", Some(&evidence.id)),
     );
@@ -133,7 +136,7 @@ fn topic_denied(evidence: &Evidence, topic: Option<&str>, refused: &[Refused<'_>
     };
     let finding = Finding::new(
         Cause::TopicDenied,
-        format!("A client of the group may not read {named}."),
+        format!("A consumer of the group is not authorized to read {named}."),
         lines(refused, "got TOPIC_AUTHORIZATION_FAILED"),
         allow_read(refused.first().and_then(|(connection, _)| user(connection)), "topic", topic),
     );
@@ -146,8 +149,11 @@ fn topic_missing(evidence: &Evidence, topic: &str, refused: &[Refused<'_>]) -> F
         .map(|member| format!("{} subscribes to it", client(&member.client_id, &member.host)))
         .collect();
     let is_hint = shown.is_empty();
-    let who =
-        if is_hint { "A client that has looked for the group asks for" } else { "The group subscribes to" };
+    let who = if is_hint {
+        "A client that is trying to join the group requests"
+    } else {
+        "The group subscribes to"
+    };
     shown.extend(lines(refused, "asked for it"));
     let create = command("topic create", topic, "");
     let (question, remedy) = match nearest(topic, evidence) {
@@ -188,14 +194,14 @@ fn throttled(evidence: &Evidence) -> Option<Finding> {
     let first = slowed.first()?;
     let line = |connection: &&ExplainedConnection| {
         let (ms, ago) = (connection.throttle_ms, span(connection.throttle_age_ms));
-        seen(connection, &format!("had to pause for {ms} ms because of {}, {ago} ago", connection.quota))
+        seen(connection, &format!("was throttled for {ms} ms because of {}, {ago} ago", connection.quota))
     };
     let resolve =
         command("quota resolve", user(first).unwrap_or("USER"), &option("client-id", &first.client_id));
     Some(Finding::new(
         Cause::Throttled,
-        format!("The quota {} slows the group down.", first.quota),
+        format!("The group is throttled by the quota {}.", first.quota),
         slowed.iter().map(line).collect(),
-        format!("{resolve} shows for whom it is set. Raise it with `ottla quota set`."),
+        format!("{resolve} shows which quota applies. Increase it with `ottla quota set`."),
     ))
 }

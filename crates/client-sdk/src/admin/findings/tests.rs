@@ -261,7 +261,7 @@ fn a_backlog_without_members_counts_after_a_minute_without_a_commit() {
     (log(&mut evidence).end, log(&mut evidence).stable) = (15, 15);
     let said = check(&evidence, "nobody-reads?");
     assert!(
-        said.contains("last commit was 90 s ago") && said.contains("5 records wait in orders-0"),
+        said.contains("last commit was 90 s ago") && said.contains("5 unread records in orders-0"),
         "{said}"
     );
     log(&mut evidence).commit_ms = Some(NOW_MS - 59_000);
@@ -271,7 +271,7 @@ fn a_backlog_without_members_counts_after_a_minute_without_a_commit() {
     log(&mut evidence).commit_ms = None;
     check(&evidence, "");
     log(&mut evidence).aged = Some(15);
-    assert!(check(&evidence, "nobody-reads?").contains("does not tell when"));
+    assert!(check(&evidence, "nobody-reads?").contains("does not report when"));
 
     log(&mut evidence).committed = None;
     assert!(check(&evidence, "nobody-reads?").contains("no members for 100 s"));

@@ -18,6 +18,12 @@ pub(super) fn span(ms: i64) -> String {
     }
 }
 
+/// `1 unread record`, `2 unread records`
+#[must_use]
+pub fn counted(count: i64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 pub(super) fn member(member: &GroupMember) -> String {
     client(&member.client_id, &member.host)
 }
@@ -28,7 +34,7 @@ pub(super) fn client(id: &str, host: &str) -> String {
 
 /// A line of evidence: what a broker has seen of a connection, and how sure it is that this belongs to the group.
 pub(super) fn seen(connection: &ExplainedConnection, what: &str) -> String {
-    let tie = if connection.group_age_ms < 0 { " (tied to the group only by its client id)" } else { "" };
+    let tie = if connection.group_age_ms < 0 { " (matched to the group only by its client id)" } else { "" };
     format!("{} {what}{tie}", client(&connection.client_id, &connection.client_host))
 }
 
@@ -80,5 +86,7 @@ pub(super) fn allow_read(user: Option<&str>, kind: &str, name: Option<&str>) -> 
     let user = user.filter(|user| *user != "*").unwrap_or("USER");
     let resource = option(kind, name.filter(|name| !name.ends_with('*')).unwrap_or("NAME"));
     let (add, list) = (command("acl add", user, &format!("--allow read {resource}")), "ottla acl list");
-    format!("Allow it with {add}. An entry that denies it takes precedence: `{list} {resource}`.")
+    format!(
+        "Grant the permission with {add}. A deny ACL takes precedence, so also check `{list} {resource}`."
+    )
 }
