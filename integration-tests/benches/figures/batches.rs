@@ -39,12 +39,26 @@ pub struct Flood<'a> {
 }
 
 impl Flood<'_> {
-    /// Produces as fast as possible for this long. Returns the values' bytes, and the seconds until all were acknowledged.
-    pub fn run(&self, mut connection: Connection, length: Duration) -> [f64; 2] {
+    /// Sends the same requests to two brokers in alternation, for this long.
+    pub fn run_on_both(&self, mut connections: [Connection; 2], length: Duration) {
+        let (bodies, began) = (self.bodies(), Instant::now());
+        for body in bodies.iter().cycle().take_while(|_| began.elapsed() < length) {
+            for connection in &mut connections {
+                write(connection, body);
+            }
+            connections.reverse();
+        }
+    }
+
+    fn bodies(&self) -> Vec<Bytes> {
         let batch = Batch::of(&vec![self.value; self.batch_records], now_ms()).encode();
         let partitions: Vec<i32> = (0..self.partitions).collect();
-        let bodies: Vec<_> =
-            partitions.chunks(self.request_partitions).map(|some| body(self.topic, some, &batch)).collect();
+        partitions.chunks(self.request_partitions).map(|some| body(self.topic, some, &batch)).collect()
+    }
+
+    /// Produces as fast as possible for this long. Returns the values' bytes, and the seconds until all were acknowledged.
+    pub fn run(&self, mut connection: Connection, length: Duration) -> [f64; 2] {
+        let bodies = self.bodies();
         // Waits for the leaders and their files.
         for body in &bodies {
             write(&mut connection, body);

@@ -16,8 +16,6 @@ use crate::turns::sync_disk;
 
 const VALUE: [u8; 100] = [b'x'; 100];
 const TOPIC_PARTITIONS: i32 = 1_000;
-/// The difference is smaller than that between two turns, so it takes many short ones.
-const TURNS_FACTOR: usize = 5;
 /// Of the history.
 const INTERVAL: Duration = Duration::from_secs(5);
 
@@ -36,24 +34,20 @@ fn cpu(options: &Options, report: &mut Report) {
     let brokers = brokers();
     let (topic, partitions) = ("many", TOPIC_PARTITIONS);
     let flood = Flood { topic, partitions, request_partitions: 1_000, batch_records: 1, value: &VALUE };
-    let seconds_per_byte = |broker: &Broker| {
-        let before = process::cpu_s(broker.pid());
-        let [bytes, _] = flood.run(Connection::open(broker.address()), options.time(1_000));
-        (process::cpu_s(broker.pid()) - before) / bytes
+    // The difference is far smaller than that between two turns. So both brokers get the same requests at the same time.
+    let turn = |length| {
+        sync_disk();
+        let cpu_s = || brokers.each_ref().map(|broker| process::cpu_s(broker.pid()));
+        let before = cpu_s();
+        flood.run_on_both(brokers.each_ref().map(|broker| Connection::open(broker.address())), length);
+        let after = cpu_s();
+        100.0 * (after[0] - before[0]) / (after[1] - before[1])
     };
     for broker in &brokers {
         Connection::open(broker.address()).create_topic(topic, partitions, &[]);
-        seconds_per_byte(broker);
     }
-    let turn = |turn: usize| {
-        let mut costs = [0.0; 2];
-        for side in [turn % 2, 1 - turn % 2] {
-            sync_disk();
-            costs[side] = seconds_per_byte(&brokers[side]);
-        }
-        100.0 * costs[0] / costs[1]
-    };
-    let percent: Sample = (0..options.turns() * TURNS_FACTOR).map(turn).collect();
+    turn(options.time(2_000));
+    let percent: Sample = (0..options.turns()).map(|_| turn(options.time(5_000))).collect();
     let name = "batches of 1 record to 1,000 partitions: broker CPU with the history, % of that without";
     report.row(name, &percent, "aim: below 102");
 }
