@@ -88,9 +88,10 @@ impl History {
             let mut silent_brokers = report.silent_brokers;
             silent_brokers
                 .extend(report.entries.iter().filter(|(_, said)| said.is_none()).map(|(broker, _)| broker));
-            crate::brokers::add_fenced(admin, &mut silent_brokers).await?;
             let answers: Vec<_> = report.entries.into_iter().filter_map(|(_, said)| said).collect();
-            Ok(History::merged(&answers).map(|history| History { silent_brokers, ..history }))
+            let Some(history) = History::merged(&answers) else { return Ok(None) };
+            crate::brokers::add_fenced(admin, &mut silent_brokers).await?;
+            Ok(Some(History { silent_brokers, ..history }))
         })
     }
 

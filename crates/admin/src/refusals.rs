@@ -33,7 +33,8 @@ pub struct Refusals<T> {
 /// [`Error::Unsupported`] for Kafka; errors that keep all brokers from answering.
 pub async fn list(admin: &Admin, filter: &ErrorFilter) -> Result<Refusals<RememberedError>, Error> {
     let mut report = admin.list_errors(filter).await?;
-    crate::brokers::add_fenced(admin, &mut report.silent_brokers).await?;
+    // The errors are worth showing even if this fails.
+    briefly(PATIENCE, crate::brokers::add_fenced(admin, &mut report.silent_brokers)).await;
     Ok(Refusals { gaps: gaps(&report), entries: merged(report.entries) })
 }
 

@@ -508,6 +508,12 @@ fn why(code: ErrorCode, said: &Option<String>) -> String {
         (_, Some(said)) if code == ErrorCode::TransactionalIdAuthorizationFailed => said.clone(),
         // Also the code of a cluster whose programs are new enough, but whose level is not finalized.
         (_, Some(said)) if code == ErrorCode::UnsupportedVersion && !said.is_empty() => said.clone(),
+        // Also the code for an operation that internal topics do not allow, where the name is not at fault.
+        (_, Some(said))
+            if code == ErrorCode::InvalidTopicException && said.ends_with("from an internal topic") =>
+        {
+            said.clone()
+        }
         // Also the code for a group of another type, which Kafka tells only in words.
         (_, Some(said)) if code == ErrorCode::GroupIdNotFound && said.contains(" is not a ") => {
             format!("the id belongs to a group of another type: choose another one ({said})")
@@ -657,6 +663,11 @@ mod tests {
     #[test]
     fn what_a_broker_says_takes_the_place_of_general_advice() {
         let cases = [
+            (
+                ErrorCode::InvalidTopicException,
+                Some("not from an internal topic"),
+                "topic t: INVALID_TOPIC_EXCEPTION: not from an internal topic",
+            ),
             (ErrorCode::PolicyViolation, Some("too many"), "topic t: POLICY_VIOLATION: too many"),
             (
                 ErrorCode::PolicyViolation,

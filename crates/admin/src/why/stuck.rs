@@ -107,15 +107,10 @@ async fn survey(
     // If not all can be judged, those that have not advanced matter most.
     active.sort_by_key(|(has_advanced, _)| *has_advanced);
     let active: Vec<_> = active.into_iter().map(|(_, group)| group).collect();
+    let mut lookups = Lookups::partial(admin, PATIENCE);
     let listed = match listed {
         Some(listed) => listed,
-        None => {
-            &lag::of_groups(
-                &mut Lookups::partial(admin, PATIENCE),
-                &active[..active.len().min(LOOKED_UP_MAX)],
-            )
-            .await?
-        }
+        None => &lag::of_groups(&mut lookups, &active[..active.len().min(LOOKED_UP_MAX)]).await?,
     };
     let mut suspects = Vec::new();
     for group in active.iter().filter_map(|group| listed.get(&group.id)) {
@@ -146,6 +141,12 @@ async fn survey(
             statuses.len(),
             groups.len()
         )
+    });
+    let gap = gap.or_else(|| {
+        lookups
+            .gaps
+            .first()
+            .map(|(what, why)| format!("some {what} could not be checked for stuck groups: {why}"))
     });
     Ok(Survey { statuses, gap })
 }
