@@ -32,6 +32,29 @@ pub fn in_unit_of(key: &str, value: &str) -> Result<String, String> {
     i64::try_from(amount / u128::from(own)).map(|number| number.to_string()).map_err(|_error| too_large())
 }
 
+/// A duration or size with its unit, such as `7 ms` or `2 days`. `None` for other settings and for special values.
+pub fn value_with_unit(key: &str, value: &str) -> Option<String> {
+    let number: i64 = value.parse().ok()?;
+    let unit_ms = DURATION_KEYS.into_iter().find(|(word, _)| key.rsplit('.').next() == Some(word));
+    if unit_ms.is_none() && !is_size(key) {
+        return None;
+    }
+    if number == i64::MAX || number == -1 && key.trim_start_matches("log.").starts_with("retention.") {
+        return Some("no limit".to_owned());
+    }
+    let number = u64::try_from(number).ok()?;
+    let Some((_, unit_ms)) = unit_ms else { return Some(units::bytes_text(number)) };
+    let ms = i128::from(number) * i128::from(unit_ms);
+    let words = [(86_400_000, "day"), (3_600_000, "hour"), (60_000, "minute"), (1000, "second")];
+    Some(match words.into_iter().find(|(size, _)| ms >= *size) {
+        Some((size, word)) if ms % size == 0 => {
+            format!("{} {word}{}", ms / size, if ms == size { "" } else { "s" })
+        }
+        _ if ms < 60_000 => format!("{ms} ms"),
+        _ => units::duration_text(ms),
+    })
+}
+
 fn is_size(key: &str) -> bool {
     key.split('.').any(|word| word == "bytes") || SIZE_KEYS.iter().any(|end| key.ends_with(end))
 }
@@ -88,6 +111,21 @@ mod tests {
             ["retention.bytes=8388608TiB", "retention.ms=999999999999d", "flush.ms=99999999999999999999s"]
         {
             assert!(value(text).unwrap_err().contains("too large"), "{text}");
+        }
+    }
+
+    #[test]
+    fn values_are_shown_with_their_units() {
+        for (key, value, shown) in [
+            ("retention.ms", "7", Some("7 ms")),
+            ("retention.ms", "60000", Some("1 minute")),
+            ("log.retention.hours", "168", Some("7 days")),
+            ("retention.bytes", "7", Some("7 B")),
+            ("retention.bytes", "-1", Some("no limit")),
+            ("local.retention.ms", "-2", None),
+            ("min.insync.replicas", "2", None),
+        ] {
+            assert_eq!(value_with_unit(key, value).as_deref(), shown, "{key}={value}");
         }
     }
 }

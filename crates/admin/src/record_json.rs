@@ -1,9 +1,11 @@
 //! A record as a line of JSON: what `consume --output json` and the console write, and what `produce --json` reads.
 
+use std::fmt;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use ottla_client_sdk::ConsumerRecord;
-use serde::de::IgnoredAny;
+use serde::de::{self, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
@@ -152,19 +154,34 @@ struct GivenBytes(Vec<u8>);
 
 impl<'de> Deserialize<'de> for GivenBytes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<GivenBytes, D::Error> {
-        #[derive(Deserialize)]
-        #[serde(untagged, expecting = "text, or {\"base64\": \"...\"}")]
-        enum Either {
-            Text(String),
-            Bytes { base64: String },
-        }
-        match Either::deserialize(deserializer)? {
-            Either::Text(text) => Ok(GivenBytes(text.into_bytes())),
-            Either::Bytes { base64 } => {
-                BASE64.decode(base64).map(GivenBytes).map_err(serde::de::Error::custom)
-            }
-        }
+        let json = Box::<RawValue>::deserialize(deserializer)?;
+        given_bytes(&json).map(GivenBytes).map_err(de::Error::custom)
     }
+}
+
+/// A string stands for its content, `{"base64": "..."}` for any bytes, and another object or an array for its JSON text.
+fn given_bytes(json: &RawValue) -> Result<Vec<u8>, String> {
+    let text =
+        |json: &RawValue| serde_json::from_str::<String>(json.get()).map_err(|error| error.to_string());
+    match (base64_in(json), json.get().as_bytes()) {
+        (Some(encoded), _) => BASE64.decode(text(encoded)?).map_err(|error| error.to_string()),
+        (None, [b'"', ..]) => text(json).map(String::into_bytes),
+        (None, bytes @ [b'{' | b'[', ..]) => Ok(bytes.to_vec()),
+        // A number could mean its digits or a binary encoding.
+        (None, _) => Err("expected an object, an array, quoted text, or {\"base64\": \"...\"}".to_owned()),
+    }
+}
+
+/// The field `base64` of an object that has no other field.
+fn base64_in(json: &RawValue) -> Option<&RawValue> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Wrapper<'a> {
+        #[serde(borrow)]
+        base64: &'a RawValue,
+    }
+    let object = Some(json.get()).filter(|text| text.starts_with('{'))?;
+    serde_json::from_str::<Wrapper<'_>>(object).ok().map(|wrapper| wrapper.base64)
 }
 
 /// A header to send.
@@ -176,22 +193,57 @@ struct GivenHeader {
     value: Option<GivenBytes>,
 }
 
-impl GivenHeader {
-    fn into_header(self) -> Header {
-        (self.key.0, self.value.map(|value| value.0))
+/// A list of [`GivenHeader`]s, kcat's list of alternating names and values, or a map. Order and repeated names are kept.
+#[derive(Default)]
+struct GivenHeaders(Vec<Header>);
+
+impl<'de> Deserialize<'de> for GivenHeaders {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<GivenHeaders, D::Error> {
+        deserializer.deserialize_any(GivenHeaders::default())
     }
 }
 
-/// A record to send. Other fields that are written are accepted and ignored.
+impl<'de> Visitor<'de> for GivenHeaders {
+    type Value = GivenHeaders;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list or a map of headers")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<GivenHeaders, A::Error> {
+        while let Some((name, value)) = map.next_entry::<String, Option<GivenBytes>>()? {
+            self.0.push((name.into_bytes(), value.map(|value| value.0)));
+        }
+        Ok(self)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<GivenHeaders, A::Error> {
+        while let Some(first) = list.next_element::<&RawValue>()? {
+            let header = if first.get().starts_with('"') {
+                let value =
+                    list.next_element()?.ok_or_else(|| de::Error::custom("the last header has no value"))?;
+                serde_json::from_str(first.get()).map(|key| GivenHeader { key, value })
+            } else {
+                serde_json::from_str(first.get())
+            };
+            let GivenHeader { key, value } = header.map_err(de::Error::custom)?;
+            self.0.push((key.0, value.map(|value| value.0)));
+        }
+        Ok(self)
+    }
+}
+
+/// A record to send, as Ottla, `kcat -J` or rpk print it. Fields that describe where it was read are ignored.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct GivenRecord {
     #[serde(default)]
     partition: Option<i32>,
-    #[serde(default)]
+    #[serde(default, alias = "ts", alias = "timestamp")]
     timestamp_ms: Option<i64>,
     #[serde(default)]
     key: Option<Box<RawValue>>,
+    #[serde(default, alias = "payload", deserialize_with = "even_null")]
     value: Option<Box<RawValue>>,
     #[serde(default, deserialize_with = "even_null")]
     key_decoded: Option<Box<RawValue>>,
@@ -202,7 +254,11 @@ struct GivenRecord {
     key_error: Option<String>,
     value_error: Option<String>,
     #[serde(default)]
-    headers: Vec<GivenHeader>,
+    headers: Option<GivenHeaders>,
+    #[serde(rename = "tstype")]
+    _timestamp_type: Option<String>,
+    #[serde(rename = "broker")]
+    _broker: Option<i32>,
     #[serde(default, rename = "topic")]
     _topic: Option<String>,
     offset: Option<i64>,
@@ -231,21 +287,22 @@ pub struct ParsedRecord {
 /// A name and a value.
 pub type Header = (Vec<u8>, Option<Vec<u8>>);
 
-const NO_RECORD: &str = "not a record: say for example {\"key\": \"k\", \"value\": \"v\", \"headers\": [{\"key\": \"h\", \"value\": \"x\"}]}";
+const NO_RECORD: &str = "not a record: expected JSON such as {\"key\": \"k\", \"value\": \"v\", \"headers\": [{\"key\": \"h\", \"value\": \"x\"}]}";
 
 /// Parses a line.
 ///
 /// # Errors
 /// A text that says what is wrong.
 pub fn parse(line: &[u8]) -> Result<ParsedRecord, String> {
-    parse_with(line, &[])
+    parse_with(line, &[]).map(|(record, _)| record)
 }
 
-/// Parses a line whose `decoded` parts are any JSON. Their text is returned, for an encoder.
+/// Parses a line whose `decoded` parts are any JSON. Their text is returned, for an encoder. Also returns whether the line has a value,
+/// which may be null.
 ///
 /// # Errors
 /// A text that says what is wrong.
-pub fn parse_with(line: &[u8], decoded: &[Part]) -> Result<ParsedRecord, String> {
+pub fn parse_with(line: &[u8], decoded: &[Part]) -> Result<(ParsedRecord, bool), String> {
     // Serde would accept a list of the fields in order.
     if line.trim_ascii_start().starts_with(b"[") {
         return Err(NO_RECORD.to_owned());
@@ -255,13 +312,10 @@ pub fn parse_with(line: &[u8], decoded: &[Part]) -> Result<ParsedRecord, String>
         if decoded.contains(&part) {
             // A schema for strings or for any object would take the spelling of bytes for their content.
             let error = if part == Part::Key { &given.key_error } else { &given.value_error };
-            let is_base64 = |json: &RawValue| {
-                json.get().starts_with('{') && serde_json::from_str::<GivenBytes>(json.get()).is_ok()
-            };
             let was_read_as_bytes = given.offset.is_some() && !has_id && beside.is_none();
-            if error.is_some() || (was_read_as_bytes && content.as_deref().is_some_and(is_base64)) {
+            if error.is_some() || (was_read_as_bytes && content.as_deref().and_then(base64_in).is_some()) {
                 return Err(format!(
-                    "its {} is bytes that were not decoded: leave the line out, or send it without a schema",
+                    "the {} consists of bytes that were not decoded: remove the line, or send it without a schema",
                     part.name()
                 ));
             }
@@ -272,20 +326,23 @@ pub fn parse_with(line: &[u8], decoded: &[Part]) -> Result<ParsedRecord, String>
         if has_id {
             let option = if part == Part::Key { "--key-schema" } else { "--schema" };
             return Err(format!(
-                "its {} is decoded: say {option} SUBJECT, or consume without --decode",
+                "the {} was decoded with a schema: use {option} SUBJECT to encode it, or consume without --decode",
                 part.name()
             ));
         }
-        let bytes = content.map(|json| serde_json::from_str::<GivenBytes>(json.get())).transpose();
-        Ok(bytes.map_err(|error| format!("{NO_RECORD}: {}: {error}", part.name()))?.map(|bytes| bytes.0))
+        let bytes = content.as_deref().map(given_bytes).transpose();
+        bytes.map_err(|error| format!("invalid {}: {error}", part.name()))
     };
-    Ok(ParsedRecord {
+    let has_value = given.value.is_some() || given.value_decoded.is_some() && decoded.contains(&Part::Value);
+    let value = given.value.filter(|json| json.get() != "null");
+    let record = ParsedRecord {
         partition: given.partition,
         timestamp_ms: given.timestamp_ms.filter(|ms| *ms >= 0),
         key: bytes(Part::Key, given.key, given.key_decoded, given.key_schema_id.is_some())?,
-        value: bytes(Part::Value, given.value, given.value_decoded, given.value_schema_id.is_some())?,
-        headers: given.headers.into_iter().map(GivenHeader::into_header).collect(),
-    })
+        value: bytes(Part::Value, value, given.value_decoded, given.value_schema_id.is_some())?,
+        headers: given.headers.unwrap_or_default().0,
+    };
+    Ok((record, has_value))
 }
 
 /// The list of headers alone, with one on each line.
@@ -302,10 +359,12 @@ pub fn headers_text(headers: &[Header]) -> String {
 /// # Errors
 /// A text that says what is wrong.
 pub fn parse_headers(text: &str) -> Result<Vec<Header>, String> {
-    let given: Vec<GivenHeader> = serde_json::from_str(text).map_err(|error| {
-        format!("not a list of headers: say for example [{{\"key\": \"h\", \"value\": \"x\"}}]: {error}")
+    let given: GivenHeaders = serde_json::from_str(text).map_err(|error| {
+        format!(
+            "not a list of headers: expected JSON such as [{{\"key\": \"h\", \"value\": \"x\"}}]: {error}"
+        )
     })?;
-    Ok(given.into_iter().map(GivenHeader::into_header).collect())
+    Ok(given.0)
 }
 
 #[cfg(test)]
@@ -328,9 +387,9 @@ mod tests {
             (&b"{\"vlaue\":\"v\"}"[..], "unknown field `vlaue`"),
             (b"{\"key\":5}", "text, or {\"base64\""),
             (b"{\"key\":{\"base64\":\"?\"}}", "Invalid symbol"),
-            (b"v", "not a record: say"),
-            (b"[]", "not a record: say"),
-            (b" [0]", "not a record: say"),
+            (b"v", "not a record: expected"),
+            (b"[]", "not a record: expected"),
+            (b" [0]", "not a record: expected"),
         ] {
             let error = parse(line).unwrap_err();
             assert!(error.contains(what), "{error}");
@@ -342,6 +401,7 @@ mod tests {
         let value = |line: &str| {
             parse_with(line.as_bytes(), &[Part::Value])
                 .unwrap()
+                .0
                 .value
                 .map(|it| String::from_utf8(it).unwrap())
         };
@@ -368,7 +428,7 @@ mod tests {
             r#"{"value":{"base64":"/w=="}}"#,
             r#"{"offset":0,"value":{"base64":"/w=="},"value_schema_id":1}"#,
         ] {
-            assert_eq!(parsed(json).unwrap().value.unwrap(), br#"{"base64":"/w=="}"#);
+            assert_eq!(parsed(json).unwrap().0.value.unwrap(), br#"{"base64":"/w=="}"#);
         }
     }
 
@@ -376,5 +436,36 @@ mod tests {
     fn bytes_that_are_no_text_are_base64() {
         assert_eq!(serde_json::to_string(&JsonBytes(b"\xff")).unwrap(), "{\"base64\":\"/w==\"}");
         assert_eq!(serde_json::to_string(&JsonBytes("ä".as_bytes())).unwrap(), "\"ä\"");
+    }
+
+    #[test]
+    fn lines_of_kcat_and_rpk_and_maps_of_headers_give_the_same_record() {
+        let expected = ParsedRecord {
+            partition: Some(1),
+            timestamp_ms: Some(5),
+            key: Some("k".into()),
+            value: Some("v".into()),
+            headers: vec![("z".into(), Some("1".into())), ("a".into(), None), ("z".into(), Some("".into()))],
+        };
+        for line in [
+            r#"{"topic":"t","partition":1,"offset":0,"tstype":"create","ts":5,"broker":1,"headers":["z","1","a",null,"z",""],"key":"k","payload":"v"}"#,
+            r#"{"topic":"t","key":"k","value":"v","headers":[{"key":"z","value":"1"},{"key":"a"},{"key":"z","value":""}],"timestamp":5,"partition":1,"offset":0}"#,
+            r#"{"key":"k","value":"v","headers":{"z":"1","a":null,"z":""},"timestamp_ms":5,"partition":1}"#,
+        ] {
+            assert_eq!(parse(line.as_bytes()).unwrap(), expected, "{line}");
+        }
+        assert!(parse(br#"{"headers":["a"]}"#).is_err() && parse(br#"{"value":"a","payload":"b"}"#).is_err());
+    }
+
+    #[test]
+    fn objects_and_arrays_are_sent_as_written() {
+        for json in
+            [r#"{"z": 1.50,"a":12345678901234567890123}"#, r#"["/w=="]"#, r#"{"base64":"/w==","name":"a"}"#]
+        {
+            assert_eq!(
+                parse(format!(r#"{{"value": {json} }}"#).as_bytes()).unwrap().value,
+                Some(json.into())
+            );
+        }
     }
 }

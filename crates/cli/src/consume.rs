@@ -3,6 +3,7 @@
 mod decoding;
 mod format;
 mod member;
+mod search;
 mod share;
 
 use std::collections::BTreeMap;
@@ -33,6 +34,7 @@ use crate::progress::Progress;
 use crate::session::{Session, interrupted, stopped};
 use decoding::{Decoding, PartArg};
 use format::Format;
+use search::{FilterArgs, Search};
 
 /// How often to check what causes no event: ends that were reached without a record, idleness, and buffered output.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -41,68 +43,74 @@ const TOPIC_CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// Arguments of `consume`.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:
+#[command(
+    after_help = "Filters can be repeated, and all must match. They cannot be combined with --group or --share, which would consume the other records unseen.
+
+Examples:
   ottla consume orders                                # all existing records
   ottla consume orders --from end --follow            # new records only
   ottla consume orders --from 10m --to 5m             # from 10 to 5 minutes ago
   ottla consume orders --from -3 --partitions 0       # the last three records of partition 0
+  ottla consume orders --key order-17                 # all records with this key
+  ottla consume orders --where 'total>100' --header tenant=acme
   ottla consume orders --group readers                # as a member of a group
   ottla consume jobs --share workers                  # as a member of a share group
   ottla consume orders --decode                       # Avro, Protobuf or JSON Schema as JSON
   ottla consume orders --format '{partition} {offset} {key}={value}'
-  ottla consume --regex 'orders-.*' --kcat-format '%t %k %s\\n'")]
+  ottla consume --regex 'orders-.*' --kcat-format '%t %k %s\\n'"
+)]
 pub struct ConsumeArgs {
-    /// The topics
+    /// The topics to read
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Takes the topics as regular expressions that match whole names; reads those that exist now and are not internal
+    /// Treats the topics as regular expressions that must match the whole name; internal topics and topics created later are not read
     #[arg(short, long)]
     regex: bool,
-    /// Where to begin; by default at the beginning. With --group, this can be beginning or end, and only counts for
+    /// Where to start reading [default: beginning]. With --group, only beginning and end are allowed, and they apply to
     /// partitions without a committed offset
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = parse_offset_spec, long_help = format!("Where to begin; by default at the beginning. With --group, this can be beginning or end, and only counts for partitions without a committed offset. A place is {OFFSET_SPEC_FORMS}"))]
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = parse_offset_spec, long_help = format!("Where to start reading [default: beginning]. With --group, only beginning and end are allowed, and they apply to partitions without a committed offset. Accepts {OFFSET_SPEC_FORMS}"))]
     from: Option<OffsetSpec>,
-    /// Where to end: the last record is the one before this place; by default the current end
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = parse_offset_spec, conflicts_with_all = ["follow", "group"], long_help = format!("Where to end: the last record is the one before this place; by default the current end. A place is {OFFSET_SPEC_FORMS}"))]
+    /// Where to stop reading, exclusive [default: the current end]
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = parse_offset_spec, conflicts_with_all = ["follow", "group"], long_help = format!("Where to stop reading, exclusive [default: the current end]. Accepts {OFFSET_SPEC_FORMS}"))]
     to: Option<OffsetSpec>,
-    /// Waits for new records, until Ctrl-C
+    /// Waits for new records until Ctrl-C
     #[arg(short, long)]
     follow: bool,
     /// Reads as a member of this consumer group and commits offsets, until Ctrl-C
     #[arg(short, long, value_name = "ID")]
     group: Option<String>,
-    /// The protocol of the member of --group; classic by default
+    /// The rebalance protocol for --group [default: classic]
     #[arg(long, value_name = "NAME", requires = "group", conflicts_with = "share")]
     group_protocol: Option<Protocol>,
-    /// Reads as a member of this share group and accepts each record that was written out, until Ctrl-C. The group's
-    /// setting share.auto.offset.reset says where a new group begins; by default at the end
+    /// Reads as a member of this share group and acknowledges each printed record, until Ctrl-C. The group's
+    /// share.auto.offset.reset setting determines where a new group starts (at the end by default)
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "from", "to", "partitions", "uncommitted"])]
     share: Option<String>,
-    /// Only these partitions, for example 0,3 or 0-5
+    /// Reads only these partitions, for example 0,3 or 0-5
     #[arg(short, long, value_parser = arguments::partitions, conflicts_with = "group")]
     partitions: Option<Partitions>,
-    /// Ends after this many records
+    /// Exits after printing this many records
     #[arg(short = 'n', long, value_parser = units::parse_count)]
     count: Option<u64>,
-    /// Ends when no record has arrived for this time; in a group, the time begins with the first assignment
+    /// Exits when no record has arrived for this long; in a group, the timer starts with the first assignment
     #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
     idle_exit: Option<Duration>,
-    /// Format of a line: text with {topic}, {partition}, {offset}, {timestamp}, {key}, {value}, {headers}; {value} by
+    /// Output template with the placeholders {topic}, {partition}, {offset}, {timestamp}, {key}, {value}, {headers}; {value} by
     /// default
     #[arg(long, value_name = "TEXT")]
     format: Option<String>,
-    /// Format of a record as for kcat's -f, without a line feed of its own: %t topic, %p partition, %o offset, %T timestamp, %k key,
-    /// %s or %v value, %h headers (a=1,b=NULL), %K and %S lengths of key and value (-1 for null), %R the latter in four bytes
+    /// Output template in the syntax of kcat's -f; no newline is added: %t topic, %p partition, %o offset, %T timestamp, %k key,
+    /// %s or %v value, %h headers (a=1,b=NULL), %K and %S lengths of key and value (-1 for null), %R value length as four bytes
     /// (big-endian), %% a percent sign; \n, \r, \t, \\ and \xNN are escapes
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["format", "key_separator"])]
     kcat_format: Option<String>,
-    /// Prints key and value with this text in between; \t is a tab
+    /// Prints the key and the value, separated by this text; \t is a tab
     #[arg(short, long, value_name = "TEXT", conflicts_with = "format")]
     key_separator: Option<String>,
-    /// Shows keys and values that name a schema as JSON. One that cannot be decoded is shown as {"base64": ...}, and makes the exit code 1
+    /// Decodes keys and values to JSON using the schema registry. Data that cannot be decoded is printed as {"base64": ...}, and the exit code is 1
     #[arg(long)]
     decode: bool,
-    /// Like --decode, for keys or values alone
+    /// Like --decode, but only for keys or only for values
     #[arg(long, value_name = "PART")]
     decode_only: Option<PartArg>,
     /// Includes records of open and aborted transactions; by default only committed records are read
@@ -112,14 +120,16 @@ pub struct ConsumeArgs {
     /// default client.rack of --command-config
     #[arg(long, value_name = "NAME", conflicts_with = "share")]
     rack: Option<String>,
+    #[command(flatten)]
+    filters: FilterArgs,
 }
 
 /// How the members of a consumer group get their partitions.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Protocol {
-    /// One of the members assigns them
+    /// The group leader assigns the partitions
     Classic,
-    /// The coordinator assigns them (KIP-848)
+    /// The group coordinator assigns the partitions (KIP-848)
     Consumer,
 }
 
@@ -128,6 +138,8 @@ struct RecordPrinter<'a> {
     out: &'a mut OutputWriter,
     format: Format,
     decoding: &'a mut Decoding,
+    search: Option<&'a mut Search>,
+    progress: Progress,
     remaining: Option<u64>,
     idle_exit: Option<Duration>,
     /// Waits for more records, even after errors.
@@ -141,10 +153,10 @@ struct RecordPrinter<'a> {
 /// A topic or partition that does not exist; errors that keep brokers from answering.
 pub async fn run(mut args: ConsumeArgs, session: &mut Session) -> Result<ExitCode> {
     if args.from.zip(args.to).is_some_and(|(from, to)| from.is_after(to)) {
-        bail!("--from is after --to, so nothing would be read: exchange them");
+        bail!("--from is after --to, so nothing would be read: swap them");
     }
     if !args.regex && args.topics.iter().any(|topic| Format::kcat_placeholder(topic).is_some()) {
-        bail!("no topic has % in its name: -f is --follow, and a format with % needs --kcat-format");
+        bail!("a topic name cannot contain %: -f means --follow; use --kcat-format for a kcat format string");
     }
     let format = match (&args.kcat_format, &args.format, &args.key_separator) {
         (Some(format), ..) => Format::parse_kcat(format),
@@ -162,6 +174,7 @@ pub async fn run(mut args: ConsumeArgs, session: &mut Session) -> Result<ExitCod
     }
     args.topics = patterns::topics(&session.admin(), args.topics, args.regex).await?;
     let mut decoding = Decoding::start(&args, &format, session).await?;
+    let mut search = Search::start(&args.filters, session)?;
     let is_interrupted = if let Some(group) = &args.share {
         share::run(&args, group, options, format, &mut decoding, session).await?
     } else if args.group.is_some() {
@@ -174,12 +187,13 @@ pub async fn run(mut args: ConsumeArgs, session: &mut Session) -> Result<ExitCod
         let ranges = ranges(&args, &topics, session, isolation).await?;
         let consumer = options.start_at(StartAt::Nowhere).start()?;
         let admin = session.admin();
-        let printer = RecordPrinter::new(&args, format, &mut decoding, &mut session.out);
+        let mut printer = RecordPrinter::new(&args, format, &mut decoding, &mut session.out);
+        printer.search = search.as_mut();
         consume_partitions(&args, &admin, topics, ranges_to_read(&args, ranges), consumer, printer).await?
     };
     // The count of failures comes behind the records.
     session.out.flush()?;
-    let has_failures = decoding.end();
+    let has_failures = decoding.end() | search.is_some_and(Search::end);
     if is_interrupted && !args.is_endless() {
         return Ok(interrupted("the requested range was not read to its end"));
     }
@@ -203,21 +217,44 @@ impl<'a> RecordPrinter<'a> {
         out: &'a mut OutputWriter,
     ) -> RecordPrinter<'a> {
         let (remaining, idle_exit, follows) = (args.count, args.idle_exit, args.follow);
-        RecordPrinter { out, format, decoding, remaining, idle_exit, follows, last: Instant::now() }
+        let (search, progress) = (None, Progress::of_offsets(0));
+        RecordPrinter {
+            out,
+            format,
+            decoding,
+            search,
+            progress,
+            remaining,
+            idle_exit,
+            follows,
+            last: Instant::now(),
+        }
     }
 
-    /// Prints a record; returns true if it was the last one that is wanted.
+    /// Prints a record unless a filter rejects it; returns true if it was the last one that is wanted.
     async fn print(&mut self, record: &ConsumerRecord) -> Result<bool> {
+        if let Some(search) = &mut self.search
+            && !search.matches(record).await
+        {
+            self.last = Instant::now();
+            return Ok(false);
+        }
         let key = self.decoding.decode(record, Part::Key).await;
         let value = self.decoding.decode(record, Part::Value).await;
         self.last = Instant::now();
-        if self.out.is_json() {
-            self.out.json(
-                &JsonRecord::from(record).with_decoded(Part::Key, &key).with_decoded(Part::Value, &value),
-            )?;
-        } else {
+        let write = |out: &mut OutputWriter| {
+            if out.is_json() {
+                return out.json(
+                    &JsonRecord::from(record).with_decoded(Part::Key, &key).with_decoded(Part::Value, &value),
+                );
+            }
             let (key, value) = (decoding::shown(record.key(), &key), decoding::shown(record.value(), &value));
-            self.format.write(record, key.as_deref(), value.as_deref(), self.out)?;
+            self.format.write(record, key.as_deref(), value.as_deref(), out)
+        };
+        if self.search.is_some() && self.out.is_terminal() {
+            self.progress.suspend(|| write(self.out).and_then(|()| self.out.flush()))?;
+        } else {
+            write(self.out)?;
         }
         if let Some(remaining) = &mut self.remaining {
             *remaining -= 1;
@@ -459,13 +496,20 @@ async fn recover(error: Error, consumer: &Consumer, admin: &Admin, follows: bool
     }
 }
 
-/// The number of offsets to read; 0 if there is no end.
-fn offsets_to_read(args: &ConsumeArgs, open: &BTreeMap<TopicPartition, OffsetRange>) -> u64 {
-    if args.follow {
-        return 0;
+/// The progress through the offsets to read. A search prints few records, so it also has a bar if they go to the terminal.
+fn progress(
+    args: &ConsumeArgs,
+    open: &BTreeMap<TopicPartition, OffsetRange>,
+    printer: &RecordPrinter<'_>,
+) -> Progress {
+    let offsets =
+        if args.follow { 0 } else { open.values().map(|range| range.to.abs_diff(range.begin)).sum() };
+    match printer.search {
+        Some(_) if printer.format.ends_line() => Progress::of_offsets(offsets),
+        // The bar would overwrite an unfinished line.
+        Some(_) => Progress::of_offsets(offsets).beside_data(),
+        None => Progress::of_offsets(offsets.min(args.count.unwrap_or(u64::MAX))).beside_data(),
     }
-    let offsets: u64 = open.values().map(|range| range.to.abs_diff(range.begin)).sum();
-    offsets.min(args.count.unwrap_or(u64::MAX))
 }
 
 /// Prints a record if it is wanted; returns true if it was the last one.
@@ -473,7 +517,6 @@ async fn show(
     record: &ConsumerRecord,
     open: &mut BTreeMap<TopicPartition, OffsetRange>,
     consumer: &Consumer,
-    progress: &mut Progress,
     printer: &mut RecordPrinter<'_>,
 ) -> Result<bool> {
     let place = TopicPartition { topic: record.topic_name().clone(), partition: record.partition() };
@@ -486,7 +529,7 @@ async fn show(
             "ottla: {place}: the topic was deleted and created again; continuing at its beginning"
         ));
     }
-    progress.add(range.advance(record.offset()));
+    printer.progress.add(range.advance(record.offset()));
     let has_begun = range.has_begun(record.offset(), record.timestamp_ms());
     let to = range.to;
     if has_begun && record.offset() < to && printer.print(record).await? {
@@ -510,7 +553,7 @@ async fn consume_partitions(
     mut printer: RecordPrinter<'_>,
 ) -> Result<bool> {
     assign(&consumer, &open);
-    let mut progress = Progress::of_offsets(offsets_to_read(args, &open)).beside_data();
+    printer.progress = progress(args, &open, &printer);
     // Partitions that were named on the command line stay the same.
     let may_grow = args.follow && args.partitions.is_none();
     let mut growth = pin!(new_partitions(admin, open.keys().cloned().collect()));
@@ -528,7 +571,7 @@ async fn consume_partitions(
             }
             record = consumer.recv() => match record {
                 Ok(record) => {
-                    if show(&record, &mut open, &consumer, &mut progress, &mut printer).await? {
+                    if show(&record, &mut open, &consumer, &mut printer).await? {
                         break;
                     }
                 }

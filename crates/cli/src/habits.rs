@@ -27,7 +27,15 @@ pub fn parse() -> Result<Options> {
         && let Some([program, words @ ..]) = words.as_deref()
         && let Some(ours) = translate(words)?
     {
-        return Ok(Options::parse_from(std::iter::once(program).chain(&ours)));
+        let mut options = Options::parse_from(std::iter::once(program).chain(&ours));
+        if let crate::options::Command::Produce(args) = &mut options.command {
+            // rpk has some of the same options, and the same partitioner as Ottla.
+            args.has_kcat_options = !words.windows(2).any(|pair| pair == ["topic", "produce"])
+                && words
+                    .iter()
+                    .any(|word| ["-P", "-t", "-K", "-Z", "-z", "-F", "-X"].contains(&name_and_value(word).0));
+        }
+        return Ok(options);
     }
     refusal.exit()
 }

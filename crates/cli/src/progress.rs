@@ -46,6 +46,11 @@ impl Progress {
         Progress { is_awaited: self.is_awaited && !io::stdout().is_terminal(), ..self }
     }
 
+    /// Removes the bar while `print` writes whole lines to the terminal.
+    pub fn suspend<T>(&self, print: impl FnOnce() -> T) -> T {
+        self.bar.suspend(print)
+    }
+
     /// Adds `count` that have been read.
     pub fn add(&mut self, count: u64) {
         self.untold += count;

@@ -26,6 +26,8 @@ pub struct Session {
     pub options: ClientOptions,
     /// The profile that names this cluster.
     pub profile: Option<String>,
+    /// The partitioner that the client configuration file names.
+    pub partitioner: Option<String>,
     /// Standard output.
     pub out: OutputWriter,
     /// How long the cluster may take, if that was set.
@@ -44,6 +46,7 @@ impl Session {
             client,
             options,
             profile: settings.profile.clone(),
+            partitioner: settings.partitioner(),
             out,
             timeout: settings.own_timeout,
             registry: settings.registry.clone(),

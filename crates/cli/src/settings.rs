@@ -387,6 +387,14 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// The partitioner in the client configuration file, by the key of librdkafka, kcat or the Java client.
+    pub fn partitioner(&self) -> Option<String> {
+        let keys = ["partitioner", "topic.partitioner", "partitioner.class"];
+        let entries = properties::parse(&self.properties.as_ref()?.1).ok()?;
+        let entry = entries.iter().rfind(|entry| keys.contains(&entry.key.as_str()))?;
+        Some(typed::plain(&entry.value).to_owned()).filter(|name| !name.is_empty())
+    }
+
     /// Determines the effective settings.
     ///
     /// # Errors

@@ -3,6 +3,7 @@
 mod cluster;
 mod consume;
 mod failover;
+mod find;
 mod group_types;
 mod habits;
 mod journal;
@@ -80,7 +81,7 @@ fn records_are_lines_keyed_lines_or_whole_files() {
     let wrong = run_with(&broker, &["produce", "t", "-k", ":"], b"good:1\nbad\n");
     assert_eq!(wrong.status.code(), Some(2));
     assert!(
-        text(&wrong.stderr).contains("standard input, line 2: there is no \":\""),
+        text(&wrong.stderr).contains("standard input, line 2: the key separator \":\" is missing"),
         "{}",
         text(&wrong.stderr)
     );
@@ -195,7 +196,7 @@ fn what_is_interrupted_before_its_end_does_not_succeed() {
     interrupt(child.id());
     assert_eq!(end_of(&mut child), Some(130));
     let errors = errors_of(&mut child);
-    assert!(errors.contains("1 records to t") && errors.contains("not read to its end"), "{errors}");
+    assert!(errors.contains("1 record to t") && errors.contains("not read to its end"), "{errors}");
 
     // More than the command prefetches and the buffers and the pipe can hold.
     let records: String = (0..10_000).map(|n| format!("{n:01000}\n")).collect();
@@ -385,7 +386,7 @@ fn errors_have_an_exit_code_and_say_what_to_do() {
     let stopped = run_with(&broker, &["produce", "t", "--json"], b"{\"value\": \"a\"}\nnope\n");
     let stderr = text(&stopped.stderr);
     assert_eq!(stopped.status.code(), Some(2), "{stderr}");
-    assert!(stderr.contains("1 records to t") && stderr.contains("line 2"), "{stderr}");
+    assert!(stderr.contains("1 record to t") && stderr.contains("line 2"), "{stderr}");
     broker.kill();
     check(&broker, &["health", "--timeout", "500ms"], 4, "--bootstrap HOST:PORT");
 }

@@ -42,6 +42,10 @@ pub enum Decoded {
 }
 
 impl Decoded {
+    pub fn json(&self) -> Option<&str> {
+        if let Decoded::Json { json, .. } = self { Some(json) } else { None }
+    }
+
     /// Why it is not decoded, although it names a schema.
     pub fn problem(&self) -> Option<String> {
         match self {

@@ -57,7 +57,7 @@ impl Decoding {
         }
         let Some(decoder) = &self.decoder else {
             if part.seems_encoded(record) {
-                remark("ottla: these records seem to have a schema: --decode shows them as JSON");
+                remark("ottla: these records appear to use a schema: use --decode to show them as JSON");
                 self.parts.clear();
             }
             return Decoded::Plain;
@@ -68,7 +68,7 @@ impl Decoding {
             if self.failures <= FAILURES_TOLD_MAX {
                 let (topic, partition, offset) = (record.topic(), record.partition(), record.offset());
                 remark(&format!(
-                    "ottla: {topic}-{partition} offset {offset}: the {} is not decoded: {problem}",
+                    "ottla: {topic}-{partition} offset {offset}: cannot decode the {}: {problem}",
                     part.name()
                 ));
             }
@@ -80,7 +80,7 @@ impl Decoding {
     pub fn end(self) -> bool {
         if self.failures > 0 {
             remark(&format!(
-                "ottla: not decoded, and shown as bytes: {} of the keys and values",
+                "ottla: {} of the keys and values could not be decoded; their bytes were printed instead",
                 self.failures
             ));
         }

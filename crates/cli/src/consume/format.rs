@@ -70,13 +70,15 @@ impl Format {
             parsed.as_ref().is_ok_and(|it| it.0.iter().any(|part| !matches!(part, FormatPart::Text(_))));
         match Format::kcat_placeholder(text) {
             Some(theirs) if is_ours => {
-                remark(&format!("ottla: --format prints {theirs} as it is; --kcat-format would replace it"))
+                remark(&format!("ottla: --format prints {theirs} literally; use --kcat-format to expand it"))
             }
             Some(theirs) => {
-                bail!("--format takes {{key}}, {{value}} and so on: say --kcat-format for {theirs}")
+                bail!(
+                    "--format expects placeholders such as {{key}} and {{value}}: use --kcat-format for {theirs}"
+                )
             }
             None if text.trim_end() == "json" => {
-                bail!("--format takes {{key}}, {{value}} and so on: say --output json")
+                bail!("--format expects placeholders such as {{key}} and {{value}}: use --output json")
             }
             None => {}
         }
@@ -113,6 +115,10 @@ impl Format {
             }
         }
         Ok(Format(parts))
+    }
+
+    pub fn ends_line(&self) -> bool {
+        matches!(self.0.last(), Some(FormatPart::Text(text)) if text.ends_with(b"\n"))
     }
 
     /// Whether it has this part, or its length.
@@ -215,7 +221,7 @@ impl FormatPart {
             "value" => FormatPart::Value,
             "headers" => FormatPart::Headers(""),
             _ => bail!(
-                "--format: there is no {{{name}}}: say {{topic}}, {{partition}}, {{offset}}, {{timestamp}}, {{key}}, {{value}} or {{headers}}"
+                "--format: unknown placeholder {{{name}}}: use {{topic}}, {{partition}}, {{offset}}, {{timestamp}}, {{key}}, {{value}} or {{headers}}"
             ),
         })
     }

@@ -33,7 +33,9 @@ pub(super) async fn run(
         None | Some(OffsetSpec::Beginning) => StartAt::Beginning,
         Some(OffsetSpec::End) => StartAt::End,
         Some(_) => {
-            bail!("--from of a group must be beginning or end: `ottla group reset` sets the group's offsets")
+            bail!(
+                "with --group, --from must be beginning or end: use `ottla group reset` to set the group's offsets"
+            )
         }
     };
     let group = args.group.as_deref().unwrap_or_default();
@@ -145,6 +147,9 @@ async fn read_as_member(
         }
     }
     printer.out.flush()?;
-    handle.commit().await.context("the last records are not committed, and will be read again")?;
+    handle
+        .commit()
+        .await
+        .context("the final offset commit failed, so the last records will be read again")?;
     Ok(is_interrupted)
 }

@@ -35,7 +35,7 @@ pub(super) async fn run(
     let done = read(&mut member, RecordPrinter::new(args, format, decoding, &mut session.out)).await;
     let closed = member.close().await;
     let is_interrupted = done?;
-    closed.context("the last records are not accepted, and may be delivered again")?;
+    closed.context("the last records could not be acknowledged and may be delivered again")?;
     Ok(is_interrupted)
 }
 

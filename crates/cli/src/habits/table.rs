@@ -348,7 +348,10 @@ pub(super) const OPTIONS: &[(&str, &[&str], Meaning)] = &[
     (
         "",
         &["-X"],
-        Value(|property, _| match property.split_once('=') {
+        Value(|property, line| match property.split_once('=') {
+            Some(("partitioner" | "topic.partitioner", name)) if line.path == "produce" => {
+                Ok(vec![option("--partitioner", name)])
+            }
             Some(("brokers" | "bootstrap.servers", addresses)) => Ok(vec![option("--bootstrap", addresses)]),
             _ => Err(PROPERTIES),
         }),

@@ -39,6 +39,7 @@ fn habits_become_valid_lines_that_mean_the_same() {
         produce in.txt --topic t --property parse.key=true --acks -1 => produce --key-separator=\t --acks=all t in.txt
         produce t --property key.separator=: => produce t
         topic produce t -z lz4 - => produce --compression=lz4 t -
+        -P -t t -X topic.partitioner=fnv1a_random => produce --partitioner=fnv1a_random t
         -P -t t a.jpg => produce --whole t a.jpg
         -P -t t -l a.txt => produce t a.txt
         group describe --group g --members => group describe g

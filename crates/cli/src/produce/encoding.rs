@@ -12,22 +12,22 @@ use crate::session::Session;
 
 #[derive(Debug, Args)]
 pub struct EncodingArgs {
-    /// Takes values as JSON, and writes them with the latest schema of this subject
+    /// Reads values as JSON and encodes them with the latest schema of this subject
     #[arg(long, value_name = "SUBJECT")]
     schema: Option<String>,
-    /// Another version of --schema
+    /// The version of --schema to use instead of the latest
     #[arg(long, value_name = "NUMBER", requires = "schema", value_parser = value_parser!(i32).range(1..))]
     schema_version: Option<i32>,
-    /// The Protobuf message of --schema; by default the first one
+    /// The Protobuf message type for --schema; by default the first one
     #[arg(long, value_name = "NAME", requires = "schema")]
     message: Option<String>,
     /// Like --schema, for keys
     #[arg(long, value_name = "SUBJECT")]
     key_schema: Option<String>,
-    /// Another version of --key-schema
+    /// The version of --key-schema to use instead of the latest
     #[arg(long, value_name = "NUMBER", requires = "key_schema", value_parser = value_parser!(i32).range(1..))]
     key_schema_version: Option<i32>,
-    /// The Protobuf message of --key-schema
+    /// The Protobuf message type for --key-schema
     #[arg(long, value_name = "NAME", requires = "key_schema")]
     key_message: Option<String>,
 }
@@ -90,7 +90,7 @@ impl Encoding {
             };
             let Some(bytes) = content else { continue };
             let Encoder { subject, version, .. } = encoder;
-            let unfit = || format!("the {} does not fit version {version} of {subject}", part.name());
+            let unfit = || format!("the {} does not match version {version} of {subject}", part.name());
             *bytes = encoder
                 .encode(&text(bytes).with_context(unfit)?)
                 .map_err(|why| anyhow!(why))

@@ -64,7 +64,7 @@ impl Input {
         let mut bytes = Vec::new();
         reader.read_to_end(&mut bytes).await.with_context(|| unreadable(&self.name))?;
         if bytes.len() as u64 > RECORD_BYTES_MAX {
-            bail!("{}: larger than {RECORD_BYTES_MAX} bytes: cut it into smaller records", self.name);
+            bail!("{}: larger than {RECORD_BYTES_MAX} bytes: split it into smaller records", self.name);
         }
         Ok(bytes)
     }

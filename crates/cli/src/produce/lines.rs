@@ -151,13 +151,13 @@ impl Lines {
         let mut line = std::mem::take(&mut self.raw);
         self.read_bytes += line.len() as u64;
         if line.len() as u64 > RECORD_BYTES_MAX {
-            bail!("too long for a record: is it a text file?");
+            bail!("the line is too long for a record: check that the input is a text file");
         }
         let wide = self.encoding.filter(|encoding| *encoding != Encoding::Bytes);
         if let Some(encoding) = wide {
             let text = characters(&line, encoding).collect::<Option<String>>();
             let advice =
-                "the input begins as UTF-16, but does not continue so: save it as UTF-8, or say --exact";
+                "the input begins as UTF-16 but contains invalid UTF-16: save it as UTF-8, or use --exact";
             line = text.context(advice)?.into_bytes();
         }
         line.pop_if(|last| *last == b'\n');

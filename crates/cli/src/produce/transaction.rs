@@ -141,7 +141,7 @@ async fn abort(transaction: Transaction<'_>, id: &str) {
         // Whoever has fenced the producer has aborted its transaction.
         Ok(()) | Err(Error::Fenced { .. }) => {}
         Err(error) => remark(&format!(
-            "ottla: the transaction may hold back consumers until its timeout, or until `{}`: {error}",
+            "ottla: the transaction may block consumers until its timeout, or until `{}`: {error}",
             abort_command(id)
         )),
     }
@@ -166,9 +166,10 @@ fn tell(
     let (topic, count) = (&args.topic, deliveries.sent);
     let nothing = || (0, 0, "aborted", format!("nothing was written to {topic}"));
     let (code, (sent, unknown, result, sentence)) = match outcome {
-        Ok(()) => {
-            (ExitCode::SUCCESS, (count, 0, "committed", format!("{count} records to {topic}, committed")))
-        }
+        Ok(()) => (
+            ExitCode::SUCCESS,
+            (count, 0, "committed", format!("{} to {topic}, committed", super::records(count))),
+        ),
         Err(Failure::Interrupted) => (interrupted("the transaction is aborted"), nothing()),
         Err(Failure::Error(error)) => {
             failure::tell(&error);

@@ -240,7 +240,8 @@ fn a_signal_ends_the_wait_for_acknowledgements() {
     broker.kill();
     stdin.write_all(b"second\nthird\n").expect("it reads");
     drop(stdin);
-    while !remarks.recv_timeout(TIMEOUT).in_time("it says that it waits").contains("Ctrl-C ends") {}
+    while !remarks.recv_timeout(TIMEOUT).in_time("it says that it waits").contains("Ctrl-C to stop waiting") {
+    }
     interrupt(writer.id());
     assert_eq!(end_of(&mut writer), Some(130));
     let told: Vec<String> = remarks.iter().collect();

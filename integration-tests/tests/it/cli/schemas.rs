@@ -90,7 +90,7 @@ fn json_becomes_records_and_json_again_and_nothing_is_lost() {
     said_with(&broker, &words("produce t --exact"), b"\0\0\0\0\x63?\nplain\n");
     let (code, output) = outcome(&broker, "consume t --from 2 --decode", "");
     assert!(code == 1 && output.starts_with("{\"base64\":\"AAAAAGM/\"}\nplain\n"), "{output}");
-    assert!(output.contains("t-0 offset 2: the value is not decoded: schema 99"), "{output}");
+    assert!(output.contains("t-0 offset 2: cannot decode the value: schema 99"), "{output}");
 
     let (_, output) = outcome(&broker, "produce t --key {} --key-schema t-key", "a\n\nb\n");
     assert!(output.contains("3 records"), "an empty value without a schema is a record: {output}");

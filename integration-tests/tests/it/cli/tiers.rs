@@ -41,6 +41,8 @@ fn both_tiers_are_shown_and_a_bucket_that_is_gone_is_named() {
     assert!(said(&broker, &["topic", "describe", "t"]).contains("LOCAL START"));
     let row = r#"<td>0</td><td class="num">1</td><td class="num">2</td><td class="num">1.1"#;
     assert!(page().contains(row), "{}", page());
+    let remote = http::get(port, "/console/record?topic=t&partition=0&offset=0").expect("a page").1;
+    assert!(remote.contains("xxxxxxxx"), "the console reads from remote storage: {remote}");
 
     // What is uploaded then ends below the beginning.
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");

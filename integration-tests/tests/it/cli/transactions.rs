@@ -107,7 +107,7 @@ fn a_refused_record_ends_it_though_the_input_goes_on() {
 fn options_that_contradict_a_transaction_are_refused() {
     let broker = broker();
     for (options, words) in [
-        (&["--transaction", "--acks", "leader"][..], "leave --acks or --transaction out"),
+        (&["--transaction", "--acks", "leader"][..], "--transaction requires --acks all"),
         (&["--transactional-id", "id"], "--transaction\n"),
         (&["--transaction-timeout", "1s"], "--transaction\n"),
         (&["--transaction", "--transactional-id", ""], "expected an id of 1 to 32767 bytes"),
