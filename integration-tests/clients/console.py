@@ -286,7 +286,7 @@ def charts_are_filled_at_once(visitor: Visitor) -> None:
         ("group", {"name": "billing"}, ["Progress in records per second"]),
     ]:
         page = visitor.fetch(path, 200, **query)
-        assert "The brokers know this since" in page, page
+        assert "History since" in page, page
         for chart in charts:
             first_line = re.findall(f'aria-label="{chart}".*?<polyline points="(.*?)"', page)[0]
             assert any(not point.endswith(",100.00") for point in first_line.split()), (path, chart, first_line)
@@ -313,7 +313,7 @@ def clients_are_listed_with_their_charts_and_errors(visitor: Visitor) -> None:
     visitor.open("clients", q="injected", window="1h")
     visitor.follow(SCRIPT)
     expect(visitor.page.locator(".injected")).to_have_count(0)
-    visitor.follow("Show its errors")
+    visitor.follow("Show errors")
     expect(visitor.main.locator("[data-error=MESSAGE_TOO_LARGE]")).to_be_visible()
 
 
@@ -339,7 +339,7 @@ def names_cannot_reverse_a_page(visitor: Visitor) -> None:
     visitor.follow(spelled)
     assert "\u202e" not in visitor.page.title() + visitor.main.inner_text()
     visitor.submit("Delete group")
-    expect(visitor.main.get_by_role("status")).to_contain_text([f"The group {spelled} is deleted."])
+    expect(visitor.main.get_by_role("status")).to_contain_text([f"Deleted the group {spelled}."])
 
 
 def transactions_are_paged_with_the_open_one_first(visitor: Visitor) -> None:
@@ -470,7 +470,14 @@ def records_of_transactions_are_marked(visitor: Visitor) -> None:
     visitor.open("records", topic="transfers")
     marked = ["Open transaction fifth", "Held back fourth", "Open transaction third", "second", "Aborted first"]
     expect(visitor.main.locator(".record-value")).to_have_text(marked)
-    assert "Its transaction was aborted" in visitor.fetch("record", topic="transfers", partition="0", offset="0")
+    assert "The transaction was aborted" in visitor.fetch("record", topic="transfers", partition="0", offset="0")
+    # A group at offset 1, which is a marker, is stuck at the record after it.
+    with consumer_of("teller") as consumer:
+        consumer.commit(offsets=[TopicPartition("transfers", 0, 1)], asynchronous=False)
+    assert "Offset 2 of partition 0" in visitor.fetch("record/next", topic="transfers", partition="0", offset="1")
+    visitor.open("group/skip", name="teller", topic="transfers", partition="0", offset="1")
+    visitor.submit("Reset offsets")
+    assert committed("teller", "transfers") == 3
     one.abort_transaction(WAIT_S)
     other.abort_transaction(WAIT_S)
 
@@ -481,13 +488,14 @@ def a_topic_is_changed_only_after_asking(visitor: Visitor) -> None:
     visitor.submit("Create topic", name="stock", partitions="1", settings="cleanup.policy=compact\nretention.ms=2d")
     visitor.post("records/send", topic="stock", key="figs", value="3")
     visitor.follow("Purge…")
-    expect(main).to_contain_text("compacted, and cannot be purged")
+    expect(main).to_contain_text("compacted and cannot be purged")
     visitor.follow("Show the settings")
     expect(main.get_by_role("row").filter(has_text=re.compile(r"^retention\.ms"))).to_contain_text("172800000")
     visitor.submit("Set", value="compact,erase")
     expect(main.get_by_role("alert")).to_contain_text("erase")
     expect(main.locator("[name=value]")).to_have_value("compact,erase")
     visitor.submit("Set", value="compact,delete")
+    visitor.submit("Apply the change")
 
     visitor.follow("Partitions")
     visitor.submit("Add partitions…", count="2")
@@ -515,6 +523,98 @@ def a_topic_is_changed_only_after_asking(visitor: Visitor) -> None:
     visitor.follow("Purge…")
     visitor.submit("Purge records", confirm="stock")
     assert offsets_of("stock", 0) == (1, 1)
+
+
+def a_setting_that_deletes_records_needs_confirmation(visitor: Visitor) -> None:
+    visitor.create_topic("archive", "retention.ms=-1")
+    producer = Producer({"bootstrap.servers": BROKER})
+    # 0 stands for the current time.
+    for timestamp in [1_000_000_000_000, 1_000_000_000_001, 0]:
+        producer.produce("archive", b"a letter", timestamp=timestamp)
+    assert producer.flush(WAIT_S) == 0
+    assert "up to 2 of 3 records" in visitor.post("topic/settings", name="archive", key="retention.ms", reset="on")
+    assert "affects 0 of 3" in visitor.post("topic/settings", name="archive", key="retention.bytes", value="1GiB")
+    assert "about 3 of 3" in visitor.post("topic/settings", name="archive", key="retention.bytes", value="1")
+
+    setting = visitor.main.get_by_role("row").filter(has_text=re.compile(r"^retention\.ms"))
+    visitor.open("topic/settings", name="archive", key="retention.ms")
+    visitor.main.locator("[name=value]").fill("7")
+    visitor.page.keyboard.press("Enter")
+    expect(visitor.main.get_by_role("alert")).to_contain_text(re.compile(r"\(7 ms\).*up to 3 of 3 records"))
+    visitor.page.keyboard.press("Enter")
+    visitor.follow("Cancel")
+    expect(setting).to_contain_text("no limit")
+    visitor.follow("Change retention.ms")
+    visitor.submit("Set", value="7")
+    visitor.submit("Apply the change")
+    expect(setting).to_contain_text("7 ms")
+    assert "Set retention.ms to 1 day" in visitor.post("topic/settings", name="archive", key="retention.ms", value="1d")
+
+
+def records_are_filtered_and_expanded(visitor: Visitor) -> None:
+    visitor.post("topics/new", name="people", partitions="3")
+    producer = Producer({"bootstrap.servers": BROKER})
+    for n in range(40):
+        value = json.dumps({"n": n, "address": {"city": ["Oslo", "Oslofjord"][n % 2]}, "note": SCRIPT}, indent=n % 3)
+        producer.produce("people", value, f"k{n % 20}", headers=[("tenant", f"t{n % 4}")])
+    assert producer.flush(WAIT_S) == 0
+    assert "2 matches after searching 40 records" in visitor.fetch("records", topic="people", key="k1")
+    assert "20 matches" in visitor.fetch("records", topic="people", search='{"city":"Oslo"}')
+    assert "expected PATH=VALUE" in visitor.fetch("records", topic="people", where="Oslo")
+
+    keys, details = visitor.main.locator(".record-key"), visitor.main.locator(".record-details")
+    visitor.open("records", topic="people")
+    visitor.submit("Show", header="tenant!=t0", where="address.city=Oslo")
+    expect(keys).to_have_count(10)
+    visitor.main.get_by_label("and field").fill("n<6")
+    visitor.submit("Show")
+    expect(keys).to_have_text(["k2"])
+    link = visitor.page.url
+    assert "1 match after" in visitor.fetch(link)
+    assert len(exported(visitor, "Export JSON lines")[1]) == 1
+    visitor.main.locator(".record-value a").click()
+    expect(details).to_contain_text(re.compile('"city": "Oslo".*tenant.*t2', re.DOTALL))
+    expect(visitor.page.locator(".injected")).to_have_count(0)
+    visitor.main.get_by_role("button", name="Record details").press("Enter")
+    expect(details).to_have_count(0)
+    assert visitor.page.url == link
+
+    visitor.open("records/tail", topic="people", key="wanted")
+    for key in ["other", "wanted"]:
+        produce("people", key, b"new")
+    expect(keys).to_have_text(["wanted"])
+    keys.click()
+    assert exported(visitor, "Download value")[1] == ["new"]
+
+    written, read = re.findall('<polyline points="(.*?)"', visitor.fetch("topic", name="people"))[:2]
+    is_flat = [all(point.endswith(",100.00") for point in line.split()) for line in (written, read)]
+    assert is_flat == [False, True], "the console's reads are not traffic"
+
+
+def charts_show_values_and_have_a_range(visitor: Visitor) -> None:
+    visitor.open("topic", name="orders")
+    visitor.follow("5 min")
+    expect(visitor.main.get_by_role("link", name="5 min", exact=True)).to_have_attribute("aria-current", "true")
+    visitor.main.get_by_role("img", name="Bytes per second").hover()
+    expect(visitor.page.get_by_role("tooltip")).to_have_text(re.compile(r"\d\d:\d\d:\d\dWritten\d.*BRead\d.*B"))
+    visitor.page.locator("h1").hover()
+    expect(visitor.page.get_by_role("tooltip")).to_have_count(0)
+
+
+def a_schema_is_checked_and_registered(visitor: Visitor) -> None:
+    visitor.open("schemas")
+    visitor.follow("Register schema")
+    visitor.submit("Register schema", subject="crates-value", schema=parcels())
+    visitor.follow("New version")
+    visitor.submit("Check compatibility", schema=parcels({"name": "grams", "type": "int"}))
+    expect(visitor.main.get_by_role("status")).to_contain_text(re.compile("not compatible.*grams"))
+    visitor.submit("Check compatibility", schema="{")
+    expect(visitor.main.get_by_role("alert")).to_be_visible()
+    expect(visitor.main.locator("[name=schema]")).to_have_value("{")
+    visitor.submit("Check compatibility", schema=parcels({"name": "grams", "type": "int", "default": 0}))
+    expect(visitor.main.get_by_role("status")).to_contain_text("is compatible")
+    visitor.submit("Register schema")
+    expect(visitor.main.get_by_role("status")).to_contain_text("Registered the schema as version 2")
 
 
 def parcels(*fields: object) -> str:
@@ -555,9 +655,11 @@ def decoded_records_are_found_exported_and_copied(visitor: Visitor) -> None:
     producer.produce("routes", named + b"\x02\x02\x08")
     producer.produce("routes", b"\x08\x2a", headers=[("__value_schema_id", named + b"\x02\x02")])
     assert producer.flush(WAIT_S) == 0
-    for offset, reason in [("0", "schema 12345, which the registry does not have"), ("1", "does not fit schema")]:
+    for offset, reason in [("0", "schema 12345, which is not in the registry"), ("1", "does not match schema")]:
         assert reason in visitor.fetch("record", topic="routes", partition="0", offset=offset)
     assert "1 match after" in visitor.fetch("records", topic="routes", search='"minutes": 42')
+    filtered = visitor.fetch("records", topic="routes", where="minutes>41", value_as="hex")
+    assert "1 match after" in filtered and "could not be decoded" in filtered, filtered
     assert "08 2a" in visitor.fetch("records", topic="routes", value_as="hex")
     assert '{""minutes"":42}' in visitor.fetch("records/export", topic="routes", format="csv")
     value, decoded, headers = last()
@@ -584,6 +686,7 @@ def a_broker_has_a_page(visitor: Visitor) -> None:
     expect(visitor.page).to_have_url(re.compile("=log.retention.bytes$"))
     visitor.follow("Change log.retention.bytes")
     visitor.submit("Set", value="2TiB")
+    visitor.submit("Apply the change")
     expect(visitor.main.locator("#found tbody tr").first).to_contain_text(re.compile(f"{2 << 40}.*This broker"))
 
 
@@ -714,9 +817,9 @@ def the_admin_gives_rights(visitor: Visitor) -> None:
     key = {"key": '{"city":"Oslo"}', "key_as": "subject", "key_subject": "salaries-key"}
     assert '"city": "Oslo"' in text_of(visitor.post("records/send", 200, topic="news", **key))
     visitor.open("rights")
-    visitor.submit("Add right", principal="User:alice", operation="READ", resource_type="TOPIC")
+    visitor.submit("Add ACL", principal="User:alice", operation="READ", resource_type="TOPIC")
     expect(visitor.main.get_by_role("alert")).to_contain_text("resource")
-    visitor.submit("Add right", resource="news")
+    visitor.submit("Add ACL", resource="news")
     expect(visitor.main.get_by_role("row").filter(has_text="User:alice")).to_contain_text("news")
 
 
@@ -769,7 +872,7 @@ def read_only_changes_nothing(visitor: Visitor) -> None:
     expect(visitor.page.get_by_text("Read-only", exact=True)).to_be_visible()
     of_topic = [f"topic/{page}?name=orders&count=2" for page in ["settings", "purge", "partitions"]]
     others = ["topics/new", "records/send?topic=parcels", "quotas", "group/reset?name=billing&to=earliest"]
-    for path in [*of_topic, *others]:
+    for path in [*of_topic, *others, "schemas/new"]:
         assert 'method="post"' not in visitor.fetch(path), path
     response = visitor.context.request.post(
         urljoin(visitor.base, "topic/delete"),
@@ -794,6 +897,8 @@ VISITS = [
             scripts_stay_text,
             a_finding_is_mended_by_a_reset,
             a_topic_is_changed_only_after_asking,
+            a_setting_that_deletes_records_needs_confirmation,
+            records_are_filtered_and_expanded,
             a_broker_has_a_page,
             every_page_opens,
             the_keyboard_is_enough,
@@ -801,6 +906,7 @@ VISITS = [
             transactions_are_paged_with_the_open_one_first,
             a_refused_producer_is_shown,
             charts_are_filled_at_once,
+            charts_show_values_and_have_a_range,
             clients_are_listed_with_their_charts_and_errors,
             names_cannot_reverse_a_page,
             a_compressed_record_is_sent_again,
@@ -809,6 +915,7 @@ VISITS = [
             records_of_transactions_are_marked,
             records_are_sent_and_shown_by_their_schema,
             decoded_records_are_found_exported_and_copied,
+            a_schema_is_checked_and_registered,
         ],
     ),
     (SECURED, [the_admin_gives_rights]),

@@ -15,6 +15,7 @@ pub use crate::admin::findings::evidence::commit_patience_ms;
 pub use crate::admin::findings::wording::{command, counted, option};
 pub use crate::admin::peek::{Peeked, Peeker};
 use crate::connection::Connection;
+pub use crate::consumer::single_fetch::{Fetched, SingleFetcher};
 use crate::message::api_key;
 use crate::retry::{Retries, TIMEOUT_MAX};
 use crate::{

@@ -32,9 +32,9 @@ function failureOf(page) {
  */
 async function load(address) {
   const response = await fetch(address, { headers: { "X-Requested-With": "fetch" } }).catch(() => {
-    throw new Error("The console does not answer.");
+    throw new Error("The console is not responding.");
   });
-  if (response.redirected) throw new Error("The session has ended: load the page again.");
+  if (response.redirected) throw new Error("The session has expired. Reload the page.");
   const loaded = new DOMParser().parseFromString(await response.text(), "text/html");
   if (!response.ok) throw new Error(failureOf(loaded) ?? response.statusText);
   // Otherwise whatever has a time would differ from what is shown.

@@ -1,4 +1,4 @@
-// Saves an export of records, and says whether it is complete. Without this script only the name of the file does.
+// Lists of records: saves an export and says whether it is complete, and expands a row in place.
 "use strict";
 
 /** How long the browser gets to save a file from memory. */
@@ -14,9 +14,9 @@ async function exportRecords(address, status) {
   status.removeAttribute("hidden");
   try {
     const response = await fetch(address, { headers: { "X-Requested-With": "fetch" } }).catch(() => {
-      throw new Error("The console does not answer.");
+      throw new Error("The console is not responding.");
     });
-    if (response.redirected) throw new Error("The session has ended: load the page again.");
+    if (response.redirected) throw new Error("The session has expired. Reload the page.");
     if (!response.ok) {
       const page = new DOMParser().parseFromString(await response.text(), "text/html");
       throw new Error(failureOf(page) ?? response.statusText);
@@ -49,4 +49,46 @@ document.addEventListener("click", (event) => {
   if (!(link instanceof HTMLAnchorElement && status)) return;
   event.preventDefault();
   void exportRecords(link.href, status);
+});
+
+/**
+ * Shows or hides the key, value and headers of a record below its row. They are taken from the record's own page.
+ * @param {HTMLTableRowElement} row
+ */
+async function toggleRecord(row) {
+  const button = row.querySelector("[data-expand]");
+  const address = row.querySelector("a")?.href;
+  if (!button || !address) return;
+  const wasExpanded = button.getAttribute("aria-expanded") === "true";
+  button.setAttribute("aria-expanded", String(!wasExpanded));
+  if (wasExpanded) return row.nextElementSibling?.remove();
+
+  const details = Object.assign(document.createElement("tr"), { className: "record-details" });
+  const cell = Object.assign(details.insertCell(), { colSpan: row.cells.length, textContent: "Loading…" });
+  row.after(details);
+  try {
+    const page = await load(address);
+    const content = page.querySelector("[data-record]") ?? page.querySelector("main > .notice");
+    if (!content) throw new Error("The record could not be loaded.");
+    // Its links are relative to another page, and several records may be expanded.
+    for (const link of content.querySelectorAll("a")) link.href = new URL(link.getAttribute("href") ?? "", address).href;
+    for (const name of ["id", "data-copy"]) {
+      for (const element of content.querySelectorAll(`[${name}]`)) {
+        element.setAttribute(name, `${element.getAttribute(name)}-${button.getAttribute("data-expand")}`);
+      }
+    }
+    cell.replaceChildren(content);
+  } catch (error) {
+    cell.textContent = textOf(error);
+  }
+}
+
+document.addEventListener("click", (event) => {
+  const { target } = event;
+  if (!(target instanceof Element) || event.ctrlKey || event.metaKey || event.shiftKey) return;
+  const row = target.closest("tr");
+  const isSelecting = getSelection()?.isCollapsed === false && !target.closest("a, button");
+  if (!row?.querySelector("[data-expand]") || target.closest(".record-offset a, .schema-tag") || isSelecting) return;
+  event.preventDefault();
+  void toggleRecord(row);
 });

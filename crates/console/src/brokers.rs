@@ -36,9 +36,10 @@ async fn list(visit: Visit) -> Result<Page, Failure> {
 pub(crate) async fn directories(admin: &Admin) -> Result<Vec<LogDirectory>, Markup> {
     match timeout(PATIENCE, admin.describe_log_directories()).await {
         Ok(described) => described.map_err(|error| page::error(&error)),
-        Err(_elapsed) => {
-            Err(page::notice(Tone::Warn, html! { "A broker does not report the sizes of its logs." }))
-        }
+        Err(_elapsed) => Err(page::notice(
+            Tone::Warn,
+            html! { "Log sizes are unavailable because a broker did not respond in time." },
+        )),
     }
 }
 
@@ -102,7 +103,7 @@ impl Brokers {
 
     pub fn table(&self, visit: &Visit) -> Markup {
         let headers = ["Broker", "State", "Address", "Rack", "#Replicas", "#Leaders", "#Size"];
-        let table = Table::named(visit, "brokers", headers);
+        let table = Table::named(visit, "brokers", headers).minor(&headers[2..6]);
         let mut all: Vec<_> = self.all().map(|broker| (broker, self.load(broker.id))).collect();
         table.sort(&mut all, |(broker, load)| {
             [
@@ -120,10 +121,10 @@ impl Brokers {
                 tr {
                     td.nowrap { a href=(visit.link("/broker", &[("id", &broker.id.to_string())])) { "Broker " (broker.id) } }
                     td.nowrap { (self.state(broker.id)) }
-                    td.mono { (broker.address()) }
-                    td { (broker.rack.as_deref().unwrap_or(format::UNKNOWN)) }
-                    td.num { (count_text(load.replicas)) }
-                    td.num { (count_text(load.leaders)) }
+                    td.mono.minor { (broker.address()) }
+                    td.minor { (broker.rack.as_deref().unwrap_or(format::UNKNOWN)) }
+                    td.num.minor { (count_text(load.replicas)) }
+                    td.num.minor { (count_text(load.leaders)) }
                     td.num { (load.bytes.map_or(format::UNKNOWN.to_owned(), bytes_text)) }
                 }
             }

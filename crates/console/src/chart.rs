@@ -1,14 +1,16 @@
 //! Line charts as SVG. Labels are placed in percent and only the lines are stretched, so that text keeps its size at any width.
 
 use maud::{Markup, html};
-use ottla_admin::units::{bytes_text, compact_text, duration_text};
+use ottla_admin::units::{bytes_text, compact_text, count_text, duration_text};
 
 use crate::{format, page};
 
 /// As many as the stylesheet has colours.
 const SERIES_MAX: usize = 6;
-/// Parts into which the lines of the grid divide the height.
-const STEPS: u32 = 4;
+/// Into how many parts the grid divides the height at most.
+const STEPS_MAX: f64 = 6.0;
+/// The top of a chart is this much above its highest value.
+const HEADROOM: f64 = 1.05;
 
 pub(crate) struct Series {
     pub name: String,
@@ -41,7 +43,11 @@ impl Unit {
 
     /// The smallest round distance between lines of the grid at which `highest` fits.
     fn step(self, highest: f64) -> f64 {
-        let least = (highest / f64::from(STEPS)).max(1.0);
+        let least = (highest / STEPS_MAX).max(if self == Unit::Count && highest > 0.0 && highest < 1.0 {
+            0.1
+        } else {
+            1.0
+        });
         let scales: &[f64] = match self {
             Unit::Count => &[],
             Unit::Bytes => return least.log2().ceil().exp2(),
@@ -65,14 +71,29 @@ fn lines(label: &str, unit: Unit, series: &[Series]) -> Markup {
     if span == 0 {
         return html! { div.chart.waiting { "Collecting samples…" } };
     }
-    let step = unit.step(points().map(|point| point.1).fold(0.0, f64::max));
+    let highest = points().map(|point| point.1).fold(0.0, f64::max);
+    let step = unit.step(highest);
+    let top = (highest * HEADROOM).max(step);
     let x = |ms: i64| (ms - first) as f64 * 100.0 / span as f64;
-    let y = |value: f64| 100.0 - value.max(0.0) * 100.0 / (step * f64::from(STEPS));
+    let y = |value: f64| 100.0 - value.max(0.0) * 100.0 / top;
+    // For the tooltip of `charts.js`.
+    let labelled = |series: &Series| {
+        let text = |value: f64| {
+            if unit == Unit::Count && value >= 1000.0 {
+                count_text(value.round() as i64)
+            } else {
+                unit.text(value)
+            }
+        };
+        let points: Vec<_> =
+            series.points.iter().map(|(ms, value)| (x(*ms) as f32, ms, text(*value))).collect();
+        serde_json::to_string(&points).expect("it has no maps")
+    };
     html! {
         figure.chart {
             svg role="img" aria-label=(label) {
-                @for line in 0..=STEPS {
-                    @let height = format!("{}%", 100 - line * 100 / STEPS);
+                @for line in 0..=((top / step) as u32) {
+                    @let height = format!("{:.2}%", y(step * f64::from(line)));
                     line x1="0" x2="100%" y1=(height) y2=(height) {}
                     text x="-8" y=(height) dy="4" text-anchor="end" { (unit.text(step * f64::from(line))) }
                 }
@@ -95,7 +116,7 @@ fn lines(label: &str, unit: Unit, series: &[Series]) -> Markup {
             }
             figcaption {
                 @for (index, series) in series.iter().enumerate() {
-                    span class={ "series-" (index) } {
+                    span class={ "series-" (index) } data-points=(labelled(series)) {
                         span.clip { (series.name) }
                         strong { (series.points.last().map_or(format::UNKNOWN.to_owned(), |point| unit.text(point.1))) }
                     }
@@ -110,12 +131,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_fills_round_axes_and_its_name_stays_text() {
+    fn a_line_fills_the_height_and_its_name_stays_text() {
         let series = |points: &[(i64, f64)]| [Series { name: "<b>".to_owned(), points: points.to_vec() }];
         let chart = lines("Lag", Unit::Count, &series(&[(0, 0.0), (1000, 70.0), (4000, 40.0)])).into_string();
-        assert!(chart.contains("points=\"0.00,100.00 25.00,12.50 100.00,50.00 \""), "{chart}");
+        assert!(chart.contains("points=\"0.00,100.00 25.00,4.76 100.00,45.58 \""), "{chart}");
         assert!(
-            chart.contains(">80</text>") && chart.contains("00:00:04 UTC") && chart.contains("&lt;b&gt;")
+            chart.contains(">60</text>") && chart.contains("00:00:04 UTC") && chart.contains("&lt;b&gt;")
         );
         assert!(lines("Lag", Unit::Count, &series(&[(5, 1.0)])).into_string().contains("Collecting"));
         assert_eq!(Unit::Bytes.step(7000.0), 2048.0);

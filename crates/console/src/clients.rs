@@ -36,7 +36,7 @@ const HEADERS: [&str; 9] = [
     "#Producer ids",
     "#Throttled",
 ];
-const SUBJECT: &str = "what clients do";
+const SUBJECT: &str = "client activity";
 
 pub(crate) fn routes() -> Router {
     Router::new().route("/clients", get(list)).route("/client", get(show))
@@ -105,11 +105,11 @@ fn table(visit: &Visit, Activity { mut rows, coverage }: Activity<ClientActivity
     html! {
         (listing.search("clients"))
         div.stack #clients data-live {
-            (listing.results("clients", "None has connected, written or read in this time.", rows))
+            (listing.results("clients", "No client was active in this period.", rows))
             p.muted.small {
-                "Over the last " (duration_text(coverage.window_ms / 1000 * 1000)) ". In is what a client has written, and out what it has read. "
-                "Per batch is the number of records in a written batch. Connections and producer ids are the new ones. "
-                "Throttled is the part of the time for which quotas have held it back."
+                "Over the last " (duration_text(coverage.window_ms / 1000 * 1000)) ". “In” is produced data and “out” is consumed data. "
+                "“Per batch” is the average number of records in a produced batch. Only new connections and producer ids are counted. "
+                "“Throttled” is the share of time that the client was delayed by quotas."
             }
             (errors::gaps(&coverage.gaps))
         }
@@ -125,7 +125,7 @@ async fn show(visit: Visit) -> Result<Page, Failure> {
     };
     // Brokers cannot be asked for one client.
     let query = Query { kinds: &[Kind::Client], ..Query::default() };
-    let Some(history) = curves::ask(&visit.admin(), query, usize::MAX).await? else {
+    let Some(history) = curves::ask(&visit, query, usize::MAX).await? else {
         return Ok(page(curves::only_ottla(SUBJECT)));
     };
     let subject =
@@ -133,13 +133,13 @@ async fn show(visit: Visit) -> Result<Page, Failure> {
     let content = match history.series.contains_key(&subject) {
         true => charts(&history, &subject),
         false => {
-            let hint = "It has done nothing for as long as the brokers remember, or it is of another user and you may not describe the cluster.";
-            page::card("", page::empty("Nothing is known of this client", hint))
+            let hint = "The client was not active in this period, or it belongs to another user and you do not have the Describe permission on the cluster.";
+            page::card("", page::empty("No data for this client", hint))
         }
     };
     let errors = visit.link("/errors", &[("q", format!("{client_id} {host}").trim())]);
-    let page = page(html! { div.stack #client data-live { (content) } });
-    Ok(page.actions(html! { a.button href=(errors) { "Show its errors" } }).refresh(REFRESH_SECONDS))
+    let page = page(html! { (curves::ranges(&visit)) div.stack #client data-live { (content) } });
+    Ok(page.actions(html! { a.button href=(errors) { "Show errors" } }).refresh(REFRESH_SECONDS))
 }
 
 fn charts(history: &History, client: &Subject) -> Markup {
@@ -162,8 +162,8 @@ fn charts(history: &History, client: &Subject) -> Markup {
         }
         div.grid {
             (curves.traffic())
-            (chart::card("New per minute", Unit::Count, &news.map(|series| series.times(60.0))))
-            (chart::card("Throttled time per second", Unit::Millis, &[curves.rate("Held back by quotas", Measure::ThrottledMs)]))
+            (chart::card("New connections and producer ids per minute", Unit::Count, &news.map(|series| series.times(60.0))))
+            (chart::card("Throttled time per second", Unit::Millis, &[curves.rate("Throttled by quotas", Measure::ThrottledMs)]))
         }
         (curves.note())
     }

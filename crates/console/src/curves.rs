@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use ottla_admin::history::{HOUR, History, Measure, Query, Subject};
-use ottla_client_sdk::{Admin, Error};
+use ottla_client_sdk::Error;
 
 use crate::chart::{self, Series, Unit};
+use crate::visit::Visit;
 use crate::{format, page};
 
 /// In how many intervals brokers have their hour.
@@ -17,17 +18,40 @@ const FINE_SERIES_MAX: usize = 200;
 /// Intervals are joined into about this many points at most, and a point is never for less than this time, which would make it jump.
 const POINTS_MAX: i64 = 150;
 const POINT_MS_MIN: i64 = 4000;
-/// What an hour may lack, since brokers forget whole intervals.
-const HOUR_SLACK_MS: i64 = 120_000;
+/// The time ranges of charts: the value of the parameter `range`, the label, and the length.
+const RANGES: [(&str, &str, Duration); 3] = [
+    ("5m", "5 min", Duration::from_secs(300)),
+    ("15m", "15 min", Duration::from_secs(900)),
+    ("", "1 hour", HOUR),
+];
 
-/// The last hour, in intervals that keep the answer small. `series_max` is how many series there can be; if that is a lot, a first
+/// The links that select the time range of a page's charts.
+pub(crate) fn ranges(visit: &Visit) -> Markup {
+    html! {
+        nav.record-views.ranges aria-label="Time range" {
+            @for (word, label, length) in RANGES {
+                a href=(visit.link_with(&[("range", word)])) aria-current=[(length == range(visit)).then_some("true")] { (label) }
+            }
+        }
+    }
+}
+
+fn range(visit: &Visit) -> Duration {
+    RANGES
+        .into_iter()
+        .find(|(word, ..)| *word == visit.query.text("range"))
+        .map_or(HOUR, |(.., length)| length)
+}
+
+/// The selected range, in intervals that keep the answer small. `series_max` is how many series there can be; if that is a lot, a first
 /// question without details finds out how many there are.
 pub(crate) async fn ask(
-    admin: &Admin,
+    visit: &Visit,
     query: Query<'_>,
     series_max: usize,
 ) -> Result<Option<History>, Error> {
-    let mut query = Query { age_max: HOUR, ..query };
+    let admin = &visit.admin();
+    let mut query = Query { age_max: range(visit), ..query };
     if series_max > FINE_SERIES_MAX {
         let Some(all) = History::ask(admin, &Query { step: HOUR, ..query }).await? else { return Ok(None) };
         query.step = step(all.series.len(), all.now_ms() - all.times_ms.first().unwrap_or(&0));
@@ -109,13 +133,11 @@ impl<'a> Curves<'a> {
     }
 
     fn note_since(&self, since_ms: i64) -> Markup {
-        let is_hour = self.history.now_ms() - since_ms + HOUR_SLACK_MS >= HOUR.as_millis() as i64;
         html! {
+            @let gaps = gaps(self.history);
+            @if !gaps.0.is_empty() { (page::notice(page::Tone::Warn, html! { (gaps) "Actual values may be higher than the charts show." })) }
             p.muted.small data-since {
-                (gaps(self.history))
-                @if is_hour { "The charts show the last hour." } @else {
-                    "The brokers know this since " (format::time(since_ms)) ". They keep up to an hour, and lose it with a restart or a new leader."
-                }
+                "History since " (format::time_of_day(since_ms)) ". Brokers keep up to one hour in memory; a restart or leader change resets it."
             }
         }
     }
@@ -125,17 +147,17 @@ impl<'a> Curves<'a> {
 pub(crate) fn gaps(history: &History) -> Markup {
     let silent: Vec<String> = history.silent_brokers.iter().map(i32::to_string).collect();
     html! {
-        @if !silent.is_empty() { strong { "The traffic of these brokers is missing: " (silent.join(", ")) "." } " " }
-        @if history.is_incomplete { strong { "The least active are left out, for lack of room." } " " }
+        @if !silent.is_empty() { strong { "Incomplete: no history from these brokers: " (silent.join(", ")) "." } " " }
+        @if history.is_incomplete { strong { "Incomplete: the history is full, so the least active entries were dropped." } " " }
     }
 }
 
 /// What stands in the place of something for which there is no history.
 pub(crate) fn only_ottla(what: &str) -> Markup {
     let hint = format!(
-        "Kafka does not remember {what}. Nor do Ottla 0.1.0 and brokers whose history is turned off."
+        "This cluster keeps no history of {what}. That requires Ottla 0.1.1 or later with history enabled."
     );
-    page::card("", page::empty("Only Ottla has this", &hint))
+    page::card("", page::empty("Not available on this cluster", &hint))
 }
 
 #[cfg(test)]
@@ -171,11 +193,11 @@ pub(crate) mod tests {
     fn the_note_says_since_when_and_what_is_missing() {
         let topic = Subject::Topic("a".to_owned());
         let mut history = history(&[0, 3_600_000], &[(&topic, Measure::RecordsIn, &[1])]);
-        assert!(Curves::of(&history, |_| true).note().0.contains(">The charts show the last hour.<"));
+        assert!(Curves::of(&history, |_| true).note().0.contains("00:00:00 UTC"));
         history.series.get_mut(&topic).unwrap().since_ms = 1_800_000;
         history.silent_brokers = vec![2, 3];
         let note = Curves::of(&history, |_| true).note().0;
-        assert!(note.contains("00:30:00.000 UTC") && note.contains("missing: 2, 3."), "{note}");
+        assert!(note.contains("00:30:00 UTC") && note.contains("brokers: 2, 3."), "{note}");
     }
 
     #[test]

@@ -28,13 +28,13 @@ async fn list(visit: Visit) -> Page {
         Err(Error::Unsupported { .. }) => page::card(
             "",
             page::empty(
-                "This cluster does not remember errors",
-                "Only Ottla has this. Kafka and older releases of Ottla only log some.",
+                "Not available on this cluster",
+                "Kafka and older Ottla releases do not keep a list of recent errors.",
             ),
         ),
         Err(error) => html! { div.stack #errors data-live { (page::error(&error)) } },
     };
-    let subtitle = html! { "What brokers have refused since they started. Errors of the normal course count only if they persist." };
+    let subtitle = html! { "Errors returned to clients since the brokers started. Transient errors are listed only if they persist." };
     Page::new(Section::Errors, "Errors", body).subtitle(subtitle).refresh(REFRESH_SECONDS)
 }
 
@@ -49,7 +49,7 @@ fn table(visit: &Visit, listed: Refusals<RememberedError>) -> Markup {
     html! {
         (listing.search("errors"))
         div.stack #errors data-live {
-            (listing.results("errors", "No client has been refused.", rows))
+            (listing.results("errors", "No client request has failed.", rows))
             (gaps(&listed.gaps))
         }
     }

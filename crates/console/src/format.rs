@@ -34,6 +34,12 @@ pub(crate) fn short_time(ms: i64) -> Markup {
     written(ms, "short", "")
 }
 
+/// `10:57:17 UTC`, for a time in the last hour.
+pub(crate) fn time_of_day(ms: i64) -> Markup {
+    let Some(utc) = utc(ms) else { return html! { (UNKNOWN) } };
+    html! { time data-time="clock-zone" datetime=(utc) { (utc.get(11..19).unwrap_or_default()) " UTC" } }
+}
+
 /// `10:57:17`, inside a text of an SVG.
 pub(crate) fn clock(ms: i64, has_zone: bool) -> Markup {
     let Some(utc) = utc(ms) else { return html! { (UNKNOWN) } };

@@ -51,9 +51,13 @@ impl Gate {
         console.client =
             console.client.client_id("ottla-console").call_max(CALL_MAX).unknown_topic_max(UNKNOWN_TOPIC_MAX);
         let pages = pages
-            .fallback(async || Failure::not_found("There is no such page."))
+            .fallback(async || Failure::not_found("This page does not exist."))
             .method_not_allowed_fallback(async || {
-                Failure::new(StatusCode::METHOD_NOT_ALLOWED, "Not a page", "Go back, and use the form.")
+                Failure::new(
+                    StatusCode::METHOD_NOT_ALLOWED,
+                    "Method not allowed",
+                    "Go back and submit the form again.",
+                )
             });
         let (working, logins) = (Semaphore::new(WORKING_MAX), Semaphore::new(LOGINS_MAX));
         Gate { console, pages, sessions: Sessions::default(), working, logins }
@@ -77,8 +81,8 @@ pub(crate) async fn answer(
     let (peer, base) = (peer.ip().to_canonical(), relative_base(gate.console.base, request.uri().path()));
     let answered = timeout(REQUEST_MAX, gate.admit(peer, &base, request, &mut progress)).await;
     let answered = answered.unwrap_or_else(|_elapsed| {
-        let text = "The cluster or the console is too busy. A change may have been made nevertheless.";
-        Err(Failure::new(StatusCode::GATEWAY_TIMEOUT, "No answer in time", text))
+        let text = "The cluster or the console is too busy. If you submitted a change, it may still have been applied.";
+        Err(Failure::new(StatusCode::GATEWAY_TIMEOUT, "Request timed out", text))
     });
     let mut response = answered.into_response();
     if let Some(page) = response.extensions_mut().remove::<Page>() {
@@ -274,12 +278,12 @@ async fn read_form(body: Body, bytes_max: usize) -> Result<Fields, Failure> {
     match bytes.filter(|bytes| bytes.split(|byte| *byte == b'&').count() <= FIELDS_MAX) {
         Some(bytes) => Ok(Fields::parse(&bytes)),
         None => {
-            let text = format!("A form may have {} KiB and {FIELDS_MAX} fields.", bytes_max >> 10);
-            Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "Too large", text))
+            let text = format!("A form is limited to {} KiB and {FIELDS_MAX} fields.", bytes_max >> 10);
+            Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "Request too large", text))
         }
     }
 }
 
 fn stale_form() -> Failure {
-    Failure::forbidden("The form is not of this session. Nothing was changed: load its page again.")
+    Failure::forbidden("The form has expired, and nothing was changed. Reload the page and try again.")
 }

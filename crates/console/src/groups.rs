@@ -30,6 +30,7 @@ pub(crate) fn routes() -> Router {
         .route("/groups", get(list))
         .route("/group", get(detail::show))
         .route("/group/reset", get(reset::preview).post(reset::apply))
+        .route("/group/skip", get(reset::skip))
         .route("/group/delete", post(delete))
 }
 
@@ -38,7 +39,7 @@ async fn list(visit: Visit) -> Result<Page, Failure> {
     let (groups, stuck) = tokio::join!(admin.list_groups(), Stuck::ask(&admin));
     let groups = groups?;
     let table = Table::new(&visit, ["Group", "State", "Type", "Topics", "#Members", "#Lag"])
-        .minor(&["Type", "Topics"]);
+        .minor(&["Type", "Topics", "#Members"]);
     let mut listing =
         Listing::new(table, groups.iter().collect(), |group| format!("{} {}", group.id, stuck.words(group)));
     let mut lookups = Lookups::partial(&admin, PATIENCE);
@@ -70,20 +71,20 @@ async fn list(visit: Visit) -> Result<Page, Failure> {
                 (stuck.cell(group))
                 td.minor { (type_name(group.group_type, &group.protocol_type)) }
                 td.minor { (topic_links(&visit, partitions)) }
-                td.num { @if let Some(known) = known { (known.members) } @else { (format::UNKNOWN) } }
+                td.num.minor { @if let Some(known) = known { (known.members) } @else { (format::UNKNOWN) } }
                 td.num { (lag_cell(partitions)) }
             }
         }
     };
     let search = visit.query.text("q");
-    let hint = "A group appears when a consumer joins it. If yours does not, search for its name.";
+    let hint = "A group appears when a consumer joins it. If your group is missing, search for its name.";
     let body = html! {
         (listing.render("groups", hint, rows))
         (stuck.gap())
         p.muted #missing data-filtered {
             @if !search.is_empty() && groups.iter().all(|group| group.id != search) {
-                "A consumer that fails early leaves no group. "
-                a href=(visit.link("/group", &[("name", search)])) { "Look for findings on " (search) }
+                "A consumer that fails before joining does not create a group. "
+                a href=(visit.link("/group", &[("name", search)])) { "Diagnose the group " (search) }
             }
         }
     };
@@ -93,7 +94,7 @@ async fn list(visit: Visit) -> Result<Page, Failure> {
 async fn delete(visit: Visit) -> Result<Response, Failure> {
     let name = visit.form.required("name")?;
     visit.admin().delete_group(name).await?;
-    Ok(visit.done(&format!("The group {name} is deleted."), &visit.link("/groups", &[])))
+    Ok(visit.done(&format!("Deleted the group {name}."), &visit.link("/groups", &[])))
 }
 
 /// Classic groups also serve other programs than consumers, such as Kafka Connect.
@@ -114,7 +115,7 @@ pub(crate) fn lag_cell(partitions: &[ConsumedPartition]) -> Markup {
 fn held_back(count: Option<i64>) -> Markup {
     html! {
         @if let Some(count @ 1..) = count {
-            div.muted.small title="These records wait behind an open transaction." { "+ " (count_text(count)) " held back" }
+            div.muted.small title="These records are blocked by an open transaction." { "+ " (count_text(count)) " held back" }
         }
     }
 }

@@ -28,7 +28,7 @@ impl Rejection {
     /// For a password from `peer` on a route that is not private.
     pub fn not_private(peer: IpAddr) -> Rejection {
         Rejection::forbidden(format!(
-            "No password is taken over plain HTTP from another machine. Use an SSH tunnel to localhost, a proxy with TLS that sends X-Forwarded-Proto, or \"ottla console\" on your own. This request comes from {peer}: a broker trusts a proxy or a published port there only if ottla.console.trusted.proxies names it."
+            "Passwords are not accepted over plain HTTP from another machine. Use an SSH tunnel to localhost, a proxy with TLS that sends X-Forwarded-Proto, or \"ottla console\" on your own machine. This request comes from {peer}. If that is a proxy or a container gateway, add it to ottla.console.trusted.proxies."
         ))
     }
 }
@@ -68,7 +68,7 @@ pub fn check(
     let header = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     let host = header("host").and_then(|host| host.parse::<Authority>().ok());
     let Some(host) = host.filter(|host| !host.as_str().contains('@')) else {
-        let text = "The request names no host.".to_owned();
+        let text = "The request has no valid Host header.".to_owned();
         return Err(Rejection { status: StatusCode::BAD_REQUEST, title: "Unknown host", text });
     };
     let name = host.host();
@@ -77,7 +77,7 @@ pub fn check(
     // Whoever owns any other name can point it here, and is then the same origin to a browser.
     if ip.is_none() && !is_localhost && !policy.hosts.iter().any(|known| known.eq_ignore_ascii_case(name)) {
         let text = format!(
-            "This server does not answer to the name {name}. Use localhost or an IP address; a broker also takes the names in ottla.console.hosts."
+            "The host name {name} is not allowed. Use localhost or an IP address, or add the name to the broker's ottla.console.hosts."
         );
         return Err(Rejection { status: StatusCode::FORBIDDEN, title: "Unknown host", text });
     }
@@ -94,7 +94,7 @@ pub fn check(
     });
     let follows_link = !changes && header("sec-fetch-dest") == Some("document");
     if !(is_own_origin && (is_own_site || follows_link)) {
-        return Err(Rejection::forbidden("The request comes from another site."));
+        return Err(Rejection::forbidden("Requests from another site are not allowed."));
     }
 
     let (is_near, is_trusted) = (peer.is_loopback(), policy.is_trusted);
@@ -108,7 +108,7 @@ pub fn check(
     // A proxy that was set up for the metrics of a broker on loopback must not open its records to the network.
     if is_proxied && policy.hosts.is_empty() && policy.is_open {
         return Err(Rejection::forbidden(
-            "There is no login here, so a proxy is answered only if ottla.console.hosts has the proxy's name.",
+            "This server has no authentication, so it accepts requests through a proxy only if ottla.console.hosts contains the proxy's host name.",
         ));
     }
     let names_loopback = is_localhost || ip.is_some_and(|ip| ip.to_canonical().is_loopback());

@@ -13,7 +13,8 @@ use crate::sessions::{Session, lock};
 use crate::{Admission, Console};
 
 /// Path, type and text.
-const ASSETS: [(&str, &str, &str); 6] = [
+const ASSETS: [(&str, &str, &str); 7] = [
+    ("/assets/charts.js", "text/javascript; charset=utf-8", include_str!("../assets/charts.js")),
     ("/assets/console.css", "text/css; charset=utf-8", include_str!("../assets/console.css")),
     ("/assets/console.js", "text/javascript; charset=utf-8", include_str!("../assets/console.js")),
     ("/assets/logo.svg", "image/svg+xml", include_str!("../assets/logo.svg")),
@@ -39,7 +40,7 @@ const NAVIGATION: [(Section, &str, &str, Icon); 11] = [
     (Section::Transactions, "Transactions", "/transactions", Icon::Transactions),
     (Section::Errors, "Errors", "/errors", Icon::Alert),
     (Section::Users, "Users", "/users", Icon::User),
-    (Section::Rights, "Rights", "/rights", Icon::Rights),
+    (Section::Rights, "ACLs", "/rights", Icon::Rights),
     (Section::Quotas, "Quotas", "/quotas", Icon::Quotas),
 ];
 
@@ -76,6 +77,7 @@ pub(crate) fn around(page: &Page, frame: &Frame<'_>) -> Markup {
                 link rel="stylesheet" href=(asset("records.css"));
                 // Not deferred: it sets the theme before anything is painted.
                 script src=(asset("console.js")) {}
+                script src=(asset("charts.js")) defer {}
                 script src=(asset("records.js")) defer {}
                 script src=(asset("time.js")) defer {}
             }

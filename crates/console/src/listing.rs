@@ -63,7 +63,7 @@ impl<'a, T, const N: usize> Listing<'a, T, N> {
         let content = if self.is_empty {
             page::empty(&format!("No {what}"), hint)
         } else if self.found.is_empty() {
-            page::empty(&format!("No {what} match"), "Search for a part of a name.")
+            page::empty(&format!("No {what} match"), "Try a shorter or different search.")
         } else {
             self.table.render(rows)
         };

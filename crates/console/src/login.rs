@@ -36,13 +36,14 @@ impl Form<'_> {
                     }))
                 }
                 @if self.takes_bearer {
-                    @let hint = if self.passwords.is_empty() { "" } else { "Instead of user and password." };
-                    (page::field("Token of your identity provider", hint, html! { input name="bearer" type="password" autocomplete="off"; }))
+                    @let hint = if self.passwords.is_empty() { "" } else { "An alternative to user and password." };
+                    (page::field("OAuth access token", hint, html! { input name="bearer" type="password" autocomplete="off"; }))
                 }
                 button.primary { "Log in" }
             }
         };
-        let subtitle = html! { "With your user of the cluster. You see what its rights allow." };
+        let subtitle =
+            html! { "Use your cluster credentials. Your ACLs determine what you can see and change." };
         Page::outside("Log in", body)
             .subtitle(subtitle)
             .status(failure.map_or(StatusCode::OK, Failure::status))
@@ -56,8 +57,9 @@ impl Form<'_> {
                 let wanted = form.get("mechanism");
                 let found =
                     self.passwords.iter().find(|known| wanted.is_none_or(|name| name == known.name()));
-                let mechanism =
-                    *found.ok_or_else(|| Failure::bad_request("The listener takes no such login."))?;
+                let mechanism = *found.ok_or_else(|| {
+                    Failure::bad_request("The listener does not support this SASL mechanism.")
+                })?;
                 let (user, password) = (form.required("user")?, form.required("password")?);
                 let login = SaslLogin { mechanism, user: user.to_owned(), password: password.to_owned() };
                 Session::new(options.login(login), Some(user.to_owned()))
@@ -69,6 +71,6 @@ impl Form<'_> {
 }
 
 pub(crate) fn needs_token() -> Failure {
-    let text = "Open the whole address that \"ottla console\" has printed, with its token.";
-    Failure::new(StatusCode::UNAUTHORIZED, "Token needed", text)
+    let text = "Open the full URL printed by \"ottla console\", including its token.";
+    Failure::new(StatusCode::UNAUTHORIZED, "Token required", text)
 }

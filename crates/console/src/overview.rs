@@ -74,7 +74,7 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
         lookups.offsets(&sampled.leaders, Position::End, Isolation::Uncommitted),
         brokers::directories(&admin),
         Health::of(&admin, &cluster, &topics, PATIENCE),
-        curves::ask(&admin, query, topics.len()),
+        curves::ask(visit, query, topics.len()),
         Stuck::ask(&admin),
     );
     let (ends, controller) = (ends?, health.controller);
@@ -83,7 +83,7 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
     let is_silent = ends.len() < sampled.keys.len();
     let mut is_first_sample = false;
     let charts = if let Ok(Some(history)) = &history {
-        remembered(history, &topics)
+        html! { (curves::ranges(visit)) (remembered(history, &topics)) }
     } else {
         let records: Counters =
             ends.iter().filter_map(|(place, end)| Some((sampled.keys.get(place)?.0, end.offset))).collect();
@@ -135,10 +135,12 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
     };
     let body = html! {
         (page::notice(tone, html! {
-            strong { (word) } ": "
-            @if complaints.is_empty() { "all brokers answer, and all partitions are in sync" }
-            @for (index, (_, text)) in complaints.iter().enumerate() { @if index > 0 { "; " } (with_code(text)) }
-            "."
+            strong { (word) }
+            @match &complaints[..] {
+                [] => ": all brokers are online, and all partitions are in sync.",
+                [(_, text)] => { ": " (with_code(text)) "." },
+                all => ul { @for (_, text) in all { li { (with_code(text)) } } },
+            }
         }))
         @if let Some(standby) = &health.standby {
             (page::notice(Tone::Info, html! { strong { "Standby" } ": " (standby.summary()) "." }))
@@ -156,7 +158,7 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
         (attention::card(visit, &health.troubled))
         p.muted.small {
             @if let Some(id) = &cluster.id { "Cluster " span.mono { (id) } ", as of " } @else { "As of " }
-            (format::time(at_ms)) ", for the topics that you may describe."
+            (format::time(at_ms)) ", for the topics that you have permission to describe."
         }
     };
     // The second sample completes the first chart, and does not wait.

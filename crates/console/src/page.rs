@@ -116,7 +116,7 @@ impl Failure {
     }
 
     pub(crate) fn bad_request(text: impl Into<String>) -> Failure {
-        Failure::new(StatusCode::BAD_REQUEST, "That did not work", text)
+        Failure::new(StatusCode::BAD_REQUEST, "Request failed", text)
     }
 
     pub(crate) fn not_found(text: impl Into<String>) -> Failure {
@@ -160,7 +160,7 @@ impl From<RegistryError> for Failure {
                 Failure::bad_request(text)
             }
             RegistryError::Refused { .. } | RegistryError::Unreachable(_) => {
-                Failure::new(StatusCode::BAD_GATEWAY, "The registry does not answer", text)
+                Failure::new(StatusCode::BAD_GATEWAY, "Schema registry unavailable", text)
             }
         }
     }
@@ -171,14 +171,14 @@ impl From<Error> for Failure {
         let text = error.to_string();
         match (&error, error.code()) {
             (Error::Login { .. } | Error::Token { .. }, _) => {
-                Failure::new(StatusCode::UNAUTHORIZED, "Login failed", text)
+                Failure::new(StatusCode::UNAUTHORIZED, "Authentication failed", text)
             }
             (_, Some(code)) if code.name().ends_with("_AUTHORIZATION_FAILED") => Failure::forbidden(text),
             (_, Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::GroupIdNotFound)) => {
                 Failure::not_found(text)
             }
             (Error::Bootstrap { .. } | Error::Connection { .. } | Error::TimedOut { .. }, _) => {
-                Failure::new(StatusCode::BAD_GATEWAY, "The cluster does not answer", text)
+                Failure::new(StatusCode::BAD_GATEWAY, "Cluster unavailable", text)
             }
             _ => Failure::bad_request(text),
         }

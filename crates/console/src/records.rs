@@ -14,6 +14,7 @@ mod send;
 mod single;
 mod standing;
 mod view;
+mod window;
 
 use axum::Router;
 use axum::routing::{get, post};
@@ -22,6 +23,7 @@ use ottla_admin::units::count_text;
 use ottla_client_sdk::Topic;
 
 pub(crate) use self::payload::{highlighted, plain_text};
+pub(crate) use self::single::next_committed;
 use crate::page::Failure;
 use crate::visit::{Fields, Visit};
 
@@ -34,6 +36,7 @@ pub(crate) fn routes() -> Router {
         .route("/records/export", get(export::download))
         .route("/records/send", get(send::show).post(send::send))
         .route("/record", get(single::show))
+        .route("/record/next", get(single::show_next))
         .route("/record/download", get(single::download))
         .route("/record/send", post(send::again))
 }
@@ -44,7 +47,7 @@ pub(crate) fn chosen_partition(fields: &Fields, topic: &Topic) -> Result<Option<
     let known = i32::try_from(index).ok().filter(|index| topic.partition(*index).is_some());
     known.map(Some).ok_or_else(|| {
         let last = topic.partitions_count() - 1;
-        Failure::bad_request(format!("There is no partition {index}. Choose one from 0 to {last}."))
+        Failure::bad_request(format!("Partition {index} does not exist. Choose one from 0 to {last}."))
     })
 }
 

@@ -1,7 +1,8 @@
-//! The pages about the schema registry, which only read it.
+//! The pages about the schema registry.
 
 mod difference;
 mod list;
+mod register;
 mod subject;
 
 use std::time::Duration;
@@ -25,6 +26,7 @@ struct FailedAt(Option<Instant>);
 pub(crate) fn routes() -> Router {
     Router::new()
         .route("/schemas", get(list::show))
+        .route(register::PATH, get(register::show).post(register::submit))
         .route("/schema", get(subject::by_id))
         .route("/subject", get(subject::show))
         .route("/subject/difference", get(difference::show))
@@ -69,9 +71,9 @@ pub(crate) fn version_in(fields: &Fields, name: &str) -> Result<Option<i32>, Fai
         return Ok(None);
     };
     let version = text.parse().ok().filter(|version| *version > 0);
-    version
-        .map(Some)
-        .ok_or_else(|| Failure::bad_request(format!("A version is a number from 1 on, not \"{text}\".")))
+    version.map(Some).ok_or_else(|| {
+        Failure::bad_request(format!("The version must be a positive integer, not \"{text}\"."))
+    })
 }
 
 fn version_link(visit: &Visit, subject: &str, version: i32) -> String {

@@ -1,19 +1,17 @@
 //! The settings of a topic or a broker: their table, and changing one.
 
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, html};
-use ottla_admin::configs::in_unit_of;
-use ottla_admin::units::{bytes_text, duration_text};
+use ottla_admin::configs::{in_unit_of, value_with_unit};
+use ottla_admin::losses;
 use ottla_client_sdk::{ConfigChange, ConfigEntry, ConfigSource, Error, Resource};
 
 use crate::listing::Listing;
-use crate::page::{self, Failure, Tone};
+use crate::page::{self, Failure, Page, Section, Tone};
 use crate::table::{Key, Table};
 use crate::visit::Visit;
 
-pub(crate) const UNITS_HINT: &str = "Durations and sizes may have a unit: 7d, 12h, 512MiB.";
-const LOSS_HINT: &str =
-    "Lower retention, another cleanup policy, or switching remote storage off can delete records at once.";
+pub(crate) const UNITS_HINT: &str = "Durations and sizes accept a unit, such as 7d, 12h or 512MiB.";
 
 /// Whose settings they are.
 #[derive(Clone, Copy)]
@@ -82,11 +80,39 @@ pub(crate) async fn change(visit: &Visit, owner: Owner<'_>) -> Result<Response, 
         (ConfigChange::Reset(key.to_owned()), format!("Reset {key}."))
     } else {
         let value = in_unit_of(key, visit.form.text("value").trim()).map_err(Failure::bad_request)?;
-        let words = meaning(key, &value).map(|words| format!(" to {words}")).unwrap_or_default();
+        let words = value_with_unit(key, &value).map(|words| format!(" to {words}")).unwrap_or_default();
         (ConfigChange::Set(key.to_owned(), value), format!("Set {key}{words}."))
     };
-    admin.alter_configs(&resource, &[change]).await?;
+    let changes = [change];
+    if visit.form.get("confirmed").is_none() {
+        let warnings = losses::warnings(&admin, &resource, &changes).await?;
+        if !warnings.is_empty() {
+            return Ok(confirmation(visit, owner, &warnings).into_response());
+        }
+    }
+    admin.alter_configs(&resource, &changes).await?;
     Ok(visit.done(&message, &owner.link(visit)))
+}
+
+/// Repeats the submitted form with a button that confirms it. The button does not get the focus, so a second Enter deletes nothing.
+fn confirmation(visit: &Visit, owner: Owner<'_>, warnings: &[String]) -> Page {
+    let (path, identity) = owner.form();
+    let content = html! {
+        (identity)
+        @for name in ["key", "value", "reset"] { input type="hidden" name=(name) value=(visit.form.text(name)); }
+        div role="alert" { @for warning in warnings { (page::notice(Tone::Warn, html! { (warning) })) } }
+        p { "Nothing has been changed yet. Deleted records cannot be recovered." }
+        div.row {
+            a.button href=(owner.link(visit)) { "Cancel" }
+            button.danger name="confirmed" value="on" { "Apply the change" }
+        }
+    };
+    let (section, name) = match owner {
+        Owner::Topic(name) => (Section::Topics, name.to_owned()),
+        Owner::Broker(id) => (Section::Brokers, format!("Broker {id}")),
+    };
+    Page::new(section, "This change can delete records", page::card("", visit.post(path, content)))
+        .parent(&name, owner.link(visit))
 }
 
 /// Filled in with what was refused, or else with the setting that the address names. A broker has the form only for such a setting.
@@ -116,7 +142,7 @@ fn change_card(visit: &Visit, owner: Owner<'_>, entries: &[ConfigEntry]) -> Mark
         @if !is_of_broker { datalist id="keys" { @for entry in entries { option value=(entry.key) {} } } }
         p.muted.small {
             @if let Some(text) = chosen.and_then(|entry| entry.documentation.as_ref()) { (text) br; }
-            (UNITS_HINT) br; (LOSS_HINT)
+            (UNITS_HINT) " A change that deletes records asks for confirmation."
         }
     };
     page::card("Change a setting", visit.post(path, content))
@@ -140,7 +166,9 @@ fn list(visit: &Visit, owner: Owner<'_>, entries: Vec<ConfigEntry>) -> Markup {
                 td.mono title=[&entry.documentation] { (entry.key) }
                 td {
                     span.mono { (value) }
-                    @if let Some(meaning) = meaning(&entry.key, value) { " " span.muted.nowrap { "· " (meaning) } }
+                    @if let Some(meaning) = value_with_unit(&entry.key, value) {
+                        " " span.muted.nowrap { @if let Some(unit) = meaning.strip_prefix(&format!("{value} ")) { (unit) } @else { "· " (meaning) } }
+                    }
                 }
                 td {
                     @if entry.is_default { span.muted { (source(owner, entry)) } }
@@ -168,21 +196,7 @@ fn source(owner: Owner<'_>, entry: &ConfigEntry) -> &'static str {
         (Owner::Broker(_), _) if entry.is_set_here => "This broker",
         _ if entry.is_default => "Default",
         (_, Some(ConfigSource::Brokers)) => "All brokers",
-        (_, Some(ConfigSource::File)) => "Broker's file",
+        (_, Some(ConfigSource::File)) => "Configuration file",
         _ => "Broker",
-    }
-}
-
-/// A duration or size in words.
-fn meaning(key: &str, value: &str) -> Option<String> {
-    let number: i64 = value.parse().ok()?;
-    match (key.rsplit('.').next()?, number) {
-        ("ms" | "bytes", i64::MAX) => Some("no limit".to_owned()),
-        ("ms" | "bytes", -1) if key.trim_start_matches("log.").starts_with("retention.") => {
-            Some("no limit".to_owned())
-        }
-        ("ms", 1000..) => Some(duration_text(number)),
-        ("bytes", 1024..) => Some(bytes_text(number)),
-        _ => None,
     }
 }

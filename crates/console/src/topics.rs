@@ -76,7 +76,7 @@ pub(crate) async fn frame(visit: &Visit, topic: &Topic, current: Tab, body: Mark
     subjects.retain(|subject| schemas::topic_of(subject) == Some(name));
     let badges = safeguards.badges(visit, name);
     let body = html! {
-        @if let Some(closure) = closed.get(name) { (page::notice(Tone::Warn, html! { strong { "Closed " (closure.cause()) ". " } (closure.meaning()) " " (with_code(closure.remedy())) })) }
+        @if let Some(closure) = closed.get(name) { (page::notice(Tone::Warn, html! { strong { "This topic is read-only. " } (closure.meaning()) " " (with_code(closure.remedy())) })) }
         (page::tabs(&tabs))
         (body)
     };

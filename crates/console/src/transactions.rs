@@ -37,7 +37,7 @@ pub(crate) fn routes() -> Router {
 async fn list(visit: Visit) -> Page {
     let body = load(&visit).await.unwrap_or_else(|error| page::error(&error));
     Page::new(Section::Transactions, "Transactions", body).subtitle(
-        html! { "An open transaction holds back readers of committed records. The oldest comes first." },
+        html! { "Open transactions block consumers that use read_committed. The oldest is listed first." },
     )
 }
 

@@ -33,14 +33,19 @@ impl Fields {
         self.pairs().find(|(key, _)| *key == name).map_or("", |(_, value)| value)
     }
 
+    /// The values of a repeated field, except empty ones.
+    pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.pairs().filter(move |(key, value)| *key == name && !value.is_empty()).map(|(_, value)| value)
+    }
+
     pub(crate) fn required(&self, name: &str) -> Result<&str, Failure> {
-        self.get(name).ok_or_else(|| Failure::bad_request(format!("The field \"{name}\" is missing.")))
+        self.get(name).ok_or_else(|| Failure::bad_request(format!("The field \"{name}\" is required.")))
     }
 
     pub(crate) fn number(&self, name: &str) -> Result<Option<i64>, Failure> {
         let text = Some(self.text(name).trim()).filter(|text| !text.is_empty());
         let number = text.map(str::parse).transpose();
-        number.map_err(|_| Failure::bad_request(format!("The field \"{name}\" takes a whole number.")))
+        number.map_err(|_| Failure::bad_request(format!("The field \"{name}\" must be an integer.")))
     }
 
     pub(crate) fn set(&mut self, name: &str, value: &str) {

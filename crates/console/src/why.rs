@@ -3,20 +3,39 @@
 use maud::{Markup, html};
 use ottla_admin::refusals::Related;
 use ottla_admin::why::Finding;
+use ottla_client_sdk::TopicPartition;
 
 use crate::errors;
 use crate::page::{self, Tone};
 use crate::table::Table;
 use crate::visit::Visit;
 
-pub(crate) fn findings(findings: &[Finding]) -> Markup {
+/// `group` is the group that they are about, if any.
+pub(crate) fn findings(visit: &Visit, group: Option<&str>, findings: &[Finding]) -> Markup {
     html! {
         @for finding in findings {
             @let tone = if finding.is_hint { Tone::Info } else { Tone::Warn };
             div.finding.hint[finding.is_hint] data-cause=(finding.cause) {
                 h3 { (page::badge(tone, finding.cause)) " " (finding.text) }
                 @if !finding.evidence.is_empty() { ul { @for line in &finding.evidence { li { (line) } } } }
-                p { strong { "What to do: " } (with_code(&finding.remedy)) }
+                p {
+                    strong { "What to do: " }
+                    @for (index, line) in finding.remedy.lines().enumerate() { @if index > 0 { br; } (with_code(line)) }
+                }
+                @if let Some((place, offset)) = &finding.record { (record_buttons(visit, group, place, *offset)) }
+            }
+        }
+    }
+}
+
+fn record_buttons(visit: &Visit, group: Option<&str>, place: &TopicPartition, offset: i64) -> Markup {
+    let (partition, offset) = (place.partition.to_string(), offset.to_string());
+    let record = [("topic", place.topic.as_str()), ("partition", &partition), ("offset", &offset)];
+    html! {
+        div.row {
+            a.button href=(visit.link("/record/next", &record)) { "Show the record" }
+            @if let Some(group) = group.filter(|_| !visit.read_only) {
+                a.button href=(visit.link("/group/skip", &[&[("name", group)], &record[..]].concat())) { "Skip the record…" }
             }
         }
     }
@@ -29,7 +48,7 @@ pub(crate) fn related_errors(visit: &Visit, related: &Related) -> Markup {
     html! {
         @if !related.entries.is_empty() {
             @let rows = html! { @for (tie, one) in entries { (errors::row(visit, one, tie.doubt())) } };
-            (page::card("Errors that brokers have answered", table.render(rows)))
+            (page::card("Recent errors", table.render(rows)))
         }
         (errors::gaps(&related.gaps))
     }

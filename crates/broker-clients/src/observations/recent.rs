@@ -59,7 +59,7 @@ pub fn is_id_of_broker(client_id: &str) -> bool {
 
 /// Whether a client reads records only to report on them, so that its reads are not a topic's traffic.
 pub fn is_id_of_inspector(client_id: &str) -> bool {
-    client_id == "ottla-lag-probe"
+    matches!(client_id, "ottla-console" | "ottla-lag-probe")
 }
 
 /// What is remembered of a name.

@@ -8,6 +8,7 @@ mod options;
 mod progress;
 mod record;
 mod session;
+pub(crate) mod single_fetch;
 mod statistics;
 mod supervisor;
 mod truncation;

@@ -26,7 +26,7 @@ pub(super) async fn list(visit: Visit) -> Page {
         Err(error) => page::error(&error),
     };
     Page::new(Section::Quotas, "Quotas", body)
-        .subtitle(html! { "Each broker slows down clients that exceed these rates." })
+        .subtitle(html! { "Each broker throttles clients that exceed these rates." })
 }
 
 fn table(visit: &Visit, quotas: &[Quota]) -> Markup {
@@ -45,14 +45,14 @@ fn table(visit: &Visit, quotas: &[Quota]) -> Markup {
         @for (label, name, kind) in PARTS {
             div {
                 (text_field(typed, label, name, "", false))
-                label.check { input type="checkbox" name=(kind) value="default" checked[typed.text(kind) == "default"]; "Default for each" }
+                label.check { input type="checkbox" name=(kind) value="default" checked[typed.text(kind) == "default"]; "Default quota" }
             }
         }
         (select_field(typed, "Quota", "key", &mut QuotaKey::ALL.iter().map(|key| key.name())))
         (text_field(typed, "Limit", "value", "10MiB", true))
     };
     html! {
-        (listing.render("quotas", "No client is limited.", rows))
+        (listing.render("quotas", "No client quotas are configured.", rows))
         (panel(visit, "Set a quota", "/quotas", fields, "Set quota"))
     }
 }
@@ -97,9 +97,7 @@ fn read(form: &Fields) -> Result<(QuotaEntity, QuotaKey), Failure> {
     let mut entity = QuotaEntity::default();
     (entity.user, entity.client_id, entity.ip) = (user?, client_id?, ip?);
     if entity == QuotaEntity::default() {
-        return Err(Failure::bad_request(
-            "Say whom the quota is for: a user, a client id, both, or an address.",
-        ));
+        return Err(Failure::bad_request("Specify a user, a client id, both, or an IP address."));
     }
     let key = QuotaKey::ALL.iter().find(|key| key.name() == form.text("key"));
     Ok((entity, *key.ok_or_else(|| Failure::bad_request("Choose the quota from the list."))?))
@@ -125,7 +123,7 @@ fn limit(key: QuotaKey, text: &str) -> Result<f64, Failure> {
         _ => None,
     };
     let number = number.filter(|number| number.is_finite() && *number > 0.0);
-    number.ok_or_else(|| Failure::bad_request("The limit is a number greater than 0."))
+    number.ok_or_else(|| Failure::bad_request("The limit must be a number greater than 0."))
 }
 
 pub(super) async fn set(visit: Visit) -> Result<Response, Failure> {

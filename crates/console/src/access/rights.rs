@@ -14,13 +14,14 @@ pub(super) async fn list(visit: Visit) -> Page {
     let body = match visit.admin().list_acls(&AclFilter::all()).await {
         Ok(acls) => table(&visit, &acls),
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
-            let hint = "Every client may do everything. The brokers' setting authorizer.class.name turns access control on.";
+            let hint =
+                "All clients have full access. To enable ACLs, set authorizer.class.name on the brokers.";
             page::card("", page::empty("This cluster has no authorizer", hint))
         }
         Err(error) => page::error(&error),
     };
-    Page::new(Section::Rights, "Rights", body)
-        .subtitle(html! { "Access control entries (ACLs). One that denies overrides all that allow." })
+    Page::new(Section::Rights, "ACLs", body)
+        .subtitle(html! { "Access control lists. A DENY entry takes precedence over all ALLOW entries." })
 }
 
 /// An entry as the fields of a form.
@@ -39,8 +40,7 @@ fn fields_of(acl: &Acl) -> [(&'static str, &str); 7] {
 fn read(form: &Fields) -> Result<Acl, Failure> {
     let unknown = |what: &str| Failure::bad_request(format!("Choose the {what} from the list."));
     let operation = Operation::from_name(form.text("operation")).ok_or_else(|| unknown("operation"))?;
-    let kind =
-        ResourceType::from_name(form.text("resource_type")).ok_or_else(|| unknown("type of resource"))?;
+    let kind = ResourceType::from_name(form.text("resource_type")).ok_or_else(|| unknown("resource type"))?;
     let name = if kind == ResourceType::Cluster { "" } else { form.required("resource")? };
     let mut acl = Acl::allow(form.required("principal")?, operation, kind, name);
     acl.permission = Permission::from_name(form.text("permission")).ok_or_else(|| unknown("permission"))?;
@@ -70,7 +70,7 @@ fn table(visit: &Visit, acls: &[Acl]) -> Markup {
                     @if acl.pattern_type == PatternType::Prefixed { " " (page::badge(Tone::Info, "prefix")) }
                 }
                 td.mono { (acl.host) }
-                (delete_cell(visit, "/rights/delete", &format!("Delete the entry: {acl}?"), &fields_of(acl)))
+                (delete_cell(visit, "/rights/delete", &format!("Delete this ACL: {acl}?"), &fields_of(acl)))
             }
         }
     };
@@ -81,14 +81,14 @@ fn table(visit: &Visit, acls: &[Acl]) -> Markup {
         (text_field(typed, "Principal", "principal", "User:alice", true))
         (select_field(typed, "Permission", "permission", &mut Permission::ALL.iter().rev().map(|one| one.name())))
         (select_field(typed, "Operation", "operation", &mut operations.map(|one| one.name())))
-        (select_field(typed, "Type of resource", "resource_type", &mut ResourceType::ALL.iter().map(|one| one.name())))
+        (select_field(typed, "Resource type", "resource_type", &mut ResourceType::ALL.iter().map(|one| one.name())))
         (select_field(typed, "Pattern", "pattern", &mut PatternType::ALL.iter().map(|one| one.name())))
         (text_field(typed, "Name or prefix", "resource", "orders, or * for all", false))
         (text_field(typed, "Host", "host", "*", false))
     };
     html! {
-        (listing.render("rights", "The cluster has no access control entries.", rows))
-        (panel(visit, "Add a right", "/rights", fields, "Add right"))
+        (listing.render("ACLs", "The cluster has no access control entries.", rows))
+        (panel(visit, "Add an ACL", "/rights", fields, "Add ACL"))
     }
 }
 
@@ -103,7 +103,7 @@ pub(super) async fn delete(visit: Visit) -> Result<Response, Failure> {
     // An entry for the cluster may have the name `*`.
     acl.resource = visit.form.required("resource")?.to_owned();
     if visit.admin().delete_acls(&AclFilter::exactly(&acl)).await?.is_empty() {
-        return Err(Failure::not_found(format!("There is no such entry: {acl}.")));
+        return Err(Failure::not_found(format!("This ACL does not exist: {acl}.")));
     }
     Ok(visit.done(&format!("Deleted: {acl}."), &visit.link("/rights", &[])))
 }

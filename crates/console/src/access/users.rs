@@ -10,8 +10,7 @@ use crate::page::{self, Failure, Page, Section, Tone};
 use crate::table::{Key, Table};
 use crate::visit::Visit;
 
-const NO_PASSWORDS: &str =
-    "The console takes passwords only from its own machine. Use an SSH tunnel, or the command ottla user.";
+const NO_PASSWORDS: &str = "The console does not accept passwords over an unencrypted network connection. Use an SSH tunnel or the ottla user command.";
 
 pub(super) async fn list(visit: Visit) -> Page {
     let body = match visit.admin().list_users().await {
@@ -19,11 +18,11 @@ pub(super) async fn list(visit: Visit) -> Page {
         Err(error) => page::error(&error),
     };
     Page::new(Section::Users, "Users", body)
-        .subtitle(html! { "Users that log in with SCRAM. Those of PLAIN, OAuth and certificates are not kept in the cluster." })
+        .subtitle(html! { "Users with SCRAM credentials. Users that authenticate with PLAIN, OAuth or a certificate are not stored in the cluster." })
 }
 
 fn table(visit: &Visit, users: &[User]) -> Markup {
-    let table = Table::new(visit, ["User", "Logs in by", "", ""]);
+    let table = Table::new(visit, ["User", "Mechanisms", "", ""]);
     let mut listing = Listing::new(table, users.iter().collect(), |user| user.name.clone());
     listing.sort(|user| {
         let mechanisms: String = user.mechanisms.iter().map(|(mechanism, _)| mechanism.name()).collect();
@@ -34,7 +33,7 @@ fn table(visit: &Visit, users: &[User]) -> Markup {
             tr {
                 td { strong { (name) } }
                 td { @for (mechanism, _) in mechanisms { (page::badge(Tone::Neutral, mechanism.name())) " " } }
-                td { a href=(visit.link("/rights", &[("q", &format!("User:{name}"))])) { "Show rights" } }
+                td { a href=(visit.link("/rights", &[("q", &format!("User:{name}"))])) { "Show ACLs" } }
                 (delete_cell(visit, "/users/delete", &format!("Delete the user {name}?"), &[("name", name)]))
             }
         }
@@ -45,9 +44,9 @@ fn table(visit: &Visit, users: &[User]) -> Markup {
         (page::field("Password", "", html! { input type="password" name="password" required autocomplete="new-password"; }))
     };
     html! {
-        (listing.render("users", "Nobody has a SCRAM password.", rows))
+        (listing.render("users", "No SCRAM credentials have been created.", rows))
         @if visit.is_private {
-            (panel(visit, "Add a user, or change a password", "/users", fields, "Save user"))
+            (panel(visit, "Add a user or change a password", "/users", fields, "Save user"))
         } @else if !visit.read_only {
             p.muted { (NO_PASSWORDS) }
         }
@@ -62,16 +61,19 @@ pub(super) async fn save(visit: Visit) -> Result<Response, Failure> {
     for mechanism in ScramMechanism::ALL {
         visit.admin().set_password(name, mechanism, password).await?;
     }
-    Ok(visit.done(&format!("The password of {name} is set."), &visit.link("/users", &[])))
+    Ok(visit.done(&format!("Set the password of {name}."), &visit.link("/users", &[])))
 }
 
 pub(super) async fn delete(visit: Visit) -> Result<Response, Failure> {
     let (name, admin) = (visit.form.required("name")?, visit.admin());
     let user = admin.list_users().await?.into_iter().find(|user| user.name == name);
     for (mechanism, _) in
-        user.ok_or_else(|| Failure::not_found(format!("There is no user {name}.")))?.mechanisms
+        user.ok_or_else(|| Failure::not_found(format!("The user {name} does not exist.")))?.mechanisms
     {
         admin.delete_password(name, mechanism).await?;
     }
-    Ok(visit.done(&format!("The user {name} is deleted. Its rights are kept."), &visit.link("/users", &[])))
+    Ok(visit.done(
+        &format!("Deleted the user {name}. The user's ACLs were not deleted."),
+        &visit.link("/users", &[]),
+    ))
 }

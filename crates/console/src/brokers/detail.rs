@@ -17,7 +17,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let (admin, id) = (visit.admin(), id_in(&visit.query)?);
     let (brokers, directories) = Brokers::look_up(&admin).await?;
     let broker = brokers.all().find(|broker| broker.id == id);
-    let broker = broker.ok_or_else(|| Failure::not_found(format!("There is no broker {id}.")))?;
+    let broker = broker.ok_or_else(|| Failure::not_found(format!("Broker {id} does not exist.")))?;
     let (software, details) = if brokers.is_online(id) {
         let (software, settings) = tokio::join!(
             Software::of(&admin, &visit.session.options, broker),
@@ -55,7 +55,7 @@ pub(super) async fn change(visit: Visit) -> Result<Response, Failure> {
 }
 
 fn id_in(fields: &Fields) -> Result<i32, Failure> {
-    fields.required("id")?.parse().map_err(|_| Failure::bad_request("The id of a broker is a whole number."))
+    fields.required("id")?.parse().map_err(|_| Failure::bad_request("The broker id must be an integer."))
 }
 
 fn size(bytes: Option<i64>) -> String {
@@ -63,7 +63,7 @@ fn size(bytes: Option<i64>) -> String {
 }
 
 fn disks(visit: &Visit, id: i32, directories: &[LogDirectory]) -> Markup {
-    let headers = ["Log directory", "State", "#Replicas", "#Size", "#Free", "#Volume", "#Full"];
+    let headers = ["Log directory", "State", "#Replicas", "#Size", "#Free", "#Capacity", "#Used"];
     let table = Table::named(visit, "disks", headers);
     let mut disks: Vec<_> = directories.iter().filter(|directory| directory.broker == id).collect();
     let replicas = |disk: &LogDirectory| disk.error.is_none().then_some(disk.replicas.len() as i64);
@@ -115,7 +115,7 @@ fn percent_full(disk: &LogDirectory) -> Option<i64> {
 }
 
 fn features(visit: &Visit, mut features: Vec<Feature>) -> Markup {
-    let table = Table::named(visit, "features", ["Feature", "#Level of the cluster", "#Supported here"]);
+    let table = Table::named(visit, "features", ["Feature", "#Finalized level", "#Supported levels"]);
     table.sort(&mut features, |one| {
         [one.name.as_str().into(), one.finalized.map(i64::from).into(), i64::from(one.supported.1).into()]
     });

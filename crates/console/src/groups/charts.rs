@@ -48,18 +48,18 @@ pub(super) async fn cards(visit: &Visit, id: &str, partitions: &[ConsumedPartiti
     };
     let query = Query { kinds, topics: &topics, groups: &[id], ..Query::default() };
     // A query without topics would be for all.
-    let asked =
-        if topics.is_empty() { Ok(None) } else { curves::ask(&visit.admin(), query, series_count).await };
+    let asked = if topics.is_empty() { Ok(None) } else { curves::ask(visit, query, series_count).await };
 
     let (records, time) = (Lag::unread(partitions), Lag::in_time(partitions));
     let [sampled_records, sampled_time] =
         visit.remember(|memory: &mut Memory| memory.add(id, times::now_ms(), [records, time]));
     let lag_card = |name: &str, points| {
-        let why = "It takes a committed offset within the log, and a leader that answers.";
+        let why = "Measuring lag requires a valid committed offset and an available leader.";
         card("Lag in records", Unit::Count, records, Series { name: name.to_owned(), points }, why)
     };
     let Ok(Some(history)) = &asked else {
-        let why = "It takes a committed offset within the log, and the right to read the topic.";
+        let why =
+            "Measuring time lag requires a valid committed offset and the Read permission on the topic.";
         return html! {
             @if let Err(error) = &asked { (page::error(error)) }
             div.grid {
@@ -70,17 +70,16 @@ pub(super) async fn cards(visit: &Visit, id: &str, partitions: &[ConsumedPartiti
     };
     let of_group = Curves::of(history, |subject| matches!(subject, Subject::Group(_)));
     let of_topics = Curves::of(history, |subject| matches!(subject, Subject::Topic(_)));
-    let progress = [
-        of_topics.rate("Written to its topics", Measure::RecordsIn),
-        of_group.rate("Committed", Measure::Advanced),
-    ];
+    let progress =
+        [of_topics.rate("Written", Measure::RecordsIn), of_group.rate("Committed", Measure::Advanced)];
     // Levels know nothing of open transactions, or of what a share group has settled beyond its start offset.
     let name = match partitions.iter().any(|one| one.share_lag.is_some() || one.held_back() > Some(0)) {
-        true => "From its offsets to the end of the log",
+        true => "Distance to the log end offset",
         false => "All partitions",
     };
     let past = lags(history, id, partitions);
     html! {
+        (curves::ranges(visit))
         div.grid {
             @if past.len() > 1 { (lag_card(name, past)) } @else { (lag_card("Since you opened this page", sampled_records.series("").points)) }
             (chart::card("Progress in records per second", Unit::Count, &progress))
@@ -93,7 +92,7 @@ pub(super) async fn cards(visit: &Visit, id: &str, partitions: &[ConsumedPartiti
 fn card(title: &str, unit: Unit, now: Lag, mut series: Series, why: &str) -> Markup {
     match now {
         Lag::Unknown => return page::card(title, page::empty("Unknown", why)),
-        Lag::AtLeast(_) => series.name += ", as far as known",
+        Lag::AtLeast(_) => series.name += ", at least",
         Lag::Exactly(_) => {}
     }
     chart::card(title, unit, &[series])

@@ -43,8 +43,8 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
             @match &findings {
                 Ok(findings) => {
                     @if let Ok(described) = &described { (progress::notice(described, findings, &around)) }
-                    (why::findings(findings))
-                    (why::findings(&around.topic_findings))
+                    (why::findings(&visit, Some(name), findings))
+                    (why::findings(&visit, None, &around.topic_findings))
                     (why::related_errors(&visit, &around.errors))
                 },
                 // Otherwise the same error stands below.
@@ -56,7 +56,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let actions = html! {
         @if described.is_ok() && !visit.read_only {
             a.button href=(visit.link("/group/reset", &[("name", name)])) { "Reset offsets" }
-            (visit.post_confirmed("/group/delete", &format!("Delete the group {name} with all its offsets?"), html! {
+            (visit.post_confirmed("/group/delete", &format!("Delete the group {name} and its committed offsets?"), html! {
                 input type="hidden" name="name" value=(name);
                 button.danger { (Icon::Trash) "Delete group" }
             }))
@@ -170,7 +170,10 @@ fn ranges(mut indexes: Vec<i32>) -> String {
 fn partitions_card(visit: &Visit, why: &Why, partitions: &[ConsumedPartition]) -> Markup {
     let group = &why.group;
     if partitions.is_empty() {
-        return page::card("Partitions", page::empty("No partitions", "Nothing is assigned or committed."));
+        return page::card(
+            "Partitions",
+            page::empty("No partitions", "The group has no assigned partitions or committed offsets."),
+        );
     }
     let mut readers: BTreeMap<&TopicPartition, (&str, usize)> = BTreeMap::new();
     for member in &group.members {
@@ -193,7 +196,7 @@ fn partitions_card(visit: &Visit, why: &Why, partitions: &[ConsumedPartition]) -
     let headers = [
         "Topic",
         "#Partition",
-        "Read by",
+        "Consumer",
         committed,
         "#End",
         "#Lag in records",
@@ -230,7 +233,7 @@ fn partitions_card(visit: &Visit, why: &Why, partitions: &[ConsumedPartition]) -
                     @match readers.get(place) {
                         Some((client, 1)) => (client),
                         Some((_, count)) => { (count) " members" },
-                        None => span.muted { "nobody" },
+                        None => span.muted { "unassigned" },
                     }
                 }
                 td.num { (offset(progress.committed)) }

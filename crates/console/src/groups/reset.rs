@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use axum::response::Response;
+use axum::response::{Redirect, Response};
 use maud::{Markup, html};
 use ottla_admin::lag::{self, Committed};
 use ottla_admin::lookups::{Lookups, PATIENCE};
@@ -14,18 +14,18 @@ use ottla_client_sdk::{DescribedGroup, GroupType, TopicPartition};
 
 use crate::format;
 use crate::page::{self, Failure, Page, Section, Tone};
-use crate::records::chosen_partition;
+use crate::records::{chosen_partition, next_committed};
 use crate::table::Table;
 use crate::visit::Visit;
 
 /// The most partitions in one reset. The preview shows all of them.
 const PARTITIONS_MAX: usize = 10_000;
 const TARGETS: [(&str, &str); 5] = [
-    ("earliest", "The earliest record"),
-    ("latest", "The end"),
-    ("time", "A time"),
-    ("offset", "An offset"),
-    ("shift", "Shifted by a number"),
+    ("earliest", "Earliest offset"),
+    ("latest", "Latest offset"),
+    ("time", "Timestamp"),
+    ("offset", "Specific offset"),
+    ("shift", "Shift by"),
 ];
 
 fn parse_target(to: &str, value: &str) -> Result<Target, Failure> {
@@ -41,10 +41,19 @@ fn parse_target(to: &str, value: &str) -> Result<Target, Failure> {
             number.filter(|offset| *offset >= 0).map(|offset| Target::To(OffsetSpec::Offset(offset))),
             "Enter an offset of 0 or more.",
         ),
-        "shift" => (number.map(Target::Shift), "Enter a whole number, with a minus to go back."),
+        "shift" => (number.map(Target::Shift), "Enter an integer. A negative one moves the offsets back."),
         _ => (None, "Choose where to reset the offsets to."),
     };
     target.ok_or_else(|| Failure::bad_request(advice))
+}
+
+/// Leads to the preview of a reset that skips one record.
+pub(super) async fn skip(visit: Visit) -> Result<Redirect, Failure> {
+    let after = (next_committed(&visit).await?.1 + 1).to_string();
+    let [name, topic, partition] = ["name", "topic", "partition"].map(|key| (key, visit.query.text(key)));
+    Ok(Redirect::to(
+        &visit.link("/group/reset", &[name, topic, partition, ("to", "offset"), ("value", &after)]),
+    ))
 }
 
 pub(super) async fn preview(visit: Visit) -> Result<Page, Failure> {
@@ -80,7 +89,7 @@ pub(super) async fn preview(visit: Visit) -> Result<Page, Failure> {
             (page::field("Reset to", "", html! {
                 select name="to" { @for (value, label) in TARGETS { option value=(value) selected[value == to] { (label) } } }
             }))
-            (format::time_field("Offset, number or time", "value", visit.query.text("value"), "2026-01-31 12:00"))
+            (format::time_field("Offset, shift or time", "value", visit.query.text("value"), "2026-01-31 12:00"))
             button.primary[to.is_empty()] { "Preview" }
         }
     };
@@ -113,7 +122,7 @@ async fn plan(
     }
     if places.len() > PARTITIONS_MAX {
         let text = format!(
-            "These are more than {PARTITIONS_MAX} partitions: choose a topic, or use `ottla group reset`."
+            "The console can reset at most {PARTITIONS_MAX} partitions at once. Choose a topic, or use ottla group reset."
         );
         return Err(Failure::bad_request(text));
     }
@@ -121,7 +130,7 @@ async fn plan(
     let offsets = plan.offsets().into_iter();
     let offsets: String =
         offsets.map(|(place, new)| format!("{}:{}:{new} ", place.topic, place.partition)).collect();
-    let table = Table::new(visit, ["Topic", "#Partition", "#Now", "#New", "Effect", "#Lag then"]);
+    let table = Table::new(visit, ["Topic", "#Partition", "#Current", "#New", "Effect", "#New lag"]);
     table.sort(&mut plan.partitions, |(place, committed, outcome)| {
         let (offset, lag) = match *outcome {
             Outcome::Set { offset, lag } => (Some(offset), Some(lag)),
@@ -137,7 +146,7 @@ async fn plan(
             lag.into(),
         ]
     });
-    let stays = |why: &str| html! { td.muted colspan="3" { "Left as it is: " (why) } };
+    let stays = |why: &str| html! { td.muted colspan="3" { "Unchanged: " (why) } };
     let rows = html! {
         @for (place, committed, outcome) in &plan.partitions {
             tr {
@@ -150,8 +159,8 @@ async fn plan(
                         td { (committed.map(|committed| effect(*offset - committed)).unwrap_or_default()) }
                         td.num { (count_text(*lag)) }
                     },
-                    Outcome::NothingToShift => (stays("there is no offset to shift")),
-                    Outcome::Unanswered => (stays("it has no leader that answers, or is deleted")),
+                    Outcome::NothingToShift => (stays("there is no committed offset to shift")),
+                    Outcome::Unanswered => (stays("the partition has no available leader or was deleted")),
                 }
             }
         }
@@ -195,19 +204,19 @@ fn effect(change: i64) -> String {
     match change {
         0 => "unchanged".to_owned(),
         1.. => format!("skips {}", count_text(change)),
-        _ => format!("goes back by {}", count_text(-change)),
+        _ => format!("rewinds by {}", count_text(-change)),
     }
 }
 
 pub(super) async fn apply(visit: Visit) -> Result<Response, Failure> {
     let name = visit.form.required("name")?;
     let offsets = parse_offsets(visit.form.text("offsets"))
-        .ok_or_else(|| Failure::bad_request("These are not the offsets of a preview: make a new one."))?;
+        .ok_or_else(|| Failure::bad_request("The submitted offsets are invalid. Preview the reset again."))?;
     let admin = visit.admin();
     let group = admin.describe_group(name).await?;
     reset::refuse_members(&group)?;
     reset::apply(&admin, &group, &offsets).await?;
-    Ok(visit.done("The offsets are reset.", &visit.link("/group", &[("name", name)])))
+    Ok(visit.done("The offsets have been reset.", &visit.link("/group", &[("name", name)])))
 }
 
 /// Reads `TOPIC:PARTITION:OFFSET`s between spaces. The names of topics contain neither.

@@ -15,7 +15,7 @@ fn look(trouble: Trouble) -> (Tone, &'static str) {
         Trouble::NoLeader => (Tone::Bad, "no leader"),
         Trouble::UnderMinIsr => (Tone::Bad, "under min ISR"),
         Trouble::UnderReplicated => (Tone::Warn, "under-replicated"),
-        Trouble::BeingMoved => (Tone::Info, "being moved"),
+        Trouble::BeingMoved => (Tone::Info, "reassigning"),
     }
 }
 
@@ -24,7 +24,7 @@ pub(super) fn card(visit: &Visit, troubled: &[Troubled]) -> Markup {
     let mut troubled: Vec<&Troubled> = troubled.iter().collect();
     troubled.sort_by_key(|one| (one.is_internal, one.trouble));
     let table =
-        Table::named(visit, "attention", ["Topic", "#Partition", "Trouble", "Leader", "Replicas", "In sync"]);
+        Table::named(visit, "attention", ["Topic", "#Partition", "Problem", "Leader", "Replicas", "In sync"]);
     table.sort(&mut troubled, |Troubled { trouble, topic, partition, .. }| {
         [
             topic.to_string().into(),

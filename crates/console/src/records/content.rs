@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::view::{View, Views};
 use crate::schemas::{schema_link, type_label};
 use crate::sessions::lock;
-use crate::visit::Visit;
+use crate::visit::{Fields, Visit};
 
 /// For one schema with all that it refers to.
 const SCHEMA_WAIT_MAX: Duration = Duration::from_secs(8);
@@ -26,8 +26,9 @@ pub(super) struct Content {
 }
 
 impl Content {
+    /// The JSON that is shown instead of the bytes.
     pub fn json(&self) -> Option<&str> {
-        if let Decoded::Json { json, .. } = &self.decoded { Some(json) } else { None }
+        self.decoded.json().filter(|_| matches!(self.view, View::Auto | View::Json))
     }
 
     pub fn bytes<'a>(&'a self, record: &'a ConsumerRecord) -> Option<&'a [u8]> {
@@ -44,10 +45,12 @@ impl Content {
         match &self.decoded {
             Decoded::Plain | Decoded::Json { .. } => None,
             Decoded::Unknown { id, error } if error.is_not_found() => {
-                Some(format!("Its bytes seem to name schema {id}, which the registry does not have."))
+                Some(format!("The data appears to use schema {id}, which is not in the registry."))
             }
-            Decoded::Unknown { id, error } => Some(format!("Its bytes seem to name schema {id}: {error}")),
-            Decoded::Unfit { id, reason } => Some(format!("It does not fit schema {id}: {reason}")),
+            Decoded::Unknown { id, error } => {
+                Some(format!("The data appears to use schema {id}, which could not be loaded: {error}"))
+            }
+            Decoded::Unfit { id, reason } => Some(format!("The data does not match schema {id}: {reason}")),
         }
     }
 
@@ -62,7 +65,7 @@ impl Content {
                 html! { a.schema-tag href=(link(*id)) title={ "Schema " (id) } { (type_label(*kind)) } }
             }
             Decoded::Unfit { id, .. } => {
-                html! { a.schema-tag.warn href=(link(*id)) title=[trouble] { "does not fit its schema" } }
+                html! { a.schema-tag.warn href=(link(*id)) title=[trouble] { "schema mismatch" } }
             }
             Decoded::Unknown { error, .. } => html! {
                 span.payload-tag title=[trouble] { @if error.is_not_found() { "unknown schema" } @else { "not decoded" } }
@@ -80,15 +83,30 @@ pub(super) struct Contents {
 pub(super) struct Decoding<'a> {
     visit: &'a Visit,
     views: Views,
+    /// The parts that filters need decoded, in whatever view they are shown.
+    filtered: Vec<Part>,
     /// A registry that hangs is waited for once.
     is_stuck: AtomicBool,
-    /// The first reason for which the registry gave no schema, other than not having it.
+    /// The first reason for which the registry gave no schema, which for a missing one only matters to a filter.
     obstacle: Mutex<Option<String>>,
 }
 
 impl<'a> Decoding<'a> {
     pub fn new(visit: &'a Visit, views: Views) -> Decoding<'a> {
-        Decoding { visit, views, is_stuck: AtomicBool::new(false), obstacle: Mutex::new(None) }
+        Decoding {
+            visit,
+            views,
+            filtered: Vec::new(),
+            is_stuck: AtomicBool::new(false),
+            obstacle: Mutex::new(None),
+        }
+    }
+
+    pub fn for_filters(mut self, query: &Fields) -> Decoding<'a> {
+        for (name, part) in [("key", Part::Key), ("where", Part::Value)] {
+            self.filtered.extend(query.all(name).next().map(|_| part));
+        }
+        self
     }
 
     pub async fn of(&self, record: &ConsumerRecord) -> Contents {
@@ -101,25 +119,28 @@ impl<'a> Decoding<'a> {
     /// Why records have stayed bytes, if the registry is the reason.
     pub fn remark(&self) -> Option<String> {
         let obstacle = lock(&self.obstacle);
-        obstacle.as_ref().map(|error| format!("Records that seem to name a schema are not decoded: {error}"))
+        obstacle.as_ref().map(|error| {
+            format!("Some records could not be decoded, so their fields cannot be shown or searched: {error}")
+        })
     }
 
     async fn content(&self, record: &ConsumerRecord, part: Part, view: View) -> Content {
         let mut content =
             Content { part, view, decoded: Decoded::Plain, seems_encoded: part.seems_encoded(record) };
-        if !matches!(view, View::Auto | View::Json) || self.is_stuck.load(Ordering::Relaxed) {
+        let is_needed = matches!(view, View::Auto | View::Json) || self.filtered.contains(&part);
+        if !is_needed || self.is_stuck.load(Ordering::Relaxed) {
             return content;
         }
         match timeout(SCHEMA_WAIT_MAX, self.visit.decoder.decode_part(record, part)).await {
             Ok(decoded) => content.decoded = decoded,
             Err(_elapsed) => {
                 self.is_stuck.store(true, Ordering::Relaxed);
-                *lock(&self.obstacle) = Some("the registry has not answered in time".to_owned());
+                *lock(&self.obstacle) = Some("the request to the schema registry timed out".to_owned());
             }
         }
         if let Decoded::Unknown { error, .. } = &content.decoded
             && content.seems_encoded
-            && !error.is_not_found()
+            && (!error.is_not_found() || part == Part::Value && self.filtered.contains(&part))
         {
             lock(&self.obstacle).get_or_insert_with(|| error.to_string());
         }

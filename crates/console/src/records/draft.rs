@@ -14,19 +14,21 @@ pub(super) fn parse(fields: &Fields) -> Result<ParsedRecord, Failure> {
         "" | SUBJECT | ORIGINAL => Ok(fields.text(name).replace("\r\n", "\n").into_bytes()),
         "hex" => parse_hex(fields.text(name)).ok_or_else(|| {
             Failure::bad_request(format!(
-                "The {name} is not hex: write two digits for each byte, as in ca fe 00."
+                "The {name} is not valid hex. Enter two digits per byte, as in ca fe 00."
             ))
         }),
-        _ => Err(Failure::bad_request(format!("Write the {name} as text or as hex."))),
+        _ => Err(Failure::bad_request(format!("Enter the {name} as text or as hex."))),
     };
     let (has_key, is_tombstone) =
         (fields.get("key").is_some() || fields.text("key_as") == "hex", fields.get("tombstone").is_some());
     if is_tombstone && fields.get("value").is_some() {
-        return Err(Failure::bad_request("A tombstone has no value. Clear the value, or untick Tombstone."));
+        return Err(Failure::bad_request(
+            "A tombstone has no value. Clear the value, or deselect Tombstone.",
+        ));
     }
     let headers = match (fields.text("headers_as"), fields.text("headers")) {
         ("json", text) if !text.trim().is_empty() => {
-            parse_headers(text).map_err(|wrong| Failure::bad_request(format!("This is {wrong}.")))?
+            parse_headers(text).map_err(|wrong| Failure::bad_request(format!("The input is {wrong}.")))?
         }
         (_, text) => parse_lines(text),
     };

@@ -76,12 +76,12 @@ async fn by_subject(visit: &Visit, part: Part, json: &str) -> Result<Vec<u8>, Fa
     let form = &visit.form;
     let subject = form.get(&name(part, "subject"));
     let subject =
-        subject.ok_or_else(|| Failure::bad_request(format!("Name the subject of the {}.", part.name())))?;
+        subject.ok_or_else(|| Failure::bad_request(format!("Enter the subject for the {}.", part.name())))?;
     let version = version_in(form, &name(part, "version"))?;
     let encoder = Encoder::new(&visit.registry, subject, version, form.get(&name(part, "message"))).await?;
     encoder.encode(json).map_err(|reason| {
         let (part, version) = (part.name(), encoder.version);
-        Failure::bad_request(format!("The {part} does not fit version {version} of {subject}: {reason}"))
+        Failure::bad_request(format!("The {part} does not match version {version} of {subject}: {reason}"))
     })
 }
 
@@ -108,7 +108,7 @@ async fn as_original(
         true => bytes.to_vec(),
         false => visit.decoder.encode_like(topic, part, header, bytes, json).await.map_err(|reason| {
             Failure::bad_request(format!(
-                "The {} does not fit the schema of its original: {reason}",
+                "The {} does not match the schema of the original record: {reason}",
                 part.name()
             ))
         })?,
@@ -118,9 +118,9 @@ async fn as_original(
 
 /// What a key or value may be written as, with the labels.
 pub(super) fn choices(fields: &Fields) -> Vec<(&'static str, &'static str)> {
-    let mut choices = vec![("", "Text"), ("hex", "Hex"), (SUBJECT, "JSON, by a subject")];
+    let mut choices = vec![("", "Text"), ("hex", "Hex"), (SUBJECT, "JSON with schema")];
     if fields.get(ORIGINAL_FIELD).is_some() {
-        choices.push((ORIGINAL, "JSON, same schema"));
+        choices.push((ORIGINAL, "JSON with original schema"));
     }
     choices
 }
@@ -138,7 +138,7 @@ pub(super) fn subject_fields(topic: &str, part: Part, fields: &Fields) -> Markup
         div.record-subject {
             (page::field("Subject", "", input("subject", &part.subject(topic), "")))
             (page::field("Version", "", input("version", "", "Latest")))
-            (page::field("Protobuf message", "", input("message", "", "The first")))
+            (page::field("Protobuf message", "", input("message", "", "First message")))
         }
     }
 }

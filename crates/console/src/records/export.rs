@@ -30,7 +30,7 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
     let (is_csv, ending, kind) = match visit.query.text("format") {
         "csv" => (true, "csv", "text/csv; charset=utf-8"),
         "jsonl" => (false, "jsonl", "application/jsonl; charset=utf-8"),
-        _ => return Err(Failure::bad_request("Export as jsonl or csv.")),
+        _ => return Err(Failure::bad_request("The export format must be jsonl or csv.")),
     };
     let topic = visit.admin().describe_topic(visit.query.required("topic")?).await?;
     let selection = Selection::of(&visit, &topic)?;
@@ -39,7 +39,7 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
         if is_csv { csv_line(row) } else { json_line(row) + "\n" }
     };
     let pick = |record: &ConsumerRecord, contents: Contents| {
-        selection.search.in_record(record, &contents)?;
+        selection.find(record, &contents)?;
         // Escapes make a line up to six times as large as its record.
         let row = Row::of(record, (record.detached(), contents));
         let bytes = line(&row).len().max(memory_bytes(record));
@@ -59,7 +59,7 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
     let mut summary = format!("Exported {}.", counted(reading.rows.len(), "record", "records"));
     if !reading.left.is_empty() {
         summary += &format!(
-            " The file is incomplete: an export ends at {} records, about {} or a few seconds. Up to {} more are left.",
+            " The file is incomplete: an export is limited to {} records, about {} and a few seconds. Up to {} more remain.",
             count_text(LIMITS.rows as i64),
             bytes_text(LIMITS.kept_bytes as i64),
             count_text(offsets_count(&reading.left))
@@ -69,11 +69,11 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
         }
     }
     if selection.warning.is_some() {
-        summary += " Some partitions are left out.";
+        summary += " Some partitions were skipped.";
     }
     // A header holds only ASCII, and so not the reason.
     if selection.decoding.remark().is_some() {
-        summary += " Some records that seem to name a schema are not decoded; their pages say why.";
+        summary += " Some records could not be decoded. Open one to see the reason.";
     }
     let is_complete = reading.left.is_empty() && selection.warning.is_none();
     let name =

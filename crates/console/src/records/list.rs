@@ -27,8 +27,27 @@ const TAIL_PAUSE: Duration = Duration::from_millis(500);
 const TAIL_ROWS_MAX: usize = 200;
 const COLUMNS: [&str; 6] = ["#Offset", "#Partition", "Time", "Key", "Value", "#Size"];
 /// The parameters that a [`Selection`] reads, but for the cursor.
-const SELECTING: [&str; 8] =
-    ["topic", "from", "at", "partition", "search", "committed", "key_as", "value_as"];
+const SELECTING: [&str; 11] = [
+    "topic",
+    "from",
+    "at",
+    "partition",
+    "search",
+    "key",
+    "header",
+    "where",
+    "committed",
+    "key_as",
+    "value_as",
+];
+
+/// The filters: label, parameter, placeholder and tooltip.
+const CONDITIONS: [(&str, &str, &str, &str); 3] = [
+    ("Key", "key", "Exact key", "The whole key; case-sensitive"),
+    ("Header", "header", "name=value", OPERATORS),
+    ("Field", "where", "address.city=Oslo", OPERATORS),
+];
+const OPERATORS: &str = "One condition, with =, !=, <, <=, >, >=, ~ (contains) or !~";
 
 /// What a list shows of a record. It keeps none of the record's memory.
 struct Preview {
@@ -96,7 +115,7 @@ async fn records(visit: &Visit, topic: &Topic) -> Result<Markup, Failure> {
     if let Some(error) = reading.error.as_ref().filter(|_| reading.rows.is_empty()) {
         return Ok(page::error(error));
     }
-    let is_search = visit.query.get("search").is_some();
+    let is_search = selection.is_search();
     let table = Table::new(visit, COLUMNS);
     table.sort(&mut reading.rows, |row| {
         let [key, value] = row.content.order.clone();
@@ -111,15 +130,15 @@ async fn records(visit: &Visit, topic: &Topic) -> Result<Markup, Failure> {
     });
     let content = match (reading.rows.is_empty(), is_search, reading.left.is_empty()) {
         (false, ..) => html! { div.record-list { (table.render(rows(visit, topic, &reading.rows))) } },
-        (true, false, true) => page::empty("No records", "There are none in this part of the topic."),
+        (true, false, true) => page::empty("No records", "The selected range of the topic is empty."),
         (true, true, true) => {
-            page::empty("No matches", "No key, value or header in this part of the topic has that text.")
+            page::empty("No matches", "No record in the selected range matches the search and all filters.")
         }
-        (true, _, false) => page::empty("Nothing so far", "There are more records to look at."),
+        (true, _, false) => page::empty("No results yet", "Only part of the selected range has been read."),
     };
     let onward = match direction {
         _ if is_search => "Continue search",
-        Direction::Forward => "Later records",
+        Direction::Forward => "Newer records",
         Direction::Backward => "Older records",
     };
     let cursor = cursor_after(&reading.left, direction);
@@ -131,11 +150,11 @@ async fn records(visit: &Visit, topic: &Topic) -> Result<Markup, Failure> {
         @if !reading.rows.is_empty() {
             div.row {
                 span.muted {
-                    "Times: " (format::zone())
-                    @if is_one_of_several && table.is_sorted_by(&COLUMNS) { " · Only the records of this page are sorted." }
+                    "Time zone: " (format::zone())
+                    @if is_one_of_several && table.is_sorted_by(&COLUMNS) { " · Only the records on this page are sorted." }
                 }
                 span.spacer {}
-                a.button.small href=(export("jsonl")) title="All results, with every byte, for ottla produce --json" data-export { "Export JSON lines" }
+                a.button.small href=(export("jsonl")) title="All results, unmodified, as input for ottla produce --json" data-export { "Export JSON lines" }
                 a.button.small href=(export("csv")) title="All results as they are shown, for a spreadsheet" data-export { "Export CSV" }
             }
             div role="status" data-export-status hidden {}
@@ -163,7 +182,7 @@ async fn live(visit: &Visit, topic: &Topic) -> Result<Markup, Failure> {
                 } } }
                 tbody id="tail" data-tail=(first) data-tail-max=(TAIL_ROWS_MAX) {}
             }
-            div data-tail-empty { (page::empty("Waiting for records", "New ones appear here as they are written.")) }
+            div data-tail-empty { (page::empty("Waiting for records", "New records appear here as they are written.")) }
         }
     };
     Ok(html! {
@@ -172,7 +191,7 @@ async fn live(visit: &Visit, topic: &Topic) -> Result<Markup, Failure> {
             button type="button" data-tail-toggle { "Pause" }
             span.muted role="status" data-tail-status { "Live" }
             span.spacer {}
-            span.muted { "Times: " (format::zone()) }
+            span.muted { "Time zone: " (format::zone()) }
         }
         (table)
     })
@@ -184,9 +203,9 @@ async fn read(
     ranges: Ranges,
     direction: Direction,
 ) -> Reading<Preview> {
-    let Selection { reader, search, decoding, .. } = selection;
+    let Selection { reader, decoding, .. } = selection;
     let preview = |record: &ConsumerRecord, contents: Contents| {
-        let found = search.in_record(record, &contents)?;
+        let found = selection.find(record, &contents)?;
         let both = [&contents.key, &contents.value];
         let shown = |content: &Content, found| payload::preview(content.bytes(record), content.view(), found);
         let preview = Preview {
@@ -214,7 +233,7 @@ fn warning(selection: &Selection<'_>) -> Markup {
 
 /// An address that selects what this one does.
 fn selecting_link(visit: &Visit, path: &str, more: (&str, &str)) -> String {
-    let kept = SELECTING.into_iter().filter_map(|name| Some((name, visit.query.get(name)?)));
+    let kept = visit.query.pairs().filter(|(name, value)| SELECTING.contains(name) && !value.is_empty());
     visit.link(path, &kept.chain([more]).collect::<Vec<_>>())
 }
 
@@ -243,11 +262,22 @@ fn filters(visit: &Visit, topic: &Topic, is_tail: bool) -> Markup {
             (page::field("Search", "", html! {
                 input type="search" name="search" value=(query.text("search")) placeholder="Keys, values and headers" data-search;
             }))
-            label.check title="Leaves out the records of open and aborted transactions" {
+            label.check title="Hides records from open and aborted transactions" {
                 input type="checkbox" name="committed" checked[query.get("committed").is_some()];
                 "Committed only"
             }
-            button.primary { (Icon::Search) "Show" }
+            div.record-conditions {
+                @for (label, name, example, hint) in CONDITIONS {
+                    // An empty field for one more condition. A record has only one key.
+                    @let more = (name != "key" || query.get(name).is_none()).then_some("");
+                    @for (index, value) in query.all(name).chain(more).enumerate() {
+                        (page::field(&if index == 0 { label.to_owned() } else { format!("and {}", label.to_lowercase()) }, "", html! {
+                            input.mono type="text" name=(name) value=(value) placeholder=(example) title=(hint) autocapitalize="none" spellcheck="false";
+                        }))
+                    }
+                }
+                button.primary { (Icon::Search) "Show" }
+            }
         }
     }
 }
@@ -257,7 +287,10 @@ fn rows(visit: &Visit, topic: &Topic, rows: &[Row<Preview>]) -> Markup {
         @for Row { partition, offset, timestamp_ms, standing, content, .. } in rows {
             @let link = record_link(visit, &topic.name, *partition, *offset);
             tr data-standing=[standing.map(|standing| standing.word())] {
-                td.num.record-offset { a href=(link) aria-label={ "Offset " (offset) " of partition " (partition) } { (offset) } }
+                td.num.record-offset {
+                    button type="button" data-expand={ (partition) "-" (offset) } aria-expanded="false" aria-label="Record details" {}
+                    a href=(link) aria-label={ "Offset " (offset) " of partition " (partition) } { (offset) }
+                }
                 td.num.record-partition { (partition) }
                 td.muted.record-time { (format::short_time(*timestamp_ms)) }
                 td.mono.record-key { @if let Some(tag) = &content.tags[0] { (tag) " " } bdi dir="ltr" { (content.key) } }
@@ -289,7 +322,7 @@ fn progress(reading: &Reading<Preview>, is_search: bool) -> String {
     };
     let limit = if reading.is_cut_short { " Stopped at the limit for one request." } else { "" };
     match offsets_count(&reading.left) {
-        0 => format!("{shown}. No more are left."),
-        left => format!("{shown}.{limit} Up to {} more are left.", count_text(left)),
+        0 => format!("{shown}. Reached the end of the range."),
+        left => format!("{shown}.{limit} Up to {} more to read.", count_text(left)),
     }
 }

@@ -2,18 +2,24 @@
 
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use ottla_client_sdk::internals::{Fetched, SingleFetcher};
 use ottla_client_sdk::{
-    Client, Consumer, ConsumerRecord, Error, Isolation, Position, StartAt, TopicPartition,
+    Client, Consumer, ConsumerRecord, Error, ErrorCode, Isolation, Position, StartAt, TopicPartition,
 };
-use tokio::time::{Instant, timeout};
+use tokio::task::coop::consume_budget;
+use tokio::time::{Instant, timeout_at};
 
 use super::content::{Contents, Decoding};
 use super::scan::{Direction, Ranges, Row, Scan};
 use super::standing;
+use super::window::Window;
 
 const READ_TIME_MAX: Duration = Duration::from_secs(5);
 const READ_BYTES_MAX: usize = 128 << 20;
-/// What is fetched ahead, for all partitions together.
+const FETCHES_AT_ONCE_MAX: usize = 16;
+/// What a consumer fetches ahead, for all partitions together.
 const FETCH_BYTES_MAX: usize = 4 << 20;
 /// What a record or a header counts for besides its contents, so that empty ones are not free.
 const OVERHEAD_BYTES: usize = 32;
@@ -75,12 +81,8 @@ impl Reader<'_> {
             is_cut_short: false,
             error: None,
         };
-        let partitions_count = ranges.len();
         let mut scan = Scan::new(ranges, direction, limits.rows);
-        reading.error = self
-            .fill(&mut scan, partitions_count, limits.kept_bytes, decoding, pick, &mut reading)
-            .await
-            .err();
+        reading.error = self.fill(&mut scan, limits.kept_bytes, decoding, pick, &mut reading).await.err();
         (reading.rows, reading.left) = scan.finish();
         standing::mark(self, &mut reading.rows).await;
         reading
@@ -88,77 +90,102 @@ impl Reader<'_> {
 
     /// The record at this offset of the log; `None` if it was compacted, or is the marker of a transaction.
     pub async fn one(&self, partition: i32, offset: i64) -> Result<Option<ConsumerRecord>, Error> {
-        let (mut consumer, place) = (self.consumer(1)?, self.place(partition));
-        consumer.assign([(place.clone(), Position::Offset(offset))]);
-        // The consumer reports a leader that does not answer, and the request has a time limit.
-        while consumer.position(&place).is_none_or(|position| position <= offset) {
-            if let Ok(record) = timeout(QUIET, consumer.recv()).await {
-                return Ok(Some(record?).filter(|record| record.offset() == offset));
+        let (fetcher, place) = (SingleFetcher::new(self.client, self.isolation), self.place(partition));
+        // A throttled fetch is empty. The request has a time limit.
+        loop {
+            if let Some((records, _)) = fetcher.fetch(&place, offset, 1).await?.next_batch()? {
+                return Ok(records.into_iter().find(|record| record.offset() == offset));
             }
         }
-        Ok(None)
     }
 
     async fn fill<T>(
         &self,
         scan: &mut Scan<T>,
-        partitions_count: usize,
         kept_bytes_max: usize,
         decoding: &Decoding<'_>,
         pick: impl Fn(&ConsumerRecord, Contents) -> Option<(T, usize)>,
         reading: &mut Reading<T>,
     ) -> Result<(), Error> {
         let deadline = Instant::now() + READ_TIME_MAX;
-        let mut consumer = self.consumer(partitions_count)?;
+        let fetcher = SingleFetcher::new(self.client, self.isolation);
         // The limits of bytes wait for the first complete window, or the next page would begin where this one did.
         let (mut has_advanced, mut kept_bytes) = (false, 0);
-        let mut open = Ranges::new();
+        let (mut waiting, mut fetches) = (Vec::new(), FuturesUnordered::new());
         loop {
-            if open.is_empty() {
-                open = scan.next_windows();
-                if open.is_empty() {
+            if waiting.is_empty() && fetches.is_empty() {
+                waiting = scan.next_windows();
+                if waiting.is_empty() {
                     return Ok(());
                 }
-                // Partitions that stayed assigned would stay paused.
-                consumer.assign([]);
-                consumer
-                    .assign(open.iter().map(|(index, at)| (self.place(*index), Position::Offset(at.start))));
             }
             let is_full = reading.bytes >= READ_BYTES_MAX || kept_bytes >= kept_bytes_max;
             if Instant::now() >= deadline || (has_advanced && is_full) {
-                reading.is_cut_short = true;
-                return Ok(());
+                break;
             }
-            let mut complete = Vec::new();
-            if let Ok(record) = timeout(QUIET, consumer.recv()).await {
-                let record = record?;
-                let Some(window) = open.get(&record.partition()) else { continue };
-                if window.contains(&record.offset()) {
+            while fetches.len() < FETCHES_AT_ONCE_MAX
+                && let Some((partition, window)) = waiting.pop()
+            {
+                fetches.push(self.fetch(&fetcher, partition, window));
+            }
+            let Ok(Some(result)) = timeout_at(deadline, fetches.next()).await else { break };
+            let (partition, mut window, mut fetched) = result?;
+            while window.next_fetch().is_some()
+                && Instant::now() < deadline
+                && let Some(fetched) = &mut fetched
+                && let Some((mut records, next)) = fetched.next_batch()?
+            {
+                if window.direction == Direction::Backward {
+                    records.reverse();
+                }
+                for record in records {
+                    if !window.wants(record.offset()) {
+                        continue;
+                    }
+                    let picked = pick(&record, decoding.of(&record).await);
+                    kept_bytes += picked.as_ref().map_or(0, |(_, bytes)| *bytes);
                     let bytes = memory_bytes(&record);
-                    let row = pick(&record, decoding.of(&record).await).map(|(content, picked_bytes)| {
-                        kept_bytes += picked_bytes;
-                        Row::of(&record, content)
-                    });
                     reading.records_count += 1;
                     reading.bytes += bytes;
-                    scan.add(record.partition(), bytes, row);
-                }
-                if record.offset() >= window.end - 1 {
-                    complete.push(record.partition());
-                }
-            } else {
-                for (index, window) in &open {
-                    if consumer.position(&self.place(*index)).is_some_and(|at| at >= window.end) {
-                        complete.push(*index);
+                    window.add(bytes, picked.map(|(content, bytes)| (Row::of(&record, content), bytes)));
+                    if Instant::now() >= deadline {
+                        window.stop_at(record.offset());
                     }
+                    // The thread may be a broker's.
+                    consume_budget().await;
                 }
+                window.advance_to(next);
             }
-            for index in complete {
-                open.remove(&index);
-                scan.close_window(index);
-                consumer.pause(&self.place(index))?;
+            if window.next_fetch().is_some() {
+                waiting.push((partition, window));
+            } else {
+                scan.close_window(partition, window);
                 has_advanced = true;
             }
+        }
+        reading.is_cut_short = true;
+        Ok(())
+    }
+
+    /// Fetches the next part of a window. There is none if retention has deleted it meanwhile.
+    async fn fetch<T>(
+        &self,
+        fetcher: &SingleFetcher,
+        partition: i32,
+        mut window: Window<T>,
+    ) -> Result<(i32, Window<T>, Option<Fetched>), Error> {
+        let (offset, bytes_max) = window.next_fetch().expect("complete windows are closed");
+        match fetcher.fetch(&self.place(partition), offset, bytes_max).await {
+            Ok(fetched) => {
+                window.start_fetch(&fetched.offsets, fetched.size_bytes);
+                Ok((partition, window, Some(fetched)))
+            }
+            Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
+                let log = self.ranges(&[partition], Position::Beginning).await?.remove(&partition);
+                window.advance_to(log.filter(|log| log.start > offset).ok_or(error)?.start);
+                Ok((partition, window, None))
+            }
+            Err(error) => Err(error),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Finds a text in keys, values and headers: in any case, and however JSON has escaped it.
+//! Finds a text in keys, values and headers: in any case, and however JSON has escaped or spaced it.
 
 use std::ops::Range;
 
@@ -9,6 +9,8 @@ use super::view::{Shown, View, parse_hex};
 
 /// JSON in a string of JSON is escaped twice, and so on.
 const ESCAPE_DEPTH_MAX: usize = 4;
+/// JSON allows white space around these characters.
+const PUNCTUATION: [char; 6] = ['{', '}', '[', ']', ',', ':'];
 
 pub(super) struct Search {
     /// The spellings that count, in lower case; none if every record matches.
@@ -28,11 +30,12 @@ pub(super) struct Found {
 
 impl Search {
     pub fn new(text: &str) -> Search {
-        // What is copied from a page has spaces between the tokens of JSON, which the record may lack.
-        let compact = text.replace("\": ", "\":").replace(", \"", ",\"");
         let plain = unescaped(text).map(|(sign, _)| sign).collect();
+        // The text may start inside or outside of a JSON string.
+        let [inside, outside] =
+            [true, false].map(|is_quoted| compact(text, is_quoted).map(|(sign, _)| sign).collect());
         let mut needles: Vec<String> =
-            [text.to_owned(), compact, plain].iter().map(|text| lower(text)).collect();
+            [text.to_owned(), inside, outside, plain].iter().map(|text| lower(text)).collect();
         needles.retain(|needle| !needle.is_empty());
         needles.sort_unstable();
         needles.dedup();
@@ -55,7 +58,7 @@ impl Search {
         let unseen = || self.in_text(&String::from_utf8_lossy(bytes), ESCAPE_DEPTH_MAX).map(|_| 0..0);
         match view.show(bytes).0 {
             Shown::Text(text) => self.in_text(&text, ESCAPE_DEPTH_MAX),
-            Shown::Json(text) => self.in_text(text, ESCAPE_DEPTH_MAX),
+            Shown::Json(text) => self.in_text(text, ESCAPE_DEPTH_MAX).or_else(|| self.in_compact(text)),
             Shown::Number(text) => self.in_text(&text, 0),
             Shown::Hex(_) => match &self.bytes {
                 Some((wanted, has_spaces))
@@ -67,6 +70,16 @@ impl Search {
                 _ => unseen(),
             },
         }
+    }
+
+    fn in_compact(&self, json: &str) -> Option<Range<usize>> {
+        if !self.needles.iter().any(|needle| needle.contains(PUNCTUATION))
+            || !json.bytes().any(|byte| byte.is_ascii_whitespace())
+        {
+            return None;
+        }
+        let text: String = compact(json, false).map(|(sign, _)| sign).collect();
+        Some(source(compact(json, false), self.in_text(&text, ESCAPE_DEPTH_MAX)?))
     }
 
     fn in_header(&self, name: &[u8], value: Option<&[u8]>) -> Option<(String, Range<usize>)> {
@@ -121,6 +134,21 @@ fn in_lower_case(text: &str) -> impl Iterator<Item = Converted> {
     text.char_indices().flat_map(lower)
 }
 
+/// A piece of JSON without the white space around its punctuation. `is_quoted` is whether it starts inside a string.
+fn compact(text: &str, mut is_quoted: bool) -> impl Iterator<Item = Converted> {
+    let (mut is_escaped, mut run_end, mut is_padding) = (false, 0, false);
+    text.char_indices().filter_map(move |(at, sign)| {
+        is_quoted ^= sign == '"' && !is_escaped;
+        is_escaped = sign == '\\' && !is_escaped;
+        if !is_quoted && sign.is_ascii_whitespace() && at >= run_end {
+            let after = text[at..].trim_ascii_start();
+            run_end = text.len() - after.len();
+            is_padding = text[..at].ends_with(PUNCTUATION) || after.starts_with(PUNCTUATION);
+        }
+        (at >= run_end || !is_padding).then_some((sign, at..at + sign.len_utf8()))
+    })
+}
+
 /// A backslash that begins no escape of JSON stays.
 fn unescaped(text: &str) -> impl Iterator<Item = Converted> {
     let mut at = 0;
@@ -170,6 +198,10 @@ mod tests {
             (r#"{"a":"\u00e9"}"#, r"\u00e9", Some(r"\u00e9")),
             ("İİ CAFÉ", r"caf\u00e9", Some("CAFÉ")),
             (r#"{"a":1,"b":2}"#, r#""a": 1, "b""#, Some(r#""a":1,"b""#)),
+            (r#"{"a" : "x, y"}"#, r#""a":"x, y""#, Some(r#""a" : "x, y""#)),
+            ("{\"ab\":\n\t[ 1,\r\n 2 ]}", r#"b" :[1, 2]"#, Some("b\":\n\t[ 1,\r\n 2 ]")),
+            (r#"{"a": "\", y"}"#, ",y", None),
+            (r#"{"a": "NewYork"}"#, "new york", None),
             (r"\ud83d \u12 \u+0e9 \u00€ \", "é", None),
         ] {
             let found = Search::new(search).in_payload(value.as_bytes(), View::Auto);

@@ -2,20 +2,23 @@
 
 use std::collections::BTreeMap;
 
+use ottla_admin::filter::{Condition, Filter};
 use ottla_admin::times::parse_timestamp_in_utc;
-use ottla_client_sdk::{Isolation, Position, Topic};
+use ottla_client_sdk::{ConsumerRecord, Isolation, Position, Topic};
 
 use super::chosen_partition;
-use super::content::Decoding;
+use super::content::{Contents, Decoding};
 use super::read::Reader;
 use super::scan::{Direction, Ranges};
-use super::search::Search;
-use super::view::Views;
+use super::search::{Found, Search};
+use super::view::{Shown, Views};
 use crate::page::Failure;
 use crate::visit::{Fields, Visit};
 
 /// How many partitions are read together. The address of the next page has an offset for each.
 const PARTITIONS_MAX: usize = 1000;
+/// Of each kind. Every record is checked against each.
+const CONDITIONS_MAX: usize = 20;
 
 /// Where reading continues, by partition.
 pub(super) type Cursor = BTreeMap<i32, i64>;
@@ -26,7 +29,8 @@ pub(super) struct Selection<'a> {
     pub partitions: Vec<i32>,
     /// About the other partitions.
     pub warning: Option<String>,
-    pub search: Search,
+    search: Search,
+    filter: Filter,
     pub decoding: Decoding<'a>,
     query: &'a Fields,
 }
@@ -44,11 +48,11 @@ impl<'a> Selection<'a> {
             }
         }
         if chosen.is_none() && topic.partitions.len() > PARTITIONS_MAX {
-            warnings.push(format!("Only the first {PARTITIONS_MAX} partitions are read together: choose a later one by its number."));
+            warnings.push(format!("Only the first {PARTITIONS_MAX} partitions are read. To read another partition, enter its number."));
         }
         if !leaderless.is_empty() {
             warnings.push(format!(
-                "Partitions without a leader cannot be read, and are left out: {}.",
+                "The results are incomplete because these partitions have no leader: {}.",
                 leaderless.join(", ")
             ));
         }
@@ -59,9 +63,29 @@ impl<'a> Selection<'a> {
             partitions,
             warning: (!warnings.is_empty()).then(|| warnings.join(" ")),
             search: Search::new(query.text("search")),
-            decoding: Decoding::new(visit, Views::of(query)?),
+            filter: Filter {
+                keys: query.all("key").map(str::to_owned).collect(),
+                headers: conditions(query, "header", Condition::of_header)?,
+                fields: conditions(query, "where", Condition::of_field)?,
+            },
+            decoding: Decoding::new(visit, Views::of(query)?).for_filters(query),
             query,
         })
+    }
+
+    pub fn is_search(&self) -> bool {
+        self.query.get("search").is_some() || !self.filter.is_empty()
+    }
+
+    /// `None` unless the record passes all filters and contains the search text.
+    pub fn find(&self, record: &ConsumerRecord, contents: &Contents) -> Option<Found> {
+        let (filter, Contents { key, value }) = (&self.filter, contents);
+        let matches_as_number = |bytes| matches!(key.view().show(bytes).0, Shown::Number(text) if filter.matches_key(None, Some(&text)));
+        let is_match = (filter.matches_key(record.key(), key.decoded.json())
+            || record.key().is_some_and(matches_as_number))
+            && filter.matches_headers(record)
+            && filter.matches_value(record.value(), &value.decoded);
+        is_match.then(|| self.search.in_record(record, contents))?
     }
 
     /// The offsets from the chosen start on, or what an earlier page has left of them.
@@ -82,7 +106,7 @@ impl<'a> Selection<'a> {
                     offset.ok_or_else(|| Failure::bad_request("Enter an offset of 0 or more."))?,
                 )
             }
-            _ => return Err(Failure::bad_request("Start at newest, start, offset or time.")),
+            _ => return Err(Failure::bad_request("The start must be newest, start, offset or time.")),
         };
         let mut ranges = self.reader.ranges(&self.partitions, start).await?;
         ranges.values_mut().for_each(|range| range.start = range.start.max(offset_min));
@@ -91,6 +115,21 @@ impl<'a> Selection<'a> {
         }
         Ok((ranges, direction))
     }
+}
+
+fn conditions(
+    query: &Fields,
+    name: &str,
+    parse: fn(&str) -> Result<Condition, String>,
+) -> Result<Vec<Condition>, Failure> {
+    if query.all(name).count() > CONDITIONS_MAX {
+        return Err(Failure::bad_request(format!("Use at most {CONDITIONS_MAX} filters of each kind.")));
+    }
+    let condition = |text| {
+        parse(text)
+            .map_err(|reason| Failure::bad_request(format!("The filter \"{text}\" is invalid: {reason}.")))
+    };
+    query.all(name).map(condition).collect()
 }
 
 pub(super) fn offsets_count(ranges: &Ranges) -> i64 {
@@ -118,9 +157,8 @@ pub(super) fn parse_cursor(text: &str) -> Result<Cursor, Failure> {
         Some((index.parse().ok()?, offset.parse().ok().filter(|offset| *offset >= 0)?))
     };
     let cursor: Option<Cursor> = text.split_terminator('.').map(entry).collect();
-    cursor.ok_or_else(|| {
-        Failure::bad_request("The position in this address is damaged. Start again with Show.")
-    })
+    cursor
+        .ok_or_else(|| Failure::bad_request("The cursor in this URL is invalid. Click Show to start again."))
 }
 
 /// Narrows the ranges to what an earlier page has left. It has finished the partitions that the cursor lacks.

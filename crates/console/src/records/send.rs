@@ -35,7 +35,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
         if memory_bytes(&record) > EDITED_BYTES_MAX {
             let most = bytes_text(EDITED_BYTES_MAX as i64);
             return Err(Failure::bad_request(format!(
-                "A record of more than {most} can only be sent again as it is."
+                "Records larger than {most} cannot be edited. They can only be sent again unchanged."
             )));
         }
         let mut fields = draft::fields(&copy(&record));
@@ -122,15 +122,17 @@ fn form(visit: &Visit, topic: &Topic, fields: &Fields, subjects: &[String]) -> M
     let bytes = &encoding::choices(fields);
     let partition_hint = match visit.query.get("offset") {
         Some(_) => {
-            "A copy begins with the partition of its original. If you change the key, clear this, so that the key decides."
+            "This is the partition of the original record. If you change the key, clear this field to partition by key."
         }
-        None => "If empty, the key decides.",
+        None => {
+            "If empty, the murmur2 hash of the key selects the partition, as in the Java client. kcat and librdkafka use a different hash."
+        }
     };
     let content = html! {
         input type="hidden" name="topic" value=(topic.name.as_str());
         (encoding::hidden_fields(&topic.name, fields, subjects))
         div.record-part {
-            (page::field("Key", "If left empty, the key is null. As hex, it is then an empty key.", html! {
+            (page::field("Key", "If left empty, the key is null. For a zero-length key, select Hex.", html! {
                 input.mono type="text" name="key" value=(fields.text("key")) autocomplete="off" spellcheck="false";
             }))
             (written_as("Key as", "key_as", bytes))
@@ -146,7 +148,7 @@ fn form(visit: &Visit, topic: &Topic, fields: &Fields, subjects: &[String]) -> M
             "Tombstone: a null value, which deletes the key from a compacted topic"
         }
         div.record-part {
-            (page::field("Headers", "One name=value on each line; a name alone has a null value. JSON is a list as in an export.", textarea(fields, "headers", 3, "")))
+            (page::field("Headers", "One name=value per line; a name without = has a null value. As JSON, enter a map or a list as in an export.", textarea(fields, "headers", 3, "")))
             (written_as("Headers as", "headers_as", &[("", "Lines"), ("json", "JSON")]))
         }
         (page::field("Partition", partition_hint, partition_input(fields, topic, "Any")))

@@ -1,18 +1,18 @@
 //! One record in full.
 
 use axum::http::header;
-use axum::response::{IntoResponse as _, Response};
+use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::{Markup, PreEscaped, html};
 use ottla_admin::schemas::Part;
 use ottla_admin::units::bytes_text;
-use ottla_client_sdk::{ConsumerRecord, Isolation, Position, TimestampType};
+use ottla_client_sdk::{ConsumerRecord, Isolation, Position, TimestampType, Topic};
 
 use super::content::{Content, Decoding};
 use super::export::json_line;
-use super::read::{Reader, memory_bytes, size_bytes};
-use super::scan::Row;
+use super::read::{Limits, Reader, memory_bytes, size_bytes};
+use super::scan::{Direction, Row};
 use super::view::{View, Views};
-use super::{chosen_partition, payload, standing, with_views};
+use super::{chosen_partition, payload, record_link, standing, with_views};
 use crate::format;
 use crate::icons::Icon;
 use crate::legible;
@@ -55,9 +55,7 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
 
 /// The record that `fields` name by topic, partition and offset.
 pub(super) async fn find(visit: &Visit, fields: &Fields) -> Result<ConsumerRecord, Failure> {
-    let topic = visit.admin().describe_topic(fields.required("topic")?).await?;
-    let place = chosen_partition(fields, &topic)?.zip(fields.number("offset")?);
-    let (partition, offset) = place.ok_or_else(|| Failure::bad_request("Name a partition and an offset."))?;
+    let (topic, partition, offset) = location(visit, fields).await?;
     let reader = Reader { client: &visit.client, topic: &topic.name, isolation: Isolation::Uncommitted };
     let ranges = reader.ranges(&[partition], Position::Beginning).await?;
     let record = match ranges.values().any(|range| range.contains(&offset)) {
@@ -66,9 +64,42 @@ pub(super) async fn find(visit: &Visit, fields: &Fields) -> Result<ConsumerRecor
     };
     record.ok_or_else(|| {
         Failure::not_found(
-            "There is no record at this offset: it was deleted, is not written yet, or marks the end of a transaction.",
+            "There is no record at this offset. It was deleted, has not been written yet, or is a transaction marker. Click \"Records from here\" to see the next record.",
         )
     })
+}
+
+pub(super) async fn show_next(visit: Visit) -> Result<Redirect, Failure> {
+    let (partition, offset) = next_committed(&visit).await?;
+    Ok(Redirect::to(&record_link(&visit, visit.query.text("topic"), partition, offset)))
+}
+
+/// The partition and offset of the first committed record from the offset in the address on. A group's offset may point at a marker or a gap.
+pub(crate) async fn next_committed(visit: &Visit) -> Result<(i32, i64), Failure> {
+    let (topic, partition, offset) = location(visit, &visit.query).await?;
+    let reader = Reader { client: &visit.client, topic: &topic.name, isolation: Isolation::Committed };
+    let mut ranges = reader.ranges(&[partition], Position::Beginning).await?;
+    ranges.values_mut().for_each(|range| range.start = range.start.max(offset));
+    let (limits, views) =
+        (Limits { rows: 1, kept_bytes: usize::MAX }, Views { key: View::Hex, value: View::Hex });
+    let reading = reader
+        .page(ranges, Direction::Forward, limits, &Decoding::new(visit, views), |_, _| Some(((), 0)))
+        .await;
+    match (reading.rows.first(), reading.error) {
+        (Some(row), _) => Ok((partition, row.offset)),
+        (None, Some(error)) => Err(error.into()),
+        (None, None) => {
+            Err(Failure::not_found(format!("No committed record was found at or after offset {offset}.")))
+        }
+    }
+}
+
+async fn location(visit: &Visit, fields: &Fields) -> Result<(Topic, i32, i64), Failure> {
+    let topic = visit.admin().describe_topic(fields.required("topic")?).await?;
+    let place = chosen_partition(fields, &topic)?.zip(fields.number("offset")?);
+    let (partition, offset) =
+        place.ok_or_else(|| Failure::bad_request("Specify a partition and an offset."))?;
+    Ok((topic, partition, offset))
 }
 
 async fn details(visit: &Visit) -> Result<Markup, Failure> {
@@ -83,7 +114,7 @@ async fn details(visit: &Visit) -> Result<Markup, Failure> {
     let clock = if record.timestamp_type() == TimestampType::CreateTime { "producer" } else { "broker" };
     let facts = html! {
         dl.facts {
-            dt { "Time" }
+            dt { "Timestamp" }
             dd { (format::time(record.timestamp_ms())) span.muted { " · " (record.timestamp_ms()) " · set by the " (clock) } }
             dt { "Size" }
             dd { (bytes_text(size_bytes(record) as i64)) }
@@ -109,15 +140,18 @@ async fn details(visit: &Visit) -> Result<Markup, Failure> {
         }
     };
     Ok(html! {
-        @if let Some(text) = remark { (page::notice(Tone::Info, with_code(&text))) }
-        (page::card("", facts))
-        (page::card("Key", part(visit, record, Part::Key, &contents.key, views.key)))
-        (page::card("Value", part(visit, record, Part::Value, &contents.value, views.value)))
-        @if headers_count > 0 { (page::card("Headers", page::table(&["Name", "Value"], headers))) }
+        // An expanded row of a list shows this part.
+        div.stack data-record {
+            @if let Some(text) = remark { (page::notice(Tone::Info, with_code(&text))) }
+            (page::card("", facts))
+            (page::card("Key", part(visit, record, Part::Key, &contents.key, views.key)))
+            (page::card("Value", part(visit, record, Part::Value, &contents.value, views.value)))
+            @if headers_count > 0 { (page::card("Headers", page::table(&["Name", "Value"], headers))) }
+        }
         @if memory_bytes(record) <= LINE_BYTES_MAX {
             (page::card("Copy", html! {
                 div.row {
-                    span.muted { "Every byte, as a line for " code { "ottla produce --json" } }
+                    span.muted { "The complete record, as input for " code { "ottla produce --json" } }
                     span.spacer {}
                     button.small type="button" data-copy="line" { "Copy record" }
                 }
@@ -137,7 +171,7 @@ fn again(visit: &Visit) -> Markup {
     let to = visit.typed("/record/send").get("to").unwrap_or(visit.query.text("topic"));
     visit.post("/record/send", html! {
         @for (name, value) in place(visit) { input type="hidden" name=(name) value=(value); }
-        (page::field("To topic", "The same key, value and headers, with a new time. In another topic, the key decides the partition.", html! {
+        (page::field("To topic", "Sends the same key, value and headers with a new timestamp. In another topic, the key determines the partition.", html! {
             input type="text" name="to" value=(to) required autocomplete="off" spellcheck="false";
         }))
         div.row {
@@ -173,7 +207,7 @@ fn part(visit: &Visit, record: &ConsumerRecord, part: Part, content: &Content, v
                 }
                 span.spacer {}
                 div.row {
-                    button.small type="button" data-copy=(name) title=(if kind == "Hex" { "As plain hex" } else { "As it is shown" }) { "Copy " (name) }
+                    button.small type="button" data-copy=(name) title=(if kind == "Hex" { "As plain hex" } else { "As displayed" }) { "Copy " (name) }
                     a.button.small href=(download) { "Download " (name) }
                 }
             }

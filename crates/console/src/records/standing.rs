@@ -41,14 +41,16 @@ impl Standing {
 
     pub fn meaning(self) -> &'static str {
         match self {
-            Standing::Aborted => "Its transaction was aborted. Consumers with read_committed never get it.",
+            Standing::Aborted => {
+                "The transaction was aborted. Consumers with read_committed skip this record."
+            }
             Standing::Open => {
-                "Its transaction was still open when it was read. Consumers with read_committed wait for the end."
+                "The transaction is still open. Consumers with read_committed wait until it completes."
             }
             Standing::HeldBack => {
-                "It is behind an open transaction. Whether its own was aborted shows when that one has ended."
+                "An earlier transaction is still open. The outcome of this record's transaction is unknown until that one completes."
             }
-            Standing::Unknown => "The cluster did not tell whether its transaction was committed.",
+            Standing::Unknown => "The cluster did not report whether the transaction was committed.",
         }
     }
 

@@ -44,7 +44,7 @@ impl View {
     fn of(fields: &Fields, name: &str) -> Result<View, Failure> {
         let found = View::ALL.into_iter().find(|(_, word, _)| *word == fields.text(name));
         found.map(|(view, ..)| view).ok_or_else(|| {
-            Failure::bad_request(format!("The field \"{name}\" takes text, json, hex, integer or float."))
+            Failure::bad_request(format!("The field \"{name}\" must be text, json, hex, integer or float."))
         })
     }
 

@@ -23,7 +23,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     )?;
     let (before, after) = (compared_text(&old.source), compared_text(&new.source));
     let content = match before == after {
-        true => page::empty("No difference", "Both have the same text and references."),
+        true => page::empty("No difference", "Both versions have the same text and references."),
         false => lines(&difference(&before, &after)),
     };
     let body = html! { (form(&visit, name, &all, old.version, new.version)) (page::card("", content)) };

@@ -6,8 +6,9 @@ use maud::{Markup, html};
 use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::schemas::{RegistryError, Version};
 
-use super::{subject_link, topic_of, type_label};
+use super::{register, subject_link, topic_of, type_label};
 use crate::format::UNKNOWN;
+use crate::icons::Icon;
 use crate::listing::Listing;
 use crate::page::{self, Failure, Page, Section};
 use crate::table::Table;
@@ -16,10 +17,13 @@ use crate::visit::Visit;
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let body = match visit.registry.latest_versions().await {
         Ok(versions) => table(&visit, versions).await,
-        Err(RegistryError::Absent(_)) => absent(),
+        Err(RegistryError::Absent(_)) => return Ok(Page::new(Section::Schemas, "Schemas", absent())),
         Err(error) => return Err(error.into()),
     };
-    Ok(Page::new(Section::Schemas, "Schemas", body))
+    let register = html! {
+        @if !visit.read_only { a.button.primary href=(visit.link(register::PATH, &[])) { (Icon::Plus) "Register schema" } }
+    };
+    Ok(Page::new(Section::Schemas, "Schemas", body).actions(register))
 }
 
 async fn table(visit: &Visit, versions: Vec<Version>) -> Markup {
@@ -49,7 +53,7 @@ async fn table(visit: &Visit, versions: Vec<Version>) -> Markup {
             }
         }
     };
-    let hint = "There are none yet, or none that you may read. Producers register them, and so does ottla schema register.";
+    let hint = "No schemas are registered, or you do not have permission to read them.";
     listing.render("subjects", hint, rows)
 }
 
@@ -57,9 +61,9 @@ fn absent() -> Markup {
     page::card(
         "",
         html! {
-            (page::empty("No schema registry", "With one, records in Avro, Protobuf and JSON Schema are shown, searched and sent as JSON."))
-            p { "To turn on Ottla's own, start its brokers with " code { "ottla.registry.listener=HOST:PORT" } "." }
-            p { "To use another, as with Kafka, run " code { "ottla console --registry URL" } "." }
+            (page::empty("No schema registry", "With a schema registry, Avro, Protobuf and JSON Schema records can be shown, searched and sent as JSON."))
+            p { "To enable the built-in registry, start the brokers with " code { "ottla.registry.listener=HOST:PORT" } "." }
+            p { "To use an external registry, run " code { "ottla console --registry URL" } "." }
         },
     )
 }

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::schemas::{SchemaId, Source, context, layout};
 
-use super::{below_list, difference, schema_link, topic_of, type_label, version_in, version_link};
+use super::{below_list, difference, register, schema_link, topic_of, type_label, version_in, version_link};
 use crate::format::UNKNOWN;
 use crate::page::{self, Failure, Page, Tone};
 use crate::records::highlighted;
@@ -36,7 +36,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
             dt { "Format" } dd { (type_label(version.source.kind)) }
             dt { "Compatibility" }
             dd { @match &compatibility {
-                Ok(one) => { (one.level) @if one.is_inherited { span.muted { " · the registry's default" } } }
+                Ok(one) => { (one.level) @if one.is_inherited { span.muted { " · global default" } } }
                 Err(error) => span title=(error) { (UNKNOWN) },
             } }
             dt { "Mode" }
@@ -65,19 +65,21 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     };
     let content = html! {
         @if is_deleted(&version.version) {
-            (page::notice(Tone::Warn, html! { "This version is deleted. Records that name its id can still be read." }))
+            (page::notice(Tone::Warn, html! { "This version is deleted. Records that use it can still be read." }))
         }
         (source(&visit, about, &version.source, name))
     };
     let body =
         html! { (page::card("", facts)) (page::card(&format!("Version {}", version.version), content)) };
-    Ok(below_list(&visit, name, body))
+    let copy = visit.link(register::PATH, &[("subject", name), ("version", &version.version.to_string())]);
+    Ok(below_list(&visit, name, body)
+        .actions(html! { @if !visit.read_only { a.button href=(copy) { "New version" } } }))
 }
 
 pub(super) async fn by_id(visit: Visit) -> Result<Page, Failure> {
     let text = visit.query.required("id")?;
     let id = text.parse().map(SchemaId::Id).or_else(|_| text.parse().map(SchemaId::Guid));
-    let id = id.map_err(|_| Failure::bad_request("The id of a schema is a number or a GUID."))?;
+    let id = id.map_err(|_| Failure::bad_request("The schema id must be a number or a GUID."))?;
     let subject = visit.query.get("subject");
     let found = visit.registry.source(id, subject).await?;
     let uses = visit.registry.uses(id, subject).await.unwrap_or_default();

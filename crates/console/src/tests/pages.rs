@@ -9,6 +9,7 @@ pub(super) fn routes() -> Router {
     let refuse = async || Failure::forbidden("<i>No.");
     Router::new()
         .route("/list", get(list))
+        .route("/finding", get(finding))
         .route("/forms", get(forms))
         .route("/part", get(async |visit: Visit| html! { template { (visit.query.text("name")) } }))
         .route("/forms/first", post(refuse))
@@ -29,6 +30,19 @@ async fn forms(visit: Visit) -> Result<Page, Failure> {
         |path: &str| visit.post(path, html! { input name="text" value=(visit.typed(path).text("text")); });
     let body = html! { (form("/forms/first")) (form("/forms/second")) };
     Ok(Page::new(Section::Topics, visit.query.required("name")?, body).refresh(1))
+}
+
+async fn finding(visit: Visit) -> maud::Markup {
+    let finding = ottla_admin::why::Finding {
+        cause: "stands-still",
+        text: String::new(),
+        evidence: Vec::new(),
+        remedy: "Run:\n`this`".to_owned(),
+        topic: None,
+        record: Some((ottla_client_sdk::TopicPartition::new("t", 2), 5)),
+        is_hint: false,
+    };
+    crate::why::findings(&visit, Some("a&b"), &[finding])
 }
 
 /// What stands between each `start` and the next `end`.
@@ -115,7 +129,7 @@ async fn a_cluster_without_a_history_has_no_clients() {
     let mut browser = Browser::of(Admission::Open, false).await;
     for path in ["/clients", "/client?id=a"] {
         let page = browser.get(path).await.body;
-        assert!(page.contains("Only Ottla has this"), "{page}");
+        assert!(page.contains("Not available on this cluster"), "{page}");
     }
 }
 
@@ -125,4 +139,16 @@ async fn only_those_who_are_let_in_see_the_name_of_the_cluster() {
     assert!(!browser.get("/").await.body.contains("shop"));
     browser.get("/?token=secret").await;
     assert_eq!(between(&browser.get("/").await.body, "<strong class=\"clip\">", "<"), ["&lt;b&gt;shop"]);
+}
+
+#[tokio::test]
+async fn a_finding_offers_to_show_its_record_and_to_skip_it_unless_the_console_is_read_only() {
+    let links =
+        ["/record/next?topic=t&partition=2&offset=5", "/group/skip?name=a%26b&topic=t&partition=2&offset=5"];
+    for (read_only, expected) in [(false, &links[..]), (true, &links[..1])] {
+        let page =
+            Browser::of(Admission::Open, read_only).await.get("/finding").await.body.replace("&amp;", "&");
+        assert_eq!(between(&page, "href=\".", "\""), expected);
+        assert!(page.contains("Run:<br><code>this</code>"), "{page}");
+    }
 }

@@ -90,7 +90,7 @@ async fn what_cannot_be_shown_says_why() {
     for (path, status, text) in [
         ("/subject?name=secret", 403, "&lt;i&gt;No."),
         ("/subject?name=a&version=3", 404, "None such."),
-        ("/subject/difference?name=a&from=0", 400, "A version is a number"),
+        ("/subject/difference?name=a&from=0", 400, "must be a positive integer"),
         ("/schema?id=x", 400, "a number or a GUID"),
     ] {
         let answer = browser.get(path).await;

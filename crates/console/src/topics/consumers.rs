@@ -49,7 +49,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     }
 
     let table = Table::new(&visit, ["Group", "State", "Type", "#Members", "#Partitions", "#Lag", ""])
-        .minor(&["Type", "#Partitions", ""]);
+        .minor(&["Type", "#Members", "#Partitions", ""]);
     let mut listing = Listing::new(table, consumers, |one| one.group.id.clone());
     listing.sort(|one| {
         [
@@ -68,7 +68,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
                 td { (visit.group_link(&one.group.id)) }
                 (stuck.cell(one.group))
                 td.minor { (type_name(one.group.group_type, &one.group.protocol_type)) }
-                td.num { (one.members()) }
+                td.num.minor { (one.members()) }
                 td.num.minor { (one.partitions.len()) " of " (topic.partitions.len()) }
                 td.num { (lag_cell(&one.partitions)) }
                 td.minor { @if !visit.read_only { div.row.setting-actions {
@@ -78,18 +78,18 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
         }
     };
     let hint = match visit.query.get("q") {
-        Some(_) => "No group of such a name reads this topic.",
-        None => "No group that you may describe has members or offsets for this topic.",
+        Some(_) => "No matching group reads this topic.",
+        None => "No group that you have permission to describe has members or offsets for this topic.",
     };
     let body = html! {
         (listing.render("consumers", hint, rows))
         div.stack #gaps data-filtered {
             @if is_cut {
-                (page::notice(Tone::Warn, html! { "Only the first " (count_text(LOOKED_UP_MAX as i64)) " groups were asked. Search for the others." }))
+                (page::notice(Tone::Warn, html! { "Only the first " (count_text(LOOKED_UP_MAX as i64)) " groups were checked. Search by name to find others." }))
             }
-            @for (what, why) in &lookups.gaps { (page::notice(Tone::Warn, html! { "Some " (what) " are left out: " (why) })) }
+            @for (what, why) in &lookups.gaps { (page::notice(Tone::Warn, html! { "Some " (what) " are missing: " (why) })) }
             (stuck.gap())
-            p.muted.small { "Members and lag are those in this topic. Consumers that neither join a group nor commit offsets are not listed." }
+            p.muted.small { "Members and lag refer to this topic only. Consumers that neither join a group nor commit offsets are not listed." }
         }
     };
     Ok(frame(&visit, &topic, Tab::Consumers, body).await)

@@ -39,7 +39,9 @@ fn settings(text: &str) -> Result<Vec<(&str, String)>, Failure> {
     let mut settings = Vec::new();
     for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
         let Some((key, value)) = line.split_once('=') else {
-            return Err(Failure::bad_request(format!("Line {number} of the settings is not key=value.")));
+            return Err(Failure::bad_request(format!(
+                "Line {number} of the settings must have the form key=value."
+            )));
         };
         settings.push((key.trim(), in_unit_of(key.trim(), value.trim()).map_err(Failure::bad_request)?));
     }
@@ -48,14 +50,14 @@ fn settings(text: &str) -> Result<Vec<(&str, String)>, Failure> {
 
 pub(super) async fn show(visit: Visit) -> Page {
     let fields = visit.typed("/topics/new");
-    let count = |name: &str| html! { input type="number" name=(name) min="1" placeholder="The cluster's default" value=(fields.text(name)); };
+    let count = |name: &str| html! { input type="number" name=(name) min="1" placeholder="Cluster default" value=(fields.text(name)); };
     let content = html! {
         (page::field("Name", "Letters, digits, dots, underscores and hyphens.", html! {
             input type="text" name="name" value=(fields.text("name")) required autofocus autocomplete="off" spellcheck="false";
         }))
-        (page::field("Partitions", "As many members of a group can read at the same time.", count("partitions")))
-        (page::field("Replicas", "At most as many as there are brokers.", count("replicas")))
-        (page::field("Settings", &format!("One key=value on each line. {UNITS_HINT}"), textarea(fields, "settings", 4, "retention.ms=7d")))
+        (page::field("Partitions", "Limits how many consumers in a group can read in parallel.", count("partitions")))
+        (page::field("Replication factor", "Cannot exceed the number of brokers.", count("replicas")))
+        (page::field("Settings", &format!("One key=value per line. {UNITS_HINT}"), textarea(fields, "settings", 4, "retention.ms=7d")))
         div.row {
             button.primary { "Create topic" }
             a.button href=(visit.link("/topics", &[])) { "Cancel" }

@@ -39,7 +39,7 @@ impl Figures {
         }
         if leaders.len() > PARTITIONS_MAX {
             let most = count_text(PARTITIONS_MAX as i64);
-            figures.gaps.push(format!("Records are counted, and sorted by, in at most {most} partitions."));
+            figures.gaps.push(format!("Record counts are only available for the first {most} partitions."));
         }
         let (mut asked, mut lookups) = (Leaders::default(), Lookups::partial(admin, PATIENCE));
         for (place, leader) in leaders.iter().take(PARTITIONS_MAX) {
@@ -48,7 +48,9 @@ impl Figures {
         let (offsets, directories) =
             tokio::join!(offsets(&mut lookups, &asked), timeout(PATIENCE, admin.describe_log_directories()));
         figures.offsets = offsets.unwrap_or_default();
-        figures.gaps.extend(lookups.gaps.first().map(|(_, why)| format!("Offsets are missing: {why}.")));
+        figures
+            .gaps
+            .extend(lookups.gaps.first().map(|(_, why)| format!("Some offsets are unavailable: {why}.")));
         match directories {
             Ok(Ok(directories)) => {
                 figures.remote_sizes = remote_sizes(&directories);
@@ -90,7 +92,7 @@ impl Figures {
         html! {
             p.muted.small {
                 @for gap in &self.gaps { strong { (gap) } " " }
-                "Records are counted by offsets, so compacted ones and transaction markers count, too. Sizes are of one replica on its disk."
+                "Record counts are based on offsets, so they include compacted records and transaction markers. Size is the disk usage of one replica."
             }
         }
     }
@@ -121,10 +123,10 @@ async fn offsets(
 fn without_sizes(error: Option<Error>) -> String {
     match error {
         Some(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
-            "Sizes are unknown: they need the right Describe on the cluster.".to_owned()
+            "Sizes are unknown: they require the Describe permission on the cluster.".to_owned()
         }
         Some(error) => format!("Sizes are unknown: {error}."),
-        None => "Sizes are unknown: a broker did not answer in time.".to_owned(),
+        None => "Sizes are unknown: a broker did not respond in time.".to_owned(),
     }
 }
 

@@ -62,11 +62,11 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
                 }
                 td {
                     @if let Some(closure) = closed.get(topic.name.as_str()) {
-                        span title=(closure.meaning()) { (page::badge(Tone::Warn, &format!("Closed {}", closure.cause()))) } " "
+                        span title=(closure.meaning()) { (page::badge(Tone::Warn, "Read-only")) } " "
                     }
                     (health(&topic.partitions))
                 }
-                td.num.minor { a href=(visit.link("/topic", &[("name", &topic.name)])) title="Show its traffic and partitions" {
+                td.num.minor { a href=(visit.link("/topic", &[("name", &topic.name)])) title="Show traffic and partitions" {
                     (count_text(topic.partitions_count().into()))
                 } }
                 td.num.minor { (replication_factor(topic)) }
@@ -88,7 +88,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
                 }
             }
         }
-        (listing.results("topics", "There are none yet, or none that you may describe.", rows))
+        (listing.results("topics", "The cluster has no topics, or you do not have permission to describe them.", rows))
         div #footnote data-filtered { @if !listing.shown().is_empty() { (rates.footnote()) (figures.footnote()) } }
     };
     let create = html! {

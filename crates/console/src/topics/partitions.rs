@@ -38,7 +38,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let admin = visit.admin();
     let topic = admin.describe_topic(visit.query.required("name")?).await?;
     let topics = [&topic];
-    let (figures, charts) = tokio::join!(Figures::of(&admin, &topics), traffic::charts(&admin, &topic));
+    let (figures, charts) = tokio::join!(Figures::of(&admin, &topics), traffic::charts(&visit, &topic));
     let tiered = ottla_admin::tiers::of(&admin, &topic, &figures.remote_sizes).await;
     let table = Table::new(&visit, HEADERS);
     let mut partitions: Vec<&Partition> = topic.partitions.iter().collect();
@@ -77,7 +77,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let body = html! {
         div.stats #figures data-live {
             (page::stat("Partitions", &count_text(topic.partitions_count().into())))
-            (page::stat("Replicas", &replication_factor(&topic).to_string()))
+            (page::stat("Replication factor", &replication_factor(&topic).to_string()))
             (page::stat("Records", &figures.records_text(&topic, &topic.partitions)))
             (page::stat("Size", &figures.size_text(&topic, &topic.partitions)))
             (tiers::stat(&tiered))
@@ -87,7 +87,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
         (tiers::card(&tiered, paging.of(&partitions)))
         (paging.links(&visit))
         (figures.footnote())
-        @if !visit.read_only { (page::card("More partitions", count_form(&visit, &topic))) }
+        @if !visit.read_only { (page::card("Add partitions", count_form(&visit, &topic))) }
     };
     let page = frame(&visit, &topic, Tab::Partitions, body).await;
     Ok(if charts.is_some() { page.refresh(REFRESH_SECONDS) } else { page })
@@ -99,7 +99,7 @@ fn count_form(visit: &Visit, topic: &Topic) -> Markup {
     html! {
         form.toolbar method="get" action=(visit.link("/topic/partitions", &[])) {
             input type="hidden" name="name" value=(topic.name.as_str());
-            (page::field("Partitions in total", "", html! {
+            (page::field("New partition count", "", html! {
                 input type="number" name="count" min=(least) value=(visit.query.get("count").unwrap_or(&least)) required;
             }))
             button { "Add partitions…" }
@@ -125,10 +125,10 @@ pub(super) async fn ask(visit: Visit) -> Result<Page, Failure> {
     let content = html! {
         input type="hidden" name="name" value=(name);
         input type="hidden" name="count" value=(count);
-        p { "Go from " strong { (count_text(now.into())) } " to " strong { (count_text(count.into())) } " partitions of " strong { (name) } "?" }
+        p { "Increase " strong { (name) } " from " strong { (count_text(now.into())) } " to " strong { (count_text(count.into())) } " partitions?" }
         (page::notice(Tone::Warn, html! {
             strong { "This cannot be undone. " }
-            "New records of a key may go to another partition than its old ones, so consumers may get them out of order."
+            "Existing keys may map to different partitions afterwards, so consumers may receive a key's records out of order."
         }))
         div.row {
             button.primary { "Add partitions" }
@@ -137,7 +137,7 @@ pub(super) async fn ask(visit: Visit) -> Result<Page, Failure> {
     };
     let body = html! {
         (form_card(&visit, "/topic/partitions", content))
-        @if visit.is_refused("/topic/partitions") { (page::card("Another number", count_form(&visit, &topic))) }
+        @if visit.is_refused("/topic/partitions") { (page::card("Change the partition count", count_form(&visit, &topic))) }
     };
     Ok(question(&visit, name, "Add partitions", body))
 }
@@ -154,7 +154,7 @@ pub(super) async fn add(visit: Visit) -> Result<Response, Failure> {
     };
     timeout(METADATA_WAIT_MAX, known).await.unwrap_or_default();
     Ok(visit
-        .done(&format!("The topic has {count} partitions now."), &visit.link("/topic", &[("name", name)])))
+        .done(&format!("The topic now has {count} partitions."), &visit.link("/topic", &[("name", name)])))
 }
 
 fn count_in(fields: &Fields) -> Result<i32, Failure> {

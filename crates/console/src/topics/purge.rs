@@ -14,8 +14,8 @@ use crate::records::{chosen_partition, partition_input};
 use crate::visit::Visit;
 
 const PATH: &str = "/topic/purge";
-const ONLY_COMPACTED: &str = "This topic is compacted, and cannot be purged: it keeps the latest record of each key. To delete a key, \
-    send a tombstone for it. To purge all the same, first set cleanup.policy to compact,delete; retention then applies, too.";
+const ONLY_COMPACTED: &str = "This topic is compacted and cannot be purged: it keeps the latest record of each key. To delete a key, \
+    send a tombstone for it. To purge it anyway, first set cleanup.policy to compact,delete, which also enables retention.";
 
 pub(super) async fn ask(visit: Visit) -> Result<Page, Failure> {
     let (admin, name) = (visit.admin(), visit.query.required("name")?);
@@ -44,12 +44,12 @@ pub(super) async fn ask(visit: Visit) -> Result<Page, Failure> {
 /// Why the brokers would refuse, which they tell only by a code.
 async fn obstacle(visit: &Visit, topic: &Topic, compaction: Option<Compaction>) -> Option<String> {
     if topic.is_internal {
-        Some("The cluster keeps its own state in this topic, which cannot be purged.".to_owned())
+        Some("This is an internal topic and cannot be purged.".to_owned())
     } else if let Some(closure) = copies::closed(&visit.admin()).await.get(topic.name.as_str()) {
-        Some(format!("Closed {}, so it cannot be purged. {}", closure.cause(), closure.meaning()))
+        Some(format!("This topic is read-only and cannot be purged. {}", closure.meaning()))
     } else if purge::is_protected(&visit.admin(), &topic.name).await {
         Some(format!(
-            "This topic is protected, and cannot be purged. To lift that, set {} to false.",
+            "This topic is protected and cannot be purged. To remove the protection, set {} to false.",
             purge::PROTECTION
         ))
     } else {
@@ -61,12 +61,12 @@ fn form(visit: &Visit, topic: &Topic, compaction: Option<Compaction>) -> Markup 
     let (typed, name) = (visit.typed(PATH), topic.name.as_str());
     let content = html! {
         p {
-            "Deletes the records that " strong { (name) } " has when you confirm, also those that nobody has read. "
-            "The topic and its settings stay, and offsets go on counting."
+            "Deletes all records in " strong { (name) } ", including unread ones. "
+            "The topic and its settings are kept, and offsets are not reset."
         }
         @if compaction == Some(Compaction::WithDeletion) {
             (page::notice(Tone::Warn, html! {
-                strong { "This topic is compacted. " } "The latest record of each key is deleted, too, and no tombstones tell its consumers."
+                strong { "This topic is compacted. " } "The latest record of each key is also deleted, and consumers do not receive tombstones."
             }))
         }
         (page::field("Partition", "If empty, all partitions are purged.", partition_input(typed, topic, "All")))
@@ -90,7 +90,7 @@ pub(super) async fn purge(visit: Visit) -> Result<Response, Failure> {
     for partition in topic.partitions.iter().filter(|one| only.is_none_or(|index| index == one.index)) {
         let place = TopicPartition::new(name, partition.index);
         if partition.leader.is_none() {
-            return Err(Failure::bad_request(format!("Nothing was deleted, since {place} has no leader.")));
+            return Err(Failure::bad_request(format!("Nothing was deleted because {place} has no leader.")));
         }
         places.push(place);
     }

@@ -8,21 +8,26 @@ use ottla_client_sdk::Resource;
 use crate::page::{self, Tone};
 use crate::visit::Visit;
 
-pub(super) const PROTECTED: &str = "This topic is protected, and can be neither deleted nor purged until ottla.deletion.protection is set to false.";
+pub(super) const PROTECTED: &str = "This topic is protected. It cannot be deleted or purged until ottla.deletion.protection is set to false.";
 /// The setting, its value, and the badge with its meaning.
 const SAFEGUARDS: [(&str, &str, &str, &str); 4] = [
-    ("confluent.key.schema.validation", "true", "Keys validated", "A key must name a schema of its subject."),
+    (
+        "confluent.key.schema.validation",
+        "true",
+        "Keys validated",
+        "Keys must use a schema that is registered under the topic's subject.",
+    ),
     (
         "confluent.value.schema.validation",
         "true",
         "Values validated",
-        "A value must name a schema of its subject.",
+        "Values must use a schema that is registered under the topic's subject.",
     ),
     (
         "ottla.schema.validation",
         "records",
         "Records validated",
-        "A record must fit the schema that it names.",
+        "Records must be valid according to their schema.",
     ),
     (PROTECTION, "true", "Protected from deletion", PROTECTED),
 ];

@@ -18,7 +18,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let (settings, is_protected) =
         tokio::join!(settings::cards(&visit, Owner::Topic(name)), is_protected(&admin, name));
     let delete = html! {
-        (confirmation(visit.typed("/topic/delete"), name, "All its records are deleted. This cannot be undone."))
+        (confirmation(visit.typed("/topic/delete"), name, "All records in the topic will be deleted. This cannot be undone."))
         div.row { button.danger { (Icon::Trash) "Delete topic" } }
     };
     let body = html! {

@@ -10,12 +10,12 @@ use ottla_client_sdk::Partition;
 use super::figures::or_unknown;
 use crate::page;
 
-const HEADERS: [&str; 4] = ["Partition", "#Local start", "#Uploaded end", "#In the bucket"];
+const HEADERS: [&str; 4] = ["Partition", "#Local start", "#Uploaded end", "#Remote size"];
 
 /// The size of all partitions; nothing for a topic that is not tiered.
 pub(super) fn stat(tiers: &BTreeMap<i32, Tiers>) -> Markup {
     let bytes: Option<i64> = tiers.values().map(|one| one.remote_bytes).sum();
-    html! { @if !tiers.is_empty() { (page::stat("In the bucket", &or_unknown(bytes.map(bytes_text)))) } }
+    html! { @if !tiers.is_empty() { (page::stat("Remote size", &or_unknown(bytes.map(bytes_text)))) } }
 }
 
 /// A table of the partitions that the page shows, in their order.
@@ -36,7 +36,7 @@ pub(super) fn card(tiers: &BTreeMap<i32, Tiers>, shown: &[&Partition]) -> Markup
     html! {
         @if !tiers.is_empty() {
             (page::card("Tiered storage", page::table(&HEADERS, rows)))
-            p.muted.small { "Records below the local start are only in the bucket, and those from the uploaded end on only on the disks." }
+            p.muted.small { "Records before the local start offset are only in remote storage. Records from the uploaded end offset onward are only on local disks." }
         }
     }
 }

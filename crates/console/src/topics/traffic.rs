@@ -7,18 +7,19 @@ use ottla_admin::history::{History, Kind, Measure, Query, Subject};
 use ottla_client_sdk::{Admin, Error, Topic};
 
 use crate::curves::{self, Curves};
+use crate::visit::Visit;
 use crate::{format, page};
 
 /// What the rates in the list are averages of.
 const WINDOW: Duration = Duration::from_secs(60);
 
 /// `None` for a cluster without a history.
-pub(super) async fn charts(admin: &Admin, topic: &Topic) -> Option<Markup> {
+pub(super) async fn charts(visit: &Visit, topic: &Topic) -> Option<Markup> {
     let query = Query { kinds: &[Kind::Topic], topics: &[&topic.name], ..Query::default() };
-    Some(match curves::ask(admin, query, 1).await.transpose()? {
+    Some(match curves::ask(visit, query, 1).await.transpose()? {
         Ok(history) => {
             let curves = Curves::of(&history, |_| true);
-            html! { div.grid { (curves.traffic()) } (curves.note()) }
+            html! { (curves::ranges(visit)) div.grid { (curves.traffic()) } (curves.note()) }
         }
         Err(error) => page::error(&error),
     })
@@ -46,8 +47,8 @@ impl Rates {
         html! {
             p.muted.small {
                 @match &self.0 {
-                    Ok(Some(history)) => { (curves::gaps(history)) "Written and read are records per second in the last minute." },
-                    Ok(None) => "This cluster does not tell how much is written and read: only Ottla has this.",
+                    Ok(Some(history)) => { (curves::gaps(history)) "“Written” and “Read” are records per second, averaged over the last minute." },
+                    Ok(None) => "This cluster does not report write and read rates.",
                     Err(error) => strong { "Rates are unknown: " (error) "." },
                 }
             }

@@ -22,12 +22,12 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let body = html! {
         div.stack #why data-live {
             @if findings.is_empty() && !has_errors {
-                (page::notice(Tone::Ok, html! { strong { "No findings" } ": nothing is known to keep records from arriving." }))
+                (page::notice(Tone::Ok, html! { strong { "No findings" } ": no problems with producing to this topic were detected." }))
             }
-            (why::findings(&findings))
+            (why::findings(&visit, None, &findings))
             (why::related_errors(&visit, &errors))
             @if let Ok(summary) = &summary {
-                (page::card("Writers", writers_table(&visit, writers)))
+                (page::card("Producers", writers_table(&visit, writers)))
                 p.muted.small { "This topic: " (summary) "." }
             }
         }
@@ -41,10 +41,10 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
 
 fn writers_table(visit: &Visit, writers: Option<Vec<TopicWriter>>) -> Markup {
     let Some(mut writers) = writers else {
-        return page::empty("Unknown", "This cluster does not tell who writes.");
+        return page::empty("Unknown", "This cluster does not report a topic's producers.");
     };
     if writers.is_empty() {
-        return page::empty("No writers", "The brokers name no client that has written to this topic.");
+        return page::empty("No producers", "The brokers have not recorded any producer for this topic.");
     }
     let table = Table::new(visit, ["Client", "Host", "User", "Transactional id", "#Last write"]);
     table.sort(&mut writers, |one| {
