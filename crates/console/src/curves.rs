@@ -147,7 +147,7 @@ impl<'a> Curves<'a> {
 pub(crate) fn gaps(history: &History) -> Markup {
     let silent: Vec<String> = history.silent_brokers.iter().map(i32::to_string).collect();
     html! {
-        @if !silent.is_empty() { strong { "Incomplete: no history from these brokers: " (silent.join(", ")) "." } " " }
+        @if !silent.is_empty() { strong { "Incomplete: no history from broker" @if silent.len() > 1 { "s" } " " (silent.join(", ")) "." } " " }
         @if history.is_incomplete { strong { "Incomplete: the history is full, so the least active entries were dropped." } " " }
     }
 }
@@ -197,7 +197,7 @@ pub(crate) mod tests {
         history.series.get_mut(&topic).unwrap().since_ms = 1_800_000;
         history.silent_brokers = vec![2, 3];
         let note = Curves::of(&history, |_| true).note().0;
-        assert!(note.contains("00:30:00 UTC") && note.contains("brokers: 2, 3."), "{note}");
+        assert!(note.contains("00:30:00 UTC") && note.contains("brokers 2, 3."), "{note}");
     }
 
     #[test]

@@ -49,7 +49,7 @@ fn table(visit: &Visit, listed: Refusals<RememberedError>) -> Markup {
     html! {
         (listing.search("errors"))
         div.stack #errors data-live {
-            (listing.results("errors", "No client request has failed.", rows))
+            (listing.results("errors", "The brokers have not reported any failed requests.", rows))
             (gaps(&listed.gaps))
         }
     }

@@ -151,7 +151,7 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
             (page::stat("Controller", &controller.map_or("none".to_owned(), |id| format!("node {id}"))))
             (page::stat("Topics", &count_text(of_users().count() as i64)))
             (page::stat("Partitions", &count_text(of_users().map(|topic| i64::from(topic.partitions_count())).sum())))
-            (page::stat("Size of all replicas", &size.map_or(format::UNKNOWN.to_owned(), bytes_text)))
+            (page::stat(if brokers.offline.is_empty() { "Size of all replicas" } else { "Size of online replicas" }, &size.map_or(format::UNKNOWN.to_owned(), bytes_text)))
         }
         (charts)
         (page::card("Brokers", brokers.table(visit)))
