@@ -434,7 +434,16 @@ fn clients_that_finish_no_request_without_end() {
         let clients = floods::unfinished(broker.address(), 2_000, 512 * 1024);
         healthy.assert_progress();
         healthy.assert_progress();
-        drop(clients);
+        // An orderly close arrives only behind the unread bytes. A broker that falls behind would then have the connections of all
+        // five rounds at once, each with about 25 KiB that no budget counts.
+        for client in clients {
+            rustix::net::sockopt::set_socket_linger(&client, Some(Duration::ZERO)).unwrap();
+        }
+        // The broker accepts connections in order, so it has accepted all of them when it serves this one.
+        assert_eq!(Connection::open(broker.address()).metadata("healthy").topics[0].error_code, 0);
+        wait_until(Duration::from_secs(60), "the broker to close the connections", || {
+            (process::descriptors(broker.pid()) < 200).then_some(())
+        });
     }
     let held = process::rss_peak_bytes(broker.pid()) - before;
     assert!(held < 384 * MIB, "2,000 connections cost {held} bytes, with a budget of 256 MiB");
