@@ -14,7 +14,11 @@ pub fn older_partition_of(group_id: &str, count: usize) -> i32 {
 
 /// Java's `String.hashCode`, over UTF-16 units.
 fn hash(text: &str) -> i32 {
-    text.encode_utf16().fold(0, |hash: i32, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
+    let add = |hash: i32, unit: i32| hash.wrapping_mul(31).wrapping_add(unit);
+    if text.is_ascii() {
+        return text.as_bytes().iter().fold(0, |hash, byte| add(hash, i32::from(*byte)));
+    }
+    text.encode_utf16().fold(0, |hash, unit| add(hash, i32::from(unit)))
 }
 
 fn divisor(count: usize) -> i32 {
