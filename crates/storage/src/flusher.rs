@@ -20,8 +20,8 @@ use std::time::{Duration, Instant};
 
 /// Something whose writes are made durable in groups: a partition.
 pub trait Flushable: Send + Sync {
-    /// Makes durable what was written before the call, and notifies those that wait for it. Runs on one of the flusher's threads,
-    /// never concurrently for one item. It has to handle its errors itself.
+    /// Makes durable what was written before the call, and notifies those that wait for it. Runs on one of the flusher's threads
+    /// or in [`Flusher::flush_here`], never concurrently for one item. It has to handle its errors itself.
     fn flush(&self);
     /// The item's state in the flusher; always the same instance.
     fn flush_state(&self) -> &FlushState;
@@ -95,6 +95,11 @@ impl FlushState {
         before & RUNNING == 0 && after & RUNNING != 0
     }
 
+    /// Begins a flush of an item that is neither queued nor running. False if it is.
+    fn claim_idle(&self) -> bool {
+        self.0.compare_exchange(0, RUNNING, Ordering::AcqRel, Ordering::Relaxed).is_ok()
+    }
+
     /// Ends a flush. Returns how urgently the item has to be queued again, if at all.
     fn finish(&self) -> Option<Urgency> {
         let (before, after) = self.update(|state| queue_as_wanted(state & !RUNNING));
@@ -139,6 +144,7 @@ impl Default for FlusherConfig {
 #[derive(Debug)]
 pub struct Flusher {
     shared: Arc<Shared>,
+    /// Held by [`Flusher::stop`] and [`Flusher::flush_here`], which therefore exclude each other. Empty once the flusher has stopped.
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -302,14 +308,26 @@ impl Flusher {
         }
     }
 
+    /// Flushes `item` on the calling thread, which saves waking a flusher's thread and being woken by it. If the item is queued or
+    /// running, or another caller is flushing, this only requests a flush.
+    pub fn flush_here<T: Flushable + 'static>(&self, item: &Arc<T>) {
+        let not_stopped = self.threads.try_lock().ok().filter(|threads| !threads.is_empty());
+        if not_stopped.is_none() || !item.flush_state().claim_idle() {
+            return self.request_of(item, Urgency::Now);
+        }
+        if let Some(urgency) = self.shared.flush(&**item) {
+            self.shared.enqueue(Arc::clone(item) as Arc<dyn Flushable>, urgency);
+        }
+    }
+
     /// Flushes everything that is requested by now, without gathering, and ends the threads. Can be called twice and from several
-    /// threads; when called within a `flush`, it does not wait for that one.
+    /// threads; when called within a `flush` on a flusher's thread, it does not wait for that one.
     pub fn stop(&self) {
+        let mut threads = lock(&self.threads);
         let mut queues = lock(&self.shared.queues);
         queues.stopping = true;
         queues.sleeping.drain(..).for_each(|sleeper| sleeper.unpark());
         drop(queues);
-        let mut threads = lock(&self.threads);
         // The last reference to the flusher may be dropped by one of its threads, which then ends by itself.
         let me = thread::current().id();
         for thread in threads.drain(..).filter(|thread| thread.thread().id() != me) {
@@ -352,16 +370,21 @@ impl Shared {
             if !item.flush_state().claim(queued) {
                 continue;
             }
-            self.flushes.fetch_add(1, Ordering::Relaxed);
-            if catch_unwind(AssertUnwindSafe(|| item.flush())).is_err() {
-                self.panics.fetch_add(1, Ordering::Relaxed);
-            }
-            item.flush_state().1.store(self.micros(), Ordering::Relaxed);
-            if let Some(urgency) = item.flush_state().finish() {
+            if let Some(urgency) = self.flush(&*item) {
                 // This thread looks for work next, and wakes others if there is more.
                 drop(self.push(item, urgency));
             }
         }
+    }
+
+    /// Flushes a claimed item. Returns how urgently it has to be queued again, if at all.
+    fn flush(&self, item: &dyn Flushable) -> Option<Urgency> {
+        self.flushes.fetch_add(1, Ordering::Relaxed);
+        if catch_unwind(AssertUnwindSafe(|| item.flush())).is_err() {
+            self.panics.fetch_add(1, Ordering::Relaxed);
+        }
+        item.flush_state().1.store(self.micros(), Ordering::Relaxed);
+        item.flush_state().finish()
     }
 
     fn micros(&self) -> u64 {

@@ -16,6 +16,9 @@ pub const IN_FLIGHT_REQUESTS_MAX: usize = 100;
 /// wait for replies: with acks=all, the more of them wait, the more batches of a partition are synced together.
 pub const IN_FLIGHT_ACKNOWLEDGEMENTS_MAX: usize = 500;
 
+/// A client that has pipelined a request is expected to do so again during this many further requests.
+pub const PIPELINING_REMEMBERED_REQUESTS: usize = 64;
+
 /// `socket.listen.backlog.size`. Kafka's default of 50 overflows when some hundred clients reconnect at the same time, and each one
 /// beyond it waits a second before it tries again.
 pub const LISTEN_BACKLOG: i32 = 1024;

@@ -1,25 +1,30 @@
 //! Runs the group commit of each log directory on threads of its own, so that a slow disk holds up no other.
 
 use std::cell::RefCell;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ottla_partition::Partition;
 use ottla_partition::commit::{GROUP_PARTITIONS_MAX, GroupCommit, LANES, Work};
 use ottla_partition::observers::SyncObserver;
 use ottla_partition::partition::SyncUrgency;
 use ottla_partition::wait::FollowerWakeUps;
+use ottla_storage::directory::SLOW_WRITE;
 use ottla_storage::flusher::{FlushState, Flushable, Flusher, FlusherConfig, Urgency};
 use ottla_storage::journal::{Journal, JournalFormat, JournalLimits};
 use tokio::sync::Notify;
 
 use crate::disks::lock;
 use crate::disks::logs::Logs;
+use crate::disks::slow::blocking;
 
 /// Files of one owner that are synced simultaneously in one directory.
 const SYNCS_OF_ONE_MAX: usize = 2;
 /// How long syncs are gathered that a limit such as `flush.messages` asks for. No client waits for them.
 const FLUSH_GATHER: Duration = Duration::from_millis(10);
+/// How many group commits in a row must have been quick before a request may run one on its own thread.
+const QUICK_GROUPS_MIN: u32 = 32;
 
 pub struct Syncs {
     logs: Arc<Logs>,
@@ -50,6 +55,8 @@ struct DirectorySyncs {
     shared: Flusher,
     lanes: [Arc<JournalJob>; LANES],
     write_back: Arc<JournalJob>,
+    /// How many group commits in a row have taken less than [`SLOW_WRITE`].
+    quick_groups: AtomicU32,
 }
 
 /// The groups of a lane, or without a lane the write-back.
@@ -71,7 +78,16 @@ impl Syncs {
                 };
                 let (lanes, write_back) = (std::array::from_fn(|lane| job(Some(lane))), job(None));
                 let (logs, commit) = (logs.clone(), GroupCommit::new(journal.clone()));
-                DirectorySyncs { place, logs, commit, direct, shared, lanes, write_back }
+                DirectorySyncs {
+                    place,
+                    logs,
+                    commit,
+                    direct,
+                    shared,
+                    lanes,
+                    write_back,
+                    quick_groups: AtomicU32::new(0),
+                }
             }))
         };
         let directories = logs.journals().enumerate().map(start).collect::<std::io::Result<_>>()?;
@@ -153,6 +169,28 @@ impl SyncObserver for Syncs {
 }
 
 impl SyncBatch<'_> {
+    /// Ends the batch, and runs its group commit on this thread if none is running. Another thread serves the other connections
+    /// meanwhile, but the caller's own connection stands still. So this is done only with a single log directory that has been quick
+    /// lately, and only for partitions without in-sync followers: if the disk hangs, the client has no other disk or leader to go to.
+    pub fn sync_here(self) {
+        let [directory] = &self.syncs.directories[..] else { return };
+        if directory.quick_groups.load(Ordering::Relaxed) < QUICK_GROUPS_MIN
+            || self.partitions.borrow().is_empty()
+            || !self.partitions.borrow().iter().all(|partition| partition.is_led_alone())
+        {
+            return;
+        }
+        self.followers.take().wake();
+        let (mut free_lane, mut schedule) = (None, directory.scheduler(Urgency::Now));
+        directory.commit.request(&self.partitions.take(), &mut |work| match work {
+            Work::Group(lane) => free_lane = Some(lane),
+            Work::Alone(_) | Work::WriteBack => schedule(work),
+        });
+        if let Some(lane) = free_lane {
+            blocking(|| directory.shared.flush_here(&directory.lanes[lane]));
+        }
+    }
+
     fn release(&self) {
         self.followers.take().wake();
         let partitions = self.partitions.take();
@@ -200,7 +238,12 @@ impl Flushable for JournalJob {
         let (commit, schedule) = (&directory.commit, &mut directory.scheduler(Urgency::Now));
         if let Some(lane) = self.lane {
             let Some(mut flush) = commit.begin_group(lane, schedule) else { return };
+            let began = Instant::now();
             flush.sync();
+            let in_a_row = directory.quick_groups.load(Ordering::Relaxed).saturating_add(1);
+            directory
+                .quick_groups
+                .store(if began.elapsed() < SLOW_WRITE { in_a_row } else { 0 }, Ordering::Relaxed);
             commit.end_group(lane, flush, schedule);
         } else if let Err(error) = commit.write_back(schedule) {
             directory.logs.handle_failed_write_back(directory.place, &error);

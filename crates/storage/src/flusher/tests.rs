@@ -411,3 +411,22 @@ fn wait_until(condition: impl Fn() -> bool) {
         thread::yield_now();
     }
 }
+
+#[test]
+fn a_request_during_a_flush_on_the_calling_thread_gets_one_more_flush() {
+    let (flusher, (item, begins, leaves)) = (start(1, Duration::ZERO), gated());
+    thread::scope(|scope| {
+        let caller = scope.spawn(|| flusher.flush_here(&item));
+        begins.recv_timeout(DEADLINE).unwrap();
+        // These calls return at once, because the item is running.
+        flusher.flush_here(&item);
+        flusher.flush_here(&item);
+        assert!(!caller.is_finished());
+        leaves.send(()).unwrap();
+        leaves.send(()).unwrap();
+        flusher.stop();
+        assert_eq!(flusher.flush_count(), 2);
+    });
+    flusher.flush_here(&item);
+    assert_eq!(flusher.flush_count(), 2, "a stopped flusher flushes nothing");
+}

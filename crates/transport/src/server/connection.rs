@@ -359,6 +359,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Connection<S> {
     }
 
     fn handle(&mut self, frame: Bytes) -> Result<(), WriteError> {
+        let is_pipelined = self.waiting.len() > 0 || !self.writer.is_idle() || self.reader.is_within_frame();
+        self.registration.info().note_request(is_pipelined);
         match self.service.call(self.registration.info(), frame) {
             Reply::Ready(reply) if self.waiting.len() == 0 => self.writer.push(reply),
             reply => {

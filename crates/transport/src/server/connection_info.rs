@@ -2,6 +2,7 @@
 
 use super::ClientKey;
 use super::memory::MemoryBudget;
+use crate::limits::PIPELINING_REMEMBERED_REQUESTS;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -20,6 +21,8 @@ pub struct ConnectionInfo {
     is_stored_user: AtomicBool,
     is_over: AtomicBool,
     frame_bytes_max: AtomicUsize,
+    /// For how many more requests the client counts as one that pipelines.
+    pipelining_left: AtomicUsize,
     accepted: Instant,
     /// Milliseconds after `accepted` at which the connection is closed; `u64::MAX` for never.
     login_ms_max: AtomicU64,
@@ -42,6 +45,7 @@ impl ConnectionInfo {
             is_stored_user: AtomicBool::new(false),
             is_over: AtomicBool::new(false),
             frame_bytes_max: AtomicUsize::new(usize::MAX),
+            pipelining_left: AtomicUsize::new(0),
             accepted: Instant::now(),
             login_ms_max: AtomicU64::new(u64::MAX),
             muted_until_us: AtomicU64::new(0),
@@ -72,6 +76,18 @@ impl ConnectionInfo {
     /// When it was accepted.
     pub fn connected_at(&self) -> SystemTime {
         self.connected_at
+    }
+
+    /// Whether the client has lately sent a request before it had the response to the previous one.
+    pub fn is_pipelining(&self) -> bool {
+        self.pipelining_left.load(Ordering::Relaxed) > 0
+    }
+
+    /// Called by the connection's task before it passes a request to the service.
+    pub(crate) fn note_request(&self, is_pipelined: bool) {
+        let left = self.pipelining_left.load(Ordering::Relaxed).saturating_sub(1);
+        let left = if is_pipelined { PIPELINING_REMEMBERED_REQUESTS } else { left };
+        self.pipelining_left.store(left, Ordering::Relaxed);
     }
 
     /// Limits the size of the next frames, below the server's own limit; `None` removes the limit. While there is one, the client

@@ -30,6 +30,7 @@ use ottla_protocol::records::{
     BatchHeader, CompressionType, SentBatch, ValidateError, ValidateErrorKind, Validated,
 };
 use ottla_protocol::wire::{Message as _, Records};
+use ottla_storage::directory::SLOW_WRITE;
 use ottla_transport::server::{Answer, ClientKey, ConnectionInfo, Reply};
 
 use crate::api::call::{Call, Delivery};
@@ -158,7 +159,9 @@ pub fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
             return Ok(ProduceReply::refused(&request, response).answer(call, connection));
         }
     };
-    Ok(match handle(state, connection.id(), image, request, call.version, rest) {
+    // A request quota would be charged with the time of the sync.
+    let may_sync_here = !connection.is_pipelining() && call.meter.is_none();
+    Ok(match handle(state, connection.id(), image, request, call.version, rest, may_sync_here) {
         Ok(produced) => produced.answer(call, connection),
         Err(deferred) => {
             let (client, connection) = (connection.client(), connection.clone());
@@ -168,7 +171,8 @@ pub fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
 }
 
 /// Handles Produce up to the append. `image` is the metadata by which the client's rights were checked: newer metadata may contain topics
-/// for which they were not. `rest` completes the response.
+/// for which they were not. `rest` completes the response. With `may_sync_here`, the connection has nothing else to do until it gets
+/// the response; see [`SyncBatch::sync_here`].
 ///
 /// # Errors
 /// The remaining part of the request. Its future must hold back the connection's next requests.
@@ -179,6 +183,7 @@ pub fn handle(
     request: ProduceRequest,
     version: i16,
     rest: Option<ResponseCompletion<ProduceResponse>>,
+    may_sync_here: bool,
 ) -> Result<ProduceReply, Box<DeferredProduce>> {
     let acks = match request.acks {
         // A commit promises that all of the transaction's records are kept.
@@ -216,7 +221,14 @@ pub fn handle(
         }
     }
     match progress.advance(state, CheckMode::Inline(REQUEST_INLINE_BYTES_MAX)) {
-        Ok(()) => Ok(progress.finish(state)),
+        Ok(syncs) => {
+            if may_sync_here && !progress.commits.is_empty() {
+                syncs.sync_here();
+            } else {
+                drop(syncs);
+            }
+            Ok(progress.finish(state))
+        }
         Err(obstacle) => Err(Box::new(DeferredProduce { state: state.clone(), progress, obstacle })),
     }
 }
@@ -247,7 +259,7 @@ impl DeferredProduce {
                     progress.advance(&state, inline)
                 }
             };
-            match advanced {
+            match advanced.map(drop) {
                 Ok(()) => return progress.finish(&state),
                 Err(next) => obstacle = next,
             }
@@ -257,7 +269,11 @@ impl DeferredProduce {
 
 impl ProduceProgress {
     /// Handles the remaining partitions, up to a batch that takes more work than `mode` allows or has yet to wait for a slow disk.
-    fn advance(&mut self, state: &Arc<State>, mut mode: CheckMode) -> Result<(), Obstacle> {
+    /// Returns the syncs that have yet to be requested.
+    fn advance<'a>(&mut self, state: &'a State, mut mode: CheckMode) -> Result<SyncBatch<'a>, Obstacle> {
+        let directory_of = |partition: &Partition| state.partitions.logs.directory_of(partition.key());
+        // A turn at a slow disk also covers the next partitions there while their appends are quick, so that they still share a sync.
+        let mut turn: Option<(Option<usize>, Instant)> = None;
         let syncs = state.partitions.observer.syncs.batch();
         while let Some(topic) = self.request.topic_data.get(self.response.responses.len()) {
             let known = find_topic(state, &self.image, topic, self.version);
@@ -267,10 +283,16 @@ impl ProduceProgress {
                 let done = match find_partition(state, &known, topic, data, now_ms) {
                     Ok((served, partition)) => {
                         let rules = &served.rules;
+                        let covers = |(directory, began): (_, Instant)| {
+                            began.elapsed() < SLOW_WRITE && directory == directory_of(partition)
+                        };
                         let batch = match checked {
-                            Some(batch) => Ok(batch),
+                            Some(batch) => {
+                                turn = Some((directory_of(partition), Instant::now()));
+                                Ok(batch)
+                            }
                             None => match self.check(state, &mut mode, served, &data.records, now_ms)? {
-                                Ok(batch) if partition.is_on_slow_disk() => {
+                                Ok(batch) if partition.is_on_slow_disk() && !turn.is_some_and(covers) => {
                                     self.checked = Some(batch);
                                     return Err(Obstacle::SlowDisk(partition.clone()));
                                 }
@@ -316,7 +338,7 @@ impl ProduceProgress {
                 ..Default::default()
             });
         }
-        Ok(())
+        Ok(syncs)
     }
 
     /// Checks one partition's batch, unless that takes more work than `mode` allows, or a newer state of the schema registry.

@@ -2,6 +2,8 @@
 
 use std::io::ErrorKind;
 use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_protocol::generated::ErrorCode::KafkaStorageError;
 use ottla_protocol::generated::produce::{
@@ -12,6 +14,8 @@ use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation, Survival};
 use ottla_storage::files::{Files as _, Open};
 use ottla_storage::journal;
 
+use crate::tests::hardening::gates::GatedFiles;
+use crate::tests::hardening::slow_disks::write_slowly;
 use crate::tests::hardening::support::{NONE, TestBroker, batch, code, until};
 
 const PARTITIONS: i32 = 40;
@@ -43,6 +47,10 @@ async fn round(broker: &TestBroker) -> Vec<(i16, i64)> {
     answers
 }
 
+fn syncs_since(files: &FaultyFiles, before: usize) -> usize {
+    files.history()[before..].iter().filter(|it| matches!(it, Operation::Sync | Operation::SyncDir)).count()
+}
+
 fn has_journal(files: &FaultyFiles) -> bool {
     journal::exists(&files.list(Path::new("/data")).unwrap())
 }
@@ -65,13 +73,34 @@ async fn a_request_to_many_partitions_shares_a_sync_and_survives_a_crash() {
     for offset in 0..3 {
         assert_eq!(round(&broker).await, [(NONE, offset)]);
     }
-    let is_sync = |operation: &&Operation| matches!(operation, Operation::Sync | Operation::SyncDir);
-    let syncs = files.history()[before..].iter().filter(is_sync).count();
+    let syncs = syncs_since(&files, before);
     assert!(syncs < 20 && has_journal(&files), "{syncs} syncs");
     continues_at(&files, 3).await;
     broker.stop().await;
     assert!(!has_journal(&files));
     continues_at(&files, 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_partitions_of_a_request_still_share_a_sync_after_a_slow_write() {
+    let files = FaultyFiles::new();
+    let gated = GatedFiles::new(files.clone());
+    let settings = ["log.dirs=/data", "metadata.log.dir=/meta"];
+    let broker = TestBroker::start_on(&files, Arc::new(gated.clone()), &settings).await;
+    assert_eq!(
+        (broker.create("t", PARTITIONS, &[]).await, broker.create("slow", 1, &[]).await),
+        (NONE, NONE)
+    );
+    assert_eq!(broker.produce("slow", batch(1), -1).await, (NONE, 0));
+    write_slowly(&broker, &gated, Duration::from_millis(300)).await;
+    assert_eq!(round(&broker).await, [(NONE, 0)]);
+    let before = files.operation_count();
+    for offset in 1..=10 {
+        assert_eq!(round(&broker).await, [(NONE, offset)]);
+    }
+    let syncs = syncs_since(&files, before);
+    assert!(syncs < 50, "{syncs} syncs for ten requests");
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

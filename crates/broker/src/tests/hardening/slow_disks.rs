@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 use std::sync::mpsc::channel;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ottla_broker_replicas::limits::SLOW_DISK_TURNS;
 use ottla_broker_replicas::partitions::replication::connection::{decoded, encoded};
 use ottla_protocol::generated::ApiKey;
-use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use ottla_protocol::generated::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
@@ -20,7 +20,7 @@ use ottla_transport::client::Client;
 
 use crate::tests::copies::{bounds_of, plain};
 use crate::tests::hardening::gates::{Gate, GatedFiles};
-use crate::tests::hardening::support::{DEADLINE, NONE, TestBroker, batch};
+use crate::tests::hardening::support::{DEADLINE, NONE, TestBroker, batch, list_offsets, until};
 
 /// Enough for the turns, and for the broker's own work.
 const BLOCKING_THREADS: usize = 2 * SLOW_DISK_TURNS + 16;
@@ -50,7 +50,7 @@ fn fetch_request() -> Bytes {
 }
 
 /// Has one write take so long that its directory counts as slow.
-async fn write_slowly(broker: &TestBroker, gated: &GatedFiles) {
+pub(super) async fn write_slowly(broker: &TestBroker, gated: &GatedFiles, duration: Duration) {
     gated.close(Gate::Write, SLOW_LOG);
     let gated = gated.clone();
     let disk = std::thread::spawn(move || {
@@ -59,7 +59,7 @@ async fn write_slowly(broker: &TestBroker, gated: &GatedFiles) {
             std::thread::yield_now();
         }
         let reached = Instant::now();
-        while reached.elapsed() < SLOW_WRITE {
+        while reached.elapsed() < duration {
             std::thread::yield_now();
         }
         gated.open();
@@ -88,7 +88,7 @@ fn a_stalled_directory_with_more_clients_than_threads_holds_up_only_them() {
         for _ in 0..4 * BLOCKING_THREADS {
             clients.push(Client::connect(broker.broker.addresses()[0]).await.unwrap());
         }
-        write_slowly(&broker, &gated).await;
+        write_slowly(&broker, &gated, SLOW_WRITE).await;
 
         gated.close(Gate::Write, SLOW_LOG);
         // On a thread of its own: if the runtime is stuck, so are its timers.
@@ -136,7 +136,7 @@ async fn copies_keep_their_order_while_they_wait_for_turns() {
     assert_eq!(broker.produce("slow", batch(1), -1).await, (NONE, 0));
     let copy = broker.create_closed("t", &[]).await;
     copy.append(&broker.client, 0, &[plain(0)]).await;
-    write_slowly(&broker, &gated).await;
+    write_slowly(&broker, &gated, SLOW_WRITE).await;
     let mut pending = Vec::new();
     for offset in 1..20 {
         let body = encoded(&copy.request(offset, &[plain(offset)]), 0).unwrap();
@@ -146,5 +146,29 @@ async fn copies_keep_their_order_while_they_wait_for_turns() {
         let response = decoded(response.await.unwrap(), ApiKey::AppendBatches, 0).unwrap();
         assert_eq!(bounds_of(&response), Ok((0, end, -1)));
     }
+    broker.stop().await;
+}
+
+/// A producer that waits for each response soon has its syncs run on its connection's thread.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_sync_that_suddenly_hangs_delays_only_its_producer() {
+    let files = FaultyFiles::new();
+    let gated = GatedFiles::new(files.clone());
+    let settings = ["log.dirs=/data", "metadata.log.dir=/meta"];
+    let broker = TestBroker::start_on(&files, Arc::new(gated.clone()), &settings).await;
+    assert_eq!(broker.create("slow", 1, &[]).await, NONE);
+    for offset in 0..200 {
+        assert_eq!(broker.produce("slow", batch(1), -1).await, (NONE, offset));
+    }
+    gated.close(Gate::Sync, "/data/");
+    let written = broker.client.send(ApiKey::Produce, VERSION, &produce_request(1)).await.unwrap();
+    until("the sync", || async { gated.is_reached() }).await;
+    let other = Client::connect(broker.broker.addresses()[0]).await.unwrap();
+    assert_eq!(list_offsets(&other, "slow", -2).await.offset, 0);
+    let fetched = other.send(ApiKey::Fetch, VERSION, &fetch_request()).await.unwrap().await.unwrap();
+    let fetched: FetchResponse = decoded(fetched, ApiKey::Fetch, VERSION).unwrap();
+    assert_eq!(fetched.responses[0].partitions[0].high_watermark, 200, "the sync still hangs");
+    gated.open();
+    assert_eq!(base_offset(written.await.unwrap()), 200);
     broker.stop().await;
 }
