@@ -81,7 +81,7 @@ pub const OBSERVED_GROUPS_MAX: usize = 16;
 
 pub const OBSERVED_REFUSALS_MAX: usize = 64;
 
-pub(crate) const OBSERVED_POSITIONS_MAX: usize = 8192;
+pub const OBSERVED_POSITIONS_MAX: usize = 8192;
 
 /// How often the positions of a connection's fetches are noted.
 pub const FETCH_SAMPLE_PERIOD: Duration = Duration::from_secs(1);

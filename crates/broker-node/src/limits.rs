@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Memory for the fetch sessions of all consumers together: enough for over a million partitions. Beyond it, consumers are served without a
+/// Memory for the fetch sessions of all consumers together: enough for half a million partitions. Beyond it, consumers are served without a
 /// session. Grows with `queued.max.request.bytes`.
 pub const FETCH_SESSIONS_BYTES_MAX: usize = 128 * 1024 * 1024;
 

@@ -92,9 +92,9 @@ impl Topic {
                 index: partition.partition_index,
                 leader: (partition.leader_id >= 0).then_some(partition.leader_id),
                 leader_epoch: partition.leader_epoch,
-                replicas: partition.replica_nodes.clone(),
-                in_sync_replicas: partition.isr_nodes.clone(),
-                offline_replicas: partition.offline_replicas.clone(),
+                replicas: partition.replica_nodes.to_vec(),
+                in_sync_replicas: partition.isr_nodes.to_vec(),
+                offline_replicas: partition.offline_replicas.to_vec(),
             })
             .collect();
         partitions.sort_by_key(|partition| partition.index);

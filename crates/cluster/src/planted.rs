@@ -7,6 +7,8 @@
 pub enum Bug {
     /// A follower truncates to its high watermark instead of to where the logs diverge.
     TruncateToHighWatermark,
+    /// A partition that is on the ready list of a fetch session already does not wake the fetch.
+    WakeUpLost,
     /// A new leader treats its whole log as committed.
     WatermarkOnLeaderChange,
     /// A follower is proposed for the ISR before it has caught up.

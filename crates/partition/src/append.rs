@@ -222,7 +222,7 @@ impl Partition {
     /// [`Partition::commit_log_end`]. With followers that wait would have no bound; there, as in Kafka, acks=1 does not make a record visible.
     #[must_use]
     pub fn hides_acknowledged(&self) -> bool {
-        self.lock().core.hides_acknowledged()
+        self.hides_unsynced() && self.lock().core.hides_acknowledged()
     }
 
     /// Where records count only on disk, has what is only in memory synced immediately, and returns a future that is ready when everything that

@@ -2,7 +2,7 @@
 
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, LockResult, Mutex, MutexGuard, TryLockError};
+use std::sync::{Arc, LockResult, Mutex, MutexGuard, PoisonError, TryLockError};
 
 use ottla_protocol::ids::Offset;
 
@@ -12,6 +12,7 @@ use crate::invariants::{ARE_CHECKED, Before};
 use crate::observers::SyncObserver;
 use crate::partition::{Inner, Partition, SyncUrgency};
 use crate::replica_core::ReplicaCore;
+use crate::view::View;
 
 /// Copies of facts that the lock guards, for those who must not wait for it. They change only while it is held.
 #[derive(Default)]
@@ -26,6 +27,8 @@ pub(crate) struct Published {
     is_open: AtomicBool,
     log_start: AtomicI64,
     high_watermark: AtomicI64,
+    /// A leaf among the locks, held only to copy the view.
+    view: Mutex<Option<View>>,
 }
 
 impl Published {
@@ -33,7 +36,18 @@ impl Published {
         self.led_since_ms.store(now_ms, Ordering::Relaxed);
     }
 
+    pub(crate) fn view(&self) -> Option<View> {
+        *self.view.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn update(&self, inner: &mut Inner) {
+        let view = View::of(inner);
+        if view != inner.view {
+            // Sessions are marked first, so that a client that has seen the new view also finds the change in its next fetch.
+            inner.core.waiters.mark_sessions();
+            inner.view = view;
+            *self.view.lock().unwrap_or_else(PoisonError::into_inner) = view;
+        }
         self.is_stale_leader.store(inner.core.replica.is_stale_leader(), Ordering::Release);
         self.is_closed_by_damage.store(inner.core.slot.is_closed_by_damage(), Ordering::Release);
         let log_start = inner.core.slot.log().map(|log| log.log_start_offset().0);

@@ -44,6 +44,7 @@ pub mod tiered;
 mod tombstones;
 pub mod transactions;
 mod unsynced;
+mod view;
 pub mod wait;
 mod writing;
 

@@ -1,6 +1,7 @@
 //! The partition itself: the state behind its lock, and how it is led, configured and closed.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use ottla_cluster::replica::{CompactionProgress, Durability, Leadership, Progress, Replica};
@@ -27,10 +28,11 @@ use crate::state_lock::StateLock;
 use crate::tiered::{TieredLog, Tiering};
 use crate::transactions::RecentMarkers;
 use crate::unsynced::Unsynced;
+use crate::view::View;
 use crate::wait::PartitionWaiters;
 
 /// Identifies a partition.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartitionKey {
     /// The topic's name.
     pub topic: Arc<str>,
@@ -38,6 +40,13 @@ pub struct PartitionKey {
     pub topic_id: Uuid,
     /// Index of the partition in its topic.
     pub index: i32,
+}
+
+/// The name is left out, because the topic's id determines it.
+impl Hash for PartitionKey {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u128(u128::from_ne_bytes(self.topic_id.0) ^ u128::from(self.index.cast_unsigned()));
+    }
 }
 
 impl fmt::Display for PartitionKey {
@@ -126,6 +135,8 @@ pub struct Partition {
 /// What the lock guards.
 pub(crate) struct Inner {
     pub(crate) core: ReplicaCore,
+    /// The view that was last published.
+    pub(crate) view: Option<View>,
     pub(crate) copy: CopyStatus,
     /// Where the leader's log begins, by its last answer in the leadership that this replica follows.
     pub(crate) leaders_start: Offset,
@@ -173,6 +184,7 @@ impl Partition {
                 settings,
                 unsynced: Unsynced::default(),
             },
+            view: None,
             copy: CopyStatus::default(),
             leaders_start: Offset(0),
             refused: RefusedBatches::default(),

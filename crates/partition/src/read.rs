@@ -197,6 +197,9 @@ impl Partition {
         now_ms: i64,
         until: Until,
     ) -> Result<Read, PartitionError> {
+        if let Some(read) = self.read_at_end(source, from, until) {
+            return Ok(read);
+        }
         let read = self.read_from_first_records(syncs, from, limits, source, now_ms, until);
         match source {
             ReadFrom::Follower(_) => self.answer_as_follower(from, read),
@@ -318,7 +321,7 @@ impl Partition {
         }
     }
 
-    /// Bounds of the log.
+    /// Bounds of the log. They are read without the lock if the log is open and serves this reader.
     ///
     /// # Errors
     /// Not the leader, another epoch, a failed log.
@@ -328,23 +331,13 @@ impl Partition {
         now_ms: i64,
     ) -> Result<Bounds, PartitionError> {
         let source = source.into();
+        if let Some(view) = self.context().published.view().filter(|view| view.serves(source)) {
+            return Ok(view.bounds);
+        }
         let mut inner = self.lock();
         let epoch = inner.core.check_source(source)?;
-        let (log, replica) = self.state().log_and_replica(&mut inner, now_ms)?;
-        let (local_start_offset, high_watermark) = (log.start_offset(), replica.high_watermark());
-        let is_settled = replica.is_high_watermark_settled();
-        let start_epoch = log.epochs().epoch_at(local_start_offset).unwrap_or(epoch);
-        let last_stable_offset = log.last_stable_offset(high_watermark);
-        Ok(Bounds {
-            log_start_offset: log.log_start_offset(),
-            local_start_offset,
-            tier: inner.tier(),
-            high_watermark,
-            last_stable_offset,
-            epoch,
-            start_epoch,
-            is_settled,
-        })
+        self.state().log(&mut inner, now_ms)?;
+        Ok(inner.bounds(epoch).expect("the log is open"))
     }
 
     /// Runs `f` on a consistent view of the log and the high watermark, if the log is open.

@@ -1,9 +1,14 @@
-//! Fetch sessions between a follower and a leader: which partitions a request names, and which ones an answer contains. Both ends use
-//! Fetch as Kafka does (sessions of KIP-227, topics by id), with two additions. A request that arrives while the previous one is still
-//! parked ends that one's wait immediately. And an answer contains the bounds of a log only if they are new to the follower.
+//! Fetch sessions (KIP-227): which partitions a request names, which ones are read for it, and when it is answered. The sessions of
+//! followers, consumers and share consumers all keep their partitions in [`partitions::SessionPartitions`].
+//!
+//! A follower and its leader use Fetch as Kafka does, with two additions. A request that arrives while the previous one is still parked
+//! ends that one's wait immediately. And a response contains the bounds of a log only if they are new to the follower.
 
+pub mod consumer;
+pub mod fetch_wait;
 pub mod follower;
 pub mod leader;
+pub mod partitions;
 pub mod throttle;
 
 use ottla_protocol::ids::Uuid;

@@ -5,16 +5,21 @@ use std::future::poll_fn;
 use std::sync::{Arc, Mutex, Weak};
 use std::task::{Poll, Waker};
 
+use ottla_cluster::planted::{Bug, planted};
 use ottla_protocol::ids::Offset;
 
-/// One parked request. It may wait for many partitions; the first that changes wakes it.
+/// One parked request. It may wait for many partitions; the first that changes wakes it. A waiter can also stand for one idle
+/// partition of a fetch session, and then outlives the session's requests.
 #[derive(Debug, Default)]
 pub struct Waiter {
     state: Mutex<WaiterState>,
+    /// The session's ready list, and the partition's number in the session.
+    session: Option<(Arc<ReadyList>, u32)>,
 }
 
 #[derive(Debug, Default)]
 struct WaiterState {
+    /// For a session's waiter: whether its number has been put on the ready list.
     woken: bool,
     waker: Option<Waker>,
 }
@@ -26,8 +31,29 @@ impl Waiter {
         Arc::default()
     }
 
+    pub(crate) fn of_session(ready_list: Arc<ReadyList>, number: u32) -> Arc<Self> {
+        Arc::new(Self { state: Mutex::default(), session: Some((ready_list, number)) })
+    }
+
+    /// Has a session read the partition in its next pass, without waking it. Returns false if there was nothing to do.
+    fn mark(&self) -> bool {
+        let Some((ready_list, number)) = &self.session else { return false };
+        let mut state = self.lock();
+        let is_first = !std::mem::replace(&mut state.woken, true);
+        if is_first {
+            ready_list.lock().ready.push(*number);
+        }
+        is_first
+    }
+
     /// Wakes the request.
     pub fn wake(&self) {
+        if let Some((ready_list, _)) = &self.session {
+            if self.mark() || !planted(Bug::WakeUpLost) {
+                ready_list.wake();
+            }
+            return;
+        }
         let waker = {
             let mut state = self.lock();
             state.woken = true;
@@ -82,13 +108,14 @@ impl Waiters {
         self.entries.push((beyond, Arc::downgrade(waiter)));
     }
 
-    /// Moves the waiters for an offset below `reached` to `released`.
+    /// Moves the waiters for an offset below `reached` to `released`. Sessions are marked at once: a producer may learn of a commit,
+    /// and send a fetch that does not wait, before all waiters have been woken.
     fn release_below(&mut self, reached: Offset, released: &mut Released) {
         self.entries.retain(|(beyond, waiter)| {
             if *beyond >= reached {
                 return true;
             }
-            released.waiters.extend(waiter.upgrade());
+            released.waiters.extend(waiter.upgrade().inspect(|waiter| _ = waiter.mark()));
             false
         });
     }
@@ -99,7 +126,7 @@ impl Waiters {
     }
 }
 
-/// What a follower's parked fetch waits on: many partitions, each with a number in the follower's session.
+/// What the parked fetch of a session waits on: many partitions, each with a number in the session.
 #[derive(Debug, Default)]
 pub struct ReadyList {
     state: Mutex<ReadyListState>,
@@ -139,18 +166,19 @@ impl ReadyList {
         std::mem::take(&mut self.lock().ready)
     }
 
-    /// Takes the numbers that were put in since the last call, if there are any or the fetch was woken. Otherwise `waker` is called
-    /// when that happens.
-    pub fn poll_take(&self, waker: &Waker) -> Option<Vec<u32>> {
+    /// Returns whether there are numbers to take or the fetch was woken, and resets the latter. If not, `waker` is called at the next
+    /// wake.
+    pub fn poll_ready(&self, waker: &Waker) -> bool {
         let mut state = self.lock();
         if std::mem::take(&mut state.woken) || !state.ready.is_empty() {
-            return Some(std::mem::take(&mut state.ready));
+            state.waker = None;
+            return true;
         }
         match &mut state.waker {
             Some(old) => old.clone_from(waker),
             slot @ None => *slot = Some(waker.clone()),
         }
-        None
+        false
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, ReadyListState> {
@@ -280,6 +308,13 @@ impl PartitionWaiters {
     /// Whether [`Self::release_ended`] would release any.
     pub(crate) fn awaits_end_below(&self, end: Offset) -> bool {
         self.ends.entries.iter().any(|(beyond, ..)| *beyond < end)
+    }
+
+    /// Has all sessions that watch the partition read it again, without waking them.
+    pub(crate) fn mark_sessions(&self) {
+        for waiter in self.commits.entries.iter().filter_map(|(_, waiter)| waiter.upgrade()) {
+            waiter.mark();
+        }
     }
 
     /// Takes the released waiters, which the caller wakes.

@@ -44,6 +44,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Storage(storage::Bug::StaleFrameReplayed), 6),
             (Storage(storage::Bug::AckBeforeJournalSync), 0),
             (Cluster(cluster::Bug::TruncateToHighWatermark), 0),
+            (Cluster(cluster::Bug::WakeUpLost), 0),
             (Cluster(cluster::Bug::WatermarkOnLeaderChange), 1),
             (Cluster(cluster::Bug::JoinsBehind), 2),
             (Cluster(cluster::Bug::ReportBeforeMatch), 4),

@@ -85,6 +85,7 @@ fn field(line: &Line<'_>) -> Result<Field> {
         ignorable: false,
         key: false,
         quoted: false,
+        short: false,
         domain: None,
         never_flexible: false,
         from: None,
@@ -106,6 +107,7 @@ fn field(line: &Line<'_>) -> Result<Field> {
             Some(("flexible", "none")) => field.never_flexible = true,
             None if *attribute == "ignorable" => field.ignorable = true,
             None if *attribute == "key" => field.key = true,
+            None if *attribute == "short" && array => field.short = true,
             None if *attribute == "quoted" => field.quoted = true,
             _ => bail!("unknown attribute {attribute}"),
         }

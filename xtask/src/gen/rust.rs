@@ -299,7 +299,8 @@ impl Context<'_> {
                 Type::Struct(name) => format!("|r| {name}::read(r, version)"),
                 other => format!("Reader::{}", method(other)),
             };
-            return format!("r.{prefix}array({min}, {element})");
+            let conversion = if f.short { ".into()" } else { "" };
+            return format!("r.{prefix}array({min}, {element}){conversion}");
         }
         match &f.ty {
             Type::Struct(name) if nullable => format!("r.nullable_struct(|r| {name}::read(r, version))"),
@@ -525,6 +526,10 @@ fn method(ty: &Type) -> &'static str {
     }
 }
 
+fn array_type(f: &Field) -> &'static str {
+    if f.short { "crate::wire::ShortArray" } else { "Vec" }
+}
+
 fn rust_type(f: &Field) -> String {
     let inner = match &f.ty {
         Type::Uuid => "Uuid".to_owned(),
@@ -534,7 +539,7 @@ fn rust_type(f: &Field) -> String {
         Type::Struct(name) => name.clone(),
         other => method(other).to_owned(),
     };
-    let inner = if f.array { format!("Vec<{inner}>") } else { inner };
+    let inner = if f.array { format!("{}<{inner}>", array_type(f)) } else { inner };
     if f.nullable.is_some() && (f.array || f.ty != Type::Records) {
         format!("Option<{inner}>")
     } else {
@@ -573,7 +578,7 @@ fn plain_default(f: &Field) -> String {
         return "None".to_owned();
     }
     if f.array {
-        return "Vec::new()".to_owned();
+        return format!("{}::new()", array_type(f));
     }
     match &f.ty {
         Type::Bool => "false".to_owned(),

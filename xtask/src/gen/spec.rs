@@ -103,6 +103,8 @@ pub struct Field {
     pub key: bool,
     /// An error code that another request has got.
     pub quoted: bool,
+    /// An array that usually has few elements.
+    pub short: bool,
     pub domain: Option<String>,
     /// Encoded in the classic form even in flexible versions (the client id of the request header).
     pub never_flexible: bool,

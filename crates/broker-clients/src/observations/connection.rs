@@ -212,8 +212,8 @@ impl Connection {
         count_max: usize,
         now: Instant,
     ) -> Option<&mut Position> {
-        if !self.positions.contains_key(partition)
-            && self.positions.len() < count_max
+        if self.positions.len() < count_max
+            && !self.positions.contains_key(partition)
             && self.reserve(POSITION_BYTES)
         {
             self.positions.insert(partition.clone(), Position::default());

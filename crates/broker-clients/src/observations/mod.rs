@@ -74,9 +74,12 @@ impl Observations {
         self.change(id, |connection| connection.sample(sample));
     }
 
-    /// Notes the answer to a request for the end of a partition.
-    pub fn listed_end(&self, id: u64, partition: &PartitionKey, end: Offset) {
-        self.change(id, |connection| connection.listed_end(partition, end, Instant::now()));
+    /// Notes the answer to a request for the ends of partitions.
+    pub fn listed_ends(&self, id: u64, ends: &[(&PartitionKey, Offset)]) {
+        let now = Instant::now();
+        self.change(id, |connection| {
+            ends.iter().for_each(|(key, end)| connection.listed_end(key, *end, now))
+        });
     }
 
     pub fn software(&self, id: u64, name: &str, version: &str) {

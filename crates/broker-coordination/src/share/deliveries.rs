@@ -51,7 +51,7 @@ struct Inner {
     memory: Reservation,
     /// Whether `memory` covers the machine.
     may_grow: bool,
-    /// Fetches that found nothing.
+    /// Fetches that found nothing, and sessions in which it is idle.
     waiters: Vec<Weak<Waiter>>,
     storing: storing::Progress,
 }
@@ -153,6 +153,20 @@ impl Deliveries {
         inner.add_waiter(wanted.waiter);
         self.reader(wanted.settings).watch(wanted.pass, Offset(from), read.high_watermark, wanted.waiter);
         Ok(if read.has_more { usize::MAX } else { slice.len_bytes() })
+    }
+
+    /// Registers a session's waiter if all records of the log have been delivered and none is delayed. The session then need not look
+    /// at this share partition until the waiter has put it on the ready list.
+    pub fn watch_idle(&self, settings: &ShareSettings, waiter: &Arc<Waiter>) -> bool {
+        let (mut inner, reader) = (self.lock(), self.reader(settings));
+        let is_steady = inner.may_grow && !inner.storing.is_read_wanted();
+        let machine =
+            inner.machine.as_ref().filter(|machine| is_steady && machine.next_due_ms(settings).is_none());
+        let Some(from) = machine.and_then(|machine| machine.next_offset(settings, true)) else {
+            return false;
+        };
+        inner.add_waiter(waiter);
+        self.partition.watch_idle(reader.source, Offset(from), reader.until(), waiter).is_some()
     }
 
     fn reader(&self, settings: &ShareSettings) -> LogReader<'_> {

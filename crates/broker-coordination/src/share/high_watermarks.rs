@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_broker_clients::clock::now_ms;
 use ottla_broker_replicas::partitions::Partitions;
 use ottla_broker_replicas::partitions::reading::LogReader;
 use ottla_protocol::generated::list_offsets::{
@@ -52,7 +53,7 @@ impl HighWatermarks {
                 let partition = self.partitions.partition_by_name(&image, &name, index).ok();
                 let source = LeaderEpoch::NONE.into();
                 let bounds = partition.and_then(|it| {
-                    LogReader { partition: &it, source, is_read_committed: false }.bounds().ok()
+                    LogReader { partition: &it, source, is_read_committed: false }.bounds(now_ms()).ok()
                 });
                 found.extend(bounds.filter(|it| it.is_settled).map(|it| ((name, index), Some(it.end.0))));
             } else if leader.0 >= 0 {

@@ -8,6 +8,8 @@ use ottla_broker_clients::admission::budget::{Budget, Reservation};
 use ottla_broker_clients::metrics::Metrics;
 use ottla_broker_clients::metrics::budgets::Limit;
 use ottla_broker_clients::metrics::refusals::BudgetKind;
+use ottla_cluster::share::settings::ShareSettings;
+use ottla_partition::sessions::partitions::SessionPartitions;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;
@@ -27,9 +29,27 @@ pub struct Member {
     pub group_id: Str,
     pub id: Str,
     is_gone: AtomicBool,
+    watched: Mutex<Option<Watched>>,
+}
+
+/// What one fetch of a session leaves to the next: which partitions are idle, and under which circumstances they were found so.
+#[derive(Debug)]
+pub struct Watched {
+    pub partitions: SessionPartitions<PartitionId, ()>,
+    /// The session's set of partitions, which is replaced when it changes.
+    pub of: Arc<BTreeSet<PartitionId>>,
+    pub settings: Arc<ShareSettings>,
+    pub image_index: i64,
+    /// Without memory, no partition becomes idle.
+    pub memory: Option<Reservation>,
 }
 
 impl Member {
+    /// A fetch takes the value when it begins, and puts it back when it ends.
+    pub fn swap_watched(&self, watched: Option<Watched>) -> Option<Watched> {
+        std::mem::replace(&mut self.watched.lock().expect("a swap does not panic"), watched)
+    }
+
     /// Whether its session has ended. This is set before its locks are released, so that a fetch that still waits takes no new ones.
     pub fn is_gone(&self) -> bool {
         self.is_gone.load(Ordering::SeqCst)
@@ -151,6 +171,7 @@ impl ShareSessions {
                 group_id: group_id.detached(),
                 id: member_id.detached(),
                 is_gone: AtomicBool::new(false),
+                watched: Mutex::default(),
             }),
             connection_id: connection.id(),
             next_epoch: OPENING_EPOCH,

@@ -83,9 +83,16 @@ impl ControllerClient {
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER if another broker may lead.
     pub fn check_ends(&self, partition: &Partition) -> Result<(), ErrorCode> {
-        // In a separate statement, so that the image is not borrowed while waiting for the partition.
-        let may_be_deposed = self.lifecycle.may_be_deposed(&self.image.borrow());
-        if may_be_deposed && !partition.is_led_alone() { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(()) }
+        if self.may_be_deposed() && !partition.is_led_alone() {
+            Err(ErrorCode::NotLeaderOrFollower)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// See [`Lifecycle::may_be_deposed`].
+    pub fn may_be_deposed(&self) -> bool {
+        self.lifecycle.may_be_deposed(&self.image.borrow())
     }
 
     /// See [`Lifecycle::confirm_leadership`].

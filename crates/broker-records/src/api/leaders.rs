@@ -10,51 +10,87 @@ use ottla_cluster::image::{MetadataImage, PartitionImage, TopicImage};
 use ottla_cluster::replica::Following;
 use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::metadata::MetadataResponsePartition;
 use ottla_protocol::ids::{BrokerId, Uuid};
+use ottla_protocol::wire::ShortArray;
 
 use crate::api::state::{NodeEndpoint, State};
 
-/// The leader of a partition as metadata responses show it.
-pub struct LeaderView {
-    /// LEADER_NOT_AVAILABLE if there is none.
-    pub code: ErrorCode,
-    /// The leader, -1 for none.
-    pub id: i32,
-    /// Replicas that cannot serve: their broker is fenced or unregistered, or their log cannot be used.
-    pub offline: Vec<i32>,
+/// Describes partitions as the metadata responses of this broker show them at one moment.
+pub struct LeaderView<'a> {
+    image: &'a MetadataImage,
+    own: BrokerId,
+    lost: Vec<BrokerId>,
 }
 
-impl LeaderView {
+impl<'a> LeaderView<'a> {
+    #[must_use]
+    pub fn new(state: &State, image: &'a MetadataImage) -> Self {
+        Self {
+            image,
+            own: BrokerId(state.config.node_id),
+            lost: state.partitions.observer.outbox.lost(Instant::now()),
+        }
+    }
+
     /// `served` is this broker's side of the topic. If the leader's log is known to have failed, no leader is shown.
     #[must_use]
-    pub fn new(
-        state: &State,
-        image: &MetadataImage,
+    pub fn partition(
+        &self,
         served: Option<&ServedTopic>,
         index: i32,
         partition: &PartitionImage,
-    ) -> Self {
-        let own = state.config.node_id;
+    ) -> MetadataResponsePartition {
         let replica = served.and_then(|served| served.partition(index).ok());
-        let is_offline = partition.is_leader_offline || is_gone(state, partition.leader, replica);
-        let id = if is_offline { -1 } else { partition.leader.0 };
-        let code = if id < 0 { ErrorCode::LeaderNotAvailable } else { ErrorCode::None };
-        let mut offline: Vec<i32> = image.offline_replicas(partition).map(|id| id.0).collect();
-        if replica.is_some_and(|replica| replica.has_failed()) && !offline.contains(&own) {
-            offline.push(own);
+        let is_offline = partition.is_leader_offline || self.is_gone(partition.leader, replica);
+        let leader_id = if is_offline { -1 } else { partition.leader.0 };
+        let mut offline_replicas: ShortArray<i32> =
+            self.image.offline_replicas(partition).map(|id| id.0).collect();
+        if replica.is_some_and(|replica| replica.has_failed()) && !offline_replicas.contains(&self.own.0) {
+            offline_replicas.push(self.own.0);
         }
-        Self { code, id, offline }
+        MetadataResponsePartition {
+            error_code: if leader_id < 0 { ErrorCode::LeaderNotAvailable.code() } else { 0 },
+            partition_index: index,
+            leader_id,
+            leader_epoch: partition.leader_epoch.0,
+            replica_nodes: partition.replicas.iter().map(|id| id.0).collect(),
+            isr_nodes: partition.isr.iter().map(|id| id.0).collect(),
+            offline_replicas,
+            ..Default::default()
+        }
     }
-}
 
-/// Whether a leader cannot serve, as far as this broker knows. `replica` is this broker's replica of the partition. A broker that was lost
-/// just now counts: clients without a leader retry soon, while those that are sent to a dead broker lose a second or two. The controller
-/// needs half a second to notice a death, and librdkafka then asks again only after a second.
-fn is_gone(state: &State, leader: BrokerId, replica: Option<&Arc<Partition>>) -> bool {
-    if leader.0 == state.config.node_id {
-        replica.is_some_and(|replica| replica.has_failed() || replica.is_stale_leader())
-    } else {
-        state.partitions.observer.outbox.is_lost(leader, Instant::now())
+    /// All partitions of a topic. A leader that is not among `brokers`, which are sorted by id, is replaced by the error `unreachable`.
+    /// That happens while a listener is added to one broker after the other.
+    #[must_use]
+    pub fn partitions(
+        &self,
+        served: Option<&ServedTopic>,
+        topic: &TopicImage,
+        brokers: &[NodeEndpoint],
+        unreachable: ErrorCode,
+    ) -> Vec<MetadataResponsePartition> {
+        let describe = |(index, partition): (i32, &Arc<PartitionImage>)| {
+            let mut described = self.partition(served, index, partition);
+            let leader = described.leader_id;
+            if leader >= 0 && brokers.binary_search_by_key(&leader, |broker| broker.id.0).is_err() {
+                (described.leader_id, described.error_code) = (-1, unreachable.code());
+            }
+            described
+        };
+        (0..).zip(&topic.partitions).map(describe).collect()
+    }
+
+    /// Whether a leader cannot serve, as far as this broker knows. `replica` is this broker's replica of the partition. A broker that was
+    /// lost just now counts: clients without a leader retry soon, while those that are sent to a dead broker lose a second or two. The
+    /// controller needs half a second to notice a death, and librdkafka then asks again only after a second.
+    fn is_gone(&self, leader: BrokerId, replica: Option<&Arc<Partition>>) -> bool {
+        if leader == self.own {
+            replica.is_some_and(|replica| replica.has_failed() || replica.is_stale_leader())
+        } else {
+            self.lost.contains(&leader)
+        }
     }
 }
 
@@ -93,7 +129,7 @@ impl<'a> CurrentLeaders<'a> {
         let led = known.unwrap_or(Following { leader: partition.leader, epoch: partition.leader_epoch });
         // This broker has refused because another one leads or may lead, so it does not send clients back to itself.
         let is_own = led.leader.0 == self.state.config.node_id;
-        if is_elsewhere && is_own || is_gone(self.state, led.leader, replica) {
+        if is_elsewhere && is_own || LeaderView::new(self.state, self.image).is_gone(led.leader, replica) {
             return None;
         }
         if let Entry::Vacant(place) = self.nodes.entry(led.leader) {

@@ -136,10 +136,11 @@ impl Outbox {
         lock(&self.lost).remove(&leader);
     }
 
-    /// Whether contact with a leader was lost a moment ago.
+    /// The leaders with which contact was lost a moment ago.
     #[must_use]
-    pub fn is_lost(&self, leader: BrokerId, now: Instant) -> bool {
-        lock(&self.lost).get(&leader).is_some_and(|since| now.saturating_duration_since(*since) < LOST_MAX)
+    pub fn lost(&self, now: Instant) -> Vec<BrokerId> {
+        let is_recent = |since: &Instant| now.saturating_duration_since(*since) < LOST_MAX;
+        lock(&self.lost).iter().filter(|(_, since)| is_recent(since)).map(|(leader, _)| *leader).collect()
     }
 
     /// Notified when there are reports for `leader`.
@@ -182,15 +183,15 @@ mod tests {
     #[test]
     fn a_leader_is_lost_until_it_is_found_or_the_controller_must_know_better() {
         let (outbox, leader, now) = (Outbox::default(), BrokerId(1), Instant::now());
-        assert!(!outbox.is_lost(leader, now));
+        assert!(!outbox.lost(now).contains(&leader));
         outbox.note_lost(leader, now);
         // Another failed attempt does not prolong it.
         outbox.note_lost(leader, now + LOST_MAX / 2);
-        assert!(outbox.is_lost(leader, now + LOST_MAX / 2));
-        assert!(!outbox.is_lost(BrokerId(2), now));
-        assert!(!outbox.is_lost(leader, now + LOST_MAX));
+        assert!(outbox.lost(now + LOST_MAX / 2).contains(&leader));
+        assert!(!outbox.lost(now).contains(&BrokerId(2)));
+        assert!(!outbox.lost(now + LOST_MAX).contains(&leader));
         outbox.note_found(leader);
         outbox.note_lost(leader, now + LOST_MAX);
-        assert!(outbox.is_lost(leader, now + LOST_MAX));
+        assert!(outbox.lost(now + LOST_MAX).contains(&leader));
     }
 }

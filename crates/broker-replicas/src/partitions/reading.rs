@@ -124,8 +124,12 @@ impl ReadPass<'_> {
 }
 
 impl LogReader<'_> {
-    pub fn bounds(self) -> Result<LogBounds, PartitionError> {
-        let local = self.partition.bounds(self.source, now_ms())?;
+    pub fn until(self) -> Until {
+        if self.is_read_committed { Until::LastStableOffset } else { Until::HighWatermark }
+    }
+
+    pub fn bounds(self, now_ms: i64) -> Result<LogBounds, PartitionError> {
+        let local = self.partition.bounds(self.source, now_ms)?;
         let end = if self.is_read_committed { local.last_stable_offset } else { local.high_watermark };
         Ok(LogBounds {
             log_start: local.log_start_offset,
@@ -145,7 +149,6 @@ impl LogReader<'_> {
         from: Offset,
         limits: ReadLimits,
     ) -> Result<(Read, Option<Awaited>), PartitionError> {
-        let local_until = if self.is_read_committed { Until::LastStableOffset } else { Until::HighWatermark };
         let (mut local_from, mut last_empty) = (from, None);
         loop {
             let local = self.partition.read_in(
@@ -154,7 +157,7 @@ impl LogReader<'_> {
                 limits,
                 self.source,
                 pass.now_ms,
-                local_until,
+                self.until(),
             );
             let Err(PartitionError::Tiered {
                 log_start,

@@ -7,6 +7,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, RwLock};
 
+use ottla_broker_clients::clock::now_ms;
 use ottla_broker_coordination::share::batches::read_exact;
 use ottla_broker_replicas::disks::slow::blocking;
 use ottla_broker_replicas::partitions::reading::LogReader;
@@ -328,7 +329,7 @@ impl SchemaRegistry {
 
     /// Where the committed records begin and end, if no other leader can have acknowledged more.
     fn bounds(&self, partition: &Arc<Partition>) -> Result<(Offset, Offset), ErrorCode> {
-        let bounds = reader(partition).bounds().map_err(|error| error.code())?;
+        let bounds = reader(partition).bounds(now_ms()).map_err(|error| error.code())?;
         self.controller.check_ends(partition)?;
         if bounds.is_settled {
             Ok((bounds.log_start, bounds.end))

@@ -4,7 +4,7 @@
 use ottla_broker_coordination::limits::REQUEST_BYTES_INLINE_MAX;
 use ottla_broker_records::api::call::Call;
 use ottla_broker_records::api::records::{
-    fetch, produce, produce_old, report_durable, share_acknowledge, share_fetch,
+    fetch, list_offsets, produce, produce_old, report_durable, share_acknowledge, share_fetch,
 };
 use ottla_broker_records::api::routes::{Api, Long, Observed, Overlaps, Routes, row};
 use ottla_cluster::acl::Operation::{
@@ -53,7 +53,7 @@ const TABLE: &[Api] = &[
     row(ApiKey::ShareAcknowledge, &[(Group, Read), (Topic, Read)], LARGE, share_acknowledge::serve),
     // It must not wait, because it releases acknowledgements. Followers send it behind their waiting Fetch.
     row(ApiKey::ReportDurable, &[(Cluster, ClusterAction)], Never, report_durable::serve).observed(Nothing).overlaps(AnyApi),
-    row(ApiKey::ListOffsets, &[(Topic, Describe)], LARGE, records::list_offsets::serve),
+    row(ApiKey::ListOffsets, &[(Topic, Describe)], LARGE, |raw| raw.respond(list_offsets::handle)),
     row(ApiKey::Metadata, &[(Topic, Describe), (Topic, Create), (Cluster, Create), (Cluster, Describe)],
         IfLargeOrManyPartitions, topics::metadata::serve),
     // Asynchronous commits overlap so that they share a sync; the group stores them in the order of their arrival.

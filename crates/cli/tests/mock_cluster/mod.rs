@@ -174,8 +174,8 @@ fn metadata(address: SocketAddr, in_sync: &[&[i32]]) -> MetadataResponse {
     let partitions = (0..).zip(in_sync).map(|(partition_index, in_sync)| MetadataResponsePartition {
         partition_index,
         leader_id: 1,
-        replica_nodes: vec![1, 2, 3],
-        isr_nodes: in_sync.to_vec(),
+        replica_nodes: vec![1, 2, 3].into(),
+        isr_nodes: in_sync.into(),
         ..Default::default()
     });
     let topic = MetadataResponseTopic {

@@ -348,8 +348,8 @@ impl MockService {
             partition_index,
             leader_id: if state.is_led { BROKER } else { -1 },
             leader_epoch: state.leader_epoch,
-            replica_nodes: vec![BROKER],
-            isr_nodes: vec![BROKER],
+            replica_nodes: vec![BROKER].into(),
+            isr_nodes: vec![BROKER].into(),
             ..MetadataResponsePartition::default()
         };
         MetadataResponse {

@@ -16,6 +16,7 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
 use ottla_protocol::wire::Records;
 use ottla_storage::log::LogSlice;
 
+use super::partitions::SessionPartitions;
 use super::throttle::{Allowance, TakesTurns, Traffic, Usage};
 use super::{Key, epoch_after};
 use crate::read::ReadLimits;
@@ -57,12 +58,7 @@ struct Session {
 struct SessionState {
     /// Epoch of the latest request.
     epoch: i32,
-    slots: Vec<SessionPartition>,
-    by_key: HashMap<Key, u32>,
-    /// Slots of partitions that were forgotten.
-    free: Vec<u32>,
-    /// Slots to be read, in this order.
-    queue: VecDeque<u32>,
+    partitions: SessionPartitions<Key, SessionPartition>,
     /// Slots whose high watermark is below the follower's offset: checked with each answer.
     behind: Vec<u32>,
     /// Whether the follower serves consumers, which it says by naming its rack. Then a new high watermark is worth an answer of its own.
@@ -74,8 +70,7 @@ struct SessionState {
 struct SessionPartition {
     topic_id: Uuid,
     index: i32,
-    /// `None` once the follower has forgotten it.
-    partition: Option<Result<Arc<Partition>, ErrorCode>>,
+    partition: Result<Arc<Partition>, ErrorCode>,
     fetch: FollowerFetch,
     max_bytes: usize,
     /// Log start and high watermark, as last reported to the follower; `None` before the first answer in a leadership.
@@ -84,7 +79,6 @@ struct SessionPartition {
     told_removal_offset: Option<Offset>,
     /// The report in the last request, until the follower's log is known to match.
     compaction: Option<CompactionReport>,
-    is_queued: bool,
     is_behind: bool,
     /// Whether a follower that serves consumers is about to name the partition again. It would ignore a high watermark until then.
     awaits_request: bool,
@@ -130,12 +124,13 @@ impl FollowerSessions {
             }
         }
         table.last_id = id;
+        let state = SessionState::default();
         let session = Arc::new(Session {
             id,
             broker,
-            ready_list: Arc::default(),
+            ready_list: state.partitions.ready_list().clone(),
             granted_bytes: AtomicUsize::new(0),
-            state: Mutex::default(),
+            state: Mutex::new(state),
         });
         table.by_id.insert(id, session.clone());
         let ids = table.of_broker.entry(broker).or_default();
@@ -175,6 +170,10 @@ impl Session {
                 left.extend(inner.forget((topic.topic_id, index)));
             }
         }
+        if !request.forgotten_topics_data.is_empty() {
+            let SessionState { behind, partitions, .. } = &mut *inner;
+            behind.retain(|number| partitions.get(*number).is_some());
+        }
         for topic in &request.topics {
             for asked in &topic.partitions {
                 let partition = find(topic.topic_id, asked.partition);
@@ -213,8 +212,18 @@ impl SessionState {
         partition: Result<Arc<Partition>, ErrorCode>,
         fetch: FollowerFetch,
     ) {
-        let number = self.number_of((topic_id, asked.partition), fetch);
-        let slot = &mut self.slots[number as usize];
+        let slot = self.partitions.name((topic_id, asked.partition), || SessionPartition {
+            topic_id,
+            index: asked.partition,
+            partition: partition.clone(),
+            fetch,
+            max_bytes: 0,
+            told: None,
+            told_removal_offset: None,
+            compaction: None,
+            is_behind: false,
+            awaits_request: false,
+        });
         let is_new = |before: &FollowerFetch| {
             (before.leader_epoch, before.broker_epoch) != (fetch.leader_epoch, fetch.broker_epoch)
         };
@@ -234,64 +243,15 @@ impl SessionState {
             removal_offset: Offset(asked.removal_offset),
         });
         slot.awaits_request = false;
-        slot.partition = Some(partition);
+        slot.partition = partition;
         slot.max_bytes = usize::try_from(asked.partition_max_bytes).unwrap_or(0);
-        self.enqueue(number);
-    }
-
-    /// The slot of a partition; a new one if it has none.
-    fn number_of(&mut self, key: Key, fetch: FollowerFetch) -> u32 {
-        if let Some(number) = self.by_key.get(&key) {
-            return *number;
-        }
-        let (topic_id, index) = key;
-        let number = match self.free.pop() {
-            // `is_queued` and `is_behind` stay, since the slot may still be in those lists.
-            Some(number) => {
-                let slot = &mut self.slots[number as usize];
-                (slot.topic_id, slot.index) = key;
-                number
-            }
-            None => {
-                let (is_queued, is_behind) = (false, false);
-                let (partition, told, max_bytes) = (None, None, 0);
-                self.slots.push(SessionPartition {
-                    topic_id,
-                    index,
-                    partition,
-                    fetch,
-                    max_bytes,
-                    told,
-                    told_removal_offset: None,
-                    compaction: None,
-                    is_queued,
-                    is_behind,
-                    awaits_request: false,
-                });
-                u32::try_from(self.slots.len() - 1).expect("fewer partitions than 2^32")
-            }
-        };
-        self.by_key.insert(key, number);
-        number
     }
 
     /// Removes a partition from the session. Returns it with the leader epoch in which it was fetched.
     fn forget(&mut self, key: Key) -> Option<(Arc<Partition>, LeaderEpoch)> {
-        let number = self.by_key.remove(&key)?;
-        self.free.push(number);
+        let (number, slot) = self.partitions.remove(&key)?;
         self.allowance.release(number);
-        let slot = &mut self.slots[number as usize];
-        slot.told = None;
-        let partition = slot.partition.take()?.ok()?;
-        Some((partition, slot.fetch.leader_epoch))
-    }
-
-    fn enqueue(&mut self, number: u32) {
-        let Some(slot) = self.slots.get_mut(number as usize) else { return };
-        if !slot.is_queued {
-            slot.is_queued = true;
-            self.queue.push_back(number);
-        }
+        Some((slot.partition.ok()?, slot.fetch.leader_epoch))
     }
 
     /// Reads the held partitions whose turn it is and the queued ones, up to the size limit.
@@ -301,14 +261,13 @@ impl SessionState {
             && let Some((number, turn_bytes)) = self.allowance.next()
         {
             // No partition is twice in an answer.
-            if !self.slots[number as usize].is_queued {
+            if !self.partitions.is_queued(number) {
                 self.read_slot(number, Some(turn_bytes), reading, &mut answers);
             }
         }
         while answers.bytes < reading.bytes_max
-            && let Some(number) = self.queue.pop_front()
+            && let Some(number) = self.partitions.pop_due()
         {
-            self.slots[number as usize].is_queued = false;
             self.read_slot(number, None, reading, &mut answers);
         }
         if !answers.is_urgent && self.allowance.has_next() && reading.bytes_max > 0 {
@@ -325,8 +284,8 @@ impl SessionState {
         reading: &Reading<'_>,
         answers: &mut Answers,
     ) {
-        let slot = &mut self.slots[number as usize];
-        let Some(partition) = slot.partition.as_ref().filter(|_| !slot.awaits_request) else { return };
+        let Some(slot) = self.partitions.get_mut(number).filter(|slot| !slot.awaits_request) else { return };
+        let partition = &slot.partition;
         let max_bytes =
             slot.max_bytes.min(reading.bytes_max - answers.bytes).min(turn_bytes.unwrap_or(usize::MAX));
         let has_turn = turn_bytes.is_some();
@@ -360,7 +319,7 @@ impl SessionState {
                 let (start, high_watermark) = (read.log_start_offset, read.high_watermark);
                 self.allowance.spend(read.traffic, read.slice.as_ref().map_or(0, LogSlice::len_bytes), 0);
                 answers.read(slot, read, self.serves_consumers);
-                if !asks_again && let Some(Ok(partition)) = &slot.partition {
+                if !asks_again && let Ok(partition) = &slot.partition {
                     if is_held {
                         partition.as_leader().watch_held(start, &slot.fetch, reading.ready_list, number);
                     } else {
@@ -389,10 +348,9 @@ impl SessionState {
 
     /// Adds the bounds that have changed since they were reported.
     fn add_news(&mut self, answers: &mut Answers) {
-        let slots = &mut self.slots;
         self.behind.retain(|number| {
-            let slot = &mut slots[*number as usize];
-            let Some(Ok(partition)) = &slot.partition else {
+            let Some(slot) = self.partitions.get_mut(*number) else { return false };
+            let Ok(partition) = &slot.partition else {
                 slot.is_behind = false;
                 return false;
             };
@@ -542,7 +500,7 @@ impl ParkedFetch {
         let is_superseded = inner.epoch != self.epoch;
         if !is_superseded {
             // Partitions with news are queued before the queue is read: others that always have more would keep them out.
-            self.session.ready_list.take().into_iter().for_each(|number| inner.enqueue(number));
+            inner.partitions.take_ready();
             if let bytes @ 1.. = self.session.granted_bytes.swap(0, Ordering::AcqRel) {
                 inner.allowance.grant(bytes);
             }
@@ -568,9 +526,10 @@ impl ParkedFetch {
     /// Whether to call [`ParkedFetch::answer`] again. If not, `waker` is called when it is time.
     #[must_use]
     pub fn poll_ready(&self, waker: &Waker) -> bool {
-        let Some(ready) = self.session.ready_list.poll_take(waker) else { return false };
-        let mut inner = self.session.lock();
-        ready.into_iter().for_each(|number| inner.enqueue(number));
-        true
+        let is_ready = self.session.ready_list.poll_ready(waker);
+        if is_ready {
+            self.session.lock().partitions.take_ready();
+        }
+        is_ready
     }
 }

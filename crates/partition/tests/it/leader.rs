@@ -154,7 +154,7 @@ pub(crate) fn lead_alone(partition: &Arc<Partition>, epoch: LeaderEpoch) {
     change(partition, |spec| spec.role = Role::Leader(leadership));
 }
 
-fn append(partition: &Arc<Partition>, acks: Acks) -> Result<Appended, PartitionError> {
+pub(crate) fn append(partition: &Arc<Partition>, acks: Acks) -> Result<Appended, PartitionError> {
     let mut builder = Builder::new(Compression::None);
     for _ in 0..5 {
         builder.append(NOW, None, Some(b"v"), &[]).unwrap();

@@ -2,5 +2,6 @@
 #![allow(clippy::unwrap_used, reason = "a helper that fails is a test that fails")]
 
 mod commit;
+mod idle;
 mod leader;
 mod pair;

@@ -338,11 +338,11 @@ pub struct MetadataResponsePartition {
     /// Increases with each leader election. (versions 7+)
     pub leader_epoch: i32,
     /// All replicas, the preferred leader first. (versions 0+)
-    pub replica_nodes: Vec<i32>,
+    pub replica_nodes: crate::wire::ShortArray<i32>,
     /// In-sync replicas. (versions 0+)
-    pub isr_nodes: Vec<i32>,
+    pub isr_nodes: crate::wire::ShortArray<i32>,
     /// Replicas that are offline. (versions 5+)
-    pub offline_replicas: Vec<i32>,
+    pub offline_replicas: crate::wire::ShortArray<i32>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -354,9 +354,9 @@ impl Default for MetadataResponsePartition {
             partition_index: 0,
             leader_id: 0,
             leader_epoch: -1,
-            replica_nodes: Vec::new(),
-            isr_nodes: Vec::new(),
-            offline_replicas: Vec::new(),
+            replica_nodes: crate::wire::ShortArray::new(),
+            isr_nodes: crate::wire::ShortArray::new(),
+            offline_replicas: crate::wire::ShortArray::new(),
             unknown_tags: Tags::default(),
         }
     }
@@ -372,10 +372,10 @@ impl MetadataResponsePartition {
         if version >= 7 {
             out.leader_epoch = r.i32();
         }
-        out.replica_nodes = r.array(4, Reader::i32);
-        out.isr_nodes = r.array(4, Reader::i32);
+        out.replica_nodes = r.array(4, Reader::i32).into();
+        out.isr_nodes = r.array(4, Reader::i32).into();
         if version >= 5 {
-            out.offline_replicas = r.array(4, Reader::i32);
+            out.offline_replicas = r.array(4, Reader::i32).into();
         }
         out.unknown_tags = r.unknown_tags();
         out

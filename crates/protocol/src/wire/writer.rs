@@ -224,6 +224,7 @@ impl Writer {
     }
 
     /// An unsigned varint (LEB128).
+    #[inline]
     pub fn uvarint(&mut self, mut value: u32) {
         while value >= 0x80 {
             self.out.push((value as u8) | 0x80);
@@ -232,6 +233,7 @@ impl Writer {
         self.out.push(value as u8);
     }
 
+    #[inline]
     fn length(&mut self, length: usize, short: bool) {
         let most = if short { i16::MAX as usize } else { i32::MAX as usize };
         if length > most {

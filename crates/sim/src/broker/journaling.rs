@@ -104,7 +104,7 @@ impl Process {
         let result = call(&self.syncs.commits[at], &mut |work| due.push(work));
         for work in due {
             let (job, longest_us) = match work {
-                // Parked fetches ask again after every event, so a timer that finds the partition busy would set the next one.
+                // The running flush asks again at its end, so no timer is needed.
                 Work::Alone(partition) if self.syncs.is_flushing(&partition) => {
                     assert!(Flush::alone(&partition).is_none(), "a partition has one flush at a time");
                     continue;

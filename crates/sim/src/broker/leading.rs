@@ -9,7 +9,7 @@ use ottla_partition::copied::CopiedBatches;
 use ottla_partition::read::{ReadFrom, ReadLimits};
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{BatchHeader, HEADER_BYTES};
 use ottla_storage::log::LogSlice;
 
@@ -24,8 +24,6 @@ use crate::message::{
 
 /// How long a produce request waits for its records to be committed.
 const PRODUCE_WAIT_US: u64 = 1_000_000;
-/// How long a fetch waits for records.
-const FETCH_WAIT_US: u64 = 500_000;
 pub(super) const LIMITS: ReadLimits = ReadLimits { max_bytes: 16 << 10, at_least_one_batch: true };
 
 /// A produce request that waits for the high watermark.
@@ -45,16 +43,6 @@ pub(super) enum Written {
     InTransaction,
     /// Batches of the copy with this epoch.
     Copy(i32),
-}
-
-/// A consumer's fetch that waits for records.
-pub(super) struct ParkedFetch {
-    tp: Tp,
-    offset: Offset,
-    epoch: LeaderEpoch,
-    to: Address,
-    correlation: Correlation,
-    until_us: u64,
 }
 
 impl Process {
@@ -84,9 +72,7 @@ impl Process {
                 }
             }
             ClientRequest::Fetch { tp, offset, epoch } => {
-                let until_us = env.now_us + FETCH_WAIT_US;
-                self.fetches.push(ParkedFetch { tp, offset, epoch, to: from, correlation, until_us });
-                return;
+                return self.handle_consumer_fetch(env, asker, tp, offset, epoch);
             }
             ClientRequest::Delete { tp } => return self.handle_delete(env, from, correlation, tp),
             ClientRequest::Group(request) => {
@@ -230,31 +216,6 @@ impl Process {
         });
     }
 
-    pub(super) fn answer_fetches(&mut self, env: &mut Env) {
-        let (me, now_ms) = (self.address(), self.wall_ms(env));
-        let (partitions, mut tiered) = (&self.partitions, Vec::new());
-        self.fetches.retain(|parked| {
-            let read = match partitions.get(&parked.tp) {
-                Some(partition) => partition.read(parked.offset, LIMITS, parked.epoch, now_ms),
-                None => Err(PartitionError::NotLeader),
-            };
-            let answer = match read {
-                Ok(read) if read.slice.is_none() && env.now_us < parked.until_us => return true,
-                Ok(read) => Ok((read.slice.map_or(Bytes::new(), |slice| whole(&slice)), read.high_watermark)),
-                Err(error @ PartitionError::Tiered { .. }) => {
-                    tiered.push((parked.tp, error, (parked.to, parked.correlation)));
-                    return false;
-                }
-                Err(error) => Err(failure(&error)),
-            };
-            env.send(me, parked.to, Message::Answer(parked.correlation, ClientAnswer::Fetched(answer)));
-            false
-        });
-        for (tp, error, asker) in tiered {
-            self.read_tiered(env, tp, &error, Recipient::Consumer(asker));
-        }
-    }
-
     pub(super) fn answer_proposal(
         &mut self,
         env: &mut Env,
@@ -320,7 +281,7 @@ pub(super) fn whole(slice: &LogSlice) -> Bytes {
     Bytes::from(bytes)
 }
 
-fn failure(error: &PartitionError) -> Failure {
+pub(super) fn failure(error: &PartitionError) -> Failure {
     match error {
         PartitionError::OutOfOrderSequence(_)
         | PartitionError::InvalidProducerEpoch(_)

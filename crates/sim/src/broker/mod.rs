@@ -1,6 +1,7 @@
 //! A broker: a disk that persists, and a process that is started and stopped. The process runs `ottla_partition`, `ottla_drivers` and
 //! the machines of `ottla_cluster` like the real one, with the simulator's queue instead of threads and sockets.
 
+mod consumers;
 mod deleting;
 mod followers;
 mod following;
@@ -57,6 +58,7 @@ use crate::quorum::{CLUSTER, COORDINATORS};
 use crate::small_map::SmallMap;
 use crate::workloads::Workloads;
 
+use consumers::ConsumerSession;
 pub(crate) use deleting::DELETED_SHARE;
 use deleting::ParkedDelete;
 use followers::Followers;
@@ -64,8 +66,8 @@ use following::Fetcher;
 pub(crate) use groups::CONSUMER_SESSION_MS;
 pub(crate) use journaling::JournalConfig;
 use journaling::Syncs;
+use leading::ParkedProduce;
 pub(crate) use leading::read_committed;
-use leading::{ParkedFetch, ParkedProduce};
 use markers::PendingMarkers;
 use moving::Move;
 use owner::{Owner, PartitionEvent};
@@ -186,7 +188,7 @@ pub(crate) struct Process {
     /// Batches that arrived before their partition was created here, with the time. The partition is notified of them,
     /// so that later ones wait.
     early: Vec<(Tp, BatchHeader, i64)>,
-    fetches: Vec<ParkedFetch>,
+    consumers: BTreeMap<(Address, Tp), ConsumerSession>,
     deletes: Vec<ParkedDelete>,
     hash: KeyHash,
     followers: Followers,
@@ -342,7 +344,7 @@ impl Broker {
             fetchers: SmallMap::default(),
             produces: Vec::new(),
             early: Vec::new(),
-            fetches: Vec::new(),
+            consumers: BTreeMap::new(),
             deletes: Vec::new(),
             hash: KeyHash::random(),
             followers: Followers::default(),
@@ -611,7 +613,7 @@ impl Process {
         }
         self.settle_shards(env, history);
         self.handle_partition_events(env);
-        self.answer_fetches(env);
+        self.answer_consumers(env, history);
         self.answer_deletes(env);
         self.answer_followers(env, history);
         self.handle_partition_events(env);

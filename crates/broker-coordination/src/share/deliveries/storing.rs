@@ -59,7 +59,7 @@ impl Progress {
         self.askers.clear();
     }
 
-    fn is_read_wanted(&self) -> bool {
+    pub(super) fn is_read_wanted(&self) -> bool {
         self.reads_done < self.reads_wanted
     }
 }
@@ -158,7 +158,7 @@ impl Deliveries {
     async fn first_offset(&self) -> Result<i64, ErrorCode> {
         let settings = self.lock().settings.clone();
         let reader = self.reader(&settings);
-        let bounds = reader.bounds().map_err(|error| error.code())?;
+        let bounds = reader.bounds(now_ms()).map_err(|error| error.code())?;
         let first = match settings.offset_reset {
             OffsetReset::Earliest => bounds.log_start,
             _ if !bounds.is_settled => return Err(ErrorCode::OffsetNotAvailable),

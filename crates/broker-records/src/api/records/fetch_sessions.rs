@@ -2,8 +2,7 @@
 //! omit partitions without news. All sessions are in one table, which is bounded by `max.incremental.fetch.session.cache.slots` and by
 //! memory. No client can take all of it.
 
-use std::collections::hash_map::Entry;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -12,11 +11,14 @@ use ottla_broker_clients::metrics::Metrics;
 use ottla_broker_clients::metrics::budgets::Limit;
 use ottla_broker_clients::metrics::refusals::BudgetKind;
 use ottla_cluster::acl::Principal;
+use ottla_partition::sessions::consumer::{ConsumerPartitions, FetchPosition};
 use ottla_partition::sessions::epoch_after;
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::ids::{LeaderEpoch, Offset, Uuid};
+use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;
 use ottla_transport::server::ConnectionInfo;
+
+use crate::api::records::fetch::{Sampled, Viewpoint};
 
 pub(crate) const NO_ROOM_TO_WAIT: &str =
     "a fetch is answered at once, for lack of memory to wait in: raise queued.max.request.bytes";
@@ -32,110 +34,59 @@ pub enum TopicRef {
     Id(Uuid),
 }
 
-/// One partition of a fetch.
-#[derive(Clone, Debug)]
-pub struct FetchTarget {
-    /// The topic.
-    pub topic: TopicRef,
-    /// Index of the partition.
-    pub index: i32,
-    /// First offset wanted.
-    pub offset: Offset,
-    /// Most bytes from this partition.
-    pub max_bytes: usize,
-    /// Leader epoch that the client knows, -1 for none.
-    pub epoch: LeaderEpoch,
-    /// Leader epoch of the client's last record, -1 if it does not want that compared with the log.
-    pub last_epoch: LeaderEpoch,
-    /// Log start offset and high watermark in the session's last response; `None` before the first.
-    pub told: Option<(Offset, Offset)>,
-}
+/// A topic and the index of a partition.
+pub(crate) type PartitionRef = (Arc<TopicRef>, i32);
 
-/// A session, with its partitions in the order in which they are read.
-#[derive(Debug)]
-pub struct Session {
-    id: i32,
-    /// See [`SessionRequest::owner`].
-    owner: Option<Principal>,
-    /// Its slot in the table.
-    _slot: Reservation,
-    state: Mutex<SessionState>,
-}
-
-#[derive(Debug)]
-struct SessionState {
-    /// Epoch that the next request must carry.
-    next_epoch: i32,
+/// The state of a session, or the partitions of a request without one. A request takes it out of the table and puts it back with its
+/// response, so that it needs no lock. It is lost if the connection ends before that.
+#[derive(Debug, Default)]
+pub(crate) struct Session {
+    /// The id that the client sends from now on; 0 if there is no session.
+    pub(crate) id: i32,
+    /// The epoch of the latest request.
+    epoch: i32,
+    pub(crate) partitions: ConsumerPartitions<PartitionRef>,
+    /// How the idle partitions were read.
+    pub(super) viewpoint: Option<Viewpoint>,
+    pub(super) sampled: Option<Sampled>,
     by_id: bool,
-    partitions: Vec<FetchTarget>,
-    bytes: Reservation,
+    size_bytes: usize,
+    memory: Option<Reservation>,
 }
 
-/// Upper bound of the memory that these partitions take: partitions of one topic share its name.
-fn bytes_of(partitions: &[FetchTarget]) -> usize {
-    let name_bytes = |wanted: &FetchTarget| match &wanted.topic {
+/// The memory of a partition, even if it is the only one of its topic.
+fn bytes_of((topic, _): &PartitionRef) -> usize {
+    let name_bytes = match &**topic {
         TopicRef::Name(name) => name.len(),
         TopicRef::Id(_) => 0,
     };
-    partitions.iter().map(|wanted| size_of::<FetchTarget>() + name_bytes(wanted)).sum()
-}
-
-/// A partition in a response: topic, index, log start offset and high watermark, and whether it had records.
-pub type AnsweredPartition = (TopicRef, i32, (Offset, Offset), bool);
-
-/// What to fetch for a request, and the session that it belongs to.
-#[derive(Debug)]
-pub enum FetchPlan {
-    /// No session: fetch these partitions and answer all of them.
-    Sessionless(Vec<FetchTarget>),
-    /// A new session, or the next request of one.
-    Round {
-        /// The session.
-        session: Arc<Session>,
-        /// What to fetch, in order.
-        wanted: Vec<FetchTarget>,
-        /// Whether the response includes partitions without news.
-        full: bool,
-    },
+    ConsumerPartitions::<PartitionRef>::PARTITION_BYTES + size_of::<TopicRef>() + name_bytes
 }
 
 impl Session {
-    /// The id that the client sends from now on.
-    #[must_use]
-    pub fn id(&self) -> i32 {
-        self.id
-    }
-
-    /// Updates the session after a response. Partitions that had records move to the end of the order, so that a busy partition does not
-    /// starve the others.
-    pub(crate) fn after_reply(&self, answered: &[AnsweredPartition]) {
-        if answered.is_empty() {
-            return;
+    /// Applies the changes of a request. If it names a partition repeatedly, the last entry counts, as in Kafka.
+    fn change(&mut self, wanted: Vec<(PartitionRef, FetchPosition)>, forgotten: &[PartitionRef]) {
+        for (key, position) in wanted {
+            let (count, bytes) = (self.partitions.count(), bytes_of(&key));
+            self.partitions.request(key, position);
+            self.size_bytes += (self.partitions.count() - count) * bytes;
         }
-        let mut state = self.lock();
-        let mut front = Vec::with_capacity(state.partitions.len());
-        let mut back = Vec::new();
-        // Both lists are in the session's order, so one pass matches them. If a later request has changed the order meanwhile, some
-        // partitions are not matched: they stay unchanged, and are reported once more.
-        let mut answered = answered.iter().peekable();
-        for mut wanted in std::mem::take(&mut state.partitions) {
-            let is_next =
-                |(topic, index, _, _): &&AnsweredPartition| *index == wanted.index && *topic == wanted.topic;
-            match answered.next_if(is_next) {
-                Some((_, _, told, had_data)) => {
-                    wanted.told = Some(*told);
-                    if *had_data { back.push(wanted) } else { front.push(wanted) }
-                }
-                None => front.push(wanted),
-            }
+        for key in forgotten {
+            self.size_bytes -= self.partitions.remove(key).map_or(0, |_| bytes_of(key));
         }
-        front.append(&mut back);
-        state.partitions = front;
+        self.partitions.compact();
     }
+}
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, SessionState> {
-        self.state.lock().expect("no code panics while it holds a session")
-    }
+/// A session's place in the table.
+#[derive(Debug)]
+struct SessionEntry {
+    /// See [`SessionRequest::owner`].
+    owner: Option<Principal>,
+    used: Instant,
+    _slot: Reservation,
+    /// `None` while a request has it.
+    session: Option<Box<Session>>,
 }
 
 /// All sessions of the broker.
@@ -154,7 +105,7 @@ pub struct FetchSessions {
 
 #[derive(Debug, Default)]
 struct SessionTable {
-    sessions: HashMap<i32, (Arc<Session>, Instant)>,
+    sessions: HashMap<i32, SessionEntry>,
     next_id: i32,
     /// Until this time, no session has been idle for long enough to be evicted. Clients without a session ask for one with each fetch, and
     /// must not search the whole table each time.
@@ -168,7 +119,7 @@ const SWEPT_FULLNESS: f64 = 0.5;
 
 /// The session fields of a fetch request.
 #[derive(Debug)]
-pub struct SessionRequest {
+pub(crate) struct SessionRequest {
     /// The client whose share of the budget a session takes.
     pub connection: Arc<ConnectionInfo>,
     /// The user, who alone may continue the session; `None` for users who may do everything.
@@ -180,9 +131,9 @@ pub struct SessionRequest {
     /// Whether topics are named by id.
     pub by_id: bool,
     /// Partitions to add or change.
-    pub wanted: Vec<FetchTarget>,
+    pub wanted: Vec<(PartitionRef, FetchPosition)>,
     /// Partitions to drop.
-    pub forgotten: Vec<(TopicRef, i32)>,
+    pub forgotten: Vec<PartitionRef>,
 }
 
 impl FetchSessions {
@@ -203,16 +154,16 @@ impl FetchSessions {
     /// Evicts idle sessions before they look like a shortage: they would give way to a new one anyway.
     pub fn sweep(&self, now: Instant) {
         if self.slots.level().fullness.max(self.bytes.level().fullness) >= SWEPT_FULLNESS {
-            self.lock().sessions.retain(|_, (_, used)| now.duration_since(*used) < EVICTABLE_AFTER);
+            self.lock().sessions.retain(|_, entry| now.duration_since(entry.used) < EVICTABLE_AFTER);
         }
     }
 
     /// What a session fetches; nothing if there is no such session.
     pub fn partitions_of(&self, id: i32) -> Vec<(TopicRef, i32)> {
-        let Some(session) = self.lock().sessions.get(&id).map(|(session, _)| session.clone()) else {
-            return Vec::new();
-        };
-        session.lock().partitions.iter().map(|wanted| (wanted.topic.clone(), wanted.index)).collect()
+        let table = self.lock();
+        let session = table.sessions.get(&id).and_then(|entry| entry.session.as_ref());
+        let partitions = session.into_iter().flat_map(|session| session.partitions.iter());
+        partitions.map(|((topic, index), _)| (TopicRef::clone(topic), *index)).collect()
     }
 
     /// Number of sessions.
@@ -220,101 +171,97 @@ impl FetchSessions {
         self.lock().sessions.len()
     }
 
-    /// Reserves the memory with which a client's request waits for these partitions; `None` when there is none, and it must not wait.
+    /// Reserves the memory with which a client's request waits; `None` when there is none, and it must not wait.
     #[must_use]
     pub(crate) fn reserve_waiting(
         &self,
         connection: &ConnectionInfo,
-        wanted: &[FetchTarget],
+        session: &Session,
     ) -> Option<Reservation> {
         let client = connection.client();
-        let reservation = self.waiting_bytes.reserve(&client, bytes_of(wanted));
+        let reservation = self.waiting_bytes.reserve(&client, session.size_bytes);
         if reservation.is_none() {
             self.metrics.refusals.note(BudgetKind::WaitingFetches, Some(&client), NO_ROOM_TO_WAIT);
         }
         reservation
     }
 
-    /// Determines what to fetch, and updates the session.
+    /// Reserves memory for the idle partitions of a share session.
+    pub(crate) fn reserve(&self, connection: &ConnectionInfo, bytes: usize) -> Option<Reservation> {
+        self.bytes.reserve(&connection.client(), bytes)
+    }
+
+    /// Takes the request's session, with the request's changes.
     ///
     /// # Errors
     /// FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH, FETCH_SESSION_TOPIC_ID_ERROR: the client then starts anew.
-    pub(crate) fn plan(&self, asked: SessionRequest, now: Instant) -> Result<FetchPlan, ErrorCode> {
-        match (asked.session_id, asked.session_epoch) {
-            (id, -1) => {
-                self.lock().end(id, asked.owner.as_ref());
-                Ok(FetchPlan::Sessionless(asked.wanted))
-            }
-            (_, 0) => Ok(self.start(asked, now)),
-            (id, epoch) => self.next_round(id, epoch, asked, now),
+    pub(crate) fn take(&self, mut asked: SessionRequest, now: Instant) -> Result<Box<Session>, ErrorCode> {
+        if !matches!(asked.session_epoch, -1 | 0) {
+            return self.resume(asked, now);
+        }
+        if asked.session_id != 0 {
+            self.lock().end(asked.session_id, asked.owner.as_ref());
+        }
+        let mut session = Box::new(Session { by_id: asked.by_id, ..Session::default() });
+        session.partitions.reserve(asked.wanted.len());
+        session.change(std::mem::take(&mut asked.wanted), &[]);
+        if asked.session_epoch == 0 && session.partitions.count() > 0 {
+            self.register(&mut session, asked, now);
+        }
+        Ok(session)
+    }
+
+    /// Keeps a session for its next request, unless it has been ended or evicted meanwhile.
+    pub(crate) fn put_back(&self, session: Box<Session>) {
+        if session.id != 0
+            && let Some(entry) = self.lock().sessions.get_mut(&session.id)
+        {
+            entry.session = Some(session);
         }
     }
 
-    /// Ends the client's previous session, and starts another if there is room.
-    fn start(&self, asked: SessionRequest, now: Instant) -> FetchPlan {
-        let (client, bytes) = (asked.connection.client(), bytes_of(&asked.wanted));
+    /// Gives a new session an id, if there is room for it.
+    fn register(&self, session: &mut Session, asked: SessionRequest, now: Instant) {
+        let (client, bytes) = (asked.connection.client(), session.size_bytes);
         let take = || Some((self.slots.reserve(&client, 1)?, self.bytes.reserve(&client, bytes)?));
         let mut table = self.lock();
-        table.end(asked.session_id, asked.owner.as_ref());
-        if asked.wanted.is_empty() {
-            return FetchPlan::Sessionless(asked.wanted);
-        }
         let room = (bytes <= self.bytes_max).then(|| table.make_room(take, now)).flatten();
-        let Some((slot, bytes)) = room else {
+        let Some((slot, memory)) = room else {
             drop(table);
-            self.metrics.refusals.note(BudgetKind::FetchSessions, Some(&client), NO_ROOM_FOR_SESSION);
-            return FetchPlan::Sessionless(asked.wanted);
+            return self.metrics.refusals.note(BudgetKind::FetchSessions, Some(&client), NO_ROOM_FOR_SESSION);
         };
-        let id = table.free_id();
-        // Other clients need not wait while this session is filled.
-        drop(table);
-        let partitions = Vec::with_capacity(asked.wanted.len());
-        let mut state = SessionState { next_epoch: 1, by_id: asked.by_id, partitions, bytes };
-        state.change(asked.wanted, Vec::new());
-        let wanted = state.partitions.clone();
-        let session = Arc::new(Session { id, owner: asked.owner, _slot: slot, state: Mutex::new(state) });
-        self.lock().sessions.insert(id, (session.clone(), now));
-        FetchPlan::Round { session, wanted, full: true }
+        (session.id, session.memory) = (table.free_id(), Some(memory));
+        table
+            .sessions
+            .insert(session.id, SessionEntry { owner: asked.owner, used: now, _slot: slot, session: None });
     }
 
-    fn next_round(
-        &self,
-        id: i32,
-        epoch: i32,
-        asked: SessionRequest,
-        now: Instant,
-    ) -> Result<FetchPlan, ErrorCode> {
-        let session = {
+    fn resume(&self, asked: SessionRequest, now: Instant) -> Result<Box<Session>, ErrorCode> {
+        let mut session = {
             let mut table = self.lock();
-            let known = table.sessions.get_mut(&id).filter(|(session, _)| session.owner == asked.owner);
-            let (session, used) = known.ok_or(ErrorCode::FetchSessionIdNotFound)?;
-            *used = now;
-            session.clone()
-        };
-        let mut state = session.lock();
-        if state.next_epoch != epoch {
-            return Err(ErrorCode::InvalidFetchSessionEpoch);
-        }
-        if state.by_id != asked.by_id {
-            return Err(ErrorCode::FetchSessionTopicIdError);
-        }
-        state.next_epoch = epoch_after(epoch);
-        if !asked.wanted.is_empty() || !asked.forgotten.is_empty() {
-            state.change(asked.wanted, asked.forgotten);
-            let bytes = bytes_of(&state.partitions);
-            if !state.bytes.resize(bytes) {
-                drop(state);
-                self.lock().sessions.remove(&id);
-                return Err(ErrorCode::FetchSessionIdNotFound);
+            let entry = table.sessions.get_mut(&asked.session_id).filter(|entry| entry.owner == asked.owner);
+            let entry = entry.ok_or(ErrorCode::FetchSessionIdNotFound)?;
+            entry.used = now;
+            // A client that has no response to its previous request cannot have reached the next epoch.
+            if entry.session.as_ref().is_none_or(|session| epoch_after(session.epoch) != asked.session_epoch)
+            {
+                return Err(ErrorCode::InvalidFetchSessionEpoch);
             }
+            entry
+                .session
+                .take_if(|session| session.by_id == asked.by_id)
+                .ok_or(ErrorCode::FetchSessionTopicIdError)?
+        };
+        let bytes_before = session.size_bytes;
+        session.epoch = asked.session_epoch;
+        session.change(asked.wanted, &asked.forgotten);
+        let bytes = session.size_bytes;
+        let fits =
+            bytes == bytes_before || session.memory.as_mut().is_some_and(|memory| memory.resize(bytes));
+        if !fits || session.partitions.count() == 0 {
+            self.lock().sessions.remove(&std::mem::take(&mut session.id));
         }
-        let wanted = state.partitions.clone();
-        drop(state);
-        if wanted.is_empty() {
-            self.lock().sessions.remove(&id);
-            return Ok(FetchPlan::Sessionless(wanted));
-        }
-        Ok(FetchPlan::Round { session, wanted, full: false })
+        fits.then_some(session).ok_or(ErrorCode::FetchSessionIdNotFound)
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, SessionTable> {
@@ -322,39 +269,10 @@ impl FetchSessions {
     }
 }
 
-impl SessionState {
-    /// Applies the changes of a request. Each partition is remembered once, however often it is named.
-    fn change(&mut self, wanted: Vec<FetchTarget>, forgotten: Vec<(TopicRef, i32)>) {
-        if !wanted.is_empty() {
-            let count_min = self.partitions.len().max(wanted.len());
-            let mut at: HashMap<(TopicRef, i32), usize> = HashMap::with_capacity(count_min);
-            for (i, known) in self.partitions.iter().enumerate() {
-                at.insert((known.topic.clone(), known.index), i);
-            }
-            for new in wanted {
-                match at.entry((new.topic.clone(), new.index)) {
-                    Entry::Occupied(place) => {
-                        let known = &mut self.partitions[*place.get()];
-                        *known = FetchTarget { told: known.told, ..new };
-                    }
-                    Entry::Vacant(place) => {
-                        place.insert(self.partitions.len());
-                        self.partitions.push(new);
-                    }
-                }
-            }
-        }
-        if !forgotten.is_empty() {
-            let forgotten: HashSet<(TopicRef, i32)> = forgotten.into_iter().collect();
-            self.partitions.retain(|known| !forgotten.contains(&(known.topic.clone(), known.index)));
-        }
-    }
-}
-
 impl SessionTable {
     /// Removes a session if it belongs to `owner`.
     fn end(&mut self, id: i32, owner: Option<&Principal>) {
-        if self.sessions.get(&id).is_some_and(|(session, _)| session.owner.as_ref() == owner) {
+        if self.sessions.get(&id).is_some_and(|entry| entry.owner.as_ref() == owner) {
             self.sessions.remove(&id);
         }
     }
@@ -369,8 +287,8 @@ impl SessionTable {
             if self.used_until.is_some_and(|until| now < until) {
                 return None;
             }
-            let oldest = self.sessions.iter().min_by_key(|(_, (_, used))| *used);
-            let (id, used) = oldest.map(|(id, (_, used))| (*id, *used))?;
+            let oldest = self.sessions.iter().min_by_key(|(_, entry)| entry.used);
+            let (id, used) = oldest.map(|(id, entry)| (*id, entry.used))?;
             if now.duration_since(used) < EVICTABLE_AFTER {
                 self.used_until = Some(used + EVICTABLE_AFTER);
                 return None;
@@ -392,7 +310,13 @@ impl SessionTable {
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::ids::{LeaderEpoch, Offset};
+
     use super::*;
+
+    type FetchTarget = (PartitionRef, FetchPosition);
+    /// The id of a session, and the index and offset of each partition.
+    type Plan = (i32, Vec<(i32, i64)>);
 
     const BYTES_MAX: usize = 100_000;
 
@@ -403,16 +327,9 @@ mod tests {
     }
 
     fn wanted(index: i32, offset: i64) -> FetchTarget {
-        let topic = TopicRef::Name("t".into());
-        FetchTarget {
-            topic,
-            index,
-            offset: Offset(offset),
-            max_bytes: 1,
-            epoch: LeaderEpoch::NONE,
-            last_epoch: LeaderEpoch::NONE,
-            told: None,
-        }
+        let (epoch, last_epoch) = (LeaderEpoch::NONE, LeaderEpoch::NONE);
+        let position = FetchPosition { offset: Offset(offset), max_bytes: 1, epoch, last_epoch };
+        ((Arc::new(TopicRef::Name("t".into())), index), position)
     }
 
     fn asked(session_id: i32, session_epoch: i32, wanted: Vec<FetchTarget>) -> SessionRequest {
@@ -431,27 +348,41 @@ mod tests {
         }
     }
 
-    fn round(plan: Result<FetchPlan, ErrorCode>) -> (Arc<Session>, Vec<(i32, i64)>) {
-        match plan {
-            Ok(FetchPlan::Round { session, wanted, .. }) => {
-                (session, wanted.iter().map(|w| (w.index, w.offset.0)).collect())
-            }
-            other => panic!("{other:?}"),
+    impl FetchSessions {
+        /// A request that is answered at once.
+        fn plan(&self, asked: SessionRequest, now: Instant) -> Result<Plan, ErrorCode> {
+            let session = self.take(asked, now)?;
+            let positions = session.partitions.iter().map(|((_, index), it)| (*index, it.position.offset.0));
+            let plan = (session.id, positions.collect());
+            self.put_back(session);
+            Ok(plan)
         }
+    }
+
+    fn round(plan: Result<Plan, ErrorCode>) -> Plan {
+        plan.inspect(|(id, _)| assert_ne!(*id, 0)).unwrap()
     }
 
     #[test]
     fn a_session_remembers_and_changes() {
         let sessions = FetchSessions::new(10, BYTES_MAX, 7, Arc::default());
         let now = Instant::now();
-        let (session, first) = round(sessions.plan(asked(0, 0, vec![wanted(0, 5), wanted(1, 6)]), now));
-        assert_eq!((session.id(), first), (7, vec![(0, 5), (1, 6)]));
-        session.after_reply(&[(TopicRef::Name("t".into()), 0, (Offset(0), Offset(9)), true)]);
-        let (_, second) = round(sessions.plan(asked(7, 1, vec![wanted(0, 9)]), now));
-        assert_eq!(second, vec![(1, 6), (0, 9)], "partitions that had records move to the end");
+        let first = sessions.plan(asked(0, 0, vec![wanted(0, 5), wanted(1, 6)]), now);
+        assert_eq!(first, Ok((7, vec![(0, 5), (1, 6)])));
+        assert_eq!(round(sessions.plan(asked(7, 1, vec![wanted(0, 9)]), now)).1, [(0, 9), (1, 6)]);
         let mut forget = asked(7, 2, vec![wanted(2, 0)]);
-        forget.forgotten = vec![(TopicRef::Name("t".into()), 1)];
+        forget.forgotten = vec![wanted(1, 0).0];
         assert_eq!(round(sessions.plan(forget, now)).1, vec![(0, 9), (2, 0)]);
+    }
+
+    #[test]
+    fn a_session_has_one_request_at_a_time() {
+        let (sessions, now) = (FetchSessions::new(10, BYTES_MAX, 1, Arc::default()), Instant::now());
+        let waiting = sessions.take(asked(0, 0, vec![wanted(0, 5)]), now).unwrap();
+        assert_eq!(sessions.plan(asked(1, 1, vec![]), now), Err(ErrorCode::InvalidFetchSessionEpoch));
+        assert_eq!(round(sessions.plan(asked(1, 0, vec![wanted(0, 5)]), now)).0, 2);
+        sessions.put_back(waiting);
+        assert_eq!(sessions.plan(asked(1, 1, vec![]), now), Err(ErrorCode::FetchSessionIdNotFound));
     }
 
     #[test]
@@ -475,7 +406,7 @@ mod tests {
         let mut by_id = asked(1, 1, vec![]);
         by_id.by_id = true;
         assert_eq!(sessions.plan(by_id, now).unwrap_err(), ErrorCode::FetchSessionTopicIdError);
-        assert!(matches!(sessions.plan(asked(1, -1, vec![]), now), Ok(FetchPlan::Sessionless(_))));
+        assert!(matches!(sessions.plan(asked(1, -1, vec![]), now), Ok((0, _))));
         assert_eq!(sessions.count(), 0);
     }
 
@@ -501,14 +432,14 @@ mod tests {
         let sessions = FetchSessions::new(1, BYTES_MAX, 1, Arc::default());
         let now = Instant::now();
         round(sessions.plan(asked(0, 0, vec![wanted(0, 0)]), now));
-        assert!(matches!(sessions.plan(asked(0, 0, vec![wanted(0, 0)]), now), Ok(FetchPlan::Sessionless(_))));
+        assert!(matches!(sessions.plan(asked(0, 0, vec![wanted(0, 0)]), now), Ok((0, _))));
         let later = now + EVICTABLE_AFTER;
-        assert_eq!(round(sessions.plan(asked(0, 0, vec![wanted(0, 0)]), later)).0.id(), 2);
+        assert_eq!(round(sessions.plan(asked(0, 0, vec![wanted(0, 0)]), later)).0, 2);
     }
 
     /// Partitions that take a quarter of the memory for all sessions.
     fn quarter(first: i32) -> Vec<FetchTarget> {
-        let count = i32::try_from(BYTES_MAX / 4 / bytes_of(&[wanted(0, 0)])).unwrap();
+        let count = i32::try_from(BYTES_MAX / 4 / bytes_of(&wanted(0, 0).0)).unwrap();
         (first..first + count).map(|index| wanted(index, 0)).collect()
     }
 
@@ -519,7 +450,7 @@ mod tests {
         for host in 1..=4 {
             round(sessions.plan(asked_from(host, 0, 0, quarter(0)), now));
         }
-        assert!(matches!(sessions.plan(asked_from(5, 0, 0, quarter(0)), now), Ok(FetchPlan::Sessionless(_))));
+        assert!(matches!(sessions.plan(asked_from(5, 0, 0, quarter(0)), now), Ok((0, _))));
         // A session that would exceed the limit is removed.
         let grown = sessions.plan(asked(1, 1, quarter(i32::MAX / 2)), now);
         assert_eq!(grown.unwrap_err(), ErrorCode::FetchSessionIdNotFound);
@@ -527,7 +458,7 @@ mod tests {
         round(sessions.plan(asked(0, 0, quarter(0)), now));
         // Forgotten partitions release their memory, and forgetting many of them is fast.
         let mut forget = asked(2, 1, vec![]);
-        forget.forgotten = quarter(1).into_iter().map(|wanted| (wanted.topic, wanted.index)).collect();
+        forget.forgotten = quarter(1).into_iter().map(|(key, _)| key).collect();
         assert_eq!(round(sessions.plan(forget, now)).1, vec![(0, 0)]);
         round(sessions.plan(asked_from(5, 0, 0, quarter(10)[10..].to_vec()), now));
     }
@@ -561,12 +492,12 @@ mod tests {
     fn one_client_leaves_memory_to_others_that_wait() {
         let sessions = FetchSessions::new(1, BYTES_MAX, 1, Arc::default());
         let (eve, alice) = (connection(1), connection(2));
-        let waits = [quarter(0), quarter(0)]
-            .map(|wanted| sessions.reserve_waiting(&eve, &wanted).expect("half of the memory"));
-        assert!(sessions.reserve_waiting(&eve, &quarter(0)).is_none());
+        let request = sessions.take(asked(0, -1, quarter(0)), Instant::now()).unwrap();
+        let waits = [(); 2].map(|()| sessions.reserve_waiting(&eve, &request).expect("half of the memory"));
+        assert!(sessions.reserve_waiting(&eve, &request).is_none());
         assert_eq!(sessions.metrics.refusals.count(BudgetKind::WaitingFetches), 1);
-        assert!(sessions.reserve_waiting(&alice, &quarter(0)).is_some());
+        assert!(sessions.reserve_waiting(&alice, &request).is_some());
         drop(waits);
-        assert!(sessions.reserve_waiting(&eve, &quarter(0)).is_some());
+        assert!(sessions.reserve_waiting(&eve, &request).is_some());
     }
 }

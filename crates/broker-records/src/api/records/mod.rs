@@ -3,6 +3,7 @@
 pub mod early_batches;
 pub mod fetch;
 pub mod fetch_sessions;
+pub mod list_offsets;
 pub mod produce;
 pub mod produce_guard;
 pub mod produce_old;

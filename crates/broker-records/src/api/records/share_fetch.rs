@@ -9,11 +9,14 @@ use ottla_broker_clients::admission::quotas::Meter;
 use ottla_broker_clients::metrics::refusals::BudgetKind;
 use ottla_broker_clients::observations::history::Traffic;
 use ottla_broker_coordination::share::deliveries::{Acquired, Deliveries, Wanted};
-use ottla_broker_coordination::share::sessions::{OPENING_EPOCH, PartitionId, Round, SessionRequest};
+use ottla_broker_coordination::share::sessions::{
+    OPENING_EPOCH, PartitionId, Round, SessionRequest, Watched,
+};
 use ottla_broker_replicas::partitions::reading::ReadPass;
 use ottla_cluster::share::settings::ShareSettings;
 use ottla_partition::Partition;
 use ottla_partition::read::ReadLimits;
+use ottla_partition::sessions::partitions::SessionPartitions;
 use ottla_partition::wait::Waiter;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::share_fetch::{
@@ -58,8 +61,12 @@ struct ShareFetch {
     due_in_ms: AtomicU64,
 }
 
-/// A partition of the session, and this broker's replica of it.
-type Found = (PartitionId, Result<Arc<Partition>, ErrorCode>);
+/// A partition of the session that is due.
+struct Found {
+    number: u32,
+    id: PartitionId,
+    replica: Result<Arc<Partition>, ErrorCode>,
+}
 
 /// The partitions that have records or an error.
 type Parts = BTreeMap<PartitionId, Result<Acquired, ErrorCode>>;
@@ -170,11 +177,35 @@ fn handle(
 }
 
 impl ShareFetch {
-    /// Tries until there are records, or an error that the client should act on, or the time is over.
     async fn acquire(&mut self) -> Parts {
         if self.records_max == 0 || self.max_bytes == 0 || self.session.partitions.is_empty() {
             return Parts::new();
         }
+        let watched =
+            self.session.member.swap_watched(None).filter(|it| Arc::ptr_eq(&it.of, &self.session.partitions));
+        let mut watched = watched.unwrap_or_else(|| self.all_due());
+        let parts = self.acquire_from(&mut watched).await;
+        self.session.member.swap_watched(Some(watched).filter(|watched| watched.memory.is_some()));
+        parts
+    }
+
+    /// The session's partitions. Each request begins with another one, so that none is starved even if the order is never kept.
+    fn all_due(&self) -> Watched {
+        let (Requester { state, connection, image, .. }, of) =
+            (&self.requester, self.session.partitions.clone());
+        let mut partitions = SessionPartitions::default();
+        partitions.reserve(of.len());
+        for id in of.iter().cycle().skip(self.epoch.unsigned_abs() as usize % of.len()).take(of.len()) {
+            partitions.name(*id, || ());
+        }
+        let memory = state
+            .sessions
+            .reserve(connection, of.len() * SessionPartitions::<PartitionId, ()>::PARTITION_BYTES);
+        Watched { partitions, of, settings: self.settings.clone(), image_index: image.index(), memory }
+    }
+
+    /// Tries until there are records, or an error that the client should act on, or the time is over.
+    async fn acquire_from(&mut self, watched: &mut Watched) -> Parts {
         let (received, mut is_first, mut bucket_deadline) = (Instant::now(), true, None);
         loop {
             let (waiter, is_last) =
@@ -182,9 +213,8 @@ impl ShareFetch {
             if !self.follow_metadata() {
                 return Parts::new();
             }
-            let (found, state) = (self.resolve(), &self.requester.state);
-            let begun =
-                state.partitions.begin_reads(&mut found.iter().filter_map(|(_, it)| it.as_ref().ok()));
+            let (found, state) = (self.find_due(watched), &self.requester.state);
+            let begun = state.partitions.begin_reads(&mut found.iter().flat_map(|it| &it.replica));
             let pass = begun.await;
             // Asked for each read: while this request has waited, others may have used the quota.
             let mut max_bytes = self.max_bytes;
@@ -205,6 +235,7 @@ impl ShareFetch {
                 }
             }
             let parts = self.read(&pass, &found, max_bytes, &waiter, is_last);
+            self.after_read(watched, &found, &parts);
             drop(pass);
             // If errors that stay were answered immediately each time, clients would retry without a pause.
             let is_urgent = |code| match code {
@@ -221,7 +252,8 @@ impl ShareFetch {
                     return parts;
                 }
                 let connection = &self.requester.connection;
-                deadline = *bucket_deadline.get_or_insert_with(|| until_bucket(state, connection, received));
+                deadline = *bucket_deadline
+                    .get_or_insert_with(|| received + until_bucket(state, connection, received, received));
                 if Instant::now() >= deadline {
                     return parts;
                 }
@@ -230,7 +262,7 @@ impl ShareFetch {
             let due_in = Duration::from_millis(self.due_in_ms.swap(u64::MAX, Ordering::Relaxed));
             let wait = deadline.saturating_duration_since(Instant::now()).min(due_in);
             // At the deadline there is one more attempt.
-            timeout(wait, waiter.woken()).await.ok();
+            timeout(wait, watched.partitions.woken(&waiter)).await.ok();
             // A long run of aborted records wakes it at once, again and again.
             tokio::task::coop::consume_budget().await;
         }
@@ -260,13 +292,32 @@ impl ShareFetch {
         self.requester.may_read_group(group_id)
     }
 
-    /// The session's partitions. Each request begins with another one, so that none is starved.
-    fn resolve(&self) -> Vec<Found> {
-        let mut found: Vec<_> =
-            self.session.partitions.iter().map(|id| (*id, self.requester.partition(*id))).collect();
-        let first = self.epoch.unsigned_abs() as usize % found.len();
-        found.rotate_left(first);
-        found
+    /// Looks up the partitions that are due. After a change of the metadata, so are those that it affects.
+    fn find_due(&self, watched: &mut Watched) -> Vec<Found> {
+        let (Watched { partitions, settings, image_index, .. }, requester) = (watched, &self.requester);
+        if std::mem::replace(image_index, requester.image.index()) != requester.image.index() {
+            let affects_all = std::mem::replace(settings, self.settings.clone()) != self.settings;
+            partitions.make_due_if(|id, ()| affects_all || requester.partition(*id).is_err());
+        }
+        let due = partitions
+            .begin_pass()
+            .into_iter()
+            .filter_map(|number| Some((number, partitions.get(number)?.0)));
+        due.map(|(number, id)| Found { number, id, replica: requester.partition(id) }).collect()
+    }
+
+    /// Moves the partitions with records to the end of the order, and makes those idle that have nothing to deliver.
+    fn after_read(&self, watched: &mut Watched, found: &[Found], parts: &Parts) {
+        let (share, group_id) = (&self.requester.state.share_partitions, &self.session.member.group_id);
+        for Found { number, id, replica } in found.iter().filter(|_| watched.memory.is_some()) {
+            if parts.contains_key(id) {
+                watched.partitions.move_to_back(*number);
+            } else if let Ok(replica) = replica
+                && let Ok(Some(deliveries)) = share.find(group_id, *id, replica)
+            {
+                watched.partitions.try_idle(*number, |waiter| deliveries.watch_idle(&self.settings, waiter));
+            }
+        }
     }
 
     fn wanted<'a>(&'a self, pass: &'a ReadPass<'a>, max_bytes: usize, waiter: &'a Arc<Waiter>) -> Wanted<'a> {
@@ -284,9 +335,9 @@ impl ShareFetch {
         }
     }
 
-    fn open(&self, (id, partition): &Found) -> Result<Arc<Deliveries>, ErrorCode> {
+    fn open(&self, Found { id, replica, .. }: &Found) -> Result<Arc<Deliveries>, ErrorCode> {
         let (partition, client) =
-            (partition.as_ref().map_err(|code| *code)?, self.requester.connection.client());
+            (replica.as_ref().map_err(|code| *code)?, self.requester.connection.client());
         let group_id = &self.session.member.group_id;
         self.requester.state.share_partitions.find_or_add(group_id, *id, partition, &self.settings, &client)
     }
@@ -300,7 +351,7 @@ impl ShareFetch {
         };
         let unsynced = |found: &Found| {
             found
-                .1
+                .replica
                 .as_ref()
                 .ok()
                 .filter(|partition| partition.hides_acknowledged() && is_near_end(found))
@@ -322,7 +373,7 @@ impl ShareFetch {
         // Records are locked only when the response is sent.
         if self.min_bytes > 1 && !is_last {
             let mut bytes = 0_usize;
-            for one @ (id, _) in found {
+            for one @ Found { id, .. } in found {
                 match self.open(one).and_then(|deliveries| deliveries.available_bytes(wanted)) {
                     Ok(more) => bytes = bytes.saturating_add(more),
                     Err(code) => drop(parts.insert(*id, Err(code))),
@@ -333,11 +384,11 @@ impl ShareFetch {
             }
         }
         let (mut bytes_left, mut slices_left) = (max_bytes, state.partitions.logs.files_of_reply_max());
-        for one @ (id, _) in found {
+        for one @ Found { id, .. } in found {
             let part = self.open(one).and_then(|deliveries| deliveries.acquire(wanted));
             if let Ok(Some(Acquired { deliveries, slice })) = &part {
                 let records = deliveries.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
-                if let (_, Ok(partition)) = one {
+                if let Ok(partition) = &one.replica {
                     let traffic = Traffic::read(records, slice.len_bytes());
                     state.tallies().partition(partition, traffic);
                     state.tallies().client(self.requester.connection.id(), traffic);

@@ -1,6 +1,7 @@
 //! DescribeLogDirs: lists the partitions in each log directory and their sizes, and the copies of those that are being moved there.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
 
 use ottla_broker_clients::clock::now_ms;
 use ottla_broker_records::api::request::Context;
@@ -31,8 +32,8 @@ fn asked(request: &DescribeLogDirsRequest) -> Option<HashMap<&str, HashSet<i32>>
 }
 
 fn describe(state: &State, request: &DescribeLogDirsRequest) -> Vec<DescribeLogDirsResult> {
-    let mut by_dir: BTreeMap<usize, BTreeMap<String, Vec<DescribeLogDirsPartition>>> = BTreeMap::new();
-    let asked = asked(request);
+    let mut by_dir: BTreeMap<usize, BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>> = BTreeMap::new();
+    let (asked, now_ms) = (asked(request), now_ms());
     let only_one = state.partitions.logs.directories().count() == 1;
     for topic in state.partitions.topics.all() {
         let indexes = match &asked {
@@ -49,7 +50,7 @@ fn describe(state: &State, request: &DescribeLogDirsRequest) -> Vec<DescribeLogD
             // First, so that a move that ends meanwhile is seen in one of its states.
             let moving = state.partitions.logs.move_of(partition.key());
             let (dir, size) = match state.partitions.logs.directory_of(partition.key()) {
-                Some(dir) => (dir, partition.size_bytes(now_ms()).unwrap_or(0)),
+                Some(dir) => (dir, partition.size_bytes(now_ms).unwrap_or(0)),
                 // Nothing has been written, so the partition has no directory yet. With a single log directory it is clear where it will
                 // be.
                 None if only_one => (0, 0),
@@ -58,7 +59,7 @@ fn describe(state: &State, request: &DescribeLogDirsRequest) -> Vec<DescribeLogD
             let uploaded = partition.tier().map(|tier| tier.uploaded.unwrap_or_default());
             let remote_bytes = uploaded.map_or(-1, |it| i64::try_from(it.bytes).unwrap_or(i64::MAX));
             let mut add = |dir: usize, size_bytes: u64, future_lag: Option<i64>| {
-                by_dir.entry(dir).or_default().entry(topic.name.to_string()).or_default().push(
+                by_dir.entry(dir).or_default().entry(topic.name.clone()).or_default().push(
                     DescribeLogDirsPartition {
                         partition_index: index,
                         partition_size: i64::try_from(size_bytes).unwrap_or(i64::MAX),
@@ -88,7 +89,7 @@ fn describe(state: &State, request: &DescribeLogDirsRequest) -> Vec<DescribeLogD
                 .unwrap_or_default()
                 .into_iter()
                 .map(|(name, partitions)| DescribeLogDirsTopic {
-                    name: name.into(),
+                    name: (&*name).into(),
                     partitions,
                     ..Default::default()
                 })

@@ -145,7 +145,7 @@ fn find(
     let number = partition_in(topic, &key);
     let Some(partition) = topic.partition(number) else { return unavailable(key) };
     let served = state.partitions.topics.get(topic.id);
-    let leader = LeaderView::new(state, image, served.as_deref(), number, partition).id;
+    let leader = LeaderView::new(state, image).partition(served.as_deref(), number, partition).leader_id;
     match endpoints.iter().find(|endpoint| endpoint.id.0 == leader) {
         Some(endpoint) => Coordinator {
             key,

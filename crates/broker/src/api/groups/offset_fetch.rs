@@ -9,7 +9,7 @@
 //! offsets get UNSTABLE_OFFSET_COMMIT for each partition that it changes, upon which clients ask again. librdkafka's consumers would not if
 //! they were told to look for the coordinator. Other requests get the previous offset.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_broker_clients::admission::response_budget::ResponseBudget;
@@ -162,9 +162,10 @@ impl OffsetLookup<'_> {
     /// Looks up offsets by topic name. The topics' ids exclude offsets of a deleted topic of the same name. A request for all offsets omits
     /// deleted topics, since tools would look them up.
     fn fetch(&self, mut group: OffsetFetchRequestGroup) -> OffsetFetchResponseGroup {
-        let mut seen = BTreeSet::new();
+        let mut seen: BTreeMap<Str, BTreeSet<i32>> = BTreeMap::new();
         for topic in group.topics.iter_mut().flatten() {
-            topic.partition_indexes.retain(|partition| seen.insert((topic.name.clone(), *partition)));
+            let seen = seen.entry(topic.name.clone()).or_default();
+            topic.partition_indexes.retain(|partition| seen.insert(*partition));
         }
         let id_of = |name: &str| self.image.topic_by_name(name).map_or(Uuid::ZERO, |found| found.id);
         let look = |machine: &GroupShard| {

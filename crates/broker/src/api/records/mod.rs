@@ -4,5 +4,4 @@ pub(crate) mod append_batches;
 pub(crate) mod delete_records;
 pub(crate) mod describe_producers;
 pub(crate) mod init_producer_id;
-pub(crate) mod list_offsets;
 pub(crate) mod offset_for_leader_epoch;

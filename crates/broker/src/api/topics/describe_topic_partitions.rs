@@ -24,6 +24,7 @@ pub(crate) fn handle(
     let asked = usize::try_from(request.response_partition_limit).unwrap_or(0).max(1);
     let mut left = asked.min(state.config.max_request_partition_size_limit);
     let mut response = DescribeTopicPartitionsResponse::default();
+    let leaders = LeaderView::new(state, &image);
     for name in names(&image, request) {
         let first = match &request.cursor {
             Some(cursor) if cursor.topic_name == name => cursor.partition_index.max(0),
@@ -46,18 +47,18 @@ pub(crate) fn handle(
                 break;
             }
             left -= 1;
-            let leader = LeaderView::new(state, &image, served.as_deref(), index, partition);
+            let described = leaders.partition(served.as_deref(), index, partition);
             entry.partitions.push(DescribeTopicPartitionsResponsePartition {
-                error_code: leader.code.code(),
+                error_code: described.error_code,
                 partition_index: index,
-                leader_id: leader.id,
+                leader_id: described.leader_id,
                 leader_epoch: partition.leader_epoch.0,
-                replica_nodes: partition.replicas.iter().map(|id| id.0).collect(),
-                isr_nodes: partition.isr.iter().map(|id| id.0).collect(),
+                replica_nodes: described.replica_nodes.into_vec(),
+                isr_nodes: described.isr_nodes.into_vec(),
                 // Never null, although the message allows that: the Java client does not.
                 eligible_leader_replicas: Some(partition.eligible.iter().map(|id| id.0).collect()),
                 last_known_elr: Some(partition.last_eligible.iter().map(|id| id.0).collect()),
-                offline_replicas: leader.offline,
+                offline_replicas: described.offline_replicas.into_vec(),
                 ..Default::default()
             });
         }

@@ -7,17 +7,14 @@ use ottla_broker_clients::security::authorized_operations;
 use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_broker_records::api::leaders::LeaderView;
 use ottla_broker_records::api::request::{Context, RawRequest};
-use ottla_broker_records::api::state::{NodeEndpoint, State};
+use ottla_broker_records::api::state::State;
 use ottla_broker_replicas::partitions::replication::leader::has_stale_leaders;
-use ottla_broker_replicas::partitions::topics::ServedTopic;
 use ottla_cluster::controller::{INTERNAL_TOPICS, OFFSETS_TOPIC, validate_topic_name};
-use ottla_cluster::image::{MetadataImage, PartitionImage, TopicImage};
+use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_protocol::generated::metadata::{
-    MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker,
-    MetadataResponsePartition, MetadataResponseTopic,
+    MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker, MetadataResponseTopic,
 };
 use ottla_protocol::generated::{ApiKey, ErrorCode};
-use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::Str;
 use ottla_transport::server::Reply;
 
@@ -73,8 +70,25 @@ pub(crate) fn handle(
 
 fn describe(context: &Context, image: &MetadataImage, request: &MetadataRequest) -> MetadataResponse {
     let Context { ref state, ref connection, version, .. } = *context;
+    let (leaders, brokers) = (LeaderView::new(state, image), state.endpoints(image, connection.listener()));
+    let unreachable = match version {
+        LISTENER_NOT_FOUND_SINCE.. => ErrorCode::ListenerNotFound,
+        _ => ErrorCode::LeaderNotAvailable,
+    };
+    let found = |topic: &TopicImage| MetadataResponseTopic {
+        name: Some((&*topic.name).into()),
+        topic_id: topic.id,
+        is_internal: is_internal(&topic.name),
+        partitions: leaders.partitions(
+            state.partitions.topics.get(topic.id).as_deref(),
+            topic,
+            &brokers,
+            unreachable,
+        ),
+        ..Default::default()
+    };
     let mut topics: Vec<_> = match &request.topics {
-        None => image.topics().map(|topic| found(state, image, topic)).collect(),
+        None => image.topics().map(|topic| found(topic)).collect(),
         Some(topics) => {
             // As in Kafka, a topic that is named repeatedly is described once: otherwise a few bytes could request any number of copies. If
             // there is an id, the name is ignored.
@@ -83,7 +97,7 @@ fn describe(context: &Context, image: &MetadataImage, request: &MetadataRequest)
                 let name = asked.name.as_ref().filter(|_| asked.topic_id.is_zero());
                 seen.insert((name, asked.topic_id))
             });
-            distinct.map(|asked| look_up(state, image, asked, version)).collect()
+            distinct.map(|asked| look_up(image, asked, version, found)).collect()
         }
     };
     // One more than fits, so that the overflow is noted.
@@ -101,8 +115,6 @@ fn describe(context: &Context, image: &MetadataImage, request: &MetadataRequest)
             topic.topic_authorized_operations = authorized_operations::TOPIC;
         }
     }
-    let brokers = state.endpoints(image, connection.listener());
-    leave_out_unreachable(&mut topics, &brokers, version);
     let controller_id = state.told_controller(&brokers);
     MetadataResponse {
         brokers: brokers
@@ -126,31 +138,15 @@ fn describe(context: &Context, image: &MetadataImage, request: &MetadataRequest)
     }
 }
 
-/// Removes leaders that do not have the client's listener, which may happen while a listener is added to one broker after the other. The
-/// error code tells the reason.
-fn leave_out_unreachable(topics: &mut [MetadataResponseTopic], brokers: &[NodeEndpoint], version: i16) {
-    let code = match version {
-        LISTENER_NOT_FOUND_SINCE.. => ErrorCode::ListenerNotFound,
-        _ => ErrorCode::LeaderNotAvailable,
-    };
-    for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-        let leader = BrokerId(partition.leader_id);
-        // The brokers are sorted by id.
-        if leader.0 >= 0 && brokers.binary_search_by_key(&leader, |broker| broker.id).is_err() {
-            (partition.leader_id, partition.error_code) = (-1, code.code());
-        }
-    }
-}
-
 fn look_up(
-    state: &State,
     image: &MetadataImage,
     asked: &MetadataRequestTopic,
     version: i16,
+    found: impl Fn(&TopicImage) -> MetadataResponseTopic,
 ) -> MetadataResponseTopic {
     if version >= TOPIC_IDS_SINCE && !asked.topic_id.is_zero() {
         return match image.topic_by_id(&asked.topic_id) {
-            Some(topic) => found(state, image, topic),
+            Some(topic) => found(topic),
             None => MetadataResponseTopic {
                 error_code: ErrorCode::UnknownTopicId.code(),
                 topic_id: asked.topic_id,
@@ -162,25 +158,11 @@ fn look_up(
     }
     let name = asked.name.clone().unwrap_or_default();
     match image.topic_by_name(&name) {
-        Some(topic) => found(state, image, topic),
+        Some(topic) => found(topic),
         None => {
             let error_code = code_of_unknown(&name).code();
             MetadataResponseTopic { error_code, name: Some(name), ..Default::default() }
         }
-    }
-}
-
-fn found(state: &State, image: &MetadataImage, topic: &TopicImage) -> MetadataResponseTopic {
-    let served = state.partitions.topics.get(topic.id);
-    let partitions = (0..).zip(&topic.partitions);
-    let partitions =
-        partitions.map(|(index, partition)| described(state, image, served.as_deref(), index, partition));
-    MetadataResponseTopic {
-        name: Some((&*topic.name).into()),
-        topic_id: topic.id,
-        is_internal: is_internal(&topic.name),
-        partitions: partitions.collect(),
-        ..Default::default()
     }
 }
 
@@ -196,25 +178,5 @@ pub(crate) fn code_of_unknown(name: &str) -> ErrorCode {
     match validate_topic_name(name) {
         Ok(()) => ErrorCode::UnknownTopicOrPartition,
         Err(_) => ErrorCode::InvalidTopicException,
-    }
-}
-
-fn described(
-    state: &State,
-    image: &MetadataImage,
-    served: Option<&ServedTopic>,
-    index: i32,
-    partition: &PartitionImage,
-) -> MetadataResponsePartition {
-    let leader = LeaderView::new(state, image, served, index, partition);
-    MetadataResponsePartition {
-        error_code: leader.code.code(),
-        partition_index: index,
-        leader_id: leader.id,
-        leader_epoch: partition.leader_epoch.0,
-        replica_nodes: partition.replicas.iter().map(|id| id.0).collect(),
-        isr_nodes: partition.isr.iter().map(|id| id.0).collect(),
-        offline_replicas: leader.offline,
-        ..Default::default()
     }
 }

@@ -64,7 +64,10 @@ async fn a_failed_sync_takes_its_directory_offline_and_the_others_go_on() {
             assert_eq!(answer.error_code, if offline { code(KafkaStorageError) } else { NONE }, "{index}");
         }
         let metadata = broker.partition_metadata("t", 0).await;
-        assert_eq!((metadata.error_code, metadata.offline_replicas), (code(LeaderNotAvailable), vec![1]));
+        assert_eq!(
+            (metadata.error_code, metadata.offline_replicas.to_vec()),
+            (code(LeaderNotAvailable), vec![1])
+        );
         assert_eq!(broker.fetch("t", 0).await.error_code, code(KafkaStorageError));
         until("health says so", || async { broker.health().contains(&format!("{bad} is offline")) }).await;
         // The controller was told where they lie, and takes their leadership away.

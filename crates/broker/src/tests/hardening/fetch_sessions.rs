@@ -70,3 +70,20 @@ async fn a_round_has_all_that_was_acknowledged_before_it_although_it_does_not_wa
     }
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_partition_returns_its_new_records_and_bounds_to_the_next_request() {
+    let broker = TestBroker::start(&FaultyFiles::new()).await;
+    assert_eq!(broker.create("t", 2, &[]).await, NONE);
+    let (id, _) = round(&broker, (0, 0), &[(0, 0), (1, 0)]).await;
+    let mut epochs = 1..;
+    let mut next = async |named: &[(i32, i64)]| round(&broker, (id, epochs.next().unwrap()), named).await.1;
+    for end in 1..=40 {
+        assert_eq!(broker.produce("t", batch(1), if end % 2 == 0 { 1 } else { -1 }).await.0, NONE);
+        assert_eq!(next(&[]).await, [(0, batch(1).len())]);
+        assert_eq!(next(&[(0, end)]).await, []);
+    }
+    assert_eq!(broker.delete_records("t", 5).await, (NONE, 5));
+    assert_eq!((next(&[]).await, next(&[]).await), (vec![(0, 0)], vec![]));
+    broker.stop().await;
+}

@@ -140,7 +140,7 @@ async fn the_topic_is_made_as_configured() {
     ];
     for (overrides, count, segment_bytes) in configured {
         let broker = started(overrides).await;
-        assert_eq!(broker.partition_metadata(TOPIC, count - 1).await.replica_nodes, [1], "no more live");
+        assert_eq!(broker.partition_metadata(TOPIC, count - 1).await.replica_nodes[..], [1], "no more live");
         assert_eq!(broker.partition_count(TOPIC).await, count);
         assert_eq!(broker.config_of(TOPIC, "segment.bytes").await, segment_bytes);
         assert_eq!(broker.config_of(TOPIC, "cleanup.policy").await, "compact");

@@ -357,8 +357,12 @@ async fn rights_come_and_go_while_clients_are_connected() {
     let refused: FetchResponse = log_in(&broker, "eve").await.call(&stolen, 12).await.unwrap();
     assert_eq!(refused.error_code, code(ErrorCode::FetchSessionIdNotFound));
     assert_eq!(go_on(&alice, (reply.session_id, 1)).await, NONE);
+    let mut at_end = request.clone();
+    at_end.topics[0].partitions[0].fetch_offset = 1;
+    let idle: FetchResponse = alice.call(&at_end, 12).await.unwrap();
     assert_eq!(disallow(&broker, "alice").await, 1);
     let denied = code(ErrorCode::TopicAuthorizationFailed);
+    assert_eq!(go_on(&alice, (idle.session_id, 1)).await, denied, "an idle partition is checked, too");
     assert_eq!(go_on(&alice, (reply.session_id, 2)).await, denied, "what a session remembers is no right");
     assert_eq!(names_seen(&alice).await, Vec::<String>::new());
     broker.stop().await;

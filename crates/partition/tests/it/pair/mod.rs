@@ -602,7 +602,7 @@ fn a_parked_follower_is_woken_by_an_append_and_by_the_end_of_the_leadership() {
     let (leader, _) = pair();
     leader.append(1);
     let ready_list = Arc::new(ottla_partition::wait::ReadyList::default());
-    let woken = || ready_list.poll_take(Waker::noop()) == Some(vec![7]);
+    let woken = || ready_list.poll_ready(Waker::noop()) && ready_list.take() == [7];
     leader.partition.as_leader().watch_bounds((Offset(0), Offset(1)), LeaderEpoch(0), &ready_list, 7);
     assert!(!woken());
     leader.append(1);

@@ -1,14 +1,15 @@
 //! ListOffsets: finds the earliest offset, the latest, the one with the highest timestamp, or the first at or after a timestamp.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker_clients::clock::now_ms;
 use ottla_broker_coordination::handler_response::HandlerResponse;
-use ottla_broker_records::api::records::fetch::{DEBUGGING_REPLICA_ID, READ_COMMITTED};
-use ottla_broker_records::api::request::RawRequest;
-use ottla_broker_records::api::state::State;
 use ottla_broker_replicas::partitions::Partitions;
 use ottla_broker_replicas::partitions::reading::{LogBounds, LogReader, TimeLookup};
+use ottla_broker_replicas::partitions::topics::ServedTopic;
+use ottla_cluster::image::MetadataImage;
 use ottla_partition::append::PendingCommit;
 use ottla_partition::read::ReadFrom;
 use ottla_protocol::generated::ErrorCode;
@@ -16,11 +17,11 @@ use ottla_protocol::generated::list_offsets::{
     ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
 use ottla_protocol::ids::{LeaderEpoch, Offset};
-use ottla_protocol::wire::Str;
 use ottla_storage::log::TimestampOffset;
-use ottla_transport::server::Reply;
 
-use crate::api::respond::Respond as _;
+use crate::api::records::fetch::{DEBUGGING_REPLICA_ID, READ_COMMITTED};
+use crate::api::request::Context;
+use crate::api::state::State;
 
 /// The offset after the last visible record.
 const LATEST: i64 = -1;
@@ -55,55 +56,58 @@ struct Visible {
 /// A search by time, and the indexes of its topic and partition in the response.
 type Search = (TimeLookup, (Visible, usize, usize));
 
-pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
-    let (state, version, connection) = (raw.state.clone(), raw.call.version, raw.connection.clone());
-    raw.respond(move |_, request: ListOffsetsRequest| {
-        let unsettled = unsettled(&state, &request);
-        let reads_records = reads_records(&request);
-        if unsettled.is_empty() && !reads_records {
-            return HandlerResponse::Now(handle(&state, connection.id(), &request, version).0);
+pub fn handle(context: &Context, request: ListOffsetsRequest) -> HandlerResponse<ListOffsetsResponse> {
+    let Context { state, connection, version, .. } = context.clone();
+    let unsettled = unsettled(&state, &request);
+    let reads_records = reads_records(&request);
+    if unsettled.is_empty() && !reads_records {
+        return HandlerResponse::Now(answer(&state, connection.id(), &request, version).0);
+    }
+    HandlerResponse::Later(Box::pin(async move {
+        for end in unsettled {
+            // If the leadership ended meanwhile, the response shows it.
+            end.await.ok();
         }
-        HandlerResponse::Later(Box::pin(async move {
-            for end in unsettled {
-                // If the leadership ended meanwhile, the response shows it.
-                end.await.ok();
-            }
-            if !reads_records {
-                return handle(&state, connection.id(), &request, version).0;
-            }
-            let turn = state.work_queues.lookups.acquire(connection.client()).await;
-            let (mut response, searches) = handle(&state, connection.id(), &request, version);
-            let (lookups, entries): (Vec<_>, Vec<_>) = searches.into_iter().unzip();
-            let timeout =
-                u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
-            let results = state.partitions.find_by_time(lookups, Some(turn), timeout).await;
-            for (result, (visible, topic, partition)) in results.into_iter().zip(entries) {
-                let answer = &mut response.topics[topic].partitions[partition];
-                let partition_index = answer.partition_index;
-                *answer = ListOffsetsPartitionResponse { partition_index, ..visible.answer(result, version) };
-            }
-            response
-        }))
-    })
+        if !reads_records {
+            return answer(&state, connection.id(), &request, version).0;
+        }
+        let turn = state.work_queues.lookups.acquire(connection.client()).await;
+        let (mut response, searches) = answer(&state, connection.id(), &request, version);
+        let (lookups, entries): (Vec<_>, Vec<_>) = searches.into_iter().unzip();
+        let timeout = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
+        let results = state.partitions.find_by_time(lookups, Some(turn), timeout).await;
+        for (result, (visible, topic, partition)) in results.into_iter().zip(entries) {
+            let answer = &mut response.topics[topic].partitions[partition];
+            let partition_index = answer.partition_index;
+            *answer = ListOffsetsPartitionResponse { partition_index, ..visible.answer(result, version) };
+        }
+        response
+    }))
 }
 
 /// Commits to wait for before responding: the unsynced ends of the logs for which more than the start offset is requested.
-pub(crate) fn unsettled(state: &State, request: &ListOffsetsRequest) -> Vec<PendingCommit> {
-    let image = state.image();
+fn unsettled(state: &State, request: &ListOffsetsRequest) -> Vec<PendingCommit> {
+    let (image, syncs) = (state.image(), state.partitions.observer.syncs.batch());
     let mut unsettled = Vec::new();
     for topic in &request.topics {
-        for asked in topic
-            .partitions
-            .iter()
-            .filter(|asked| asked.timestamp >= LATEST || asked.timestamp == MAX_TIMESTAMP)
-        {
-            let partition = state.partitions.partition_by_name(&image, &topic.name, asked.partition_index);
+        let Ok(served) = find_topic(state, &image, &topic.name) else { continue };
+        for asked in topic.partitions.iter().filter(|asked| tells_end(asked.timestamp)) {
+            let partition = served.partition(asked.partition_index).ok();
             // With followers the wait would have no bound: there, as in Kafka, a record is not visible after acks=1 alone.
-            let alone = partition.ok().filter(|partition| partition.commits_alone());
-            unsettled.extend(alone.and_then(|partition| partition.commit_log_end()));
+            let alone = partition.filter(|partition| partition.hides_unsynced() && partition.commits_alone());
+            unsettled.extend(alone.and_then(|partition| partition.commit_log_end_in(&syncs)));
         }
     }
     unsettled
+}
+
+/// Whether the answer for this timestamp depends on where the log ends.
+fn tells_end(timestamp: i64) -> bool {
+    timestamp >= LATEST || timestamp == MAX_TIMESTAMP
+}
+
+fn find_topic(state: &State, image: &MetadataImage, name: &str) -> Result<Arc<ServedTopic>, ErrorCode> {
+    state.partitions.served(image.topic_by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition)?)
 }
 
 /// Whether the request searches by timestamp, for which clients take turns.
@@ -113,13 +117,13 @@ fn reads_records(request: &ListOffsetsRequest) -> bool {
 }
 
 /// Answers ListOffsets, but for the searches by time.
-fn handle(
+fn answer(
     state: &State,
     connection_id: u64,
     request: &ListOffsetsRequest,
     version: i16,
 ) -> (ListOffsetsResponse, Vec<Search>) {
-    let image = state.image();
+    let (image, now_ms, may_be_deposed) = (state.image(), now_ms(), state.controller.may_be_deposed());
     let twice = named_twice(request);
     let is_debugging = request.replica_id == DEBUGGING_REPLICA_ID;
     let is_read_committed = request.isolation_level == READ_COMMITTED && !is_debugging;
@@ -127,22 +131,24 @@ fn handle(
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
+        let (served, mut ends) = (find_topic(state, &image, &topic.name), Vec::new());
+        let twice = &twice[topic.name.as_bytes()];
         for asked in &topic.partitions {
-            let partition = state.partitions.partition_by_name(&image, &topic.name, asked.partition_index);
-            let tells_end = asked.timestamp >= LATEST || asked.timestamp == MAX_TIMESTAMP;
-            let partition = partition.and_then(|found| match tells_end && !is_debugging {
-                true => state.controller.check_ends(&found).map(|()| found),
-                false => Ok(found),
+            let partition =
+                served.as_ref().map_err(|code| *code).and_then(|it| it.partition(asked.partition_index));
+            let partition = partition.and_then(|found| {
+                match may_be_deposed && tells_end(asked.timestamp) && !is_debugging {
+                    true => state.controller.check_ends(found).map(|()| found),
+                    false => Ok(found),
+                }
             });
             let mut answer = match partition {
-                _ if twice.contains(&(&topic.name, asked.partition_index)) => {
-                    failed(ErrorCode::InvalidRequest)
-                }
+                _ if twice.binary_search(&asked.partition_index).is_ok() => failed(ErrorCode::InvalidRequest),
                 Ok(partition) => {
                     let epoch = LeaderEpoch(asked.current_leader_epoch);
                     let source = if is_debugging { ReadFrom::AnyReplica } else { epoch.into() };
-                    let reader = LogReader { partition: &partition, source, is_read_committed };
-                    let answer = match look_up(&state.partitions, reader, asked.timestamp, version) {
+                    let reader = LogReader { partition, source, is_read_committed };
+                    let answer = match look_up(&state.partitions, reader, asked.timestamp, version, now_ms) {
                         Lookup::Done(answer) => answer,
                         Lookup::ByTime(lookup, visible) => {
                             searches.push((lookup, (visible, topics.len(), partitions.len())));
@@ -150,7 +156,7 @@ fn handle(
                         }
                     };
                     if asked.timestamp == LATEST && answer.error_code == 0 {
-                        state.observations.listed_end(connection_id, partition.key(), Offset(answer.offset));
+                        ends.push((partition.key(), Offset(answer.offset)));
                     }
                     answer
                 }
@@ -159,21 +165,36 @@ fn handle(
             answer.partition_index = asked.partition_index;
             partitions.push(answer);
         }
+        state.observations.listed_ends(connection_id, &ends);
         topics.push(ListOffsetsTopicResponse { name: topic.name.clone(), partitions, ..Default::default() });
     }
     (ListOffsetsResponse { topics, ..Default::default() }, searches)
 }
 
-/// Partitions that are named more than once. They are refused as in Kafka, since each search by timestamp costs a read.
-fn named_twice(request: &ListOffsetsRequest) -> HashSet<(&Str, i32)> {
-    let topics = request.topics.iter();
-    let named = topics
-        .flat_map(|topic| topic.partitions.iter().map(move |asked| (&topic.name, asked.partition_index)));
-    let mut once = HashSet::new();
-    named.filter(|partition| !once.insert(*partition)).collect()
+/// For each topic, the partitions that are named more than once, in ascending order. They are refused as in Kafka, since each search by
+/// timestamp costs a read.
+fn named_twice(request: &ListOffsetsRequest) -> HashMap<&[u8], Vec<i32>> {
+    let mut named: HashMap<&[u8], Vec<i32>> = HashMap::new();
+    for topic in &request.topics {
+        named
+            .entry(topic.name.as_bytes())
+            .or_default()
+            .extend(topic.partitions.iter().map(|it| it.partition_index));
+    }
+    for indexes in named.values_mut() {
+        indexes.sort_unstable();
+        *indexes = indexes.chunk_by(i32::eq).filter_map(|same| same.get(1).copied()).collect();
+    }
+    named
 }
 
-fn look_up(partitions: &Partitions, reader: LogReader<'_>, timestamp: i64, version: i16) -> Lookup {
+fn look_up(
+    partitions: &Partitions,
+    reader: LogReader<'_>,
+    timestamp: i64,
+    version: i16,
+    now_ms: i64,
+) -> Lookup {
     let oldest_version = match timestamp {
         MAX_TIMESTAMP => 7,
         EARLIEST_LOCAL => 8,
@@ -185,10 +206,11 @@ fn look_up(partitions: &Partitions, reader: LogReader<'_>, timestamp: i64, versi
     if version < oldest_version {
         return Lookup::Done(failed(ErrorCode::UnsupportedVersion));
     }
-    let bounds @ LogBounds { log_start, local_start, tier, end, epoch, is_settled } = match reader.bounds() {
-        Ok(bounds) => bounds,
-        Err(error) => return Lookup::Done(failed(error.code())),
-    };
+    let bounds @ LogBounds { log_start, local_start, tier, end, epoch, is_settled } =
+        match reader.bounds(now_ms) {
+            Ok(bounds) => bounds,
+            Err(error) => return Lookup::Done(failed(error.code())),
+        };
     let is_debugging = reader.source == ReadFrom::AnyReplica;
     let is_settled = is_settled || is_debugging;
     let with_epoch =
