@@ -257,7 +257,7 @@ impl Partition {
 
     /// Wakes `waiter` when the high watermark passes `beyond`, or when the partition is no longer led or goes offline here.
     pub fn watch(self: &Arc<Self>, syncs: &dyn SyncObserver, beyond: Offset, waiter: &Arc<Waiter>) {
-        self.watch_locked(&mut self.lock(), syncs, beyond, waiter);
+        self.watch_locked(&mut self.state().lock_to_look(), syncs, beyond, waiter);
     }
 
     fn watch_locked(

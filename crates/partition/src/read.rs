@@ -123,6 +123,9 @@ impl Partition {
     /// # Errors
     /// The log failed or cannot be opened.
     pub fn size_bytes(&self, now_ms: i64) -> Result<u64, PartitionError> {
+        if let Some(size_bytes) = self.observe(|log, _| log.size_bytes()) {
+            return Ok(size_bytes);
+        }
         let mut inner = self.lock();
         Ok(self.state().open_log(&mut inner, now_ms)?.size_bytes())
     }

@@ -40,7 +40,7 @@ impl<'a> StateLock<'a> {
         PartitionGuard::new(self.lock_to_look(), self.context, self.context.observers.syncs(), ())
     }
 
-    /// For a caller that changes nothing, so that there is nothing to check, publish or wake afterwards.
+    /// For a caller that at most adds a waiter, so that there is nothing to check, publish or wake afterwards.
     pub(crate) fn lock_to_look(&self) -> MutexGuard<'a, Inner> {
         self.context
             .lock_held_in_writes(self.inner)

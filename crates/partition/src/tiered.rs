@@ -190,7 +190,7 @@ impl Partition {
     /// What the metadata says of the bucket.
     #[must_use]
     pub fn tier(&self) -> Option<PartitionTier> {
-        self.lock().tier()
+        self.state().lock_to_look().tier()
     }
 
     /// The checks of [`Partition::delete_records`]. If the partition is tiered, the caller has the controller raise its start instead.

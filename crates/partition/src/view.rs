@@ -101,7 +101,7 @@ impl Partition {
         until: Until,
         waiter: &Arc<Waiter>,
     ) -> Option<Bounds> {
-        let mut inner = self.lock();
+        let mut inner = self.state().lock_to_look();
         let bounds = inner.view.filter(|view| view.is_at_end(source, from, until))?.bounds;
         inner.core.waiters.commits.add(bounds.high_watermark, waiter);
         Some(bounds)

@@ -200,9 +200,16 @@ impl Connection {
     }
 
     /// Tools ask for the ends of all partitions. They get a part of the room, and what does not fit is not missed.
-    pub(super) fn listed_end(&mut self, partition: &PartitionKey, end: Offset, now: Instant) {
-        if let Some(position) = self.position(partition, OBSERVED_POSITIONS_MAX / 8, now) {
-            position.listed_end.get_or_insert((end, now));
+    pub(super) fn listed_ends(&mut self, ends: &[(&PartitionKey, Offset)], now: Instant) {
+        let count_max = OBSERVED_POSITIONS_MAX / 8;
+        for (partition, end) in ends {
+            // If the client has never fetched, all its positions have an end already.
+            if self.fetched.is_none() && self.positions.len() >= count_max {
+                return;
+            }
+            if let Some(position) = self.position(partition, count_max, now) {
+                position.listed_end.get_or_insert((*end, now));
+            }
         }
     }
 

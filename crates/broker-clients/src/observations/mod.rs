@@ -76,10 +76,7 @@ impl Observations {
 
     /// Notes the answer to a request for the ends of partitions.
     pub fn listed_ends(&self, id: u64, ends: &[(&PartitionKey, Offset)]) {
-        let now = Instant::now();
-        self.change(id, |connection| {
-            ends.iter().for_each(|(key, end)| connection.listed_end(key, *end, now))
-        });
+        self.change(id, |connection| connection.listed_ends(ends, Instant::now()));
     }
 
     pub fn software(&self, id: u64, name: &str, version: &str) {

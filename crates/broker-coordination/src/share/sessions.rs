@@ -143,6 +143,7 @@ impl ShareSessions {
                 }
                 return Err(self.refuse(connection));
             }
+            session.member.swap_watched(None);
             let partitions = Arc::make_mut(&mut session.partitions);
             partitions.extend(&named);
             for id in &forgotten {

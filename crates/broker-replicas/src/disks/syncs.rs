@@ -170,13 +170,12 @@ impl SyncObserver for Syncs {
 
 impl SyncBatch<'_> {
     /// Ends the batch, and runs its group commit on this thread if none is running. Another thread serves the other connections
-    /// meanwhile, but the caller's own connection stands still. So this is done only with a single log directory that has been quick
-    /// lately, and only for partitions without in-sync followers: if the disk hangs, the client has no other disk or leader to go to.
+    /// meanwhile, but the caller's own connection stands still. So this is done only if the log directory has been quick lately, and
+    /// there is no other one that the connection's next requests could be for.
     pub fn sync_here(self) {
         let [directory] = &self.syncs.directories[..] else { return };
         if directory.quick_groups.load(Ordering::Relaxed) < QUICK_GROUPS_MIN
             || self.partitions.borrow().is_empty()
-            || !self.partitions.borrow().iter().all(|partition| partition.is_led_alone())
         {
             return;
         }

@@ -48,7 +48,7 @@ impl<K: Clone + Eq + Hash, V> SessionPartitions<K, V> {
     /// The number of partitions.
     #[must_use]
     pub fn count(&self) -> usize {
-        self.numbers.len()
+        self.slots.len() - self.free.len()
     }
 
     /// Makes the partition due, after adding it with the state `new` if the session does not have it.
@@ -85,9 +85,16 @@ impl<K: Clone + Eq + Hash, V> SessionPartitions<K, V> {
         self.numbers.reserve(count);
     }
 
+    /// Frees the index of keys, for a request without a session: no partition may be named or removed afterwards. Returns the memory
+    /// that remains.
+    pub fn drop_index(&mut self) -> usize {
+        self.numbers = HashMap::new();
+        self.slots.capacity() * size_of::<(Slot<K, V>, u32)>()
+    }
+
     /// Frees the memory of removed or merely reserved partitions if that is much. The others then get new numbers, and are due.
     pub fn compact(&mut self) {
-        if self.slots.capacity() > 2 * self.count().max(2) {
+        if self.slots.capacity() > 3 * self.count().max(2) {
             let mut slots = std::mem::take(self).slots;
             slots.sort_unstable_by_key(|slot| slot.rank);
             for (key, state) in slots.into_iter().filter_map(|slot| slot.entry) {
@@ -238,6 +245,7 @@ mod tests {
         assert_eq!(pass(&mut session), "cdeaf");
         session.remove(&'c');
         session.remove(&'e');
+        session.reserve(10);
         session.compact();
         assert_eq!((pass(&mut session), session.slots.len()), ("daf".to_owned(), 3));
     }

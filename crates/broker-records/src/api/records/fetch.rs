@@ -183,7 +183,7 @@ impl Fetch {
             let mut pass = self.read(&reads, due);
             let mut step = wait.after_pass(&pass.summary, self.received.elapsed());
             if step != Step::Respond && reservation.is_none() {
-                reservation = state.sessions.reserve_waiting(&self.call.connection, &self.session);
+                reservation = state.sessions.reserve_waiting(&self.call.connection, &mut self.session);
                 if reservation.is_none() {
                     self.call.remember(LIMIT_REACHED, NO_ROOM_TO_WAIT);
                     if pass.summary.is_leader_uncertain {

@@ -54,16 +54,30 @@ pub(crate) struct Session {
     memory: Option<Reservation>,
 }
 
-/// The memory of a partition, even if it is the only one of its topic.
+impl TopicRef {
+    fn size_bytes(&self) -> usize {
+        size_of::<Self>() + if let Self::Name(name) = self { name.len() } else { 0 }
+    }
+}
+
+/// The memory of a session's partition, even if it is the only one of its topic.
 fn bytes_of((topic, _): &PartitionRef) -> usize {
-    let name_bytes = match &**topic {
-        TopicRef::Name(name) => name.len(),
-        TopicRef::Id(_) => 0,
-    };
-    ConsumerPartitions::<PartitionRef>::PARTITION_BYTES + size_of::<TopicRef>() + name_bytes
+    ConsumerPartitions::<PartitionRef>::PARTITION_BYTES + topic.size_bytes()
 }
 
 impl Session {
+    /// Frees what a waiting request does not need, and returns its memory. That of a session's partitions is reserved already.
+    fn prepare_waiting(&mut self) -> usize {
+        if self.id != 0 {
+            return size_of::<Self>();
+        }
+        let mut last = None;
+        let topics = self.partitions.iter().map(|((topic, _), _)| topic);
+        let distinct =
+            topics.filter(|topic| last.replace(*topic).is_none_or(|last| !Arc::ptr_eq(last, topic)));
+        distinct.map(|topic| topic.size_bytes()).sum::<usize>() + self.partitions.drop_index()
+    }
+
     /// Applies the changes of a request. If it names a partition repeatedly, the last entry counts, as in Kafka.
     fn change(&mut self, wanted: Vec<(PartitionRef, FetchPosition)>, forgotten: &[PartitionRef]) {
         for (key, position) in wanted {
@@ -176,10 +190,10 @@ impl FetchSessions {
     pub(crate) fn reserve_waiting(
         &self,
         connection: &ConnectionInfo,
-        session: &Session,
+        session: &mut Session,
     ) -> Option<Reservation> {
         let client = connection.client();
-        let reservation = self.waiting_bytes.reserve(&client, session.size_bytes);
+        let reservation = self.waiting_bytes.reserve(&client, session.prepare_waiting());
         if reservation.is_none() {
             self.metrics.refusals.note(BudgetKind::WaitingFetches, Some(&client), NO_ROOM_TO_WAIT);
         }
@@ -200,7 +214,9 @@ impl FetchSessions {
             return self.resume(asked, now);
         }
         if asked.session_id != 0 {
-            self.lock().end(asked.session_id, asked.owner.as_ref());
+            let ended = self.lock().end(asked.session_id, asked.owner.as_ref());
+            // Other clients need not wait while its partitions are freed.
+            drop(ended);
         }
         let mut session = Box::new(Session { by_id: asked.by_id, ..Session::default() });
         session.partitions.reserve(asked.wanted.len());
@@ -271,10 +287,9 @@ impl FetchSessions {
 
 impl SessionTable {
     /// Removes a session if it belongs to `owner`.
-    fn end(&mut self, id: i32, owner: Option<&Principal>) {
-        if self.sessions.get(&id).is_some_and(|entry| entry.owner.as_ref() == owner) {
-            self.sessions.remove(&id);
-        }
+    fn end(&mut self, id: i32, owner: Option<&Principal>) -> Option<SessionEntry> {
+        self.sessions.get(&id).filter(|entry| entry.owner.as_ref() == owner)?;
+        self.sessions.remove(&id)
     }
 
     /// Returns what `take` reserves, after evicting idle sessions if necessary; `None` when busy ones would have to be evicted, too.
@@ -490,14 +505,16 @@ mod tests {
 
     #[test]
     fn one_client_leaves_memory_to_others_that_wait() {
-        let sessions = FetchSessions::new(1, BYTES_MAX, 1, Arc::default());
+        let mut request = Session::default();
+        request.change(quarter(0), &[]);
+        let sessions = FetchSessions::new(1, 4 * request.prepare_waiting(), 1, Arc::default());
         let (eve, alice) = (connection(1), connection(2));
-        let request = sessions.take(asked(0, -1, quarter(0)), Instant::now()).unwrap();
-        let waits = [(); 2].map(|()| sessions.reserve_waiting(&eve, &request).expect("half of the memory"));
-        assert!(sessions.reserve_waiting(&eve, &request).is_none());
+        let waits =
+            [(); 2].map(|()| sessions.reserve_waiting(&eve, &mut request).expect("half of the memory"));
+        assert!(sessions.reserve_waiting(&eve, &mut request).is_none());
         assert_eq!(sessions.metrics.refusals.count(BudgetKind::WaitingFetches), 1);
-        assert!(sessions.reserve_waiting(&alice, &request).is_some());
+        assert!(sessions.reserve_waiting(&alice, &mut request).is_some());
         drop(waits);
-        assert!(sessions.reserve_waiting(&eve, &request).is_some());
+        assert!(sessions.reserve_waiting(&eve, &mut request).is_some());
     }
 }

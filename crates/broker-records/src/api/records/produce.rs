@@ -222,7 +222,7 @@ pub fn handle(
     }
     match progress.advance(state, CheckMode::Inline(REQUEST_INLINE_BYTES_MAX)) {
         Ok(syncs) => {
-            if may_sync_here && !progress.commits.is_empty() {
+            if may_sync_here && progress.may_block() {
                 syncs.sync_here();
             } else {
                 drop(syncs);
@@ -268,6 +268,14 @@ impl DeferredProduce {
 }
 
 impl ProduceProgress {
+    /// Whether the connection may stand still until the request's sync has ended, even if the disk hangs: the client has no other
+    /// broker to be sent to, and expects no early time-out.
+    fn may_block(&self) -> bool {
+        !self.commits.is_empty()
+            && self.wait_max >= IDEMPOTENT_COMMIT_WAIT
+            && self.image.brokers().nth(1).is_none()
+    }
+
     /// Handles the remaining partitions, up to a batch that takes more work than `mode` allows or has yet to wait for a slow disk.
     /// Returns the syncs that have yet to be requested.
     fn advance<'a>(&mut self, state: &'a State, mut mode: CheckMode) -> Result<SyncBatch<'a>, Obstacle> {

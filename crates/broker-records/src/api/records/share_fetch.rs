@@ -234,8 +234,8 @@ impl ShareFetch {
                     continue;
                 }
             }
-            let parts = self.read(&pass, &found, max_bytes, &waiter, is_last);
-            self.after_read(watched, &found, &parts);
+            let (parts, visited) = self.read(&pass, &found, max_bytes, &waiter, is_last);
+            self.after_read(watched, &found[..visited], &parts);
             drop(pass);
             // If errors that stay were answered immediately each time, clients would retry without a pause.
             let is_urgent = |code| match code {
@@ -360,6 +360,7 @@ impl ShareFetch {
         found.iter().filter_map(unsynced).collect()
     }
 
+    /// Also returns how many partitions it has looked at before the limits were reached.
     fn read(
         &self,
         pass: &ReadPass<'_>,
@@ -367,7 +368,7 @@ impl ShareFetch {
         max_bytes: usize,
         waiter: &Arc<Waiter>,
         is_last: bool,
-    ) -> Parts {
+    ) -> (Parts, usize) {
         let (state, mut wanted) = (&self.requester.state, self.wanted(pass, max_bytes, waiter));
         let mut parts = Parts::new();
         // Records are locked only when the response is sent.
@@ -380,11 +381,11 @@ impl ShareFetch {
                 }
             }
             if bytes < self.min_bytes.min(max_bytes) {
-                return parts;
+                return (parts, found.len());
             }
         }
         let (mut bytes_left, mut slices_left) = (max_bytes, state.partitions.logs.files_of_reply_max());
-        for one @ Found { id, .. } in found {
+        for (visited, one @ Found { id, .. }) in (1..).zip(found) {
             let part = self.open(one).and_then(|deliveries| deliveries.acquire(wanted));
             if let Ok(Some(Acquired { deliveries, slice })) = &part {
                 let records = deliveries.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
@@ -401,10 +402,10 @@ impl ShareFetch {
             }
             parts.extend(part.transpose().map(|part| (*id, part)));
             if wanted.records_max <= 0 || bytes_left == 0 || slices_left == 0 {
-                break;
+                return (parts, visited);
             }
         }
-        parts
+        (parts, found.len())
     }
 
     fn respond(
