@@ -35,7 +35,7 @@ pub struct ResetArgs {
     #[arg(short, long, value_parser = arguments::partitions)]
     partitions: Option<Partitions>,
     /// The offset or time to reset to
-    #[arg(long, value_name = "PLACE", group = "where", allow_hyphen_values = true, value_parser = parse_offset_spec, long_help = format!("The offset or time to reset to. It can be {OFFSET_SPEC_FORMS}"))]
+    #[arg(long, value_name = "POSITION", group = "where", allow_hyphen_values = true, value_parser = parse_offset_spec, long_help = format!("The offset or time to reset to. It can be {OFFSET_SPEC_FORMS}"))]
     to: Option<OffsetSpec>,
     /// Shifts the offsets by this number; a negative number moves them back
     #[arg(long, value_name = "COUNT", group = "where", allow_hyphen_values = true)]
