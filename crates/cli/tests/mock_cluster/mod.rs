@@ -175,7 +175,7 @@ fn metadata(address: SocketAddr, in_sync: &[&[i32]]) -> MetadataResponse {
         partition_index,
         leader_id: 1,
         replica_nodes: vec![1, 2, 3].into(),
-        isr_nodes: in_sync.into(),
+        isr_nodes: in_sync.to_vec().into(),
         ..Default::default()
     });
     let topic = MetadataResponseTopic {
