@@ -660,6 +660,8 @@ def decoded_records_are_found_exported_and_copied(visitor: Visitor) -> None:
     assert "1 match after" in visitor.fetch("records", topic="routes", search='"minutes": 42')
     filtered = visitor.fetch("records", topic="routes", where="minutes>41", value_as="hex")
     assert "1 match after" in filtered and "could not be decoded" in filtered, filtered
+    visitor.open("records", topic="routes", where="minutes>41")
+    assert exported(visitor, "Export JSON lines")[0] == "routes-records-incomplete.jsonl"
     assert "08 2a" in visitor.fetch("records", topic="routes", value_as="hex")
     assert '{""minutes"":42}' in visitor.fetch("records/export", topic="routes", format="csv")
     value, decoded, headers = last()

@@ -18,6 +18,8 @@ const FINE_SERIES_MAX: usize = 200;
 /// Intervals are joined into about this many points at most, and a point is never for less than this time, which would make it jump.
 const POINTS_MAX: i64 = 150;
 const POINT_MS_MIN: i64 = 4000;
+/// Brokers that start within this time are assumed to have started together, so no traffic is missing.
+const START_SPREAD_MS_MAX: i64 = 15_000;
 /// The time ranges of charts: the value of the parameter `range`, the label, and the length.
 const RANGES: [(&str, &str, Duration); 3] = [
     ("5m", "5 min", Duration::from_secs(300)),
@@ -133,7 +135,13 @@ impl<'a> Curves<'a> {
     }
 
     fn note_since(&self, since_ms: i64) -> Markup {
+        let started_ms = self.history.since_ms;
+        let has_restart =
+            self.history.times_ms.first().is_some_and(|first_ms| started_ms - first_ms > START_SPREAD_MS_MAX);
         html! {
+            @if has_restart { (page::notice(page::Tone::Warn, html! {
+                strong { "Incomplete: a broker started at " (format::time_of_day(started_ms)) "." } " Earlier values may be too low."
+            })) }
             @let gaps = gaps(self.history);
             @if !gaps.0.is_empty() { (page::notice(page::Tone::Warn, html! { (gaps) "Actual values may be higher than the charts show." })) }
             p.muted.small data-since {
@@ -198,6 +206,9 @@ pub(crate) mod tests {
         history.silent_brokers = vec![2, 3];
         let note = Curves::of(&history, |_| true).note().0;
         assert!(note.contains("00:30:00 UTC") && note.contains("brokers 2, 3."), "{note}");
+        assert!(!note.contains("a broker started"), "{note}");
+        history.since_ms = 600_000;
+        assert!(Curves::of(&history, |_| true).note().0.contains("Incomplete: a broker started"));
     }
 
     #[test]

@@ -98,7 +98,7 @@ pub(super) async fn preview(visit: Visit) -> Result<Page, Failure> {
         _ => plan(&visit, &group, &known, &committed).await,
     };
     let body = html! {
-        @if let Err(refusal) = reset::refuse_members(&group) { (page::notice(Tone::Warn, html! { (refusal.to_string()) })) }
+        @if let Err(refusal) = reset::refuse_members(&group) { (page::notice(Tone::Warn, html! { (refusal.to_string()) ", then reload this page" })) }
         (page::card("", form))
         (plan.unwrap_or_else(|failure| failure.notice()))
     };
@@ -126,7 +126,8 @@ async fn plan(
         );
         return Err(Failure::bad_request(text));
     }
-    let mut plan = reset::plan(&mut Lookups::partial(&admin, PATIENCE), &places, committed, target).await?;
+    let mut lookups = Lookups::partial(&admin, PATIENCE);
+    let mut plan = reset::plan(&mut lookups, &places, committed, target).await?;
     let offsets = plan.offsets().into_iter();
     let offsets: String =
         offsets.map(|(place, new)| format!("{}:{}:{new} ", place.topic, place.partition)).collect();
@@ -160,7 +161,7 @@ async fn plan(
                         td.num { (count_text(*lag)) }
                     },
                     Outcome::NothingToShift => (stays("there is no committed offset to shift")),
-                    Outcome::Unanswered => (stays("the partition has no available leader or was deleted")),
+                    Outcome::Unanswered => (stays(&unanswered(&lookups.gaps))),
                 }
             }
         }
@@ -200,10 +201,19 @@ async fn chosen_places(
     Ok(indexes.map(|index| TopicPartition::new(name, index)).collect())
 }
 
+/// Why the offsets of a partition are unknown.
+fn unanswered(gaps: &[(&str, String)]) -> String {
+    match gaps.first() {
+        Some((_, why)) => format!("its offsets could not be looked up ({why}); preview again"),
+        None => "the partition has no available leader or was deleted".to_owned(),
+    }
+}
+
 fn effect(change: i64) -> String {
     match change {
         0 => "unchanged".to_owned(),
-        1.. => format!("skips {}", count_text(change)),
+        1 => "skips 1 offset".to_owned(),
+        2.. => format!("skips {} offsets", count_text(change)),
         _ => format!("rewinds by {}", count_text(-change)),
     }
 }
@@ -249,5 +259,11 @@ mod tests {
         for bad in ["", "a:0:5 b:2", "a:0:-1", "a:x:1"] {
             assert_eq!(parse_offsets(bad), None, "{bad}");
         }
+    }
+
+    #[test]
+    fn a_failed_lookup_is_not_blamed_on_a_missing_leader() {
+        assert!(unanswered(&[("partitions", "no response within 3s".to_owned())]).contains("no response"));
+        assert!(unanswered(&[]).contains("no available leader"));
     }
 }

@@ -1,9 +1,12 @@
 //! The groups that are stuck or fall behind, wherever groups are listed.
 
+use std::time::Duration;
+
 use maud::{Markup, html};
 use ottla_admin::lookups::PATIENCE;
 use ottla_admin::why::stuck::{Status, Survey};
 use ottla_client_sdk::{Admin, GroupListing};
+use tokio::time::timeout;
 
 use crate::page::{self, Tone};
 use crate::table::Key;
@@ -12,19 +15,19 @@ use crate::why::with_code;
 
 /// How many the overview names.
 const NAMED_MAX: usize = 10;
+/// One partition with many aborted records can take [`PATIENCE`] to examine, which must not cost the other groups their marks.
+const SURVEY_MAX: Duration = PATIENCE.saturating_mul(3);
 
 pub(crate) struct Stuck(Survey);
 
 impl Stuck {
     /// Only all brokers together list the groups, and one that has just died must not hold up a page.
     pub async fn ask(admin: &Admin) -> Stuck {
-        let survey = async {
-            match admin.list_groups().await {
-                Ok(groups) => Survey::of(admin, &Vec::from_iter(&groups), None).await,
-                Err(error) => Survey::failed(&error.to_string()),
-            }
+        let survey = match timeout(2 * PATIENCE, admin.list_groups()).await {
+            Ok(Ok(groups)) => timeout(SURVEY_MAX, Survey::of(admin, &Vec::from_iter(&groups), None)).await,
+            Ok(Err(error)) => Ok(Survey::failed(&error.to_string())),
+            Err(late) => Err(late),
         };
-        let survey = tokio::time::timeout(2 * PATIENCE, survey).await;
         Stuck(survey.unwrap_or_else(|_late| Survey::failed("a broker did not respond in time")))
     }
 

@@ -87,7 +87,7 @@ pub(super) struct Decoding<'a> {
     filtered: Vec<Part>,
     /// A registry that hangs is waited for once.
     is_stuck: AtomicBool,
-    /// The first reason for which the registry gave no schema, which for a missing one only matters to a filter.
+    /// The first reason why a record was not decoded. A missing or mismatched schema only matters to a filter.
     obstacle: Mutex<Option<String>>,
 }
 
@@ -138,9 +138,16 @@ impl<'a> Decoding<'a> {
                 *lock(&self.obstacle) = Some("the request to the schema registry timed out".to_owned());
             }
         }
+        let has_field_filter = part == Part::Value && self.filtered.contains(&part);
+        if let Decoded::Unfit { id, .. } = &content.decoded
+            && content.seems_encoded
+            && has_field_filter
+        {
+            lock(&self.obstacle).get_or_insert_with(|| format!("a value does not match schema {id}"));
+        }
         if let Decoded::Unknown { error, .. } = &content.decoded
             && content.seems_encoded
-            && (!error.is_not_found() || part == Part::Value && self.filtered.contains(&part))
+            && (!error.is_not_found() || has_field_filter)
         {
             lock(&self.obstacle).get_or_insert_with(|| error.to_string());
         }

@@ -75,7 +75,8 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
     if selection.decoding.remark().is_some() {
         summary += " Some records could not be decoded. Open one to see the reason.";
     }
-    let is_complete = reading.left.is_empty() && selection.warning.is_none();
+    let may_miss_matches = selection.is_search() && selection.decoding.remark().is_some();
+    let is_complete = reading.left.is_empty() && selection.warning.is_none() && !may_miss_matches;
     let name =
         format!("{}-records{}.{ending}", topic.name.as_str(), if is_complete { "" } else { "-incomplete" });
     let head = [
