@@ -23,6 +23,7 @@ const OPERATORS: [(&str, Operator); 9] = [
     ("!~", Operator::Contains),
     ("~", Operator::Contains),
 ];
+const OPERATORS_HINT: &str = "the operators are =, !=, <, <=, >, >=, ~ (contains) and !~";
 /// The names under which Avro's JSON wraps a union's value, besides full names of types.
 const AVRO_BRANCHES: [&str; 9] =
     ["boolean", "int", "long", "float", "double", "bytes", "string", "array", "map"];
@@ -119,6 +120,12 @@ impl Condition {
         if path.split('.').any(str::is_empty) {
             return Err("the path has an empty field name; expected a path such as address.city".to_owned());
         }
+        if matches!(condition.operator, Operator::Equal)
+            && !condition.is_quoted
+            && has_elements(&condition.operand)
+        {
+            return Err("whole objects and arrays cannot be compared; compare their parts, such as address.city=Oslo or tags.0=new".to_owned());
+        }
         Ok(Condition { name: path.to_owned(), ..condition })
     }
 
@@ -128,10 +135,20 @@ impl Condition {
             Some((text[..at].trim(), sign, operator, text[at + sign.len()..].trim()))
         });
         let Some((name, sign, operator, operand)) = first.filter(|(name, ..)| !name.is_empty()) else {
-            return Err(format!(
-                "expected {form}; the operators are =, !=, <, <=, >, >=, ~ (contains) and !~"
-            ));
+            return Err(format!("expected {form}; {OPERATORS_HINT}"));
         };
+        let typos = if matches!(operator, Operator::Contains) { "=~" } else { "=~<>!" };
+        if let Some(next) = operand.chars().next().filter(|next| typos.contains(*next)) {
+            return Err(format!(
+                "unknown operator {sign}{next}: {OPERATORS_HINT}; put a value that starts with {next} in double quotes"
+            ));
+        }
+        if matches!(operator, Operator::Order(_))
+            && number(operand).is_none()
+            && number(&operand.replace([',', '_'], "")).is_some()
+        {
+            return Err("expected a number such as 1000 or 1.5, or text in double quotes".to_owned());
+        }
         if operand.is_empty() && matches!(operator, Operator::Order(_)) {
             return Err(format!("expected a value after {sign}"));
         }
@@ -155,12 +172,16 @@ impl Condition {
         let operand = self.operand.as_bytes();
         let by_number = || compare_numbers(str::from_utf8(text).ok()?, &self.operand);
         match self.operator {
+            Operator::Contains if !is_string && **text == *b"null" => false,
             Operator::Contains => String::from_utf8_lossy(text).contains(&self.operand),
             _ if self.is_quoted && !is_string => false,
             Operator::Equal => **text == *operand || !is_string && by_number() == Some(Ordering::Equal),
             // Headers and Protobuf's 64-bit integers are numbers in strings.
             Operator::Order(accepts) if !self.is_quoted && number(&self.operand).is_some() => {
-                by_number().is_some_and(accepts)
+                let is_year_and_date = operand.len() == 4
+                    && text.get(4) == Some(&b'-')
+                    && text[..4].iter().chain(operand).all(u8::is_ascii_digit);
+                by_number().or_else(|| is_year_and_date.then(|| (**text).cmp(operand))).is_some_and(accepts)
             }
             Operator::Order(accepts) => *is_string && accepts((**text).cmp(operand)),
         }
@@ -180,6 +201,11 @@ impl Found<'_> {
             _ => Found { text: json.as_bytes().into(), is_string: false },
         }
     }
+}
+
+/// Whether the text is a JSON object or array that is not empty.
+fn has_elements(text: &str) -> bool {
+    text.starts_with(['{', '[']) && text.len() > 2 && serde_json::from_str::<&RawValue>(text).is_ok()
 }
 
 fn number(text: &str) -> Option<f64> {
@@ -264,8 +290,8 @@ mod tests {
         check(
             SchemaType::Json,
             r#" {"a" : {"city": "Troms\u00f8"}, "day": "2026-02-01", "q": "x=<y ", "e": ""}"#,
-            r#"a.city=Tromsø;$.a.city == "Tromsø";a.city!=Oslo;a.city~oms;a.city!~x;day>2026-01-31;q="x=<y ";e="#,
-            "a.city=Troms;a.city=tromsø;city=Tromsø;a.city>5;day<2026-01-31;a.cit=Tromsø",
+            r#"a.city=Tromsø;$.a.city == "Tromsø";a.city!=Oslo;a.city~oms;a.city!~x;day>2026-01-31;day>=2026;day<2027;q~<y;q~"=<";q="x=<y ";e="#,
+            "a.city=Troms;a.city=tromsø;city=Tromsø;a.city>5;day<2026-01-31;day<2026;a.cit=Tromsø",
         );
     }
 
@@ -285,7 +311,7 @@ mod tests {
             SchemaType::Json,
             r#"{"a":null,"t":true}"#,
             "a=null;a!=1;t=true",
-            "b!=1;b=null;b<1;b~;b!~x;a.b!=1;a<1",
+            "b!=1;b=null;b<1;b~;b!~x;a.b!=1;a<1;a~ul",
         );
         let deep = "[".repeat(10_000) + &"]".repeat(10_000);
         for value in [None, Some(&b"\xff"[..]), Some(b"{\"a\":2"), Some(b"a"), Some(deep.as_bytes())] {
@@ -322,7 +348,21 @@ mod tests {
 
     #[test]
     fn malformed_conditions_are_rejected() {
-        for text in ["", "city", "=Oslo", "a..b=1", ".=1", "n<"] {
+        for text in [
+            "",
+            "city",
+            "=Oslo",
+            "a..b=1",
+            ".=1",
+            "n<",
+            "n=>6",
+            "n<>6",
+            "c=~N",
+            "c~=N",
+            "n>1,000",
+            "a=[1,2]",
+            r#"o={"x":2}"#,
+        ] {
             assert!(Condition::of_field(text).is_err(), "{text}");
         }
     }

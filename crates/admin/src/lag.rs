@@ -11,6 +11,7 @@ use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{Admin, DescribedGroup, Error, GroupListing, GroupMember, GroupType, TopicPartition};
 
 pub use self::readable::Readable;
+pub(crate) use self::readable::first_record;
 pub use self::time::{TIMED_PARTITIONS_MAX, measure_time};
 use crate::lookups::{End, Leaders, Lookups};
 
@@ -25,9 +26,10 @@ pub enum Lag {
 }
 
 impl Lag {
-    /// The sum of the lags.
+    /// The sum of the lags of the partitions that are assigned or committed, for the JSON field `lag`.
     pub fn in_records(partitions: &[ConsumedPartition]) -> Lag {
-        Lag::of(partitions, ConsumedPartition::lag, i64::saturating_add)
+        let own = partitions.iter().filter(|it| it.committed.is_some() || it.member.is_some());
+        Lag::of(&Vec::from_iter(own.cloned()), ConsumedPartition::lag, i64::saturating_add)
     }
 
     /// The sum of [`ConsumedPartition::unread`].
@@ -294,7 +296,7 @@ mod tests {
             share_lag: None,
             end: ends.map(|[end, _]| end),
             log_end: ends.map(|[_, log_end]| log_end),
-            member: None,
+            member: Some(Arc::default()),
             lag_ms: None,
             readable: Readable::default(),
         });
@@ -338,6 +340,16 @@ mod tests {
         assert_eq!(
             (Lag::in_records(&partitions), Lag::in_time(&partitions)),
             (Lag::Exactly(7), Lag::Exactly(900))
+        );
+    }
+
+    #[test]
+    fn a_partition_without_member_and_commit_leaves_the_json_lag_exact() {
+        let mut partitions = consumed(&[(Some(2), Some([5, 5])), (None, Some([5, 5]))]);
+        partitions[1].member = None;
+        assert_eq!(
+            (Lag::in_records(&partitions), Lag::unread(&partitions)),
+            (Lag::Exactly(3), Lag::AtLeast(3))
         );
     }
 }

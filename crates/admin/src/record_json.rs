@@ -256,7 +256,7 @@ struct GivenRecord {
     #[serde(default)]
     headers: Option<GivenHeaders>,
     #[serde(rename = "tstype")]
-    _timestamp_type: Option<String>,
+    timestamp_type: Option<String>,
     #[serde(rename = "broker")]
     _broker: Option<i32>,
     #[serde(default, rename = "topic")]
@@ -264,6 +264,40 @@ struct GivenRecord {
     offset: Option<i64>,
     #[serde(default, rename = "transaction")]
     _transaction: Option<String>,
+}
+
+/// The content of a JSON string that need not be UTF-8.
+struct BinaryString(Vec<u8>);
+
+impl<'de> Deserialize<'de> for BinaryString {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<BinaryString, D::Error> {
+        deserializer.deserialize_bytes(BinaryString(Vec::new()))
+    }
+}
+
+impl Visitor<'_> for BinaryString {
+    type Value = BinaryString;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string")
+    }
+
+    fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<BinaryString, E> {
+        Ok(BinaryString(bytes.to_vec()))
+    }
+}
+
+/// kcat copies binary data into its strings, which is invalid JSON. In other input, such bytes indicate a wrong encoding and stay an error.
+fn binary_kcat_record(mut line: &[u8]) -> Option<GivenRecord> {
+    let mut json = Vec::new();
+    while let Some(quote) = line.iter().position(|byte| *byte == b'"') {
+        json.extend_from_slice(&line[..quote]);
+        let mut strings = serde_json::Deserializer::from_slice(&line[quote..]).into_iter::<BinaryString>();
+        serde_json::to_writer(&mut json, &JsonBytes(&strings.next()?.ok()?.0)).ok()?;
+        line = &line[quote + strings.byte_offset()..];
+    }
+    json.extend_from_slice(line);
+    serde_json::from_slice::<GivenRecord>(&json).ok().filter(|given| given.timestamp_type.is_some())
 }
 
 fn even_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<RawValue>>, D::Error> {
@@ -307,7 +341,8 @@ pub fn parse_with(line: &[u8], decoded: &[Part]) -> Result<(ParsedRecord, bool),
     if line.trim_ascii_start().starts_with(b"[") {
         return Err(NO_RECORD.to_owned());
     }
-    let given: GivenRecord = serde_json::from_slice(line).map_err(|error| format!("{NO_RECORD}: {error}"))?;
+    let given: GivenRecord = serde_json::from_slice(line)
+        .or_else(|error| binary_kcat_record(line).ok_or_else(|| format!("{NO_RECORD}: {error}")))?;
     let bytes = |part: Part, content: Option<Box<RawValue>>, beside: Option<Box<RawValue>>, has_id: bool| {
         if decoded.contains(&part) {
             // A schema for strings or for any object would take the spelling of bytes for their content.
@@ -467,5 +502,14 @@ mod tests {
                 Some(json.into())
             );
         }
+    }
+
+    #[test]
+    fn binary_strings_are_accepted_only_from_kcat() {
+        let line = b"{\"tstype\":\"create\",\"headers\":[\"h\",\"\xfe\"],\"key\":\"k\",\"payload\":\"\xff\\u0000\\\"\"}";
+        let parsed = parse(line).unwrap();
+        assert_eq!((parsed.key, parsed.value), (Some(b"k".to_vec()), Some(b"\xff\0\"".to_vec())));
+        assert_eq!(parsed.headers, [(b"h".to_vec(), Some(vec![0xfe]))]);
+        assert!(parse(b"{\"value\":\"Troms\xf8\"}").is_err());
     }
 }

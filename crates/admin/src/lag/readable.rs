@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::{BoxFuture, join_all};
-use ottla_client_sdk::internals::{Peeked, Peeker};
+use ottla_client_sdk::internals::{Peeked, Peeker, SingleFetcher};
 use ottla_client_sdk::{Admin, Error, Isolation, Operation, Position, TopicPartition};
 use tokio::time::timeout;
 
@@ -27,6 +27,8 @@ pub struct Readable {
     pub none_from: Option<i64>,
     /// There is one at this offset.
     pub one_at: Option<i64>,
+    /// Whether an examination was attempted. What is unknown then is due to a limit or an error, not to a missing permission.
+    pub is_attempted: bool,
 }
 
 /// The examination of one partition.
@@ -91,15 +93,15 @@ pub(super) fn examine<'a>(
         let starts =
             lookups.offsets(&leaders, Position::Beginning, Isolation::Uncommitted).await.unwrap_or_default();
         let topics: BTreeSet<&str> = wanted.keys().map(|place| place.topic.as_str()).collect();
-        let asked = topics.into_iter().map(|topic| if_permitted(admin, topic)).collect();
-        let permitted = BTreeSet::from_iter(lookups.all("topics", asked).await.unwrap_or_default());
+        let asked = topics.into_iter().map(|topic| is_permitted(admin, topic)).collect();
+        let permitted = BTreeMap::from_iter(lookups.all("topics", asked).await.unwrap_or_default());
 
         let (peeker, mut running) = (Peeker::new(admin), Vec::new());
         for (leader, places) in leaders.requests() {
             let scans = places.iter().filter_map(|place| {
                 let (end, offsets) = wanted.get(place)?;
                 let mut scan = Scan::new(starts.get(place)?.offset, *end, offsets);
-                scan.position = scan.position.filter(|_| permitted.contains(&Some(place.topic.as_str())));
+                scan.position = scan.position.filter(|_| permitted.get(place.topic.as_str()) == Some(&true));
                 Some((place, scan))
             });
             running.push(run(&peeker, leader, scans.collect()));
@@ -107,13 +109,34 @@ pub(super) fn examine<'a>(
         let scans: BTreeMap<_, _> = join_all(running).await.into_iter().flatten().collect();
         for partition in partitions {
             partition.readable = scans.get(&partition.place).map(|scan| scan.found).unwrap_or_default();
+            partition.readable.is_attempted = permitted.get(partition.place.topic.as_str()) != Some(&false);
         }
     })
 }
 
 /// A fetch without the permission would appear in the audit log and among the recent errors.
-async fn if_permitted<'a>(admin: &Admin, topic: &'a str) -> Result<Option<&'a str>, Error> {
-    Ok(admin.topic_authorized_operations(topic).await?.contains(&Operation::Read).then_some(topic))
+async fn is_permitted<'a>(admin: &Admin, topic: &'a str) -> Result<(&'a str, bool), Error> {
+    Ok((topic, admin.topic_authorized_operations(topic).await?.contains(&Operation::Read)))
+}
+
+/// The offset of the first record that a `read_committed` consumer gets from `offset` on; `None` if it is not found within the limits.
+pub(crate) async fn first_record(
+    fetcher: &SingleFetcher,
+    place: &TopicPartition,
+    mut offset: i64,
+) -> Result<Option<i64>, Error> {
+    let mut bytes = FIRST_BYTES;
+    for _ in 0..FETCHES_MAX {
+        let mut fetched = fetcher.fetch(place, offset, bytes as usize).await?;
+        while let Some((records, next)) = fetched.next_batch()? {
+            if let Some(record) = records.iter().find(|record| record.offset() >= offset) {
+                return Ok(Some(record.offset()));
+            }
+            offset = offset.max(next);
+        }
+        bytes = (16 * bytes).min(PARTITION_BYTES_MAX);
+    }
+    Ok(None)
 }
 
 async fn run<'a>(

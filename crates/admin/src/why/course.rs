@@ -9,17 +9,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use ottla_client_sdk::internals::commit_patience_ms;
-use ottla_client_sdk::{Admin, DescribedGroup, GroupType, Isolation, Position, Resource, TopicPartition};
+use ottla_client_sdk::internals::{SingleFetcher, commit_patience_ms};
+use ottla_client_sdk::{
+    Admin, Client, DescribedGroup, GroupType, Isolation, Position, Resource, TopicPartition,
+};
 
 use super::shapes::{self, Curve, LASTING_MS, Point};
 use crate::history::{HOUR, History, Kind, Measure, Query, Subject};
-use crate::lag::ConsumedPartition;
+use crate::lag::{ConsumedPartition, first_record};
 use crate::lookups::{Lookups, PATIENCE, briefly};
 
 /// Of more partitions, coarser curves are asked for.
 pub(super) const FINE_PARTITIONS_MAX: usize = 500;
-/// The most topics of a group whose settings are looked up.
+/// The most topics of a group whose settings or records are looked up.
 const CONFIGURED_TOPICS_MAX: usize = 20;
 /// What happens in this many intervals repeats.
 const REPEATS_MIN: usize = 3;
@@ -66,6 +68,9 @@ pub(super) struct Track {
     stable: i64,
     /// Whether a record is left to read; `None` if the log could not be examined.
     has_unread: Option<bool>,
+    is_examination_attempted: bool,
+    /// The offset of the first unread record, if it was looked up. Markers, aborted records and compacted ones may lie before it.
+    first_unread: Option<i64>,
     since_ms: i64,
     committed: Curve,
     commits: Curve,
@@ -96,6 +101,8 @@ pub(super) struct Wait {
     pub ms: i64,
     /// Whether it began before the history does.
     pub is_longer: bool,
+    /// Whether it may have done so, for example before the leader or the coordinator changed.
+    may_be_longer: bool,
     /// How many offsets wait. It is 0 if all are markers of transactions.
     pub count: i64,
     pub restarts: i64,
@@ -121,11 +128,12 @@ impl Trend {
 impl Course {
     /// `None` if the cluster keeps no history, or does not tell it soon.
     pub fn ask<'a>(
-        admin: &'a Admin,
+        client: &'a Client,
         group: &'a DescribedGroup,
         consumed: &'a [ConsumedPartition],
     ) -> BoxFuture<'a, Option<Course>> {
         Box::pin(async move {
+            let admin = &client.admin();
             let [of_group, of_topics] = Course::histories(admin, &[(group, consumed)]).await?;
             if of_group.silent_brokers.contains(&group.coordinator) {
                 return None;
@@ -138,8 +146,33 @@ impl Course {
             let asked = asked.take(CONFIGURED_TOPICS_MAX).map(|tracks| course.ask_retention(admin, tracks));
             course.retention = join_all(asked).await.into_iter().flatten().collect();
             course.count_readers(&of_topics);
+            course.find_first_unread(client).await;
             Some(course)
         })
+    }
+
+    /// Looks up the record that the finding of each stuck topic names, if the user may read it.
+    async fn find_first_unread(&mut self, client: &Client) {
+        let fetcher = &SingleFetcher::new(client, Isolation::Committed);
+        let (mut seen, mut asked) = (BTreeSet::new(), Vec::new());
+        for (track, _) in self.standstills() {
+            // Partitions without a commit may be left to another finding.
+            if seen.insert((track.place.topic.clone(), track.offset.is_some()))
+                && track.has_unread == Some(true)
+                && asked.len() < CONFIGURED_TOPICS_MAX
+                && let Some(offset) = track.offset.or(track.start.last())
+            {
+                let place = track.place.clone();
+                asked.push(async move {
+                    let first = briefly(PATIENCE, first_record(fetcher, &place, offset)).await??;
+                    Some((place, first))
+                });
+            }
+        }
+        let found: BTreeMap<_, _> = join_all(asked).await.into_iter().flatten().collect();
+        for track in &mut self.tracks {
+            track.first_unread = found.get(&track.place).copied();
+        }
     }
 
     /// The histories of groups and of their topics, for [`Course::new`].
@@ -224,6 +257,8 @@ impl Course {
                 } else {
                     (it.readable.one_at >= Some(it.next())).then_some(true)
                 },
+                is_examination_attempted: it.readable.is_attempted,
+                first_unread: None,
                 since_ms: since_ms.max(of_group.known_since_ms(&own)).max(of_topics.known_since_ms(&log)),
                 committed: Curve::of(of_group, &own, Measure::Committed),
                 commits: Curve::of(of_group, &own, Measure::Commits),
@@ -309,6 +344,10 @@ impl Course {
         Some(Wait {
             ms: self.now_ms - stands_ms.max(tried_ms),
             is_longer: known_ms.is_none() && tried_ms <= stands_ms + FAILING_MS,
+            may_be_longer: arrived_ms <= Some(track.since_ms)
+                && stands_ms.max(tried_ms) <= track.since_ms + FAILING_MS
+                && track.advanced.total(track.since_ms) == 0
+                && track.rewound.total(track.since_ms) == 0,
             count: if count <= markers && !is_examined { 0 } else { count },
             restarts: restarts.map_or(0, |(_, count)| count),
             recommits: recommits_ms.map_or(0, |_| track.commits.total(stands_ms)),
@@ -329,7 +368,7 @@ impl Course {
         self.patience_ms.max(2 * track.usual_wait_ms())
     }
 
-    /// The partitions that stand still for so long that it is a finding, the one that has done so for longest first.
+    /// The partitions that stand still for so long that it is a finding, the longest verified standstill first.
     pub fn standstills(&self) -> Vec<(&Track, Wait)> {
         // A member that works through a backlog leaves its other partitions for later.
         let is_busy = |it: &&Track| {
@@ -347,7 +386,7 @@ impl Course {
             (wait.ms >= limit_ms).then_some((track, wait))
         });
         let mut standing: Vec<_> = standing.collect();
-        standing.sort_by_key(|(_, wait)| -wait.ms);
+        standing.sort_by_key(|(track, wait)| (track.is_unverified(), -wait.ms));
         standing
     }
 
@@ -489,6 +528,11 @@ impl Track {
             Some(step.begin_ms - self.end.passing(step.value.saturating_add(1))?.end_ms)
         });
         delay_ms.unwrap_or(0)
+    }
+
+    /// Whether the examination of the log ended before it could tell if a record is left.
+    fn is_unverified(&self) -> bool {
+        self.is_examination_attempted && self.has_unread.is_none()
     }
 
     fn is_overtaken(&self) -> bool {

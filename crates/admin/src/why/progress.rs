@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use ottla_client_sdk::internals::{commit_patience_ms, counted, option};
 use ottla_client_sdk::{
-    Admin, Cause, DescribedGroup, Error, GroupExplanation, GroupType, Isolation, PartitionExplanation,
-    Position,
+    Admin, Cause, Client, DescribedGroup, Error, GroupExplanation, GroupType, Isolation,
+    PartitionExplanation, Position,
 };
 use tokio::time::Instant;
 
@@ -79,7 +79,11 @@ pub struct Outlook {
 impl Why {
     /// # Errors
     /// A group that does not exist; errors that keep brokers from answering.
-    pub fn ask<'a>(lookups: &'a mut Lookups<'_>, id: &'a str) -> BoxFuture<'a, Result<Why, Error>> {
+    pub fn ask<'a>(
+        client: &'a Client,
+        lookups: &'a mut Lookups<'_>,
+        id: &'a str,
+    ) -> BoxFuture<'a, Result<Why, Error>> {
         Box::pin(async move {
             let admin = lookups.admin;
             let explanation = match admin.explain_group(id).await {
@@ -89,7 +93,7 @@ impl Why {
             let group = admin.describe_group(id).await?;
             let now_ms = now_ms();
             let consumed = lag::of_group(lookups, &group).await?;
-            let course = Course::ask(admin, &group, &consumed).await;
+            let course = Course::ask(client, &group, &consumed).await;
             let mut why = Why::new(group, explanation, consumed, course, now_ms);
             why.find_old_records(admin, now_ms).await;
             why.find_turns();
@@ -116,9 +120,17 @@ impl Why {
         !finding.is_hint && !assumes_unread_records(finding)
     }
 
-    /// `None` if the brokers keep no history.
+    /// `None` if the brokers keep no history, or it is too short.
     pub fn status(&self) -> Option<Status> {
-        self.course.as_ref().map(Course::status)
+        self.course.as_ref().filter(|course| !course.is_undecided()).map(Course::status)
+    }
+
+    /// Why a lack of findings does not mean that the group is healthy.
+    pub fn doubt(&self) -> Option<&'static str> {
+        self.course
+            .as_ref()?
+            .is_undecided()
+            .then_some("the group has a backlog, and its history is too short to tell whether it keeps up")
     }
 
     /// `None` if the brokers keep no history.
@@ -381,7 +393,11 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
         );
     }
     if partition.is_done() {
-        return (Progress::Done, "no unread records".to_owned());
+        // A single offset is a marker, which no consumer receives.
+        let may_be_aborted =
+            consumed.readable.none_from.is_some() && consumed.end > Some(consumed.next().saturating_add(1));
+        let scope = if may_be_aborted { " for a read_committed consumer" } else { "" };
+        return (Progress::Done, format!("no unread records{scope}"));
     }
     let is_shared = group_type == GroupType::Share;
     if partition.moves() && is_shared {
@@ -452,14 +468,14 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
     }
     let last = match (consumed.committed, consumed.unread()) {
         (Some(offset), Some(lag)) => format!("last committed offset {offset}{ago} (lag {lag})"),
-        _ => "has not committed anything yet".to_owned(),
+        _ => "has not committed anything for this partition yet".to_owned(),
     };
     let why = if partition.turn == Turn::Overdue {
         "the consumer is reading other partitions, and has paused or is starving this one"
     } else if consumed.committed.is_some() {
         "the consumer is blocked, is busy with a record, or does not commit"
     } else {
-        "no record has arrived since it started, or the consumer is blocked or does not commit"
+        "the consumer is blocked or does not commit, or it started at the end of the log"
     };
     let standing = standing.map(|text| format!("; {text}")).unwrap_or_default();
     (Progress::Stuck, format!("client {} {last}: {why}{standing}", member.client_id))
@@ -651,5 +667,12 @@ mod tests {
         assert!(judged("Stable", &partition).starts_with("stuck"), "a commit alone is no progress");
         partition.advanced_ago = partition.committed_ago;
         assert_eq!(judged("Stable", &partition), "moving: the committed offset is advancing");
+    }
+
+    #[test]
+    fn aborted_records_are_only_done_for_read_committed_consumers() {
+        let mut partition = partition(Some(4), Some(9), true);
+        partition.consumed.readable.none_from = Some(4);
+        assert_eq!(judged("Stable", &partition), "done: no unread records for a read_committed consumer");
     }
 }

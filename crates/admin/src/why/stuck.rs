@@ -60,7 +60,7 @@ impl From<Option<&Status>> for StatusFields {
 pub struct Survey {
     /// By group id. Groups that could not be judged are missing, as all are in a cluster without a history.
     pub statuses: BTreeMap<String, Status>,
-    /// Why groups are missing, if the cluster has a history.
+    /// Why groups are missing or their status is uncertain, if the cluster has a history.
     pub gap: Option<String>,
 }
 
@@ -120,7 +120,7 @@ async fn survey(
             statuses.insert(group.described.id.clone(), Status::Normal);
         }
     }
-    let batches = batches(suspects);
+    let (batches, mut unverified) = (batches(suspects), Vec::new());
     let asked: Vec<_> =
         batches.iter().take(BATCHES_MAX).map(|batch| Course::histories(admin, batch)).collect();
     for (histories, batch) in join_all(asked).await.into_iter().zip(&batches) {
@@ -128,16 +128,17 @@ async fn survey(
         for (group, partitions) in batch {
             // Its coordinator always returns a series for a group that is asked for by name.
             if of_groups.series.contains_key(&Subject::Group(group.id.clone())) {
-                statuses.insert(
-                    group.id.clone(),
-                    Course::new(group, partitions, &of_groups, &of_topics).status(),
-                );
+                let course = Course::new(group, partitions, &of_groups, &of_topics);
+                if !course.is_undecided() {
+                    statuses.insert(group.id.clone(), course.status());
+                }
+                unverified.extend(course.is_unverified().then_some(&group.id));
             }
         }
     }
     let gap = (statuses.len() < groups.len()).then(|| {
         format!(
-            "only {} of {} groups were checked for being stuck, because there are too many or a broker did not respond",
+            "only {} of {} groups were checked for being stuck, because a leader or coordinator changed recently, a broker did not respond, or there are too many",
             statuses.len(),
             groups.len()
         )
@@ -148,7 +149,11 @@ async fn survey(
             .first()
             .map(|(what, why)| format!("some {what} could not be checked for stuck groups: {why}"))
     });
-    Ok(Survey { statuses, gap })
+    let doubt = unverified.split_first().map(|(id, others)| {
+        let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+        format!("group {id:?}{more} may not be stuck: the check for aborted records did not finish")
+    });
+    Ok(Survey { statuses, gap: gap.into_iter().chain(doubt).reduce(|gap, doubt| format!("{gap}; {doubt}")) })
 }
 
 /// Whether unread records may be older than [`BACKLOG_MS`]. A partition without a curve has been idle, so all its records are.

@@ -71,7 +71,7 @@ pub async fn run(id: &str, session: &mut Session) -> Result<()> {
     let mut found = group::findings(&admin, id).await?;
     let shown = found.iter().take_while(|finding| Why::is_final(finding)).count();
     findings::show("finding", Some(id), &found[..shown], &mut session.out)?;
-    let mut why = Why::ask(&mut Lookups::complete(&admin), id).await;
+    let mut why = Why::ask(&session.client, &mut Lookups::complete(&admin), id).await;
     if let Ok(why) = &mut why {
         watch(why, &admin).await?;
         why.revise(&mut found);
@@ -122,7 +122,9 @@ fn summary(why: &Why, around: &Surroundings) -> String {
         Some((_, reason)) => {
             format!("No progress in {} of {} partitions: {reason}.", halted.len(), why.partitions.len())
         }
-        None if around.errors.entries.is_empty() => "No problems found.".to_owned(),
+        None if around.errors.entries.is_empty() => {
+            why.doubt().map_or("No problems found.".to_owned(), |doubt| format!("No findings yet: {doubt}."))
+        }
         None => "No findings, but check the recent errors.".to_owned(),
     }
 }

@@ -25,7 +25,8 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let name = visit.query.required("name")?;
     let admin = visit.admin();
     let mut lookups = Lookups::partial(&admin, PATIENCE);
-    let (mut findings, described) = tokio::join!(group::findings(&admin, name), Why::ask(&mut lookups, name));
+    let (mut findings, described) =
+        tokio::join!(group::findings(&admin, name), Why::ask(&visit.client, &mut lookups, name));
     if let (Ok(findings), Ok(described)) = (&mut findings, &described) {
         described.revise(findings);
     }

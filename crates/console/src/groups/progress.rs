@@ -50,8 +50,8 @@ fn verdict(why: &Why, findings: &[Finding], around: &Surroundings) -> Markup {
             "Recent errors".to_owned(),
             "brokers have returned errors to its consumers, or to producers of its topics",
         )
-    } else if let Some(reason) = with(Progress::Unknown).next() {
-        (Tone::Neutral, "Progress is unknown".to_owned(), reason.as_str())
+    } else if let Some(reason) = with(Progress::Unknown).next().map(String::as_str).or(why.doubt()) {
+        (Tone::Neutral, "Progress is unknown".to_owned(), reason)
     } else if all_findings().next().is_some() {
         return html! {};
     } else {

@@ -3,7 +3,7 @@
 use ottla_client_sdk::Cause;
 use ottla_client_sdk::internals::{command, counted, option};
 
-use super::{Course, FAILING_MS, REPEATS_MIN, Track, Trend, Wait};
+use super::{BACKLOG_MS, Course, FAILING_MS, REPEATS_MIN, Track, Trend, Wait};
 use crate::units::{compact_text, count_text};
 use crate::why::shapes::{LASTING_MS, lopsided};
 use crate::why::stuck::Status;
@@ -23,7 +23,7 @@ const HINDRANCES: [Cause; 4] =
 impl Wait {
     /// `(6 min, 98 restarts)`
     pub fn text(&self) -> String {
-        let least = if self.is_longer { "at least " } else { "" };
+        let least = if self.is_longer || self.may_be_longer { "at least " } else { "" };
         let attempts = match (self.restarts, self.recommits) {
             (0, 0) => String::new(),
             (0, count) => format!(", {} commits of the same offset", count_text(count)),
@@ -35,9 +35,10 @@ impl Wait {
 
 impl Track {
     fn standing(&self, wait: &Wait) -> String {
+        let doubt = if self.is_unverified() { ", unless only aborted records remain" } else { "" };
         match self.offset {
-            Some(offset) => format!("at offset {offset} of {} {}", self.place, wait.text()),
-            None => format!("without a committed offset in {} {}", self.place, wait.text()),
+            Some(offset) => format!("at offset {offset} of {} {}{doubt}", self.place, wait.text()),
+            None => format!("without a committed offset in {} {}{doubt}", self.place, wait.text()),
         }
     }
 }
@@ -90,6 +91,25 @@ impl Course {
         }
     }
 
+    /// Whether no problem shows, but one may be hidden: a backlog is older than a history that has only just begun, as after a failover.
+    pub fn is_undecided(&self) -> bool {
+        let has_old_backlog = |track: &Track, offset| {
+            track.has_unread != Some(false)
+                && track.end.around(track.since_ms) > Some(offset)
+                && track.arrival(offset).is_none_or(|(ms, _)| self.now_ms - ms >= LASTING_MS)
+        };
+        let is_hidden = |track: &Track| {
+            self.now_ms - track.since_ms < LASTING_MS + BACKLOG_MS
+                && track.offset.is_some_and(|offset| has_old_backlog(track, offset))
+        };
+        self.has_members && self.tracks.iter().any(is_hidden) && self.status() == Status::Normal
+    }
+
+    /// Whether the group only counts as stuck because the examination of a log did not finish.
+    pub fn is_unverified(&self) -> bool {
+        self.standstills().first().is_some_and(|(track, _)| track.is_unverified())
+    }
+
     /// Follows the word "stuck".
     pub(super) fn stuck_reason(&self) -> Option<String> {
         match self.standstills().first() {
@@ -112,10 +132,13 @@ impl Course {
     }
 
     fn show_and_skip(&self, track: &Track, offset: i64) -> String {
+        let offset = track.first_unread.unwrap_or(offset);
+        let caveat =
+            if track.first_unread.is_some() { "" } else { " (raise --to if the record has a higher offset)" };
         let options =
             format!("--partitions {} --from {offset} --count 1 --output json", track.place.partition);
         format!(
-            "\nShow the record:\n{}\nTo skip it, stop all consumers and reset the group to the offset after that record:\n{}",
+            "\nShow the record:\n{}\nTo skip it, stop all consumers and reset the group to the offset after that record{caveat}:\n{}",
             command("consume", &track.place.topic, &options),
             self.reset(track, offset.saturating_add(1))
         )
@@ -135,7 +158,9 @@ impl Course {
             );
         }
         if track.has_unread.is_none() {
-            lines.insert(1, "these may be aborted records: the log could not be checked, which requires the Read permission".to_owned());
+            let why =
+                if track.is_unverified() { " completely" } else { ", which requires the Read permission" };
+            lines.insert(1, format!("these may be aborted records: the log could not be checked{why}"));
         }
         let guess = match (wait.restarts, wait.recommits) {
             (1.., _) => "The consumers keep restarting without committing. Check their logs.",
@@ -149,7 +174,8 @@ impl Course {
         };
         let commands = match (track.offset, track.start.last()) {
             (Some(offset), _) => format!(
-                " The record at offset {offset} may be the cause. It can also be a later one if the application commits in batches, or the previous one with auto commit.{}",
+                " The record at offset {} may be the cause. It can also be a later one if the application commits in batches, or the previous one with auto commit.{}",
+                track.first_unread.unwrap_or(offset),
                 self.show_and_skip(track, offset)
             ),
             (None, Some(start)) => format!(
@@ -160,7 +186,11 @@ impl Course {
         };
         let text = format!("The group is stuck {}.", track.standing(wait));
         let finding = Finding::new("stands-still", text, lines, format!("{guess}{commands}"));
-        let record = track.offset.or(track.start.last()).map(|offset| (track.place.clone(), offset));
+        let record = track
+            .first_unread
+            .or(track.offset)
+            .or(track.start.last())
+            .map(|offset| (track.place.clone(), offset));
         Some(Finding {
             record,
             is_hint: wait.restarts + wait.recommits == 0 && wait.ms < BUSY_MS_MAX,

@@ -310,3 +310,50 @@ fn the_status_and_the_record_follow_the_findings() {
     Scene::of(120).partition(STEADY, AT_5).course(None).revise(&mut found);
     assert_eq!(found[0].record, Some((TopicPartition::new("t", 0), 5)));
 }
+
+#[test]
+fn the_commands_skip_the_first_unread_record_and_not_a_marker_before_it() {
+    let mut course = Scene::of(120).partition(STEADY, AT_5).course(None);
+    check(&course, Vec::new(), &["stands-still"], &["raise --to", "--to 6`"]);
+    course.tracks[0].first_unread = Some(9);
+    check(
+        &course,
+        Vec::new(),
+        &["stands-still"],
+        &["stuck at offset 5", "record at offset 9", "--from 9 ", "--to 10`"],
+    );
+}
+
+#[test]
+fn a_standstill_is_unverified_if_the_examination_did_not_finish() {
+    let mut scene = Scene::of(120).partition(STEADY, AT_5);
+    scene.consumed[0].readable.is_attempted = true;
+    assert!(scene.course(None).is_unverified());
+    scene.check(&["stands-still"], &["unless only aborted records remain", "checked completely"]);
+    scene.consumed[0].readable.one_at = Some(7);
+    assert!(!scene.course(None).is_unverified());
+}
+
+#[test]
+fn a_standstill_from_before_a_change_of_leader_or_coordinator_is_a_lower_bound() {
+    let place = TopicPartition::new("t", 0);
+    for moved in [Subject::Partition(place.clone()), Subject::GroupPartition("my group".to_owned(), place)] {
+        let mut scene = Scene::of(540).partition(STEADY, AT_5).with(Measure::Commits, |s| s);
+        scene.history.series.get_mut(&moved).unwrap().since_ms = 400_000;
+        scene.check(&["stands-still"], &["(at least 2 min"]);
+    }
+}
+
+#[test]
+fn a_group_with_an_old_backlog_is_undecided_just_after_a_failover() {
+    for moved in [Subject::Partition(TopicPartition::new("t", 0)), Subject::Group("my group".to_owned())] {
+        let is_undecided = |committed: At, since_ms| {
+            let mut scene = Scene::of(540).partition(STEADY, committed);
+            scene.history.series.get_mut(&moved).unwrap().since_ms = since_ms;
+            scene.course(None).is_undecided()
+        };
+        assert!(is_undecided(AT_5, 520_000) && !is_undecided(AT_5, 400_000));
+        assert!(!is_undecided(|s| 10 * (s - 5).max(0), 520_000));
+    }
+    assert!(!Scene::of(20).partition(STEADY, AT_5).course(None).is_undecided());
+}

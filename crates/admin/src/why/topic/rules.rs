@@ -201,7 +201,7 @@ impl Evidence {
             Some(ms) => {
                 format!("{} records were aborted since the last committed one, {}", aborted.count, ago(ms))
             }
-            None => format!("the last {} records were all aborted", aborted.count),
+            None => format!("at least the last {} records were all aborted", aborted.count),
         }];
         lines.extend(self.writers.iter().flatten().filter_map(|writer| {
             Some(format!(
