@@ -94,14 +94,22 @@ fn look_after(partitions: &Partitions, assignments: &DirectoryAssignments, shell
     partitions.logs.look_for_room();
 }
 
-/// Ends the process when a disk hangs. Never waits for a partition, whose lock may be held by something that waits for that disk.
+/// Ends the process when a disk hangs.
 async fn stop_when_hung(partitions: Arc<Partitions>, shell: Shell, stop: CancellationToken) {
+    if let Some(why) = stop.run_until_cancelled(hung(&partitions)).await {
+        shell.shutdown.request(Reason::Fatal(why));
+    }
+}
+
+/// Waits until a disk hangs, and describes it. Never waits for a partition, whose lock may be held by something that waits for that disk.
+/// Cancel-safe.
+pub async fn hung(partitions: &Partitions) -> String {
     let mut detector = StallDetector::new(Instant::now());
-    // Cancel-safe: a sleep loses nothing.
-    while stop.run_until_cancelled(tokio::time::sleep(HANG_CHECK)).await.is_some() {
+    loop {
+        tokio::time::sleep(HANG_CHECK).await;
         let awake_since = detector.running_since(Instant::now());
         if let Some(why) = partitions.observer.fence_hung(DISK_HANG_MAX, awake_since) {
-            return shell.shutdown.request(Reason::Fatal(why));
+            return why;
         }
     }
 }

@@ -350,6 +350,16 @@ impl Broker {
         self.stop_at_once().await;
     }
 
+    /// Runs [`Broker::stop`] on the `main` runtime, and gives it up if a disk hangs meanwhile. The next start then recovers the logs.
+    pub(crate) async fn stop_unless_hung(self, main: &tokio::runtime::Handle) -> anyhow::Result<()> {
+        let partitions = self.state.partitions.clone();
+        // Both branches are cancel-safe: the task continues until its runtime ends.
+        tokio::select! {
+            stopped = main.spawn(self.stop()) => stopped.context("the stop of the broker panicked"),
+            why = disk_monitor::hung(&partitions) => anyhow::bail!(why),
+        }
+    }
+
     /// Has the controller elect other leaders immediately, after a fatal error. Uses none of the threads that a hanging disk may block.
     pub(crate) async fn resign(&self) {
         self.lifecycle.resign(&self.state.image()).await;

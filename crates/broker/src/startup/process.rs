@@ -178,10 +178,14 @@ pub(super) async fn run_broker(
     let reason = shell.shutdown.requested().await;
     shell.health.set(State::Stopping);
     let stopped = match &reason {
-        Reason::Signal(_) | Reason::Embedder { hand_over: true } => main.spawn(broker.stop()).await,
+        Reason::Signal(_) | Reason::Embedder { hand_over: true } => {
+            return broker.stop_unless_hung(main.handle()).await;
+        }
         Reason::Embedder { hand_over: false } => main.spawn(broker.stop_at_once()).await,
         Reason::Killed => main.spawn(broker.kill()).await,
-        Reason::Fatal(_) => {
+        Reason::Fatal(cause) => {
+            // The stop may take long, and what it logs would make no sense without the cause.
+            tracing::warn!(cause, "stopping after a fatal error");
             broker.resign().await;
             // The timeout runs on the control runtime: a disk that hangs may block all threads of the main one.
             match timeout(FATAL_STOP_MAX, main.spawn(broker.stop_at_once())).await {

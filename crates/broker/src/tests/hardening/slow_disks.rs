@@ -172,3 +172,18 @@ async fn a_sync_that_suddenly_hangs_delays_only_its_producer() {
     assert_eq!(base_offset(written.await.unwrap()), 200);
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_orderly_stop_fails_when_a_sync_hangs() {
+    let files = FaultyFiles::new();
+    let gated = GatedFiles::new(files.clone());
+    let broker = TestBroker::start_on(&files, Arc::new(gated.clone()), &["log.dirs=/data"]).await;
+    assert_eq!(broker.create("slow", 1, &[]).await, NONE);
+    assert_eq!(broker.produce("slow", batch(1), -1).await, (NONE, 0));
+    gated.close(Gate::Sync, SLOW_LOG);
+    let _written = broker.client.send(ApiKey::Produce, VERSION, &produce_request(1)).await.unwrap();
+    until("the sync", || async { gated.is_reached() }).await;
+    let stopped = broker.broker.stop_unless_hung(&tokio::runtime::Handle::current()).await;
+    gated.open();
+    assert!(stopped.unwrap_err().to_string().contains("slow-0 has not finished"));
+}
