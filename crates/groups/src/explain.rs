@@ -21,7 +21,7 @@ use super::offsets::{OffsetKey, Offsets};
 use super::{DeletedTopics, Event, StoreError};
 
 /// The reason for the owners of a group that was loaded.
-const LOADED: &str = "the log says so";
+const LOADED: &str = "the coordinator loaded the stored assignment";
 /// The generation of a partition that has an offset, but no known owner.
 const NO_GENERATION: i32 = -1;
 
@@ -450,7 +450,12 @@ impl ClassicGroup {
         let (generation, members, wall_ms) = (self.generation, self.members.len(), cx.now.wall_ms);
         let protocol = self.protocol.clone().unwrap_or_default();
         let by = shown(&protocol);
-        let text = format!("{members} members by {by}, {moved} partitions moved, because {reasons}");
+        let counted = |count: usize, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+        let text = format!(
+            "{}, assignor {by}, {} moved, because {reasons}",
+            counted(members, "member"),
+            counted(moved, "partition")
+        );
         history.push(about_group(wall_ms, generation, "stable", text));
         if idle > 0 {
             let text = format!(

@@ -47,6 +47,8 @@ pub(super) fn patience_ms(api: ApiKey, code: ErrorCode, subject: &Subject<'_>) -
         }
         _ if is_missing_topic && is_question() => return None,
         _ if is_missing_topic && api == ApiKey::DeleteTopics => 0,
+        // A follower may learn of a new topic before its leader does.
+        E::UnknownTopicId if api == ApiKey::Fetch => ERROR_PATIENCE_MS,
         _ if is_missing_topic => MISSING_TOPIC_PATIENCE_MS,
         // A transaction's producer also gets it as a request to retry, while its coordinator is busy or moves.
         E::NotEnoughReplicas if api == ApiKey::Produce && !subject.transactional_id.is_empty() => {
@@ -231,6 +233,12 @@ mod tests {
             patience_ms(ApiKey::Produce, ErrorCode::NotEnoughReplicas, &subject)
         });
         assert_eq!(patience, [Some(0), Some(ERROR_PATIENCE_MS)]);
+    }
+
+    #[test]
+    fn a_leader_has_time_to_learn_of_a_topic_that_is_fetched_by_id() {
+        let patience = |api| patience_ms(api, ErrorCode::UnknownTopicId, &Subject::default());
+        assert!(patience(ApiKey::Fetch) > patience(ApiKey::Produce));
     }
 
     #[test]

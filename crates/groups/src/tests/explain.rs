@@ -38,11 +38,11 @@ fn partitions_that_move_say_why() {
         > explain g
         Stable 3
         0 joined: member a joined
-        1 stable: 1 members by range, 0 partitions moved, because member a joined
+        1 stable: 1 member, assignor range, 0 partitions moved, because member a joined
         1 joined: member b joined (scaling)
-        2 stable: 2 members by range, 1 partitions moved, because member b joined (scaling)
+        2 stable: 2 members, assignor range, 1 partition moved, because member b joined (scaling)
         2 left: member b left (closing)
-        3 stable: 1 members by range, 1 partitions moved, because member b left (closing)
+        3 stable: 1 member, assignor range, 1 partition moved, because member b left (closing)
         partition t-0 went to a at generation 1 because member a joined
         partition t-1 moved from b to a at generation 3 because member b left (closing)
         ",
@@ -81,7 +81,7 @@ fn a_partition_tells_when_it_was_committed() {
         > explain g
         Stable 1
         0 joined: member a joined
-        1 stable: 1 members by range, 0 partitions moved, because member a joined
+        1 stable: 1 member, assignor range, 0 partitions moved, because member a joined
         partition t-0 went to a at generation 1 because member a joined
         partition t-1 went to a at generation 1 because member a joined; committed at 700
         ",
@@ -110,7 +110,7 @@ fn more_members_than_partitions() {
         0 joined: member a joined
         0 joined: member b joined
         0 joined: member c joined
-        1 stable: 3 members by range, 0 partitions moved, because member a joined; member b joined; member c joined
+        1 stable: 3 members, assignor range, 0 partitions moved, because member a joined; member b joined; member c joined
         1 idle: 1 of 3 members have no partition: 2 partitions for 3 members
         partition t-0 went to a at generation 1 because member a joined; member b joined; member c joined
         partition t-1 went to b at generation 1 because member a joined; member b joined; member c joined
@@ -141,9 +141,9 @@ fn a_cooperative_move_takes_two_generations() {
         > explain g
         Stable 2
         0 joined: member a joined
-        1 stable: 1 members by range, 0 partitions moved, because member a joined
+        1 stable: 1 member, assignor range, 0 partitions moved, because member a joined
         1 joined: member b joined
-        2 stable: 2 members by range, 0 partitions moved, because member b joined
+        2 stable: 2 members, assignor range, 0 partitions moved, because member b joined
         2 idle: 1 of 2 members have no partition: 1 partitions for 2 members
         partition t-0 went to a at generation 1 because member a joined
         partition t-1 was taken from a at generation 2 because member b joined
@@ -157,12 +157,12 @@ fn a_cooperative_move_takes_two_generations() {
         > explain g
         Stable 3
         0 joined: member a joined
-        1 stable: 1 members by range, 0 partitions moved, because member a joined
+        1 stable: 1 member, assignor range, 0 partitions moved, because member a joined
         1 joined: member b joined
-        2 stable: 2 members by range, 0 partitions moved, because member b joined
+        2 stable: 2 members, assignor range, 0 partitions moved, because member b joined
         2 idle: 1 of 2 members have no partition: 1 partitions for 2 members
         2 rebalancing: member a asked to rebalance (the leader asks for it)
-        3 stable: 2 members by range, 1 partitions moved, because member a asked to rebalance (the leader asks for it)
+        3 stable: 2 members, assignor range, 1 partition moved, because member a asked to rebalance (the leader asks for it)
         partition t-0 went to a at generation 1 because member a joined
         partition t-1 moved from a to b at generation 3 because member a asked to rebalance (the leader asks for it)
         ",
@@ -182,7 +182,7 @@ fn bytes_that_do_not_decode_are_opaque() {
         > explain g
         Stable 1
         0 joined: member a joined
-        1 stable: 1 members by range, 0 partitions moved, because member a joined
+        1 stable: 1 member, assignor range, 0 partitions moved, because member a joined
         > explain h
         nothing
         ",
@@ -217,7 +217,7 @@ fn who_goes_silent_is_named() {
         0 joined: member a joined
         0 joined: member b joined
         0 joined: member c joined
-        1 stable: 3 members by range, 0 partitions moved, because member a joined; member b joined; member c joined
+        1 stable: 3 members, assignor range, 0 partitions moved, because member a joined; member b joined; member c joined
         1 idle: 3 of 3 members have no partition: 0 partitions for 3 members
         1 timed-out: member a timed out
         1 changed: member b changed its subscription
@@ -245,7 +245,7 @@ fn an_empty_group_says_who_had_what() {
         > explain g
         Empty 2
         0 joined: member a joined
-        1 stable: 1 members by range, 0 partitions moved, because member a joined
+        1 stable: 1 member, assignor range, 0 partitions moved, because member a joined
         1 left: member a left without a reason
         2 empty: no members, because member a left without a reason
         partition t-0 was taken from a at generation 2 because member a left without a reason
@@ -267,7 +267,7 @@ fn the_partitions_of_a_deleted_topic_are_forgotten() {
         > explain g
         Stable 1
         0 joined: member a joined
-        1 stable: 1 members by range, 0 partitions moved, because member a joined
+        1 stable: 1 member, assignor range, 0 partitions moved, because member a joined
         partition u-0 went to a at generation 1 because member a joined
         ",
     );
@@ -300,12 +300,12 @@ fn a_partition_that_comes_back_has_not_moved() {
         > explain g
         Stable 3
         0 joined: member a joined
-        1 stable: 1 members by range, 0 partitions moved, because member a joined
+        1 stable: 1 member, assignor range, 0 partitions moved, because member a joined
         1 rebalancing: member a asked to rebalance (the leader asks for it)
-        2 stable: 1 members by range, 0 partitions moved, because member a asked to rebalance (the leader asks for it)
+        2 stable: 1 member, assignor range, 0 partitions moved, because member a asked to rebalance (the leader asks for it)
         2 idle: 1 of 1 members have no partition: 0 partitions for 1 members
         2 rebalancing: member a asked to rebalance (the leader asks for it)
-        3 stable: 1 members by range, 0 partitions moved, because member a asked to rebalance (the leader asks for it)
+        3 stable: 1 member, assignor range, 0 partitions moved, because member a asked to rebalance (the leader asks for it)
         partition t-0 came back to a at generation 3 because member a asked to rebalance (the leader asks for it)
         ",
     );

@@ -145,7 +145,7 @@ fn any_protocol_type_is_opaque() {
         > explain g
         Stable 1
         0 joined: member a joined
-        1 stable: 1 members by default, 0 partitions moved, because member a joined
+        1 stable: 1 member, assignor default, 0 partitions moved, because member a joined
         ",
     );
 }

@@ -31,8 +31,8 @@ fn members_are_kept_with_fresh_sessions() {
         > explain g
         Stable 1
         1 loaded: loaded with 2 members
-        partition t-0 went to a at generation 1 because the log says so; committed at 200
-        partition t-1 went to b at generation 1 because the log says so
+        partition t-0 went to a at generation 1 because the coordinator loaded the stored assignment; committed at 200
+        partition t-1 went to b at generation 1 because the coordinator loaded the stored assignment
         > heartbeat g id=a gen=1
         #6 heartbeat NONE
         > sync g id=b gen=1

@@ -174,7 +174,7 @@ impl Answering<'_> {
             Resource::Cluster => "the cluster".to_owned(),
         };
         Err(Code::Denied
-            .because(format!("you may not {verb} {subject}, which follows the rights of {owner}")))
+            .because(format!("not authorized to {verb} {subject}: the ACLs of {owner} apply to it")))
     }
 
     fn require_writable(&self, scope: &Subject) -> Result<(), Refusal> {
