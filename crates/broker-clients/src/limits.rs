@@ -136,3 +136,6 @@ pub(crate) const DESCRIPTOR_SHARE: usize = 4;
 pub fn descriptor_capacity() -> usize {
     (ottla_process::runner::descriptors_max() / DESCRIPTOR_SHARE).clamp(64, 100_000)
 }
+
+/// Memory for the events that wait for the audit topic.
+pub(crate) const AUDIT_QUEUE_BYTES_MAX: usize = 16 << 20;

@@ -20,6 +20,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use ottla_coordinator::QuorumStatus;
+use ottla_process::audit::EventQueue;
 pub use ottla_process::metrics::{Counter, DirectorySpace, LatencyHistogram};
 use ottla_storage::directory::Strays;
 
@@ -210,6 +211,7 @@ pub struct Metrics {
     traffic: View<Vec<TopicTraffic>>,
     groups: View<GroupsView>,
     transactions_view: View<TransactionsView>,
+    audit_queue: View<Option<Arc<EventQueue>>>,
     share_shards: View<share::ShardsView>,
     quorum: View<Option<QuorumStatus>>,
 }
@@ -243,6 +245,7 @@ impl Metrics {
             cleaner: CleanerMetrics::default(),
             group_rebalances: Counter::new(),
             group_load: LatencyHistogram::default(),
+            audit_queue: View::default(),
             share: share::ShareMetrics::default(),
             throttles: throttles::ThrottleMetrics::default(),
             tiering: tiering::TieringMetrics::default(),
@@ -308,6 +311,11 @@ impl Metrics {
     /// Sets the source of the transaction coordinator's metrics.
     pub fn set_transactions(&self, view: impl Fn() -> TransactionsView + Send + Sync + 'static) {
         *self.transactions_view.lock().expect("no panic while it is held") = Some(Arc::new(view));
+    }
+
+    /// Sets the source of the audit topic's metrics.
+    pub fn set_audit_queue(&self, queue: Option<Arc<EventQueue>>) {
+        *self.audit_queue.lock().expect("no panic while it is held") = Some(Arc::new(move || queue.clone()));
     }
 
     /// Sets the source of the share coordinator's metrics.

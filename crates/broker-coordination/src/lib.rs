@@ -8,4 +8,5 @@ pub mod limits;
 pub mod peers;
 pub mod shards;
 pub mod share;
+pub mod topic_writer;
 pub mod transactions;

@@ -97,6 +97,8 @@ pub struct BrokerConfig {
     pub metadata_snapshots: SnapshotLimits,
     /// `auto.create.topics.enable`.
     pub auto_create_topics_enable: bool,
+    /// `ottla.audit.topic.enable`.
+    pub audit_topic_enable: bool,
     /// `ottla.faults.enable`.
     pub faults_enable: bool,
     /// `socket.*`.
@@ -227,6 +229,7 @@ impl BrokerConfig {
             metadata_snapshots: SnapshotLimits::default(),
             log_dirs,
             auto_create_topics_enable: r.get(broker::AUTO_CREATE_TOPICS_ENABLE),
+            audit_topic_enable: r.get(broker::OTTLA_AUDIT_TOPIC_ENABLE),
             faults_enable: r.get(broker::OTTLA_FAULTS_ENABLE),
             socket,
             connections_idle_max: u64::try_from(r.get(broker::CONNECTIONS_MAX_IDLE_MS))

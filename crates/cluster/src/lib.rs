@@ -2,7 +2,6 @@
 //! decisions are returned as records and a response.
 
 pub mod acl;
-pub mod changes;
 pub mod config;
 pub mod controller;
 pub mod error_text;

@@ -14,6 +14,15 @@ pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 pub const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
 /// The topic of the schema registry. Clients see it as an ordinary topic.
 pub(crate) const SCHEMAS_TOPIC: &str = "_schemas";
+/// The audit trail. Only brokers create it and write to it. Unlike [`INTERNAL_TOPICS`], it is stored and replicated like any other topic.
+pub const AUDIT_TOPIC: &str = "__ottla_audit";
+
+/// Whether clients see the topic as internal, and may not write to it.
+#[must_use]
+#[inline]
+pub fn is_internal(name: &str) -> bool {
+    INTERNAL_TOPICS.contains(&name) || name == AUDIT_TOPIC
+}
 
 /// Checks a name by Kafka's rules: ASCII letters, digits, `.`, `_` and `-`, at most 249, not `.` or `..`.
 ///

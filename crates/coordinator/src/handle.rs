@@ -23,8 +23,10 @@ use crate::driver_handle::DriverHandle;
 use crate::error::RequestError;
 use crate::feed::MetadataFeed;
 use crate::leader_request::LeaderRequest;
+use crate::leadership::Leadership;
 use crate::limits::{HEARTBEAT_ANSWER_MS_MAX, RETRY_PAUSE_MS};
 use crate::raft::is_alone;
+use crate::remote::audit::AuditSource;
 use crate::remote::feed::RemoteFeed;
 use crate::remote::{Attempt, QuorumClient, RemoteOptions};
 
@@ -228,6 +230,17 @@ impl CoordinatorHandle {
         match &self.backend {
             Backend::Local { driver, .. } => driver.feed(from).into(),
             Backend::Remote(remote) => RemoteFeed::new(remote.clone(), from).into(),
+        }
+    }
+
+    /// Adds and removes sources, so that there is one for each known address of a controller listener.
+    pub fn update_audit_sources(&self, sources: &mut Vec<AuditSource>) {
+        match &self.backend {
+            Backend::Local { driver, peers } => {
+                peers.learn(&Leadership::told_by(&driver.local_node));
+                peers.update_audit_sources(sources);
+            }
+            Backend::Remote(remote) => remote.update_audit_sources(sources),
         }
     }
 

@@ -50,6 +50,7 @@ pub use raft::membership::MembershipError;
 pub use raft::snapshot::SnapshotError;
 pub use raft::{VoterEndpoint, VoterId, VoterNode};
 pub use remote::RemoteOptions;
+pub use remote::audit::AuditSource;
 
 #[cfg(test)]
 mod tests;

@@ -174,3 +174,8 @@ pub const LOGIN_MAX: Duration = Duration::from_secs(10);
 pub const FAILED_LOGIN_DELAY: Duration = Duration::from_millis(500);
 /// Resources that one DescribeConfigs describes: the thread that does it also serves the quorum.
 pub const DESCRIBED_RESOURCES_MAX: usize = 200;
+
+/// Memory for the audit events that no broker has fetched yet.
+pub(crate) const AUDIT_QUEUE_BYTES_MAX: usize = 2 << 20;
+/// How much of a client id is kept for audit events.
+pub(crate) const CLIENT_ID_BYTES_MAX: usize = 255;

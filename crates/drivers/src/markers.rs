@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_cluster::controller::{INTERNAL_TOPICS, OFFSETS_TOPIC};
+use ottla_cluster::controller::OFFSETS_TOPIC;
 use ottla_cluster::image::MetadataImage;
+use ottla_cluster::topic_name::is_internal;
 use ottla_cluster::transactions::{AttemptId, Marker, MarkerAttempt, MarkerResult, Partitions, Request};
 use ottla_partition::Partition;
 use ottla_partition::append::Appended;
@@ -106,7 +107,7 @@ pub fn write(
     if topic == OFFSETS_TOPIC {
         return Ok(Write::ByGroupShard);
     }
-    if INTERNAL_TOPICS.contains(&topic) {
+    if is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
     let appended = partition.append_marker(marker, wall_ms).map_err(|error| error.code())?;

@@ -129,17 +129,27 @@ impl Operation {
 
     /// Whether its outcome may have records. Those count only if the registry had the whole topic, and nothing else is written first.
     pub fn writes(&self) -> bool {
-        matches!(
-            self.route,
-            Route::Register(..)
-                | Route::DeleteSubject(_)
-                | Route::DeleteVersion(_)
-                | Route::SetConfig(..)
-                | Route::DeleteConfig(_)
-                | Route::SetMode(..)
-                | Route::DeleteMode(_)
-                | Route::DeleteContext(_)
-        )
+        self.written_subject().is_some()
+    }
+
+    /// The subject or context that it may change; empty for the default context.
+    pub fn written_subject(&self) -> Option<&str> {
+        match &self.route {
+            Route::Register(subject, _)
+            | Route::DeleteSubject(subject)
+            | Route::DeleteVersion(Place { subject, .. })
+            | Route::SetConfig(subject, _)
+            | Route::DeleteConfig(subject)
+            | Route::SetMode(subject, _)
+            | Route::DeleteMode(subject)
+            | Route::DeleteContext(subject) => Some(subject.as_str()),
+            _ => None,
+        }
+    }
+
+    /// Whether a deletion cannot be undone.
+    pub fn is_permanent(&self) -> bool {
+        self.query.flag("permanent")
     }
 
     /// Whether it may parse schemas or go through all subjects.

@@ -55,6 +55,14 @@ impl Collector for BrokerCollector {
         groups(e, &self.0)?;
         self.0.share.encode(e)?;
         look(&self.0.share_shards).encode(e)?;
+        let (queued, lost) = look(&self.0.audit_queue).map_or((0, 0), |queue| (queue.queued(), queue.lost()));
+        gauge(e, "audit_queued_events", "Events that wait to be written to the audit topic", queued)?;
+        counter(
+            e,
+            "audit_lost_events",
+            "Events that are missing from the audit topic because the queue was full",
+            lost,
+        )?;
         self.0.tiering.encode(e)?;
         self.0.tiered_reads.encode(e)?;
         self.0.registry.encode(e)?;

@@ -7,10 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use ottla_broker_clients::clock::now_ms;
-use ottla_broker_clients::observations::history::Traffic;
 use ottla_broker_node::membership::controller_client::ControllerClient;
-use ottla_broker_replicas::disks::slow::{blocking, write_turn};
+use ottla_broker_replicas::disks::slow::blocking;
 use ottla_broker_replicas::partitions::Partitions;
 use ottla_cluster::config::keys::{broker, topic};
 use ottla_cluster::config::{Key, Value};
@@ -18,17 +16,11 @@ use ottla_cluster::image::{MetadataImage, Resource, TopicImage};
 use ottla_cluster::share::SharePartitionKey;
 use ottla_cluster::share::partition::DeadLetters;
 use ottla_cluster::share::settings::ShareSettings;
-use ottla_partition::append::Acks;
 use ottla_partition::wait::Waiter;
 use ottla_partition::{Partition, PartitionError};
+use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-use ottla_protocol::generated::produce::{
-    PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
-};
-use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::BrokerId;
-use ottla_protocol::records::validate;
-use ottla_protocol::wire::{Records, Str};
 use ottla_transport::server::LogGate;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -36,7 +28,8 @@ use tokio::time::timeout;
 use crate::limits::{
     DEAD_LETTER_ATTEMPTS_MAX, DEAD_LETTER_BATCH_BYTES_MAX, DEAD_LETTER_READERS_MAX, PEER_ANSWER_MAX,
 };
-use crate::peers::{Item, Peers, Queues};
+use crate::peers::Peers;
+use crate::topic_writer::{AppendError, TopicWriter};
 use batch::Letters;
 
 const ENABLE: Key<bool> = topic::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE;
@@ -75,11 +68,20 @@ impl From<ErrorCode> for WriteError {
     }
 }
 
+impl From<AppendError> for WriteError {
+    fn from(error: AppendError) -> Self {
+        match error {
+            AppendError::Invalid(why) => Self::Invalid(why),
+            AppendError::Code(code) => code.into(),
+        }
+    }
+}
+
 /// See the module.
 pub(super) struct DeadLetterWriter {
     partitions: Arc<Partitions>,
     controller: ControllerClient,
-    leaders: Queues<Produce>,
+    writer: TopicWriter,
     /// Turns to read and decompress the original records.
     readers: Semaphore,
     warnings: Mutex<LogGate>,
@@ -87,8 +89,9 @@ pub(super) struct DeadLetterWriter {
 
 impl DeadLetterWriter {
     pub(super) fn new(partitions: Arc<Partitions>, controller: ControllerClient, peers: Arc<Peers>) -> Self {
-        let (leaders, readers) = (Queues::new(peers), Semaphore::new(DEAD_LETTER_READERS_MAX));
-        Self { partitions, controller, leaders, readers, warnings: Mutex::new(LogGate::new(1)) }
+        let (writer, readers) =
+            (TopicWriter::new(partitions.clone(), peers), Semaphore::new(DEAD_LETTER_READERS_MAX));
+        Self { partitions, controller, writer, readers, warnings: Mutex::new(LogGate::new(1)) }
     }
 
     /// Returns when all are committed or given up.
@@ -144,7 +147,7 @@ impl DeadLetterWriter {
             }
         };
         let count = i32::try_from(topic.partitions().count()).unwrap_or(i32::MAX);
-        retried(|| self.append(name, source_index % count.max(1), &batch)).await
+        retried(|| async { Ok(self.writer.append(name, source_index % count.max(1), &batch).await?) }).await
     }
 
     /// The topic, if dead letters may be written to it. It is created if that is allowed.
@@ -194,42 +197,6 @@ impl DeadLetterWriter {
             code => Err(code.unwrap_or(ErrorCode::UnknownServerError)),
         }
     }
-
-    async fn append(&self, name: &str, index: i32, batch: &Bytes) -> Result<(), WriteError> {
-        let image = self.partitions.image();
-        let topic = image.topic_by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let leader = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?.leader;
-        if leader.0 < 0 {
-            return Err(ErrorCode::LeaderNotAvailable.into());
-        }
-        if leader.0 != self.partitions.config.node_id {
-            let produce = Produce { topic: name.to_owned().into(), index, batch: batch.clone() };
-            return match self.leaders.ask(leader, produce).await {
-                ErrorCode::None => Ok(()),
-                code => Err(code.into()),
-            };
-        }
-        let served = self.partitions.served(topic)?;
-        let (partition, started) = (served.partition(index)?, Instant::now());
-        let valid = validate(batch, &served.rules.options(true, now_ms()));
-        let valid = valid.map_err(|error| WriteError::Invalid(error.to_string()))?;
-        let turn = write_turn(&self.partitions.logs, partition).await;
-        let appended = partition.append_as_leader(&valid.header, &valid.payload, Acks::All, now_ms());
-        drop(turn);
-        let appended = appended.map_err(|error| error.code())?;
-        self.partitions.metrics.appended(
-            valid.header.size_bytes(),
-            valid.header.records_count,
-            started.elapsed(),
-        );
-        self.partitions.history.tallies.appended(
-            partition,
-            Traffic::written(&valid.header),
-            appended.base_offset,
-        );
-        let committed = timeout(PEER_ANSWER_MAX, partition.committed(&appended)).await;
-        Ok(committed.map_err(|_| ErrorCode::RequestTimedOut)?.map_err(|error| error.code())?)
-    }
 }
 
 async fn retried<T, F: Future<Output = Result<T, WriteError>>>(
@@ -244,55 +211,4 @@ async fn retried<T, F: Future<Output = Result<T, WriteError>>>(
         }
     }
     attempt().await
-}
-
-/// A batch for a partition that another broker leads.
-struct Produce {
-    topic: Str,
-    index: i32,
-    batch: Bytes,
-}
-
-impl Item for Produce {
-    type Request = ProduceRequest;
-    type Response = ProduceResponse;
-    type Outcome = ErrorCode;
-    const API: ApiKey = ApiKey::Produce;
-    /// The last one that names topics.
-    const VERSION: i16 = 12;
-    const PURPOSE: &'static str = "dead-letters";
-
-    /// A leader that refuses some topics of a request answers those last, out of order.
-    fn shares_request_with(&self, other: &Self) -> bool {
-        self.topic == other.topic
-    }
-
-    fn size_bytes(&self) -> usize {
-        self.topic.len() + self.batch.len()
-    }
-
-    fn request(items: Vec<Self>) -> ProduceRequest {
-        let topics = items.into_iter().map(|Self { topic, index, batch }| TopicProduceData {
-            name: topic,
-            partition_data: vec![PartitionProduceData {
-                index,
-                records: Records::Bytes(batch),
-                ..Default::default()
-            }],
-            ..Default::default()
-        });
-        let timeout_ms = i32::try_from(PEER_ANSWER_MAX.as_millis()).unwrap_or(i32::MAX);
-        ProduceRequest { acks: -1, timeout_ms, topic_data: topics.collect(), ..Default::default() }
-    }
-
-    fn outcomes(response: ProduceResponse) -> Result<Vec<ErrorCode>, ErrorCode> {
-        let all = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-        Ok(all
-            .map(|it| ErrorCode::from_code(it.error_code).unwrap_or(ErrorCode::UnknownServerError))
-            .collect())
-    }
-
-    fn unanswered() -> ErrorCode {
-        ErrorCode::RequestTimedOut
-    }
 }

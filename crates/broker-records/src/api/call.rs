@@ -1,5 +1,6 @@
 //! Encodes the reply to a request and counts it. The errors of all replies are remembered here.
 
+use std::any::Any;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::time::Instant;
@@ -11,6 +12,7 @@ use ottla_broker_clients::observations::recent::{Sender, cut};
 use ottla_broker_clients::security::authorization::Right;
 use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_partition::PartitionKey;
+use ottla_process::audit::{Changes, ClientIdentity, PendingChange};
 use ottla_protocol::generated::{ApiKey, ErrorCode, RequestHeader, ResponseHeader};
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::{Message, ResponseError, Str, Subject, Writer};
@@ -18,7 +20,9 @@ use ottla_storage::log::LogSlice;
 use ottla_transport::limits::RESPONSE_BYTES_MAX;
 use ottla_transport::server::{Answer, Body, ConnectionInfo, Reply, ReplyFrame, Splice};
 
+use crate::api::metering::is_from_broker;
 use crate::api::reasons::{self, LIMIT_REACHED};
+use crate::api::routes::Audited;
 use crate::api::state::State;
 use crate::limits::RESPONSE_ERRORS_MAX;
 
@@ -29,6 +33,7 @@ pub struct Call {
     pub version: i16,
     /// The rights in the API's row; none until that is found.
     pub rights: &'static [Right],
+    pub audited: Audited,
     correlation_id: i32,
     pub received: Instant,
     pub connection: Arc<ConnectionInfo>,
@@ -74,6 +79,7 @@ impl Call {
             key,
             version: header.request_api_version,
             rights: &[],
+            audited: Audited::Unaudited,
             correlation_id: header.correlation_id,
             received,
             client_id: (!connection.set_client_id(client_id)).then(|| client_id.into()),
@@ -105,6 +111,23 @@ impl Call {
     pub fn sender(&self) -> Sender<&str> {
         let sender = Sender::of(&self.connection);
         Sender { client_id: self.client_id.as_deref().unwrap_or(sender.client_id), ..sender }
+    }
+
+    /// Begins the audit of the permitted part of the request, as the API's row prescribes.
+    pub fn audit(&self, request: &dyn Any) -> Option<PendingChange> {
+        let Self { state, connection, key, audited, .. } = self;
+        let is_audited = match audited {
+            Audited::Unaudited | Audited::ByHandler => false,
+            Audited::Each | Audited::Aggregated => true,
+            Audited::FromClients => !is_from_broker(state, connection, *key, Some(self.sender().client_id)),
+        };
+        let changes = is_audited.then(|| Changes::of(request, &|| state.image()))??;
+        let identity = ClientIdentity {
+            client_id: self.sender().client_id.to_owned(),
+            ..ClientIdentity::of(connection)
+        };
+        let change = PendingChange::new(&state.authorization.audit, identity, *key, changes);
+        Some(if *audited == Audited::Aggregated { change.aggregated(connection.id()) } else { change })
     }
 
     /// The same call, to which no quota applies from here on.

@@ -117,7 +117,7 @@ impl Dispatch {
             .find(key)
             .zip(key.served_versions())
             .ok_or_else(|| unsupported(format!("{} is not supported", key.name())))?;
-        call.rights = api.rights;
+        (call.rights, call.audited) = (api.rights, api.audited);
         let meter = metering::meter(&self.state, connection, key, api.quota, header.client_id.as_deref());
         call.meter.clone_from(&meter);
         if (0..oldest).contains(&version) {

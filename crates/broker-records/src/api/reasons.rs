@@ -8,7 +8,9 @@ use ottla_broker_clients::observations::recent::Sender;
 use ottla_broker_clients::security::authorization::refusal;
 use ottla_cluster::acl::ResourceType;
 use ottla_cluster::controller::protection_text;
+use ottla_cluster::topic_name::is_internal;
 use ottla_partition::PartitionError;
+use ottla_process::audit::ClientIdentity;
 use ottla_protocol::generated::create_topics::CreatableTopicResult;
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::wire::{ResponseError, Subject};
@@ -123,8 +125,12 @@ pub fn reason<'a>(call: &Call, code: ErrorCode, error: &ResponseError<'a>) -> Co
     let kinds =
         [ResourceType::Topic, ResourceType::Group, ResourceType::TransactionalId, ResourceType::Cluster];
     let denied = kinds.into_iter().find(|kind| refusal(*kind) == (code, message.unwrap_or(refusal(*kind).1)));
+    let with_principals = |text| ClientIdentity::of(&call.connection).explain_denial(text).into();
     match (denied.and_then(|kind| missing_right(call, kind)), message) {
-        (Some(text), _) => text.into(),
+        (Some(text), _) => with_principals(text),
+        (None, Some(text)) if kinds.iter().any(|kind| refusal(*kind).0 == code) => {
+            with_principals(text.to_owned())
+        }
         (None, Some(text)) => text.into(),
         (None, None) => explain(call, code, &error.subject).map_or(code.description().into(), Cow::from),
     }
@@ -192,6 +198,9 @@ fn explain(call: &Call, code: ErrorCode, subject: &Subject<'_>) -> Option<String
         }
         ErrorCode::InvalidTopicException if call.key == ApiKey::DeleteRecords => {
             "records cannot be deleted from an internal topic".into()
+        }
+        ErrorCode::InvalidTopicException if call.key == ApiKey::Produce && is_internal(subject.topic) => {
+            "only brokers write to an internal topic".into()
         }
         ErrorCode::InconsistentGroupProtocol => {
             "the member has no assignor (partition.assignment.strategy) in common with the others, or the group is of another type".into()

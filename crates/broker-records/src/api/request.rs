@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use ottla_broker_clients::admission::quotas::Meter;
 use ottla_broker_node::membership::controller_client::ControllerClient;
-use ottla_process::audit::ClientIdentity;
+use ottla_process::audit::{Changes, ClientIdentity, PendingChange};
+use ottla_protocol::generated::ApiKey;
 use ottla_protocol::wire::{Message, Reader, Str};
 use ottla_transport::server::{ClientKey, ConnectionInfo, Reply};
 
@@ -31,6 +32,13 @@ impl Context {
     /// The controller, which is asked on the client's behalf.
     pub fn controller(&self) -> ControllerClient {
         self.state.controller.on_behalf_of(ClientIdentity::of(&self.connection))
+    }
+
+    /// Begins the audit of a request's side effect. It is aggregated, since clients retry such requests on their own.
+    pub fn audit(&self, api: ApiKey, changes: Changes) -> PendingChange {
+        let Self { state, connection, .. } = self;
+        PendingChange::new(&state.authorization.audit, ClientIdentity::of(connection), api, changes)
+            .aggregated(connection.id())
     }
 
     pub fn client(&self) -> ClientKey {

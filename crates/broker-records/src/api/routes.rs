@@ -51,6 +51,7 @@ pub struct Api {
     /// The rights that its guard checks. The guard decides which of them a request needs, and what each of them allows. If a type is
     /// listed twice, the first right is the one that the request itself needs.
     pub rights: &'static [Right],
+    pub audited: Audited,
     long: Long,
     pub serve: Serve,
     /// The quota that it may be charged to, besides that of request time.
@@ -77,6 +78,22 @@ impl Api {
     pub const fn unsupported(self, unsupported: Unsupported) -> Self {
         Self { unsupported, ..self }
     }
+}
+
+/// How the permitted requests of an API are audited. Denials always are. `ottla_process::audit::Changes` describes a request, and leaves
+/// out those that change nothing and the commits of a group's members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Audited {
+    /// It only reads, or is part of ordinary producing, consuming or replication.
+    Unaudited,
+    /// Each request has an event for each resource.
+    Each,
+    /// Like `Each`, until a connection has changed the same resource several times. Then its changes are counted.
+    Aggregated,
+    /// Like `Each`, but brokers send it in normal operation, and their requests are left out.
+    FromClients,
+    /// Only the handler knows whether a request has the audited effect.
+    ByHandler,
 }
 
 /// What is noted about the sender of each request, for ExplainClients.
@@ -114,7 +131,17 @@ pub enum Long {
     Always,
 }
 
-pub const fn row(key: ApiKey, rights: &'static [Right], long: Long, serve: Serve) -> Api {
+pub const fn row(key: ApiKey, rights: &'static [Right], audited: Audited, long: Long, serve: Serve) -> Api {
     let (quota, observed) = (QuotaKind::ControllerMutation, Observed::AsClient);
-    Api { key, rights, long, serve, quota, observed, overlaps: Overlaps::Never, unsupported: |_, _| None }
+    Api {
+        key,
+        rights,
+        audited,
+        long,
+        serve,
+        quota,
+        observed,
+        overlaps: Overlaps::Never,
+        unsupported: |_, _| None,
+    }
 }

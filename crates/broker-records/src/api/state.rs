@@ -25,6 +25,7 @@ use ottla_broker_node::membership::controller_client::ControllerClient;
 use ottla_broker_node::membership::producer_ids::ProducerIds;
 use ottla_broker_replicas::partitions::Partitions;
 use ottla_broker_replicas::partitions::replication::leader::Followers;
+use ottla_broker_services::audit_topic::AuditTopic;
 use ottla_broker_services::faults::Faults;
 use ottla_broker_services::registry::SchemaRegistry;
 use ottla_broker_services::security::authentication::Authentication;
@@ -92,6 +93,7 @@ pub struct State {
     /// Ids for idempotent and transactional producers.
     pub producer_ids: ProducerIds,
     pub registry: Arc<SchemaRegistry>,
+    pub audit_topic: Arc<AuditTopic>,
     /// The rules by which requests fail on purpose.
     pub faults: Arc<Faults>,
     /// Id of the cluster.

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use axum::body::{Body, HttpBody as _, to_bytes};
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
+use axum::http::header::{
+    AUTHORIZATION, CONTENT_TYPE, ORIGIN, USER_AGENT, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
+};
 use axum::http::{self, HeaderValue, StatusCode};
 use bytes::Bytes;
 use hyper::body::Incoming;
@@ -16,9 +18,9 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use ottla_broker_clients::admission::budget::{Budget, Reservation};
 use ottla_broker_clients::metrics::budgets::Limit;
+use ottla_broker_clients::observations::recent::cut;
 use ottla_broker_node::config::BrokerConfig;
 use ottla_broker_node::limits::REGISTRY_BODIES_BYTES_MAX;
-use ottla_cluster::acl::Principal;
 use ottla_process::audit::ClientIdentity;
 use ottla_process::http::{LimitedListener, LimitedStream};
 use ottla_process::runner::descriptors_max;
@@ -215,8 +217,11 @@ impl Server {
         }
         let header =
             |name| head.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
+        connection.set_client_id(cut(&header(USER_AGENT).unwrap_or_default()));
         let mut client = ClientIdentity::of(connection);
-        if connection.principal().is_none() && self.needs_login() {
+        if connection.principal().is_some() {
+            self.registry.audit.authenticated(&client, connection.listener(), "HTTP with a certificate");
+        } else if self.needs_login() {
             let (image, header) = (self.registry.partitions.image(), header(AUTHORIZATION));
             let login = self.authentication.log_in_by_http(
                 (connection, session),
@@ -224,12 +229,12 @@ impl Server {
                 &image,
                 &self.registry.turns,
             );
-            client.principal = Principal::user(&login.await.map_err(|why| match why {
+            client = login.await.map_err(|why| match why {
                 HttpRefusal::Missing | HttpRefusal::Password | HttpRefusal::Token(_) => {
                     Response::error(401, why)
                 }
                 HttpRefusal::Busy(text) => self.refuse("logins", &connection.client(), 42901, text),
-            })?);
+            })?;
         }
         let key = key_of(&client);
         let too_large = || {

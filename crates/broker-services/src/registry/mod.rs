@@ -199,10 +199,12 @@ impl SchemaRegistry {
         registry: Registry,
         read_only: Option<String>,
     ) -> Outcome {
-        let (outcome, rights) = self.decide(parsed, registry, read_only).await;
+        let (mut outcome, rights) = self.decide(parsed, registry, read_only).await;
         let client = &parsed.request.client;
         if outcome.response.status == 403 {
             rights.tell_denied(&self.audit);
+            outcome.response =
+                Response::error(40301, client.explain_denial(outcome.response.message().unwrap_or_default()));
         }
         if let Some(limit) = outcome.limit {
             let why = outcome.response.message().unwrap_or_default();

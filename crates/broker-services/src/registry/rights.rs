@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use ottla_broker_node::config::BrokerConfig;
-use ottla_cluster::acl::{CLUSTER_NAME, Operation, Requester, ResourceType};
+use ottla_cluster::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_cluster::image::MetadataImage;
 use ottla_process::audit::{Audit, ClientIdentity, Denied};
 use ottla_protocol::generated::ApiKey;
@@ -45,9 +45,7 @@ impl Rights for ClientRights {
             Resource::Topic(name) => (ResourceType::Topic, name),
             Resource::Cluster => (ResourceType::Cluster, CLUSTER_NAME),
         };
-        let who = Requester { principal: &self.client.principal, host: &self.client.host };
-        let may = rules.super_users.contains(who.principal)
-            || rules.allows(self.image.acls(), &who, operation, kind, name);
+        let may = rules.allows(self.image.acls(), &self.client.requester(), operation, kind, name);
         if !may {
             self.denied.get_or_init(|| Denied::new(operation, kind, name));
         }

@@ -3,22 +3,21 @@
 use std::sync::Arc;
 
 use ottla_broker_coordination::shards::groups::partition_in;
-use ottla_cluster::config::keys::{broker, topic};
+use ottla_cluster::config::keys::topic;
 use ottla_cluster::controller::OFFSETS_TOPIC;
 use ottla_cluster::features::{OTTLA_FEATURE, SCHEMAS_LEVEL};
 use ottla_cluster::image::{MetadataImage, Resource, TopicImage};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::call_registry::CallRegistryRequest;
-use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_protocol::generated::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use ottla_protocol::generated::list_partition_reassignments::ListPartitionReassignmentsRequest;
-use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::Str;
 use ottla_registry::{BATCH_BYTES_MAX, GROUP, TOPIC};
 
 use super::{SchemaRegistry, Unavailable};
+use crate::service_topic;
 
 /// In IncrementalAlterConfigs.
 const TOPIC_RESOURCE: i8 = 2;
@@ -56,33 +55,12 @@ impl SchemaRegistry {
         }
     }
 
-    /// With as many replicas as the offsets of groups. If brokers are missing for that, the controller adds the others later.
     pub(super) async fn create_topic(&self) -> Result<(), Unavailable> {
-        let (config, image) = (&self.partitions.config, self.partitions.image());
-        let layers = image.layers(&Resource::Topic(TOPIC.into()), BrokerId(config.node_id), &config.fixed);
-        let wanted = layers.get(broker::OFFSETS_TOPIC_REPLICATION_FACTOR);
-        let live =
-            i16::try_from(image.brokers().filter(|it| !it.fenced && !it.in_controlled_shutdown).count())
-                .unwrap_or(i16::MAX);
         let bytes_max = BATCH_BYTES_MAX.to_string();
-        let configs = lacking(&image).into_iter().chain([(topic::MAX_MESSAGE_BYTES.name, &*bytes_max)]);
-        let configs = configs.map(|(name, value)| CreatableTopicConfig {
-            name: name.into(),
-            value: Some(value.into()),
-            ..Default::default()
-        });
-        let topic = CreatableTopic {
-            name: TOPIC.into(),
-            num_partitions: 1,
-            replication_factor: wanted.min(live).max(1),
-            configs: configs.collect(),
-            ..Default::default()
-        };
-        let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-        let response = self.controller.create_topics(request).await;
-        let mut refused =
-            response.topics.iter().filter(|it| it.error_code != ErrorCode::TopicAlreadyExists.code());
-        refused.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
+        let mut settings: Vec<(&str, &str)> = lacking(&self.partitions.image());
+        settings.push((topic::MAX_MESSAGE_BYTES.name, &bytes_max));
+        let refusal = service_topic::create(&self.partitions, &self.controller, TOPIC, &settings).await;
+        refusal.map_or(Ok(()), |it| check(it.error_code, it.error_message.as_ref()))
     }
 
     /// Gives a topic that another registry has left the settings of ours, if this broker leads it.

@@ -7,7 +7,7 @@ use ottla_broker_clients::observations::history::Traffic;
 use ottla_broker_replicas::disks::slow::write_turn;
 use ottla_cluster::features::{OTTLA_FEATURE, RULE_SETS_LEVEL};
 use ottla_partition::PartitionError;
-use ottla_process::audit::Change;
+use ottla_process::audit::{Changes, ClientIdentity, PendingChange, Resource};
 use ottla_protocol::generated::call_registry::{CallRegistryRequest, CallRegistryResponse, ForwardedCall};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::BrokerId;
@@ -81,13 +81,19 @@ impl SchemaRegistry {
     }
 
     async fn forward(&self, request: &Request, leader: BrokerId) -> Result<Response, Unavailable> {
-        let (principal, host) =
-            (request.client.principal.as_str().into(), request.client.host.as_str().into());
+        let ClientIdentity { principal, groups, client_id, host, .. } = &request.client;
+        let client = ForwardedCall {
+            principal: principal.as_str().into(),
+            host: host.as_str().into(),
+            client_id: client_id.as_str().into(),
+            groups: groups.iter().map(|group| group.as_str().into()).collect(),
+            ..Default::default()
+        };
         let forwarded = CallRegistryRequest {
             method: request.method.as_str().into(),
             path: request.target.as_str().into(),
             body: request.body.clone(),
-            forwarded: Some(ForwardedCall { principal, host, ..Default::default() }),
+            forwarded: Some(client),
             ..Default::default()
         };
         let response = self.ask((TOPIC, 0), leader, forwarded).await?.filter(|it| it.status != 0);
@@ -137,16 +143,20 @@ impl SchemaRegistry {
         if outcome.records.is_empty() {
             return Ok(outcome.response);
         }
-        let Request { method, target, client, .. } = &parsed.request;
-        let change = Change::new(client.clone(), ApiKey::CallRegistry, vec![format!("{method} {target}")]);
+        let change = PendingChange::new(
+            &self.audit,
+            parsed.request.client.clone(),
+            ApiKey::CallRegistry,
+            describe(parsed),
+        );
         match timeout_at(end, self.store(position, &outcome.records))
             .await
             .unwrap_or(Err(Unavailable::Unconfirmed))
         {
-            Ok(()) => change.tell(&CallRegistryResponse::default()),
+            Ok(()) => change.ended(ErrorCode::None),
             Err(why @ Unavailable::Unconfirmed) => return Err(why),
             Err(why) => {
-                change.refused();
+                change.cancel();
                 return Err(why);
             }
         }
@@ -189,6 +199,15 @@ impl SchemaRegistry {
         let is_read = read.topic_id == position.topic_id && read.next >= appended.next_offset;
         if is_read { Ok(()) } else { Err(Unavailable::Unconfirmed) }
     }
+}
+
+/// The rest of the query is left out, since a client or a proxy may have put a credential there.
+fn describe(Parsed { request, operation }: &Parsed) -> Changes {
+    let path = request.target.split('?').next().unwrap_or_default();
+    let query = if operation.is_permanent() { "?permanent=true" } else { "" };
+    let subject = operation.written_subject().filter(|name| !name.is_empty());
+    let resource = subject.map_or_else(Resource::cluster, |name| Resource::new("Subject", name));
+    Changes::single(resource, &format!("{} {path}{query}", request.method))
 }
 
 fn batch_of(records: &[Record]) -> Result<Vec<u8>, BuildError> {

@@ -1,5 +1,6 @@
 //! Logins on listeners that require them: until a client has proven its identity, its connection accepts only a few small requests.
 
+mod group_claim;
 mod http;
 mod jwks;
 mod reserved_names;
@@ -16,7 +17,7 @@ use ottla_broker_clients::observations::errors::{Errors, Occurrence};
 use ottla_broker_clients::observations::recent::{Sender, cut};
 use ottla_cluster::acl::Principal;
 use ottla_cluster::image::MetadataImage;
-use ottla_process::audit::Audit;
+use ottla_process::audit::{Audit, ClientIdentity};
 use ottla_process::config::{JwksConfig, Mechanism, OAuthConfig, SaslConfig, SaslListener};
 use ottla_process::login_backoff::LoginBackoff;
 use ottla_process::random;
@@ -109,7 +110,7 @@ impl From<SaslError> for LoginFailure {
 /// Result of a valid login message.
 enum StepResult {
     /// The client has proven its identity, by a token only for a limited time.
-    Authenticated { user: String, answer: Vec<u8>, lifetime: Option<Duration> },
+    Authenticated { user: String, groups: Arc<[String]>, answer: Vec<u8>, lifetime: Option<Duration> },
     /// The client's token is not accepted.
     InvalidToken { why: &'static str, user: Option<String> },
     /// The client has to send another message.
@@ -239,7 +240,16 @@ impl Authentication {
             Some(user) => Err(format!(
                 "the name {user:?} is reserved for nodes, but the certificate is signed by an authority that was set at run time"
             )),
-            None => Ok(()),
+            None => {
+                if user.is_some() {
+                    self.audit.authenticated(
+                        &ClientIdentity::of(connection),
+                        connection.listener(),
+                        "a certificate",
+                    );
+                }
+                Ok(())
+            }
         }
     }
 
@@ -411,14 +421,20 @@ impl Authentication {
                     ..LoginReply::default()
                 })
             }
-            Ok(StepResult::Authenticated { user, answer, lifetime }) => {
+            Ok(StepResult::Authenticated { user, groups, answer, lifetime }) => {
                 drop(exchange);
                 self.exchanges.remove(&connection.id());
                 let is_plain = mechanism == Mechanism::PLAIN;
                 if !is_plain || self.is_stored(connection.listener(), &listener, &user) {
                     connection.set_stored_user();
                 }
+                connection.set_groups(groups);
                 connection.set_principal(format!("User:{user}"));
+                self.audit.authenticated(
+                    &ClientIdentity::of(connection),
+                    connection.listener(),
+                    mechanism.name(),
+                );
                 connection.limit_frames(None);
                 connection.limit_login(None);
                 let configured =
@@ -468,7 +484,12 @@ impl Authentication {
                 if !credentials.is_right(listener.plain_users.get(&credentials.user).map(String::as_str)) {
                     return Err(LoginFailure { error: SaslError::Refused, user: Some(credentials.user) });
                 }
-                Ok(StepResult::Authenticated { user: credentials.user, answer: Vec::new(), lifetime: None })
+                Ok(StepResult::Authenticated {
+                    user: credentials.user,
+                    groups: Arc::default(),
+                    answer: Vec::new(),
+                    lifetime: None,
+                })
             }
             (Mechanism::Password(SaslMechanism::Scram(mechanism)), ExchangeState::First) => {
                 let first = ScramFirst::parse(message)?;
@@ -487,7 +508,9 @@ impl Authentication {
                 self.judge_token(oauth, message)
             }
             (_, ExchangeState::Proof { challenge, user }) => match challenge.check(message) {
-                Ok(answer) => Ok(StepResult::Authenticated { answer, user, lifetime: None }),
+                Ok(answer) => {
+                    Ok(StepResult::Authenticated { answer, user, groups: Arc::default(), lifetime: None })
+                }
                 Err(error) => Err(LoginFailure { error, user: Some(user) }),
             },
             (_, ExchangeState::Refused(_) | ExchangeState::Failed) => {
@@ -498,10 +521,11 @@ impl Authentication {
 
     fn judge_token(&self, oauth: &OAuthConfig, message: &[u8]) -> Result<StepResult, LoginFailure> {
         let credentials = BearerCredentials::parse(message)?;
-        let Bearer { user, lifetime } = match self.provider(oauth).keys().verify(credentials.token, oauth) {
-            Ok(bearer) => bearer,
-            Err(why) => return Ok(StepResult::InvalidToken { why, user: None }),
-        };
+        let Bearer { user, groups, lifetime } =
+            match self.provider(oauth).keys().verify(credentials.token, oauth) {
+                Ok(bearer) => bearer,
+                Err(why) => return Ok(StepResult::InvalidToken { why, user: None }),
+            };
         // Nodes on open listeners are anonymous, which makes that a super user in many clusters.
         if self.is_reserved(&user) || Principal::user(&user) == Principal::anonymous() {
             return Ok(StepResult::InvalidToken {
@@ -513,7 +537,7 @@ impl Authentication {
             let error = SaslError::Unsupported("an authorization id other than the user's name");
             return Err(LoginFailure { error, user: Some(user) });
         }
-        Ok(StepResult::Authenticated { user, answer: Vec::new(), lifetime: Some(lifetime) })
+        Ok(StepResult::Authenticated { user, groups, answer: Vec::new(), lifetime: Some(lifetime) })
     }
 
     /// The user's stored credential, or a decoy with which nobody can log in. Like a real credential, the decoy is the same on all brokers

@@ -10,7 +10,7 @@ use ottla_cluster::acl::ResourceType;
 use ottla_protocol::wire::{Message, Subject};
 
 /// A request that requires access rights.
-pub(crate) trait Guarded: Message {
+pub(crate) trait Guarded: Message + 'static {
     /// The type of its response.
     type Response: Message + Send + 'static;
 
@@ -24,11 +24,6 @@ pub(crate) trait Guarded: Message {
 
     /// Removes what the client may not do.
     fn guard(&mut self, access: &Arc<Access>, version: i16) -> Verdict<Self::Response>;
-
-    /// The changes of users, rights and settings that it requests, for the log; `None` if there are none.
-    fn changes(&self) -> Option<Vec<String>> {
-        None
-    }
 }
 
 /// The code of [`refusal`].

@@ -11,7 +11,6 @@ use ottla_cluster::controller::OFFSETS_TOPIC;
 use ottla_cluster::image::MetadataImage;
 use ottla_coordinator::{ErrorResponse, LeaderRequest};
 use ottla_groups::Client;
-use ottla_process::audit::{Change, ClientIdentity};
 use ottla_protocol::generated::ApiKey;
 use ottla_transport::server::{ConnectionInfo, Reply};
 
@@ -79,14 +78,14 @@ impl Respond for RawRequest<'_> {
             Verdict::PartlyAllowed(rest) => Some(rest),
             Verdict::Allowed => None,
         };
-        let changes = request.changes().map(|all| Change::new(ClientIdentity::of(connection), call.key, all));
+        let changes = call.audit(&request);
         let answered = handle(request);
         if rest.is_none() && changes.is_none() {
             return Ok(call.answer(answered));
         }
         Ok(call.answer(answered.map(|mut response| {
             if let Some(change) = changes {
-                change.tell(&response);
+                change.answered(&response);
             }
             if let Some(rest) = rest {
                 rest(&mut response);

@@ -1,12 +1,13 @@
-//! One row for each API: the rights that it needs, whether it takes long, its handler, and where it differs from most, as in what it may
-//! overlap. The rights are those of Kafka's documentation ("Operations and Resources on Protocols"); `docs/security.md` shows them.
+//! One row for each API: the rights that it needs, how it is audited, whether it takes long, its handler, and where it differs from most,
+//! as in what it may overlap. The rights are those of Kafka's documentation ("Operations and Resources on Protocols"); `docs/security.md`
+//! shows them.
 
 use ottla_broker_coordination::limits::REQUEST_BYTES_INLINE_MAX;
 use ottla_broker_records::api::call::Call;
 use ottla_broker_records::api::records::{
     fetch, list_offsets, produce, produce_old, report_durable, share_acknowledge, share_fetch,
 };
-use ottla_broker_records::api::routes::{Api, Long, Observed, Overlaps, Routes, row};
+use ottla_broker_records::api::routes::{Api, Audited, Long, Observed, Overlaps, Routes, row};
 use ottla_cluster::acl::Operation::{
     Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,
     Write,
@@ -30,6 +31,7 @@ use ottla_transport::server::Reply;
 use super::{cluster, faults, groups, records, security, share_groups, share_state, topics, transactions};
 use crate::api::respond::Respond as _;
 use crate::limits::OFFSET_FETCH_BYTES_INLINE_MAX;
+use Audited::{Aggregated, ByHandler, Each, FromClients, Unaudited};
 use Long::{Above, Always, IfLargeOrManyPartitions, Never};
 use Observed::{AsProducer, Nothing};
 use Overlaps::{AnyApi, SameApi};
@@ -46,128 +48,140 @@ pub(crate) static ROUTES: Routes = Routes {
 #[rustfmt::skip]
 const TABLE: &[Api] = &[
     // Batches of records have limits of their own. Requests overlap so that they share a sync; each has appended before the next begins.
-    row(ApiKey::Produce, &[(Topic, Write), (TransactionalId, Write)], Never, produce::serve)
+    row(ApiKey::Produce, &[(Topic, Write), (TransactionalId, Write)], Unaudited, Never, produce::serve)
         .quota(QuotaKind::Produce).observed(Nothing).overlaps(SameApi).unsupported(produce_too_old),
-    row(ApiKey::Fetch, &[(Topic, Read), (Cluster, ClusterAction)], Never, fetch::serve).quota(QuotaKind::Fetch).observed(Nothing),
-    row(ApiKey::ShareFetch, &[(Group, Read), (Topic, Read)], LARGE, share_fetch::serve).quota(QuotaKind::Fetch).observed(Nothing),
-    row(ApiKey::ShareAcknowledge, &[(Group, Read), (Topic, Read)], LARGE, share_acknowledge::serve),
+    row(ApiKey::Fetch, &[(Topic, Read), (Cluster, ClusterAction)], Unaudited,
+        Never, fetch::serve).quota(QuotaKind::Fetch).observed(Nothing),
+    row(ApiKey::ShareFetch, &[(Group, Read), (Topic, Read)], Unaudited,
+        LARGE, share_fetch::serve).quota(QuotaKind::Fetch).observed(Nothing),
+    row(ApiKey::ShareAcknowledge, &[(Group, Read), (Topic, Read)], Unaudited, LARGE, share_acknowledge::serve),
     // It must not wait, because it releases acknowledgements. Followers send it behind their waiting Fetch.
-    row(ApiKey::ReportDurable, &[(Cluster, ClusterAction)], Never, report_durable::serve).observed(Nothing).overlaps(AnyApi),
-    row(ApiKey::ListOffsets, &[(Topic, Describe)], LARGE, |raw| raw.respond(list_offsets::handle)),
-    row(ApiKey::Metadata, &[(Topic, Describe), (Topic, Create), (Cluster, Create), (Cluster, Describe)],
+    row(ApiKey::ReportDurable, &[(Cluster, ClusterAction)], Unaudited, Never, report_durable::serve).observed(Nothing).overlaps(AnyApi),
+    row(ApiKey::ListOffsets, &[(Topic, Describe)], Unaudited, LARGE, |raw| raw.respond(list_offsets::handle)),
+    row(ApiKey::Metadata, &[(Topic, Describe), (Topic, Create), (Cluster, Create), (Cluster, Describe)], ByHandler,
         IfLargeOrManyPartitions, topics::metadata::serve),
     // Asynchronous commits overlap so that they share a sync; the group stores them in the order of their arrival.
-    row(ApiKey::OffsetCommit, &[(Group, Read), (Topic, Read)], LARGE, |raw| raw.via_group(groups::offset_commit::handle))
+    row(ApiKey::OffsetCommit, &[(Group, Read), (Topic, Read)], Aggregated, LARGE, |raw| raw.via_group(groups::offset_commit::handle))
         .overlaps(SameApi),
     // Every consumer requests the offsets of its partitions. The handler recognizes short requests for all offsets of a group.
-    row(ApiKey::OffsetFetch, &[(Group, Describe), (Topic, Describe)], Above(OFFSET_FETCH_BYTES_INLINE_MAX), groups::offset_fetch::serve),
-    row(ApiKey::FindCoordinator, &[(Group, Describe), (TransactionalId, Describe), (Cluster, ClusterAction)],
+    row(ApiKey::OffsetFetch, &[(Group, Describe), (Topic, Describe)], Unaudited,
+        Above(OFFSET_FETCH_BYTES_INLINE_MAX), groups::offset_fetch::serve),
+    row(ApiKey::FindCoordinator, &[(Group, Describe), (TransactionalId, Describe), (Cluster, ClusterAction)], Unaudited,
         LARGE, groups::find_coordinator::serve),
-    row(ApiKey::AddPartitionsToTxn, &[(TransactionalId, Write), (Topic, Write), (Cluster, ClusterAction)],
+    row(ApiKey::AddPartitionsToTxn, &[(TransactionalId, Write), (Topic, Write), (Cluster, ClusterAction)], Unaudited,
         LARGE, transactions::add_partitions_to_txn::serve),
-    row(ApiKey::AddOffsetsToTxn, &[(TransactionalId, Write), (Group, Read)],
+    row(ApiKey::AddOffsetsToTxn, &[(TransactionalId, Write), (Group, Read)], Unaudited,
         LARGE, |raw| raw.respond(|context, request| transactions::add_offsets_to_txn::handle(context, &request))),
-    row(ApiKey::EndTxn, &[(TransactionalId, Write)],
+    row(ApiKey::EndTxn, &[(TransactionalId, Write)], Unaudited,
         LARGE, |raw| raw.respond(|context, request| transactions::end_txn::handle(context, &request))),
-    row(ApiKey::WriteTxnMarkers, &[(Cluster, ClusterAction), (Cluster, Alter)],
+    row(ApiKey::WriteTxnMarkers, &[(Cluster, ClusterAction), (Cluster, Alter)], FromClients,
         LARGE, |raw| raw.respond(|context, request| transactions::write_txn_markers::handle(context, &request))),
-    row(ApiKey::ConsumerGroupHeartbeat, &[(Group, Read), (Topic, Describe)], LARGE, groups::consumer_group_heartbeat::serve),
-    row(ApiKey::ConsumerGroupDescribe, &[(Group, Describe), (Topic, Describe)],
+    row(ApiKey::ConsumerGroupHeartbeat, &[(Group, Read), (Topic, Describe)], Unaudited, LARGE, groups::consumer_group_heartbeat::serve),
+    row(ApiKey::ConsumerGroupDescribe, &[(Group, Describe), (Topic, Describe)], Unaudited,
         Always, |raw| raw.via_group(groups::consumer_group_describe::handle)),
-    row(ApiKey::JoinGroup, &[(Group, Read)], LARGE, |raw| raw.via_group(groups::join_group::handle)),
-    row(ApiKey::Heartbeat, &[(Group, Read)], LARGE, |raw| raw.via_group(groups::heartbeat::handle)),
-    row(ApiKey::LeaveGroup, &[(Group, Read)], LARGE, |raw| raw.via_group(groups::leave_group::handle)),
-    row(ApiKey::SyncGroup, &[(Group, Read)], LARGE, |raw| raw.via_group(groups::sync_group::handle)),
-    row(ApiKey::DescribeGroups, &[(Group, Describe)], Always, |raw| raw.via_group(groups::describe_groups::handle)),
-    row(ApiKey::ListGroups, &[(Cluster, Describe), (Group, Describe)], Always, |raw| raw.now(groups::list_groups::handle)),
-    row(ApiKey::SaslHandshake, &[], LARGE, security::sasl_handshake::serve),
-    row(ApiKey::ApiVersions, &[], LARGE, cluster::api_versions::serve).unsupported(|call, _| Some(Ok(cluster::api_versions::too_new(call)))),
-    row(ApiKey::CreateTopics, &[(Cluster, Create), (Topic, Create), (Topic, DescribeConfigs)],
+    row(ApiKey::JoinGroup, &[(Group, Read)], Unaudited, LARGE, |raw| raw.via_group(groups::join_group::handle)),
+    row(ApiKey::Heartbeat, &[(Group, Read)], Unaudited, LARGE, |raw| raw.via_group(groups::heartbeat::handle)),
+    row(ApiKey::LeaveGroup, &[(Group, Read)], Each, LARGE, |raw| raw.via_group(groups::leave_group::handle)),
+    row(ApiKey::SyncGroup, &[(Group, Read)], Unaudited, LARGE, |raw| raw.via_group(groups::sync_group::handle)),
+    row(ApiKey::DescribeGroups, &[(Group, Describe)], Unaudited, Always, |raw| raw.via_group(groups::describe_groups::handle)),
+    row(ApiKey::ListGroups, &[(Cluster, Describe), (Group, Describe)], Unaudited, Always, |raw| raw.now(groups::list_groups::handle)),
+    row(ApiKey::SaslHandshake, &[], Unaudited, LARGE, security::sasl_handshake::serve),
+    row(ApiKey::ApiVersions, &[], Unaudited,
+        LARGE, cluster::api_versions::serve).unsupported(|call, _| Some(Ok(cluster::api_versions::too_new(call)))),
+    row(ApiKey::CreateTopics, &[(Cluster, Create), (Topic, Create), (Topic, DescribeConfigs)], Each,
         LARGE, |raw| raw.later(topics::create_topics::handle)),
-    row(ApiKey::DeleteTopics, &[(Cluster, Delete), (Topic, Delete), (Topic, Describe)],
+    row(ApiKey::DeleteTopics, &[(Cluster, Delete), (Topic, Delete), (Topic, Describe)], Each,
         LARGE, |raw| raw.later(topics::delete_topics::handle)),
     // A log start only rises, so their order does not matter. One for "all records" must not wait, and then delete later ones too.
-    row(ApiKey::DeleteRecords, &[(Topic, Delete)], LARGE, |raw| raw.later(records::delete_records::handle)).overlaps(SameApi),
-    row(ApiKey::InitProducerId, &[(Cluster, IdempotentWrite), (Topic, Write), (TransactionalId, Write)],
+    row(ApiKey::DeleteRecords, &[(Topic, Delete)], Each, LARGE, |raw| raw.later(records::delete_records::handle)).overlaps(SameApi),
+    row(ApiKey::InitProducerId, &[(Cluster, IdempotentWrite), (Topic, Write), (TransactionalId, Write)], ByHandler,
         LARGE, records::init_producer_id::serve).observed(AsProducer),
-    row(ApiKey::OffsetForLeaderEpoch, &[(Topic, Describe), (Cluster, ClusterAction)],
+    row(ApiKey::OffsetForLeaderEpoch, &[(Topic, Describe), (Cluster, ClusterAction)], Unaudited,
         LARGE, |raw| raw.respond(records::offset_for_leader_epoch::handle)),
-    row(ApiKey::TxnOffsetCommit, &[(TransactionalId, Write), (Group, Read), (Topic, Read)],
+    row(ApiKey::TxnOffsetCommit, &[(TransactionalId, Write), (Group, Read), (Topic, Read)], Aggregated,
         LARGE, |raw| raw.via_group(groups::txn_offset_commit::handle)),
-    row(ApiKey::DescribeAcls, &[(Cluster, Describe)], Always, |raw| raw.now(security::acls::describe)),
-    row(ApiKey::CreateAcls, &[(Cluster, Alter)], LARGE, |raw| raw.later(security::acls::change::<CreateAclsRequest>)),
-    row(ApiKey::DeleteAcls, &[(Cluster, Alter)], LARGE, |raw| raw.later(security::acls::change::<DeleteAclsRequest>)),
-    row(ApiKey::DescribeConfigs, &[(Topic, DescribeConfigs), (Group, DescribeConfigs), (Cluster, DescribeConfigs)],
+    row(ApiKey::DescribeAcls, &[(Cluster, Describe)], Unaudited, Always, |raw| raw.now(security::acls::describe)),
+    row(ApiKey::CreateAcls, &[(Cluster, Alter)], Each, LARGE, |raw| raw.later(security::acls::change::<CreateAclsRequest>)),
+    row(ApiKey::DeleteAcls, &[(Cluster, Alter)], Each, LARGE, |raw| raw.later(security::acls::change::<DeleteAclsRequest>)),
+    row(ApiKey::DescribeConfigs, &[(Topic, DescribeConfigs), (Group, DescribeConfigs), (Cluster, DescribeConfigs)], Unaudited,
         Always, |raw| raw.now(topics::describe_configs::handle)),
-    row(ApiKey::AlterConfigs, &[(Topic, AlterConfigs), (Group, AlterConfigs), (Cluster, AlterConfigs)],
+    row(ApiKey::AlterConfigs, &[(Topic, AlterConfigs), (Group, AlterConfigs), (Cluster, AlterConfigs)], Each,
         LARGE, |raw| raw.forward::<AlterConfigsRequest>()),
-    row(ApiKey::AlterReplicaLogDirs, &[(Cluster, Alter)], LARGE, |raw| raw.later(cluster::alter_replica_log_dirs::handle)),
-    row(ApiKey::DescribeLogDirs, &[(Cluster, Describe)], LARGE, |raw| raw.later(cluster::describe_log_dirs::handle)),
-    row(ApiKey::SaslAuthenticate, &[], LARGE, security::sasl_authenticate::serve),
-    row(ApiKey::CreatePartitions, &[(Topic, Alter)], LARGE, |raw| raw.later(topics::create_partitions::handle)),
-    row(ApiKey::DeleteGroups, &[(Group, Delete)], LARGE, |raw| raw.via_group(groups::delete_groups::handle)),
-    row(ApiKey::ElectLeaders, &[(Cluster, Alter)], LARGE, |raw| raw.later(topics::elect_leaders::handle)),
-    row(ApiKey::IncrementalAlterConfigs, &[(Topic, AlterConfigs), (Group, AlterConfigs), (Cluster, AlterConfigs)],
+    row(ApiKey::AlterReplicaLogDirs, &[(Cluster, Alter)], Each, LARGE, |raw| raw.later(cluster::alter_replica_log_dirs::handle)),
+    row(ApiKey::DescribeLogDirs, &[(Cluster, Describe)], Unaudited, LARGE, |raw| raw.later(cluster::describe_log_dirs::handle)),
+    row(ApiKey::SaslAuthenticate, &[], ByHandler, LARGE, security::sasl_authenticate::serve),
+    row(ApiKey::CreatePartitions, &[(Topic, Alter)], Each, LARGE, |raw| raw.later(topics::create_partitions::handle)),
+    row(ApiKey::DeleteGroups, &[(Group, Delete)], Each, LARGE, |raw| raw.via_group(groups::delete_groups::handle)),
+    row(ApiKey::ElectLeaders, &[(Cluster, Alter)], Each, LARGE, |raw| raw.later(topics::elect_leaders::handle)),
+    row(ApiKey::IncrementalAlterConfigs, &[(Topic, AlterConfigs), (Group, AlterConfigs), (Cluster, AlterConfigs)], Each,
         LARGE, |raw| raw.later(topics::incremental_alter_configs::handle)),
-    row(ApiKey::AlterPartitionReassignments, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<AlterPartitionReassignmentsRequest>()),
+    row(ApiKey::AlterPartitionReassignments, &[(Cluster, Alter)], Each, LARGE, |raw| raw.forward::<AlterPartitionReassignmentsRequest>()),
     // This broker's metadata could be older than a move that another broker has already confirmed.
-    row(ApiKey::ListPartitionReassignments, &[(Cluster, Describe)], LARGE, |raw| raw.forward::<ListPartitionReassignmentsRequest>()),
-    row(ApiKey::OffsetDelete, &[(Group, Delete), (Topic, Read)], LARGE, |raw| raw.via_group(groups::offset_delete::handle)),
-    row(ApiKey::DescribeClientQuotas, &[(Cluster, DescribeConfigs)], Always, |raw| raw.now(cluster::client_quotas::describe)),
-    row(ApiKey::AlterClientQuotas, &[(Cluster, AlterConfigs)], LARGE, |raw| raw.later(cluster::client_quotas::alter)),
-    row(ApiKey::DescribeUserScramCredentials, &[(Cluster, Describe)],
+    row(ApiKey::ListPartitionReassignments, &[(Cluster, Describe)], Unaudited,
+        LARGE, |raw| raw.forward::<ListPartitionReassignmentsRequest>()),
+    row(ApiKey::OffsetDelete, &[(Group, Delete), (Topic, Read)], Each, LARGE, |raw| raw.via_group(groups::offset_delete::handle)),
+    row(ApiKey::DescribeClientQuotas, &[(Cluster, DescribeConfigs)], Unaudited, Always, |raw| raw.now(cluster::client_quotas::describe)),
+    row(ApiKey::AlterClientQuotas, &[(Cluster, AlterConfigs)], Each, LARGE, |raw| raw.later(cluster::client_quotas::alter)),
+    row(ApiKey::DescribeUserScramCredentials, &[(Cluster, Describe)], Unaudited,
         Always, |raw| raw.now(security::describe_user_scram_credentials::handle)),
-    row(ApiKey::AlterUserScramCredentials, &[(Cluster, Alter)], LARGE, |raw| raw.later(security::alter_user_scram_credentials::handle)),
-    row(ApiKey::DescribeQuorum, &[(Cluster, Describe)], LARGE, |raw| raw.forward::<DescribeQuorumRequest>()),
-    row(ApiKey::UpdateFeatures, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<UpdateFeaturesRequest>()),
-    row(ApiKey::DescribeCluster, &[(Cluster, Describe)], LARGE, |raw| raw.now(cluster::describe_cluster::handle)),
-    row(ApiKey::DescribeProducers, &[(Topic, Read)], Always, |raw| raw.now(records::describe_producers::handle)),
-    row(ApiKey::UnregisterBroker, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<UnregisterBrokerRequest>()),
-    row(ApiKey::DescribeTransactions, &[(TransactionalId, Describe), (Topic, Describe)],
+    row(ApiKey::AlterUserScramCredentials, &[(Cluster, Alter)], Each,
+        LARGE, |raw| raw.later(security::alter_user_scram_credentials::handle)),
+    row(ApiKey::DescribeQuorum, &[(Cluster, Describe)], Unaudited, LARGE, |raw| raw.forward::<DescribeQuorumRequest>()),
+    row(ApiKey::UpdateFeatures, &[(Cluster, Alter)], Each, LARGE, |raw| raw.forward::<UpdateFeaturesRequest>()),
+    row(ApiKey::DescribeCluster, &[(Cluster, Describe)], Unaudited, LARGE, |raw| raw.now(cluster::describe_cluster::handle)),
+    row(ApiKey::DescribeProducers, &[(Topic, Read)], Unaudited, Always, |raw| raw.now(records::describe_producers::handle)),
+    row(ApiKey::UnregisterBroker, &[(Cluster, Alter)], Each, LARGE, |raw| raw.forward::<UnregisterBrokerRequest>()),
+    row(ApiKey::DescribeTransactions, &[(TransactionalId, Describe), (Topic, Describe)], Unaudited,
         Always, |raw| raw.now(transactions::describe_transactions::handle)),
-    row(ApiKey::ListTransactions, &[(TransactionalId, Describe)], Always, |raw| raw.respond(transactions::list_transactions::handle)),
-    row(ApiKey::ListConfigResources, &[(Cluster, DescribeConfigs)], Always, |raw| raw.now(topics::list_config_resources::handle)),
-    row(ApiKey::DescribeTopicPartitions, &[(Topic, Describe)], Always, |raw| raw.now(topics::describe_topic_partitions::handle)),
+    row(ApiKey::ListTransactions, &[(TransactionalId, Describe)], Unaudited,
+        Always, |raw| raw.respond(transactions::list_transactions::handle)),
+    row(ApiKey::ListConfigResources, &[(Cluster, DescribeConfigs)], Unaudited,
+        Always, |raw| raw.now(topics::list_config_resources::handle)),
+    row(ApiKey::DescribeTopicPartitions, &[(Topic, Describe)], Unaudited, Always, |raw| raw.now(topics::describe_topic_partitions::handle)),
     // Voters change in pairs: the first request waits for the second, which may come on the same connection.
-    row(ApiKey::AddRaftVoter, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<AddRaftVoterRequest>()).overlaps(AnyApi),
-    row(ApiKey::RemoveRaftVoter, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<RemoveRaftVoterRequest>()).overlaps(AnyApi),
-    row(ApiKey::ShareGroupHeartbeat, &[(Group, Read), (Topic, Describe)],
+    row(ApiKey::AddRaftVoter, &[(Cluster, Alter)], Each, LARGE, |raw| raw.forward::<AddRaftVoterRequest>()).overlaps(AnyApi),
+    row(ApiKey::RemoveRaftVoter, &[(Cluster, Alter)], Each, LARGE, |raw| raw.forward::<RemoveRaftVoterRequest>()).overlaps(AnyApi),
+    row(ApiKey::ShareGroupHeartbeat, &[(Group, Read), (Topic, Describe)], Unaudited,
         LARGE, |raw| raw.via_group(share_groups::share_group_heartbeat::handle)),
-    row(ApiKey::ShareGroupDescribe, &[(Group, Describe), (Topic, Describe)],
+    row(ApiKey::ShareGroupDescribe, &[(Group, Describe), (Topic, Describe)], Unaudited,
         Always, |raw| raw.via_group(share_groups::share_group_describe::handle)),
-    row(ApiKey::DescribeShareGroupOffsets, &[(Group, Describe), (Topic, Describe)],
+    row(ApiKey::DescribeShareGroupOffsets, &[(Group, Describe), (Topic, Describe)], Unaudited,
         Always, |raw| raw.via_group(share_groups::describe_share_group_offsets::handle)),
-    row(ApiKey::AlterShareGroupOffsets, &[(Group, Read), (Topic, Read)],
+    row(ApiKey::AlterShareGroupOffsets, &[(Group, Read), (Topic, Read)], Each,
         LARGE, |raw| raw.via_group(share_groups::alter_share_group_offsets::handle)),
-    row(ApiKey::DeleteShareGroupOffsets, &[(Group, Delete), (Topic, Read)],
+    row(ApiKey::DeleteShareGroupOffsets, &[(Group, Delete), (Topic, Read)], Each,
         LARGE, |raw| raw.via_group(share_groups::delete_share_group_offsets::handle)),
-    row(ApiKey::InitializeShareGroupState, &[(Cluster, ClusterAction)], LARGE, share_state::INITIALIZE),
-    row(ApiKey::ReadShareGroupState, &[(Cluster, ClusterAction)], LARGE, share_state::READ),
-    row(ApiKey::WriteShareGroupState, &[(Cluster, ClusterAction)], LARGE, share_state::WRITE),
-    row(ApiKey::DeleteShareGroupState, &[(Cluster, ClusterAction)], LARGE, share_state::DELETE),
-    row(ApiKey::ReadShareGroupStateSummary, &[(Cluster, ClusterAction)], LARGE, share_state::SUMMARIZE),
-    row(ApiKey::StreamsGroupHeartbeat, &[(Group, Read), (Topic, Describe), (Topic, Create), (Cluster, Create)],
+    row(ApiKey::InitializeShareGroupState, &[(Cluster, ClusterAction)], FromClients, LARGE, share_state::INITIALIZE),
+    row(ApiKey::ReadShareGroupState, &[(Cluster, ClusterAction)], Unaudited, LARGE, share_state::READ),
+    row(ApiKey::WriteShareGroupState, &[(Cluster, ClusterAction)], FromClients, LARGE, share_state::WRITE),
+    row(ApiKey::DeleteShareGroupState, &[(Cluster, ClusterAction)], FromClients, LARGE, share_state::DELETE),
+    row(ApiKey::ReadShareGroupStateSummary, &[(Cluster, ClusterAction)], Unaudited, LARGE, share_state::SUMMARIZE),
+    row(ApiKey::StreamsGroupHeartbeat, &[(Group, Read), (Topic, Describe), (Topic, Create), (Cluster, Create)], ByHandler,
         LARGE, groups::streams_group_heartbeat::serve),
-    row(ApiKey::StreamsGroupDescribe, &[(Group, Describe), (Topic, Describe)],
+    row(ApiKey::StreamsGroupDescribe, &[(Group, Describe), (Topic, Describe)], Unaudited,
         Always, |raw| raw.via_group(groups::streams_group_describe::handle)),
-    row(ApiKey::ExplainGroups, &[(Group, Describe), (Topic, Describe)], Always, |raw| raw.via_group(groups::explain_groups::handle)),
-    row(ApiKey::ExplainClients, &[(Group, Describe), (Topic, Describe), (Cluster, Describe)],
+    row(ApiKey::ExplainGroups, &[(Group, Describe), (Topic, Describe)], Unaudited,
+        Always, |raw| raw.via_group(groups::explain_groups::handle)),
+    row(ApiKey::ExplainClients, &[(Group, Describe), (Topic, Describe), (Cluster, Describe)], Unaudited,
         Always, |raw| raw.now(groups::explain_clients::handle)),
-    row(ApiKey::ExplainBroker, &[(Cluster, Describe), (Topic, Describe), (Group, Describe)], Always, cluster::explain_broker::serve),
+    row(ApiKey::ExplainBroker, &[(Cluster, Describe), (Topic, Describe), (Group, Describe)], Unaudited,
+        Always, cluster::explain_broker::serve),
     // Even a check needs Alter, since it reads the whole bucket at its owner's cost. Its requests poll independent operations.
-    row(ApiKey::ManageTiers, &[(Cluster, Alter)], Always, |raw| raw.later(cluster::manage_tiers::handle)).overlaps(SameApi),
+    row(ApiKey::ManageTiers, &[(Cluster, Alter)], Aggregated, Always, |raw| raw.later(cluster::manage_tiers::handle)).overlaps(SameApi),
     // What takes long in it takes turns in the registry.
     row(ApiKey::CallRegistry, &[(Topic, Describe), (Topic, Write), (Topic, Delete), (Topic, AlterConfigs),
-        (Cluster, Describe), (Cluster, Alter), (Cluster, AlterConfigs), (Cluster, ClusterAction)], Never, cluster::call_registry::serve),
-    row(ApiKey::ManageFaults, &[(Cluster, Alter), (Cluster, ClusterAction)], LARGE, faults::serve),
-    row(ApiKey::ReachBroker, &[(Cluster, ClusterAction)], LARGE, cluster::reach_broker::serve),
+        (Cluster, Describe), (Cluster, Alter), (Cluster, AlterConfigs), (Cluster, ClusterAction)], ByHandler,
+        Never, cluster::call_registry::serve),
+    row(ApiKey::ManageFaults, &[(Cluster, Alter), (Cluster, ClusterAction)], FromClients, LARGE, faults::serve),
+    row(ApiKey::ReachBroker, &[(Cluster, ClusterAction)], Unaudited, LARGE, cluster::reach_broker::serve),
     // As with Produce, its time is that of a checksum and a write, and it overlaps to share syncs. Each request names its own offset.
     // No quota of bytes: a copy brings the quotas of its source along, and would be held to the rate of one producer.
-    row(ApiKey::AppendBatches, &[(Cluster, Alter)], Never, records::append_batches::serve).overlaps(AnyApi),
-    row(ApiKey::AlterCopies, &[(Cluster, Alter), (Topic, Delete), (Cluster, Describe), (Cluster, DescribeConfigs)],
+    row(ApiKey::AppendBatches, &[(Cluster, Alter)], Aggregated, Never, records::append_batches::serve).overlaps(AnyApi),
+    row(ApiKey::AlterCopies, &[(Cluster, Alter), (Topic, Delete), (Cluster, Describe), (Cluster, DescribeConfigs)], Each,
         LARGE, |raw| raw.later(topics::alter_copies::handle)),
     // A copy commits for many groups at once, which overlap like OffsetCommit.
-    row(ApiKey::CommitCopiedOffsets, &[(Group, Read), (Topic, Read)], LARGE, |raw| raw.via_group(groups::commit_copied_offsets::handle))
+    row(ApiKey::CommitCopiedOffsets, &[(Group, Read), (Topic, Read)], Aggregated,
+        LARGE, |raw| raw.via_group(groups::commit_copied_offsets::handle))
         .overlaps(SameApi),
 ];
 
@@ -203,8 +217,25 @@ mod tests {
             let shown: Vec<String> =
                 rights.map(|(kind, operation)| format!("{operation:?} on {kind:?}")).collect();
             let shown = if shown.is_empty() { "everybody".to_owned() } else { shown.join(", ") };
-            let row = format!("| {} | {shown} |\n", api.name());
+            let audited = match ROUTES.find(*api).unwrap().audited {
+                Unaudited => "no",
+                Each => "yes",
+                Aggregated => "aggregated",
+                FromClients => "unless a broker sends it",
+                ByHandler => "by its effect",
+            };
+            let row = format!("| {} | {shown} | {audited} |\n", api.name());
             assert!(page.contains(&row), "docs/security.md lacks\n{row}");
+        }
+    }
+
+    /// The matrix of permissions checks that requests are audited as their rows say.
+    #[test]
+    fn every_api_that_needs_a_permission_to_change_something_is_audited() {
+        for api in TABLE {
+            let changes =
+                api.rights.iter().any(|(_, it)| matches!(it, Alter | AlterConfigs | Create | Delete));
+            assert!(!changes || api.audited != Unaudited, "{}", api.key.name());
         }
     }
 

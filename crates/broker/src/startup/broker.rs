@@ -48,6 +48,7 @@ use ottla_broker_replicas::partitions::tiering::Remote;
 use ottla_broker_replicas::partitions::tiering::reads::TieredReads;
 use ottla_broker_replicas::partitions::topics::Topics;
 use ottla_broker_replicas::partitions::{disk_monitor, maintenance, mover, recovery, tiering};
+use ottla_broker_services::audit_topic::AuditTopic;
 use ottla_broker_services::faults::Faults;
 use ottla_broker_services::registry::SchemaRegistry;
 use ottla_broker_services::registry::http::BoundRegistry;
@@ -286,6 +287,7 @@ impl Broker {
             reachable::withdraw(&handle, &image, me).await;
             return Err(refused);
         }
+        state.audit_topic.start(handle.clone());
         state.faults.catch_up().await;
         // Listeners that were added at run time have to serve, too.
         state.security.applied(image.index()).await;
@@ -345,6 +347,8 @@ impl Broker {
     /// Hands leadership over, stops accepting connections, finishes outstanding requests, then syncs and closes the logs.
     pub(crate) async fn stop(self) {
         if self.state.config.controlled_shutdown_enable {
+            // After the handover, the audit topic may have too few replicas.
+            self.state.audit_topic.flush().await;
             self.lifecycle.controlled_shutdown(&self.state.image()).await;
         }
         self.stop_at_once().await;
@@ -367,9 +371,11 @@ impl Broker {
 
     /// [`Broker::stop`] without handing leadership over: after a fatal error, or if no other broker could take it.
     pub(crate) async fn stop_at_once(mut self) {
+        self.state.audit_topic.flush().await;
         let (state, lifecycle, coordinator) =
             (self.state.clone(), self.lifecycle.clone(), self.coordinator.take());
         let _metadata_lock = self.end_tasks().await;
+        state.audit_topic.close().await;
         let closed = tokio::task::spawn_blocking(move || state.partitions.close(lifecycle.epoch()));
         closed.await.expect("closing the logs does not panic");
         if let Some(coordinator) = coordinator {
@@ -417,7 +423,6 @@ impl Broker {
         self.state.groups.stopped().await;
         self.state.transactions.stopped().await;
         self.state.share_states.stopped().await;
-        self.state.authorization.audit.end_period();
         self.metadata_lock
     }
 }
@@ -503,6 +508,12 @@ pub(crate) fn assemble(
         SchemaRegistry::new(partitions.clone(), controller.clone(), groups.clone(), peers.clone(), audit, id);
     let state = State {
         registry,
+        audit_topic: AuditTopic::new(
+            partitions.clone(),
+            controller.clone(),
+            peers.clone(),
+            authorization.audit.clone(),
+        ),
         faults: Faults::new(partitions.clone(), peers.clone()),
         share_jobs: ShareJobs {
             partitions: partitions.clone(),

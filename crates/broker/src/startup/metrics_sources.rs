@@ -33,6 +33,7 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
         accept_errors: stats.accept_errors(),
         request_memory_bytes: stats.request_bytes_now(),
     });
+    shell.metrics.set_audit_queue(state.authorization.audit.queue().cloned());
     // Weak references, since the state holds the metrics.
     let groups = Arc::downgrade(&state.groups);
     shell.metrics.set_groups(move || groups.upgrade().map(|groups| groups.view()).unwrap_or_default());

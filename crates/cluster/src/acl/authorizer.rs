@@ -7,6 +7,9 @@ use std::sync::Arc;
 
 use super::{AclRule, Acls, EVERY_USER, Hosts, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
+/// The principal that matches every client with at least one group.
+const EVERY_GROUP: &str = "Group:*";
+
 /// The identity of a connection, such as `User:alice`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Principal(Arc<str>);
@@ -49,13 +52,21 @@ impl fmt::Display for Principal {
 pub struct Requester<'a> {
     /// The principal of the connection.
     pub principal: &'a Principal,
+    /// Its other principals, each `Group:NAME`, in ascending order.
+    pub groups: &'a [String],
     /// The client's address, without port. With a network, only those entries count that are about all of it.
     pub host: &'a str,
 }
 
 impl Requester<'_> {
+    fn has(&self, principal: &str) -> bool {
+        principal == self.principal.as_str()
+            || self.groups.binary_search_by(|group| group.as_str().cmp(principal)).is_ok()
+    }
+
     fn matches(&self, rule: &AclRule) -> bool {
-        let named = rule.principal == self.principal.as_str()
+        let named = self.has(&rule.principal)
+            || (rule.principal == EVERY_GROUP && !self.groups.is_empty())
             || (rule.principal == EVERY_USER && self.principal.as_str().starts_with("User:"));
         let is_among = |hosts: Hosts| Hosts::parse(self.host).is_some_and(|own| hosts.contains(own));
         named && (rule.host == WILDCARD || Hosts::parse(&rule.host).is_some_and(is_among))
@@ -79,6 +90,12 @@ impl Authorizer {
     pub fn parse_super_users(text: &str) -> Result<BTreeSet<Principal>, String> {
         let parts = text.split(';').map(str::trim).filter(|part| !part.is_empty());
         parts.map(|part| Principal::parse(part).ok_or_else(|| part.to_owned())).collect()
+    }
+
+    /// Whether `super.users` names the requester or one of its groups.
+    #[must_use]
+    pub fn is_super(&self, requester: &Requester<'_>) -> bool {
+        self.super_users.iter().any(|principal| requester.has(principal.as_str()))
     }
 
     /// Whether the requester may perform an operation on a resource.
@@ -105,7 +122,7 @@ impl Authorizer {
         resource_type: ResourceType,
         name: &str,
     ) -> Option<bool> {
-        if self.super_users.contains(requester.principal) {
+        if self.is_super(requester) {
             return Some(true);
         }
         let (mut is_allowed, mut has_rules) = (false, false);
@@ -136,7 +153,7 @@ impl Authorizer {
         operation: Operation,
         resource_type: ResourceType,
     ) -> bool {
-        if self.super_users.contains(requester.principal) {
+        if self.is_super(requester) {
             return true;
         }
         let counts = |rule: &AclRule| {

@@ -41,7 +41,7 @@ fn may(authorizer: &Authorizer, acls: &Acls, what: &str) -> bool {
     let parts: Vec<&str> = what.split([' ', '@']).collect();
     let [user, host, operation, topic] = parts[..] else { panic!("{what}") };
     let principal = Principal::user(user);
-    let requester = Requester { principal: &principal, host };
+    let requester = Requester { principal: &principal, groups: &[], host };
     authorizer.allows(acls, &requester, operation_named(operation), ResourceType::Topic, topic)
 }
 
@@ -134,7 +134,7 @@ fn where_nothing_is_said_a_setting_decides() {
 fn the_right_to_some_topic() {
     let may_write = |entries: &[&str]| {
         let principal = Principal::user("alice");
-        let requester = Requester { principal: &principal, host: "1.1.1.1" };
+        let requester = Requester { principal: &principal, groups: &[], host: "1.1.1.1" };
         Authorizer::default().allows_with_any(
             &set(entries),
             &requester,

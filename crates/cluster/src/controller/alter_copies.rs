@@ -13,13 +13,14 @@ use ottla_protocol::generated::records::RemoveTopicRecord;
 use ottla_protocol::ids::Uuid;
 
 use super::quota::RequestBudget;
-use super::{Context, Controller, INTERNAL_TOPICS, Outcome, Refusal, code_and_message, named_twice};
+use super::{Context, Controller, Outcome, Refusal, code_and_message, named_twice};
 use crate::features::{COPY_STATUS_LEVEL, OTTLA_FEATURE, STANDBY_LEVEL, check_copies_level};
 use crate::image::{CopyRound, CopyStage, MetadataRecord, Resource, TopicCopy, TopicImage, copy_bytes};
 use crate::limits::{
     COPIES_PER_REQUEST_MAX, COPY_END_MAX, COPY_NOTE_BYTES_MAX, COPY_ORIGIN_BYTES_MAX,
     PARTITIONS_PER_REQUEST_MAX, REQUEST_RECORDS_BYTES_MAX,
 };
+use crate::topic_name::is_internal;
 
 /// `Action` of AlterCopies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -161,7 +162,7 @@ impl Controller<'_> {
         let topic = self.image.topic_by_id(&id);
         let topic = topic
             .ok_or_else(|| (ErrorCode::UnknownTopicId, format!("There is no topic with the id {id}.")))?;
-        if INTERNAL_TOPICS.contains(&&*topic.name) {
+        if is_internal(&topic.name) {
             return Err(invalid(format!("{} is internal: nothing can be copied into it.", topic.name)));
         }
         Ok(topic)

@@ -21,6 +21,7 @@ use crate::config::{ConfigMap, DescribeOptions, EMPTY_CONFIG, TopicConfig};
 use crate::features::{KAFKA_HASH_LEVEL, OTTLA_FEATURE};
 use crate::image::{MetadataRecord, Resource};
 use crate::limits::{CONFIG_VALUE_BYTES_MAX, PARTITIONS_PER_REQUEST_MAX};
+use crate::topic_name::AUDIT_TOPIC;
 
 /// A topic to be created.
 pub(super) struct PlannedTopic {
@@ -56,6 +57,11 @@ impl Controller<'_> {
             let owner = request.owner.as_deref().filter(|_| !INTERNAL_TOPICS.contains(&topic.name.as_str()));
             let plan = if twice.contains(topic.name.as_str()) {
                 Err((ErrorCode::InvalidRequest, "Duplicate topic name.".to_owned()))
+            } else if owner.is_some() && topic.name.replace('.', "_") == AUDIT_TOPIC {
+                Err((
+                    ErrorCode::InvalidRequest,
+                    format!("The name {AUDIT_TOPIC} is reserved for ottla.audit.topic.enable."),
+                ))
             } else if partitions_left == 0 || refusals_left == 0 {
                 Err(self.check_missing(&topic.name).err().unwrap_or_else(too_many))
             } else {

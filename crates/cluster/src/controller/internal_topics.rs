@@ -8,7 +8,7 @@ use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicCon
 use super::placement::active_count;
 use super::{Controller, INTERNAL_TOPICS, OFFSETS_TOPIC, Refusal, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use crate::config::keys::topic;
-use crate::topic_name::SCHEMAS_TOPIC;
+use crate::topic_name::{AUDIT_TOPIC, SCHEMAS_TOPIC};
 
 /// Lowest value of `segment.bytes`; Kafka accepts less for `offsets.topic.segment.bytes`.
 const SEGMENT_BYTES_MIN: i32 = 1 << 20;
@@ -33,9 +33,11 @@ impl Controller<'_> {
         ]
     }
 
-    /// The schema registry's topic, which gets as many replicas as that of the offsets. One without protection is another registry's.
-    pub(super) fn schemas_topic(&self) -> Option<(&'static str, InternalTopicSettings)> {
-        self.image.is_protected(SCHEMAS_TOPIC).then_some((SCHEMAS_TOPIC, self.settings.offsets_topic))
+    /// The topics of the schema registry and the audit trail, which get as many replicas as that of the offsets. An unprotected
+    /// `_schemas` is another registry's.
+    pub(super) fn service_topics(&self) -> Vec<(&'static str, InternalTopicSettings)> {
+        let schemas = self.image.is_protected(SCHEMAS_TOPIC).then_some(SCHEMAS_TOPIC);
+        schemas.into_iter().chain([AUDIT_TOPIC]).map(|name| (name, self.settings.offsets_topic)).collect()
     }
 
     /// The internal topic of this name as configured on the broker that asks, or else on the controller, with at most as many replicas as

@@ -11,7 +11,7 @@ use ottla_protocol::ids::{BrokerId, Uuid};
 use super::Refusal;
 use crate::image::MetadataImage;
 use crate::limits::DEGRADED_ISR_MIN;
-use crate::topic_name::{INTERNAL_TOPICS, SCHEMAS_TOPIC};
+use crate::topic_name::{SCHEMAS_TOPIC, is_internal};
 
 /// Chooses replicas for `count` new partitions of the topic `name`, which may be new. The first replica of each is on a broker that may lead;
 /// fenced brokers are used only if the others do not suffice. See [`Loads::new`] for cordoned ones.
@@ -164,8 +164,7 @@ impl<'a> Loads<'a> {
     ) -> Self {
         let topic = image.topic_by_name(name);
         let uncordoned = image.brokers().filter(|it| is_active(image, it.id) && !image.is_cordoned(it.id));
-        let needs_all =
-            (INTERNAL_TOPICS.contains(&name) || name == SCHEMAS_TOPIC) && uncordoned.count() < factor;
+        let needs_all = (is_internal(name) || name == SCHEMAS_TOPIC) && uncordoned.count() < factor;
         let brokers =
             image.brokers().filter(|broker| needs_all || !image.is_cordoned(broker.id)).map(|broker| {
                 let total = image.usage().broker_load(broker.id);

@@ -6,10 +6,11 @@
 
 use ottla_protocol::generated::ErrorCode;
 
-use super::{Controller, INTERNAL_TOPICS, Refusal};
+use super::{Controller, Refusal};
 use crate::config::ConfigMap;
 use crate::image::{MetadataRecord, TopicUsage, settings_bytes};
 use crate::limits::{OWNERS_SHARE, REQUEST_RECORDS_BYTES_MAX, RESOURCE_SETTINGS_BYTES_MAX};
+use crate::topic_name::is_internal;
 
 /// Bytes that the records of one request may still take.
 pub(super) struct RequestBudget(usize);
@@ -80,7 +81,7 @@ impl Controller<'_> {
         owner: Option<&str>,
         more: usize,
     ) -> Result<(), Refusal> {
-        if more == 0 || INTERNAL_TOPICS.contains(&topic) {
+        if more == 0 || is_internal(topic) {
             return Ok(());
         }
         let (Quota { most, what, of }, usage) = (quota, self.image.usage());

@@ -74,7 +74,7 @@ impl Controller<'_> {
             let is_open =
                 |partition: &PartitionImage| !partition.eligible.is_empty() || is_in_progress(partition);
             records.extend(self.change_partitions(is_open, |_| ()));
-            for (name, settings) in self.internal_topics().into_iter().chain(self.schemas_topic()) {
+            for (name, settings) in self.internal_topics().into_iter().chain(self.service_topics()) {
                 let new = self.raise_topic(name, settings.replication_factor, context);
                 if !new.is_empty() {
                     response.push(TickEvent::Raised(name, new.len()));

@@ -15,7 +15,7 @@ pub(super) const IP: &str = "ip";
 /// An entity has an address and nothing else, or at least one of the other parts. It may borrow its names, so that it can be looked up for
 /// each request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Entity<'a> {
+pub struct Entity<'a> {
     /// The first field, so that addresses are sorted after all others.
     pub(super) ip: Option<Name<'a>>,
     pub(super) user: Option<Name<'a>>,
@@ -49,7 +49,7 @@ impl<'a> Entity<'a> {
     ///
     /// # Errors
     /// Why it cannot have any.
-    pub(crate) fn of_entry(entry: &'a RequestEntryData) -> Result<Self, String> {
+    pub fn of_entry(entry: &'a RequestEntryData) -> Result<Self, String> {
         let parts = entry.entity.iter().map(|part| (&*part.entity_type, part.entity_name.as_deref()));
         if parts.clone().filter_map(|(_, name)| name).any(|name| name.len() > QUOTA_NAME_BYTES_MAX) {
             return Err(format!("A name may have at most {QUOTA_NAME_BYTES_MAX} bytes."));
@@ -91,7 +91,7 @@ impl<'a> Entity<'a> {
     }
 
     /// Its types and names as on the wire.
-    pub(crate) fn parts(&self) -> impl Iterator<Item = (&'static str, Option<&str>)> {
+    pub fn parts(&self) -> impl Iterator<Item = (&'static str, Option<&str>)> {
         let parts = [(USER, &self.user), (CLIENT_ID, &self.client_id), (IP, &self.ip)];
         parts.into_iter().filter_map(|(kind, name)| Some((kind, name.as_ref()?.text())))
     }
@@ -100,7 +100,7 @@ impl<'a> Entity<'a> {
     ///
     /// # Errors
     /// When such an entity has no such key.
-    pub(crate) fn key(&self, text: &str) -> Result<&'static str, String> {
+    pub fn key(&self, text: &str) -> Result<&'static str, String> {
         let of_clients = QuotaKind::ALL.map(QuotaKind::key);
         let keys = if self.ip.is_some() { &[CONNECTION_RATE_KEY][..] } else { &of_clients };
         let found = keys.iter().copied().find(|key| *key == text);

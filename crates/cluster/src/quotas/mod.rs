@@ -15,7 +15,7 @@ use crate::features::{OTTLA_FEATURE, QUOTAS_LEVEL};
 use crate::image::{MetadataImage, MetadataRecord};
 
 pub use describe::describe_client_quotas;
-pub(crate) use entity::Entity;
+pub use entity::Entity;
 use entity::Name;
 
 /// Bytes that a quota takes besides the names of its entity, in memory and in snapshots.

@@ -1,5 +1,6 @@
 //! The client for controller listeners: finds the leader of the quorum, forwards requests to it, and follows the metadata.
 
+pub(crate) mod audit;
 mod connection;
 pub(crate) mod feed;
 
@@ -280,6 +281,7 @@ impl QuorumClient {
                 request_body: body,
                 client_principal: identity.map(|identity| identity.principal.as_str().into()),
                 client_host: identity.map(|identity| identity.host.as_str().into()),
+                client_id: identity.map(|identity| identity.client_id.as_str().into()).unwrap_or_default(),
                 ..ForwardRequest::default()
             };
             forward.encode(0)

@@ -15,8 +15,7 @@ async fn what_clients_ask_has_a_connection_of_its_own() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let bootstrap = vec![listener.local_addr().unwrap().to_string()];
     let remote = QuorumClient::new(RemoteOptions::new(bootstrap, "test".to_owned()));
-    let identity =
-        ClientIdentity { principal: Principal::user("alice"), host: "10.0.0.1".to_owned(), via: None };
+    let identity = ClientIdentity::new(Principal::user("alice"), "10.0.0.1".to_owned());
     let request = CreateTopicsRequest::default();
     let both = async { (listener.accept().await.unwrap(), listener.accept().await.unwrap()) };
     tokio::select! {

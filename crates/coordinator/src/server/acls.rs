@@ -3,8 +3,6 @@
 use std::sync::Arc;
 
 use ottla_cluster::acl::{Operation, describe_acls};
-use ottla_cluster::changes::Changes;
-use ottla_process::audit::Change;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
 
@@ -29,8 +27,8 @@ pub(super) fn describe(
     }
 }
 
-/// CreateAcls and DeleteAcls, with a line in the log that describes the changes.
-pub(super) async fn change<Q: ErrorResponse + Changes>(
+/// CreateAcls and DeleteAcls.
+pub(super) async fn change<Q: ErrorResponse>(
     state: Arc<ServerState>,
     rights: Rights,
     request: Q,
@@ -38,12 +36,7 @@ pub(super) async fn change<Q: ErrorResponse + Changes>(
     if let Err((code, text)) = check(&state, &rights, Operation::Alter) {
         return request.error_response(code, Some(text.into()));
     }
-    let change = request.changes().map(|all| Change::new(rights.identity(), rights.api, all));
-    let response = ask(state, request).await;
-    if let Some(change) = change {
-        change.tell(&response);
-    }
-    response
+    ask(state, rights, request).await
 }
 
 fn check(state: &ServerState, rights: &Rights, operation: Operation) -> Result<(), Refusal> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_cluster::acl::Operation;
 use ottla_cluster::features;
+use ottla_process::audit::audited;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::api_versions::{ApiVersion, ApiVersionsResponse};
 use ottla_protocol::generated::describe_cluster::{
@@ -81,9 +82,15 @@ pub(super) fn describe_cluster(
 }
 
 /// Answers a request if this node leads.
-pub(super) async fn ask<Q: ErrorResponse>(state: Arc<ServerState>, request: Q) -> Q::Response {
-    match request.clone().answer(&state.driver, Origin::Process).await {
+pub(super) async fn ask<Q: ErrorResponse>(
+    state: Arc<ServerState>,
+    rights: Rights,
+    request: Q,
+) -> Q::Response {
+    let change = rights.audit(&request);
+    let response = match request.clone().answer(&state.driver, Origin::Process).await {
         Ok(committed) => committed.response,
         Err(error) => request.error_response(error.error_code(), Some(error.to_string().into())),
-    }
+    };
+    audited(change, response)
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_cluster::acl::{Acls, Authorizer, CLUSTER_NAME, Operation, Principal, Requester, ResourceType};
+use ottla_cluster::acl::{Acls, Authorizer, CLUSTER_NAME, Operation, Principal, ResourceType};
 use ottla_process::audit::{Audit, ClientIdentity, Denied, principal_called};
 use ottla_process::config::{NodeUsers, NodesConfig};
 use ottla_process::login_backoff::LoginBackoff;
@@ -60,6 +60,9 @@ impl Admission {
 
     /// A certificate has identified the client. On listeners with logins that is not sufficient.
     pub(super) fn identified(&self, connection: &ConnectionInfo, acls: &Acls) {
+        if connection.principal().is_some() {
+            self.audit.authenticated(&ClientIdentity::of(connection), connection.listener(), "a certificate");
+        }
         // Every tool begins with DescribeCluster, which needs this right.
         if self.certified.contains_key(connection.listener())
             && self.allows(connection, acls, Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)
@@ -114,8 +117,8 @@ impl Admission {
         }
         let Some(principal) = connection.principal() else { return false };
         let is_granted = |rules: &Authorizer| {
-            let ClientIdentity { principal, host, .. } = &ClientIdentity::of(connection);
-            rules.decide(acls, &Requester { principal, host }, operation, kind, name) == Some(true)
+            rules.decide(acls, &ClientIdentity::of(connection).requester(), operation, kind, name)
+                == Some(true)
         };
         self.is_node(listener, principal)
             || self.is_super_user(principal)
@@ -208,6 +211,11 @@ impl Admission {
             return Err(refused(ErrorCode::SaslAuthenticationFailed, text));
         }
         connection.set_principal(principal);
+        self.audit.authenticated(
+            &ClientIdentity::of(connection),
+            connection.listener(),
+            SaslMechanism::Plain.name(),
+        );
         connection.limit_frames(None);
         connection.limit_login(None);
         Ok(SaslAuthenticateResponse::default())
@@ -223,7 +231,11 @@ pub(super) fn client_identity(connection: &ConnectionInfo, request: &ForwardRequ
     let sender = ClientIdentity::of(connection);
     let Some(named) = &request.client_principal else { return sender };
     let host = request.client_host.as_deref().unwrap_or_default().to_owned();
-    ClientIdentity { principal: principal_called(named), host, via: Some(sender.host) }
+    ClientIdentity {
+        client_id: request.client_id.to_string(),
+        via: Some(sender.host),
+        ..ClientIdentity::new(principal_called(named), host)
+    }
 }
 
 /// Whether a request is internal, and never sent by administrators: the messages of the quorum, the unfiltered metadata with the keys of

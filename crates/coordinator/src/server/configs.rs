@@ -3,12 +3,10 @@
 use std::sync::Arc;
 
 use ottla_cluster::acl::Operation;
-use ottla_cluster::changes::Changes;
 use ottla_cluster::config::concerns_listeners;
 use ottla_cluster::config::describe::{Describer, distinct, refused};
 use ottla_cluster::controller::error_text;
 use ottla_cluster::image::Resource;
-use ottla_process::audit::Change;
 use ottla_process::logging::loggers;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse};
@@ -66,7 +64,7 @@ pub(super) async fn alter(
     if request.resources.is_empty() {
         return IncrementalAlterConfigsResponse { responses: denied, ..Default::default() };
     }
-    let change = request.changes().map(|all| Change::new(rights.identity(), rights.api, all));
+    let change = rights.audit(&request);
     let mut responses = loggers::alter(BrokerId(state.local_node.me.id), &mut request);
     request.resources.retain(|resource| {
         let Some(why) = refusal(&state, resource) else { return true };
@@ -84,7 +82,7 @@ pub(super) async fn alter(
     }
     let mut response = IncrementalAlterConfigsResponse { responses, ..Default::default() };
     if let Some(change) = change {
-        change.tell(&response);
+        change.answered(&response);
     }
     response.responses.extend(denied);
     response

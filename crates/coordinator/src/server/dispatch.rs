@@ -25,7 +25,7 @@ use ottla_transport::server::{Answer, ConnectionInfo, Reply, ReplyFrame, Service
 use super::rights::Rights;
 use super::{ServerState, acls, administration, admission, configs, feed, forward, raft};
 use crate::error_response::ErrorResponse;
-use crate::limits::FAILED_LOGIN_DELAY;
+use crate::limits::{CLIENT_ID_BYTES_MAX, FAILED_LOGIN_DELAY};
 
 /// The service for all controller listeners.
 pub(super) struct Dispatch {
@@ -66,12 +66,12 @@ impl Call {
     fn ask<Q: ErrorResponse>(
         self,
         state: Arc<ServerState>,
-        rights: &Rights,
+        rights: Rights,
         operation: Operation,
         request: Q,
     ) -> Reply {
         match rights.on_cluster(operation) {
-            Ok(()) => self.later(administration::ask(state, request)),
+            Ok(()) => self.later(administration::ask(state, rights, request)),
             Err((code, text)) => self.reply(&request.error_response(code, Some(text.into()))),
         }
     }
@@ -120,6 +120,8 @@ impl Dispatch {
         let mut reader = Reader::new(frame);
         let header = RequestHeader::read(&mut reader, key.request_header_version(version));
         reader.check().map_err(|error| format!("invalid request header: {error}"))?;
+        let client_id = header.client_id.as_deref().unwrap_or_default();
+        connection.set_client_id(&client_id[..client_id.floor_char_boundary(CLIENT_ID_BYTES_MAX)]);
         let (oldest, newest) = served(key).ok_or_else(|| format!("{} is not supported", key.name()))?;
         let call = Call { key, version, correlation_id: header.correlation_id };
         if (oldest..=newest).contains(&version) {
@@ -219,26 +221,26 @@ fn administer(
             if request.election_type == NEXT_IN_SYNC {
                 return Ok(call.reply(&request.error_response(ErrorCode::InvalidRequest, None)));
             }
-            call.ask(state, &rights, Alter, request)
+            call.ask(state, rights, Alter, request)
         }
         ApiKey::AlterPartitionReassignments => {
-            call.ask::<AlterPartitionReassignmentsRequest>(state, &rights, Alter, decode(r, version)?)
+            call.ask::<AlterPartitionReassignmentsRequest>(state, rights, Alter, decode(r, version)?)
         }
         ApiKey::ListPartitionReassignments => {
-            call.ask::<ListPartitionReassignmentsRequest>(state, &rights, Describe, decode(r, version)?)
+            call.ask::<ListPartitionReassignmentsRequest>(state, rights, Describe, decode(r, version)?)
         }
         ApiKey::UnregisterBroker => {
-            call.ask::<UnregisterBrokerRequest>(state, &rights, Alter, decode(r, version)?)
+            call.ask::<UnregisterBrokerRequest>(state, rights, Alter, decode(r, version)?)
         }
         ApiKey::UpdateFeatures => {
-            call.ask::<UpdateFeaturesRequest>(state, &rights, Alter, decode(r, version)?)
+            call.ask::<UpdateFeaturesRequest>(state, rights, Alter, decode(r, version)?)
         }
         ApiKey::DescribeQuorum => {
-            call.ask::<DescribeQuorumRequest>(state, &rights, Describe, decode(r, version)?)
+            call.ask::<DescribeQuorumRequest>(state, rights, Describe, decode(r, version)?)
         }
-        ApiKey::AddRaftVoter => call.ask::<AddRaftVoterRequest>(state, &rights, Alter, decode(r, version)?),
+        ApiKey::AddRaftVoter => call.ask::<AddRaftVoterRequest>(state, rights, Alter, decode(r, version)?),
         ApiKey::RemoveRaftVoter => {
-            call.ask::<RemoveRaftVoterRequest>(state, &rights, Alter, decode(r, version)?)
+            call.ask::<RemoveRaftVoterRequest>(state, rights, Alter, decode(r, version)?)
         }
         other => return Err(format!("{} is not supported", other.name())),
     })

@@ -64,6 +64,12 @@ pub(super) async fn fetch(
         committed_index: *state.driver.published.committed().borrow(),
         ..FetchMetadataResponse::default()
     };
+    if let (Ok(_), Some(written), Some(queue)) =
+        (&fetched, &request.audit_written, state.admission.audit.queue())
+    {
+        queue.acknowledge(written);
+        response.audit_records = queue.oldest();
+    }
     match fetched {
         Ok(entries) => response.entries = entries,
         Err((code, why)) => {

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use ottla_cluster::changes::Changes;
-use ottla_process::audit::{Change, ClientIdentity};
+use ottla_process::audit::{Changes, ClientIdentity, PendingChange};
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
 use ottla_protocol::generated::allocate_producer_ids::AllocateProducerIdsRequest;
@@ -104,29 +103,25 @@ async fn decide(
     identity: ClientIdentity,
     request: ForwardRequest,
 ) -> Done {
-    let from = (state, connection, request);
+    let from = (state, connection, request, identity);
     match ApiKey::from_i16(from.2.request_api_key) {
         Some(ApiKey::CreateTopics) => ask::<CreateTopicsRequest>(from).await,
         Some(ApiKey::AutoCreateTopics) => ask::<AutoCreateTopicsRequest>(from).await,
         Some(ApiKey::DeleteTopics) => ask::<DeleteTopicsRequest>(from).await,
         Some(ApiKey::CreatePartitions) => ask::<CreatePartitionsRequest>(from).await,
-        Some(ApiKey::IncrementalAlterConfigs) => {
-            ask_audited::<IncrementalAlterConfigsRequest>(from, identity).await
-        }
-        Some(ApiKey::AlterConfigs) => ask_audited::<AlterConfigsRequest>(from, identity).await,
+        Some(ApiKey::IncrementalAlterConfigs) => ask::<IncrementalAlterConfigsRequest>(from).await,
+        Some(ApiKey::AlterConfigs) => ask::<AlterConfigsRequest>(from).await,
         Some(ApiKey::AllocateProducerIds) => ask::<AllocateProducerIdsRequest>(from).await,
         Some(ApiKey::BrokerRegistration) => ask::<BrokerRegistrationRequest>(from).await,
         Some(ApiKey::BrokerHeartbeat) => ask::<BrokerHeartbeatRequest>(from).await,
         Some(ApiKey::UnregisterBroker) => ask::<UnregisterBrokerRequest>(from).await,
         Some(ApiKey::AlterPartition) => ask::<AlterPartitionRequest>(from).await,
         Some(ApiKey::AlterTiers) => ask::<AlterTiersRequest>(from).await,
-        Some(ApiKey::AlterUserScramCredentials) => {
-            ask_audited::<AlterUserScramCredentialsRequest>(from, identity).await
-        }
-        Some(ApiKey::AlterClientQuotas) => ask_audited::<AlterClientQuotasRequest>(from, identity).await,
+        Some(ApiKey::AlterUserScramCredentials) => ask::<AlterUserScramCredentialsRequest>(from).await,
+        Some(ApiKey::AlterClientQuotas) => ask::<AlterClientQuotasRequest>(from).await,
         Some(ApiKey::AlterCopies) => ask::<AlterCopiesRequest>(from).await,
-        Some(ApiKey::CreateAcls) => ask_audited::<CreateAclsRequest>(from, identity).await,
-        Some(ApiKey::DeleteAcls) => ask_audited::<DeleteAclsRequest>(from, identity).await,
+        Some(ApiKey::CreateAcls) => ask::<CreateAclsRequest>(from).await,
+        Some(ApiKey::DeleteAcls) => ask::<DeleteAclsRequest>(from).await,
         Some(ApiKey::ElectLeaders) => ask::<ElectLeadersRequest>(from).await,
         Some(ApiKey::AlterPartitionReassignments) => ask::<AlterPartitionReassignmentsRequest>(from).await,
         Some(ApiKey::ListPartitionReassignments) => ask::<ListPartitionReassignmentsRequest>(from).await,
@@ -143,23 +138,8 @@ async fn decide(
     }
 }
 
-async fn ask<Q: LeaderRequest>(from: (&ServerState, u64, ForwardRequest)) -> Done {
-    ask_with(from, |_: &Q| None).await
-}
-
-/// [`ask`] with a line in the log that describes the changes.
-async fn ask_audited<Q: LeaderRequest + Changes>(
-    from: (&ServerState, u64, ForwardRequest),
-    identity: ClientIdentity,
-) -> Done {
-    let change =
-        |request: &Q| Some(Change::new(identity, Q::KEY.and_then(ApiKey::from_i16)?, request.changes()?));
-    ask_with(from, change).await
-}
-
-async fn ask_with<Q: LeaderRequest>(
-    (state, connection, request): (&ServerState, u64, ForwardRequest),
-    change: impl FnOnce(&Q) -> Option<Change>,
+async fn ask<Q: LeaderRequest>(
+    (state, connection, request, identity): (&ServerState, u64, ForwardRequest, ClientIdentity),
 ) -> Done {
     let version = request.request_api_version;
     if !(Q::VERSIONS.0..=Q::VERSIONS.1).contains(&version) {
@@ -171,14 +151,17 @@ async fn ask_with<Q: LeaderRequest>(
         // This happens before the request is decided, since the connection may end right afterwards.
         state.control.note(connection, broker);
     }
-    let change = change(&decoded);
+    // The forwarding broker writes the event to the audit topic.
+    let change = Changes::of(&decoded, &|| Arc::new(state.driver.published.image()))
+        .zip(ApiKey::from_i16(request.request_api_key))
+        .map(|(changes, api)| PendingChange::new(&state.admission.audit, identity, api, changes).log_only());
     let asked = decoded.answer(&state.driver, Origin::Connection(connection)).await;
     if let Some(change) = change {
         match &asked {
-            Ok(committed) => change.tell(&committed.response),
+            Ok(committed) => change.answered(&committed.response),
             // The error itself says that the outcome is unknown.
             Err(RequestError::LeadershipLost | RequestError::Fenced(_)) => drop(change),
-            Err(_) => change.refused(),
+            Err(_) => change.cancel(),
         }
     }
     let committed = asked.map_err(|error| (Failure::of(&error), error.to_string()))?;

@@ -15,15 +15,15 @@ use std::io;
 use std::sync::Arc;
 
 pub(crate) use admission::Admission;
-use ottla_process::audit::AUDIT_PERIOD;
+use ottla_process::audit::{AUDIT_PERIOD, Audit, EventQueue};
 use ottla_process::runner;
 use ottla_transport::server::{ConnectionLimits, Listener, Server, ServerOptions};
 use tokio_util::sync::CancellationToken;
 
 use crate::driver_handle::DriverHandle;
 use crate::limits::{
-    CONNECTIONS_MAX, CONNECTIONS_PER_IP_MAX, CONNECTIONS_SHARE, DRAIN_MAX, QUEUED_REQUEST_BYTES_MAX,
-    REQUEST_BYTES_MAX,
+    AUDIT_QUEUE_BYTES_MAX, CONNECTIONS_MAX, CONNECTIONS_PER_IP_MAX, CONNECTIONS_SHARE, DRAIN_MAX,
+    QUEUED_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX,
 };
 use crate::raft::local_node::LocalNode;
 
@@ -44,7 +44,10 @@ pub(crate) struct ServerState {
 }
 
 impl ServerState {
-    pub(crate) fn new(driver: DriverHandle, admission: Admission) -> Self {
+    pub(crate) fn new(driver: DriverHandle, mut admission: Admission) -> Self {
+        // Events are always queued, since only brokers know whether there is an audit topic.
+        let queue = EventQueue::new(driver.local_node.me.id, AUDIT_QUEUE_BYTES_MAX);
+        admission.audit = Arc::new(Audit::new(Some(Arc::new(queue))));
         Self {
             local_node: driver.local_node.clone(),
             driver,
@@ -81,7 +84,7 @@ pub(crate) fn start(
         while stopping.run_until_cancelled(tokio::time::sleep(AUDIT_PERIOD)).await.is_some() {
             audit.end_period();
         }
-        audit.end_period();
+        audit.flush();
     });
     Server::start(options, listeners, dispatch::Dispatch::new(state), shutdown)
 }

@@ -1,10 +1,12 @@
 //! What the client of an administrative request may do. The same access control entries count as at brokers.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use ottla_cluster::acl::{Acls, CLUSTER_NAME, Operation, ResourceType};
 use ottla_cluster::image::Resource;
-use ottla_process::audit::{ClientIdentity, Denied};
+use ottla_cluster::topic_name::AUDIT_TOPIC;
+use ottla_process::audit::{Changes, ClientIdentity, Denied, PendingChange};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_transport::server::ConnectionInfo;
 
@@ -29,7 +31,7 @@ pub(super) struct Rights {
     state: Arc<ServerState>,
     connection: Arc<ConnectionInfo>,
     acls: Arc<Acls>,
-    pub(super) api: ApiKey,
+    api: ApiKey,
 }
 
 impl Rights {
@@ -38,7 +40,13 @@ impl Rights {
         Self { state: state.clone(), connection: connection.clone(), acls, api }
     }
 
-    pub(super) fn identity(&self) -> ClientIdentity {
+    /// Begins the audit of a request that the client may send.
+    pub(super) fn audit(&self, request: &dyn Any) -> Option<PendingChange> {
+        let changes = Changes::of(request, &|| Arc::new(self.state.driver.published.image()))?;
+        Some(PendingChange::new(&self.state.admission.audit, self.identity(), self.api, changes))
+    }
+
+    fn identity(&self) -> ClientIdentity {
         ClientIdentity::of(&self.connection)
     }
 
@@ -58,6 +66,9 @@ impl Rights {
         match Resource::from_wire(resource_type, name) {
             Some(Resource::Topic(_)) => {
                 let refusal = (ErrorCode::TopicAuthorizationFailed, "Topic authorization failed.");
+                if name == AUDIT_TOPIC && operation == Operation::AlterConfigs {
+                    return self.on_cluster(operation);
+                }
                 self.demand(operation, ResourceType::Topic, name, refusal)
             }
             Some(Resource::Group(_)) => {

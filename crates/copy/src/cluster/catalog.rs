@@ -13,11 +13,12 @@ use crate::options::Selection;
 use crate::report::Note;
 
 /// Brokers do not mark all of these as internal. Other names that begin with `__` are those of applications.
-pub(super) const BROKERS_TOPICS: [&str; 5] = [
+pub(super) const BROKERS_TOPICS: [&str; 6] = [
     "__consumer_offsets",
     "__transaction_state",
     "__share_group_state",
     "__cluster_metadata",
+    "__ottla_audit",
     "__remote_log_metadata",
 ];
 /// Amazon MSK writes to these for its own monitoring, so that a source with them would never be idle.

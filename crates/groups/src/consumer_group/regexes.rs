@@ -55,12 +55,13 @@ struct Matched {
 impl GroupShard {
     /// The regular expression that has to be matched for this heartbeat: that of its member, if it is new to the group, or if topics or
     /// ACLs have changed since it was matched. It is always the first of its members that matches it again: with the rights of whichever
-    /// comes next the topics would change back and forth.
+    /// comes next the topics would change back and forth. The member may also have other rights since `authenticated_ms`.
     #[must_use]
     pub fn regex_to_match(
         &self,
         request: &ConsumerGroupHeartbeatRequest,
         image: &MetadataImage,
+        authenticated_ms: i64,
         wall_ms: i64,
     ) -> Option<Str> {
         let group = self.groups.get(&request.group_id).and_then(|group| Consumer::of(&group.kind));
@@ -72,7 +73,7 @@ impl GroupShard {
             let members = group.into_iter().flat_map(|group| group.members().values());
             let mut users =
                 members.filter(|member| member.profile.subscription.regex.as_ref() == Some(regex));
-            matched.image_index >= self.names_changed_at(image)
+            (matched.image_index >= self.names_changed_at(image) && matched.timestamp_ms >= authenticated_ms)
                 || (0..REGEX_MATCH_INTERVAL_MS).contains(&age_ms)
                 || users.next().is_some_and(|first| sender.is_none_or(|sender| sender.id != first.id))
         });

@@ -45,7 +45,7 @@ pub(super) fn with_match(
     wall_ms: i64,
 ) -> Request {
     let image_index = shard.image.index();
-    let matched = shard.regex_to_match(&request, &shard.image, wall_ms).map(|regex| {
+    let matched = shard.regex_to_match(&request, &shard.image, 0, wall_ms).map(|regex| {
         let topics = regex.split('|').filter(|name| shard.image.topic_by_name(name).is_some());
         RegexMatch { topics: topics.map(Str::from).collect(), regex, image_index }
     });

@@ -204,12 +204,13 @@ const PROTECTION: [&str; 6] = [
 ];
 
 /// Keys without which a node runs, but lets in more than it should. Without the other keys of security it lets in less, or does not start.
-const RESTRICTIONS: [&str; 10] = [
+const RESTRICTIONS: [&str; 11] = [
     broker::AUTHORIZER_CLASS_NAME.name,
     broker::CONNECTIONS_MAX_REAUTH_MS.name,
     broker::LISTENER_SECURITY_PROTOCOL_MAP.name,
     broker::OTTLA_CONSOLE_ENABLE.name,
     broker::OTTLA_CONSOLE_READ_ONLY.name,
+    broker::OTTLA_OAUTHBEARER_GROUPS_CLAIM_NAME.name,
     broker::SSL_CIPHER_SUITES.name,
     broker::SSL_CLIENT_AUTH.name,
     broker::SSL_ENABLED_PROTOCOLS.name,

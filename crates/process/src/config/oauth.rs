@@ -38,6 +38,8 @@ pub struct OAuthConfig {
     pub clock_skew: Duration,
     /// The claim with the user's name.
     pub user_claim: String,
+    /// The claim with the user's groups.
+    pub groups_claim: Option<String>,
 }
 
 /// Where a provider publishes its keys, and how often they are fetched.
@@ -93,6 +95,7 @@ pub(super) fn read(r: &Reader<'_>, listener: &str) -> Result<OAuthConfig, Config
             .flatten(),
         audiences,
         clock_skew: Duration::from_secs(skew_s.unwrap_or(0)),
+        groups_claim: settings.get(broker::OTTLA_OAUTHBEARER_GROUPS_CLAIM_NAME)?,
         user_claim: settings
             .get(broker::SASL_OAUTHBEARER_SUB_CLAIM_NAME)?
             .unwrap_or_else(|| broker::SASL_OAUTHBEARER_SUB_CLAIM_NAME.default_value()),
@@ -213,7 +216,7 @@ mod tests {
 
     #[test]
     fn the_most_specific_oauth_setting_counts() {
-        let OAuthConfig { jwks, issuer, audiences, clock_skew, user_claim } = changed("").unwrap();
+        let OAuthConfig { jwks, issuer, audiences, clock_skew, user_claim, .. } = changed("").unwrap();
         assert_eq!(jwks.endpoint.to_string(), "https://idp/keys");
         assert_eq!(jwks.endpoint.trust, Some(Store::file("/ca")));
         assert_eq!((issuer.unwrap(), audiences.join("|")), ("https://idp".into(), "kafka|streams".into()));

@@ -123,14 +123,17 @@ pub(super) fn variable(key: &str, like: &str) -> String {
 
 /// Whether a key may have the prefix of a listener. For keys without effect it makes no difference.
 fn is_for_listeners(key: &KeyDef) -> bool {
-    let has_family = ["ssl.", "sasl.", "connections.max.reauth."].iter().any(|it| key.name.starts_with(it));
+    let has_family = key.name.starts_with("ssl.") || is_for_mechanisms(key);
     key.scope.is_of_listeners() || has_family || !key.is_honoured()
+}
+
+fn is_for_mechanisms(key: &KeyDef) -> bool {
+    ["sasl.", "ottla.oauthbearer.", "connections.max.reauth."].iter().any(|it| key.name.starts_with(it))
 }
 
 /// The names with which a key is set for a listener, or for a mechanism on it.
 fn for_listener(listener: &str, key: &'static KeyDef) -> impl Iterator<Item = String> {
-    let has_mechanism = key.name.starts_with("sasl.") || key.name == broker::CONNECTIONS_MAX_REAUTH_MS.name;
-    let mechanisms = MECHANISMS.iter().filter(move |_| has_mechanism);
+    let mechanisms = MECHANISMS.iter().filter(|_| is_for_mechanisms(key));
     let keys = mechanisms.map(|mechanism| format!("{mechanism}.{}", key.name)).chain([key.name.to_owned()]);
     keys.filter(|_| is_for_listeners(key)).map(move |key| scoped(listener, &key))
 }

@@ -79,6 +79,10 @@ pub struct ForwardedCall {
     pub principal: Str,
     /// Its IP address. (versions 0+)
     pub host: Str,
+    /// Its client id, or its `User-Agent`. (versions 0+, tag 0)
+    pub client_id: Str,
+    /// Its other principals, such as `Group:ops`, in ascending order. (versions 0+, tag 1)
+    pub groups: Vec<Str>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -89,7 +93,15 @@ impl ForwardedCall {
         let mut out = Self::default();
         out.principal = r.str();
         out.host = r.str();
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                0 => out.client_id = r.str(),
+                1 => out.groups = r.array(1, Reader::str),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -97,7 +109,18 @@ impl ForwardedCall {
     pub fn write(&self, w: &mut Writer, _version: i16) {
         w.str(&self.principal);
         w.str(&self.host);
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if !self.client_id.is_empty() {
+                w.tag(0, |w| {
+                    w.str(&self.client_id);
+                });
+            }
+            if !self.groups.is_empty() {
+                w.tag(1, |w| {
+                    w.array(&self.groups, Writer::str);
+                });
+            }
+        });
     }
 }
 

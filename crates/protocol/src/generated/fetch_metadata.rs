@@ -27,6 +27,8 @@ pub struct FetchMetadataRequest {
     pub max_wait_ms: i32,
     /// Soft limit for the bytes of records to return; the last entry may exceed it. (versions 0+)
     pub max_bytes: i32,
+    /// Requests the audit events of the coordinator. It first discards those up to the one with this id, which may be empty. (versions 0+, tag 0, nullable in 0+)
+    pub audit_written: Option<Str>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -41,6 +43,7 @@ impl Default for FetchMetadataRequest {
             whole_position: 0,
             max_wait_ms: 0,
             max_bytes: 0,
+            audit_written: None,
             unknown_tags: Tags::default(),
         }
     }
@@ -58,7 +61,14 @@ impl FetchMetadataRequest {
         out.whole_position = r.i64();
         out.max_wait_ms = r.i32();
         out.max_bytes = r.i32();
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                0 => out.audit_written = r.nullable_str(),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -72,7 +82,13 @@ impl FetchMetadataRequest {
         w.i64(self.whole_position);
         w.i32(self.max_wait_ms);
         w.i32(self.max_bytes);
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if self.audit_written.is_some() {
+                w.tag(0, |w| {
+                    w.nullable_str(&self.audit_written);
+                });
+            }
+        });
     }
 }
 
@@ -114,6 +130,8 @@ pub struct FetchMetadataResponse {
     pub committed_index: i64,
     /// (versions 0+)
     pub entries: Vec<MetadataEntry>,
+    /// The oldest events that are not in the audit topic yet. (versions 0+, tag 0)
+    pub audit_records: Vec<AuditRecord>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -130,6 +148,7 @@ impl Default for FetchMetadataResponse {
             nodes: Vec::new(),
             committed_index: -1,
             entries: Vec::new(),
+            audit_records: Vec::new(),
             unknown_tags: Tags::default(),
         }
     }
@@ -149,7 +168,14 @@ impl FetchMetadataResponse {
         out.nodes = r.array(8, |r| MetadataNode::read(r, version));
         out.committed_index = r.i64();
         out.entries = r.array(20, |r| MetadataEntry::read(r, version));
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                0 => out.audit_records = r.array(11, |r| AuditRecord::read(r, version)),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -165,7 +191,13 @@ impl FetchMetadataResponse {
         w.array(&self.nodes, |w, x| x.write(w, version));
         w.i64(self.committed_index);
         w.array(&self.entries, |w, x| x.write(w, version));
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if !self.audit_records.is_empty() {
+                w.tag(0, |w| {
+                    w.array(&self.audit_records, |w, x| x.write(w, version));
+                });
+            }
+        });
     }
 
     /// Calls `f` with each error code, including 0.
@@ -299,6 +331,39 @@ impl MetadataEntry {
         w.i64(self.position);
         w.bool(self.is_last);
         w.array(&self.records, Writer::bytes);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `FetchMetadataResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct AuditRecord {
+    /// (versions 0+)
+    pub id: Str,
+    /// (versions 0+)
+    pub time_ms: i64,
+    /// The value of the record. (versions 0+)
+    pub json: Bytes,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl AuditRecord {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        let mut out = Self::default();
+        out.id = r.str();
+        out.time_ms = r.i64();
+        out.json = r.bytes();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.str(&self.id);
+        w.i64(self.time_ms);
+        w.bytes(&self.json);
         w.unknown_tags(&self.unknown_tags);
     }
 }

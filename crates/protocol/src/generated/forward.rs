@@ -25,6 +25,8 @@ pub struct ForwardRequest {
     pub client_principal: Option<Str>,
     /// Address of that client. (versions 0+, tag 1, nullable in 0+)
     pub client_host: Option<Str>,
+    /// Its client id. (versions 0+, tag 2)
+    pub client_id: Str,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -42,6 +44,7 @@ impl ForwardRequest {
             match tag {
                 0 => out.client_principal = r.nullable_str(),
                 1 => out.client_host = r.nullable_str(),
+                2 => out.client_id = r.str(),
                 _ => return false,
             }
             true
@@ -66,6 +69,11 @@ impl ForwardRequest {
             if self.client_host.is_some() {
                 w.tag(1, |w| {
                     w.nullable_str(&self.client_host);
+                });
+            }
+            if !self.client_id.is_empty() {
+                w.tag(2, |w| {
+                    w.str(&self.client_id);
                 });
             }
         });

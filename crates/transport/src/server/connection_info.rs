@@ -5,7 +5,7 @@ use super::memory::MemoryBudget;
 use crate::limits::PIPELINING_REMEMBERED_REQUESTS;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 /// One connection, as a service sees it.
@@ -17,6 +17,9 @@ pub struct ConnectionInfo {
     listener: Arc<str>,
     connected_at: SystemTime,
     principal: OnceLock<Arc<str>>,
+    /// A leaf.
+    groups: Mutex<Arc<[String]>>,
+    groups_set_ms: AtomicU64,
     client_id: OnceLock<Box<str>>,
     is_stored_user: AtomicBool,
     is_over: AtomicBool,
@@ -41,6 +44,8 @@ impl ConnectionInfo {
             listener,
             connected_at: SystemTime::now(),
             principal: OnceLock::new(),
+            groups: Mutex::default(),
+            groups_set_ms: AtomicU64::new(0),
             client_id: OnceLock::new(),
             is_stored_user: AtomicBool::new(false),
             is_over: AtomicBool::new(false),
@@ -157,6 +162,24 @@ impl ConnectionInfo {
     /// The identity that the client has proven, if it has.
     pub fn principal(&self) -> Option<&str> {
         self.principal.get().map(|principal| &**principal)
+    }
+
+    /// The principals of the user's groups, as of the latest authentication.
+    pub fn groups(&self) -> Arc<[String]> {
+        self.groups.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// When the groups were last set, in milliseconds since 1970, and higher each time; 0 before that. A cache of permissions has to read
+    /// this before it reads the groups.
+    pub fn groups_set_ms(&self) -> u64 {
+        self.groups_set_ms.load(Ordering::Acquire)
+    }
+
+    /// Replaces [`ConnectionInfo::groups`].
+    pub fn set_groups(&self, groups: Arc<[String]>) {
+        *self.groups.lock().unwrap_or_else(PoisonError::into_inner) = groups;
+        let now_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+        self.groups_set_ms.store(now_ms.max(self.groups_set_ms() + 1), Ordering::Release);
     }
 
     /// What the client has first called itself; empty before that.

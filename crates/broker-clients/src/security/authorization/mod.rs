@@ -15,14 +15,14 @@ use ottla_cluster::acl::{
 use ottla_cluster::controller::UNKNOWN_TOPIC_ID;
 use ottla_cluster::image::MetadataImage;
 use ottla_cluster::limits::TOPIC_NAME_BYTES_MAX;
-use ottla_process::audit::{Audit, ClientIdentity, Denied, principal_called};
+use ottla_process::audit::{Audit, ClientIdentity, Denied, EventQueue, principal_called};
 use ottla_process::config::authorizer::STANDARD;
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;
 use ottla_transport::server::{ConnectionInfo, Listener};
 
-use crate::limits::DECISIONS_MAX;
+use crate::limits::{AUDIT_QUEUE_BYTES_MAX, DECISIONS_MAX};
 use crate::observations::Observations;
 use crate::security::authorized_operations;
 use broker_identity::BrokerIdentity;
@@ -45,11 +45,12 @@ pub struct Authorization {
     observations: Arc<Observations>,
 }
 
-/// The client of one connection, valid until the access control entries change.
+/// The client of one connection, valid until the access control entries or its groups change.
 struct Client {
     connection_id: u64,
     observations: Arc<Observations>,
     identity: ClientIdentity,
+    groups_set_ms: u64,
     is_super: bool,
     rules: Arc<Authorizer>,
     acls: Arc<Acls>,
@@ -74,12 +75,15 @@ impl Authorization {
     /// Access control as configured.
     #[must_use]
     pub fn new(config: &BrokerConfig, observations: Arc<Observations>) -> Self {
+        let queue = config
+            .audit_topic_enable
+            .then(|| Arc::new(EventQueue::new(config.node_id, AUDIT_QUEUE_BYTES_MAX)));
         Self {
             rules: config.authorizer.clone().map(Arc::new),
             broker_identity: BrokerIdentity::new(config),
             makes_topics: config.auto_create_topics_enable,
             clients: DashMap::new(),
-            audit: Arc::default(),
+            audit: Arc::new(Audit::new(queue)),
             observations,
         }
     }
@@ -101,6 +105,7 @@ impl Authorization {
     ) -> Option<Arc<Access>> {
         let rules = self.rules.as_ref()?;
         let known = self.clients.get(&connection.id()).map(|client| client.clone());
+        let known = known.filter(|client| client.groups_set_ms == connection.groups_set_ms());
         if known.as_ref().is_some_and(|client| client.is_super) {
             return None;
         }
@@ -133,9 +138,7 @@ impl Authorization {
     pub fn may_alter_cluster(&self, client: &ClientIdentity, api: ApiKey, image: &MetadataImage) -> bool {
         let Some(rules) = &self.rules else { return true };
         let (operation, kind) = (Operation::Alter, ResourceType::Cluster);
-        let who = Requester { principal: &client.principal, host: &client.host };
-        let may = rules.super_users.contains(who.principal)
-            || rules.allows(image.acls(), &who, operation, kind, CLUSTER_NAME);
+        let may = rules.allows(image.acls(), &client.requester(), operation, kind, CLUSTER_NAME);
         if !may {
             self.audit.denied(client, api, &Denied::new(operation, kind, CLUSTER_NAME));
         }
@@ -293,7 +296,8 @@ fn broker_decision(rules: &Authorizer, acls: &Acls, principal: &Principal) -> Op
     let (action, kind) = (Operation::ClusterAction, ResourceType::Cluster);
     let about_it = acls.rules_of(kind, CLUSTER_NAME);
     let about_it = about_it.filter(|rule| [action, Operation::All].contains(&rule.operation));
-    let says = |host| rules.decide(acls, &Requester { principal, host }, action, kind, CLUSTER_NAME);
+    let says =
+        |host| rules.decide(acls, &Requester { principal, groups: &[], host }, action, kind, CLUSTER_NAME);
     about_it.map(|rule| rule.host.as_str()).chain([WILDCARD]).filter_map(says).max()
 }
 
@@ -304,11 +308,12 @@ impl Client {
         acls: Arc<Acls>,
         observations: Arc<Observations>,
     ) -> Self {
-        let identity = ClientIdentity::of(connection);
+        let (groups_set_ms, identity) = (connection.groups_set_ms(), ClientIdentity::of(connection));
         Self {
+            groups_set_ms,
             connection_id: connection.id(),
             observations,
-            is_super: rules.super_users.contains(&identity.principal),
+            is_super: rules.is_super(&identity.requester()),
             identity,
             rules: rules.clone(),
             acls,
@@ -317,7 +322,7 @@ impl Client {
     }
 
     fn who(&self) -> Requester<'_> {
-        Requester { principal: &self.identity.principal, host: &self.identity.host }
+        self.identity.requester()
     }
 
     fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
@@ -360,6 +365,7 @@ impl Access {
             connection_id: *connection_id,
             observations: observations.clone(),
             identity,
+            groups_set_ms: self.client.groups_set_ms,
             is_super: *is_super,
             rules,
             acls,

@@ -5,6 +5,7 @@ pub mod fetch;
 pub mod fetch_sessions;
 pub mod list_offsets;
 pub mod produce;
+mod produce_audit;
 pub mod produce_guard;
 pub mod produce_old;
 mod produce_schemas;

@@ -15,8 +15,8 @@ use ottla_broker_replicas::disks::slow::{ReadTurn, write_turn};
 use ottla_broker_replicas::disks::syncs::SyncBatch;
 use ottla_broker_replicas::partitions::produce_rules::ProduceRules;
 use ottla_broker_replicas::partitions::topics::ServedTopic;
-use ottla_cluster::controller::INTERNAL_TOPICS;
 use ottla_cluster::image::MetadataImage;
+use ottla_cluster::topic_name::is_internal;
 use ottla_partition::append::{Acks, PendingCommit};
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::ApiKey;
@@ -35,6 +35,7 @@ use ottla_transport::server::{Answer, ClientKey, ConnectionInfo, Reply};
 
 use crate::api::call::{Call, Delivery};
 use crate::api::leaders::CurrentLeaders;
+use crate::api::records::produce_audit;
 use crate::api::records::produce_guard;
 use crate::api::records::produce_old;
 use crate::api::records::produce_schemas::{self, Inspector, Lack, Lookup};
@@ -143,6 +144,9 @@ pub struct DeferredProduce {
 pub fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let RawRequest { state, mut call, connection, reader, client_id } = raw;
     let mut request: ProduceRequest = decode(reader, call.version)?;
+    if let Some(batch) = produce_audit::events_of_broker(&call, &request) {
+        return Ok(produce_audit::serve(call, batch));
+    }
     call.set_subject(request.subject());
     if let Some(format) = produce_old::old_format(&request) {
         let sent = format_args!("messages in format {format}, and only record batches (format 2) are stored");
@@ -497,7 +501,7 @@ pub(super) fn find_topic(
         image.topic_by_name(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)
     };
     let known = known?;
-    if INTERNAL_TOPICS.contains(&&*known.name) {
+    if is_internal(&known.name) {
         return Err(ErrorCode::InvalidTopicException);
     }
     state.partitions.served(known)

@@ -1,7 +1,7 @@
 //! Logins by HTTP's header `Authorization`, which comes with every request: the users and tokens are those of a listener.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
@@ -9,7 +9,9 @@ use aws_lc_rs::digest::{Context, SHA256};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ottla_broker_clients::admission::work_queues::WorkQueue;
+use ottla_cluster::acl::Principal;
 use ottla_cluster::image::MetadataImage;
+use ottla_process::audit::ClientIdentity;
 use ottla_process::config::{Mechanism, SaslListener};
 use ottla_protocol::sasl::{PlainCredentials, SaslMechanism, ScramCredential, bearer_message};
 use ottla_transport::server::ConnectionInfo;
@@ -85,7 +87,7 @@ impl Authentication {
         listeners.keys().min_by_key(|name| (*name != preferred, *name)).cloned()
     }
 
-    /// The user that `header` proves, by the logins of the connection's listener; if that has none, by SCRAM passwords. These are hashed
+    /// The identity that `header` proves, by the logins of the connection's listener; if that has none, by SCRAM passwords. These are hashed
     /// in `turns`.
     pub async fn log_in_by_http(
         &self,
@@ -93,22 +95,30 @@ impl Authentication {
         header: Option<&str>,
         image: &MetadataImage,
         turns: &WorkQueue,
-    ) -> Result<String, HttpRefusal> {
+    ) -> Result<ClientIdentity, HttpRefusal> {
         let (scheme, secret) =
             header.and_then(|header| header.split_once(' ')).ok_or(HttpRefusal::Missing)?;
         let listener = self.listener(connection);
         let user = if scheme.eq_ignore_ascii_case("Basic") {
             let credentials = basic(secret.trim()).ok_or(HttpRefusal::Password)?;
-            self.check_password((connection, session), listener.as_deref(), credentials, image, turns).await
+            self.check_password((connection, session), listener.as_deref(), credentials, image, turns)
+                .await
+                .map(|user| ("HTTP Basic", (user, Arc::default())))
         } else if scheme.eq_ignore_ascii_case("Bearer") {
-            self.check_token(connection, listener.as_deref(), secret.trim()).await
+            self.check_token(connection, listener.as_deref(), secret.trim())
+                .await
+                .map(|proven| ("HTTP Bearer", proven))
         } else {
             Err(HttpRefusal::Missing)
         };
         if matches!(user, Err(HttpRefusal::Password | HttpRefusal::Token(_))) {
             tokio::time::sleep(self.failure_delay).await;
         }
-        user
+        let (mechanism, (user, groups)) = user?;
+        let identity =
+            ClientIdentity { principal: Principal::user(&user), groups, ..ClientIdentity::of(connection) };
+        self.audit.authenticated(&identity, connection.listener(), mechanism);
+        Ok(identity)
     }
 
     async fn check_password(
@@ -177,7 +187,7 @@ impl Authentication {
         connection: &ConnectionInfo,
         listener: Option<&SaslListener>,
         token: &str,
-    ) -> Result<String, HttpRefusal> {
+    ) -> Result<(String, Arc<[String]>), HttpRefusal> {
         const MALFORMED: &str = "it is malformed";
         let oauth =
             listener.and_then(|it| it.oauth.as_ref()).ok_or(HttpRefusal::Token("this cluster takes none"))?;
@@ -188,7 +198,7 @@ impl Authentication {
             ));
         }
         let (why, user) = match self.judge_token(oauth, &message) {
-            Ok(StepResult::Authenticated { user, .. }) => return Ok(user),
+            Ok(StepResult::Authenticated { user, groups, .. }) => return Ok((user, groups)),
             Ok(StepResult::InvalidToken { why, user }) => (why, user),
             Ok(StepResult::Continue { .. }) | Err(_) => (MALFORMED, None),
         };

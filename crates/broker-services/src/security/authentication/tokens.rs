@@ -1,6 +1,7 @@
 //! Verifies the signed tokens (JWT) of OAUTHBEARER with the public keys of an identity provider. The key decides which algorithms it may be
 //! used with, never the token, and nothing in a token says where keys come from.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -12,6 +13,7 @@ use ottla_process::config::OAuthConfig;
 use ottla_protocol::sasl::NAME_BYTES_MAX;
 use serde_json::Value;
 
+use super::group_claim;
 use crate::limits::{TOKEN_KEYS_TRIED_MAX, TOKEN_SESSION_MAX, TOKEN_SESSION_MIN};
 
 /// Why a well-formed key set is of no use.
@@ -37,6 +39,7 @@ struct Key {
 #[derive(Debug)]
 pub(super) struct Bearer {
     pub user: String,
+    pub groups: Arc<[String]>,
     /// How long a login with it lasts.
     pub lifetime: Duration,
 }
@@ -153,10 +156,16 @@ fn bearer(claims: &Value, config: &OAuthConfig, now_ms: u64) -> Result<Bearer, &
     let user = claims[&config.user_claim].as_str();
     let user = user.filter(|user| !user.trim().is_empty() && user.len() <= NAME_BYTES_MAX);
     let user = user.ok_or("it has no user name in the claim that sasl.oauthbearer.sub.claim.name names")?;
+    let groups = config
+        .groups_claim
+        .as_ref()
+        .map(|name| group_claim::principals(claims, name))
+        .transpose()?
+        .unwrap_or_default();
     // The conversion saturates.
     let expires_ms = (claims["exp"].as_f64().unwrap_or(0.0) * 1000.0) as u64;
     let left = Duration::from_millis(expires_ms.saturating_sub(now_ms));
-    Ok(Bearer { user: user.to_owned(), lifetime: left.clamp(TOKEN_SESSION_MIN, TOKEN_SESSION_MAX) })
+    Ok(Bearer { user: user.to_owned(), groups, lifetime: left.clamp(TOKEN_SESSION_MIN, TOKEN_SESSION_MAX) })
 }
 
 fn reason(error: &ErrorKind) -> &'static str {
@@ -194,6 +203,7 @@ mod tests {
             audiences: vec!["other".to_owned(), "kafka".to_owned()],
             clock_skew: Duration::from_secs(300),
             user_claim: "sub".to_owned(),
+            groups_claim: None,
         }
     }
 

@@ -44,6 +44,8 @@ async fn serve_broker(
     };
     let client = ClientIdentity {
         principal: principal_called(&from.principal),
+        groups: from.groups.iter().map(ToString::to_string).collect(),
+        client_id: from.client_id.to_string(),
         host: from.host.to_string(),
         via: Some(broker.host),
     };

@@ -7,10 +7,10 @@ mod split;
 
 use std::sync::Arc;
 
-use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_broker_records::api::request::{RawRequest, decode};
 use ottla_broker_records::api::state::State;
 use ottla_broker_services::faults::{self, EVENT, refusal};
+use ottla_process::audit::audited;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::manage_faults::{ManageFaultsRequest, ManageFaultsResponse};
 use ottla_protocol::ids::BrokerId;
@@ -39,8 +39,8 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
         }
         return Ok(call.reply(&response));
     }
-    let state = state.clone();
-    Ok(call.answer(HandlerResponse::Later(Box::pin(async move { manage(&state, request).await }))))
+    let (state, change) = (state.clone(), call.audit(&request));
+    Ok(Reply::later(async move { call.frame(&audited(change, manage(&state, request).await)) }))
 }
 
 /// Does what the request asks for, in the whole cluster. The caller has checked its client's rights.

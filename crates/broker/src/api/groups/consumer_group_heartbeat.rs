@@ -56,10 +56,10 @@ struct Heartbeat {
 impl Heartbeat {
     fn handle(self) -> HandlerResponse<Response> {
         let image = self.context.state.image();
-        let outdated =
-            self.context.state.groups.shard_of(&image, &self.request.group_id).and_then(|shard| {
-                shard.read(|machine| machine.regex_to_match(&self.request, &image, now_ms()))
-            });
+        let authenticated_ms = self.context.connection.groups_set_ms().cast_signed();
+        let outdated = self.context.state.groups.shard_of(&image, &self.request.group_id).and_then(|shard| {
+            shard.read(|machine| machine.regex_to_match(&self.request, &image, authenticated_ms, now_ms()))
+        });
         let regex = match outdated {
             Ok(Some(regex)) => regex,
             // An expression that need not be matched is one that the group has, and so is valid.

@@ -114,7 +114,7 @@ async fn create(
         timeout_ms: i32::try_from(IMPLICIT_LEADER_WAIT_MAX.as_millis()).unwrap_or(i32::MAX),
         ..Default::default()
     };
-    let results = create_on_the_way(context, request).await.topics;
+    let results = create_on_the_way(context, ApiKey::StreamsGroupHeartbeat, request).await.topics;
     // Another member may have been faster.
     let is_there = |code| code == 0 || code == ErrorCode::TopicAlreadyExists.code();
     let failures: Vec<Str> =

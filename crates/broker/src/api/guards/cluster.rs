@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use ottla_broker_clients::security::authorization::Access;
 use ottla_cluster::acl::ResourceType;
-use ottla_cluster::changes::Changes;
 use ottla_coordinator::{ErrorResponse as _, LeaderRequest};
 use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
 use ottla_protocol::generated::alter_client_quotas::AlterClientQuotasRequest;
@@ -73,9 +72,9 @@ whole! {
     ManageTiersRequest => ManageTiersResponse { error_message },
 }
 
-/// Requests to the controller, which are refused with their error response. `with changes` logs what they change.
+/// Requests to the controller, which are refused with their error response.
 macro_rules! forwarded {
-    ($($request:ty $(: with $changes:ident)?,)*) => {$(
+    ($($request:ty,)*) => {$(
         impl Guarded for $request {
             type Response = <Self as LeaderRequest>::Response;
 
@@ -85,21 +84,17 @@ macro_rules! forwarded {
                 }
                 Verdict::Refused(self.error_response(refusal(CLUSTER).0, text(CLUSTER)))
             }
-
-            $(fn $changes(&self) -> Option<Vec<String>> {
-                Changes::changes(self)
-            })?
         }
     )*};
 }
 
 forwarded! {
     AddRaftVoterRequest,
-    AlterClientQuotasRequest: with changes,
+    AlterClientQuotasRequest,
     AlterPartitionReassignmentsRequest,
-    AlterUserScramCredentialsRequest: with changes,
-    CreateAclsRequest: with changes,
-    DeleteAclsRequest: with changes,
+    AlterUserScramCredentialsRequest,
+    CreateAclsRequest,
+    DeleteAclsRequest,
     DescribeQuorumRequest,
     ElectLeadersRequest,
     ListPartitionReassignmentsRequest,

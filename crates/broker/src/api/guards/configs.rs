@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_broker_clients::security::authorization::Access;
 use ottla_cluster::acl::ResourceType;
-use ottla_cluster::changes::Changes;
+use ottla_cluster::topic_name::AUDIT_TOPIC;
 use ottla_protocol::generated::alter_configs::{
     self, AlterConfigsRequest, AlterConfigsResourceResponse, AlterConfigsResponse,
 };
@@ -30,8 +30,8 @@ const fn kind_of(resource_type: i8) -> ResourceType {
     }
 }
 
-fn may(access: &Access, resource_type: i8, name: &str) -> bool {
-    match kind_of(resource_type) {
+fn may(access: &Access, kind: ResourceType, name: &str) -> bool {
+    match kind {
         ResourceType::Cluster => access.may_cluster(),
         kind => access.may(kind, name),
     }
@@ -42,7 +42,7 @@ impl Guarded for DescribeConfigsRequest {
 
     fn guard(&mut self, access: &Arc<Access>, _version: i16) -> Verdict<DescribeConfigsResponse> {
         let may_pass =
-            |asked: &DescribeConfigsResource| may(access, asked.resource_type, &asked.resource_name);
+            |asked: &DescribeConfigsResource| may(access, kind_of(asked.resource_type), &asked.resource_name);
         let refused = take_out(&mut self.resources, may_pass, |asked| DescribeConfigsResult {
             error_code: code(kind_of(asked.resource_type)),
             error_message: text(kind_of(asked.resource_type)),
@@ -56,16 +56,25 @@ impl Guarded for DescribeConfigsRequest {
     }
 }
 
+/// A shorter retention would erase the audit trail, so a permission on all topics is not enough to change its settings.
+fn kind_to_alter(resource_type: i8, name: &str) -> ResourceType {
+    if resource_type == OF_TOPIC && name == AUDIT_TOPIC {
+        ResourceType::Cluster
+    } else {
+        kind_of(resource_type)
+    }
+}
+
 impl Guarded for AlterConfigsRequest {
     type Response = AlterConfigsResponse;
 
     fn guard(&mut self, access: &Arc<Access>, _version: i16) -> Verdict<AlterConfigsResponse> {
         let may_pass = |asked: &alter_configs::AlterConfigsResource| {
-            may(access, asked.resource_type, &asked.resource_name)
+            may(access, kind_to_alter(asked.resource_type, &asked.resource_name), &asked.resource_name)
         };
         let refused = take_out(&mut self.resources, may_pass, |asked| AlterConfigsResourceResponse {
-            error_code: code(kind_of(asked.resource_type)),
-            error_message: text(kind_of(asked.resource_type)),
+            error_code: code(kind_to_alter(asked.resource_type, &asked.resource_name)),
+            error_message: text(kind_to_alter(asked.resource_type, &asked.resource_name)),
             resource_type: asked.resource_type,
             resource_name: asked.resource_name,
             ..Default::default()
@@ -73,10 +82,6 @@ impl Guarded for AlterConfigsRequest {
         Verdict::without(refused, !self.resources.is_empty(), |response: &mut Self::Response| {
             &mut response.responses
         })
-    }
-
-    fn changes(&self) -> Option<Vec<String>> {
-        Changes::changes(self)
     }
 }
 
@@ -85,11 +90,11 @@ impl Guarded for IncrementalAlterConfigsRequest {
 
     fn guard(&mut self, access: &Arc<Access>, _version: i16) -> Verdict<IncrementalAlterConfigsResponse> {
         let may_pass = |asked: &incremental_alter_configs::AlterConfigsResource| {
-            may(access, asked.resource_type, &asked.resource_name)
+            may(access, kind_to_alter(asked.resource_type, &asked.resource_name), &asked.resource_name)
         };
         let refused = take_out(&mut self.resources, may_pass, |asked| IncrementalResult {
-            error_code: code(kind_of(asked.resource_type)),
-            error_message: text(kind_of(asked.resource_type)),
+            error_code: code(kind_to_alter(asked.resource_type, &asked.resource_name)),
+            error_message: text(kind_to_alter(asked.resource_type, &asked.resource_name)),
             resource_type: asked.resource_type,
             resource_name: asked.resource_name,
             ..Default::default()
@@ -97,9 +102,5 @@ impl Guarded for IncrementalAlterConfigsRequest {
         Verdict::without(refused, !self.resources.is_empty(), |response: &mut Self::Response| {
             &mut response.responses
         })
-    }
-
-    fn changes(&self) -> Option<Vec<String>> {
-        Changes::changes(self)
     }
 }

@@ -20,6 +20,7 @@ use ottla_cluster::image::MetadataImage;
 use ottla_partition::append::Appended;
 use ottla_partition::copied::CopiedBatches;
 use ottla_partition::{Partition, PartitionError};
+use ottla_process::audit::audited;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::append_batches::{AppendBatchesRequest, AppendBatchesResponse};
 use ottla_protocol::ids::Offset;
@@ -96,12 +97,13 @@ fn find_partition(
 }
 
 fn answer(call: Call, partition: Arc<Partition>, request: &AppendBatchesRequest) -> Reply {
+    let change = call.audit(request);
     match append(&call.state, call.connection.id(), partition, request) {
         Ok(pending) => Reply::acknowledgement(async move {
             let response = pending.finish(&call.state).await;
-            call.frame(&response.unwrap_or_else(Refusal::into_response))
+            call.frame(&audited(change, response.unwrap_or_else(Refusal::into_response)))
         }),
-        Err(refusal) => call.reply(&refusal.into_response()),
+        Err(refusal) => call.reply(&audited(change, refusal.into_response())),
     }
 }
 

@@ -4,9 +4,11 @@ use ottla_broker_clients::observations::history::Traffic;
 use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_broker_coordination::transactions::codes::CodesSince;
 use ottla_broker_records::api::request::{Context, RawRequest};
-use ottla_cluster::transactions::{Producer, Request};
-use ottla_protocol::generated::ErrorCode;
+use ottla_cluster::acl::ResourceType;
+use ottla_cluster::transactions::{Producer, Request, State};
+use ottla_process::audit::{Changes, PendingChange, Resource};
 use ottla_protocol::generated::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
+use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::history::Measure;
 use ottla_protocol::ids::ProducerId;
 use ottla_protocol::wire::Str;
@@ -21,7 +23,17 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let (client, version) = (raw.connection.client(), raw.call.version);
     let (history, connection_id) = (raw.state.partitions.history.clone(), raw.connection.id());
     raw.respond(|context, request| {
+        let abort = audit_abort(context, &request);
         producer(context, &client, &request).map(move |producer| {
+            if let Some(abort) = abort {
+                // With this error the client waits until the abort is complete.
+                abort.ended(
+                    producer
+                        .err()
+                        .filter(|code| *code != ErrorCode::ConcurrentTransactions)
+                        .unwrap_or(ErrorCode::None),
+                );
+            }
             if producer.is_ok_and(|it| it.epoch == 0) {
                 history.tallies.client(connection_id, Traffic::of(Measure::ProducerIds, 1));
             }
@@ -30,6 +42,19 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
             InitProducerIdResponse { error_code, producer_id, producer_epoch, ..Default::default() }
         })
     })
+}
+
+/// A new producer aborts the open transaction of its predecessor. Administrators terminate a transaction in the same way.
+fn audit_abort(context: &Context, request: &InitProducerIdRequest) -> Option<PendingChange> {
+    let id = request.transactional_id.as_deref().filter(|_| request.producer_id == -1)?;
+    let shard = context.state.transactions.shard_of(&context.state.image(), id).ok()?;
+    let is_open =
+        shard.read(|machine| machine.describe(id).is_some_and(|it| it.state == State::Ongoing)).ok()?;
+    let text = is_open.then(|| format!("transactional id {id:?}: abort the open transaction"))?;
+    Some(context.audit(
+        ApiKey::InitProducerId,
+        Changes::single(Resource::of(ResourceType::TransactionalId, id), &text),
+    ))
 }
 
 fn producer(

@@ -2,6 +2,7 @@
 
 use ottla_broker_records::api::request::Context;
 use ottla_cluster::controller::protection_text;
+use ottla_cluster::topic_name::AUDIT_TOPIC;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic, CreatePartitionsTopicResult,
@@ -29,15 +30,15 @@ pub(crate) async fn handle(
         error_message: EXCEEDED_TEXT,
         ..Default::default()
     };
-    // The schema registry cannot use several, and partitions cannot be removed.
+    // The schema registry and the audit trail cannot use several, and partitions cannot be removed.
     let is_harmless = |topic: &CreatePartitionsTopic| {
-        topic.name.as_str() != ottla_registry::TOPIC || !image.is_protected(&topic.name) || added(topic) == 0
+        ![ottla_registry::TOPIC, AUDIT_TOPIC].contains(&topic.name.as_str())
+            || !image.is_protected(&topic.name)
+            || added(topic) == 0
     };
     let protected = take_out(&mut request.topics, is_harmless, |topic| CreatePartitionsTopicResult {
         error_code: ErrorCode::PolicyViolation.code(),
-        error_message: Some(
-            protection_text(&topic.name, "the schema registry needs it to have one partition").into(),
-        ),
+        error_message: Some(protection_text(&topic.name, "the brokers need it to have one partition").into()),
         name: topic.name,
         ..Default::default()
     });

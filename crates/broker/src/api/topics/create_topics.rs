@@ -5,10 +5,11 @@ use ottla_broker_records::api::request::Context;
 use ottla_cluster::config::Layers;
 use ottla_cluster::config::keys::broker;
 use ottla_cluster::controller::OFFSETS_TOPIC;
-use ottla_protocol::generated::ApiKey;
+use ottla_process::audit::{Changes, PendingChange, audited};
 use ottla_protocol::generated::create_topics::{
     CreatableTopic, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };
+use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::wire::Str;
 
 use super::mutations::{EXCEEDED, EXCEEDED_TEXT, Mutations};
@@ -28,9 +29,15 @@ pub(crate) async fn handle(context: Context, request: CreateTopicsRequest) -> Cr
 /// client finds the topics missing, and asks again.
 pub(crate) async fn create_on_the_way(
     context: &Context,
+    api: ApiKey,
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
-    create(context, &mut Mutations::new(context, true, false), request).await
+    let change = audit(context, api, &request);
+    audited(change, create(context, &mut Mutations::new(context, true, false), request).await)
+}
+
+fn audit(context: &Context, api: ApiKey, request: &CreateTopicsRequest) -> Option<PendingChange> {
+    Changes::of(request, &|| context.state.image()).map(|changes| context.audit(api, changes))
 }
 
 /// Like [`create_on_the_way`], for topics with the broker's defaults.
@@ -39,7 +46,19 @@ pub(super) async fn auto_create(context: &Context, mut names: Vec<Str>) {
     let mut results =
         take_out(&mut names, |name| *name == OFFSETS_TOPIC || mutations.admit(name, partitions), throttled);
     if !names.is_empty() {
-        let decided = context.controller().auto_create(names, &context.state.config.fixed).await;
+        let topic =
+            |name: &Str| CreatableTopic { name: name.clone(), num_partitions: -1, ..Default::default() };
+        let change = audit(
+            context,
+            ApiKey::Metadata,
+            &CreateTopicsRequest { topics: names.iter().map(topic).collect(), ..Default::default() },
+        );
+        let mut topics = context.controller().auto_create(names, &context.state.config.fixed).await;
+        // If another client was faster, the controller reports success without a replication factor.
+        for existing in topics.iter_mut().filter(|it| it.error_code == 0 && it.replication_factor <= 0) {
+            existing.error_code = ErrorCode::TopicAlreadyExists.code();
+        }
+        let decided = audited(change, CreateTopicsResponse { topics, ..Default::default() }).topics;
         correct(&mut mutations, &decided);
         results.extend(decided);
     }

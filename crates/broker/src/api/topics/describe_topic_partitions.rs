@@ -6,13 +6,14 @@ use ottla_broker_clients::security::authorized_operations;
 use ottla_broker_records::api::leaders::LeaderView;
 use ottla_broker_records::api::request::Context;
 use ottla_cluster::image::{MetadataImage, TopicImage};
+use ottla_cluster::topic_name::is_internal;
 use ottla_protocol::generated::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 use ottla_protocol::wire::Str;
 
-use crate::api::topics::metadata::{code_of_unknown, is_internal};
+use crate::api::topics::metadata::code_of_unknown;
 
 /// Answers DescribeTopicPartitions: topics in the order of their names, starting at the cursor. The number of partitions is limited by the
 /// request and by `max.request.partition.size.limit`.

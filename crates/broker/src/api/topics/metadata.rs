@@ -9,8 +9,9 @@ use ottla_broker_records::api::leaders::LeaderView;
 use ottla_broker_records::api::request::{Context, RawRequest};
 use ottla_broker_records::api::state::State;
 use ottla_broker_replicas::partitions::replication::leader::has_stale_leaders;
-use ottla_cluster::controller::{INTERNAL_TOPICS, OFFSETS_TOPIC, validate_topic_name};
+use ottla_cluster::controller::{OFFSETS_TOPIC, validate_topic_name};
 use ottla_cluster::image::{MetadataImage, TopicImage};
+use ottla_cluster::topic_name::is_internal;
 use ottla_protocol::generated::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker, MetadataResponseTopic,
 };
@@ -164,12 +165,6 @@ fn look_up(
             MetadataResponseTopic { error_code, name: Some(name), ..Default::default() }
         }
     }
-}
-
-/// Kafka's internal topics.
-#[must_use]
-pub(crate) fn is_internal(name: &str) -> bool {
-    INTERNAL_TOPICS.contains(&name)
 }
 
 /// The error code for a topic that does not exist.

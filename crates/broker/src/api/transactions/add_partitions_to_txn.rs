@@ -6,7 +6,8 @@ use ottla_broker_coordination::shards::transactions::{exists, unexpected_reply};
 use ottla_broker_coordination::transactions::codes::CodesSince;
 use ottla_broker_records::api::request::{Context, RawRequest, decode};
 use ottla_broker_records::api::state::State;
-use ottla_cluster::controller::{INTERNAL_TOPICS, OFFSETS_TOPIC};
+use ottla_cluster::controller::OFFSETS_TOPIC;
+use ottla_cluster::topic_name::is_internal;
 use ottla_cluster::transactions::{Partitions, Producer, Reply, Request, TransactionVersion};
 use ottla_protocol::generated::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
@@ -89,7 +90,7 @@ fn add(
     let (image, named, is_broker) = (state.image(), distinct(&asked.topics), api_version >= BROKERS_SINCE);
     let fault = |topic: &Str, index: i32| {
         // Clients add the partition of a group with AddOffsetsToTxn, which needs a right to that group.
-        if INTERNAL_TOPICS.contains(&topic.as_str()) && !(is_broker && *topic == OFFSETS_TOPIC) {
+        if is_internal(topic) && !(is_broker && *topic == OFFSETS_TOPIC) {
             return Some(ErrorCode::TopicAuthorizationFailed);
         }
         (!exists(&image, topic, index)).then_some(ErrorCode::UnknownTopicOrPartition)

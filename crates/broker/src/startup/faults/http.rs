@@ -8,14 +8,14 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::{self, ConnectInfo, Request};
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use ottla_broker_clients::admission::work_queues::WorkQueue;
+use ottla_broker_clients::observations::recent::cut;
 use ottla_broker_records::api::state::State;
 use ottla_broker_services::security::authentication::{HttpRefusal, HttpSession};
-use ottla_cluster::acl::Principal;
 use ottla_console::guard::{self, Policy, Rejection};
 use ottla_process::audit::ClientIdentity;
 use ottla_process::http::HttpServer;
@@ -68,8 +68,8 @@ async fn answer(
 ) -> Response {
     let (head, body) = request.into_parts();
     let answered = async {
-        server.admit(peer, &head.method, &head.headers).await?;
-        server.serve(&head.method, head.uri.path(), &head.headers, body).await
+        let client = server.admit(peer, &head.method, &head.headers).await?;
+        server.serve(client, &head.method, head.uri.path(), &head.headers, body).await
     };
     let (status, value) = match answered.await {
         Ok(value) => (StatusCode::OK, value),
@@ -85,7 +85,12 @@ async fn answer(
 }
 
 impl Server {
-    async fn admit(&self, peer: SocketAddr, method: &Method, headers: &HeaderMap) -> Result<(), Refusal> {
+    async fn admit(
+        &self,
+        peer: SocketAddr,
+        method: &Method,
+        headers: &HeaderMap,
+    ) -> Result<ClientIdentity, Refusal> {
         let state = self.control.state.upgrade().ok_or_else(Refusal::stopping)?;
         // Before the login, so that nobody can try passwords at a broker that has no use for them here.
         if !state.config.faults_enable {
@@ -100,13 +105,18 @@ impl Server {
             is_open: listener.is_none(),
         };
         let route = guard::check(headers, address, !method.is_safe(), &policy)?;
-        let Some(listener) = listener else { return Ok(()) };
+        // The id is that of no connection of Kafka's protocol.
+        let connection =
+            ConnectionInfo::new(0, peer, self.address, listener.as_deref().unwrap_or_default().into());
+        connection
+            .set_client_id(cut(headers.get(USER_AGENT).and_then(|it| it.to_str().ok()).unwrap_or_default()));
+        if listener.is_none() {
+            return Ok(ClientIdentity::of(&connection));
+        }
         if !route.is_private {
             return Err(Rejection::not_private(address).into());
         }
 
-        // The id is that of no connection of Kafka's protocol.
-        let connection = ConnectionInfo::new(0, peer, self.address, listener.as_str().into());
         let header = headers.get(AUTHORIZATION).map(|value| String::from_utf8_lossy(value.as_bytes()));
         let (image, session) = (state.image(), HttpSession::default());
         let login = state.authentication.log_in_by_http(
@@ -115,21 +125,24 @@ impl Server {
             &image,
             &self.logins,
         );
-        let user = login.await.map_err(|why| match why {
+        let client = login.await.map_err(|why| match why {
             HttpRefusal::Missing | HttpRefusal::Password | HttpRefusal::Token(_) => {
                 Refusal::new(StatusCode::UNAUTHORIZED, why)
             }
             HttpRefusal::Busy(_) => Refusal::new(StatusCode::TOO_MANY_REQUESTS, why),
         })?;
-        let client = ClientIdentity { principal: Principal::user(&user), ..ClientIdentity::of(&connection) };
         if !state.authorization.may_alter_cluster(&client, ApiKey::ManageFaults, &state.image()) {
-            return Err(Refusal::new(StatusCode::FORBIDDEN, "faults need the right Alter on the cluster"));
+            return Err(Refusal::new(
+                StatusCode::FORBIDDEN,
+                client.explain_denial("faults need the right Alter on the cluster".to_owned()),
+            ));
         }
-        Ok(())
+        Ok(client)
     }
 
     async fn serve(
         &self,
+        client: ClientIdentity,
         method: &Method,
         path: &str,
         headers: &HeaderMap,
@@ -144,17 +157,17 @@ impl Server {
             rule.map(json::of_rule).ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, why))
         };
         match (method.as_str(), rest, rest.parse().ok()) {
-            ("GET", "", _) => self.call(FaultCall::List).await.map(all),
-            ("DELETE", "", _) => self.call(FaultCall::Clear).await.map(all),
+            ("GET", "", _) => self.call(client, FaultCall::List).await.map(all),
+            ("DELETE", "", _) => self.call(client, FaultCall::Clear).await.map(all),
             ("POST", "", _) => {
                 let rule = json::read_rule(&receive(headers, body).await?).map_err(invalid)?;
-                only(self.call(FaultCall::Add(Box::new(rule))).await?, None)
+                only(self.call(client, FaultCall::Add(Box::new(rule))).await?, None)
             }
-            ("GET", _, Some(id)) => only(self.call(FaultCall::List).await?, Some(id)),
-            ("DELETE", _, Some(id)) => only(self.call(FaultCall::Remove(id)).await?, Some(id)),
+            ("GET", _, Some(id)) => only(self.call(client, FaultCall::List).await?, Some(id)),
+            ("DELETE", _, Some(id)) => only(self.call(client, FaultCall::Remove(id)).await?, Some(id)),
             ("POST", "events", _) => {
                 let event = json::read_event(&receive(headers, body).await?).map_err(invalid)?;
-                let done = self.call(FaultCall::Start(event)).await?.done;
+                let done = self.call(client, FaultCall::Start(event)).await?.done;
                 Ok(json!({ "done": done.iter().map(|sentence| &**sentence).collect::<Vec<&str>>() }))
             }
             (_, rest, id) => {
@@ -168,8 +181,8 @@ impl Server {
         }
     }
 
-    async fn call(&self, call: FaultCall) -> Result<ManageFaultsResponse, Refusal> {
-        let response = self.control.call(call).await.ok_or_else(Refusal::stopping)?;
+    async fn call(&self, client: ClientIdentity, call: FaultCall) -> Result<ManageFaultsResponse, Refusal> {
+        let response = self.control.call(call, client).await.ok_or_else(Refusal::stopping)?;
         let code = super::code_of(&response);
         let status = match code {
             ErrorCode::None => return Ok(response),

@@ -7,11 +7,12 @@ use std::sync::{Arc, Weak, mpsc};
 
 use ottla_broker_records::api::state::State;
 use ottla_broker_services::faults::{ADD, CLEAR, EVENT, LIST, REMOVE};
+use ottla_process::audit::{Changes, ClientIdentity, PendingChange, audited};
 use ottla_process::random;
-use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::manage_faults::{
     FaultEvent, FaultRule, ManageFaultsRequest, ManageFaultsResponse,
 };
+use ottla_protocol::generated::{ApiKey, ErrorCode};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
@@ -49,19 +50,23 @@ impl FaultControl {
     #[must_use]
     pub fn call_blocking(&self, call: FaultCall) -> Option<ManageFaultsResponse> {
         let (answer, answered) = mpsc::channel();
-        let response = carry_out(self.state.clone(), call);
+        let response = carry_out(self.state.clone(), call, None);
         self.main.spawn(async move { answer.send(response.await) });
         answered.recv().ok()?
     }
 
     /// On the main runtime, where the tasks belong that this may start.
-    async fn call(&self, call: FaultCall) -> Option<ManageFaultsResponse> {
-        self.main.spawn(carry_out(self.state.clone(), call)).await.ok()?
+    async fn call(&self, call: FaultCall, client: ClientIdentity) -> Option<ManageFaultsResponse> {
+        self.main.spawn(carry_out(self.state.clone(), call, Some(client))).await.ok()?
     }
 }
 
 /// Like a client, this sits out the change of a coordinator, and the time until a dead broker is fenced.
-async fn carry_out(state: Weak<State>, call: FaultCall) -> Option<ManageFaultsResponse> {
+async fn carry_out(
+    state: Weak<State>,
+    call: FaultCall,
+    client: Option<ClientIdentity>,
+) -> Option<ManageFaultsResponse> {
     let of = |operation| ManageFaultsRequest { operation, ..Default::default() };
     let request = match call {
         FaultCall::List => of(LIST),
@@ -70,11 +75,15 @@ async fn carry_out(state: Weak<State>, call: FaultCall) -> Option<ManageFaultsRe
         FaultCall::Clear => of(CLEAR),
         FaultCall::Start(event) => ManageFaultsRequest { event: Some(event), ..of(EVENT) },
     };
+    let change = client.zip(state.upgrade()).and_then(|(client, state)| {
+        let changes = Changes::of(&request, &|| state.image())?;
+        Some(PendingChange::new(&state.authorization.audit, client, ApiKey::ManageFaults, changes))
+    });
     let deadline = Instant::now() + FAULT_CALL_MAX;
     loop {
         let response = manage(&state.upgrade()?, request.clone()).await;
         if !is_transient(code_of(&response)) || Instant::now() >= deadline {
-            return Some(response);
+            return Some(audited(change, response));
         }
         sleep(FAULT_CALL_PAUSE).await;
     }

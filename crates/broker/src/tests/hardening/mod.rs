@@ -2,6 +2,7 @@
 //! that do so on demand, a real socket, our own client.
 
 mod administration;
+mod audit;
 mod bounds;
 mod budgets;
 mod compaction;
@@ -19,6 +20,7 @@ pub mod faults;
 mod fetch_sessions;
 mod gates;
 mod group_keys;
+mod group_principals;
 mod group_requests;
 mod groups;
 pub mod history;

@@ -42,7 +42,7 @@ fn basic(user: &str, password: &str) -> String {
 }
 
 /// `line` is the method and the path.
-async fn http(broker: &TestBroker, line: &str, headers: &str, body: &str) -> (u16, Value) {
+pub async fn http(broker: &TestBroker, line: &str, headers: &str, body: &str) -> (u16, Value) {
     let mut stream = TcpStream::connect(broker.shell.registry_address.get().unwrap()).await.unwrap();
     let (length, mut answer) = (body.len(), String::new());
     let host = if headers.starts_with("Host:") { "" } else { "Host: x\r\n" };

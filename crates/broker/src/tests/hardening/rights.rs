@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_cluster::acl::{Operation, ResourceType};
+use ottla_cluster::acl::{Operation, Permission, ResourceType};
 use ottla_protocol::generated::create_acls::{AclCreation, CreateAclsRequest, CreateAclsResponse};
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
 use ottla_protocol::generated::delete_acls::{DeleteAclsFilter, DeleteAclsRequest, DeleteAclsResponse};
@@ -73,13 +73,23 @@ async fn log_in_by(broker: &TestBroker, mechanism: SaslMechanism, user: &str) ->
 
 /// Gives a user a right, from everywhere.
 pub async fn allow(broker: &TestBroker, user: &str, operation: Operation, kind: ResourceType, name: &str) {
+    add_acl(broker, &format!("User:{user}"), Permission::Allow, (kind, operation), name).await;
+}
+
+pub async fn add_acl(
+    broker: &TestBroker,
+    principal: &str,
+    permission: Permission,
+    (kind, operation): (ResourceType, Operation),
+    name: &str,
+) {
     let entry = AclCreation {
         resource_type: kind.code(),
         resource_name: name.into(),
-        principal: format!("User:{user}").into(),
+        principal: principal.into(),
         host: "*".into(),
         operation: operation.code(),
-        permission_type: 3,
+        permission_type: permission.code(),
         ..Default::default()
     };
     let request = CreateAclsRequest { creations: vec![entry], ..Default::default() };
@@ -89,10 +99,14 @@ pub async fn allow(broker: &TestBroker, user: &str, operation: Operation, kind: 
 
 /// Takes all rights of a user, and gives their number.
 pub async fn disallow(broker: &TestBroker, user: &str) -> usize {
+    delete_acls(broker, &format!("User:{user}")).await
+}
+
+pub async fn delete_acls(broker: &TestBroker, principal: &str) -> usize {
     let filter = DeleteAclsFilter {
         resource_type_filter: 1,
         pattern_type_filter: 1,
-        principal_filter: Some(format!("User:{user}").into()),
+        principal_filter: Some(principal.into()),
         operation: 1,
         permission_type: 1,
         ..Default::default()

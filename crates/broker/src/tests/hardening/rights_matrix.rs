@@ -11,11 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use ottla_broker_clients::security::authorization::Right;
-use ottla_cluster::acl::CLUSTER_NAME;
+use ottla_broker_records::api::routes::Audited;
 use ottla_cluster::acl::Operation::{
-    Alter, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
+    All, Alter, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
 };
 use ottla_cluster::acl::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
+use ottla_cluster::acl::{CLUSTER_NAME, Permission};
 use ottla_protocol::generated::ErrorCode::{
     ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed,
     TransactionalIdAuthorizationFailed, UnknownTopicId,
@@ -24,12 +25,14 @@ use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::{Message, Str};
 use ottla_transport::client::Client;
+use serde_json::json;
 
 use crate::api::guard::Guarded;
 use crate::api::table;
-use crate::tests::hardening::errors;
-use crate::tests::hardening::rights::{allow, disallow, log_in, started};
+use crate::tests::hardening::group_principals::Provider;
+use crate::tests::hardening::rights::{add_acl, delete_acls, log_in, started};
 use crate::tests::hardening::support::{NONE, TestBroker, until};
+use crate::tests::hardening::{audit, errors};
 
 /// Names of things that exist and of things that do not, equally long.
 const THERE: &str = "secret";
@@ -101,7 +104,7 @@ impl Target {
 struct Matrix<'a> {
     broker: &'a TestBroker,
     client: Client,
-    /// Who has the rights of each API's row while it is asked; `None` for a client that never has any.
+    /// The principal that has the rights of each API's row while it is asked; `None` for a client that never has any.
     allowed: Option<&'a str>,
     /// Whether each request meets an injected error, and no rights are tried.
     injects: bool,
@@ -132,9 +135,14 @@ impl Matrix<'_> {
             return self.inject::<Q, R>(api, request).await;
         }
         let (first, last) = api.served_versions().unwrap();
-        if let Some(user) = self.allowed {
-            self.miss_each::<Q, R>(user, api, &request).await;
-            self.give(user, table::rights(api)).await;
+        // No ACL makes the user of a token a broker.
+        let is_for_brokers = matches!(api, ApiKey::CallRegistry | ApiKey::ReachBroker);
+        let is_allowed = self.allowed.is_some_and(|it| !(is_for_brokers && it.starts_with("Group:")));
+        if let Some(principal) = self.allowed {
+            if is_allowed {
+                self.miss_each::<Q, R>(principal, api, &request).await;
+            }
+            self.give(principal, table::rights(api)).await;
         }
         for version in first..=last {
             let reply = self.client.call(&request(version, &self.there), version).await;
@@ -147,7 +155,7 @@ impl Matrix<'_> {
                 code if is_authorization(code) => denied += 1,
                 _ => others += 1,
             });
-            if self.allowed.is_some() {
+            if is_allowed {
                 assert_eq!(denied, 0, "{what}");
                 continue;
             }
@@ -188,12 +196,12 @@ impl Matrix<'_> {
         }
     }
 
-    /// Gives the user these rights and no others.
-    async fn give(&self, user: &str, rights: &[Right]) {
-        disallow(self.broker, user).await;
+    /// Gives the principal these rights and no others.
+    async fn give(&self, principal: &str, rights: &[Right]) {
+        delete_acls(self.broker, principal).await;
         for (kind, operation) in rights {
             let name = if *kind == Cluster { CLUSTER_NAME } else { THERE };
-            allow(self.broker, user, *operation, *kind, name).await;
+            add_acl(self.broker, principal, Permission::Allow, (*kind, *operation), name).await;
         }
     }
 }
@@ -229,9 +237,10 @@ async fn check_remembered(broker: &TestBroker, client: &Client) {
     }
 }
 
-async fn walk(broker: &TestBroker, user: &str, is_allowed: bool) {
-    let allowed = is_allowed.then_some(user);
-    let client = log_in(broker, user).await;
+async fn walk(broker: &TestBroker, user: &str, client: Client, allowed: Option<&str>) {
+    broker.create(THERE, 1, &[]).await;
+    // Of a group that is still loaded nothing else is told.
+    until("a group", || async { broker.commit(THERE, THERE, 1).await == NONE }).await;
     let there = Target { name: THERE.into(), id: broker.topic_id(THERE).await };
     let (tried, missed) = (BTreeSet::new(), BTreeMap::new());
     let mut matrix = Matrix { broker, client, allowed, injects: false, there, tried, missed };
@@ -240,7 +249,7 @@ async fn walk(broker: &TestBroker, user: &str, is_allowed: bool) {
     requests::ask(&mut matrix).await;
     matrix.tried.extend(unguarded::walk(broker, &matrix.client, user).await);
     assert_eq!(matrix.tried, unguarded::advertised(), "every version of every API was tried");
-    if !is_allowed {
+    if allowed.is_none() {
         check_remembered(broker, &matrix.client).await;
     }
     for ((api, version, missing), codes) in matrix.missed {
@@ -259,18 +268,59 @@ async fn walk(broker: &TestBroker, user: &str, is_allowed: bool) {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_rights_everything_is_refused_and_remembered_and_nothing_shows() {
     let broker = started(&[]).await;
-    broker.create(THERE, 1, &[]).await;
-    until("a group", || async { broker.commit(THERE, THERE, 1).await == NONE }).await;
-    walk(&broker, "eve", false).await;
+    walk(&broker, "eve", log_in(&broker, "eve").await, None).await;
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_rights_of_its_row_are_enough_for_an_api_and_each_is_needed() {
-    let broker = started(&[]).await;
-    broker.create(THERE, 1, &[]).await;
-    // Of a group that is still loaded nothing else is told.
-    until("a group", || async { broker.commit(THERE, THERE, 1).await == NONE }).await;
-    walk(&broker, "alice", true).await;
+async fn the_rights_of_its_row_are_enough_for_an_api_and_it_is_audited_as_the_row_says() {
+    let broker = started(&[audit::ENABLE]).await;
+    walk(&broker, "alice", log_in(&broker, "alice").await, Some("User:alice")).await;
+    let events = audit::events(&broker).await;
+    for api in table::ROUTES.apis.iter().filter(|api| api.audited != Audited::ByHandler) {
+        let mut changes = events
+            .iter()
+            .filter(|it| {
+                it["event"] == "change" && it["principal"] == "User:alice" && it["api"] == api.key.name()
+            })
+            .peekable();
+        assert_eq!(changes.peek().is_some(), api.audited != Audited::Unaudited, "{}", api.key.name());
+        for event in changes {
+            let has_client = event["host"] == "127.0.0.1" && event["client_id"].is_string();
+            assert!(
+                has_client && event["resources"][0].is_object() && event["result"] != "UNKNOWN",
+                "{event}"
+            );
+            let is_other_topic = |it: &serde_json::Value| it["type"] == "Topic" && it["name"] != THERE;
+            assert!(!event["resources"].as_array().unwrap().iter().any(is_other_topic), "{event}");
+        }
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rights_of_a_group_are_enough_for_its_members() {
+    let provider = Provider::new();
+    let broker = provider.broker(&[]).await;
+    let client = provider.client(&broker, json!({"groups": ["dev", "ops"]})).await;
+    walk(&broker, "alice", client, Some("Group:ops")).await;
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_denial_for_a_group_overrides_all_other_rights_of_its_members() {
+    let provider = Provider::new();
+    let broker = provider.broker(&[]).await;
+    for (kind, name) in [(Cluster, CLUSTER_NAME), (Topic, "*"), (Group, "*"), (TransactionalId, "*")] {
+        for (principal, permission) in [
+            ("User:alice", Permission::Allow),
+            ("Group:dev", Permission::Allow),
+            ("Group:guests", Permission::Deny),
+        ] {
+            add_acl(&broker, principal, permission, (kind, All), name).await;
+        }
+    }
+    let client = provider.client(&broker, json!({"groups": ["dev", "guests"]})).await;
+    walk(&broker, "alice", client, None).await;
     broker.stop().await;
 }

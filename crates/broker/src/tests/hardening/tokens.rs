@@ -34,11 +34,11 @@ async fn started(keys: &NamedTempFile, overrides: &[&str]) -> TestBroker {
     TestBroker::start_with(&FaultyFiles::new(), &[&settings, overrides].concat()).await
 }
 
-fn publish(keys: &NamedTempFile, signer: &Signer) {
+pub fn publish(keys: &NamedTempFile, signer: &Signer) {
     std::fs::write(keys, json!({"keys": [signer.jwk()]}).to_string()).unwrap();
 }
 
-async fn connect(broker: &TestBroker) -> Client {
+pub async fn connect(broker: &TestBroker) -> Client {
     Client::connect(broker.broker.addresses()[1]).await.unwrap()
 }
 
@@ -58,7 +58,7 @@ fn message(id: &str, token: &str) -> String {
 }
 
 /// Logs in, also again: how long that lasts, or the broker's words.
-async fn log_in(client: &Client, id: &str, token: &str) -> Result<Duration, String> {
+pub async fn log_in(client: &Client, id: &str, token: &str) -> Result<Duration, String> {
     until("it may log in", || begin(client)).await;
     let mut reply = send(client, &message(id, token)).await.map_err(|_| "closed")?;
     if !reply.auth_bytes.is_empty() {

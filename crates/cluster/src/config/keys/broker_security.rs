@@ -170,6 +170,10 @@ keys! {
         "sasl.oauthbearer.sub.claim.name", Text, Some("sub"), ReadOnly, Any,
         Honoured("The claim of a token that has the user's name."),
     );
+    pub const OTTLA_OAUTHBEARER_GROUPS_CLAIM_NAME: Key<String> = KeyDef::new(
+        "ottla.oauthbearer.groups.claim.name", Text, Some(""), ReadOnly, Any,
+        Honoured("The claim of a token that lists the user's groups, such as groups or realm_access.roles. For each of them, the client also has the principal Group:NAME. It can have the same prefixes as the sasl.oauthbearer keys."),
+    );
     pub const SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL: Key<Option<String>> =
         KeyDef::new("sasl.oauthbearer.token.endpoint.url", Text, None, ReadOnly, Any, OAUTH_CLIENT);
     pub const SASL_SERVER_CALLBACK_HANDLER_CLASS: Key<Option<String>> =

@@ -131,6 +131,10 @@ keys! {
         "ottla.durability", Text, Some("durable"), AllBrokers, OneOf(&["durable", "replicated"]),
         Honoured("Default of the topic key of the same name."),
     );
+    pub const OTTLA_AUDIT_TOPIC_ENABLE: Key<bool> = KeyDef::new(
+        "ottla.audit.topic.enable", Boolean, Some("false"), ReadOnly, Any,
+        Honoured("Whether audit events are also written to the topic __ottla_audit, which ottla audit and the console read. Set it on all brokers."),
+    );
     pub const OTTLA_FAULTS_ENABLE: Key<bool> = KeyDef::new(
         "ottla.faults.enable", Boolean, Some("false"), ReadOnly, Any,
         Honoured("Whether the broker takes faults on demand (ottla fault), which make requests fail on purpose. Only for tests. All brokers of a cluster need it."),

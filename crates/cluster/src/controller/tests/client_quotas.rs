@@ -8,7 +8,6 @@ use ottla_protocol::generated::alter_client_quotas::{
 use ottla_protocol::generated::describe_client_quotas::{ComponentData, DescribeClientQuotasRequest};
 
 use super::*;
-use crate::changes::Changes as _;
 use crate::features::QUOTAS_LEVEL;
 use crate::limits::{QUOTA_NAME_BYTES_MAX, QUOTAS_BYTES_MAX};
 use crate::quotas::{ConnectionRates, QuotaKind, describe_client_quotas};
@@ -272,12 +271,4 @@ fn all_quotas_together_are_bounded() {
     assert!(told[accepted].starts_with("POLICY_VIOLATION: The quotas of a cluster"), "{}", told[accepted]);
     let (changed, removed) = (entity(0) + " | producer_byte_rate=2", entity(1) + " | producer_byte_rate");
     s.set_quotas(&[&changed, &removed, entries[accepted]]);
-}
-
-#[test]
-fn the_audit_log_is_told_what_may_change() {
-    let entries = ["user=a\u{1b} client-id | request_percentage producer_byte_rate=5 made_up", "x | y=1"];
-    let told = r#"user "a\u{1b}" client-id default: producer_byte_rate=5, no request_percentage"#;
-    assert_eq!(request(&entries, false).changes().unwrap(), [told]);
-    assert_eq!(request(&entries, true).changes(), None);
 }

@@ -8,6 +8,13 @@ static FORWARDED_CALL: StructSchema = StructSchema {
     fields: &[
         FieldSchema::new("Principal", Type::Str, 0, i16::MAX).about("Such as `User:alice`."),
         FieldSchema::new("Host", Type::Str, 0, i16::MAX).about("Its IP address."),
+        FieldSchema::new("ClientId", Type::Str, 0, i16::MAX)
+            .tag(0, 0, i16::MAX)
+            .about("Its client id, or its `User-Agent`."),
+        FieldSchema::new("Groups", Type::Str, 0, i16::MAX)
+            .array()
+            .tag(1, 0, i16::MAX)
+            .about("Its other principals, such as `Group:ops`, in ascending order."),
     ],
 };
 

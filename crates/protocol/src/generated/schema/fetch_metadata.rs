@@ -18,6 +18,7 @@ FieldSchema::new("WholeIndex", Type::Int64, 0, i16::MAX).default("-1").about("`I
 FieldSchema::new("WholePosition", Type::Int64, 0, i16::MAX).default("0").about("Number of that image's records that the sender has received."),
 FieldSchema::new("MaxWaitMs", Type::Int32, 0, i16::MAX).about("How long to wait for an entry, in milliseconds."),
 FieldSchema::new("MaxBytes", Type::Int32, 0, i16::MAX).about("Soft limit for the bytes of records to return; the last entry may exceed it."),
+FieldSchema::new("AuditWritten", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).tag(0, 0, i16::MAX).default("null").about("Requests the audit events of the coordinator. It first discards those up to the one with this id, which may be empty."),
 ],
 recode: recode::<crate::generated::fetch_metadata::FetchMetadataRequest>,
 decode: decode::<crate::generated::fetch_metadata::FetchMetadataRequest>,
@@ -41,6 +42,15 @@ FieldSchema::new("Position", Type::Int64, 0, i16::MAX).default("0").about("Numbe
 FieldSchema::new("IsLast", Type::Bool, 0, i16::MAX).default("true").about("Whether the image is complete with these records."),
 FieldSchema::new("Records", Type::Bytes, 0, i16::MAX).array().about("Encoded metadata records, as in the metadata log."),
 ],
+};
+
+static AUDIT_RECORD: StructSchema = StructSchema {
+    name: "AuditRecord",
+    fields: &[
+        FieldSchema::new("Id", Type::Str, 0, i16::MAX),
+        FieldSchema::new("TimeMs", Type::Int64, 0, i16::MAX),
+        FieldSchema::new("Json", Type::Bytes, 0, i16::MAX).about("The value of the record."),
+    ],
 };
 
 pub(super) static FETCH_METADATA_RESPONSE: Schema = Schema {
@@ -72,6 +82,10 @@ pub(super) static FETCH_METADATA_RESPONSE: Schema = Schema {
             .default("-1")
             .about("Index of the last committed entry that it knows; -1 if there is none."),
         FieldSchema::new("Entries", Type::Struct(&METADATA_ENTRY), 0, i16::MAX).array(),
+        FieldSchema::new("AuditRecords", Type::Struct(&AUDIT_RECORD), 0, i16::MAX)
+            .array()
+            .tag(0, 0, i16::MAX)
+            .about("The oldest events that are not in the audit topic yet."),
     ],
     recode: recode::<crate::generated::fetch_metadata::FetchMetadataResponse>,
     decode: decode::<crate::generated::fetch_metadata::FetchMetadataResponse>,

@@ -27,6 +27,7 @@ const STORAGE_ERROR_SINCE: i16 = 6;
 pub(crate) struct Viewpoint {
     image_index: i64,
     connection_id: u64,
+    groups_set_ms: u64,
     version: i16,
     is_read_committed: bool,
     is_debugging: bool,
@@ -96,6 +97,7 @@ impl Fetch {
         let viewpoint = Viewpoint {
             image_index: image.index(),
             connection_id: call.connection.id(),
+            groups_set_ms: call.connection.groups_set_ms(),
             version: call.version,
             is_read_committed: self.is_read_committed,
             is_debugging: self.is_debugging,

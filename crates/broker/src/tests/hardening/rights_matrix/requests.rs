@@ -46,8 +46,13 @@ pub(super) async fn ask(matrix: &mut Matrix<'_>) {
             }
         })
         .await;
-    matrix.each(never, |_, _| manage_faults::ManageFaultsRequest::default()).await;
-    matrix.each(never, |_, _| manage_tiers::ManageTiersRequest::default()).await;
+    matrix
+        .each(never, |_, _| manage_faults::ManageFaultsRequest {
+            operation: ottla_broker_services::faults::REMOVE,
+            ..Default::default()
+        })
+        .await;
+    matrix.each(never, |_, _| manage_tiers::ManageTiersRequest { operation: 1, ..Default::default() }).await;
     records(matrix).await;
     share_records(matrix).await;
     transactions(matrix).await;
@@ -326,7 +331,15 @@ async fn groups(matrix: &mut Matrix<'_>) {
         })
         .await;
     matrix
-        .each(never, |_, target| leave_group::LeaveGroupRequest {
+        .each(never, |version, target| leave_group::LeaveGroupRequest {
+            members: if version < 3 {
+                Vec::new()
+            } else {
+                vec![leave_group::MemberIdentity {
+                    group_instance_id: Some("one".into()),
+                    ..Default::default()
+                }]
+            },
             group_id: target.name.clone(),
             ..Default::default()
         })
@@ -470,6 +483,11 @@ async fn configs(matrix: &mut Matrix<'_>) {
     matrix
         .each(never, |_, target| alter_client_quotas::AlterClientQuotasRequest {
             entries: vec![alter_client_quotas::RequestEntryData {
+                ops: vec![alter_client_quotas::OpData {
+                    key: "producer_byte_rate".into(),
+                    remove: true,
+                    ..Default::default()
+                }],
                 entity: vec![alter_client_quotas::RequestEntityData {
                     entity_type: "user".into(),
                     entity_name: Some(target.name.clone()),
@@ -514,12 +532,29 @@ async fn cluster(matrix: &mut Matrix<'_>) {
         })
         .await;
     matrix
-        .each(never, |_, _| alter_partition_reassignments::AlterPartitionReassignmentsRequest::default())
+        .each(never, |_, target| {
+            use alter_partition_reassignments::*;
+            let topic = ReassignableTopic {
+                name: target.name.clone(),
+                partitions: vec![ReassignablePartition::default()],
+                ..Default::default()
+            };
+            AlterPartitionReassignmentsRequest { topics: vec![topic], ..Default::default() }
+        })
         .await;
     matrix
         .each(never, |_, _| list_partition_reassignments::ListPartitionReassignmentsRequest::default())
         .await;
-    matrix.each(never, |_, _| update_features::UpdateFeaturesRequest::default()).await;
+    matrix
+        .each(never, |_, _| update_features::UpdateFeaturesRequest {
+            feature_updates: vec![update_features::FeatureUpdateKey {
+                feature: "unknown".into(),
+                max_version_level: 1,
+                ..Default::default()
+            }],
+            ..Default::default()
+        })
+        .await;
     matrix
         .each(never, |_, target| alter_copies::AlterCopiesRequest {
             action: ottla_cluster::controller::CopyAction::Replace as i8,
