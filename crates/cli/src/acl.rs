@@ -9,7 +9,7 @@ use ottla_client_sdk::{Acl, AclFilter, Operation, PatternType, Permission, Resou
 use ottla_protocol::text::printable;
 use serde::Serialize;
 
-use crate::failure::NotFound;
+use crate::failure::{NotFound, shell_word};
 use crate::output::{Column, Highlight, remark};
 use crate::session::Session;
 
@@ -24,17 +24,21 @@ pub struct AclArgs {
 /// What to do with access control entries.
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {
-    /// Lists ACLs, optionally only those of a user or those that apply to a resource
+    /// Lists ACLs, optionally only those of a user or a group of users, or those that apply to a resource
     List(AclFilterArgs),
-    /// Adds ACLs that allow or deny operations on resources for a user
+    /// Adds ACLs that allow or deny operations on resources for a user or a group of users
     #[command(after_help = "Examples:
   ottla acl add alice --allow write --topic orders                     alice produces
   ottla acl add bob --allow read --topic 'orders*' --group readers     bob consumes
+  ottla acl add --principal-group ops --allow all --topic '*'          members of ops manage topics
   ottla acl add '*' --deny delete --topic audit                        nobody deletes")]
     Add {
         /// The user name, or * for all users
-        #[arg(value_parser = principal)]
-        who: String,
+        #[arg(value_parser = principal, required_unless_present = "principal_group")]
+        who: Option<String>,
+        /// Instead of a user: the users whose OAuth token names this group (the principal Group:NAME)
+        #[arg(long, value_name = "NAME", value_parser = group_principal, conflicts_with = "who")]
+        principal_group: Option<String>,
         /// Operations to allow
         #[arg(long, value_enum, ignore_case = true, value_delimiter = ',', required_unless_present = "deny")]
         allow: Vec<OperationArg>,
@@ -48,7 +52,7 @@ pub enum AclCommand {
         #[arg(long, default_value = "*", value_parser = host)]
         host: String,
     },
-    /// Removes the ACLs of a user or a resource
+    /// Removes the ACLs of a user, a group of users or a resource
     #[command(after_help = "Example:
   ottla acl remove alice --topic orders")]
     Remove {
@@ -56,7 +60,7 @@ pub enum AclCommand {
         #[command(flatten)]
         which: AclFilterArgs,
         /// Removes all ACLs
-        #[arg(long, conflicts_with = "who")]
+        #[arg(long, conflicts_with_all = ["who", "principal_group"])]
         all: bool,
         /// Does not ask for confirmation
         #[arg(short, long)]
@@ -70,9 +74,18 @@ pub struct AclFilterArgs {
     /// Only the ACLs of this user; * selects those that apply to all users
     #[arg(value_parser = principal)]
     who: Option<String>,
+    /// Only the ACLs of this group of users (the principal Group:NAME)
+    #[arg(long, value_name = "NAME", value_parser = group_principal, conflicts_with = "who")]
+    principal_group: Option<String>,
     /// For which resources.
     #[command(flatten)]
     resources: ResourceArgs,
+}
+
+impl AclFilterArgs {
+    fn principal(&self) -> Option<&str> {
+        self.who.as_deref().or(self.principal_group.as_deref())
+    }
 }
 
 /// The resources of entries.
@@ -141,11 +154,28 @@ impl From<OperationArg> for Operation {
     }
 }
 
-/// Adds the type: `alice` is short for `User:alice`. This is the only type, so any other colon is part of the name.
+/// Adds the type: `alice` is short for `User:alice`. Any other colon is part of the name, also in `Group:ops`.
 fn principal(text: &str) -> Result<String, String> {
     match text.strip_prefix("User:").unwrap_or(text) {
         "" => Err("expected a user name, or *".to_owned()),
         name => Ok(format!("User:{name}")),
+    }
+}
+
+/// Adds the type: `ops` is short for `Group:ops`.
+fn group_principal(text: &str) -> Result<String, String> {
+    match text.strip_prefix("Group:").unwrap_or(text) {
+        "" => Err("expected a group name".to_owned()),
+        name => Ok(format!("Group:{name}")),
+    }
+}
+
+fn warn_if_group_is_meant(who: &str) {
+    if let Some(name) = who.strip_prefix("User:Group:") {
+        let word = shell_word(name);
+        remark(&format!(
+            "warning: Group:{name} is treated as a user name; for the group, use --principal-group {word}"
+        ));
     }
 }
 
@@ -163,6 +193,11 @@ fn host(text: &str) -> Result<String, String> {
 
 /// Refuses an entry that is hardly meant, since it would apply to nobody or to nothing.
 fn check_effect(who: &str, patterns: &[ResourcePattern<'_>]) -> Result<()> {
+    if let Some(name) = who.strip_prefix("Group:").filter(|name| name.ends_with('*')) {
+        bail!(
+            "{name} would be treated as a literal group name: use a full name, or the user * for all users"
+        );
+    }
     let name = who.strip_prefix("User:").unwrap_or(who);
     if name == "<default>" || (name.len() > 1 && name.ends_with('*') && !name.contains('=')) {
         bail!("{name} would be treated as a literal user name: use a full name, or * for all users");
@@ -235,7 +270,7 @@ pub async fn run(command: AclCommand, session: &mut Session) -> Result<ExitCode>
     match command {
         AclCommand::List(which) => {
             let acls = find(&which, session).await?;
-            let is_all = which.who.is_none() && which.resources.patterns().is_empty();
+            let is_all = which.principal().is_none() && which.resources.patterns().is_empty();
             let empty = if is_all {
                 "no ACLs; create one with `ottla acl add`"
             } else {
@@ -243,7 +278,9 @@ pub async fn run(command: AclCommand, session: &mut Session) -> Result<ExitCode>
             };
             show(&acls, empty, session)?;
         }
-        AclCommand::Add { who, allow, deny, resources, host } => {
+        AclCommand::Add { who, principal_group, allow, deny, resources, host } => {
+            let who = who.or(principal_group).expect("the parser requires one of them");
+            warn_if_group_is_meant(&who);
             check_effect(&who, &resources.patterns())?;
             let acls = entries(&who, (&allow, &deny), &resources.patterns(), &host);
             if acls.is_empty() {
@@ -279,7 +316,8 @@ fn entries(
 /// Finds the selected entries. For a resource these are all that apply to it, including those with patterns.
 async fn find(which: &AclFilterArgs, session: &Session) -> Result<Vec<Acl>> {
     let mut filter = AclFilter::all();
-    if let Some(who) = &which.who {
+    if let Some(who) = which.principal() {
+        warn_if_group_is_meant(who);
         filter = filter.principal(who);
     }
     let patterns = which.resources.patterns();
@@ -302,8 +340,10 @@ async fn find(which: &AclFilterArgs, session: &Session) -> Result<Vec<Acl>> {
 
 async fn remove(which: &AclFilterArgs, all: bool, yes: bool, session: &mut Session) -> Result<()> {
     let patterns = which.resources.patterns();
-    if which.who.is_none() && patterns.is_empty() && !all {
-        bail!("no ACLs are selected: specify a user, a resource such as --topic or --group, or --all");
+    if which.principal().is_none() && patterns.is_empty() && !all {
+        bail!(
+            "no ACLs are selected: specify a user, --principal-group, a resource such as --topic or --group, or --all"
+        );
     }
     // Entries that apply to a topic may also apply to others, so only those with exactly this name are removed.
     let mut acls = find(which, session).await?;
