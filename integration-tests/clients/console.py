@@ -14,6 +14,7 @@ import re
 import shutil
 import sys
 import threading
+import time
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -693,6 +694,7 @@ def a_broker_has_a_page(visitor: Visitor) -> None:
 
 
 def every_page_opens(visitor: Visitor) -> None:
+    assert "This cluster has no audit topic" in visitor.fetch("audit")
     for path in ["transactions", "users", "rights", "quotas", "topic?name=orders", "topic/settings?name=orders", ""]:
         visitor.open(path)
         expect(visitor.page.locator("h1")).to_be_visible()
@@ -825,6 +827,23 @@ def the_admin_gives_rights(visitor: Visitor) -> None:
     expect(visitor.main.get_by_role("row").filter(has_text="User:alice")).to_contain_text("news")
 
 
+def the_audit_trail_shows_an_acl_for_a_group(visitor: Visitor) -> None:
+    visitor.open("rights")
+    visitor.submit("Add ACL", principal="Group:<i>ops", operation="READ", resource_type="TOPIC", resource="reports")
+    expect(visitor.main.get_by_role("row").filter(has_text="Group:<i>ops")).to_contain_text("reports")
+    # Events are written in the background.
+    deadline = time.monotonic() + WAIT_S
+    while "Group:&lt;i&gt;ops" not in visitor.fetch("audit"):
+        assert time.monotonic() < deadline, "the event is missing"
+    visitor.open("audit")
+    visitor.submit("Search", principal="admin", resource="Topic:salaries", event="change", since="1h")
+    expect(visitor.main.locator("tbody tr")).to_have_text([re.compile("CreateTopics.*User:admin.*salaries.*OK")])
+    visitor.submit("Search", principal="Group:admin")
+    expect(visitor.main).to_contain_text("No matching events")
+    visitor.submit("Search", since="yesterday")
+    expect(visitor.main).to_contain_text("is not a time")
+
+
 def a_user_logs_in(visitor: Visitor) -> None:
     visitor.open("topics")
     visitor.submit("Log in", user="alice", password="wrong")
@@ -838,7 +857,11 @@ def a_user_has_only_their_rights(visitor: Visitor) -> None:
     assert ">news<" in topics and "salaries" not in topics
     assert "the first of" not in visitor.fetch("records", 403, topic="salaries")
     rights = visitor.fetch("rights")
-    assert "CLUSTER_AUTHORIZATION_FAILED" in rights and "User:alice" not in text_of(rights), rights
+    assert "CLUSTER_AUTHORIZATION_FAILED" in rights and "<table" not in rights, rights
+    audit = visitor.fetch("audit")
+    assert "requires the Read permission" in audit and "salaries" not in audit, audit
+    for refused in [rights, audit, visitor.post("topics/new", 403, name="mine", partitions="1")]:
+        assert re.search("tried the principals? User:alice", refused), refused
     assert "salaries" not in visitor.fetch("schemas")
     clients = visitor.fetch("clients", window="1h")
     assert "clients are not shown" in clients and "as admin" not in clients, clients
@@ -920,7 +943,7 @@ VISITS = [
             a_schema_is_checked_and_registered,
         ],
     ),
-    (SECURED, [the_admin_gives_rights]),
+    (SECURED, [the_admin_gives_rights, the_audit_trail_shows_an_acl_for_a_group]),
     (SECURED, AS_ALICE),
     (COMMAND, [the_command_needs_its_token]),
     (READ_ONLY, [read_only_changes_nothing]),

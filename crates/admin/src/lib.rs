@@ -5,6 +5,7 @@
 //! results; nothing here prints. Texts contain names that clients have chosen, which are not escaped for a terminal or a page.
 
 pub mod activity;
+pub mod audit;
 pub mod balance;
 pub mod brokers;
 pub mod configs;

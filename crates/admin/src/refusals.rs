@@ -38,22 +38,59 @@ pub async fn list(admin: &Admin, filter: &ErrorFilter) -> Result<Refusals<Rememb
     Ok(Refusals { gaps: gaps(&report), entries: merged(report.entries) })
 }
 
-/// Adds the broker's reason to a refusal that `client_id` has just received without one. Many responses have no field for a message.
-pub async fn add_reason(admin: &Admin, client_id: &str, error: &mut Error) {
-    let (topic, code, message) = match error {
-        Error::Topic { topic, code, message: message @ None }
-        | Error::Partition { topic, code, message: message @ None, .. } => {
-            (Some(topic.clone()), *code, message)
+/// Whether the code means that a permission is missing.
+pub fn is_denial(code: ErrorCode) -> bool {
+    code.name().ends_with("_AUTHORIZATION_FAILED")
+}
+
+/// Adds the broker's reason to a refusal that `client_id` has just received, and returns the reason. Many responses have no field for a
+/// message, and that of an authorization error names neither the permission nor the principals.
+pub fn add_reason<'a>(
+    admin: &'a Admin,
+    client_id: &'a str,
+    user: Option<&'a str>,
+    error: &'a mut Error,
+) -> BoxFuture<'a, Option<String>> {
+    Box::pin(async move {
+        let (mut filter, code) = (ErrorFilter::default(), error.code()?);
+        if let Error::Group { group, .. } = error
+            && is_denial(code)
+        {
+            filter.group = Some(group.clone());
+            // It has the same text, and room for a message.
+            *error = Error::Refused { what: format!("group {group}"), code, message: None };
         }
-        Error::Refused { code, message: message @ None, .. } => (None, *code, message),
-        _ => return,
-    };
-    let mut filter = ErrorFilter::default();
-    (filter.client_id, filter.error) = (Some(client_id.to_owned()), Some(code.name().to_owned()));
-    (filter.topics, filter.age_max) = (Vec::from_iter(topic), Some(PATIENCE));
-    let latest =
-        briefly(2 * PATIENCE, admin.list_errors(&filter)).await.and_then(|it| it.entries.into_iter().next());
-    *message = latest.map(|one| one.reason).filter(|reason| reason != code.description());
+        let message = match error {
+            Error::Topic { topic, message, .. } | Error::Partition { topic, message, .. } => {
+                filter.topics.push(topic.clone());
+                message
+            }
+            Error::Refused { message, .. } => message,
+            Error::Aborted { cause: Some(cause), .. } => {
+                return add_reason(admin, client_id, user, cause).await;
+            }
+            _ => return None,
+        };
+        if message.is_some() && !is_denial(code) {
+            return None;
+        }
+        (filter.client_id, filter.user) =
+            (Some(client_id.to_owned()), user.map(|name| format!("User:{name}")));
+        (filter.error, filter.age_max) = (Some(code.name().to_owned()), Some(PATIENCE));
+        let entries = briefly(2 * PATIENCE, admin.list_errors(&filter)).await?.entries;
+        let reason =
+            own_reason(&entries, message.as_deref()).filter(|reason| *reason != code.description())?;
+        *message = Some(reason.to_owned());
+        message.clone()
+    })
+}
+
+/// The latest reason that says at least as much as `message`. A client with a token or a certificate does not know its user, and gets
+/// no reason if that might be another user's.
+fn own_reason<'a>(entries: &'a [RememberedError], message: Option<&str>) -> Option<&'a str> {
+    let specific = message.filter(|text| !text.ends_with("authorization failed.")).unwrap_or_default();
+    let latest = entries.iter().find(|one| one.reason.starts_with(specific))?;
+    entries.iter().all(|one| one.user == latest.user).then_some(&latest.reason)
 }
 
 /// Why a report may lack errors.
@@ -102,6 +139,7 @@ pub fn merged(entries: Vec<RememberedError>) -> Vec<RememberedError> {
 pub fn origin(host: &str, user: Option<&str>) -> String {
     match user.map(|user| user.strip_prefix("User:").unwrap_or(user)) {
         None | Some("" | "ANONYMOUS") => host.to_owned(),
+        Some(user) if user.starts_with("Group:") => format!("{host} as User:{user}"),
         Some(user) => format!("{host} as {user}"),
     }
 }
@@ -331,6 +369,23 @@ mod tests {
             check(&subject, &[("a Produce orders", "topic")]);
             subject.lacks_writers = true;
         }
+    }
+
+    #[test]
+    fn a_reason_is_not_taken_from_another_user_or_instead_of_a_better_message() {
+        let entries = ["User:a", "User:b"].map(|user| {
+            let mut one = error("ottla-cli CreateTopics t");
+            (one.user, one.reason) = (Some(user.to_owned()), format!("tried {user}"));
+            one
+        });
+        assert_eq!(own_reason(&entries[..1], Some("Topic authorization failed.")), Some("tried User:a"));
+        assert_eq!(own_reason(&entries[..1], Some("only brokers may write")), None);
+        assert_eq!(own_reason(&entries, None), None);
+    }
+
+    #[test]
+    fn a_user_is_never_shown_as_a_group() {
+        assert_eq!(origin("h", Some("User:Group:ops")), "h as User:Group:ops");
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 mod acl;
 mod arguments;
+mod audit;
 mod bench;
 mod cluster;
 mod config;
@@ -114,11 +115,8 @@ fn run(options: Options) -> Result<ExitCode> {
         }
         let mut session = Session::start(&settings, client, out).await?;
         let mut code = against_cluster(options.command, &mut session).await;
-        if let Err(error) = &mut code
-            && failure::exit_code(error) == failure::REFUSED
-            && let Some(error) = error.downcast_mut()
-        {
-            ottla_admin::refusals::add_reason(&session.admin(), "ottla-cli", error).await;
+        if let Err(error) = &mut code {
+            session.add_reason(error).await;
         }
         session.out.flush()?;
         code
@@ -142,6 +140,7 @@ async fn against_cluster(command: Command, session: &mut Session) -> Result<Exit
         Command::Cluster(args) => cluster::run(args.command, session).await,
         Command::User(args) => user::run(args.command, session).await,
         Command::Acl(args) => acl::run(args.command, session).await,
+        Command::Audit(args) => audit::run(args, session).await,
         Command::Quota(args) => quota::run(args.command, session).await,
         Command::Fault(args) => fault::run(args.command, session).await,
         Command::Security(args) => security::run(args.command, session).await,

@@ -7,6 +7,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use ottla_admin::units;
 
 use crate::acl::AclArgs;
+use crate::audit::AuditArgs;
 use crate::bench::BenchArgs;
 use crate::cluster::ClusterArgs;
 use crate::config::ConfigArgs;
@@ -145,6 +146,8 @@ pub enum Command {
     User(UserArgs),
     /// Lists, adds and removes ACLs
     Acl(AclArgs),
+    /// Searches the audit trail: changes, denied requests and authentications
+    Audit(AuditArgs),
     /// Lists, sets and deletes quotas of users, client ids and addresses
     Quota(QuotaArgs),
     /// Copies a running Kafka or Ottla cluster into this one: records with their offsets, committed offsets, settings, ACLs and quotas

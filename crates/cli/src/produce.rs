@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
 use crate::arguments::{self, setting};
-use crate::failure::{Denied, UNHEALTHY};
+use crate::failure::UNHEALTHY;
 use crate::output::remark;
 use crate::progress::Progress;
 use crate::session::{SLOW_AFTER, Session, interrupted, stopped};
@@ -182,6 +182,8 @@ struct Deliveries {
     reasons: Vec<String>,
     /// The reason to print if a leader refuses the user.
     denied: String,
+    /// That refusal, until the principals that the leader tried have been printed.
+    denial: Option<Error>,
     pending: VecDeque<Delivery>,
     /// Whether the first record that fails ends the work.
     is_all_or_none: bool,
@@ -249,8 +251,10 @@ pub async fn run(mut args: ProduceArgs, session: &mut Session) -> Result<ExitCod
     if is_read.is_ok() || deliveries.sent > 0 {
         report(&deliveries.row(&args.topic), &deliveries.sentence(&args.topic), session);
     }
-    if !is_read.map_err(|error| name_right(error, session))? {
-        return Ok(interrupted("the input was not read to its end"));
+    match is_read {
+        Ok(true) => {}
+        Ok(false) => return Ok(interrupted("the input was not read to its end")),
+        Err(error) => return Err(name_right(error, session).await),
     }
     if !is_complete {
         return Ok(interrupted(&format!("{} records are not acknowledged", deliveries.unknown)));
@@ -263,12 +267,12 @@ fn records(count: u64) -> String {
 }
 
 /// Names the rights that are missing, if the cluster does not even describe the topic.
-fn name_right(error: anyhow::Error, session: &Session) -> anyhow::Error {
+async fn name_right(error: anyhow::Error, session: &Session) -> anyhow::Error {
     match error.downcast_ref() {
-        Some(Error::Topic { topic, code: ErrorCode::TopicAuthorizationFailed, .. }) => {
+        Some(cause @ Error::Topic { topic, code: ErrorCode::TopicAuthorizationFailed, .. }) => {
             let lacks = session.lacks_write(topic);
-            Denied(format!("{lacks}; or the topic does not exist and the Create permission is missing"))
-                .into()
+            let text = format!("{lacks}; or the topic does not exist and the Create permission is missing");
+            session.denied(text, cause).await
         }
         _ => error,
     }
@@ -461,6 +465,12 @@ impl Deliveries {
             self.pending.pop_front();
             self.add_result(result, verbose, session);
         }
+        if let Some(denial) = &self.denial {
+            if let Some(tried) = session.tried_principals(denial).await {
+                remark(&format!("  {tried}"));
+            }
+            self.denial = None;
+        }
     }
 
     /// Waits for all acknowledgements, or until `stop` and a moment longer. Returns false if some are still missing.
@@ -468,7 +478,11 @@ impl Deliveries {
         let settled = async {
             if timeout(SLOW_AFTER, self.wait_for_acks(0, verbose, session)).await.is_err() {
                 let count = self.pending.len();
-                remark(&format!("{count} records are not acknowledged yet; press Ctrl-C to stop waiting"));
+                if count > 0 {
+                    remark(&format!(
+                        "{count} records are not acknowledged yet; press Ctrl-C to stop waiting"
+                    ));
+                }
                 self.wait_for_acks(0, verbose, session).await;
             }
         };
@@ -520,6 +534,9 @@ impl Deliveries {
             };
             if !self.reasons.contains(&reason) {
                 remark(&format!("ottla: {reason}"));
+                if reason == self.denied {
+                    self.denial = Some(error.clone());
+                }
                 self.reasons.push(reason);
             }
         }

@@ -36,11 +36,14 @@ pub async fn run(command: SecurityCommand, session: &mut Session) -> Result<Exit
     let SecurityCommand::Check = command;
     let admin = session.admin();
     let mut found: Vec<Finding> = Vec::new();
+    let mut may_have_groups = false;
     for broker in admin.describe_cluster().await?.brokers {
-        found.extend(findings::of_broker(broker.id, &settings_of(broker.id, &admin).await?));
+        let settings = settings_of(broker.id, &admin).await?;
+        may_have_groups |= findings::may_have_groups(&settings);
+        found.extend(findings::of_broker(broker.id, &settings));
     }
     match admin.list_acls(&AclFilter::all()).await {
-        Ok(acls) => found.extend(findings::of_acls(&acls)),
+        Ok(acls) => found.extend(findings::of_acls(&acls, may_have_groups)),
         // That there is no access control has already been reported, for each broker.
         Err(Error::Unsupported { .. }) => {}
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {}

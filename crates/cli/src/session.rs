@@ -6,13 +6,15 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use ottla_admin::error::PlanError;
+use ottla_admin::refusals;
 use ottla_admin::schemas::{Registry, Remote};
-use ottla_client_sdk::{Acks, Admin, Client, ClientOptions, ErrorCode, Producer, ProducerOptions};
+use ottla_client_sdk::{Acks, Admin, Client, ClientOptions, Error, ErrorCode, Producer, ProducerOptions};
 use ottla_protocol::text::printable;
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::failure::{Denied, Failures, grant};
+use crate::failure::{Denied, Failures, REFUSED, exit_code, grant};
 use crate::output::{OutputWriter, remark};
 use crate::platform;
 use crate::registry::RegistrySettings;
@@ -89,10 +91,40 @@ impl Session {
     /// # Errors
     /// [`Denied`] where the cluster gives no producer id: it does so to everybody who may write to any topic.
     pub async fn start_producer(&self, options: ProducerOptions, topic: &str) -> Result<Producer> {
-        options.start().await.map_err(|error| match error.code() {
-            Some(ErrorCode::ClusterAuthorizationFailed) => Denied(self.lacks_write(topic)).into(),
-            _ => error.into(),
-        })
+        match options.start().await {
+            Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+                Err(self.denied(self.lacks_write(topic), &error).await)
+            }
+            started => Ok(started?),
+        }
+    }
+
+    /// Adds the broker's reason to an error, if it is a refusal that has just occurred.
+    pub async fn add_reason(&self, error: &mut anyhow::Error) {
+        if exit_code(error) != REFUSED {
+            return;
+        }
+        if let Some(PlanError::Client(error)) = error.downcast_mut() {
+            self.add_reason_to(error).await;
+        } else if let Some(error) = error.downcast_mut() {
+            self.add_reason_to(error).await;
+        }
+    }
+
+    async fn add_reason_to(&self, error: &mut Error) -> Option<String> {
+        refusals::add_reason(&self.admin(), "ottla-cli", self.options.user(), error).await
+    }
+
+    /// Names the principals that the broker tried before it returned this authorization error.
+    pub async fn tried_principals(&self, error: &Error) -> Option<String> {
+        let reason = self.add_reason_to(&mut error.clone()).await?;
+        Some(format!("the broker tried {}", reason.split_once("; tried ")?.1))
+    }
+
+    /// Replaces an authorization error by a better `text`, followed by the principals that were tried.
+    pub async fn denied(&self, text: String, error: &Error) -> anyhow::Error {
+        let tried = self.tried_principals(error).await.map(|tried| format!(" ({tried})"));
+        Denied(text + &tried.unwrap_or_default()).into()
     }
 
     /// Says that the user may not write to a topic, and what mends that.

@@ -1,5 +1,6 @@
-//! Who may do what, and how much: users, rights and quotas.
+//! Who may do what, and how much: users, ACLs and quotas; and who has done what.
 
+mod audit;
 mod quotas;
 mod rights;
 mod users;
@@ -19,6 +20,7 @@ pub(crate) fn routes() -> Router {
         .route("/rights/delete", post(rights::delete))
         .route("/quotas", get(quotas::list).post(quotas::set))
         .route("/quotas/delete", post(quotas::delete))
+        .route("/audit", get(audit::list))
 }
 
 /// A form that folds open.

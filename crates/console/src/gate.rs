@@ -24,6 +24,7 @@ use crate::sessions::{Session, Sessions, is_same_secret, lock};
 use crate::visit::{Fields, Visit};
 use crate::{Admission, Console, legible, login, refusal};
 
+pub(crate) const CLIENT_ID: &str = "ottla-console";
 /// Room for a record of 1 MiB of which every byte is escaped.
 pub(crate) const BODY_BYTES_MAX: usize = 4 << 20;
 const LOGIN_BYTES_MAX: usize = 128 << 10;
@@ -49,7 +50,7 @@ pub(crate) struct Gate {
 impl Gate {
     pub(crate) fn new(mut console: Console, pages: Router) -> Gate {
         console.client =
-            console.client.client_id("ottla-console").call_max(CALL_MAX).unknown_topic_max(UNKNOWN_TOPIC_MAX);
+            console.client.client_id(CLIENT_ID).call_max(CALL_MAX).unknown_topic_max(UNKNOWN_TOPIC_MAX);
         let pages = pages
             .fallback(async || Failure::not_found("This page does not exist."))
             .method_not_allowed_fallback(async || {
@@ -203,14 +204,13 @@ impl Gate {
             session,
             refusal: None,
         };
-        let sent = changes.then(|| visit.clone());
-        let mut response = self.page(head.method, visit).await?;
-        if let (Some(sent), Some(failure)) = (sent, response.extensions_mut().remove::<Failure>())
-            && let Some(form) = self.form_again(sent, &failure).await
-        {
+        let mut response = self.page(head.method, visit.clone()).await?;
+        let Some(failure) = response.extensions_mut().remove::<Failure>() else { return Ok(response) };
+        let failure = failure.with_reason(&visit).await;
+        if changes && let Some(form) = self.form_again(visit, &failure).await {
             return Ok(form);
         }
-        Ok(response)
+        Err(failure)
     }
 
     async fn page(&self, method: Method, visit: Visit) -> Result<Response, Failure> {

@@ -5,6 +5,7 @@ use maud::{Markup, Render, html};
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Icon {
     Alert,
+    Audit,
     Brokers,
     Check,
     Clients,
@@ -30,6 +31,7 @@ impl Render for Icon {
     fn render(&self) -> Markup {
         let path = match self {
             Icon::Alert => "M8 2l6.5 11.5h-13zM8 6.5v3M8 11.5v.01",
+            Icon::Audit => "M3.25 1.75h9.5v12.5h-9.5zM5.75 5h4.5M5.75 8h4.5M5.75 11h2.5",
             Icon::Brokers => "M2.25 2.5h11.5v4.5h-11.5zM2.25 9h11.5v4.5h-11.5zM4.75 4.75v.01M4.75 11.25v.01",
             Icon::Check => "M8 1.75a6.25 6.25 0 1 0 .01 0M5.3 8.2l1.9 1.9 3.5-4",
             Icon::Clients => "M3 3.25h10v7h-10zM1.5 12.75h13",

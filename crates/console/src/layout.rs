@@ -30,7 +30,7 @@ static ASSETS_HASH: LazyLock<u64> = LazyLock::new(|| {
     hasher.finish()
 });
 
-const NAVIGATION: [(Section, &str, &str, Icon); 11] = [
+const NAVIGATION: [(Section, &str, &str, Icon); 12] = [
     (Section::Overview, "Overview", "/", Icon::Overview),
     (Section::Brokers, "Brokers", "/brokers", Icon::Brokers),
     (Section::Topics, "Topics", "/topics", Icon::Topics),
@@ -42,6 +42,7 @@ const NAVIGATION: [(Section, &str, &str, Icon); 11] = [
     (Section::Users, "Users", "/users", Icon::User),
     (Section::Rights, "ACLs", "/rights", Icon::Rights),
     (Section::Quotas, "Quotas", "/quotas", Icon::Quotas),
+    (Section::Audit, "Audit trail", "/audit", Icon::Audit),
 ];
 
 pub(crate) fn asset(path: &str) -> Option<Response> {

@@ -7,10 +7,12 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 use ottla_admin::error::PlanError;
+use ottla_admin::refusals;
 use ottla_admin::schemas::RegistryError;
 use ottla_admin::units::count_text;
 use ottla_client_sdk::{Error, ErrorCode};
 
+use crate::gate::CLIENT_ID;
 use crate::guard::Rejection;
 use crate::icons::Icon;
 use crate::visit::Visit;
@@ -31,6 +33,7 @@ pub(crate) enum Section {
     Users,
     Rights,
     Quotas,
+    Audit,
 }
 
 /// A page without its layout, which the gate adds.
@@ -102,17 +105,19 @@ pub(crate) struct Failure {
     status: StatusCode,
     title: &'static str,
     text: String,
+    /// The cluster's error, if a permission is missing.
+    denial: Option<Box<Error>>,
 }
 
 impl From<Rejection> for Failure {
     fn from(Rejection { status, title, text }: Rejection) -> Failure {
-        Failure { status, title, text }
+        Failure::new(status, title, text)
     }
 }
 
 impl Failure {
     pub(crate) fn new(status: StatusCode, title: &'static str, text: impl Into<String>) -> Failure {
-        Failure { status, title, text: text.into() }
+        Failure { status, title, text: text.into(), denial: None }
     }
 
     pub(crate) fn bad_request(text: impl Into<String>) -> Failure {
@@ -129,6 +134,15 @@ impl Failure {
 
     pub(crate) fn status(&self) -> StatusCode {
         self.status
+    }
+
+    /// If a permission is missing, asks the brokers which one, and which principals they tried.
+    pub(crate) async fn with_reason(mut self, visit: &Visit) -> Failure {
+        if let Some(mut error) = self.denial.take() {
+            refusals::add_reason(&visit.admin(), CLIENT_ID, visit.session.options.user(), &mut error).await;
+            self.text = error.to_string();
+        }
+        self
     }
 
     /// For a page whose other parts work.
@@ -173,7 +187,9 @@ impl From<Error> for Failure {
             (Error::Login { .. } | Error::Token { .. }, _) => {
                 Failure::new(StatusCode::UNAUTHORIZED, "Authentication failed", text)
             }
-            (_, Some(code)) if code.name().ends_with("_AUTHORIZATION_FAILED") => Failure::forbidden(text),
+            (_, Some(code)) if refusals::is_denial(code) => {
+                Failure { denial: Some(Box::new(error)), ..Failure::forbidden(text) }
+            }
             (_, Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::GroupIdNotFound)) => {
                 Failure::not_found(text)
             }

@@ -63,7 +63,7 @@ pub(crate) async fn cards(visit: &Visit, owner: Owner<'_>) -> Markup {
             entries.sort_by_key(|entry| (!entry.is_set_here, entry.is_default, entry.key.clone()));
             html! { (change_card(visit, owner, &entries)) (list(visit, owner, entries)) }
         }
-        Err(error) => page::error(&error),
+        Err(error) => visit.error(&error).await,
     }
 }
 

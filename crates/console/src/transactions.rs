@@ -11,7 +11,7 @@ use ottla_client_sdk::{DescribedTransaction, Error, ListedTransaction};
 
 use crate::format;
 use crate::listing::Listing;
-use crate::page::{self, Page, Section, Tone};
+use crate::page::{self, Failure, Page, Section, Tone};
 use crate::table::Table;
 use crate::visit::Visit;
 
@@ -35,7 +35,7 @@ pub(crate) fn routes() -> Router {
 }
 
 async fn list(visit: Visit) -> Page {
-    let body = load(&visit).await.unwrap_or_else(|error| page::error(&error));
+    let body = visit.or_notice(load(&visit).await.map_err(Failure::from)).await;
     Page::new(Section::Transactions, "Transactions", body).subtitle(
         html! { "Open transactions block consumers that use read_committed. The oldest is listed first." },
     )

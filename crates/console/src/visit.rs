@@ -7,7 +7,7 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use ottla_admin::schemas::{Decoder, Registry};
-use ottla_client_sdk::{Admin, Client};
+use ottla_client_sdk::{Admin, Client, Error};
 
 use crate::page::Failure;
 use crate::refusal::{PAGE_FIELD, Refusal};
@@ -90,6 +90,19 @@ impl FromRequestParts<()> for Visit {
 impl Visit {
     pub(crate) fn admin(&self) -> Admin {
         self.client.admin()
+    }
+
+    /// The notice for an error, with the brokers' reason if a permission is missing.
+    pub(crate) async fn error(&self, error: &Error) -> Markup {
+        self.or_notice(Err(error.clone().into())).await
+    }
+
+    /// A part of a page, or the notice of why it cannot be shown.
+    pub(crate) async fn or_notice(&self, part: Result<Markup, Failure>) -> Markup {
+        match part {
+            Ok(part) => part,
+            Err(failure) => failure.with_reason(self).await.notice(),
+        }
     }
 
     pub(crate) fn link(&self, path: &str, query: &[(&str, &str)]) -> String {

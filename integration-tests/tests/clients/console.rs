@@ -45,6 +45,7 @@ fn the_console_works_in_a_browser() {
             .set("listener.name.sasl_plaintext.plain.sasl.jaas.config", USERS)
             .set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
             .set("super.users", "User:admin")
+            .set("ottla.audit.topic.enable", true)
             .set("ottla.console.listener", "SASL_PLAINTEXT"),
     );
     let (_command, command_console) = serve(&open, &[]);

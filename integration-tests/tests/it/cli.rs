@@ -1,5 +1,6 @@
 //! The command `ottla` with a real broker, used as people and scripts use it.
 
+mod audit;
 mod cluster;
 mod consume;
 mod failover;

@@ -46,7 +46,7 @@ pub(super) async fn run(args: &ProduceArgs, options: ProducerOptions, session: &
     let starting = async { Ok(options.transactional(&id).transaction_max(timeout).start().await?) };
     let mut producer = match unless_stopped(stop.as_mut(), starting).await {
         Ok(producer) => producer,
-        Err(failure) => return tell(Err(failure), args, &id, &deliveries, session),
+        Err(failure) => return tell(Err(failure), args, &id, &deliveries, session).await,
     };
     let transaction = producer.begin();
     let began = Instant::now();
@@ -67,7 +67,7 @@ pub(super) async fn run(args: &ProduceArgs, options: ProducerOptions, session: &
     let is_late = began.elapsed() >= timeout
         && matches!(&outcome, Err(Failure::Error(error)) if error.downcast_ref::<Error>().is_some());
     // Before the abort, which may have to wait for the cluster: what is never committed is never read.
-    let code = tell(outcome, args, &id, &deliveries, session);
+    let code = tell(outcome, args, &id, &deliveries, session).await;
     if is_late {
         let timeout = duration_text(u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX));
         remark(&format!(
@@ -156,7 +156,7 @@ fn cause(error: Error) -> Error {
 }
 
 /// Reports the outcome, and returns its exit code.
-fn tell(
+async fn tell(
     outcome: Result<(), Failure>,
     args: &ProduceArgs,
     id: &str,
@@ -171,7 +171,8 @@ fn tell(
             (count, 0, "committed", format!("{} to {topic}, committed", super::records(count))),
         ),
         Err(Failure::Interrupted) => (interrupted("the transaction is aborted"), nothing()),
-        Err(Failure::Error(error)) => {
+        Err(Failure::Error(mut error)) => {
+            session.add_reason(&mut error).await;
             failure::tell(&error);
             (ExitCode::from(failure::exit_code(&error)), nothing())
         }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use ottla_admin::audit;
 use ottla_client_sdk::{Acl, Permission};
 use ottla_protocol::acl::Hosts;
 use ottla_protocol::settings::protections;
@@ -76,6 +77,13 @@ pub fn of_broker(id: i32, settings: &Settings) -> Vec<Finding> {
         let what =
             "any user with the Alter permission on the cluster can inject faults (ottla.faults.enable)";
         say(severity, format!("broker {id}"), what, "outside of tests, remove ottla.faults.enable");
+    }
+    // Kafka and older releases do not have the setting.
+    if value(settings, audit::SETTING).trim().eq_ignore_ascii_case("false")
+        && !value(settings, "authorizer.class.name").is_empty()
+    {
+        let what = "audit events are only in the broker's log, where `ottla audit` cannot search them";
+        say(Severity::Note, format!("broker {id}"), what, &format!("set {}=true", audit::SETTING));
     }
     if believes_any_host(settings) {
         let what = "anyone with a certificate from the same CA can impersonate a node";
@@ -226,8 +234,22 @@ fn believes_any_host(settings: &Settings) -> bool {
     })
 }
 
-/// Entries that allow something to everybody, and entries whose host matches nobody.
-pub fn of_acls(acls: &[Acl]) -> Vec<Finding> {
+/// Whether clients of this broker can have `Group:` principals. On Kafka, a plugin may provide them.
+pub fn may_have_groups(settings: &Settings) -> bool {
+    let has_groups = |name: &str| {
+        let mechanisms = of_listener_or_all(settings, name, "sasl.enabled.mechanisms").unwrap_or_default();
+        let claim = of_listener_or_all(settings, name, &format!("oauthbearer.{GROUPS_CLAIM}"))
+            .or_else(|| of_listener_or_all(settings, name, GROUPS_CLAIM));
+        protocol_of(settings, name).starts_with("SASL")
+            && mechanisms.split(',').any(|mechanism| mechanism.trim().eq_ignore_ascii_case("OAUTHBEARER"))
+            && claim.is_some_and(|claim| !claim.trim().is_empty())
+    };
+    let mut names = items(settings, "listeners").filter_map(|text| Some(text.split_once("://")?.0));
+    !settings.contains_key(HTTP) || names.any(has_groups)
+}
+
+/// Entries that allow something to everybody, and entries whose host or group matches nobody.
+pub fn of_acls(acls: &[Acl], may_have_groups: bool) -> Vec<Finding> {
     let finding = |acl: &Acl| {
         let allows = acl.permission == Permission::Allow;
         let is_for_all = ["User:*", "User:ANONYMOUS"].contains(&acl.principal.as_str());
@@ -242,6 +264,16 @@ pub fn of_acls(acls: &[Acl]) -> Vec<Finding> {
                 acl.to_string(),
                 "remove it (`ottla acl remove`), and allow only those who need it",
             ),
+            Some(_) if acl.principal.starts_with("Group:") && !may_have_groups => (
+                Severity::Note,
+                format!("{acl}: no listener assigns groups, so this matches no client"),
+                "set ottla.oauthbearer.groups.claim.name for an OAUTHBEARER listener, or remove the ACL",
+            ),
+            Some(_) if acl.principal == "Group:*" => (
+                Severity::Note,
+                format!("{acl}: * is not a wildcard in a group name"),
+                "remove it (`ottla acl remove`), and add it for User:* or for each group",
+            ),
             Some(_) => return None,
         };
         Some(Finding { severity, place: "access control".to_owned(), what, advice: advice.to_owned() })
@@ -251,6 +283,7 @@ pub fn of_acls(acls: &[Acl]) -> Vec<Finding> {
 
 /// Only Ottla's brokers have this key.
 const HTTP: &str = "ottla.http.listener";
+const GROUPS_CLAIM: &str = "ottla.oauthbearer.groups.claim.name";
 const CONTROLLERS: &str = "controller.listener.names";
 const HOST_CHECK: &str = "ssl.endpoint.identification.algorithm";
 
@@ -399,6 +432,30 @@ mod tests {
     }
 
     #[test]
+    fn groups_require_a_listener_with_both_oauth_and_the_claim() {
+        for (prefix, expected) in [
+            ("", true),
+            ("listener.name.sasl_ssl.", true),
+            ("listener.name.sasl_ssl.oauthbearer.", true),
+            ("listener.name.sasl_plaintext.", false),
+            ("listener.name.ssl.", false),
+        ] {
+            let settings = [
+                (HTTP, ""),
+                ("listeners", "SSL://:1,SASL_SSL://:2,SASL_PLAINTEXT://:3"),
+                ("sasl.enabled.mechanisms", "PLAIN, OAUTHBEARER"),
+                ("listener.name.sasl_plaintext.sasl.enabled.mechanisms", "PLAIN"),
+                (&format!("{prefix}{GROUPS_CLAIM}"), "groups"),
+            ];
+            let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+            assert_eq!(may_have_groups(&settings), expected, "{prefix}");
+        }
+        let acls = ["Group:ops", "Group:*", "User:Group:ops"]
+            .map(|who| Acl::deny(who, Operation::Read, ResourceType::Topic, "t"));
+        assert_eq!([false, true].map(|has_groups| of_acls(&acls, has_groups).len()), [2, 1]);
+    }
+
+    #[test]
     fn oauth_without_tls_is_open() {
         let settings = [
             ("listeners", "SASL_PLAINTEXT://db1:9093,SASL_SSL://:9094"),
@@ -480,7 +537,7 @@ mod tests {
             Acl::deny("User:*", Operation::Write, ResourceType::Topic, "t"),
             Acl::allow("User:alice", Operation::All, ResourceType::Cluster, ""),
         ];
-        let texts: Vec<String> = of_acls(&acls).into_iter().map(|one| one.what).collect();
+        let texts: Vec<String> = of_acls(&acls, false).into_iter().map(|one| one.what).collect();
         assert_eq!(texts, ["User:* may WRITE topic t"]);
     }
 
@@ -488,7 +545,8 @@ mod tests {
     fn hosts_that_are_everybody_or_nobody_are_found() {
         let allow = |host| Acl::allow("User:*", Operation::Read, ResourceType::Topic, "t").from_host(host);
         let deny = |host| Acl::deny("User:eve", Operation::Read, ResourceType::Topic, "t").from_host(host);
-        let found = |acl| of_acls(&[acl]).pop().map(|one| (one.severity, one.what.ends_with("no client")));
+        let found =
+            |acl| of_acls(&[acl], false).pop().map(|one| (one.severity, one.what.ends_with("no client")));
         assert_eq!(found(allow("0.0.0.0/0")), Some((Severity::Weak, false)));
         assert_eq!(found(allow("::/0")), Some((Severity::Weak, false)));
         assert_eq!(found(allow("db1")), Some((Severity::Note, true)));

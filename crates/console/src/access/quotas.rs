@@ -23,7 +23,7 @@ const PARTS: [(&str, &str, &str); 3] = [
 pub(super) async fn list(visit: Visit) -> Page {
     let body = match visit.admin().list_quotas(&QuotaEntity::default()).await {
         Ok(quotas) => table(&visit, &quotas),
-        Err(error) => page::error(&error),
+        Err(error) => visit.error(&error).await,
     };
     Page::new(Section::Quotas, "Quotas", body)
         .subtitle(html! { "Each broker throttles clients that exceed these rates." })

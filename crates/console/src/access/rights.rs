@@ -18,10 +18,10 @@ pub(super) async fn list(visit: Visit) -> Page {
                 "All clients have full access. To enable ACLs, set authorizer.class.name on the brokers.";
             page::card("", page::empty("This cluster has no authorizer", hint))
         }
-        Err(error) => page::error(&error),
+        Err(error) => visit.error(&error).await,
     };
     Page::new(Section::Rights, "ACLs", body)
-        .subtitle(html! { "Access control lists. A DENY entry takes precedence over all ALLOW entries." })
+        .subtitle(html! { "Access control lists. Entries for Group:NAME apply to users whose OAuth token names that group. A DENY entry takes precedence over all ALLOW entries." })
 }
 
 /// An entry as the fields of a form.
@@ -78,7 +78,7 @@ fn table(visit: &Visit, acls: &[Acl]) -> Markup {
     let operations = Operation::ALL.iter().filter(|one| **one != Operation::All).chain(&[Operation::All]);
     let typed = visit.typed("/rights");
     let fields = html! {
-        (text_field(typed, "Principal", "principal", "User:alice", true))
+        (text_field(typed, "Principal", "principal", "User:alice or Group:ops", true))
         (select_field(typed, "Permission", "permission", &mut Permission::ALL.iter().rev().map(|one| one.name())))
         (select_field(typed, "Operation", "operation", &mut operations.map(|one| one.name())))
         (select_field(typed, "Resource type", "resource_type", &mut ResourceType::ALL.iter().map(|one| one.name())))

@@ -15,7 +15,7 @@ const NO_PASSWORDS: &str = "The console does not accept passwords over an unencr
 pub(super) async fn list(visit: Visit) -> Page {
     let body = match visit.admin().list_users().await {
         Ok(users) => table(&visit, &users),
-        Err(error) => page::error(&error),
+        Err(error) => visit.error(&error).await,
     };
     Page::new(Section::Users, "Users", body)
         .subtitle(html! { "Users with SCRAM credentials. Users that authenticate with PLAIN, OAuth or a certificate are not stored in the cluster." })

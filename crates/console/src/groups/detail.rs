@@ -77,7 +77,7 @@ async fn details(visit: &Visit, id: &str, described: Result<&Why, &Error>) -> Ma
         // Its offsets may be all that is unknown.
         Err(error) => {
             let group = briefly(PATIENCE, visit.admin().describe_group(id)).await;
-            return html! { (page::error(error)) @if let Some(group) = group { (members(visit, &group)) } };
+            return html! { (visit.error(error).await) @if let Some(group) = group { (members(visit, &group)) } };
         }
     };
     let group = &why.group;

@@ -100,7 +100,7 @@ pub(super) async fn preview(visit: Visit) -> Result<Page, Failure> {
     let body = html! {
         @if let Err(refusal) = reset::refuse_members(&group) { (page::notice(Tone::Warn, html! { (refusal.to_string()) ", then reload this page" })) }
         (page::card("", form))
-        (plan.unwrap_or_else(|failure| failure.notice()))
+        (visit.or_notice(plan).await)
     };
     Ok(Page::new(Section::Groups, "Reset offsets", body)
         .subtitle(html! { "Nothing changes until you confirm the preview." })

@@ -65,14 +65,14 @@ struct Preview {
 
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let topic = visit.admin().describe_topic(visit.query.required("topic")?).await?;
-    let records = records(&visit, &topic).await.unwrap_or_else(|failure| failure.notice());
+    let records = visit.or_notice(records(&visit, &topic).await).await;
     let body = html! { (filters(&visit, &topic, false)) (records) };
     Ok(frame(&visit, &topic, Tab::Records, body).await)
 }
 
 pub(super) async fn tail(visit: Visit) -> Result<Page, Failure> {
     let topic = visit.admin().describe_topic(visit.query.required("topic")?).await?;
-    let live = live(&visit, &topic).await.unwrap_or_else(|failure| failure.notice());
+    let live = visit.or_notice(live(&visit, &topic).await).await;
     let body = html! { (filters(&visit, &topic, true)) (live) };
     Ok(frame(&visit, &topic, Tab::Tail, body).await)
 }
@@ -113,7 +113,7 @@ async fn records(visit: &Visit, topic: &Topic) -> Result<Markup, Failure> {
     let (ranges, direction) = selection.ranges().await?;
     let mut reading = read(visit, &selection, ranges, direction).await;
     if let Some(error) = reading.error.as_ref().filter(|_| reading.rows.is_empty()) {
-        return Ok(page::error(error));
+        return Ok(visit.error(error).await);
     }
     let is_search = selection.is_search();
     let table = Table::new(visit, COLUMNS);

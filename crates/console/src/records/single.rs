@@ -32,7 +32,7 @@ const HEADER_BYTES_MAX: usize = 4 << 10;
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let topic = visit.query.required("topic")?;
     // Somebody who may only write comes here after sending a record.
-    let body = details(&visit).await.unwrap_or_else(|failure| failure.notice());
+    let body = visit.or_notice(details(&visit).await).await;
     let (partition, offset) = (visit.query.text("partition"), visit.query.text("offset"));
     let onward = [("topic", topic), ("partition", partition), ("from", "offset"), ("at", offset)];
     Ok(Page::new(Section::Topics, format!("Offset {offset} of partition {partition}"), body)

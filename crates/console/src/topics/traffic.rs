@@ -7,8 +7,8 @@ use ottla_admin::history::{History, Kind, Measure, Query, Subject};
 use ottla_client_sdk::{Admin, Error, Topic};
 
 use crate::curves::{self, Curves};
+use crate::format;
 use crate::visit::Visit;
-use crate::{format, page};
 
 /// What the rates in the list are averages of.
 const WINDOW: Duration = Duration::from_secs(60);
@@ -21,7 +21,7 @@ pub(super) async fn charts(visit: &Visit, topic: &Topic) -> Option<Markup> {
             let curves = Curves::of(&history, |_| true);
             html! { (curves::ranges(visit)) div.grid { (curves.traffic()) } (curves.note()) }
         }
-        Err(error) => page::error(&error),
+        Err(error) => visit.error(&error).await,
     })
 }
 

@@ -183,6 +183,7 @@ impl CertificateBroker {
             .set("listener.name.words.plain.sasl.jaas.config", PLAIN_USERS)
             .set("authorizer.class.name", rights)
             .set("super.users", "User:client")
+            .set("ottla.audit.topic.enable", true)
             .start();
         CertificateBroker { files, _broker: broker, address: format!("localhost:{certified}") }
     }

@@ -1,0 +1,217 @@
+//! Searches the audit topic, for `ottla audit` and the console.
+//!
+//! The topic is only roughly in order of time, because brokers queue events while it is unavailable. A lookup by timestamp therefore
+//! tells where a time range begins, but not where it ends: late events, and reports of lost ones, can be anywhere after that.
+
+mod event;
+mod selection;
+
+use std::ops::Range;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join_all};
+use ottla_client_sdk::internals::SingleFetcher;
+use ottla_client_sdk::{Admin, Client, Error, ErrorCode, Isolation, Position, Resource, TopicPartition};
+use serde::Serialize;
+use tokio::task::coop::consume_budget;
+use tokio::time::{Instant, timeout};
+
+pub use self::event::{Event, KINDS};
+pub use self::selection::Query;
+use self::selection::Selection;
+use crate::lookups::{PATIENCE, briefly};
+
+pub const TOPIC: &str = "__ottla_audit";
+/// The broker setting that turns the topic on.
+pub const SETTING: &str = "ottla.audit.topic.enable";
+/// The log is read backwards in windows that grow up to this many offsets.
+const WINDOW_OFFSETS_MAX: usize = 4096;
+const FETCH_BYTES_MAX: usize = 512 << 10;
+/// How long fetches may return nothing, as they do under a quota.
+const STALL_MAX: Duration = Duration::from_secs(60);
+
+/// The result of a search.
+pub struct Trail {
+    /// The oldest first.
+    pub events: Vec<Event>,
+    /// If the limit has cut off older events, the [`Query::before`] that selects them.
+    pub older: Option<(i64, String)>,
+    /// All other reasons why matching events may be missing.
+    pub gaps: Vec<Gap>,
+}
+
+/// A reason why a result is incomplete.
+#[derive(Serialize)]
+pub struct Gap {
+    /// For programs; it does not change.
+    pub cause: &'static str,
+    pub text: String,
+}
+
+/// Finds the newest events that match. After `time_max`, it returns what it has found, with a gap.
+///
+/// # Errors
+/// The topic does not exist, may not be read, or is unavailable. See [`explain`].
+pub fn search<'a>(
+    client: &'a Client,
+    query: &'a Query,
+    time_max: Option<Duration>,
+) -> BoxFuture<'a, Result<Trail, Error>> {
+    Box::pin(async move {
+        let admin = client.admin();
+        let topic = admin.describe_topic(TOPIC).await?;
+        let mut reader = Reader {
+            admin: &admin,
+            fetcher: SingleFetcher::new(client, Isolation::Uncommitted),
+            partition: TopicPartition::new(TOPIC, 0),
+            selection: Selection::new(query),
+        };
+        let log = reader.offset(Position::Beginning).await?..reader.offset(Position::End).await?;
+        let scan = timeout(time_max.unwrap_or(Duration::MAX), reader.scan(log, query));
+        let (scanned, disabled) = tokio::join!(scan, disabled_brokers(&admin));
+        let mut trail = reader.selection.finish();
+        let mut add = |cause, text| trail.gaps.push(Gap { cause, text });
+        match scanned {
+            Ok(scanned) => scanned?,
+            Err(_elapsed) => {
+                add(
+                    "timeout",
+                    "the search reached its time limit; `ottla audit` has no such limit".to_owned(),
+                );
+            }
+        }
+        if !disabled.is_empty() {
+            let brokers = disabled.join(", ");
+            add(
+                "disabled",
+                format!("new events of {brokers} are not recorded, because {SETTING} is not true there"),
+            );
+        }
+        if !topic.is_internal {
+            add(
+                "unprotected",
+                format!("{TOPIC} is an ordinary topic on this cluster, so clients may have changed it"),
+            );
+        }
+        Ok(trail)
+    })
+}
+
+/// What an error of [`search`] means for the user.
+pub fn explain(error: &Error) -> String {
+    match error.code() {
+        Some(ErrorCode::UnknownTopicOrPartition) => format!(
+            "the audit topic {TOPIC} does not exist: Ottla brokers create it when they run with {SETTING}=true"
+        ),
+        Some(ErrorCode::TopicAuthorizationFailed) => {
+            format!("reading the audit trail requires the Read permission on topic {TOPIC}")
+        }
+        _ => "the audit topic is unavailable (each node also writes its events to its own log)".to_owned(),
+    }
+}
+
+/// The online brokers that are known not to write to the topic. Finding them requires DescribeConfigs on the cluster.
+async fn disabled_brokers(admin: &Admin) -> Vec<String> {
+    let brokers = briefly(PATIENCE, admin.describe_cluster()).await.map(|it| it.brokers).unwrap_or_default();
+    let lookups = brokers.iter().map(|broker| async move {
+        let settings = briefly(PATIENCE, admin.describe_configs(&Resource::Broker(broker.id))).await?;
+        let value = settings.into_iter().find(|entry| entry.key == SETTING).and_then(|entry| entry.value);
+        let is_enabled = value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+        (!is_enabled).then(|| format!("broker {}", broker.id))
+    });
+    join_all(lookups).await.into_iter().flatten().collect()
+}
+
+struct Reader<'a> {
+    admin: &'a Admin,
+    fetcher: SingleFetcher,
+    partition: TopicPartition,
+    selection: Selection<'a>,
+}
+
+impl Reader<'_> {
+    /// Reads the likeliest offsets first, so that a search that is cancelled has a useful result.
+    async fn scan(&mut self, log: Range<i64>, query: &Query) -> Result<(), Error> {
+        let mut start = match query.since_ms {
+            Some(ms) => self.offset_at(ms).await?,
+            None => log.start,
+        };
+        let first_later = match query.newest_ms() {
+            Some(ms) => self.offset_at(ms.saturating_add(1)).await?.min(log.end),
+            None => log.end,
+        };
+        let mut end = first_later;
+        let mut width = query.count_max.unwrap_or(WINDOW_OFFSETS_MAX);
+        while start < end {
+            width = width.saturating_mul(2).clamp(1, WINDOW_OFFSETS_MAX);
+            let window = start.max(end - width as i64)..end;
+            end = window.start;
+            self.read(window).await?;
+            if let Some(ms) = self.selection.cutoff_ms() {
+                start = start.max(self.offset_at(ms).await?);
+            }
+        }
+        self.selection.has_expired |= log.start > 0 && start <= log.start;
+        self.read(first_later..log.end).await
+    }
+
+    async fn read(&mut self, mut offsets: Range<i64>) -> Result<(), Error> {
+        let mut advanced = Instant::now();
+        while !offsets.is_empty() {
+            let before = offsets.start;
+            match self.fetch(&mut offsets).await {
+                Ok(()) => {}
+                Err(Error::Corrupt { .. }) => {
+                    self.selection.add(offsets.start, None);
+                    offsets.start += 1;
+                }
+                // Retention has deleted records meanwhile.
+                Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
+                    let start = self.offset(Position::Beginning).await?;
+                    offsets.start = Some(start).filter(|start| *start > before).ok_or(error)?;
+                    self.selection.has_expired = true;
+                }
+                Err(error) => return Err(error),
+            }
+            if offsets.start > before {
+                advanced = Instant::now();
+            } else if advanced.elapsed() > STALL_MAX {
+                let message = Some("the leader returns no records".to_owned());
+                let last =
+                    Error::Topic { topic: TOPIC.to_owned(), code: ErrorCode::OffsetNotAvailable, message };
+                let what = format!("reading offset {before}");
+                return Err(Error::TimedOut { what, after: STALL_MAX, last: Box::new(last) });
+            }
+        }
+        Ok(())
+    }
+
+    /// Fetches once, and removes what it has read from `offsets`.
+    async fn fetch(&mut self, offsets: &mut Range<i64>) -> Result<(), Error> {
+        let mut fetched = self.fetcher.fetch(&self.partition, offsets.start, FETCH_BYTES_MAX).await?;
+        while offsets.start < offsets.end
+            && let Some((records, next)) = fetched.next_batch()?
+        {
+            for record in records {
+                if offsets.contains(&record.offset()) {
+                    self.selection.add(record.offset(), record.value());
+                }
+                // The thread may be a broker's.
+                consume_budget().await;
+            }
+            offsets.start = offsets.start.max(next);
+        }
+        Ok(())
+    }
+
+    /// All events before this offset are older than `ms`.
+    async fn offset_at(&self, ms: i64) -> Result<i64, Error> {
+        self.offset(Position::Timestamp(ms.max(0))).await
+    }
+
+    async fn offset(&self, position: Position) -> Result<i64, Error> {
+        let found =
+            self.admin.find_offsets(&[(self.partition.clone(), position)], Isolation::Uncommitted).await?;
+        Ok(found.get(&self.partition).expect("a lookup succeeds only with all offsets").offset)
+    }
+}
