@@ -20,6 +20,7 @@ pub use self::event::{Event, KINDS};
 pub use self::selection::Query;
 use self::selection::Selection;
 use crate::lookups::{PATIENCE, briefly};
+use crate::purge::{PROTECTION, setting};
 
 pub const TOPIC: &str = "__ottla_audit";
 /// The broker setting that turns the topic on.
@@ -87,10 +88,11 @@ pub fn search<'a>(
                 format!("new events of {brokers} are not recorded, because {SETTING} is not true there"),
             );
         }
-        if !topic.is_internal {
+        let protection = setting(&admin, TOPIC, PROTECTION).await;
+        if !topic.is_internal || protection.is_some_and(|it| !it.eq_ignore_ascii_case("true")) {
             add(
                 "unprotected",
-                format!("{TOPIC} is an ordinary topic on this cluster, so clients may have changed it"),
+                format!("{TOPIC} is not protected on this cluster, so clients may have changed it"),
             );
         }
         Ok(trail)
