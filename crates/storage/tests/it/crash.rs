@@ -585,9 +585,20 @@ fn a_wrong_base_offset_is_damage_wherever_it_stands() {
                 let hash = files.content_hash();
                 let context =
                     format!("batch {index}, byte {byte}, mask {mask}, compacted: {compact_enabled}");
+                for clean in [false, true].into_iter().filter(|_| index == 2) {
+                    let from = OpenFrom { clean, recovery_point: Offset(6), ..from_checkpoints(&files) };
+                    let opened = Log::open(
+                        &Descriptors::new(files.shared(), 4),
+                        dir(),
+                        config.clone(),
+                        from,
+                        now_ms(),
+                    );
+                    assert!(matches!(opened, Err(LogError::Damaged(_))), "{context}, clean: {clean}");
+                }
                 match open(&files, &config) {
                     Err(LogError::Damaged(_)) => assert_eq!(files.content_hash(), hash, "{context}"),
-                    // A gap, as compaction leaves: the last batch has no neighbour to contradict it.
+                    // A gap, as compaction leaves: neither a neighbour nor a recovery point contradicts it.
                     Ok(log) => {
                         assert!(compact_enabled && index == 2 && log.end_offset() > Offset(6), "{context}")
                     }

@@ -99,6 +99,7 @@ fn damages(path: &Path, current: &[u8], earlier: &[FaultyFiles]) -> Vec<(&'stati
     {
         // The checksum of a batch does not cover its base offset.
         damages.push(("flipped-offset", Damage::Flip(position + BASE_OFFSET_BYTES - 1)));
+        damages.push(("raised-offset", Damage::Flip(position + BASE_OFFSET_BYTES - 2)));
     }
     let oldest = earlier.iter().filter_map(|disk| contents(disk, path)).find(|older| older != current);
     damages.extend(oldest.map(|older| ("older", Damage::Replace(older))));

@@ -387,7 +387,9 @@ fn has_plausible_end(log: &Log, recovery_point: Offset) -> bool {
     let is_unsound =
         |view: SegmentView| matches!(view.check_headers(last, 1, false), Headers::Unsound { .. });
     log.end_offset() == recovery_point
-        || (log.end_offset() > recovery_point && !log.view(last).ok().flatten().is_some_and(is_unsound))
+        || (log.end_offset() > recovery_point
+            && !log.config.compact_enabled
+            && !log.view(last).ok().flatten().is_some_and(is_unsound))
 }
 
 /// The segment that holds the recovery point, or the last. A segment that ends exactly there is read, too: what its closing left to the
@@ -422,7 +424,7 @@ fn scan(
             end_at(&mut log.store, marked, index - 1, torn, recovery_point, on_damage, report)?;
             return sync_scanned(&log.store, first);
         }
-        if let Some(torn) = scan_segment(log, index, shortcut, report)? {
+        if let Some(torn) = scan_segment(log, index, recovery_point, shortcut, report)? {
             is_filler_cut = cut_filler(&log.store, index, &torn, recovery_point)?;
             if !is_filler_cut {
                 end_at(&mut log.store, marked, index, torn, recovery_point, on_damage, report)?;
@@ -515,6 +517,7 @@ struct Torn {
 fn scan_segment(
     log: &mut Log,
     index: usize,
+    recovery_point: Offset,
     shortcut: &mut Shortcut,
     report: &mut RecoveryReport,
 ) -> Result<Option<Torn>, LogError> {
@@ -523,7 +526,15 @@ fn scan_segment(
         report.indexes_rebuilt += 2;
     }
     let dir = log.store.dir.clone();
-    let gaps_below = if log.config.compact_enabled { Offset(i64::MAX) } else { log.store.gaps_below };
+    let (is_compacted, recorded) = (log.config.compact_enabled, log.store.gaps_below);
+    let is_last = index + 1 == log.store.segments.len();
+    // A compacted log may have gaps that are not recorded. But its last batch has no successor to reveal a raised offset, so no such
+    // gap may move a batch beyond the recovery point, at which one has to end.
+    let gaps_below = |expected: Offset, header: &BatchHeader| {
+        let last = header.base_offset.0.saturating_add(header.last_offset_delta.into());
+        let skips_point = is_last && expected < recovery_point && last >= recovery_point.0;
+        if is_compacted && !skips_point { Offset(i64::MAX) } else { recorded }
+    };
     let segment = log.store.segments.at_mut(index);
     let path = segment_path(&dir, segment.base_offset, "log");
     let base_offset = segment.base_offset;
@@ -533,7 +544,7 @@ fn scan_segment(
     let mut scanner = BatchScanner::new(&*file, size_bytes);
     while segment.size_bytes < size_bytes {
         let batch = match scanner.batch_at(segment.size_bytes).map_err(read_error)? {
-            Ok(header) if !continues(segment, &header, gaps_below) => {
+            Ok(header) if !continues(segment, &header, gaps_below(segment.next_offset, &header)) => {
                 Err(format!("found offset {} instead of {}", header.base_offset, segment.next_offset))
             }
             other => other,
