@@ -37,7 +37,7 @@ test-all: ## every tier of tests, on the programs of `make dist`, with a summary
 	scripts/test-all $(TIERS)
 
 test-clients: programs ## tier: librdkafka, Kafka's Java client and tools, Python, Go, kcat, S3, Azurite and a browser; ARGS=WORD selects
-	$(SETUP) librdkafka kcat openssl chromium python java franz nextest seaweedfs azurite
+	$(SETUP) librdkafka kcat kdc openssl chromium python java franz nextest seaweedfs azurite
 	$(TIMED) "real clients" 20 scripts/test-runner clients $(ARGS)
 	$(if $(ARGS),,$(TIMED) "tour" 2 integration-tests/tour.sh)
 

@@ -72,7 +72,7 @@ fn run_with_input(program: &str, mut command: Command, input: &str) -> String {
 pub struct JavaTries {
     input: String,
     expected: Vec<String>,
-    allowed_url: Option<String>,
+    properties: Vec<String>,
 }
 
 impl JavaTries {
@@ -88,15 +88,18 @@ impl JavaTries {
 
     /// Lets the client request tokens at this URL.
     pub fn allow_url(&mut self, url: &str) {
-        self.allowed_url = Some(url.to_owned());
+        self.set_property("org.apache.kafka.sasl.oauthbearer.allowed.urls", url);
+    }
+
+    /// Sets a system property of Java.
+    pub fn set_property(&mut self, name: &str, value: &str) {
+        self.properties.push(format!("\"-D{name}={value}\""));
     }
 
     /// Runs all of them in one process, one after the other.
     pub fn run(self) {
         let mut command = java("Secured");
-        let option =
-            |url| ("JDK_JAVA_OPTIONS", format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={url}"));
-        command.envs(self.allowed_url.as_ref().map(option));
+        command.env("JDK_JAVA_OPTIONS", self.properties.join(" "));
         let said = run_with_input("Secured", command, &self.input);
         assert_eq!(said.lines().count(), self.expected.len(), "{said}");
         for ((said, expected), asked) in said.lines().zip(&self.expected).zip(self.input.lines()) {

@@ -39,6 +39,27 @@ pub(crate) const TOKEN_SESSION_MIN: Duration = Duration::from_secs(2);
 /// Longest lifetime of a login with a token. Clients convert it to nanoseconds.
 pub(crate) const TOKEN_SESSION_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
+/// How often a keytab is checked for changes. A ticket for an unknown key causes a check at once.
+pub(crate) const KEYTAB_PERIOD: Duration = Duration::from_secs(5);
+
+/// The minimum time between two reads of a keytab.
+pub(crate) const KEYTAB_PAUSE_MIN: Duration = Duration::from_millis(100);
+
+/// How long a client waits for such a read. Then its connection is closed, and it tries again.
+pub(crate) const KEYTAB_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// How long the broker's start, or a request that enables GSSAPI, waits for the keytab and `krb5.conf`.
+pub(crate) const KEYTAB_CHECK_MAX: Duration = Duration::from_secs(10);
+
+/// The size of each of these files.
+pub(crate) const KERBEROS_FILE_BYTES_MAX: u64 = 4 << 20;
+
+/// How deeply the includes of `krb5.conf` may be nested.
+pub(crate) const KRB5_INCLUDE_DEPTH_MAX: usize = 5;
+
+/// Kerberos authenticators in the replay cache.
+pub(crate) const AUTHENTICATORS_MAX: usize = 100_000;
+
 /// Interval between attempts to open a listener that was added at run time, while its port is in use or its host is unknown.
 pub(crate) const LISTEN_RETRY_PAUSE: Duration = Duration::from_secs(30);
 

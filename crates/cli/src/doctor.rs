@@ -6,6 +6,7 @@ mod check;
 mod clock;
 mod closed;
 mod connection;
+mod kerberos;
 mod registry;
 mod rights;
 
@@ -77,6 +78,9 @@ pub async fn run(args: DoctorArgs, settings: &Settings, out: &mut OutputWriter) 
             checks.push(rights::of_group(&options, first, group, is_routed).await);
         }
         checks.push(clock::check(first).await);
+        if report.has(Step::Advertised, Status::Ok) {
+            checks.extend(kerberos::check(&options, &first.address, limit).await);
+        }
         checks.extend(registry::of_broker(first, limit).await);
         let answering = first.cluster.brokers.iter().filter(|broker| !report.has_failed_at(broker.id));
         checks.extend(bucket::check(&options, &Vec::from_iter(answering), limit).await);

@@ -6,6 +6,7 @@ pub mod env;
 pub mod error;
 pub mod host_name;
 mod images;
+mod kerberos;
 mod lenient;
 pub mod listeners;
 pub mod nodes;
@@ -31,6 +32,7 @@ use std::path::PathBuf;
 use ottla_cluster::config::keys::broker;
 
 pub use error::ConfigError;
+pub use kerberos::{KerberosConfig, KerberosEnvironment};
 pub use listeners::{AdvertisedListener, Listener, Listeners, SecurityProtocol, is_local_host};
 pub use nodes::{NodeUsers, NodesConfig};
 pub use oauth::{JwksConfig, OAuthConfig};

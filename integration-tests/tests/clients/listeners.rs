@@ -500,7 +500,7 @@ async fn who_may_log_in_and_how_is_changed() {
     ask(&kept).await.expect("who is connected stays");
 
     fixture.refuses(&[(USERS, "PlainLoginModule required;")], "there are no users").await;
-    fixture.refuses(&[(MECHANISMS, "GSSAPI")], "GSSAPI is not supported").await;
+    fixture.refuses(&[(MECHANISMS, "GSSAPI")], "requires the options keyTab and principal").await;
     let name = format!("{}{MECHANISMS}", fixture.prefix);
     let more = ConfigChange::Append(name.clone(), "SCRAM-SHA-512".to_owned());
     fixture.admin.admin().alter_configs(&BROKER, &[more]).await.expect("a good one");

@@ -22,6 +22,7 @@ mod directories;
 mod groups;
 mod images;
 mod kafka_tools;
+mod kerberos;
 #[allow(clippy::unwrap_used, reason = "a helper that fails is a test that fails")]
 mod key_stores;
 mod listeners;

@@ -80,6 +80,7 @@ const TABLE: &[Row] = &[
     Row { package: "ottla-pattern", imports: &[], never: &["tokio"], words: CLOCKS_AND_FILES },
     Row { package: "ottla-schema", imports: &[], never: &["tokio"], words: CLOCKS_AND_FILES },
     Row { package: "ottla-registry", imports: &["ottla-schema"], never: &["tokio"], words: CLOCKS_AND_FILES },
+    Row { package: "ottla-kerberos", imports: &["ottla-transport"], never: &[], words: CLOCKS_AND_FILES },
     Row { package: "ottla-resolver", imports: &[], never: &[], words: &[] },
     Row { package: "ottla-transport", imports: &["ottla-protocol"], never: &[], words: &[] },
     Row {
@@ -124,6 +125,7 @@ const TABLE: &[Row] = &[
     Row {
         package: "ottla-broker",
         imports: &[
+            "ottla-kerberos",
             "ottla-protocol",
             "ottla-storage",
             "ottla-cluster",

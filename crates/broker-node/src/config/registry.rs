@@ -8,7 +8,7 @@ use ottla_process::config::{Listeners, http_address};
 use ottla_registry::Limits;
 use ottla_transport::tls::ClientAuth;
 
-use super::{ConfigError, Listener, Reader, TlsConfig};
+use super::{ConfigError, Listener, Reader, SaslConfig, TlsConfig};
 
 /// `ottla.registry.*`.
 #[derive(Clone, Debug)]
@@ -21,6 +21,20 @@ pub struct RegistryConfig {
     /// The names under which browsers may come, if the registry is open and on loopback.
     pub hosts: Vec<String>,
     pub limits: Limits,
+}
+
+impl RegistryConfig {
+    /// Warns if no password or token is valid at the registry. That is no error, since mechanisms can be added at run time.
+    pub fn warn_of_kerberos(&self, sasl: &SaslConfig) {
+        let listener = &self.security.name;
+        if self.address.is_some() && sasl.listeners.get(listener).is_some_and(|it| it.is_kerberos_only()) {
+            tracing::warn!(
+                listener,
+                "the schema registry does not support GSSAPI, the only mechanism of its listener; add another mechanism, or name another \
+                 listener in ottla.registry.security.listener"
+            );
+        }
+    }
 }
 
 pub(super) fn read(

@@ -3,6 +3,9 @@
 mod group_claim;
 mod http;
 mod jwks;
+mod kerberos;
+mod kerberos_files;
+mod keytab_watcher;
 mod reserved_names;
 mod sessions;
 mod tokens;
@@ -17,6 +20,7 @@ use ottla_broker_clients::observations::errors::{Errors, Occurrence};
 use ottla_broker_clients::observations::recent::{Sender, cut};
 use ottla_cluster::acl::Principal;
 use ottla_cluster::image::MetadataImage;
+use ottla_kerberos::{Negotiation, Refusal};
 use ottla_process::audit::{Audit, ClientIdentity};
 use ottla_process::config::{JwksConfig, Mechanism, OAuthConfig, SaslConfig, SaslListener};
 use ottla_process::login_backoff::LoginBackoff;
@@ -35,6 +39,8 @@ use http::ProvenPasswords;
 pub use http::{HttpRefusal, HttpSession};
 use jwks::Jwks;
 pub use jwks::check_key_files;
+pub use kerberos::check_kerberos;
+use kerberos::{Accepted, Kerberos};
 pub use reserved_names::ReservedNames;
 use sessions::Sessions;
 use tokens::Bearer;
@@ -48,11 +54,12 @@ pub struct Authentication {
     started: BTreeMap<String, SaslListener>,
     /// The user as whom brokers log in at each other. These logins do not expire, since renewing them would interrupt replication.
     broker_user: Option<String>,
-    /// Users who cannot log in by SCRAM or with a token.
+    /// Users who cannot log in by SCRAM, with a token or by Kerberos.
     reserved: ReservedNames,
     /// The keys that sign tokens, which listeners with the same settings share. Clients cannot add any: these settings are only read at
     /// the start. The lock guards nothing else.
     providers: Mutex<Vec<(JwksConfig, Arc<Jwks>)>>,
+    kerberos: Kerberos,
     receive_bytes_max: usize,
     failure_delay: Duration,
     /// Secret for the decoy credentials of unknown users, if the metadata has none.
@@ -73,6 +80,8 @@ pub struct LoginReply {
     pub answer: Bytes,
     /// Time within which the client has to log in again; zero for never.
     pub lifetime: Duration,
+    /// The mechanism has no response to this message, not even an empty one.
+    pub is_silent: bool,
 }
 
 /// A login in progress.
@@ -88,6 +97,8 @@ enum ExchangeState {
     First,
     /// The client has received a challenge, and its proof is expected.
     Proof { challenge: Box<ScramChallenge>, user: String },
+    /// The client's Kerberos ticket is valid, and its choice of a security layer is expected.
+    Negotiating { negotiation: Negotiation, user: String },
     /// The client's token is refused for this reason, which it is told when it has acknowledged the challenge.
     Refused(&'static str),
     /// The login has failed. Another attempt needs a new connection.
@@ -96,14 +107,28 @@ enum ExchangeState {
 
 /// An error that ends a login.
 struct LoginFailure {
-    error: SaslError,
+    error: LoginError,
     /// The user name that the client has sent, if it got so far.
     user: Option<String>,
 }
 
+#[derive(Debug, thiserror::Error)]
+enum LoginError {
+    #[error(transparent)]
+    Sasl(#[from] SaslError),
+    #[error(transparent)]
+    Kerberos(#[from] Refusal),
+}
+
+impl LoginFailure {
+    fn of(user: String, error: impl Into<LoginError>) -> Self {
+        Self { error: error.into(), user: Some(user) }
+    }
+}
+
 impl From<SaslError> for LoginFailure {
     fn from(error: SaslError) -> Self {
-        Self { error, user: None }
+        Self { error: error.into(), user: None }
     }
 }
 
@@ -128,6 +153,7 @@ impl Authentication {
             broker_user: config.inter_broker.as_ref().map(|login| login.user.clone()),
             reserved,
             providers: Mutex::default(),
+            kerberos: Kerberos::new(),
             receive_bytes_max: config.receive_bytes_max,
             failure_delay: config.failure_delay,
             secret: random::id(),
@@ -138,12 +164,15 @@ impl Authentication {
             audit,
             errors,
         };
-        config.listeners.iter().for_each(|(name, asks)| authentication.prepare_tokens(name, asks));
+        config.listeners.iter().for_each(|(name, asks)| authentication.prepare_keys(name, asks));
         authentication
     }
 
-    /// Has the keys fetched before the first client needs them, if the listener accepts tokens.
-    fn prepare_tokens(&self, listener: &str, asks: &SaslListener) {
+    /// Has the keys fetched before the first client needs them, if the listener accepts tokens or tickets.
+    fn prepare_keys(&self, listener: &str, asks: &SaslListener) {
+        if let Some(config) = &asks.kerberos {
+            self.kerberos.keytab(config);
+        }
         let Some(oauth) = &asks.oauth else { return };
         self.provider(oauth);
         if oauth.issuer.is_none() || oauth.audiences.is_empty() {
@@ -176,18 +205,24 @@ impl Authentication {
         self.reserved.contains(user)
     }
 
+    /// Whether an identity provider or a KDC must not give a client this name. Nodes on open listeners are anonymous, which makes that a
+    /// super user in many clusters.
+    fn is_name_of_nodes(&self, user: &str) -> bool {
+        self.is_reserved(user) || Principal::user(user) == Principal::anonymous()
+    }
+
     /// Changes how clients of a listener log in. Returns false if that is nothing new.
     ///
     /// # Errors
-    /// See [`Authentication::check`].
+    /// Clients could impersonate a node.
     pub fn change(&self, listener: &str, asks: SaslListener) -> Result<bool, String> {
-        self.check(listener, &asks)?;
+        self.check_users(listener, &asks)?;
         let asks = Arc::new(asks);
         let mut listeners = self.listeners.write().expect("no code panics while it holds the listeners");
         let is_new = listeners.insert(listener.to_owned(), asks.clone()).as_ref() != Some(&asks);
         drop(listeners);
         if is_new {
-            self.prepare_tokens(listener, &asks);
+            self.prepare_keys(listener, &asks);
         }
         Ok(is_new)
     }
@@ -197,11 +232,19 @@ impl Authentication {
         self.listeners.write().expect("no code panics while it holds the listeners").remove(listener);
     }
 
-    /// Checks whether clients of a listener may log in like this.
+    /// Checks whether clients of a listener may log in like this. Reads files if that enables GSSAPI.
     ///
     /// # Errors
-    /// Clients could impersonate a node, whose name has another password than at the start.
+    /// Clients could impersonate a node, whose name has another password than at the start, or the Kerberos settings are unusable.
     pub fn check(&self, listener: &str, asks: &SaslListener) -> Result<(), String> {
+        self.check_users(listener, asks)?;
+        let listeners = self.listeners.read().expect("no code panics while it holds the listeners");
+        let has_kerberos = listeners.get(listener).is_some_and(|current| current.kerberos.is_some());
+        drop(listeners);
+        asks.kerberos.as_ref().filter(|_| !has_kerberos).map_or(Ok(()), keytab_watcher::check)
+    }
+
+    fn check_users(&self, listener: &str, asks: &SaslListener) -> Result<(), String> {
         let mut users = asks.plain_users.keys();
         match users.find(|user| self.is_reserved(user) && self.is_stored(listener, asks, user)) {
             Some(user) => Err(format!(
@@ -340,8 +383,17 @@ impl Authentication {
                 parsed => parsed.map(|credentials| credentials.user).unwrap_or_default(),
             },
             (_, ExchangeState::Proof { user, .. }) => user.clone(),
+            // The user is not known yet, so only the limit of the address applies. The empty name has the failures of all unknown users.
+            (Mechanism::Gssapi, ExchangeState::First) => "\0".to_owned(),
+            (_, ExchangeState::Negotiating { user, .. }) if !message.is_empty() => user.clone(),
             // SCRAM begins without a secret, and a token cannot be guessed.
-            (_, ExchangeState::First | ExchangeState::Refused(_) | ExchangeState::Failed) => {
+            (
+                _,
+                ExchangeState::First
+                | ExchangeState::Negotiating { .. }
+                | ExchangeState::Refused(_)
+                | ExchangeState::Failed,
+            ) => {
                 return Ok(Duration::ZERO);
             }
         };
@@ -353,20 +405,27 @@ impl Authentication {
         })
     }
 
-    /// Waits for the identity provider, if the message has a token whose key is not known yet.
+    /// Waits for the identity provider or the keytab, if the message has a token or a ticket whose key is not known yet.
     ///
     /// # Errors
-    /// THROTTLING_QUOTA_EXCEEDED if the provider does not answer: the token may be valid, and the client should retry.
+    /// THROTTLING_QUOTA_EXCEEDED if the keys are unavailable: the token may be valid, and the client should retry.
     pub async fn look_up_key(
         &self,
         connection: &ConnectionInfo,
         message: &[u8],
     ) -> Result<(), (ErrorCode, String)> {
-        let expects_token = self.exchanges.get(&connection.id()).is_some_and(|exchange| {
-            matches!((exchange.mechanism, &exchange.state), (Mechanism::OAuthBearer, ExchangeState::First))
+        let beginning = self.exchanges.get(&connection.id()).and_then(|exchange| {
+            matches!(exchange.state, ExchangeState::First).then_some(exchange.mechanism)
         });
-        let listener = self.listener(connection).filter(|_| expects_token);
-        if let Some(oauth) = listener.as_ref().and_then(|listener| listener.oauth.as_ref())
+        let (Some(mechanism), Some(listener)) = (beginning, self.listener(connection)) else { return Ok(()) };
+        if let (Mechanism::Gssapi, Some(config)) = (mechanism, &listener.kerberos)
+            && !self.kerberos.keytab(config).look_up_key_of(message).await
+        {
+            let why =
+                "unreadable keytab: the ticket's key is unknown, and the broker cannot reload its keytab";
+            return Err(self.retry_later(connection, mechanism, None, why));
+        }
+        if let (Mechanism::OAuthBearer, Some(oauth)) = (mechanism, &listener.oauth)
             && let Ok(credentials) = BearerCredentials::parse(message)
             && !self.provider(oauth).look_up_key_of(credentials.token).await
         {
@@ -375,6 +434,18 @@ impl Authentication {
             return Err((ErrorCode::ThrottlingQuotaExceeded, why.to_owned()));
         }
         Ok(())
+    }
+
+    /// Logs a refusal that is not the client's fault. The error closes the connection, after which clients try again.
+    fn retry_later(
+        &self,
+        connection: &ConnectionInfo,
+        mechanism: Mechanism,
+        user: Option<&str>,
+        why: &str,
+    ) -> (ErrorCode, String) {
+        self.audit.login_refused(connection, user, mechanism.name(), why);
+        (ErrorCode::ThrottlingQuotaExceeded, format!("{}: {why}", mechanism.name()))
     }
 
     /// Whether another broker logs in. It never has to wait: otherwise, failing logins from a broker's address could cut it off.
@@ -388,7 +459,8 @@ impl Authentication {
     /// Handles a login message, and returns the response. `image` has the users with SCRAM passwords.
     ///
     /// # Errors
-    /// ILLEGAL_SASL_STATE if no login message is expected; SASL_AUTHENTICATION_FAILED with a text for the client.
+    /// ILLEGAL_SASL_STATE if no login message is expected; SASL_AUTHENTICATION_FAILED with a text for the client;
+    /// THROTTLING_QUOTA_EXCEEDED if the client should retry.
     pub fn handle_message(
         &self,
         connection: &ConnectionInfo,
@@ -443,10 +515,14 @@ impl Authentication {
                 if !lifetime.is_zero() {
                     self.sessions.begin(connection.id(), mechanism, lifetime, Instant::now());
                 }
-                Ok(LoginReply { answer: answer.into(), lifetime })
+                Ok(LoginReply { answer: answer.into(), lifetime, is_silent: mechanism == Mechanism::Gssapi })
+            }
+            Err(LoginFailure { error: LoginError::Kerberos(why @ Refusal::PossibleReplay(_)), user }) => {
+                Err(self.retry_later(connection, mechanism, user.as_deref(), &why.to_string()))
             }
             Err(LoginFailure { error, user }) => {
-                let is_reserved = |user: &String| mechanism != Mechanism::PLAIN && self.is_reserved(user);
+                let is_scram = matches!(mechanism, Mechanism::Password(SaslMechanism::Scram(_)));
+                let is_reserved = |user: &String| is_scram && self.is_reserved(user);
                 let why = match user.as_ref().is_some_and(is_reserved) {
                     true => "this name is reserved for nodes, which do not log in by SCRAM".to_owned(),
                     false => error.to_string(),
@@ -482,7 +558,7 @@ impl Authentication {
             (Mechanism::Password(SaslMechanism::Plain), ExchangeState::First) => {
                 let credentials = PlainCredentials::parse(message)?;
                 if !credentials.is_right(listener.plain_users.get(&credentials.user).map(String::as_str)) {
-                    return Err(LoginFailure { error: SaslError::Refused, user: Some(credentials.user) });
+                    return Err(LoginFailure::of(credentials.user, SaslError::Refused));
                 }
                 Ok(StepResult::Authenticated {
                     user: credentials.user,
@@ -507,11 +583,34 @@ impl Authentication {
                 let oauth = listener.oauth.as_ref().ok_or(SaslError::Unsupported(OAUTHBEARER))?;
                 self.judge_token(oauth, message)
             }
+            (Mechanism::Gssapi, ExchangeState::First) => {
+                let accepted = self.kerberos.accept(listener.kerberos.as_ref(), message);
+                let Accepted { user, negotiation, answer } =
+                    accepted.map_err(|(why, user)| LoginFailure { error: why.into(), user })?;
+                if self.is_name_of_nodes(&user) {
+                    let why = Refusal::InvalidTicket("its user name is reserved for nodes");
+                    return Err(LoginFailure::of(user, why));
+                }
+                Ok(StepResult::Continue { next: ExchangeState::Negotiating { negotiation, user }, answer })
+            }
+            (_, ExchangeState::Negotiating { negotiation, user }) => match negotiation.step(message) {
+                Ok(Some((negotiation, answer))) => Ok(StepResult::Continue {
+                    next: ExchangeState::Negotiating { negotiation, user },
+                    answer,
+                }),
+                Ok(None) => Ok(StepResult::Authenticated {
+                    user,
+                    groups: Arc::default(),
+                    answer: Vec::new(),
+                    lifetime: None,
+                }),
+                Err(why) => Err(LoginFailure::of(user, why)),
+            },
             (_, ExchangeState::Proof { challenge, user }) => match challenge.check(message) {
                 Ok(answer) => {
                     Ok(StepResult::Authenticated { answer, user, groups: Arc::default(), lifetime: None })
                 }
-                Err(error) => Err(LoginFailure { error, user: Some(user) }),
+                Err(error) => Err(LoginFailure::of(user, error)),
             },
             (_, ExchangeState::Refused(_) | ExchangeState::Failed) => {
                 Err(SaslError::Unsupported("a second attempt on the same connection").into())
@@ -526,8 +625,7 @@ impl Authentication {
                 Ok(bearer) => bearer,
                 Err(why) => return Ok(StepResult::InvalidToken { why, user: None }),
             };
-        // Nodes on open listeners are anonymous, which makes that a super user in many clusters.
-        if self.is_reserved(&user) || Principal::user(&user) == Principal::anonymous() {
+        if self.is_name_of_nodes(&user) {
             return Ok(StepResult::InvalidToken {
                 why: "its user name is reserved for nodes",
                 user: Some(user),
@@ -535,7 +633,7 @@ impl Authentication {
         }
         if credentials.authorization_id.is_some_and(|id| id != user) {
             let error = SaslError::Unsupported("an authorization id other than the user's name");
-            return Err(LoginFailure { error, user: Some(user) });
+            return Err(LoginFailure::of(user, error));
         }
         Ok(StepResult::Authenticated { user, groups, answer: Vec::new(), lifetime: Some(lifetime) })
     }
@@ -563,7 +661,7 @@ fn may_log_in(connection: &ConnectionInfo) -> bool {
 fn is_the_same(connection: &ConnectionInfo, said: StepResult) -> Result<StepResult, LoginFailure> {
     match (said, connection.principal().and_then(|before| before.strip_prefix("User:"))) {
         (StepResult::Authenticated { user, .. }, Some(before)) if before != user => {
-            Err(LoginFailure { error: SaslError::Refused, user: Some(user) })
+            Err(LoginFailure::of(user, SaslError::Refused))
         }
         (said, _) => Ok(said),
     }

@@ -7,7 +7,7 @@
 //! 2. `Authentication::handle_message` has `protocol::sasl` verify the messages, after the delay of `process::login_backoff`. SCRAM users are
 //!    in the metadata image, PLAIN users in the configuration. `KeySet::verify` checks a token with the keys that a task of `Jwks` fetches
 //!    (`transport::http`); if its key is unknown, `Authentication::look_up_key` first waits for the provider. `Sessions` has the logins that
-//!    expire.
+//!    expire. `Kerberos::accept` checks a ticket in the same way, with the keys that the thread of a `KeytabWatcher` reads.
 //! 3. When a client changes these settings, `ListenerSecurity::admit` tries them and seals their secrets before they go to the controller.
 //!    `ListenerReconciler::follow` opens and closes listeners, and `ListenerSecurity::apply` updates the others.
 //! 4. Controller listeners have the coordinator's `server/admission.rs`. Clients and followers use `transport::client`, with a `SaslLogin` and

@@ -52,7 +52,9 @@ use ottla_broker_services::audit_topic::AuditTopic;
 use ottla_broker_services::faults::Faults;
 use ottla_broker_services::registry::SchemaRegistry;
 use ottla_broker_services::registry::http::BoundRegistry;
-use ottla_broker_services::security::authentication::{Authentication, ReservedNames, check_key_files};
+use ottla_broker_services::security::authentication::{
+    Authentication, ReservedNames, check_kerberos, check_key_files,
+};
 use ottla_broker_services::security::listener_reconciler::{ListenerParts, ListenerReconciler};
 use ottla_broker_services::security::listener_security::ListenerSecurity;
 use ottla_cluster::features::Features;
@@ -110,6 +112,8 @@ impl Broker {
     ) -> anyhow::Result<Broker> {
         config.replication.warn_of_selector();
         check_key_files(&config.sasl).await?;
+        check_kerberos(&config.sasl).await?;
+        config.registry.warn_of_kerberos(&config.sasl);
         // Ports first: a second broker on the same port ends before it has touched any data.
         let mut bound = BoundListeners::new(&config)?;
         let registry = BoundRegistry::new(&config, &bound.clients)?;

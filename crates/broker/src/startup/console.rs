@@ -12,8 +12,17 @@ use ottla_process::http::HttpServer;
 
 const PATH: &str = "/console";
 
-/// Finds a trust store that cannot be used before a visitor does.
+/// Finds a listener or a trust store that cannot be used before a visitor does.
 pub(super) fn check(config: &BrokerConfig) -> anyhow::Result<()> {
+    let logins = config
+        .console
+        .listener_index
+        .and_then(|index| config.sasl.listeners.get(&config.listeners[index].name));
+    anyhow::ensure!(
+        !logins.is_some_and(|logins| logins.is_kerberos_only()),
+        "ottla.console.listener offers only GSSAPI, which the console does not support; add SCRAM-SHA-512 to its \
+         sasl.enabled.mechanisms, or name another listener"
+    );
     match (&config.console.authorities, config.console.listener_index) {
         (Some(file), Some(_)) => {
             Tls::new().authorities(file).check().context(broker::OTTLA_CONSOLE_SSL_TRUSTSTORE_LOCATION.name)
@@ -67,7 +76,7 @@ fn console(config: &BrokerConfig, http: SocketAddr, bound: &[SocketAddr]) -> Opt
     let admission = config.sasl.listeners.get(&listener.name).map_or(Admission::Open, |sasl| {
         let passwords = sasl.mechanisms.iter().filter_map(|mechanism| match mechanism {
             Mechanism::Password(mechanism) => Some(*mechanism),
-            Mechanism::OAuthBearer => None,
+            Mechanism::OAuthBearer | Mechanism::Gssapi => None,
         });
         let takes_bearer = sasl.mechanisms.contains(&Mechanism::OAuthBearer);
         Admission::Login { passwords: passwords.collect(), takes_bearer }
@@ -139,6 +148,21 @@ mod tests {
         let console = decided(&format!("{TLS} ottla.console.listener=SSL")).unwrap().unwrap();
         let client = format!("{:?}", console.client);
         assert!(client.contains("tls: Some") && !client.contains("node.p12"), "{client}");
+    }
+
+    #[test]
+    fn a_listener_with_only_kerberos_is_refused() {
+        let is_accepted = |mechanisms: &str| {
+            let settings = [
+                "listeners=SASL_PLAINTEXT://127.0.0.1:1",
+                "ottla.console.listener=SASL_PLAINTEXT",
+                "listener.name.sasl_plaintext.gssapi.sasl.jaas.config=M required keyTab=k principal=p;",
+                &format!("sasl.enabled.mechanisms={mechanisms}"),
+            ];
+            let settings = StaticSettings::gather(None, [], &settings.map(str::to_owned)).unwrap();
+            check(&BrokerConfig::from_settings(settings).unwrap()).is_ok()
+        };
+        assert!(is_accepted("GSSAPI,SCRAM-SHA-512") && !is_accepted("GSSAPI"));
     }
 
     #[test]

@@ -15,6 +15,7 @@ pub enum Step {
     Standby,
     Group,
     Clock,
+    Kerberos,
     Registry,
     Bucket,
 }
@@ -33,6 +34,7 @@ impl Step {
             Step::Standby => "standby",
             Step::Group => "group",
             Step::Clock => "clock",
+            Step::Kerberos => "kerberos",
             Step::Registry => "registry",
             Step::Bucket => "bucket",
         }

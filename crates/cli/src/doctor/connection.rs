@@ -238,6 +238,11 @@ fn refusal(step: Check, error: &Error, mechanism: Option<&str>, offered: &[Strin
         _ => None,
     });
     let ways = match ways.collect::<Vec<_>>().join(", or ") {
+        _ if offered == ["GSSAPI"] => {
+            "ottla does not support Kerberos as a client: use a listener with PLAIN, SCRAM or OAUTHBEARER, \
+                                       where `ottla doctor` also reports why Kerberos clients were refused"
+                .to_owned()
+        }
         ways if ways.is_empty() => "use a listener with PLAIN, SCRAM or OAUTHBEARER".to_owned(),
         ways => format!("use {ways}"),
     };

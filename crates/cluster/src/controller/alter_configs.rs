@@ -375,6 +375,8 @@ fn out_of_scope(key: &KeyDef, is_for_listener: bool, is_for_all: bool) -> Option
             "These security configs can be dynamically updated only per-listener using the listener prefix",
         ),
         Scope::Listener if is_for_all => Some(ONE_BROKER),
+        // Programs send it with the other SASL settings of a listener, as they do with Kafka.
+        Scope::PerBroker if key.name == broker::SASL_KERBEROS_SERVICE_NAME.name => None,
         Scope::PerBroker | Scope::ClusterWide | Scope::AllBrokers if is_for_listener && key.is_honoured() => {
             Some("Cannot update these configs for one listener")
         }

@@ -156,6 +156,7 @@ impl Image {
         let java = java::Properties::of(&self);
         settings.prefers_ipv4 =
             java.get("java.net.preferIPv4Stack").is_some_and(|it| it.value.eq_ignore_ascii_case("true"));
+        settings.kerberos = java.kerberos(&self);
         // Invalid listeners stop the start when they are read for good.
         let Some(listeners) = addresses::served(settings) else { return Ok(()) };
         certificates::translate(&self, &listeners, settings)?;

@@ -9,10 +9,12 @@ use ottla_cluster::config::keys::broker::{
     self, CONNECTIONS_MAX_REAUTH_MS, SASL_ENABLED_MECHANISMS, SASL_JAAS_CONFIG,
     SASL_MECHANISM_CONTROLLER_PROTOCOL, SASL_MECHANISM_INTER_BROKER_PROTOCOL,
 };
+use ottla_cluster::config::{Key, Value};
 use ottla_protocol::sasl::{OAUTHBEARER, SaslLogin, SaslMechanism};
 use ottla_protocol::settings::jaas;
 
 use super::error::ConfigError;
+use super::kerberos::{self, KerberosConfig};
 use super::listeners::Listener;
 use super::oauth::{self, OAuthConfig};
 use super::reader::{Reader, scoped};
@@ -24,6 +26,8 @@ pub enum Mechanism {
     Password(SaslMechanism),
     /// A token of an identity provider.
     OAuthBearer,
+    /// A Kerberos ticket.
+    Gssapi,
 }
 
 impl Mechanism {
@@ -36,11 +40,12 @@ impl Mechanism {
         match self {
             Self::Password(mechanism) => mechanism.name(),
             Self::OAuthBearer => OAUTHBEARER,
+            Self::Gssapi => "GSSAPI",
         }
     }
 
     fn all() -> impl Iterator<Item = Self> {
-        SaslMechanism::ALL.into_iter().map(Self::Password).chain([Self::OAuthBearer])
+        SaslMechanism::ALL.into_iter().map(Self::Password).chain([Self::OAuthBearer, Self::Gssapi])
     }
 }
 
@@ -68,6 +73,16 @@ pub struct SaslListener {
     pub lifetimes: BTreeMap<Mechanism, Duration>,
     /// The tokens that are accepted, if OAUTHBEARER is offered.
     pub oauth: Option<OAuthConfig>,
+    /// The tickets that are accepted, if GSSAPI is offered.
+    pub kerberos: Option<KerberosConfig>,
+}
+
+impl SaslListener {
+    /// Whether it has no mechanism that the console and the schema registry can use.
+    #[must_use]
+    pub fn is_kerberos_only(&self) -> bool {
+        self.mechanisms == [Mechanism::Gssapi]
+    }
 }
 
 impl fmt::Debug for SaslListener {
@@ -78,6 +93,7 @@ impl fmt::Debug for SaslListener {
             .field("plain_users", &users)
             .field("lifetimes", &self.lifetimes)
             .field("oauth", &self.oauth)
+            .field("kerberos", &self.kerberos)
             .finish()
     }
 }
@@ -85,7 +101,8 @@ impl fmt::Debug for SaslListener {
 /// Reads how clients log in, and how brokers do on the listener `inter_broker`.
 ///
 /// # Errors
-/// An unsupported mechanism, PLAIN without users, OAUTHBEARER without keys, or brokers without a login of their own. Never contains a password.
+/// An unsupported mechanism, PLAIN without users, OAUTHBEARER without keys, GSSAPI without a keytab, or brokers without a login of their
+/// own. Never contains a password.
 pub fn read(
     r: &Reader<'_>,
     listeners: &[Listener],
@@ -112,27 +129,35 @@ pub fn read(
         }
         let lifetimes = lifetimes(r, &listener.name, &mechanisms)?;
         let oauth = mechanisms.contains(&Mechanism::OAuthBearer).then(|| oauth::read(r, &listener.name));
-        let asks = SaslListener { mechanisms, plain_users, lifetimes, oauth: oauth.transpose()? };
+        let kerberos = mechanisms.contains(&Mechanism::Gssapi).then(|| kerberos::read(r, &listener.name));
+        let (oauth, kerberos) = (oauth.transpose()?, kerberos.transpose()?);
+        let asks = SaslListener { mechanisms, plain_users, lifetimes, oauth, kerberos };
         config.listeners.insert(listener.name.clone(), asks);
     }
     Ok(config)
 }
 
-/// Reads the lifetimes of logins. A value for the mechanism on the listener goes before one for the listener, and that before one for all
-/// listeners.
+/// A value for the mechanism on the listener takes precedence over one for the listener, and that over one for all listeners.
+pub(super) fn for_mechanism<T: Value>(
+    r: &Reader<'_>,
+    listener: &str,
+    mechanism: Mechanism,
+    key: Key<T>,
+) -> Result<T, ConfigError> {
+    let of_listener = r.for_listener(listener, key)?;
+    let of_mechanism = r.for_listener(&format!("{listener}.{}", mechanism.name()), key)?;
+    Ok(of_mechanism.or(of_listener).unwrap_or_else(|| r.get(key)))
+}
+
+/// Reads the lifetimes of logins.
 fn lifetimes(
     r: &Reader<'_>,
     listener: &str,
     mechanisms: &[Mechanism],
 ) -> Result<BTreeMap<Mechanism, Duration>, ConfigError> {
-    let of_listener = r.for_listener(listener, CONNECTIONS_MAX_REAUTH_MS)?;
     let mut lifetimes = BTreeMap::new();
     for mechanism in mechanisms {
-        let scope = format!("{listener}.{}", mechanism.name());
-        let lifetime = r
-            .for_listener(&scope, CONNECTIONS_MAX_REAUTH_MS)?
-            .or(of_listener)
-            .unwrap_or_else(|| r.get(CONNECTIONS_MAX_REAUTH_MS));
+        let lifetime = for_mechanism(r, listener, *mechanism, CONNECTIONS_MAX_REAUTH_MS)?;
         if !lifetime.is_zero() {
             lifetimes.insert(*mechanism, lifetime);
         }

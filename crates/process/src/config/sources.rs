@@ -83,6 +83,8 @@ pub struct StaticSettings {
     noted: Vec<Notice>,
     /// Java's `java.net.preferIPv4Stack`, for which there is no key.
     pub(super) prefers_ipv4: bool,
+    /// There are no keys for these either.
+    pub(super) kerberos: super::KerberosEnvironment,
     /// Where a process of this image serves HTTP if it has a listener that these settings do not show.
     pub(crate) spare_http_listeners: Vec<String>,
 }

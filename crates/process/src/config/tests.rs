@@ -156,7 +156,8 @@ fn a_listener_with_logins_says_what_it_lacks() {
         let text = read(more).unwrap_err();
         assert!(text.contains(word) && !text.contains("geheim"), "{text}");
     };
-    fails(&[], "GSSAPI is not supported");
+    fails(&[], "requires the options keyTab and principal");
+    fails(&[("sasl.enabled.mechanisms", "NTLM")], "NTLM is not supported");
     fails(&[("sasl.enabled.mechanisms", "PLAIN")], "there are no users");
     fails(&[("sasl.enabled.mechanisms", "PLAIN"), (users, "M required user_a=geheim")], "semicolon");
     let scram = [("sasl.enabled.mechanisms", "SCRAM-SHA-256")];

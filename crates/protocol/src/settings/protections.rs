@@ -2,12 +2,11 @@
 //! and refuses them at run time, and `ottla security check` finds them.
 
 /// Each key, and what is missing without its effect.
-const KEYS: [(&str, &str); 12] = [
+const KEYS: [(&str, &str); 11] = [
     ("alter.config.policy.class.name", "no policy checks changes of settings"),
     ("client.quota.callback.class", "the quotas of this class do not apply"),
     ("create.topic.policy.class.name", "no policy checks new topics"),
     ("principal.builder.class", "this class does not determine who a client is"),
-    ("sasl.kerberos.principal.to.local.rules", "these rules do not determine who a client is"),
     ("sasl.oauthbearer.jwt.validator.class", "this class does not check tokens"),
     ("sasl.server.callback.handler.class", "this class does not check logins"),
     ("security.providers", "the cryptography of these providers is not used"),

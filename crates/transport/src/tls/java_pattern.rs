@@ -15,7 +15,7 @@ const TOO_SHORT: &str = "it ends too early";
 
 /// A pattern, and what replaces it.
 #[derive(Clone, Debug)]
-pub(super) struct JavaPattern {
+pub struct JavaPattern {
     whole: Regex,
     anywhere: Regex,
     replacement: Vec<Piece>,
@@ -28,10 +28,15 @@ enum Piece {
 }
 
 /// The text has a line break, or matching it costs too much.
-pub(super) struct Undecided;
+#[derive(Debug)]
+pub struct Undecided;
 
 impl JavaPattern {
-    pub(super) fn new(pattern: &str, replacement: &str) -> Result<JavaPattern, String> {
+    /// Compiles a pattern and its replacement.
+    ///
+    /// # Errors
+    /// Why one of them is invalid or not supported.
+    pub fn new(pattern: &str, replacement: &str) -> Result<JavaPattern, String> {
         let unquoted = unquoted(pattern);
         let mut reader = Reader { rest: &unquoted, flags: Flags::default(), groups: Vec::new() };
         let pattern = reader.pattern()?;
@@ -53,17 +58,30 @@ impl JavaPattern {
     /// `None` unless the pattern matches the whole text. Then, as in Kafka, every match that a search finds is replaced, which need not
     /// be that one: `.*` also matches the nothing at the end.
     pub(super) fn replace(&self, text: &str) -> Result<Option<String>, Undecided> {
-        if text.len() > SUBJECT_BYTES_MAX || text.contains(LINE_ENDS) {
-            return Err(Undecided);
-        }
-        if !self.whole.is_match(text).map_err(|_| Undecided)? {
-            return Ok(None);
-        }
+        self.matches(text)?.then(|| self.substitute(text, true)).transpose()
+    }
+
+    /// Whether the pattern matches the whole text.
+    ///
+    /// # Errors
+    /// See [`Undecided`].
+    pub fn matches(&self, text: &str) -> Result<bool, Undecided> {
+        check_subject(text)?;
+        self.whole.is_match(text).map_err(|_| Undecided)
+    }
+
+    /// Java's `replaceAll` if `is_global`, and otherwise `replaceFirst`.
+    ///
+    /// # Errors
+    /// See [`Undecided`].
+    pub fn substitute(&self, text: &str, is_global: bool) -> Result<String, Undecided> {
+        check_subject(text)?;
         let (mut replaced, mut copied, mut from) = (String::new(), 0, 0);
-        for _ in 0..=PATTERN_MATCHES_MAX {
-            let groups = (from <= text.len()).then(|| self.anywhere.captures_from_pos(text, from));
+        for count in 0..=PATTERN_MATCHES_MAX {
+            let searches = from <= text.len() && (is_global || count == 0);
+            let groups = searches.then(|| self.anywhere.captures_from_pos(text, from));
             let Some(groups) = groups.transpose().map_err(|_| Undecided)?.flatten() else {
-                return Ok(Some(replaced + &text[copied..]));
+                return Ok(replaced + &text[copied..]);
             };
             let found = groups.get(0).ok_or(Undecided)?.range();
             replaced += &text[copied..found.start];
@@ -91,6 +109,10 @@ impl JavaPattern {
 /// Why the pattern is invalid or not supported.
 pub fn java_pattern_matches(pattern: &str, text: &str) -> Result<bool, String> {
     Ok(JavaPattern::new(pattern, "")?.replace(text).is_ok_and(|replaced| replaced.is_some()))
+}
+
+fn check_subject(text: &str) -> Result<(), Undecided> {
+    if text.len() > SUBJECT_BYTES_MAX || text.contains(LINE_ENDS) { Err(Undecided) } else { Ok(()) }
 }
 
 /// The pattern with an escape for each character between `\Q` and `\E`.

@@ -27,7 +27,7 @@ pub use explain::explain;
 #[cfg(feature = "server")]
 pub(crate) use explain::explain_handshake;
 #[cfg(feature = "server")]
-pub use java_pattern::java_pattern_matches;
+pub use java_pattern::{JavaPattern, Undecided, java_pattern_matches};
 pub use keys::BadKey;
 #[cfg(feature = "server")]
 pub use principal::{PrincipalRules, RuleError};

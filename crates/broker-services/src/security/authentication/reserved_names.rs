@@ -9,7 +9,7 @@ use ottla_broker_node::config::BrokerConfig;
 use ottla_transport::server::Listener;
 use ottla_transport::tls::ServerTls;
 
-/// Names by which nobody can log in with SCRAM or a token.
+/// Names by which nobody can log in with SCRAM, a token or Kerberos.
 #[derive(Debug, Default)]
 pub struct ReservedNames {
     users: BTreeSet<String>,

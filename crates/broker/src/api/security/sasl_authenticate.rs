@@ -32,7 +32,7 @@ pub(crate) fn handle(
         call.frame(&match heard.await {
             // Clients treat an error response as final, but retry after a closed connection.
             Err((ErrorCode::ThrottlingQuotaExceeded, text)) => return Answer::Close(text.into()),
-            Ok(LoginReply { answer, lifetime }) => SaslAuthenticateResponse {
+            Ok(LoginReply { answer, lifetime, .. }) => SaslAuthenticateResponse {
                 auth_bytes: answer,
                 session_lifetime_ms: i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX),
                 ..Default::default()
@@ -51,13 +51,14 @@ pub(crate) fn handle_bare(state: &Arc<State>, message: Bytes, connection: &Arc<C
     let heard = handle_message(state.clone(), connection.clone(), message);
     Reply::hold(async move {
         match heard.await {
+            Ok(heard) if heard.is_silent => Answer::None,
             Ok(heard) => Answer::Frame(ReplyFrame::new(heard.answer)),
             Err((_, text)) => Answer::Close(text.into()),
         }
     })
 }
 
-/// Checks a login message. This is immediate, except after failed logins, and for a token with an unknown key.
+/// Checks a login message. This is immediate, except after failed logins, and for a token or a ticket with an unknown key.
 async fn handle_message(
     state: Arc<State>,
     connection: Arc<ConnectionInfo>,

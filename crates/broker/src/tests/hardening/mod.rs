@@ -25,6 +25,7 @@ mod group_requests;
 mod groups;
 pub mod history;
 mod journal;
+mod kerberos;
 mod logins;
 mod observations;
 mod protection;

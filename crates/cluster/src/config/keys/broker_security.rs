@@ -44,20 +44,24 @@ keys! {
         KeyDef::new("sasl.client.callback.handler.class", Class, None, ReadOnly, Any, JAVA);
     pub const SASL_ENABLED_MECHANISMS: Key<Vec<String>> = KeyDef::new(
         "sasl.enabled.mechanisms", List, Some("GSSAPI"), Listener, Any,
-        Honoured("Mechanisms with which clients can log in on listeners with the protocol SASL_PLAINTEXT or SASL_SSL: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER. A change does not affect existing connections."),
+        Honoured("Mechanisms with which clients can log in on listeners with the protocol SASL_PLAINTEXT or SASL_SSL: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER, GSSAPI (Kerberos). A change does not affect existing connections."),
     );
     pub const SASL_JAAS_CONFIG: Key<Option<String>> = KeyDef::new(
         "sasl.jaas.config", Password, None, Listener, Any,
-        Honoured("To be set as listener.name.NAME.MECHANISM.sasl.jaas.config. Contains the users of PLAIN with their passwords (user_NAME), and the login of this node at other nodes (username, password), which is read at the start only. Users of SCRAM are in the metadata instead. For OAUTHBEARER, its options ssl.truststore.* name the authorities that are trusted when keys are fetched."),
+        Honoured("To be set as listener.name.NAME.MECHANISM.sasl.jaas.config. Contains the users of PLAIN with their passwords (user_NAME), and the login of this node at other nodes (username, password), which is read at the start only. Users of SCRAM are in the metadata instead. For OAUTHBEARER, its options ssl.truststore.* name the authorities that are trusted when keys are fetched. For GSSAPI, keyTab and principal name the broker's keytab and its principal, and are read at the start only."),
     ).sensitive();
     pub const SASL_KERBEROS_KINIT_CMD: Key<String> =
         KeyDef::new("sasl.kerberos.kinit.cmd", Text, Some("/usr/bin/kinit"), PerBroker, Any, KERBEROS);
     pub const SASL_KERBEROS_MIN_TIME_BEFORE_RELOGIN: Key<i64> =
         KeyDef::new("sasl.kerberos.min.time.before.relogin", Long, Some("60000"), PerBroker, Any, KERBEROS);
-    pub const SASL_KERBEROS_PRINCIPAL_TO_LOCAL_RULES: Key<Vec<String>> =
-        KeyDef::new("sasl.kerberos.principal.to.local.rules", List, Some("DEFAULT"), PerBroker, Any, KERBEROS);
-    pub const SASL_KERBEROS_SERVICE_NAME: Key<Option<String>> =
-        KeyDef::new("sasl.kerberos.service.name", Text, None, PerBroker, Any, KERBEROS);
+    pub const SASL_KERBEROS_PRINCIPAL_TO_LOCAL_RULES: Key<Vec<String>> = KeyDef::new(
+        "sasl.kerberos.principal.to.local.rules", List, Some("DEFAULT"), ReadOnly, Any,
+        Honoured("Rules that map a Kerberos principal to a user name; the first that matches applies. DEFAULT takes the first component of a principal in the default realm. Can also be set for one listener, with the prefix listener.name.NAME."),
+    );
+    pub const SASL_KERBEROS_SERVICE_NAME: Key<Option<String>> = KeyDef::new(
+        "sasl.kerberos.service.name", Text, None, PerBroker, Any,
+        Honoured("The service name for which Kerberos clients request tickets. The broker logs a warning if it is not the first component of its principal."),
+    ).read_at_start();
     pub const SASL_KERBEROS_TICKET_RENEW_JITTER: Key<f64> =
         KeyDef::new("sasl.kerberos.ticket.renew.jitter", Double, Some("0.05"), PerBroker, Any, KERBEROS);
     pub const SASL_KERBEROS_TICKET_RENEW_WINDOW_FACTOR: Key<f64> =

@@ -8,7 +8,7 @@ pub(super) const BUILT_IN_VALIDATOR: Status = NotUsed(
 );
 pub(super) const BY_VERSIONS: Status = NotUsed("ssl.enabled.protocols determines the TLS versions");
 pub(super) const JAVA: Status = NotUsed("Ottla cannot load Java classes");
-pub(super) const KERBEROS: Status = NotUsed("Kerberos is not supported");
+pub(super) const KERBEROS: Status = NotUsed("brokers only verify Kerberos tickets, and never obtain any");
 pub(super) const METADATA_LOG: Status =
     NotUsed("the metadata log has its own limits: from time to time a snapshot replaces old entries");
 pub(super) const METRICS: Status = NotUsed("metrics are served over HTTP, see ottla.http.listener");

@@ -6,7 +6,7 @@ use ottla_cluster::config::keys::broker;
 
 use super::addresses::protocols;
 use super::{Image, Variable};
-use crate::config::{ConfigError, Listeners, StaticSettings};
+use crate::config::{ConfigError, KerberosEnvironment, Listeners, StaticSettings};
 
 /// In the order of Java's command line, where the last value of a property counts.
 const VARIABLES: [&str; 7] = [
@@ -49,6 +49,15 @@ impl<'a> Properties<'a> {
 
     pub(super) fn get(&self, property: &str) -> Option<Variable<'a>> {
         self.0.get(property).copied()
+    }
+
+    /// Java's properties take precedence over the variable of MIT Kerberos.
+    pub(super) fn kerberos(&self, image: &Image) -> KerberosEnvironment {
+        let files = self.get("java.security.krb5.conf").or(image.get("KRB5_CONFIG"));
+        KerberosEnvironment {
+            files: files.map(|files| std::env::split_paths(files.value).collect()).unwrap_or_default(),
+            default_realm: self.get("java.security.krb5.realm").map(|realm| realm.value.to_owned()),
+        }
     }
 
     /// Replaces each `${PROPERTY}`, as Java does in a login configuration; `None` if one is not set.

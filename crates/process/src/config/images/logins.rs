@@ -17,8 +17,9 @@ use crate::config::{ConfigError, Listeners, Source, StaticSettings, quorum};
 
 const MECHANISMS: &str = broker::SASL_ENABLED_MECHANISMS.name;
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
-/// Modules whose entries concern other mechanisms than PLAIN. Those that are not supported are refused where they are enabled.
-const OTHER_MODULES: [&str; 3] = [".ScramLoginModule", ".Krb5LoginModule", ".OAuthBearerLoginModule"];
+const KERBEROS_MODULE: &str = ".Krb5LoginModule";
+/// Modules whose entries concern other mechanisms than PLAIN.
+const OTHER_MODULES: [&str; 3] = [".ScramLoginModule", KERBEROS_MODULE, ".OAuthBearerLoginModule"];
 
 /// Bitnami's variables, with their names in older versions.
 const USERS: [&str; 3] = ["KAFKA_CLIENT_USERS", "KAFKA_CLIENT_USER", "KAFKA_BROKER_USER"];
@@ -27,6 +28,7 @@ const PASSWORDS: [&str; 3] = ["KAFKA_CLIENT_PASSWORDS", "KAFKA_CLIENT_PASSWORD",
 const NO_DEFAULT: &str = "set it: Ottla has no default password";
 
 type Options = BTreeMap<String, String>;
+type Sections = BTreeMap<String, Vec<jaas::Entry>>;
 
 pub(super) fn translate(
     image: &Image,
@@ -57,10 +59,9 @@ pub(super) fn translate(
         }
         scram_users(image, &clients, listeners, &guarded, settings);
     }
-    match path {
-        Some(path) => from_file(named, &path, java, &guarded, settings),
-        None => Ok(()),
-    }
+    let Some(path) = path else { return Ok(()) };
+    from_file(named, &path, java, &guarded, settings)?;
+    keytabs_from_file(named, &path, java, listeners, settings)
 }
 
 /// Whether clients may log in on the listener by this mechanism.
@@ -84,19 +85,11 @@ fn from_file(
         return Ok(());
     }
     let file = path.display().to_string();
-    let text = read_file(named.map_or("Bitnami's JAAS file", |named| named.name), path)?;
-    let sections = jaas::sections(&text).map_err(|error| ConfigError::Syntax {
-        path: path.to_owned(),
-        line: error.line,
-        reason: error.reason.to_owned(),
-    })?;
+    let sections = read_sections(named, path)?;
     for listener in lacking {
         let key = jaas_key(listener, Mechanism::PLAIN);
-        let own = format!("{}.KafkaServer", listener.to_lowercase());
-        let section = sections.iter().find(|(name, _)| name.eq_ignore_ascii_case(&own));
-        let entries = section.map(|(_, entries)| entries).or(sections.get("KafkaServer"));
         let mut options = Options::new();
-        for entry in entries.into_iter().flatten() {
+        for entry in entries_of(&sections, listener) {
             if OTHER_MODULES.iter().any(|module| entry.module.ends_with(module)) {
                 continue;
             }
@@ -104,23 +97,80 @@ fn from_file(
                 let reason = format!("Ottla cannot load the login module {}", entry.module);
                 return Err(refused(&file, reason, &format!("write {PLAIN_MODULE}, or use SCRAM")));
             }
-            for (option, value) in &entry.options {
-                let value = java.expand(value).ok_or_else(|| {
-                    let reason =
-                        format!("{option} contains ${{...}}, but KAFKA_OPTS does not set that property");
-                    refused(&file, reason, "add -DNAME=VALUE there, or write the value itself")
-                })?;
-                // Kafka asks the modules in order.
-                options.entry(option.clone()).or_insert(value);
-            }
+            add_options(&mut options, entry, java, &file)?;
         }
         if !options.is_empty() {
             let source = named.map_or(Source::Default, Variable::source);
             settings.set(&key, &jaas::entry(PLAIN_MODULE, &options), source);
         } else if is_enabled(settings, listener, SaslMechanism::Plain) {
+            let own = own_section(listener);
             let advice = format!("add {PLAIN_MODULE} with its users to the section KafkaServer or {own}");
             return Err(refused(&file, format!("PLAIN is enabled on {listener}, but has no users"), &advice));
         }
+    }
+    Ok(())
+}
+
+/// Gives each listener for clients that offers GSSAPI the first Kerberos entry of its section.
+fn keytabs_from_file(
+    named: Option<Variable<'_>>,
+    path: &Path,
+    java: &Properties<'_>,
+    listeners: &Listeners,
+    settings: &mut StaticSettings,
+) -> Result<(), ConfigError> {
+    for listener in listeners.clients.iter().filter(|listener| listener.protocol.has_logins()) {
+        let key = jaas_key(&listener.name, Mechanism::Gssapi);
+        let enabled = settings.get(&scoped(&listener.name, MECHANISMS)).or(settings.get(MECHANISMS));
+        // GSSAPI is the default. Without the file, a later error says how to choose another mechanism.
+        let is_offered =
+            enabled.map_or_else(|| is_there(path), |it| it.value.contains(Mechanism::Gssapi.name()));
+        if !is_offered || given(settings, &key).is_some() {
+            continue;
+        }
+        let sections = read_sections(named, path)?;
+        let entries = entries_of(&sections, &listener.name);
+        if let Some(entry) = entries.iter().find(|entry| entry.module.ends_with(KERBEROS_MODULE)) {
+            let mut options = Options::new();
+            add_options(&mut options, entry, java, &path.display().to_string())?;
+            let source = named.map_or(Source::Default, Variable::source);
+            settings.set(&key, &jaas::entry(&entry.module, &options), source);
+        }
+    }
+    Ok(())
+}
+
+fn read_sections(named: Option<Variable<'_>>, path: &Path) -> Result<Sections, ConfigError> {
+    let text = read_file(named.map_or("Bitnami's JAAS file", |named| named.name), path)?;
+    jaas::sections(&text).map_err(|error| ConfigError::Syntax {
+        path: path.to_owned(),
+        line: error.line,
+        reason: error.reason.to_owned(),
+    })
+}
+
+fn own_section(listener: &str) -> String {
+    format!("{}.KafkaServer", listener.to_lowercase())
+}
+
+fn entries_of<'a>(sections: &'a Sections, listener: &str) -> &'a [jaas::Entry] {
+    let own = sections.iter().find(|(name, _)| name.eq_ignore_ascii_case(&own_section(listener)));
+    own.map(|(_, entries)| entries).or(sections.get("KafkaServer")).map(Vec::as_slice).unwrap_or_default()
+}
+
+fn add_options(
+    options: &mut Options,
+    entry: &jaas::Entry,
+    java: &Properties<'_>,
+    file: &str,
+) -> Result<(), ConfigError> {
+    for (option, value) in &entry.options {
+        let value = java.expand(value).ok_or_else(|| {
+            let reason = format!("{option} contains ${{...}}, but KAFKA_OPTS does not set that property");
+            refused(file, reason, "add -DNAME=VALUE there, or write the value itself")
+        })?;
+        // Kafka asks the modules in order.
+        options.entry(option.clone()).or_insert(value);
     }
     Ok(())
 }

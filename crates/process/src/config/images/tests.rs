@@ -175,6 +175,24 @@ fn a_jaas_file_gives_each_listener_its_users_however_it_was_saved() {
 }
 
 #[test]
+fn kerberos_is_configured_by_a_jaas_file_and_the_environment() {
+    let container = Container::new();
+    let entry =
+        "com.sun.security.auth.module.Krb5LoginModule required keyTab=\"/${word}\" principal=\"kafka/db\";";
+    container.mount("jaas", format!("KafkaServer {{ {entry} }};"));
+    let read = |more: &str| {
+        let listeners = "KAFKA_LISTENERS=PLAINTEXT://db:1,SASL_PLAINTEXT://db:2";
+        let node = container.start(&format!("{listeners}\n{JAAS}\nKRB5_CONFIG=/a:/b\n{more}"));
+        node.sasl().listeners["SASL_PLAINTEXT"].kerberos.clone().unwrap()
+    };
+    let config = read("KAFKA_SASL_KERBEROS_SERVICE_NAME=kafka");
+    assert_eq!((config.keytab.to_str(), config.principal.as_str()), (Some("/w"), "kafka/db"));
+    assert_eq!(config.environment.files, ["/a", "/b"].map(PathBuf::from));
+    assert_eq!(config.rules, ["DEFAULT"]);
+    assert_eq!(read("EXTRA_ARGS=-Djava.security.krb5.conf=/c").environment.files, [PathBuf::from("/c")]);
+}
+
+#[test]
 fn a_jaas_file_that_cannot_be_followed_stops_the_start() {
     let (container, variables) = (Container::new(), format!("{TWO_WITH_LOGINS}\n{JAAS}"));
     container.assert_refused(&variables, &["KAFKA_OPTS: cannot read", "/jaas"]);

@@ -1,0 +1,93 @@
+//! Why brokers have recently refused Kerberos clients. This program cannot use Kerberos itself, so it asks through another mechanism.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_admin::refusals::{gaps, is_recent, origin};
+use ottla_client_sdk::{ClientOptions, ErrorFilter, RememberedError};
+
+use super::check::{Check, Step};
+
+const EXAMPLES_MAX: usize = 3;
+
+/// How a broker's reason begins, and the remedy.
+const REMEDIES: [(&str, &str); 8] = [
+    ("clock skew", "synchronize the clocks of the client, the broker and the KDC, for example with NTP"),
+    (
+        "wrong key",
+        "compare `kvno PRINCIPAL` with `klist -ke KEYTAB`; give the broker a current keytab, or the client a new ticket",
+    ),
+    (
+        "wrong host",
+        "use the host of the broker's principal in bootstrap.servers and advertised.listeners, and check the client's reverse DNS",
+    ),
+    (
+        "wrong service name",
+        "set the client's sasl.kerberos.service.name to the first part of the broker's principal",
+    ),
+    ("wrong realm", "map the broker's host to its realm in [domain_realm] of the client's krb5.conf"),
+    (
+        "unsupported encryption type",
+        "give the broker's principal only keys of the supported types, and export a new keytab",
+    ),
+    ("expired ticket", "renew the client's ticket with `kinit`, or give the client a keytab"),
+    ("unmapped principal", "add a rule for it to the brokers' sasl.kerberos.principal.to.local.rules"),
+];
+
+/// A warning for each cause, if the user may describe the cluster.
+pub async fn check(options: &ClientOptions, address: &str, limit: Duration) -> Vec<Check> {
+    let mut filter = ErrorFilter::default();
+    filter.api = Some("SaslAuthenticate".to_owned());
+    let asked = async { options.clone().connect().await.ok()?.admin().list_errors(&filter).await.ok() };
+    // Kafka does not record errors, and other steps report brokers that do not answer.
+    let Ok(Some(report)) = tokio::time::timeout(limit.saturating_mul(2), asked).await else {
+        return Vec::new();
+    };
+    let with_gaps = |check: Check| gaps(&report).into_iter().fold(check, Check::evidence);
+    warnings(address, &report.entries).into_iter().map(with_gaps).collect()
+}
+
+fn warnings(address: &str, errors: &[RememberedError]) -> Vec<Check> {
+    let mut by_cause = BTreeMap::new();
+    for error in errors.iter().filter(|error| is_recent(error)) {
+        let Some(reason) = error.reason.strip_prefix("GSSAPI: ") else { continue };
+        let (cause, details) = reason.split_once(": ").unwrap_or(("other causes", reason));
+        let check = by_cause.entry(cause).or_insert_with(|| {
+            let known = REMEDIES.iter().find(|(start, _)| cause.starts_with(start));
+            let remedy = known.map_or("see `ottla errors` and the broker's log", |(_, remedy)| remedy);
+            Step::Kerberos
+                .at(address)
+                .warning(format!("Kerberos clients were recently refused: {cause}"))
+                .remedy(remedy)
+        });
+        if check.evidence.len() < EXAMPLES_MAX {
+            check.evidence.push(format!("{}: {details}", origin(&error.host, error.user.as_deref())));
+        }
+    }
+    by_cause.into_values().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recent_refusals_are_grouped_by_cause() {
+        let errors = [
+            ("GSSAPI: clock skew: ahead", 0),
+            ("GSSAPI: wrong key version: 3", 0),
+            ("GSSAPI: clock skew: behind", 0),
+            ("GSSAPI: expired ticket: long ago", 3_600_000),
+            ("PLAIN: invalid credentials", 0),
+        ];
+        let errors = errors.map(|(reason, age_ms)| {
+            let mut error = RememberedError::default();
+            (error.host, error.reason) = ("web1".to_owned(), reason.to_owned());
+            error.last_timestamp_ms = ottla_admin::times::now_ms() - age_ms;
+            error
+        });
+        let [skew, key] = <[Check; 2]>::try_from(warnings("db1:9092", &errors)).unwrap();
+        assert_eq!(skew.evidence, ["web1: ahead", "web1: behind"]);
+        assert!(key.text.ends_with("wrong key version") && key.remedy.unwrap().contains("kvno"));
+    }
+}
