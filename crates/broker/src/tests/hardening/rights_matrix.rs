@@ -135,13 +135,8 @@ impl Matrix<'_> {
             return self.inject::<Q, R>(api, request).await;
         }
         let (first, last) = api.served_versions().unwrap();
-        // No ACL makes the user of a token a broker.
-        let is_for_brokers = matches!(api, ApiKey::CallRegistry | ApiKey::ReachBroker);
-        let is_allowed = self.allowed.is_some_and(|it| !(is_for_brokers && it.starts_with("Group:")));
         if let Some(principal) = self.allowed {
-            if is_allowed {
-                self.miss_each::<Q, R>(principal, api, &request).await;
-            }
+            self.miss_each::<Q, R>(principal, api, &request).await;
             self.give(principal, table::rights(api)).await;
         }
         for version in first..=last {
@@ -155,7 +150,7 @@ impl Matrix<'_> {
                 code if is_authorization(code) => denied += 1,
                 _ => others += 1,
             });
-            if is_allowed {
+            if self.allowed.is_some_and(|principal| can_be_allowed(principal, api, version)) {
                 assert_eq!(denied, 0, "{what}");
                 continue;
             }
@@ -179,7 +174,7 @@ impl Matrix<'_> {
     /// Asks in each version with every right of the row but one, for each of several.
     async fn miss_each<Q: Message, R: Message>(
         &mut self,
-        user: &str,
+        principal: &str,
         api: ApiKey,
         request: &impl Fn(i16, &Target) -> Q,
     ) {
@@ -187,8 +182,8 @@ impl Matrix<'_> {
         let row = table::rights(api);
         for missing in row.iter().filter(|_| row.len() > 1) {
             let others: Vec<Right> = row.iter().copied().filter(|right| right != missing).collect();
-            self.give(user, &others).await;
-            for version in first..=last {
+            self.give(principal, &others).await;
+            for version in (first..=last).filter(|version| can_be_allowed(principal, api, *version)) {
                 let reply: R = self.client.call(&request(version, &self.there), version).await.unwrap();
                 let codes = self.missed.entry((api, version, *missing)).or_default();
                 reply.error_codes(&mut |code| codes.extend(is_authorization(code).then_some(code)));
@@ -204,6 +199,15 @@ impl Matrix<'_> {
             add_acl(self.broker, principal, Permission::Allow, (*kind, *operation), name).await;
         }
     }
+}
+
+/// No ACL lets the user of a token send the requests that are only for brokers.
+fn can_be_allowed(principal: &str, api: ApiKey, version: i16) -> bool {
+    let is_for_brokers = matches!(
+        (api, version),
+        (ApiKey::CallRegistry | ApiKey::ReachBroker, _) | (ApiKey::AddPartitionsToTxn, 4..)
+    );
+    !(is_for_brokers && principal.starts_with("Group:"))
 }
 
 /// What Kafka tells whoever lacks a right to something of that kind.
