@@ -861,7 +861,7 @@ def a_user_has_only_their_rights(visitor: Visitor) -> None:
     audit = visitor.fetch("audit")
     assert "requires the Read permission" in audit and "salaries" not in audit, audit
     for refused in [rights, audit, visitor.post("topics/new", 403, name="mine", partitions="1")]:
-        assert re.search("tried the principals? User:alice", refused), refused
+        assert re.search(r"\(\w+ requires the \w+ permission on the", refused), refused
     assert "salaries" not in visitor.fetch("schemas")
     clients = visitor.fetch("clients", window="1h")
     assert "clients are not shown" in clients and "as admin" not in clients, clients

@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use ottla_client_sdk::internals::SingleFetcher;
-use ottla_client_sdk::{Admin, Client, Error, ErrorCode, Isolation, Position, Resource, TopicPartition};
+use ottla_client_sdk::{
+    Admin, Client, Error, ErrorCode, Isolation, Operation, Position, Resource, TopicPartition,
+};
 use serde::Serialize;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, timeout};
@@ -88,8 +90,7 @@ pub fn search<'a>(
                 format!("new events of {brokers} are not recorded, because {SETTING} is not true there"),
             );
         }
-        let protection = setting(&admin, TOPIC, PROTECTION).await;
-        if !topic.is_internal || protection.is_some_and(|it| !it.eq_ignore_ascii_case("true")) {
+        if !topic.is_internal || is_unprotected(&admin).await {
             add(
                 "unprotected",
                 format!("{TOPIC} is not protected on this cluster, so clients may have changed it"),
@@ -112,8 +113,21 @@ pub fn explain(error: &Error) -> String {
     }
 }
 
-/// The online brokers that are known not to write to the topic. Finding them requires DescribeConfigs on the cluster.
+/// Whether the user has DescribeConfigs. Simply trying would add a denial to the trail with each search.
+fn shows_settings(allowed: Option<Vec<Operation>>) -> bool {
+    allowed.is_some_and(|allowed| allowed.contains(&Operation::DescribeConfigs))
+}
+
+async fn is_unprotected(admin: &Admin) -> bool {
+    shows_settings(briefly(PATIENCE, admin.topic_authorized_operations(TOPIC)).await)
+        && setting(admin, TOPIC, PROTECTION).await.is_some_and(|it| !it.eq_ignore_ascii_case("true"))
+}
+
+/// The online brokers that are known not to write to the topic. Finding them requires Describe and DescribeConfigs on the cluster.
 async fn disabled_brokers(admin: &Admin) -> Vec<String> {
+    if !shows_settings(briefly(PATIENCE, admin.cluster_authorized_operations()).await) {
+        return Vec::new();
+    }
     let brokers = briefly(PATIENCE, admin.describe_cluster()).await.map(|it| it.brokers).unwrap_or_default();
     let lookups = brokers.iter().map(|broker| async move {
         let settings = briefly(PATIENCE, admin.describe_configs(&Resource::Broker(broker.id))).await?;

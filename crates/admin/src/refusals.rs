@@ -80,17 +80,25 @@ pub fn add_reason<'a>(
         let entries = briefly(2 * PATIENCE, admin.list_errors(&filter)).await?.entries;
         let reason =
             own_reason(&entries, message.as_deref()).filter(|reason| *reason != code.description())?;
-        *message = Some(reason.to_owned());
+        *message = Some(reason);
         message.clone()
     })
 }
 
-/// The latest reason that says at least as much as `message`. A client with a token or a certificate does not know its user, and gets
-/// no reason if that might be another user's.
-fn own_reason<'a>(entries: &'a [RememberedError], message: Option<&str>) -> Option<&'a str> {
-    let specific = message.filter(|text| !text.ends_with("authorization failed.")).unwrap_or_default();
-    let latest = entries.iter().find(|one| one.reason.starts_with(specific))?;
-    entries.iter().all(|one| one.user == latest.user).then_some(&latest.reason)
+/// The latest reason, or a specific `message` followed by that reason's principals. A client with a token or a certificate does not know
+/// its user, and gets no reason if that might be another user's.
+fn own_reason(entries: &[RememberedError], message: Option<&str>) -> Option<String> {
+    let latest = entries.first().filter(|latest| entries.iter().all(|one| one.user == latest.user))?;
+    match message.filter(|text| !text.ends_with("authorization failed.") && !latest.reason.starts_with(text))
+    {
+        Some(specific) => Some(format!("{specific}; {}", tried_principals(&latest.reason)?)),
+        None => Some(latest.reason.clone()),
+    }
+}
+
+/// The end of a reason: `tried the principals User:alice, Group:ops`. Brokers add it only for a client that has groups.
+pub fn tried_principals(reason: &str) -> Option<&str> {
+    Some(&reason[reason.find("tried the principals ")?..])
 }
 
 /// Why a report may lack errors.
@@ -375,11 +383,17 @@ mod tests {
     fn a_reason_is_not_taken_from_another_user_or_instead_of_a_better_message() {
         let entries = ["User:a", "User:b"].map(|user| {
             let mut one = error("ottla-cli CreateTopics t");
-            (one.user, one.reason) = (Some(user.to_owned()), format!("tried {user}"));
+            (one.user, one.reason) = (Some(user.to_owned()), format!("denied; tried the principals {user}"));
             one
         });
-        assert_eq!(own_reason(&entries[..1], Some("Topic authorization failed.")), Some("tried User:a"));
-        assert_eq!(own_reason(&entries[..1], Some("only brokers may write")), None);
+        assert_eq!(
+            own_reason(&entries[..1], Some("Topic authorization failed.")).unwrap(),
+            entries[0].reason
+        );
+        assert_eq!(
+            own_reason(&entries[..1], Some("needs Write")).unwrap(),
+            "needs Write; tried the principals User:a"
+        );
         assert_eq!(own_reason(&entries, None), None);
     }
 

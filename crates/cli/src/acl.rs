@@ -36,7 +36,7 @@ pub enum AclCommand {
         /// The user name, or * for all users
         #[arg(value_parser = principal, required_unless_present = "principal_group")]
         who: Option<String>,
-        /// Instead of a user: the users whose OAuth token names this group (the principal Group:NAME)
+        /// Instead of a user: the users whose OAuth token names this group (the principal Group:NAME); * for any group
         #[arg(long, value_name = "NAME", value_parser = group_principal, conflicts_with = "who")]
         principal_group: Option<String>,
         /// Operations to allow
@@ -193,12 +193,10 @@ fn host(text: &str) -> Result<String, String> {
 
 /// Refuses an entry that is hardly meant, since it would apply to nobody or to nothing.
 fn check_effect(who: &str, patterns: &[ResourcePattern<'_>]) -> Result<()> {
-    if let Some(name) = who.strip_prefix("Group:").filter(|name| name.ends_with('*')) {
-        bail!(
-            "{name} would be treated as a literal group name: use a full name, or the user * for all users"
-        );
+    if let Some(name) = who.strip_prefix("Group:").filter(|name| name.len() > 1 && name.ends_with('*')) {
+        bail!("{name} would be treated as a literal group name: use a full name, or * for all groups");
     }
-    let name = who.strip_prefix("User:").unwrap_or(who);
+    let name = who.strip_prefix("User:").unwrap_or_default();
     if name == "<default>" || (name.len() > 1 && name.ends_with('*') && !name.contains('=')) {
         bail!("{name} would be treated as a literal user name: use a full name, or * for all users");
     }

@@ -118,7 +118,7 @@ impl Session {
     /// Names the principals that the broker tried before it returned this authorization error.
     pub async fn tried_principals(&self, error: &Error) -> Option<String> {
         let reason = self.add_reason_to(&mut error.clone()).await?;
-        Some(format!("the broker tried {}", reason.split_once("; tried ")?.1))
+        Some(format!("the broker {}", refusals::tried_principals(&reason)?))
     }
 
     /// Replaces an authorization error by a better `text`, followed by the principals that were tried.

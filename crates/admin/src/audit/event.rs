@@ -17,6 +17,8 @@ pub struct Event {
     #[serde(default)]
     pub groups: Vec<String>,
     pub host: Option<String>,
+    /// The address of a broker that forwarded the request.
+    pub via: Option<String>,
     pub client_id: Option<String>,
     pub api: Option<String>,
     #[serde(default)]
@@ -48,6 +50,11 @@ impl EventResource {
 }
 
 impl Event {
+    /// Brokers end a list of groups that is too long with `and 12 more`.
+    pub(super) fn omits_groups(&self) -> bool {
+        self.groups.last().is_some_and(|last| !last.starts_with("Group:"))
+    }
+
     /// `wanted` is `alice`, `User:alice` or `Group:ops`.
     pub(super) fn has_principal(&self, wanted: &str) -> bool {
         if wanted.starts_with("Group:") {

@@ -47,9 +47,8 @@ impl Query {
         self.kinds.is_empty() || self.kinds.iter().any(|wanted| wanted == kind)
     }
 
-    fn matches(&self, event: &Event) -> bool {
+    fn matches_except_principal(&self, event: &Event) -> bool {
         self.wants_kind(&event.event)
-            && self.principal.as_ref().is_none_or(|wanted| event.has_principal(wanted))
             && self.resources.iter().all(|wanted| event.has_resource(wanted))
             && self.before.as_ref().is_none_or(|(ms, id)| (event.time_ms, &event.id) < (*ms, id))
     }
@@ -62,6 +61,8 @@ pub(super) struct Selection<'a> {
     is_cut: bool,
     lost: Missing,
     suppressed: Missing,
+    /// Events that may be of the wanted group.
+    unknown_groups: Missing,
     /// The number of records that are not events, and the offset of one.
     unreadable: Option<(u64, i64)>,
     /// Whether the search has reached records that retention has deleted.
@@ -70,8 +71,17 @@ pub(super) struct Selection<'a> {
 
 impl<'a> Selection<'a> {
     pub fn new(query: &'a Query) -> Self {
-        let (events, lost, suppressed) = Default::default();
-        Self { query, events, is_cut: false, lost, suppressed, unreadable: None, has_expired: false }
+        let (events, lost, suppressed, unknown_groups) = Default::default();
+        Self {
+            query,
+            events,
+            is_cut: false,
+            lost,
+            suppressed,
+            unknown_groups,
+            unreadable: None,
+            has_expired: false,
+        }
     }
 
     pub fn add(&mut self, offset: i64, value: Option<&[u8]>) {
@@ -90,7 +100,14 @@ impl<'a> Selection<'a> {
             }
             _ => {}
         }
-        if query.matches(&event) {
+        if !query.matches_except_principal(&event) {
+            return;
+        }
+        if let Some(wanted) = query.principal.as_ref().filter(|wanted| !event.has_principal(wanted)) {
+            if wanted.starts_with("Group:") && event.omits_groups() {
+                self.unknown_groups.add(&event);
+            }
+        } else {
             self.events.entry((event.time_ms, event.id.clone())).or_insert(Event { offset, ..event });
             if query.count_max.is_some_and(|count_max| self.events.len() > count_max) {
                 self.events.pop_first();
@@ -119,6 +136,11 @@ impl<'a> Selection<'a> {
                 "suppressed",
                 self.suppressed.text("refusal", "exceeded the rate at which refusals are recorded"),
             ),
+            (
+                "groups",
+                self.unknown_groups
+                    .text("event", "may also match: the user has more groups than were recorded"),
+            ),
             ("unreadable", unreadable),
             ("expired", self.has_expired.then(|| "retention has deleted older events".to_owned())),
         ];
@@ -130,11 +152,13 @@ impl<'a> Selection<'a> {
     }
 }
 
-/// The sum of the brokers' reports of events that they have not written.
+/// The sum of the events that are missing from a result for one reason.
 #[derive(Default)]
 struct Missing {
     ids: BTreeSet<String>,
     count: u64,
+    /// A broker that has restarted does not know how many events it has lost.
+    is_lower_bound: bool,
     period_ms: Option<(i64, i64)>,
 }
 
@@ -144,6 +168,7 @@ impl Missing {
             return;
         }
         self.count = self.count.saturating_add(report.count.unwrap_or(1));
+        self.is_lower_bound |= report.event == "lost" && report.count.is_none();
         let (first, last) = self.period_ms.unwrap_or((i64::MAX, i64::MIN));
         self.period_ms =
             Some((first.min(report.since_ms.unwrap_or(report.time_ms)), last.max(report.time_ms)));
@@ -155,7 +180,12 @@ impl Missing {
             (first, last) if first == last => format!("around {}", time(last)),
             (first, last) => format!("between {} and {}", time(first), time(last)),
         };
-        Some(format!("{} {noun}{} {period} {fate}", self.count, if self.count == 1 { "" } else { "s" }))
+        let bound = if self.is_lower_bound { "at least " } else { "" };
+        Some(format!(
+            "{bound}{} {noun}{} {period} {fate}",
+            self.count,
+            if self.count == 1 { "" } else { "s" }
+        ))
     }
 }
 
@@ -242,6 +272,22 @@ mod tests {
                 Query { since_ms: Some(since), until_ms: Some(until), principal, kinds, ..Query::default() };
             let gaps: String = select(query, &records).gaps.iter().map(|gap| &gap.text[..8]).collect();
             assert_eq!(gaps, expected, "{since} to {until}");
+        }
+    }
+
+    #[test]
+    fn a_loss_without_a_count_and_a_shortened_list_of_groups_are_gaps() {
+        let records = [
+            json!({"id": "a", "time_ms": 1, "event": "lost"}),
+            json!({"id": "b", "time_ms": 2, "event": "change", "groups": ["Group:dev", "and 3 more"]}),
+        ];
+        for (wanted, causes) in
+            [("Group:ops", &["lost", "groups"][..]), ("Group:dev", &["lost"]), ("bob", &["lost"])]
+        {
+            let gaps =
+                select(Query { principal: Some(wanted.to_owned()), ..Query::default() }, &records).gaps;
+            assert_eq!(gaps.iter().map(|gap| gap.cause).collect::<Vec<_>>(), causes, "{wanted}");
+            assert!(gaps[0].text.starts_with("at least 1 event "));
         }
     }
 

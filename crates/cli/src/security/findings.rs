@@ -269,10 +269,10 @@ pub fn of_acls(acls: &[Acl], may_have_groups: bool) -> Vec<Finding> {
                 format!("{acl}: no listener assigns groups, so this matches no client"),
                 "set ottla.oauthbearer.groups.claim.name for an OAUTHBEARER listener, or remove the ACL",
             ),
-            Some(_) if acl.principal == "Group:*" => (
+            Some(_) if allows && acl.principal == "Group:*" => (
                 Severity::Note,
-                format!("{acl}: * is not a wildcard in a group name"),
-                "remove it (`ottla acl remove`), and add it for User:* or for each group",
+                format!("{acl}: this applies to every user who has any group"),
+                "remove it (`ottla acl remove`), and allow only the groups that need it",
             ),
             Some(_) => return None,
         };
@@ -451,7 +451,7 @@ mod tests {
             assert_eq!(may_have_groups(&settings), expected, "{prefix}");
         }
         let acls = ["Group:ops", "Group:*", "User:Group:ops"]
-            .map(|who| Acl::deny(who, Operation::Read, ResourceType::Topic, "t"));
+            .map(|who| Acl::allow(who, Operation::Read, ResourceType::Topic, "t"));
         assert_eq!([false, true].map(|has_groups| of_acls(&acls, has_groups).len()), [2, 1]);
     }
 

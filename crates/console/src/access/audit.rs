@@ -136,10 +136,14 @@ fn tone(result: &str) -> Tone {
     }
 }
 
-/// Each value as a link to all of its events.
+/// Each `TYPE:NAME` as a link to all of its events. A list may end with `and 12 more`.
 fn filter_links(visit: &Visit, filter: &str, values: &[String]) -> Markup {
     let links = |values: &[String]| {
-        html! { @for value in values { div { a href=(visit.link("/audit", &[(filter, value)])) { (value) } } } }
+        html! {
+            @for value in values {
+                div { @if value.contains(':') { a href=(visit.link("/audit", &[(filter, value)])) { (value) } } @else { (value) } }
+            }
+        }
     };
     let (shown, folded) = values.split_at(values.len().min(UNFOLDED_MAX));
     html! { (links(shown)) @if !folded.is_empty() { details { summary { (folded.len()) " more" } (links(folded)) } } }

@@ -96,7 +96,10 @@ fn the_audit_trail_shows_who_deleted_a_topic() {
     assert!(audited.as_member("audit", 5).contains("requires the Read permission on topic __ottla_audit"));
     audited.allow_group("read --topic __ottla_audit");
     assert_eq!(audited.as_member("audit --all", 0), "");
+    assert!(rows(broker, &words("errors --api DescribeConfigs")).is_empty(), "a search causes no denials");
     audited.as_member("audit --since 1h --until 2h", 2);
+    said(broker, &words("config set topic __ottla_audit ottla.deletion.protection=false"));
+    assert_eq!(changes(&["--principal", "nobody"])[0]["cause"], "unprotected");
     let check = text(&run(broker, &["security", "check"]).stdout);
     assert!(!check.contains("audit") && !check.contains("Group:"), "{check}");
 }
@@ -141,7 +144,7 @@ fn acls_of_a_group_are_separate_from_those_of_a_user_with_that_name() {
     assert!(text(&user.stderr).contains("use --principal-group ops"));
     assert_eq!(principals("acl list --principal-group Group:ops"), ["Group:ops"]);
     for line in [
-        "acl add --principal-group * --allow read --topic t",
+        "acl add --principal-group op* --allow read --topic t",
         "acl add alice --principal-group ops --allow read --topic t",
         "acl add --allow read --topic t",
         "acl remove --principal-group ops --all",
@@ -161,4 +164,5 @@ fn acls_of_a_group_are_separate_from_those_of_a_user_with_that_name() {
 
     assert_eq!(principals("acl remove --principal-group ops"), ["Group:ops"]);
     assert_eq!(principals("acl list"), ["User:Group:ops"]);
+    assert_eq!(principals("acl add --principal-group * --deny read --topic t"), ["Group:*"]);
 }
