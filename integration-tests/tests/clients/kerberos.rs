@@ -132,7 +132,7 @@ fn clients_authenticate_by_kerberos_while_keys_are_rotated() {
     let _refused = Program::start(&mut kcat);
     let cause = "the ticket was issued for version 4, but the keytab has [3, 2]";
     wait_until(Duration::from_secs(30), cause, || {
-        cli::said(&broker, &["errors"]).contains(cause).then_some(())
+        cli::rows(&broker, &["errors"]).into_iter().find(|row| row["reason"].to_string().contains(cause))
     });
     let report = cli::said(&broker, &["doctor"]);
     assert!(report.contains(cause) && report.contains("klist -ke"), "{report}");
