@@ -119,9 +119,12 @@ pub(super) fn lack_of_room(call: &Call, code: ErrorCode, subject: &Subject<'_>) 
     }
 }
 
+/// Kafka's message when CreateTopics is denied. Unlike the others, it does not name the type of the resource.
+pub const CREATION_DENIED: &str = "Authorization failed.";
+
 /// The response's own text; where that says nothing or the API has none, what the broker knows of the code.
 pub fn reason<'a>(call: &Call, code: ErrorCode, error: &ResponseError<'a>) -> Cow<'a, str> {
-    let message = error.message.filter(|text| !text.is_empty());
+    let message = error.message.filter(|text| !text.is_empty() && *text != CREATION_DENIED);
     let kinds =
         [ResourceType::Topic, ResourceType::Group, ResourceType::TransactionalId, ResourceType::Cluster];
     let denied = kinds.into_iter().find(|kind| refusal(*kind) == (code, message.unwrap_or(refusal(*kind).1)));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ottla_broker_clients::security::authorization::Access;
 use ottla_broker_clients::security::authorized_operations;
+use ottla_broker_records::api::reasons::CREATION_DENIED;
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::create_partitions::{
@@ -136,7 +137,7 @@ impl Guarded for CreateTopicsRequest {
         let refuse = |topic: CreatableTopic| CreatableTopicResult {
             name: topic.name,
             error_code: code(TOPIC),
-            error_message: text(TOPIC),
+            error_message: Some(CREATION_DENIED.into()),
             ..Default::default()
         };
         let may_make_all = access.sees_cluster(Operation::Create);

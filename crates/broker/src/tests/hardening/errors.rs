@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use ottla_broker_records::limits::RESPONSE_ERRORS_MAX;
 use ottla_cluster::acl::{CLUSTER_NAME, Operation, ResourceType};
+use ottla_protocol::generated::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
 use ottla_protocol::generated::explain_broker::{
     ExplainBrokerRequest, ExplainBrokerResponse, ExplainedError, WantedErrors,
 };
@@ -262,6 +263,18 @@ async fn one_response_leaves_only_so_many_errors_and_the_answer_says_so() {
     let _: MetadataResponse = log_in(&broker, "eve").await.call(&request, 12).await.unwrap();
     let told = ask(&broker.client, WantedErrors::default()).await;
     assert_eq!((told.errors.len(), told.incomplete), (RESPONSE_ERRORS_MAX, true));
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_denied_creation_has_kafkas_message_and_is_remembered_with_the_permission() {
+    let broker = started(&[]).await;
+    let eve = log_in(&broker, "eve").await;
+    let topics = vec![CreatableTopic { name: "new".into(), ..Default::default() }];
+    let response: CreateTopicsResponse =
+        eve.call(&CreateTopicsRequest { topics, ..Default::default() }, 7).await.unwrap();
+    assert_eq!(response.topics[0].error_message.as_deref(), Some("Authorization failed."));
+    assert_eq!(all(&eve).await[0].reason, "CreateTopics requires the Create permission on the Topic");
     broker.stop().await;
 }
 
