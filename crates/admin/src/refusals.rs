@@ -89,8 +89,9 @@ pub fn add_reason<'a>(
 /// its user, and gets no reason if that might be another user's.
 fn own_reason(entries: &[RememberedError], message: Option<&str>) -> Option<String> {
     let latest = entries.first().filter(|latest| entries.iter().all(|one| one.user == latest.user))?;
-    match message.filter(|text| !text.ends_with("authorization failed.") && !latest.reason.starts_with(text))
-    {
+    match message.filter(|text| {
+        !text.to_lowercase().ends_with("authorization failed.") && !latest.reason.starts_with(text)
+    }) {
         Some(specific) => Some(format!("{specific}; {}", tried_principals(&latest.reason)?)),
         None => Some(latest.reason.clone()),
     }
@@ -390,6 +391,7 @@ mod tests {
             own_reason(&entries[..1], Some("Topic authorization failed.")).unwrap(),
             entries[0].reason
         );
+        assert_eq!(own_reason(&entries[..1], Some("Authorization failed.")).unwrap(), entries[0].reason);
         assert_eq!(
             own_reason(&entries[..1], Some("needs Write")).unwrap(),
             "needs Write; tried the principals User:a"
