@@ -73,8 +73,11 @@ impl AuditTopic {
     }
 
     /// Starts writing, if `ottla.audit.topic.enable` is set. The tasks end with those of [`Peers`].
-    pub fn start(self: &Arc<Self>, coordinators: CoordinatorHandle) {
+    pub async fn start(self: &Arc<Self>, coordinators: CoordinatorHandle) {
         let Some(queue) = self.audit.queue() else { return };
+        if let Some(lines) = self.backlog.read().await {
+            queue.restore(&lines);
+        }
         self.peers.spawn(self.clone().write_own_events(queue.clone()));
         self.peers.spawn(self.clone().collect_events(coordinators));
     }
@@ -88,23 +91,21 @@ impl AuditTopic {
         }
     }
 
-    /// Notes for the next start whether events were left over. To be called when no request is served any more.
+    /// Saves the remaining events for the next start. To be called when no request is served any more.
     pub async fn close(&self) {
         self.audit.flush();
         let Some(queue) = self.audit.queue() else { return };
-        if queue.queued() > 0 {
-            tracing::warn!(
-                events = queue.queued(),
-                "the broker stops with audit events that are only in this log, and not in {AUDIT_TOPIC}"
-            );
+        if queue.queued() == 0 {
+            return self.backlog.update(&[]).await;
         }
-        self.backlog.update(&queue.oldest()).await;
+        tracing::info!(
+            events = queue.queued(),
+            "audit events are written to {AUDIT_TOPIC} after the next start"
+        );
+        self.backlog.save(queue.take_lines()).await;
     }
 
     async fn write_own_events(self: Arc<Self>, queue: Arc<EventQueue>) {
-        if let Some(since_ms) = self.backlog.read().await {
-            queue.lost_at_restart(since_ms);
-        }
         let mut last_empty = Instant::now();
         loop {
             let records = queue.oldest();

@@ -536,7 +536,7 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
         }
         ErrorCode::TopicAlreadyExists => "choose another name, or use the existing topic",
         ErrorCode::InvalidTopicException => {
-            "use 1 to 249 letters, digits, dots, underscores and hyphens, and a name that is not taken: a_b and a.b cannot both exist, and __consumer_offsets is reserved"
+            "use 1 to 249 letters, digits, dots, underscores and hyphens, and a name that is not taken: a_b and a.b cannot both exist, and only brokers write to internal topics such as __consumer_offsets"
         }
         ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => {
             "send smaller records; if max.message.bytes is the limit, `ottla topic alter TOPIC --config max.message.bytes=BYTES` raises it"

@@ -291,7 +291,7 @@ impl Broker {
             reachable::withdraw(&handle, &image, me).await;
             return Err(refused);
         }
-        state.audit_topic.start(handle.clone());
+        state.audit_topic.start(handle.clone()).await;
         state.faults.catch_up().await;
         // Listeners that were added at run time have to serve, too.
         state.security.applied(image.index()).await;

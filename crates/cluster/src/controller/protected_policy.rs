@@ -1,5 +1,5 @@
 //! The `cleanup.policy` of a protected topic neither gains `delete` nor loses `compact`, on any broker. Retention of a week is the
-//! default, which would purge a compacted topic at once.
+//! default, which would purge a compacted topic at once. The audit topic also keeps the other settings that could make it refuse events.
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::BrokerId;
@@ -9,9 +9,16 @@ use super::{Controller, Refusal};
 use crate::config::keys::{broker, topic};
 use crate::config::{ConfigMap, Layers, TopicConfig, is_protected};
 use crate::image::Resource;
+use crate::topic_name::AUDIT_TOPIC;
 
 const POLICY: &str = topic::CLEANUP_POLICY.name;
 const DEFAULT_POLICY: &str = broker::LOG_CLEANUP_POLICY.name;
+const FIXED_FOR_AUDIT: [&str; 4] = [
+    POLICY,
+    topic::MAX_MESSAGE_BYTES.name,
+    topic::MESSAGE_TIMESTAMP_BEFORE_MAX_MS.name,
+    topic::MESSAGE_TIMESTAMP_AFTER_MAX_MS.name,
+];
 
 impl Controller<'_> {
     /// Checks the new values of a topic.
@@ -21,7 +28,18 @@ impl Controller<'_> {
         before: &ConfigMap,
         after: &ConfigMap,
     ) -> Result<(), Refusal> {
-        if !is_protected(before) || !is_protected(after) || before.get(POLICY) == after.get(POLICY) {
+        if !is_protected(before) || !is_protected(after) {
+            return Ok(());
+        }
+        if topic == AUDIT_TOPIC
+            && let Some(key) = FIXED_FOR_AUDIT.into_iter().find(|key| before.get(*key) != after.get(*key))
+        {
+            return Err((
+                ErrorCode::PolicyViolation,
+                protection_text(topic, &format!("with another {key}, it could refuse audit events")),
+            ));
+        }
+        if before.get(POLICY) == after.get(POLICY) {
             return Ok(());
         }
         // No default can replace the topic's own policy: the brokers' files are not known here, and the same request may change the others.

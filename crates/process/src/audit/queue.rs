@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use ottla_protocol::generated::fetch_metadata::AuditRecord;
 use ottla_protocol::text::escaped;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use super::event::{Event, Kind};
@@ -71,10 +71,35 @@ impl EventQueue {
         loss.since_ms = Some(loss.since_ms.unwrap_or(i64::MAX).min(event.since_ms.unwrap_or(event.time_ms)));
     }
 
-    /// Records that the node's previous process ended with events in its queue, the oldest of which had this time.
-    pub fn lost_at_restart(&self, since_ms: i64) {
-        let event = Event { since_ms: Some(since_ms), ..loss("the node stopped before they were written") };
-        self.record_loss(&event);
+    /// Empties the queue, and returns its events as lines of JSON for [`EventQueue::restore`].
+    #[must_use]
+    pub fn take_lines(&self) -> Vec<u8> {
+        let loss = self.contents().loss.take();
+        loss.iter().for_each(|loss| self.record_loss(loss));
+        let records = std::mem::take(&mut *self.contents()).records;
+        records.iter().map(|record| &*record.json).collect::<Vec<_>>().join(&b'\n')
+    }
+
+    /// Adds the events of the node's previous process. Any other line stands for events that were lost with that process, and is the time
+    /// of the oldest unless it is damaged.
+    pub fn restore(&self, lines: &str) {
+        #[derive(Deserialize)]
+        struct Saved {
+            id: String,
+            time_ms: i64,
+        }
+        let mut since_ms = None;
+        for line in lines.split('\n') {
+            match serde_json::from_str(line) {
+                Ok(Saved { id, time_ms }) => {
+                    self.append_json(&mut self.contents(), id, time_ms, line.to_owned())
+                }
+                Err(_) => since_ms = Some(line.parse().unwrap_or(0)),
+            }
+        }
+        if since_ms.is_some() {
+            self.record_loss(&Event { since_ms, ..loss("the node stopped before they were written") });
+        }
     }
 
     fn record_loss(&self, event: &Event) {
@@ -88,9 +113,17 @@ impl EventQueue {
         let id = format!("{:016x}-{}", self.run, contents.last_number);
         let json = serde_json::to_string(&Stored { id: &id, node: self.node, event });
         let json = escaped(&json.expect("an event has only texts and numbers")).to_string();
+        self.append_json(contents, id, event.time_ms, json);
+    }
+
+    fn append_json(&self, contents: &mut Contents, id: String, time_ms: i64, json: String) {
         contents.bytes += json.len();
-        let (time_ms, json) = (event.time_ms, json.into());
-        contents.records.push_back(AuditRecord { id: id.into(), time_ms, json, ..Default::default() });
+        contents.records.push_back(AuditRecord {
+            id: id.into(),
+            time_ms,
+            json: json.into(),
+            ..Default::default()
+        });
         self.added.notify_one();
     }
 
@@ -128,6 +161,12 @@ impl EventQueue {
     #[must_use]
     pub fn queued(&self) -> u64 {
         self.contents().records.len() as u64
+    }
+
+    /// The size of the events in the queue, and its limit.
+    #[must_use]
+    pub fn bytes(&self) -> (u64, u64) {
+        (self.contents().bytes as u64, self.bytes_max as u64)
     }
 
     /// The number of events that were dropped since the start.

@@ -60,7 +60,7 @@ impl Denied {
 
     pub(super) fn details(&self) -> String {
         let more = if self.has_more { ", also on further resources" } else { "" };
-        format!("the {:?} permission is missing{more}", self.operation)
+        format!("the ACLs do not allow {:?}{more}", self.operation)
     }
 }
 

@@ -302,10 +302,13 @@ fn settings_are_described_by_their_known_keys_without_values() {
         }
     };
     let describe = |resources| texts(&IncrementalAlterConfigsRequest { resources, ..Default::default() });
-    let topic = resource(2, "t", &["made.up", "retention.ms", "another"]);
+    let mut topic = resource(2, "t", &["made.up", "retention.ms", "another", "segment.ms"]);
+    topic.configs[3].config_operation = 1;
     let broker = resource(4, "1", &["listener.name.x.ssl.keystore.location"]);
-    let expected =
-        [r#"broker "1": listener.name.x.ssl.keystore.location"#, r#"topic "t": retention.ms, 2 more"#];
+    let expected = [
+        r#"broker "1": listener.name.x.ssl.keystore.location"#,
+        r#"topic "t": retention.ms, no segment.ms, 2 more"#,
+    ];
     assert_eq!(describe(vec![topic, broker]), expected);
     let long = describe(vec![resource(4, "1", &vec!["log.retention.ms"; RESOURCE_SETTINGS_BYTES_MAX])]);
     assert!(long[0].len() < 2 * RESOURCE_SETTINGS_BYTES_MAX, "{}", long[0].len());

@@ -187,8 +187,12 @@ impl ConnectionInfo {
         self.client_id.get().map_or("", |client_id| client_id)
     }
 
-    /// Sets [`ConnectionInfo::client_id`]. Only the first call has an effect; returns whether the connection has this id now.
+    /// Sets [`ConnectionInfo::client_id`]. Only the first id that is not empty counts, since Java's admin client sends none while it
+    /// authenticates. Returns whether the connection has this id now.
     pub fn set_client_id(&self, client_id: &str) -> bool {
+        if client_id.is_empty() {
+            return self.client_id.get().is_none();
+        }
         **self.client_id.get_or_init(|| client_id.into()) == *client_id
     }
 
@@ -232,5 +236,21 @@ impl ConnectionInfo {
     /// Records that the connection has ended.
     pub fn set_over(&self) {
         self.is_over.store(true, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_client_id_that_is_not_empty_is_kept() {
+        let address = SocketAddr::from(([127, 0, 0, 1], 1));
+        let connection = ConnectionInfo::new(1, address, address, "TEST".into());
+        assert_eq!(
+            ["", "admin", "", "other"].map(|id| connection.set_client_id(id)),
+            [true, true, false, false]
+        );
+        assert_eq!(connection.client_id(), "admin");
     }
 }

@@ -4,10 +4,10 @@ use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_cluster::topic_name::AUDIT_TOPIC;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
-use ottla_protocol::generated::alter_configs::{
-    AlterConfigsRequest, AlterConfigsResource, AlterConfigsResponse,
-};
 use ottla_protocol::generated::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
+use ottla_protocol::generated::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+};
 use ottla_protocol::generated::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use ottla_protocol::generated::offset_commit::{
@@ -17,6 +17,7 @@ use ottla_protocol::generated::unregister_broker::{UnregisterBrokerRequest, Unre
 use ottla_protocol::records::{Batch, DecompressLimit};
 use ottla_protocol::sasl::{SaslLogin, SaslMechanism};
 use ottla_protocol::wire::Records;
+use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_transport::client::{Client, ClientOptions};
 use serde_json::{Value, json};
@@ -31,8 +32,10 @@ pub async fn events(leader: &TestBroker) -> Vec<Value> {
     let state = leader.broker.state();
     state.authorization.audit.flush();
     let queue = state.authorization.audit.queue().unwrap();
-    until("an empty queue", || async { queue.queued() == 0 && state.image().is_protected(AUDIT_TOPIC) })
-        .await;
+    until("an empty queue", || async {
+        queue.queued() == 0 && state.image().topic_by_name(AUDIT_TOPIC).is_some()
+    })
+    .await;
     let (mut events, end) = (Vec::new(), leader.bounds(AUDIT_TOPIC).await.1);
     while (events.len() as i64) < end {
         let Records::Bytes(bytes) = leader.fetch(AUDIT_TOPIC, events.len() as i64).await.records else {
@@ -71,11 +74,7 @@ async fn clients_can_neither_forge_nor_erase_events() {
     for name in [AUDIT_TOPIC, "__ottla.audit"] {
         assert_eq!(eve.create(name, 1, &[]).await, code(ErrorCode::InvalidRequest));
     }
-    let resource =
-        AlterConfigsResource { resource_type: 2, resource_name: AUDIT_TOPIC.into(), ..Default::default() };
-    let request = AlterConfigsRequest { resources: vec![resource], ..Default::default() };
-    let response: AlterConfigsResponse = eve.client.call(&request, 2).await.unwrap();
-    assert_eq!(response.responses[0].error_code, code(ErrorCode::ClusterAuthorizationFailed));
+    assert_eq!(limit_batches(&eve, "1").await, code(ErrorCode::ClusterAuthorizationFailed));
     eve.stop().await;
 }
 
@@ -133,29 +132,48 @@ async fn side_effects_and_authentications_are_audited_but_ordinary_traffic_is_no
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_wait_for_the_topic_and_their_loss_in_a_restart_is_recorded() {
+async fn events_wait_for_the_topic_also_during_a_restart_and_their_loss_in_a_crash_is_recorded() {
     let (files, settings) = (FaultyFiles::new(), ["log.dirs=/data", ENABLE]);
-    let block = async |broker: &TestBroker| {
-        events(broker).await;
-        broker.configure(AUDIT_TOPIC, "max.message.bytes", "1").await;
-    };
-    let unblock =
-        async |broker: &TestBroker| broker.configure(AUDIT_TOPIC, "max.message.bytes", "2097152").await;
     let mut broker = TestBroker::start_with(&files, &settings).await;
-    block(&broker).await;
-    assert_eq!(broker.create("delayed", 1, &[]).await, NONE);
-    assert_eq!(broker.bounds(AUDIT_TOPIC).await, (0, 0));
-    unblock(&broker).await;
-    block(&broker).await;
-    assert_eq!(broker.create("lost", 1, &[]).await, NONE);
-    for _ in 0..2 {
-        broker.stop().await;
-        broker = TestBroker::start_with(&files, &settings).await;
-        unblock(&broker).await;
-        assert_eq!(changes(&broker, "CreateTopics").await.len(), 1);
-        assert_eq!(events(&broker).await.iter().filter(|it| it["event"] == "lost").count(), 1);
+    events(&broker).await;
+    assert_eq!(limit_batches(&broker, "1").await, code(ErrorCode::PolicyViolation));
+    broker.configure(AUDIT_TOPIC, "ottla.deletion.protection", "false").await;
+    let has_backlog = || files.exists("/data/.ottla-audit-backlog".as_ref()).unwrap();
+    for (end, creations, losses) in [("none", 1, 0), ("crash", 1, 1), ("stop", 2, 1)] {
+        assert_eq!(limit_batches(&broker, "1").await, NONE);
+        assert_eq!(broker.create(end, 1, &[]).await, NONE);
+        until("a failed write", || async { has_backlog() }).await;
+        if end != "none" {
+            if end == "crash" {
+                broker.broker.kill().await
+            } else {
+                broker.stop().await
+            }
+            broker = TestBroker::start_with(&files, &settings).await;
+        }
+        assert_eq!(limit_batches(&broker, "2097152").await, NONE);
+        assert_eq!(changes(&broker, "CreateTopics").await.len(), creations, "{end}");
+        assert_eq!(events(&broker).await.iter().filter(|it| it["event"] == "lost").count(), losses, "{end}");
+        until("the file's removal", || async { !has_backlog() }).await;
     }
     broker.stop().await;
+}
+
+async fn limit_batches(broker: &TestBroker, bytes: &str) -> i16 {
+    let configs = vec![AlterableConfig {
+        name: "max.message.bytes".into(),
+        value: Some(bytes.into()),
+        ..Default::default()
+    }];
+    let resource = AlterConfigsResource {
+        resource_type: 2,
+        resource_name: AUDIT_TOPIC.into(),
+        configs,
+        ..Default::default()
+    };
+    let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
+    broker.client.call::<_, IncrementalAlterConfigsResponse>(&request, 1).await.unwrap().responses[0]
+        .error_code
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -36,6 +36,10 @@ keys! {
         KeyDef::new("delegation.token.max.lifetime.ms", Long, Some("604800000"), ReadOnly, Any, TOKENS);
     pub const DELEGATION_TOKEN_SECRET_KEY: Key<Option<String>> =
         KeyDef::new("delegation.token.secret.key", Password, None, ReadOnly, Any, TOKENS).sensitive();
+    pub const OTTLA_OAUTHBEARER_GROUPS_CLAIM_NAME: Key<String> = KeyDef::new(
+        "ottla.oauthbearer.groups.claim.name", Text, Some(""), ReadOnly, Any,
+        Honoured("The claim of a token that lists the user's groups, such as groups or realm_access.roles. For each of them, the client also has the principal Group:NAME. It can have the same prefixes as the sasl.oauthbearer keys."),
+    );
     pub const PRINCIPAL_BUILDER_CLASS: Key<String> = KeyDef::new(
         "principal.builder.class", Class, Some("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"), PerBroker, Any,
         JAVA,
@@ -173,10 +177,6 @@ keys! {
     pub const SASL_OAUTHBEARER_SUB_CLAIM_NAME: Key<String> = KeyDef::new(
         "sasl.oauthbearer.sub.claim.name", Text, Some("sub"), ReadOnly, Any,
         Honoured("The claim of a token that has the user's name."),
-    );
-    pub const OTTLA_OAUTHBEARER_GROUPS_CLAIM_NAME: Key<String> = KeyDef::new(
-        "ottla.oauthbearer.groups.claim.name", Text, Some(""), ReadOnly, Any,
-        Honoured("The claim of a token that lists the user's groups, such as groups or realm_access.roles. For each of them, the client also has the principal Group:NAME. It can have the same prefixes as the sasl.oauthbearer keys."),
     );
     pub const SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL: Key<Option<String>> =
         KeyDef::new("sasl.oauthbearer.token.endpoint.url", Text, None, ReadOnly, Any, OAUTH_CLIENT);

@@ -87,6 +87,10 @@ keys! {
     pub const NUM_IO_THREADS: Key<i32> = KeyDef::new("num.io.threads", Int, Some("8"), ClusterWide, AtLeast(1), NO_THREADS);
     pub const NUM_NETWORK_THREADS: Key<i32> =
         KeyDef::new("num.network.threads", Int, Some("3"), ClusterOrListener, AtLeast(1), NO_THREADS);
+    pub const OTTLA_AUDIT_TOPIC_ENABLE: Key<bool> = KeyDef::new(
+        "ottla.audit.topic.enable", Boolean, Some("false"), ReadOnly, Any,
+        Honoured("Whether audit events are also written to the topic __ottla_audit, which ottla audit and the console read. Set it on all brokers."),
+    );
     pub const OTTLA_CLUSTER_CREATE_ENABLE: Key<bool> = KeyDef::new(
         "ottla.cluster.create.enable", Boolean, Some("true"), ReadOnly, Any,
         Honoured("Whether a coordinator whose data directories are empty may create a new cluster, alone or with others. Set it to false after the first start if the volumes may be unmounted: the node then only joins a running cluster, and without other coordinators it refuses to start."),
@@ -130,10 +134,6 @@ keys! {
     pub const OTTLA_DURABILITY: Key<Durability> = KeyDef::new(
         "ottla.durability", Text, Some("durable"), AllBrokers, OneOf(&["durable", "replicated"]),
         Honoured("Default of the topic key of the same name."),
-    );
-    pub const OTTLA_AUDIT_TOPIC_ENABLE: Key<bool> = KeyDef::new(
-        "ottla.audit.topic.enable", Boolean, Some("false"), ReadOnly, Any,
-        Honoured("Whether audit events are also written to the topic __ottla_audit, which ottla audit and the console read. Set it on all brokers."),
     );
     pub const OTTLA_FAULTS_ENABLE: Key<bool> = KeyDef::new(
         "ottla.faults.enable", Boolean, Some("false"), ReadOnly, Any,

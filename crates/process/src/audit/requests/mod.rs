@@ -175,8 +175,10 @@ impl Changes {
 
     fn push_action(&mut self, resource: Resource, action: &dyn Display) {
         let resources: Vec<Resource> = self.group.iter().chain([&resource]).cloned().collect();
-        let names: Vec<String> =
-            resources.iter().map(|it| format!("{} {:?}", it.kind.to_lowercase(), it.name)).collect();
+        let names: Vec<String> = resources
+            .iter()
+            .map(|it| format!("{} {:?}", it.kind.replace("Id", " id").to_lowercase(), it.name))
+            .collect();
         self.push(Key::Resource(resource), resources, format!("{}: {action}", names.join(" ")));
     }
 

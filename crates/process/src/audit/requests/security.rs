@@ -107,7 +107,8 @@ impl AclText<'_> {
     fn resources(&self) -> Vec<Resource> {
         let (kind, name, _) = self.resource;
         let resource = ResourceType::from_code(kind).zip(name).map(|(kind, name)| Resource::of(kind, name));
-        vec![resource.unwrap_or_else(Resource::cluster)]
+        let principal = self.principal.map(|name| Resource::new("Principal", name));
+        [resource.unwrap_or_else(Resource::cluster)].into_iter().chain(principal).collect()
     }
 }
 

@@ -21,6 +21,8 @@ pub(super) const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const BROKER_LOGGER: i8 = 8;
 const GROUP: i8 = 32;
+/// `ConfigOperation` that removes a value.
+const DELETE: i8 = 1;
 
 impl Auditable for AlterConfigsRequest {
     type Response = AlterConfigsResponse;
@@ -29,7 +31,13 @@ impl Auditable for AlterConfigsRequest {
         let all = self.resources.iter().filter(|_| !self.validate_only);
         add_settings(
             changes,
-            all.map(|it| (it.resource_type, &it.resource_name, it.configs.iter().map(|config| &config.name))),
+            all.map(|it| {
+                (
+                    it.resource_type,
+                    &it.resource_name,
+                    it.configs.iter().map(|config| (&config.name, config.value.is_none())),
+                )
+            }),
         );
     }
 
@@ -47,7 +55,13 @@ impl Auditable for IncrementalAlterConfigsRequest {
         let all = self.resources.iter().filter(|_| !self.validate_only);
         add_settings(
             changes,
-            all.map(|it| (it.resource_type, &it.resource_name, it.configs.iter().map(|config| &config.name))),
+            all.map(|it| {
+                (
+                    it.resource_type,
+                    &it.resource_name,
+                    it.configs.iter().map(|config| (&config.name, config.config_operation == DELETE)),
+                )
+            }),
         );
     }
 
@@ -59,7 +73,7 @@ impl Auditable for IncrementalAlterConfigsRequest {
 }
 
 /// Brokers come first, since made-up resources of other kinds could otherwise hide a listener that is opened there.
-fn add_settings<'a, K: Iterator<Item = &'a Str>>(
+fn add_settings<'a, K: Iterator<Item = (&'a Str, bool)>>(
     changes: &mut Changes,
     all: impl Iterator<Item = (i8, &'a Str, K)> + Clone,
 ) {
@@ -80,13 +94,13 @@ fn resource(kind: i8, name: &str) -> Resource {
     Resource::new(kind, name)
 }
 
-/// `retention.ms, segment.ms`. Unknown keys are only counted: they can be unset, which changes nothing, but not set.
-pub(super) fn key_list<'a>(kind: i8, keys: impl Iterator<Item = &'a Str>) -> String {
+/// `retention.ms, no segment.ms` if the second is removed. Unknown keys are only counted: they can be unset, which changes nothing, but not set.
+pub(super) fn key_list<'a>(kind: i8, keys: impl Iterator<Item = (&'a Str, bool)>) -> String {
     let (mut told, mut bytes, mut more) = (Vec::new(), 0, 0);
-    for key in keys {
+    for (key, is_removed) in keys {
         if bytes < RESOURCE_SETTINGS_BYTES_MAX && is_known(kind, key) {
             bytes += key.len();
-            told.push(key.to_string());
+            told.push(format!("{}{key}", if is_removed { "no " } else { "" }));
         } else {
             more += 1;
         }

@@ -26,7 +26,7 @@ impl Auditable for CreateTopicsRequest {
             if !asked.configs.is_empty() {
                 action = format!(
                     "{action}, settings: {}",
-                    key_list(TOPIC, asked.configs.iter().map(|it| &it.name))
+                    key_list(TOPIC, asked.configs.iter().map(|it| (&it.name, false)))
                 );
             }
             changes.add(topic(&asked.name), action);
