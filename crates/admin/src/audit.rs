@@ -16,7 +16,7 @@ use ottla_client_sdk::{
 };
 use serde::Serialize;
 use tokio::task::coop::consume_budget;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 pub use self::event::{Event, KINDS};
 pub use self::selection::Query;
@@ -32,6 +32,8 @@ const WINDOW_OFFSETS_MAX: usize = 4096;
 const FETCH_BYTES_MAX: usize = 512 << 10;
 /// How long fetches may return nothing, as they do under a quota.
 const STALL_MAX: Duration = Duration::from_secs(60);
+/// How long a search waits for the events that brokers have not written yet.
+const QUEUE_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// The result of a search.
 pub struct Trail {
@@ -69,9 +71,12 @@ pub fn search<'a>(
             partition: TopicPartition::new(TOPIC, 0),
             selection: Selection::new(query),
         };
+        let allowed = briefly(PATIENCE, admin.cluster_authorized_operations()).await;
+        let may_describe = allowed.as_ref().is_some_and(|it| it.contains(&Operation::Describe));
+        let delayed = if may_describe { delayed_brokers(&admin).await } else { Vec::new() };
         let log = reader.offset(Position::Beginning).await?..reader.offset(Position::End).await?;
         let scan = timeout(time_max.unwrap_or(Duration::MAX), reader.scan(log, query));
-        let (scanned, disabled) = tokio::join!(scan, disabled_brokers(&admin));
+        let (scanned, disabled) = tokio::join!(scan, disabled_brokers(&admin, allowed));
         let mut trail = reader.selection.finish();
         let mut add = |cause, text| trail.gaps.push(Gap { cause, text });
         match scanned {
@@ -82,6 +87,12 @@ pub fn search<'a>(
                     "the search reached its time limit; `ottla audit` has no such limit".to_owned(),
                 );
             }
+        }
+        if !delayed.is_empty() {
+            add(
+                "delayed",
+                format!("the latest events of {} are still waiting to be written", delayed.join(", ")),
+            );
         }
         if !disabled.is_empty() {
             let brokers = disabled.join(", ");
@@ -123,9 +134,26 @@ async fn is_unprotected(admin: &Admin) -> bool {
         && setting(admin, TOPIC, PROTECTION).await.is_some_and(|it| !it.eq_ignore_ascii_case("true"))
 }
 
+/// Waits briefly until the queue of each online broker has been empty once, and returns the brokers whose queue has not.
+async fn delayed_brokers(admin: &Admin) -> Vec<String> {
+    let with_events = || async {
+        let budgets = briefly(2 * PATIENCE, admin.list_budgets()).await?.entries;
+        let waiting = budgets.iter().filter(|it| it.name == "audit_queue" && it.used > 0);
+        Some(waiting.map(|it| format!("broker {}", it.broker)).collect::<Vec<_>>())
+    };
+    let mut delayed = with_events().await.unwrap_or_default();
+    let deadline = Instant::now() + QUEUE_WAIT_MAX;
+    while !delayed.is_empty() && Instant::now() < deadline {
+        sleep(QUEUE_WAIT_MAX / 30).await;
+        let Some(still) = with_events().await else { break };
+        delayed.retain(|broker| still.contains(broker));
+    }
+    delayed
+}
+
 /// The online brokers that are known not to write to the topic. Finding them requires Describe and DescribeConfigs on the cluster.
-async fn disabled_brokers(admin: &Admin) -> Vec<String> {
-    if !shows_settings(briefly(PATIENCE, admin.cluster_authorized_operations()).await) {
+async fn disabled_brokers(admin: &Admin, allowed: Option<Vec<Operation>>) -> Vec<String> {
+    if !shows_settings(allowed) {
         return Vec::new();
     }
     let brokers = briefly(PATIENCE, admin.describe_cluster()).await.map(|it| it.brokers).unwrap_or_default();

@@ -28,7 +28,7 @@ pub struct AuditArgs {
     /// Only events of this user (alice or User:alice), or of the members of a group (Group:ops)
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     principal: Option<String>,
-    /// Only events about this resource: a name, TYPE:NAME such as User:bob, or TYPE: for all of a type
+    /// Only events about this resource: a name, TYPE:NAME such as User:bob, or TYPE: for all of a type; * ends a prefix
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     resource: Option<String>,
     /// Only events about this topic

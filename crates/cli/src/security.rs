@@ -36,12 +36,14 @@ pub async fn run(command: SecurityCommand, session: &mut Session) -> Result<Exit
     let SecurityCommand::Check = command;
     let admin = session.admin();
     let mut found: Vec<Finding> = Vec::new();
-    let mut may_have_groups = false;
+    let mut of_brokers = Vec::new();
     for broker in admin.describe_cluster().await?.brokers {
         let settings = settings_of(broker.id, &admin).await?;
-        may_have_groups |= findings::may_have_groups(&settings);
         found.extend(findings::of_broker(broker.id, &settings));
+        of_brokers.push(settings);
     }
+    found.extend(findings::of_group_claims(&of_brokers));
+    let may_have_groups = of_brokers.iter().any(findings::may_have_groups);
     match admin.list_acls(&AclFilter::all()).await {
         Ok(acls) => found.extend(findings::of_acls(&acls, may_have_groups)),
         // That there is no access control has already been reported, for each broker.

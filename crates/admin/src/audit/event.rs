@@ -57,20 +57,27 @@ impl Event {
 
     /// `wanted` is `alice`, `User:alice` or `Group:ops`.
     pub(super) fn has_principal(&self, wanted: &str) -> bool {
-        if wanted.starts_with("Group:") {
-            return self.groups.iter().any(|group| group == wanted);
+        if let Some(name) = name_of_type("Group", wanted) {
+            return self.groups.iter().any(|group| group.strip_prefix("Group:") == Some(name));
         }
         let user = self.principal.as_deref().and_then(|principal| principal.strip_prefix("User:"));
-        user == Some(wanted.strip_prefix("User:").unwrap_or(wanted))
+        user == Some(name_of_type("User", wanted).unwrap_or(wanted))
     }
 
-    /// `wanted` is `orders`, `Topic:orders`, or `Topic:` for all topics.
+    /// `wanted` is `orders`, `Topic:orders`, or `Topic:` for all topics. A final `*` makes the name a prefix.
     pub(super) fn has_resource(&self, wanted: &str) -> bool {
         self.resources.iter().any(|resource| {
-            resource.name == wanted
-                || wanted.split_once(':').is_some_and(|(kind, name)| {
-                    resource.kind.eq_ignore_ascii_case(kind) && (name.is_empty() || resource.name == name)
-                })
+            let matches = |name: &str| {
+                name.strip_suffix('*')
+                    .map_or(resource.name == name, |prefix| resource.name.starts_with(prefix))
+            };
+            matches(wanted)
+                || name_of_type(&resource.kind, wanted).is_some_and(|name| name.is_empty() || matches(name))
         })
     }
+}
+
+/// The name in `TYPE:NAME`, if the text has this type in any case.
+pub(super) fn name_of_type<'a>(kind: &str, text: &'a str) -> Option<&'a str> {
+    text.split_once(':').and_then(|(given, name)| given.eq_ignore_ascii_case(kind).then_some(name))
 }

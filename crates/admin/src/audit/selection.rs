@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::event::name_of_type;
 use super::{Event, Gap, Trail};
 use crate::times::time_text;
 
@@ -104,7 +105,7 @@ impl<'a> Selection<'a> {
             return;
         }
         if let Some(wanted) = query.principal.as_ref().filter(|wanted| !event.has_principal(wanted)) {
-            if wanted.starts_with("Group:") && event.omits_groups() {
+            if name_of_type("Group", wanted).is_some() && event.omits_groups() {
                 self.unknown_groups.add(&event);
             }
         } else {
@@ -142,7 +143,7 @@ impl<'a> Selection<'a> {
                     .text("event", "may also match: the user has more groups than were recorded"),
             ),
             ("unreadable", unreadable),
-            ("expired", self.has_expired.then(|| "retention has deleted older events".to_owned())),
+            ("expired", self.has_expired.then(|| "older events have been deleted".to_owned())),
         ];
         let gaps = gaps.into_iter().filter_map(|(cause, text)| Some(Gap { cause, text: text? })).collect();
         let older = self.cutoff().cloned();
@@ -237,6 +238,7 @@ mod tests {
             ("User:alice", "a"),
             ("Group:ops", "a"),
             ("User:Group:ops", "b"),
+            ("group:ops", "a"),
             ("ops", ""),
             ("ali", ""),
         ] {
@@ -250,6 +252,7 @@ mod tests {
             ("x:y", "a"),
             ("Group:x:y", "a"),
             ("order", ""),
+            ("Topic:ord*", "a"),
         ] {
             let query = Query { resources: vec![wanted.to_owned()], ..Query::default() };
             assert_eq!(ids(&select(query, &records)), expected, "{wanted}");

@@ -58,6 +58,7 @@ impl Limit {
     pub const REGISTRY_BYTES: Self =
         Self::refusing("registry_bytes", Some(broker::OTTLA_REGISTRY_BYTES_MAX.name));
     pub const FAULT_RULES: Self = Self::refusing("fault_rules", None);
+    pub const AUDIT_QUEUE: Self = Self::forgetting("audit_queue", None);
     pub const REMOTE_READS: Self = Self::forgetting("remote_reads", BY_MEMORY);
     pub const PRODUCERS: Self = Self::forgetting("idempotent_producers", None);
     pub(crate) const OBSERVED_OPEN: Self = Self::forgetting("observed_open_connections", BY_MEMORY);

@@ -139,6 +139,12 @@ fn connect_budgets(state: &Arc<State>, server: &Server) {
     budgets.watch_part(Limit::FAULT_RULES, &state.faults, |faults| {
         Level::of(faults.rule_count() as u64, FAULT_RULES_MAX as u64)
     });
+    if let Some(queue) = state.authorization.audit.queue() {
+        budgets.watch_part(Limit::AUDIT_QUEUE, queue, |queue| {
+            let (used, limit) = queue.bytes();
+            Level::of(used, limit)
+        });
+    }
     let limits = state.config.registry.limits;
     let sizes = [
         (Limit::REGISTRY_VERSIONS, limits.schemas),

@@ -248,6 +248,19 @@ pub fn may_have_groups(settings: &Settings) -> bool {
     !settings.contains_key(HTTP) || names.any(has_groups)
 }
 
+/// If brokers read different claims, a denial for a group applies only on some of them.
+pub fn of_group_claims(brokers: &[Settings]) -> Option<Finding> {
+    let is_claim = |(key, value): &(&String, &String)| key.ends_with(GROUPS_CLAIM) && !value.is_empty();
+    let differ =
+        brokers.windows(2).any(|two| two[0].iter().filter(is_claim).ne(two[1].iter().filter(is_claim)));
+    differ.then(|| Finding {
+        severity: Severity::Weak,
+        place: "access control".to_owned(),
+        what: "brokers read groups from different claims, so ACLs for groups apply only on some".to_owned(),
+        advice: format!("give all brokers the same {GROUPS_CLAIM}"),
+    })
+}
+
 /// Entries that allow something to everybody, and entries whose host or group matches nobody.
 pub fn of_acls(acls: &[Acl], may_have_groups: bool) -> Vec<Finding> {
     let finding = |acl: &Acl| {
@@ -453,6 +466,13 @@ mod tests {
         let acls = ["Group:ops", "Group:*", "User:Group:ops"]
             .map(|who| Acl::allow(who, Operation::Read, ResourceType::Topic, "t"));
         assert_eq!([false, true].map(|has_groups| of_acls(&acls, has_groups).len()), [2, 1]);
+    }
+
+    #[test]
+    fn brokers_must_read_groups_from_the_same_claim() {
+        let broker = |claim: &str| Settings::from([(GROUPS_CLAIM.to_owned(), claim.to_owned())]);
+        assert!(of_group_claims(&[broker("roles"), broker("roles"), broker("role")]).is_some());
+        assert!(of_group_claims(&[broker(""), Settings::new()]).is_none());
     }
 
     #[test]

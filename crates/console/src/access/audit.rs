@@ -44,7 +44,7 @@ fn filters(visit: &Visit) -> Markup {
 }
 
 fn query(typed: &Fields) -> Result<Query, Failure> {
-    let text = |name| typed.get(name).map(str::to_owned);
+    let text = |name| typed.get(name).map(|text| text.trim().to_owned());
     let time = |name| typed.get(name).map(parse_timestamp_in_utc).transpose().map_err(Failure::bad_request);
     let query = Query {
         principal: text("principal"),

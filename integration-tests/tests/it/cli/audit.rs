@@ -100,6 +100,8 @@ fn the_audit_trail_shows_who_deleted_a_topic() {
     audited.as_member("audit --since 1h --until 2h", 2);
     said(broker, &words("config set topic __ottla_audit ottla.deletion.protection=false"));
     assert_eq!(changes(&["--principal", "nobody"])[0]["cause"], "unprotected");
+    said(broker, &words("config set topic __ottla_audit max.message.bytes=1"));
+    assert_eq!(changes(&["--principal", "nobody"])[0]["cause"], "delayed");
     let check = text(&run(broker, &["security", "check"]).stdout);
     assert!(!check.contains("audit") && !check.contains("Group:"), "{check}");
 }
