@@ -94,8 +94,20 @@ fn table(visit: &Visit, acls: &[Acl]) -> Markup {
 
 pub(super) async fn add(visit: Visit) -> Result<Response, Failure> {
     let acl = read(&visit.form)?;
+    if is_mistyped_group(&acl.principal) {
+        return Err(Failure::bad_request(
+            "This principal would match nobody. Write Group:NAME with a full name, or Group:* for all groups.",
+        ));
+    }
     visit.admin().create_acls(std::slice::from_ref(&acl)).await?;
     Ok(visit.done(&format!("Added: {acl}."), &visit.link("/rights", &[])))
+}
+
+/// Unknown types are accepted, since Kafka's plugins can define their own.
+fn is_mistyped_group(principal: &str) -> bool {
+    let Some((kind, name)) = principal.split_once(':') else { return false };
+    let is_prefix = name.len() > 1 && name.ends_with('*');
+    kind.trim().eq_ignore_ascii_case("Group") && (kind != "Group" || name != name.trim() || is_prefix)
 }
 
 pub(super) async fn delete(visit: Visit) -> Result<Response, Failure> {
@@ -106,4 +118,15 @@ pub(super) async fn delete(visit: Visit) -> Result<Response, Failure> {
         return Err(Failure::not_found(format!("This ACL does not exist: {acl}.")));
     }
     Ok(visit.done(&format!("Deleted: {acl}."), &visit.link("/rights", &[])))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_that_would_match_nobody_is_recognized() {
+        assert_eq!(["group:ops", "Group: ops", "Group:op*"].map(is_mistyped_group), [true; 3]);
+        assert_eq!(["Group:site ops", "Group:*", "Role:op*"].map(is_mistyped_group), [false; 3]);
+    }
 }
