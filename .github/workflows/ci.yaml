@@ -1,4 +1,4 @@
-# Every step is a command that also runs on a developer's machine; CONTRIBUTING.md describes them.
+# The last step is a command that also runs on a developer's machine; CONTRIBUTING.md describes it.
 name: CI
 
 on:
@@ -39,6 +39,12 @@ jobs:
           persist-credentials: false
       - name: Make room for the builds
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+      # The test of a full disk mounts a small file system in a user namespace, which Ubuntu 24.04 forbids by default.
+      - name: Allow user namespaces
+        run: sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0
+      # Some tools come from `apt-get download`, which fails if the image's lists name versions that have been replaced.
+      - name: Update the package lists
+        run: sudo apt-get update -qq
       - name: Install the oldest supported Rust
         run: |
           version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
