@@ -16,6 +16,7 @@ SIMULATION = --locked --profile sim --quiet -p ottla-sim --features planted-bugs
 # What `make test-all` runs. CONTRIBUTING.md says what each tier needs.
 TIERS ?= test test-clients test-upgrade test-deep test-crates test-packages test-deployment test-ecosystem
 SEEDS ?= 2000
+TRANSCRIPTS = python3 scripts/check_transcripts.py "$${OTTLA_BIN:-$$(scripts/target-directory)/debug}" README.md docs/tutorial.md
 
 .PHONY: help run test test-all test-clients test-upgrade test-deep test-crates test-packages test-deployment test-ecosystem test-fast \
 	test-programs test-simulation test-build programs static last-release test-kubernetes ecosystem check lints fix gen bench fuzz sim sim-bugs \
@@ -40,6 +41,7 @@ test-clients: programs ## tier: librdkafka, Kafka's Java client and tools, Pytho
 	$(SETUP) librdkafka kcat kdc openssl chromium python java franz nextest seaweedfs azurite
 	$(TIMED) "real clients" 20 scripts/test-runner clients $(ARGS)
 	$(if $(ARGS),,$(TIMED) "tour" 2 integration-tests/tour.sh)
+	$(if $(ARGS),,$(TIMED) "README and tutorial" 1 $(TRANSCRIPTS))
 
 test-upgrade: programs last-release ## tier: a rolling upgrade from the last release, and the data of the first one
 	$(SETUP) librdkafka python nextest
@@ -48,7 +50,7 @@ test-upgrade: programs last-release ## tier: a rolling upgrade from the last rel
 test-deep: test-build test-simulation ## tier: all crash images and random schedules, the sweep of damaged files, 2,000 seeds of the simulation, planted bugs
 	$(TIMED) "all crash images and schedules" 20 scripts/test-runner deep $(ARGS)
 
-test-crates: programs ## tier: the README's programs, the crates as users get them, and the fuzz targets' build
+test-crates: programs ## tier: the tutorial's program in Rust, the crates as users get them, and the fuzz targets' build
 	$(SETUP) kcat python
 	$(TIMED) "quick start" 4 scripts/quick-start
 	$(TIMED) "packaged crates" 6 scripts/examples rust
@@ -104,8 +106,9 @@ sim: tools ## simulate 2,000 clusters with faults, 60 s each; SEED=n replays one
 sim-bugs: tools ## plant one bug at a time, and check that the simulation catches it
 	cargo run $(SIMULATION) -- --bugs
 
-quick: programs ## build and run the README's program in Rust, outside of the workspace
+quick: programs ## check the output of the examples in the README and the tutorial, and run the tutorial's program in Rust
 	$(SETUP) kcat python
+	$(TRANSCRIPTS)
 	scripts/quick-start
 
 tour: tools ## write and read a text with every codec, with a kill -9 in between, by kcat and Python clients
@@ -174,16 +177,16 @@ soak: tools ## test a cluster of containers under load with random faults for MI
 cluster: tools ## run three coordinators and three brokers as processes, clients at 127.0.0.1:19092, 29092, 39092
 	scripts/cluster start
 
-cluster-stop: ## stop those processes in order; their data are kept in ./ottla-cluster
+cluster-stop: ## stop those processes cleanly; their data are kept in ./ottla-cluster
 	scripts/cluster stop
 
-cluster-up: tools ## run three coordinators and three brokers as containers, clients at 127.0.0.1:19092, 29092, 39092; SECURE=1 adds TLS, logins and access control until SECURE=0
+cluster-up: tools ## run three coordinators and three brokers as containers, clients at 127.0.0.1:19092, 29092, 39092; SECURE=1 adds TLS, authentication and ACLs until SECURE=0
 	SECURE=$(SECURE) scripts/cluster-up
 
-certificates: ## create an authority, and a certificate for each node of deploy/secure.yaml, in deploy/certificates
+certificates: ## create a CA, and a certificate for each node of deploy/secure.yaml, in deploy/certificates
 	scripts/certificates
 
-cluster-down: ## remove those containers and keep their data: cluster-up goes on with them
+cluster-down: ## remove those containers and keep their data: cluster-up uses it again
 	scripts/cluster-up down
 
 cluster-delete: ## remove those containers AND ALL THEIR DATA

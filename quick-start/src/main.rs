@@ -1,4 +1,4 @@
-//! The README's first program: writes three records and reads them as a member of a group.
+//! The tutorial's first program: writes three records and reads them as a member of a group.
 
 use ottla_client_sdk::{Client, Error, ErrorCode, NewTopic, Record, StartAt};
 
