@@ -257,6 +257,9 @@ fn of_error(error: &Error) -> Option<&'static str> {
                 "use --oauth-endpoint URL and --oauth-client-id ID, or --command-config FILE with Kafka client properties",
             );
         }
+        Error::Login { user: None, reason, .. } if reason.ends_with("by GSSAPI") => {
+            return Some("ottla does not support Kerberos: use a listener with PLAIN, SCRAM or OAUTHBEARER");
+        }
         Error::Login { user: None, .. } => {
             return Some("use --user NAME, or --command-config FILE with Kafka client properties");
         }

@@ -14,6 +14,8 @@ pub struct Keytab {
     principal: Principal,
     /// With their versions, the newest first.
     pub(crate) keys: Vec<(u32, Key)>,
+    /// The unsupported encryption types of the newest key version. The KDC may choose them for tickets.
+    pub unsupported: Option<String>,
 }
 
 struct Entry<'a> {
@@ -50,7 +52,11 @@ impl Keytab {
             ));
         }
         keys.sort_by_key(|(version, _)| Reverse(*version));
-        Ok(Self { principal, keys })
+        let newest = entries.iter().map(|entry| entry.version).max();
+        let unusable =
+            entries.iter().filter(|entry| Some(entry.version) == newest && usable(entry).is_none());
+        let unsupported = Some(listed(unusable.map(|entry| entry.kind))).filter(|names| !names.is_empty());
+        Ok(Self { principal, keys, unsupported })
     }
 
     #[must_use]

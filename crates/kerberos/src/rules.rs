@@ -82,6 +82,7 @@ impl Custom {
         }
         if let ["s", pattern, replacement, after] = rest.splitn(4, '/').collect::<Vec<_>>()[..] {
             substitution = Some((JavaPattern::new(pattern, replacement)?, after.starts_with('g')));
+            check_groups(pattern, replacement)?;
             rest = after.strip_prefix('g').unwrap_or(after);
         }
         let change_case = match rest.strip_prefix('/').unwrap_or(rest) {
@@ -113,6 +114,20 @@ impl Custom {
         }
         Ok(Some((self.change_case)(&name)))
     }
+}
+
+/// [`JavaPattern`] keeps a reference to a missing group as text, which would give all matching principals the same user name.
+fn check_groups(pattern: &str, replacement: &str) -> Result<(), String> {
+    // An empty match leaves only the literal text of the replacement.
+    let literal =
+        JavaPattern::new(&format!("|{pattern}"), &replacement.replace(r"\$", ""))?.substitute("", false);
+    if literal.is_ok_and(|text| text.contains('$')) {
+        return Err(
+            r"each $ in its replacement needs the number of a group in the pattern, or a \ before it"
+                .to_owned(),
+        );
+    }
+    Ok(())
 }
 
 fn parse_format(format: &str, component_count: usize) -> Option<Vec<(Option<usize>, String)>> {

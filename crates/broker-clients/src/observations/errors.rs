@@ -215,7 +215,9 @@ impl Errors {
             ..Remembered::default()
         };
         self.lose(self.recent.make_room(now_ms, Remembered::counts));
-        let about = (api, name, topic, is_topic_looked_up, group_id, transactional_id);
+        // Many Kerberos refusals come before the user is known, so that one client's cause would replace another's.
+        let cause = occurrence.reason.strip_prefix("GSSAPI: ").and_then(|rest| rest.split(':').next());
+        let about = (api, name, cause, topic, is_topic_looked_up, group_id, transactional_id);
         let add = |entry: &mut Entry<Remembered>| entry.value.add(&occurrence, entry.noted_ms, now_ms);
         match self.recent.note(sender, about, now_ms, new, add) {
             Some(true) => self.log(sender, &occurrence, now_ms),

@@ -29,6 +29,16 @@ fn an_unusable_keytab_is_explained() {
     }
     let rc4: Vec<u8> = file.iter().map(|&byte| if byte == 18 { 23 } else { byte }).collect();
     assert!(versions(&rc4, SERVICE).unwrap_err().ends_with("only rc4-hmac"));
+    for (version, expected) in [(1, Some("rc4-hmac")), (3, None)] {
+        let mixed = Keytab::parse(&[&rc4, &keytab(&[version])[2..]].concat(), &Principal::parse(SERVICE));
+        assert_eq!(mixed.unwrap().unsupported.as_deref(), expected);
+    }
+}
+
+#[test]
+fn a_replacement_may_only_refer_to_groups_that_exist() {
+    let is_valid = |replacement| rules(&format!("RULE:[2:$1](.*)s/s(.*)/{replacement}/")).is_ok();
+    assert_eq!(["$1", r"$1\$", "$2"].map(is_valid), [true, true, false]);
 }
 
 fn rules(list: &str) -> Result<Rules, String> {

@@ -129,6 +129,12 @@ impl Loader {
         self.keytab = Some(keytab);
         let (principal, versions) = (service.acceptor.keytab.principal(), service.acceptor.keytab.versions());
         tracing::info!(%principal, ?versions, default_realm = service.default_realm, "loaded the Kerberos keys");
+        if let Some(types) = &service.acceptor.keytab.unsupported {
+            tracing::warn!(
+                types,
+                "the keytab has keys of unsupported encryption types; tickets that use them are refused"
+            );
+        }
         if let Some(name) =
             config.service_name.as_ref().filter(|name| principal.components.first() != Some(name))
         {

@@ -109,6 +109,8 @@ async fn refusals_are_explained_to_the_client_and_recorded() {
         let recorded = errors::all(&broker.client).await;
         assert!(recorded.iter().any(|it| it.reason.starts_with("GSSAPI: ") && it.reason.contains(cause)));
     }
+    let recorded = errors::all(&broker.client).await;
+    assert!(recorded.iter().any(|it| it.reason.contains("unmapped principal")), "a later cause replaced it");
     let older_than_the_broker = Connection::to(&broker).await.begin(behind(150)).await;
     assert_eq!(older_than_the_broker.unwrap_err(), CLOSED, "the client should retry");
 }
