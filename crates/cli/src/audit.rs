@@ -17,7 +17,7 @@ use crate::session::Session;
 /// Arguments of `audit`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "The brokers must run with ottla.audit.topic.enable=true, and you need the Read permission on the topic
+    after_help = "The brokers must run with ottla.audit.topic.enable=true, and you need the Read permission on the topic \
 __ottla_audit. If events may be missing from the result, the reason is printed to standard error.
 
 Examples:

@@ -55,14 +55,14 @@ pub async fn run(command: SecurityCommand, session: &mut Session) -> Result<Exit
     // All brokers report the same coordinators.
     found.dedup();
     let columns = [
-        Column::new("severity", "HOW BAD").highlight(|severity| match severity.as_str() {
+        Column::new("severity", "SEVERITY").highlight(|severity| match severity.as_str() {
             Some("open") => Highlight::Bad,
             Some("weak") => Highlight::Doubtful,
             _ => Highlight::Plain,
         }),
         Column::new("place", "WHERE"),
         Column::new("what", "WHAT"),
-        Column::new("advice", "WHAT CLOSES IT"),
+        Column::new("advice", "REMEDY"),
     ];
     session.out.rows(
         &columns,

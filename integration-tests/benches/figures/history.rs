@@ -49,7 +49,7 @@ fn cpu(options: &Options, report: &mut Report) {
     turn(options.time(2_000));
     let percent: Sample = (0..options.turns()).map(|_| turn(options.time(5_000))).collect();
     let name = "batches of 1 record to 1,000 partitions: broker CPU with the history, % of that without";
-    report.row(name, &percent, "aim: below 102");
+    report.row(name, &percent, "without the history: 100");
 }
 
 fn memory(options: &Options, report: &mut Report) {
@@ -73,11 +73,7 @@ fn memory(options: &Options, report: &mut Report) {
     let used = mib(used.expect("the history has a budget").parse().expect("a number"));
     let name =
         format!("{} active partitions", count(topic_count * u64::from(TOPIC_PARTITIONS.unsigned_abs())));
-    report.row(
-        &format!("{name}: the history after a minute, MiB"),
-        &Sample::once(used),
-        "aim for an hour: 32",
-    );
+    report.row(&format!("{name}: the history after a minute, MiB"), &Sample::once(used), "");
     let without = format!("without the history: {}", number(without));
     report.row(&format!("{name}: memory (RSS), MiB"), &Sample::once(with), &without);
     for mut broker in brokers {

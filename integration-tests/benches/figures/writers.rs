@@ -47,7 +47,7 @@ pub fn single(options: &Options, report: &mut Report) {
     report.beside_kafka(&name, &p50, Better::Lower);
     report.beside_kafka(&format!("{NAME}, broker CPU, µs/record"), &cpu, Better::Lower);
     report.row(&name, p50.ottla(), &format!("{bare}: a loop that receives, writes, syncs and replies"));
-    report.row(&format!("{NAME}: p50 / that of the loop"), &p50.ottla().over(&bare), "aim: below 1.2");
+    report.row(&format!("{NAME}: p50 / that of the loop"), &p50.ottla().over(&bare), "the loop: 1");
 }
 
 pub fn many(options: &Options, report: &mut Report) {
