@@ -389,12 +389,12 @@ def records_are_shown_copied_and_exported(visitor: Visitor) -> None:
     for search, shown in [("CAFÉ", "4660"), ("by=zoe", "=1+1")]:
         visitor.submit("Show", search=search)
         expect(rows).to_have_text([re.compile(re.escape(shown))])
-    for time, count in [("2025-01-31 13:00", 2), ("2025-01-31 13:01", 1), ("2025-07-01 14:00", 1)]:
-        visitor.submit("Show", **{"from": "time", "at": time, "search": ""})
+    for moment, count in [("2025-01-31 13:00", 2), ("2025-01-31 13:01", 1), ("2025-07-01 14:00", 1)]:
+        visitor.submit("Show", **{"from": "time", "at": moment, "search": ""})
         expect(rows).to_have_count(count)
-        expect(visitor.main.locator("[name=at]")).to_have_value(time)
-    for time, count in [("2025-07-01 14:00:00.000 UTC+02:00", 1), ("2025-01-31 12:00:00.001 UTC", 1)]:
-        visitor.submit("Show", at=time)
+        expect(visitor.main.locator("[name=at]")).to_have_value(moment)
+    for moment, count in [("2025-07-01 14:00:00.000 UTC+02:00", 1), ("2025-01-31 12:00:00.001 UTC", 1)]:
+        visitor.submit("Show", at=moment)
         expect(rows).to_have_count(count)
 
     visitor.open("record", topic="ledger", partition="0", offset="0", value_as="hex")
