@@ -397,7 +397,21 @@ impl World {
         durability == Durability::Durable
             || (min_insync_replicas > 1
                 && !self.changed_settings.has_durability()
-                && self.is_kept_without(victim, |topic| topic == crate::TOPIC))
+                && self.is_kept_without(victim, |topic| topic == crate::TOPIC)
+                && !self.stops_beside_unnoticed_crash(victim))
+    }
+
+    /// A stopping broker does not stay eligible if it leaves an ISR that still has enough members. Those may be the victim and another
+    /// broker that has just crashed, and two such crashes exceed what `min.insync.replicas=2` tolerates.
+    fn stops_beside_unnoticed_crash(&self, victim: Address) -> bool {
+        let others = || self.brokers.values().filter(|other| other.address() != victim);
+        others().any(|other| other.is_stopping())
+            && others().any(|other| {
+                self.quorum
+                    .image()
+                    .broker(other.id)
+                    .is_some_and(|known| !known.fenced && !other.keeps(known.epoch))
+            })
     }
 
     /// Whether each partition of the selected topics has an in-sync or eligible replica on another broker that keeps its data.
