@@ -3,11 +3,13 @@
 use std::time::{Duration, SystemTime};
 
 use ottla_kerberos::testing::{Login, SERVICE, keytab};
+use ottla_process::login_backoff::LOGIN_FAILURES_FREE;
 use ottla_protocol::generated::metadata::{MetadataRequest, MetadataResponse};
 use ottla_protocol::generated::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ottla_protocol::generated::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_transport::client::Client;
+use ottla_transport::server::ConnectionInfo;
 use tempfile::NamedTempFile;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -113,6 +115,32 @@ async fn refusals_are_explained_to_the_client_and_recorded() {
     assert!(recorded.iter().any(|it| it.reason.contains("unmapped principal")), "a later cause replaced it");
     let older_than_the_broker = Connection::to(&broker).await.begin(behind(150)).await;
     assert_eq!(older_than_the_broker.unwrap_err(), CLOSED, "the client should retry");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_failures_delay_only_the_logins_of_that_user() {
+    let (broker, _file) = started().await;
+    // Unlike the direct calls below, a connection waits until the keytab is loaded.
+    Connection::to(&broker).await.log_in(login("ann@HOME")).await.unwrap();
+    let (state, address) = (broker.broker.state(), broker.broker.addresses()[1]);
+    let (authentication, mut id) = (&state.authentication, 1000);
+    let mut present = |login: Login| {
+        id += 1;
+        let connection = ConnectionInfo::new(id, address, address, "SASL_PLAINTEXT".into());
+        authentication.begin(&connection, "GSSAPI", false).unwrap();
+        authentication.handle_message(&connection, &login.first(), &state.image()).map(|_| connection)
+    };
+    let ann = login("ann@HOME");
+    for _ in 0..=LOGIN_FAILURES_FREE {
+        let (_, why) =
+            present(Login { time: ann.time - Duration::from_secs(600), ..ann.clone() }).unwrap_err();
+        assert!(why.contains("clock skew"), "{why}");
+    }
+    let are_delayed = ["ann@HOME", "ben@HOME"].map(|name| {
+        let connection = present(login(name)).unwrap();
+        (0..10).any(|_| !authentication.login_delay(&connection, b"the last message").unwrap().is_zero())
+    });
+    assert_eq!(are_delayed, [true, false]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
