@@ -39,8 +39,10 @@ const EXIT_CODES: &str = "Exit codes:
   1  completed, but a problem was found (health, doctor, security check, dump, transaction hanging,
      schema check, tier), or records could not be decoded,
      or records were refused, or it is unknown whether they were written,
+     or the metadata quorum has no leader, or a drain has left replicas,
      or a move was cancelled while the command waited for it,
-     or a backup is damaged, or a copy differs from its source
+     or a backup is damaged, or a copy differs from its source or has skipped damage,
+     or a topic could not be promoted
   2  invalid arguments or input
   3  a specified resource does not exist
   4  a broker, registry or backup location is unreachable, or a request timed out
