@@ -306,6 +306,8 @@ fn own_settings(resource: &Resource, entries: &[ConfigEntry], advice: &str) -> O
     let shown = |entry: &ConfigEntry| match (entry.key.as_str(), entry.value.as_deref()) {
         // Every cluster has this one (KIP-966).
         ("min.insync.replicas", Some("1")) => None,
+        // This remains after a broker is uncordoned.
+        ("cordoned.log.dirs", Some("")) => None,
         (key, Some(value)) if !entry.is_sensitive => Some(format!("{key}={value}")),
         (key, _) => Some(key.to_owned()),
     };
@@ -353,6 +355,7 @@ mod tests {
             entry
         };
         let mut entries = vec![entry("min.insync.replicas", "1", true), entry("num.partitions", "3", false)];
+        entries.push(entry("cordoned.log.dirs", "", true));
         assert_eq!(own_settings(&Resource::Brokers, &entries, ""), None);
         entries.extend([entry("ssl.key.password", "secret", true), entry("log.roll.ms", "5", true)]);
         let note = own_settings(&Resource::Brokers, &entries, "").unwrap();
