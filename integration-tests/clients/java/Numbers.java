@@ -31,7 +31,8 @@ public final class Numbers extends SourceConnector {
         worker.put("rest.advertised.host.name", "127.0.0.1");
         worker.put("key.converter", "org.apache.kafka.connect.storage.StringConverter");
         worker.put("value.converter", "org.apache.kafka.connect.storage.StringConverter");
-        worker.put("plugin.discovery", "only_scan");
+        // Scanning all jars for plugins can take minutes on a busy machine. This connector is listed in META-INF/services instead.
+        worker.put("plugin.discovery", "service_load");
         worker.put("scheduled.rebalance.max.delay.ms", "0");
         worker.put("exactly.once.source.support", "enabled");
         worker.put("offset.storage.partitions", "2");
