@@ -45,8 +45,9 @@ fn ten_thousand_strangers() {
     let cost = process::rss_bytes(broker.pid()).saturating_sub(before);
     assert!(cost <= 64 * MIB, "2,000 hostile connections cost {cost} bytes");
     strangers.extend(connected(address, 8_000));
+    // The new ones begin a request that they never complete, so that only the time limit for a login can close them.
     for stranger in &mut strangers {
-        stranger.write_all(&[0]).ok();
+        stranger.write_all(&1_000_i32.to_be_bytes()).ok();
     }
     healthy.assert_steady_progress();
     let batch = Batch::of(&[b"v"], 1_700_000_000_000).encode();
@@ -55,9 +56,10 @@ fn ten_thousand_strangers() {
     assert_eq!(another.produce(&topic, &batch, 9).error_code, 0);
     let held = process::rss_peak_bytes(broker.pid());
     assert!(held < 512 * MIB, "10,000 connections cost {held} bytes");
-    // Their time to log in ends, even if they keep sending slowly.
+    // Their time to log in ends, even if they keep sending a byte every few seconds.
+    let mut senders = strangers.iter().cycle();
     wait_until(Duration::from_secs(60), "the strangers to be closed", || {
-        strangers.iter_mut().for_each(|stranger| drop(stranger.write_all(&[0])));
+        senders.by_ref().take(200).for_each(|mut stranger| drop(stranger.write_all(&[0])));
         (process::descriptors(broker.pid()) < 1_000).then_some(())
     });
     healthy.finish();
