@@ -63,14 +63,17 @@ impl Names {
         let written = letters(name);
         let forms: Vec<&str> = PREFIXES.iter().filter_map(|prefix| written.strip_prefix(prefix)).collect();
         let distance = |known: &str| forms.iter().filter_map(|form| misspelling(form, known)).min();
-        self.all(name).filter_map(|known| Some((distance(&known)?, known))).min().map(|(_, known)| known)
+        // Listeners have thousands of names, and every start looks up each variable that begins with OTTLA_.
+        let has_listener = forms.iter().any(|form| may_name_listener(form));
+        let known = self.all(if has_listener { self.listeners_for(name) } else { BTreeSet::new() });
+        known.filter_map(|known| Some((distance(&known)?, known))).min().map(|(_, known)| known)
     }
 
     /// The only name that has these words in any order, and at most one more. A word too many, as in `zookeeper.ssl.cipher.suites`, usually
     /// belongs to another program's key.
     fn with_same_words(&self, name: &str) -> Option<String> {
         let written: Vec<&str> = name.split('.').collect();
-        let mut similar = self.all(name).filter(|known| {
+        let mut similar = self.all(self.listeners_for(name)).filter(|known| {
             let mut known: Vec<&str> = known.split('.').collect();
             let mut take = |word| known.iter().position(|it| it == word).map(|at| known.swap_remove(at));
             written.len() > 1 && written.iter().all(|word| take(word).is_some()) && known.len() <= 1
@@ -92,11 +95,16 @@ impl Names {
         similar.min().map(|(_, known)| known)
     }
 
-    /// All names, and those for the listener that `name` seems to be about.
-    fn all(&self, name: &str) -> impl Iterator<Item = String> {
+    /// The known listeners, and the one that `name` seems to be about.
+    fn listeners_for(&self, name: &str) -> BTreeSet<String> {
         let mut listeners = self.listeners.clone();
         let named = name.strip_prefix("listener.name.").and_then(|rest| rest.split('.').next());
         listeners.extend(named.map(str::to_lowercase));
+        listeners
+    }
+
+    /// All names without a listener, and those for these listeners.
+    fn all(&self, listeners: BTreeSet<String>) -> impl Iterator<Item = String> {
         let names = move |key: &'static KeyDef| {
             let scoped: Vec<String> =
                 listeners.iter().flat_map(|listener| for_listener(listener, key)).collect();
@@ -104,6 +112,13 @@ impl Names {
         };
         broker_keys().into_iter().flat_map(names).chain(self.of_providers.clone())
     }
+}
+
+/// Whether these [letters] can be a misspelling of a name that begins with `listener.name.`. Each of its two mistakes can count twice
+/// here, since a missing or extra letter also moves the end of the compared part.
+fn may_name_listener(written: &str) -> bool {
+    const PREFIX: &str = "listenername";
+    distance(&written.chars().take(PREFIX.len()).collect::<String>(), PREFIX) <= 4
 }
 
 /// What follows the first word of a variable's name, if that word resembles KAFKA or OTTLA. With a digit at its end, as in KAFKA2, it
@@ -136,4 +151,19 @@ fn for_listener(listener: &str, key: &'static KeyDef) -> impl Iterator<Item = St
     let mechanisms = MECHANISMS.iter().filter(|_| is_for_mechanisms(key));
     let keys = mechanisms.map(|mechanism| format!("{mechanism}.{}", key.name)).chain([key.name.to_owned()]);
     keys.filter(|_| is_for_listeners(key)).map(move |key| scoped(listener, &key))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_mistakes_in_the_prefix_of_a_listener_are_recognized() {
+        let names = Names { listeners: ["outer".to_owned()].into(), of_providers: Vec::new() };
+        for prefix in ["stener.name", "xxlistener.name", "ilstener.nmae", "OTTLA_LISTNER_NAM"] {
+            let meant = names.with_similar_letters(&format!("{prefix}.outer.ssl.client.auth"));
+            assert_eq!(meant.as_deref(), Some("listener.name.outer.ssl.client.auth"), "{prefix}");
+        }
+        assert!(!may_name_listener("bootstrap"));
+    }
 }
