@@ -71,7 +71,8 @@ pub(crate) fn handle(
 
 fn describe(context: &Context, image: &MetadataImage, request: &MetadataRequest) -> MetadataResponse {
     let Context { ref state, ref connection, version, .. } = *context;
-    let (leaders, brokers) = (LeaderView::new(state, image), state.endpoints(image, connection.listener()));
+    let leaders = LeaderView::new(state, image);
+    let mut brokers = state.endpoints(image, connection.listener());
     let unreachable = match version {
         LISTENER_NOT_FOUND_SINCE.. => ErrorCode::ListenerNotFound,
         _ => ErrorCode::LeaderNotAvailable,
@@ -117,6 +118,12 @@ fn describe(context: &Context, image: &MetadataImage, request: &MetadataRequest)
         }
     }
     let controller_id = state.told_controller(&brokers);
+    // All brokers can be fenced, for example while a whole cluster starts. After a response with topics but no brokers, librdkafka forgets
+    // every address, including the bootstrap servers, and never connects again. It retries after a response that has neither.
+    if brokers.is_empty() && !topics.is_empty() {
+        brokers = state.all_endpoints(image, connection.listener());
+        brokers.retain(|broker| broker.id.0 == state.config.node_id);
+    }
     MetadataResponse {
         brokers: brokers
             .into_iter()

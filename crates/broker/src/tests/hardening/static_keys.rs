@@ -10,7 +10,7 @@ use ottla_protocol::generated::describe_topic_partitions::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
 };
 use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
-use ottla_protocol::generated::metadata::{MetadataRequest, MetadataResponse};
+use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use ottla_protocol::ids::Offset;
 use ottla_protocol::wire::Records;
 use ottla_storage::checkpoint::OffsetCheckpoint;
@@ -132,6 +132,11 @@ async fn a_broker_that_is_heard_too_seldom_is_fenced() {
         response.brokers.is_empty()
     })
     .await;
+    // librdkafka never connects again after a response with topics but no brokers.
+    let topics = Some(vec![MetadataRequestTopic { name: Some("t".into()), ..Default::default() }]);
+    let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
+    let response: MetadataResponse = broker.client.call(&request, 12).await.unwrap();
+    assert_eq!((response.topics.len(), response.brokers.len(), response.controller_id), (1, 1, -1));
     broker.stop().await;
 }
 
