@@ -15,7 +15,7 @@ use ottla_storage::files::Files;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation};
 use ottla_storage::journal::{JournalFormat, JournalLimits};
 use ottla_storage::log::{Acknowledged, Log, LogConfig, LogError, OnDamage, SyncTicket};
-use ottla_storage::meta::PartitionMetadata;
+use ottla_storage::meta::{PARTITION_METADATA_FILE, PartitionMetadata};
 use ottla_storage::names::TopicPartition;
 
 use crate::compaction_run::{DATA, Random, START_MS, clean, options};
@@ -169,7 +169,8 @@ impl Process {
             }
             let dir = process.directory.partition_dir(&name(index));
             let named = match PartitionMetadata::read(files, &dir) {
-                Ok(named) => named.map(|named| named.topic_id),
+                Ok(Some(named)) => Some(named.topic_id),
+                Ok(None) => restore_topic_id(files, &dir, &expected.topic_ids),
                 // Torn before anything was durable, or else the check fails.
                 Err(_) => None,
             };
@@ -618,4 +619,15 @@ impl Life {
         let begun = self.steps.iter().take_while(|step| step.from <= at);
         begun.map(|step| format!("{}: {}", step.from, step.what)).collect::<Vec<_>>().join("\n")
     }
+}
+
+/// Rewrites a blank `partition.metadata` whose checksum is that of one of these topics, as [`LogDirectory::open_log`] does. A replay on a
+/// full disk leaves such a file blank.
+fn restore_topic_id(files: &FaultyFiles, dir: &Path, topic_ids: &[Uuid]) -> Option<Uuid> {
+    let metadata = topic_ids.iter().map(|&topic_id| PartitionMetadata { topic_id }).find(|metadata| {
+        let checksum = crc_fast::crc32_iscsi(metadata.encode().as_bytes());
+        files.exists(&dir.join(format!("{PARTITION_METADATA_FILE}.{checksum:08x}.crc"))).unwrap()
+    })?;
+    metadata.begin(files, dir).unwrap();
+    Some(metadata.topic_id)
 }
