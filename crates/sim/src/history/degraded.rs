@@ -21,7 +21,12 @@ impl History {
             env.trace.count(if is_relapse { "relapses" } else { "degradations" });
         }
         let has_failed = |id| self.image.serving_epoch(id).is_some() && image.serving_epoch(id).is_none();
-        if let Some(failed) = image.brokers().find(|it| !degraded.is_empty() && has_failed(it.id)) {
+        // Every failure ends a degradation. A new one may begin in the same step if the failed broker has no replicas.
+        let is_continued = degraded.iter().any(|id| self.image.degradation(*id).is_some());
+        let has_replicas =
+            |id| image.topics().any(|topic| topic.partitions().any(|(_, it)| it.replicas.contains(&id)));
+        let forbids = |id| has_failed(id) && (is_continued || has_replicas(id));
+        if let Some(failed) = image.brokers().find(|it| !degraded.is_empty() && forbids(it.id)) {
             self.violate(env, format!("degraded: {degraded:?} although broker {} has failed", failed.id));
         }
         for topic in image.topics() {
