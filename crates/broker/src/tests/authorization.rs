@@ -19,7 +19,9 @@ use ottla_protocol::generated::describe_groups::DescribeGroupsRequest;
 use ottla_protocol::generated::explain_groups::{
     ExplainGroupsRequest, ExplainGroupsResponse, ExplainedGroup, ExplainedPartition,
 };
-use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
+use ottla_protocol::generated::metadata::{
+    MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker,
+};
 use ottla_protocol::generated::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -213,7 +215,8 @@ fn who_may_do_everything_reaches_no_topic_by_an_id_that_is_not_known_yet() {
         panic!("everybody may see the brokers");
     };
     assert!(request.topics.unwrap().is_empty(), "passed to the handler, which may know the topic");
-    let mut answer = MetadataResponse::default();
+    let brokers = vec![MetadataResponseBroker::default()];
+    let mut answer = MetadataResponse { brokers, ..Default::default() };
     rest(&mut answer);
     assert_eq!(answer.topics[0].error_code, unknown);
 }

@@ -19,6 +19,7 @@ use ottla_storage::names::TopicPartition;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 
+use crate::tests::hardening::rights;
 use crate::tests::hardening::support::{NONE, TestBroker, batch, code, numbered, until};
 
 async fn started(overrides: &[&str]) -> TestBroker {
@@ -124,7 +125,8 @@ async fn topics_are_created_and_deleted_as_the_start_says() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_is_heard_too_seldom_is_fenced() {
-    let broker = started(&["broker.heartbeat.interval.ms=3600000", "broker.session.timeout.ms=500"]).await;
+    let settings = ["broker.heartbeat.interval.ms=3600000", "broker.session.timeout.ms=500"];
+    let broker = rights::started(&settings).await;
     until("nobody serves", async || {
         let response: MetadataResponse = broker.client.call(&MetadataRequest::default(), 12).await.unwrap();
         let is_there = response.brokers.iter().any(|broker| broker.node_id == response.controller_id);
@@ -137,6 +139,8 @@ async fn a_broker_that_is_heard_too_seldom_is_fenced() {
     let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
     let response: MetadataResponse = broker.client.call(&request, 12).await.unwrap();
     assert_eq!((response.topics.len(), response.brokers.len(), response.controller_id), (1, 1, -1));
+    let denied: MetadataResponse = rights::log_in(&broker, "eve").await.call(&request, 12).await.unwrap();
+    assert_eq!((denied.topics.len(), denied.brokers.len()), (0, 0));
     broker.stop().await;
 }
 
