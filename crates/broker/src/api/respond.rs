@@ -26,10 +26,12 @@ pub(crate) trait Respond {
     ) -> Result<Reply, String>;
 
     /// [`Respond::respond`] with the access rights of `image`.
+    /// `amend` is called after the guard has added the denied part to the response.
     fn respond_as_of<Q: Guarded>(
         self,
         image: &Arc<MetadataImage>,
         handle: impl FnOnce(Q) -> HandlerResponse<Q::Response>,
+        amend: impl FnOnce(&mut Q::Response) + Send + 'static,
     ) -> Result<Reply, String>;
 
     /// [`Respond::respond`] with a handler that answers immediately.
@@ -59,13 +61,14 @@ impl Respond for RawRequest<'_> {
         handle: impl FnOnce(&Context, Q) -> HandlerResponse<Q::Response>,
     ) -> Result<Reply, String> {
         let (image, context) = (self.state.image(), self.context());
-        self.respond_as_of(&image, |request| handle(&context, request))
+        self.respond_as_of(&image, |request| handle(&context, request), |_| ())
     }
 
     fn respond_as_of<Q: Guarded>(
         self,
         image: &Arc<MetadataImage>,
         handle: impl FnOnce(Q) -> HandlerResponse<Q::Response>,
+        amend: impl FnOnce(&mut Q::Response) + Send + 'static,
     ) -> Result<Reply, String> {
         let Self { state, mut call, connection, reader, .. } = self;
         let mut request: Q = decode(reader, call.version)?;
@@ -89,6 +92,7 @@ impl Respond for RawRequest<'_> {
             }
             if let Some(rest) = rest {
                 rest(&mut response);
+                amend(&mut response);
             }
             response
         })))
@@ -104,7 +108,8 @@ impl Respond for RawRequest<'_> {
         F: Future<Output = Q::Response> + Send + 'static,
     {
         let (image, context) = (self.state.image(), self.context());
-        self.respond_as_of(&image, |request| HandlerResponse::Later(Box::pin(handle(context, request))))
+        let handle = |request| HandlerResponse::Later(Box::pin(handle(context, request)));
+        self.respond_as_of(&image, handle, |_| ())
     }
 
     fn forward<Q>(self) -> Result<Reply, String>
@@ -121,11 +126,12 @@ impl Respond for RawRequest<'_> {
         let (state, connection, api, version) =
             (self.state, self.connection, self.call.key, self.call.version);
         let client = shards::client(self.client_id, self.connection);
-        self.respond_as_of(&state.image(), |request| {
+        let handle = |request| {
             with_internal_topic(state, connection, api, OFFSETS_TOPIC, move |state| {
                 handle(state, &client, request, version)
             })
-        })
+        };
+        self.respond_as_of(&state.image(), handle, |_| ())
     }
 }
 

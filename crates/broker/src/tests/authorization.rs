@@ -19,9 +19,7 @@ use ottla_protocol::generated::describe_groups::DescribeGroupsRequest;
 use ottla_protocol::generated::explain_groups::{
     ExplainGroupsRequest, ExplainGroupsResponse, ExplainedGroup, ExplainedPartition,
 };
-use ottla_protocol::generated::metadata::{
-    MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker,
-};
+use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use ottla_protocol::generated::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -215,8 +213,7 @@ fn who_may_do_everything_reaches_no_topic_by_an_id_that_is_not_known_yet() {
         panic!("everybody may see the brokers");
     };
     assert!(request.topics.unwrap().is_empty(), "passed to the handler, which may know the topic");
-    let brokers = vec![MetadataResponseBroker::default()];
-    let mut answer = MetadataResponse { brokers, ..Default::default() };
+    let mut answer = MetadataResponse::default();
     rest(&mut answer);
     assert_eq!(answer.topics[0].error_code, unknown);
 }

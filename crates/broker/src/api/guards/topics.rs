@@ -91,10 +91,7 @@ impl Guarded for MetadataRequest {
             if of_cluster {
                 response.cluster_authorized_operations = access.cluster_operations();
             }
-            // librdkafka never connects again after a response with topics but no brokers. It retries after one that has neither.
-            if !response.brokers.is_empty() {
-                response.topics.extend(refused.into_iter().flatten());
-            }
+            response.topics.extend(refused.into_iter().flatten());
         }))
     }
 }

@@ -7,7 +7,7 @@ use ottla_broker_clients::security::authorized_operations;
 use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_broker_records::api::leaders::LeaderView;
 use ottla_broker_records::api::request::{Context, RawRequest};
-use ottla_broker_records::api::state::State;
+use ottla_broker_records::api::state::{NodeEndpoint, State};
 use ottla_broker_replicas::partitions::replication::leader::has_stale_leaders;
 use ottla_cluster::controller::{OFFSETS_TOPIC, validate_topic_name};
 use ottla_cluster::image::{MetadataImage, TopicImage};
@@ -46,8 +46,12 @@ fn is_made_on_use(name: &str) -> bool {
 /// may only describe it would cause it to be created again.
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     raw.check_not_stale(|state| has_stale_leaders(&state.partitions.topics))?;
-    let (image, context) = (raw.state.image(), raw.context());
-    raw.respond_as_of(&image, |request| handle(context, &image, request))
+    let (image, context, amending) = (raw.state.image(), raw.context(), raw.context());
+    raw.respond_as_of(
+        &image,
+        |request| handle(context, &image, request),
+        move |response| list_self_if_none(&amending, response),
+    )
 }
 
 /// Answers Metadata, immediately unless topics must be created. `image` is the one by which the client's rights were checked: with a newer
@@ -72,7 +76,7 @@ pub(crate) fn handle(
 fn describe(context: &Context, image: &MetadataImage, request: &MetadataRequest) -> MetadataResponse {
     let Context { ref state, ref connection, version, .. } = *context;
     let leaders = LeaderView::new(state, image);
-    let mut brokers = state.endpoints(image, connection.listener());
+    let brokers = state.endpoints(image, connection.listener());
     let unreachable = match version {
         LISTENER_NOT_FOUND_SINCE.. => ErrorCode::ListenerNotFound,
         _ => ErrorCode::LeaderNotAvailable,
@@ -117,31 +121,37 @@ fn describe(context: &Context, image: &MetadataImage, request: &MetadataRequest)
             topic.topic_authorized_operations = authorized_operations::TOPIC;
         }
     }
-    let controller_id = state.told_controller(&brokers);
-    // All brokers can be fenced, for example while a whole cluster starts. After a response with topics but no brokers, librdkafka forgets
-    // every address, including the bootstrap servers, and never connects again. It retries after a response that has neither.
-    if brokers.is_empty() && !topics.is_empty() {
-        brokers = state.all_endpoints(image, connection.listener());
-        brokers.retain(|broker| broker.id.0 == state.config.node_id);
-    }
-    MetadataResponse {
-        brokers: brokers
-            .into_iter()
-            .map(|broker| MetadataResponseBroker {
-                node_id: broker.id.0,
-                host: broker.host.into(),
-                port: broker.port,
-                rack: broker.rack.map(Into::into),
-                ..Default::default()
-            })
-            .collect(),
+    let mut response = MetadataResponse {
         cluster_id: Some(state.cluster_id.as_str().into()),
-        controller_id,
+        controller_id: state.told_controller(&brokers),
+        brokers: brokers.into_iter().map(listed_broker).collect(),
         cluster_authorized_operations: authorized_operations::if_asked(
             request.include_cluster_authorized_operations,
             authorized_operations::CLUSTER,
         ),
         topics,
+        ..Default::default()
+    };
+    list_self_if_none(context, &mut response);
+    response
+}
+
+/// All brokers can be fenced, for example while a whole cluster starts. After a response with topics but no brokers, librdkafka forgets
+/// every address, including the bootstrap servers, and never connects again. It retries after a response that has neither.
+fn list_self_if_none(Context { state, connection, .. }: &Context, response: &mut MetadataResponse) {
+    if response.brokers.is_empty() && !response.topics.is_empty() {
+        let registered = state.all_endpoints(&state.image(), connection.listener());
+        let own = registered.into_iter().find(|broker| broker.id.0 == state.config.node_id);
+        response.brokers.extend(own.map(listed_broker));
+    }
+}
+
+fn listed_broker(broker: NodeEndpoint) -> MetadataResponseBroker {
+    MetadataResponseBroker {
+        node_id: broker.id.0,
+        host: broker.host.into(),
+        port: broker.port,
+        rack: broker.rack.map(Into::into),
         ..Default::default()
     }
 }

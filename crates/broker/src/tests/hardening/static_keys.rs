@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use ottla_protocol::generated::ErrorCode::{
-    InvalidReplicationFactor, InvalidRequest, PolicyViolation, TopicDeletionDisabled,
+    InvalidReplicationFactor, InvalidRequest, PolicyViolation, TopicAuthorizationFailed,
+    TopicDeletionDisabled,
 };
 use ottla_protocol::generated::delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
 use ottla_protocol::generated::describe_topic_partitions::{
@@ -140,7 +141,7 @@ async fn a_broker_that_is_heard_too_seldom_is_fenced() {
     let response: MetadataResponse = broker.client.call(&request, 12).await.unwrap();
     assert_eq!((response.topics.len(), response.brokers.len(), response.controller_id), (1, 1, -1));
     let denied: MetadataResponse = rights::log_in(&broker, "eve").await.call(&request, 12).await.unwrap();
-    assert_eq!((denied.topics.len(), denied.brokers.len()), (0, 0));
+    assert_eq!((denied.topics[0].error_code, denied.brokers.len()), (code(TopicAuthorizationFailed), 1));
     broker.stop().await;
 }
 
