@@ -231,6 +231,12 @@ fn announce(config: &BrokerConfig, file: Option<&Path>) {
         .iter()
         .chain(&config.quotas.warnings)
         .for_each(|warning| tracing::warn!("{warning}"));
+    if config.heartbeat_interval >= config.session_timeout {
+        tracing::warn!(
+            "broker.heartbeat.interval.ms is not below broker.session.timeout.ms: unless the coordinators have a longer timeout, \
+             this broker will be fenced between its heartbeats without noticing it"
+        );
+    }
 }
 
 #[cfg(test)]
