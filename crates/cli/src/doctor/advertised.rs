@@ -23,9 +23,9 @@ pub async fn check(options: &ClientOptions, bootstrap: &Reached, limit: Duration
         let check = Step::Advertised
             .at(&bootstrap.address)
             .failed(UNREACHABLE, "the cluster's metadata lists no brokers");
-        return Ok(vec![
-            check.remedy("wait until a broker has started, and configure this listener on all brokers"),
-        ]);
+        return Ok(vec![check.remedy(
+            "all brokers are starting, are fenced or lack this listener; `ottla cluster` shows which are fenced",
+        )]);
     }
     let checks =
         bootstrap.cluster.brokers.iter().map(|broker| check_broker(options, bootstrap, broker, limit));
