@@ -147,7 +147,8 @@ impl Admin {
             let what = format!("broker {broker}: ListGroups");
             check(response.error_code, |code| Error::Refused { what, code, message: None })
         };
-        let answers = self.ask_brokers(&ListGroupsRequest::default(), LIST_GROUPS_VERSIONS, judge).await?;
+        let answers =
+            self.ask_coordinators(&ListGroupsRequest::default(), LIST_GROUPS_VERSIONS, judge).await?;
         let listed = answers.into_iter().flat_map(|(_, response)| response.groups);
         let listings = listed.map(|group| GroupListing {
             id: group.group_id.to_string(),

@@ -217,11 +217,11 @@ impl Admin {
     /// others may have taken over from a broker that died.
     async fn ask_brokers<Q: Message + Sync, R: Message + Send>(
         &self,
+        retries: &mut Retries,
         request: &Q,
         versions: (i16, i16),
         judge: impl Fn(i32, &R) -> Result<(), Error>,
     ) -> Result<Vec<(i32, R)>, Error> {
-        let mut retries = self.retries::<Q>();
         loop {
             let asked = retries.attempt(async {
                 let mut answers = Vec::new();
@@ -236,6 +236,24 @@ impl Admin {
                 Ok(answers) => return Ok(answers),
                 Err(error) => retries.pause(error).await?,
             }
+        }
+    }
+
+    /// Like `ask_brokers`, for lists that coordinators keep. Waits while no broker is online, since such a list would seem to be empty.
+    async fn ask_coordinators<Q: Message + Sync, R: Message + Send>(
+        &self,
+        request: &Q,
+        versions: (i16, i16),
+        judge: impl Fn(i32, &R) -> Result<(), Error> + Copy,
+    ) -> Result<Vec<(i32, R)>, Error> {
+        let mut retries = self.retries::<Q>();
+        loop {
+            let answers = self.ask_brokers(&mut retries, request, versions, judge).await?;
+            if !answers.is_empty() {
+                return Ok(answers);
+            }
+            let (what, message) = ("the cluster".to_owned(), Some("no broker is online".to_owned()));
+            retries.pause(Error::Refused { what, code: ErrorCode::CoordinatorNotAvailable, message }).await?;
         }
     }
 

@@ -391,8 +391,10 @@ impl Admin {
             let what = format!("broker {broker}: DescribeLogDirs");
             check(response.error_code, |code| Error::Refused { what, code, message: None })
         };
+        let mut retries = self.retries::<DescribeLogDirsRequest>();
+        let answers = self.ask_brokers(&mut retries, &request, DESCRIBE_LOG_DIRS_VERSIONS, judge).await?;
         let mut directories = Vec::new();
-        for (broker, response) in self.ask_brokers(&request, DESCRIBE_LOG_DIRS_VERSIONS, judge).await? {
+        for (broker, response) in answers {
             for result in response.results {
                 let (mut replicas, mut future_replicas, mut remote_sizes) =
                     (Vec::new(), Vec::new(), Vec::new());

@@ -208,7 +208,7 @@ impl Admin {
             };
             let mut listed = Vec::new();
             for (coordinator, response) in
-                self.ask_brokers(&request, LIST_TRANSACTIONS_VERSIONS, judge).await?
+                self.ask_coordinators(&request, LIST_TRANSACTIONS_VERSIONS, judge).await?
             {
                 listed.extend(response.transaction_states.iter().map(|said| ListedTransaction {
                     id: said.transactional_id.to_string(),

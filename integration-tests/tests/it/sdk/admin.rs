@@ -1,7 +1,9 @@
 //! Changes that administrators make with the client crate: settings of all kinds, and members of groups.
 
-use ottla_client_sdk::{ConfigChange, ErrorCode, NewTopic, Resource};
-use ottla_integration_tests::sdk::{HEARTBEAT, TIMEOUT, client, run};
+use std::time::Duration;
+
+use ottla_client_sdk::{Client, ConfigChange, ErrorCode, NewTopic, Resource};
+use ottla_integration_tests::sdk::{HEARTBEAT, TIMEOUT, client, run, until};
 use ottla_integration_tests::{Broker, BrokerOptions, wait_until};
 
 #[test]
@@ -64,5 +66,21 @@ fn a_static_member_that_is_gone_is_taken_out() {
         assert!(admin.describe_group("g").await.expect("a group").members.is_empty());
         let again = admin.remove_member("g", &group.members[0]).await.expect_err("it is gone");
         assert_eq!(again.code(), Some(ErrorCode::UnknownMemberId), "{again}");
+    });
+}
+
+#[test]
+fn lists_of_groups_and_transactions_fail_while_all_brokers_are_fenced() {
+    let options = BrokerOptions::default().set("broker.heartbeat.interval.ms", 3_600_000);
+    let broker = options.set("broker.session.timeout.ms", 3000).start();
+    assert!(broker.log_text().contains("will be fenced between its heartbeats"));
+    run(async {
+        let options = Client::options(&broker.bootstrap()).call_max(Duration::from_secs(3));
+        let admin = options.connect().await.expect("a broker").admin();
+        until(async || admin.describe_cluster().await.is_ok_and(|cluster| cluster.brokers.is_empty())).await;
+        let (groups, transactions) = tokio::join!(admin.list_groups(), admin.list_transactional_ids(&[]));
+        for error in [groups.expect_err("no coordinator"), transactions.expect_err("no coordinator")] {
+            assert!(error.to_string().contains("no broker is online"), "{error}");
+        }
     });
 }
