@@ -85,8 +85,10 @@ pub fn raise_descriptor_limit() {
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).expect("up to the hard limit");
 }
 
-/// For tests with ten thousand connections, which take turns: `cargo test` runs them in one process, with one limit.
-pub fn take_most_descriptors() -> std::sync::MutexGuard<'static, ()> {
+/// Makes tests with ten thousand connections, or a gigabyte of unread data, run one at a time. They share the limit of
+/// open files of this process and the kernel's memory for TCP. They also take processor time from each other's brokers,
+/// which delays the healthy clients.
+pub fn take_turn_to_flood() -> std::sync::MutexGuard<'static, ()> {
     static TURN: std::sync::Mutex<()> = std::sync::Mutex::new(());
     raise_descriptor_limit();
     TURN.lock().unwrap_or_else(std::sync::PoisonError::into_inner)

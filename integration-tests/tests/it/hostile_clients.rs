@@ -8,7 +8,7 @@ use ottla_integration_tests::batch::Batch;
 use ottla_integration_tests::broker::free_port;
 use ottla_integration_tests::floods::LOGIN_REQUEST_BYTES_MAX;
 use ottla_integration_tests::unauthenticated::{
-    connected, logged_in, options, raise_descriptor_limit, take_most_descriptors,
+    connected, logged_in, options, raise_descriptor_limit, take_turn_to_flood,
 };
 use ottla_integration_tests::wire::{Connection, Reply};
 use ottla_integration_tests::{Broker, BrokerOptions, HealthyClient, floods, process, wait_until};
@@ -25,7 +25,7 @@ const MIB: u64 = 1 << 20;
 /// that do log in are served meanwhile, also on that listener.
 #[test]
 fn ten_thousand_strangers() {
-    let _turn = take_most_descriptors();
+    let _turn = take_turn_to_flood();
     let secured = free_port();
     let broker = options(secured).start();
     let address = SocketAddr::from(([127, 0, 0, 1], secured));
@@ -108,7 +108,7 @@ fn one_user_that_takes_all_connections() {
 /// none is disconnected.
 #[test]
 fn consumers_that_read_nothing() {
-    raise_descriptor_limit();
+    let _turn = take_turn_to_flood();
     // Small buffers in the system, so that the broker has to hold a part of each reply.
     let broker = BrokerOptions::default().set("socket.send.buffer.bytes", 65536).start();
     let topic = floods::large_topic(&mut Connection::open(broker.address()));
@@ -365,6 +365,7 @@ fn large_requests_before_a_login_without_end() {
 /// Before a login, unfinished requests cost others nothing.
 #[test]
 fn strangers_that_finish_no_request() {
+    let _turn = take_turn_to_flood();
     let secured = free_port();
     let broker = options(secured).start();
     let healthy = HealthyClient::start(broker.address());
@@ -399,7 +400,7 @@ fn clients_that_finish_no_request() {
 /// Ten thousand connections from a few addresses, each of which announces a request and sends nothing of it.
 #[test]
 fn clients_that_only_promise_requests() {
-    raise_descriptor_limit();
+    let _turn = take_turn_to_flood();
     let broker = Broker::start_default();
     let healthy = HealthyClient::start(broker.address());
     // An announced request costs more if its buffer is memory that was in use before.
@@ -424,7 +425,7 @@ fn clients_that_only_promise_requests() {
 /// Two thousand connections that come again and again, with the default limits of a broker.
 #[test]
 fn clients_that_finish_no_request_without_end() {
-    raise_descriptor_limit();
+    let _turn = take_turn_to_flood();
     // glibc would keep freed buffers for each thread, so that the peak would depend on which threads have read the requests. That
     // includes the small buffers that requests outgrow: a broker that falls behind has one for every connection at the same time.
     let broker = BrokerOptions::default().environment("MALLOC_MMAP_THRESHOLD_", "16384").start();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ottla_integration_tests::batch::Batch;
 use ottla_integration_tests::broker::free_port;
 use ottla_integration_tests::unauthenticated::{
-    Tls, connected, log_in, raise_descriptor_limit, take_most_descriptors,
+    Tls, connected, log_in, raise_descriptor_limit, take_turn_to_flood,
 };
 use ottla_integration_tests::wire::Reply;
 use ottla_integration_tests::{Broker, HealthyClient, process, wait_until};
@@ -73,7 +73,7 @@ impl Fixture {
 /// allowed.
 #[test]
 fn handshakes_that_never_end() {
-    let _turn = take_most_descriptors();
+    let _turn = take_turn_to_flood();
     let fixture = Fixture::start();
     let mut hello: Vec<u8> = Vec::new();
     fixture.tls.session().write_tls(&mut hello).expect("memory");
