@@ -207,7 +207,7 @@ pub fn check_copies_level(image: &MetadataImage) -> Result<(), (ErrorCode, Strin
 }
 
 /// If `feature` is one of Kafka's: its present level, and the level of [`OTTLA_FEATURE`] from which it is on.
-pub(crate) fn derived(image: &MetadataImage, feature: &str) -> Option<(i16, i16)> {
+pub fn derived(image: &MetadataImage, feature: &str) -> Option<(i16, i16)> {
     let &(_, levels, since) = KAFKA_FEATURES.iter().find(|(name, ..)| *name == feature)?;
     Some((if image.feature(OTTLA_FEATURE) >= since { levels.max } else { 0 }, since))
 }

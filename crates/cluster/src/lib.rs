@@ -3,7 +3,7 @@
 
 pub mod acl;
 pub mod config;
-pub mod controller;
+pub mod copy_action;
 pub mod error_text;
 pub mod features;
 pub mod image;

@@ -13,7 +13,7 @@ pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 /// Topics that hold the state of groups and transactions.
 pub const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
 /// The topic of the schema registry. Clients see it as an ordinary topic.
-pub(crate) const SCHEMAS_TOPIC: &str = "_schemas";
+pub const SCHEMAS_TOPIC: &str = "_schemas";
 /// The audit trail. Only brokers create it and write to it. Unlike [`INTERNAL_TOPICS`], it is stored and replicated like any other topic.
 pub const AUDIT_TOPIC: &str = "__ottla_audit";
 

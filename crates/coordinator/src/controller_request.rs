@@ -1,10 +1,10 @@
 //! The requests that the controller decides, with one implementation each: how a request is decided, and how it may be forwarded. The
 //! same table serves a broker in this process, brokers on the network, and coordinators that forward requests to their leader.
 
-use ottla_cluster::controller::{
+use ottla_cluster::features::FAULTS_FEATURE;
+use ottla_controller::{
     Context, Controller, DirectoryAssignment, NEXT_IN_SYNC, Outcome, SoftState, list_partition_reassignments,
 };
-use ottla_cluster::features::FAULTS_FEATURE;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::allocate_producer_ids::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse,

@@ -6,8 +6,8 @@ use std::thread::JoinHandle;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use ottla_cluster::config::ConfigMap;
-use ottla_cluster::controller::Settings;
 use ottla_cluster::image::MetadataImage;
+use ottla_controller::Settings;
 use ottla_process::config::{AdvertisedListener, Listener as Configured, NodesConfig, Voter};
 use ottla_process::random;
 use ottla_process::runner::RUNTIME_STOP_MAX;

@@ -7,9 +7,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_cluster::controller::{Context, Controller, Settings, SoftState};
 use ottla_cluster::features::COORDINATOR_FEATURE;
 use ottla_cluster::image::{MetadataImage, MetadataRecord, RecordError};
+use ottla_controller::{Context, Controller, Settings, SoftState};
 use ottla_protocol::generated::broker_heartbeat::BrokerHeartbeatRequest;
 use tokio::sync::{mpsc, oneshot};
 

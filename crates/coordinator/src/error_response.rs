@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_cluster::controller::quota_result;
+use ottla_controller::quota_result;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
 use ottla_protocol::generated::alter_client_quotas::{AlterClientQuotasRequest, AlterClientQuotasResponse};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_cluster::config::ConfigMap;
-use ottla_cluster::controller::auto_create_request;
 use ottla_cluster::image::MetadataImage;
+use ottla_controller::auto_create_request;
 use ottla_process::audit::ClientIdentity;
 use ottla_protocol::generated::auto_create_topics::AutoCreateTopicsRequest;
 use ottla_protocol::generated::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};

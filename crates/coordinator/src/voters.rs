@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ottla_cluster::controller::METADATA_TOPIC;
 use ottla_cluster::features::COORDINATOR_FEATURE;
 use ottla_cluster::image::MetadataImage;
+use ottla_cluster::topic_name::METADATA_TOPIC;
 use ottla_process::config::VOTERS_MAX;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};

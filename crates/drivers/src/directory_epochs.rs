@@ -1,4 +1,4 @@
-//! The broker's part in detecting stale log directories (`cluster::controller::stale_directories`): it reads the epochs that earlier
+//! The broker's part in detecting stale log directories (`controller::stale_directories`): it reads the epochs that earlier
 //! processes have stored, and stores its own before it is unfenced. No error here stops a start.
 
 use std::io;

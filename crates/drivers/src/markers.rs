@@ -4,9 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_cluster::controller::OFFSETS_TOPIC;
 use ottla_cluster::image::MetadataImage;
-use ottla_cluster::topic_name::is_internal;
+use ottla_cluster::topic_name::{OFFSETS_TOPIC, is_internal};
 use ottla_cluster::transactions::{AttemptId, Marker, MarkerAttempt, MarkerResult, Partitions, Request};
 use ottla_partition::Partition;
 use ottla_partition::append::Appended;

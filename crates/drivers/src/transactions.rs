@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use ottla_cluster::controller::TRANSACTIONS_TOPIC;
 use ottla_cluster::features::{OTTLA_FEATURE, TRANSACTIONS_LEVEL};
 use ottla_cluster::image::{MetadataImage, TopicImage};
+use ottla_cluster::topic_name::TRANSACTIONS_TOPIC;
 use ottla_cluster::transactions::{Partitions, Request};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch};

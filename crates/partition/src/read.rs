@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use ottla_cluster::controller::INTERNAL_TOPICS;
 use ottla_cluster::image::PartitionTier;
+use ottla_cluster::topic_name::INTERNAL_TOPICS;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_storage::aborts::AbortedTransaction;
 use ottla_storage::log::{

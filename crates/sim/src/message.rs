@@ -4,12 +4,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_cluster::controller::DirectoryAssignment;
 use ottla_cluster::image::MetadataRecord;
 use ottla_cluster::replica::DurableReport;
 use ottla_cluster::share::partition::Acknowledgement;
 use ottla_cluster::share::{SharePartitionKey, state};
 use ottla_cluster::transactions::{self, Marker, Producer, TransactionVersion};
+use ottla_controller::DirectoryAssignment;
 use ottla_groups::{Reply, Request};
 use ottla_partition::copied::CopiedBounds;
 use ottla_partition::repair::ReplicaBatches;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use ottla_cluster::config::ConfigMap;
-use ottla_cluster::controller::{Context, Controller, Settings, SoftState};
 use ottla_cluster::features::{OTTLA_FEATURE, OTTLA_FEATURE_LEVEL};
 use ottla_cluster::image::{MetadataDelta, MetadataImage, MetadataRecord};
 use ottla_cluster::planted::{Bug, planted};
+use ottla_controller::{Context, Controller, Settings, SoftState};
 use ottla_protocol::generated::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
 use ottla_protocol::generated::records::FeatureLevelRecord;
 use ottla_protocol::ids::BrokerId;

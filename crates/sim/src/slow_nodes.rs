@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use ottla_cluster::controller::StragglerTiming;
 use ottla_cluster::image::{LatencyKind, MetadataImage};
 use ottla_cluster::latency::LatencyWindow;
+use ottla_controller::StragglerTiming;
 use ottla_protocol::generated::broker_heartbeat::{BrokerHeartbeatRequest, RoundTrip};
 
 use crate::faults::{FIRST_US, HEALED_US};

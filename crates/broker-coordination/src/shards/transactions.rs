@@ -14,9 +14,9 @@ use ottla_broker_clients::metrics::transactions::TransactionsView;
 use ottla_broker_node::config::transactions::TransactionsConfig;
 use ottla_broker_node::membership::lifecycle::Lifecycle;
 use ottla_broker_replicas::disks::logs::Logs;
-use ottla_cluster::controller::TRANSACTIONS_TOPIC;
 use ottla_cluster::image::MetadataImage;
 use ottla_cluster::machine::Client;
+use ottla_cluster::topic_name::TRANSACTIONS_TOPIC;
 use ottla_cluster::transactions::{
     Event, MarkerAttempt, MemoryPart, Reply, Request, TransactionMemory, TransactionShard, TransactionView,
 };

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use ottla_broker_node::membership::controller_client::ControllerClient;
 use ottla_broker_replicas::partitions::Partitions;
-use ottla_cluster::controller::SHARE_STATE_TOPIC;
 use ottla_cluster::image::MetadataImage;
 use ottla_cluster::share::state::{Operation, Reply};
 use ottla_cluster::share::{SharePartitionKey, ShareState};
+use ottla_cluster::topic_name::SHARE_STATE_TOPIC;
 use ottla_protocol::generated::{
     ErrorCode, delete_share_group_state as delete, initialize_share_group_state as initialize,
     read_share_group_state as read, read_share_group_state_summary as summary,

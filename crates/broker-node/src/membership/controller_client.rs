@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use ottla_cluster::config::ConfigMap;
-use ottla_cluster::controller::error_text;
+use ottla_cluster::error_text::error_text;
 use ottla_cluster::image::MetadataImage;
 use ottla_cluster::tiering::{TierRequest, alter_tiers_request, bucket_owner_request};
 use ottla_coordinator::{Committed, CoordinatorHandle, RequestError};

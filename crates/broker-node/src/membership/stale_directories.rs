@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use ottla_cluster::controller::stale_directories;
 use ottla_cluster::image::{BrokerImage, MetadataImage, PartitionImage};
+use ottla_controller::stale_directories;
 use ottla_drivers::directory_epochs;
 use ottla_protocol::generated::broker_registration::DirectoryEpoch;
 use ottla_protocol::ids::Uuid;

@@ -7,7 +7,7 @@ use ottla_broker_clients::observations::errors::Occurrence;
 use ottla_broker_clients::observations::recent::Sender;
 use ottla_broker_clients::security::authorization::refusal;
 use ottla_cluster::acl::ResourceType;
-use ottla_cluster::controller::protection_text;
+use ottla_cluster::error_text::protection_text;
 use ottla_cluster::topic_name::is_internal;
 use ottla_partition::PartitionError;
 use ottla_process::audit::ClientIdentity;

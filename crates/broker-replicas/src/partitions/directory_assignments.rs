@@ -7,9 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use ottla_broker_node::limits::START_RETRY_PAUSE;
 use ottla_broker_node::membership::lifecycle::Lifecycle;
-use ottla_cluster::controller::{FULL_DIRECTORY, LOST_DIRECTORY, OFFLINE_LOG_DIRECTORY};
 use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
-use ottla_cluster::image::{MetadataDelta, MetadataImage};
+use ottla_cluster::image::{
+    FULL_DIRECTORY, LOST_DIRECTORY, MetadataDelta, MetadataImage, OFFLINE_LOG_DIRECTORY,
+};
 use ottla_coordinator::CoordinatorHandle;
 use ottla_partition::PartitionKey;
 use ottla_protocol::generated::ErrorCode;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use ottla_broker_coordination::shards::groups::partition_in;
 use ottla_cluster::config::keys::topic;
-use ottla_cluster::controller::OFFSETS_TOPIC;
 use ottla_cluster::features::{OTTLA_FEATURE, SCHEMAS_LEVEL};
 use ottla_cluster::image::{MetadataImage, Resource, TopicImage};
+use ottla_cluster::topic_name::OFFSETS_TOPIC;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::call_registry::CallRegistryRequest;
 use ottla_protocol::generated::incremental_alter_configs::{

@@ -1,6 +1,6 @@
 //! The batches and requests of a program that copies a log. They are about partition 0 of a topic.
 
-use ottla_cluster::controller::CopyAction;
+use ottla_cluster::copy_action::CopyAction;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, WantedCopy};
 use ottla_protocol::generated::append_batches::{AppendBatchesRequest, AppendBatchesResponse};

@@ -1,6 +1,18 @@
 //! The registry of configuration keys: name, type, default, where a key may be set, and what Ottla does with it.
 //!
 //! It is the one source for `server.properties`, for DescribeConfigs and the alter requests, and for `docs/configuration.md`.
+//!
+//! # How to add a setting
+//!
+//! 1. Declare a constant in `crates/cluster/src/config/keys`, in the order of the names, with its Rust type,
+//!    default, scope, allowed values and description. Validation and DescribeConfigs follow from that. A
+//!    topic or group key takes its default from a broker key with `KeyDef::overriding`, and names the level
+//!    that it needs with `since`.
+//! 2. Read it with `Reader::get` at the start, or with `Layers::get` if it can change at run time. For
+//!    example, `layers.get(broker::LOG_CLEANER_BACKOFF_MS)` is a `Duration`. A new Rust type implements
+//!    `config::Value`.
+//! 3. Run `make gen` for `docs/configuration.md`, and raise the number of keys in
+//!    `crates/cluster/src/config/tests.rs`.
 
 mod definition;
 mod group;
@@ -36,13 +48,13 @@ pub fn is_protected(set: &ConfigMap) -> bool {
 }
 
 /// Whether the key is among the values, as `true`.
-pub(crate) fn is_set(set: &ConfigMap, key: Key<bool>) -> bool {
+pub fn is_set(set: &ConfigMap, key: Key<bool>) -> bool {
     key.value_in(set) == Some(true)
 }
 
 /// Refuses values for those `keys` that some node may not know at this `level` of `ottla.version`. Their defaults, which tools send back
 /// with every change, are left out: an older controller would refuse to alter a topic that has them.
-pub(crate) fn known_at_level(
+pub fn known_at_level(
     mut set: ConfigMap,
     keys: impl Iterator<Item = &'static KeyDef>,
     level: i16,

@@ -264,7 +264,7 @@ impl<'a> Layers<'a> {
     }
 
     /// The value that is described as set for all brokers.
-    pub(crate) fn for_all_brokers(&self, name: &str) -> Option<&'a str> {
+    pub fn for_all_brokers(&self, name: &str) -> Option<&'a str> {
         match self.cluster.get(name) {
             None if name == MIN_INSYNC => {
                 self.fixed.get(name).map(String::as_str).or(broker::MIN_INSYNC_REPLICAS.definition.default)

@@ -151,7 +151,7 @@ impl TopicConfig {
     }
 
     /// Checks the effective values of a tiered topic, as Kafka does. Other topics may have any, as they could in earlier releases.
-    pub(crate) fn validate_tiered(layers: &Layers<'_>) -> Result<(), ConfigError> {
+    pub fn validate_tiered(layers: &Layers<'_>) -> Result<(), ConfigError> {
         if layers.get(topic::CLEANUP_POLICY).compact {
             let text = "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an empty list.";
             return Err(ConfigError(text.to_owned()));
@@ -183,7 +183,7 @@ impl TopicConfig {
     }
 
     /// The valid values to store in a cluster at this `level` of `ottla.version`.
-    pub(crate) fn storable(set: ConfigMap, level: i16) -> Result<ConfigMap, ConfigError> {
+    pub fn storable(set: ConfigMap, level: i16) -> Result<ConfigMap, ConfigError> {
         Self::validate(&set)?;
         known_at_level(set, topic_keys(), level)
     }

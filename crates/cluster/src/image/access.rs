@@ -19,7 +19,7 @@ use crate::acl::{Acl, AclRule, Operation, PatternType, Permission, ResourcePatte
 pub type Users = BTreeMap<String, BTreeMap<ScramMechanism, ScramCredential>>;
 
 /// Set on all brokers once there has been a user with a password. It is not a broker setting, and is not shown to clients.
-pub(crate) const HAD_USERS: &str = "ottla.had.users";
+pub const HAD_USERS: &str = "ottla.had.users";
 
 impl MetadataImage {
     /// Whether there is, or ever was, a user with a password. Metadata from before this was recorded may have forgotten deleted users.
@@ -29,7 +29,7 @@ impl MetadataImage {
     }
 
     /// The record that permanently notes that there was a user; `None` when this has been noted.
-    pub(crate) fn users_note(&self) -> Option<MetadataRecord> {
+    pub fn users_note(&self) -> Option<MetadataRecord> {
         let is_noted = self.config(&Resource::Brokers).contains_key(HAD_USERS);
         (!is_noted).then(|| config_record(&Resource::Brokers, HAD_USERS, "true"))
     }
@@ -109,7 +109,7 @@ impl MetadataImage {
 }
 
 /// The record that adds this entry.
-pub(crate) fn acl_record(id: Uuid, acl: Acl) -> MetadataRecord {
+pub fn acl_record(id: Uuid, acl: Acl) -> MetadataRecord {
     let record = AccessControlEntryRecord {
         id,
         resource_type: acl.resource.resource_type.code(),
@@ -125,7 +125,7 @@ pub(crate) fn acl_record(id: Uuid, acl: Acl) -> MetadataRecord {
 }
 
 /// The record that gives a user this credential.
-pub(crate) fn credential_record(user: &str, credential: &ScramCredential) -> MetadataRecord {
+pub fn credential_record(user: &str, credential: &ScramCredential) -> MetadataRecord {
     let record = UserScramCredentialRecord {
         name: user.into(),
         mechanism: credential.mechanism.code(),

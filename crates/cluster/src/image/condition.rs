@@ -16,7 +16,7 @@ pub const ALL_LOG_DIRS: &str = "*";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BrokerCondition {
     /// What its heartbeats say. Decisions use [`MetadataImage::is_cordoned`].
-    pub(crate) are_all_dirs_cordoned: bool,
+    pub are_all_dirs_cordoned: bool,
     /// `None` unless it is degraded.
     pub degradation: Option<Degradation>,
 }
@@ -55,7 +55,7 @@ pub enum LatencyKind {
 }
 
 impl LatencyKind {
-    pub(crate) const ALL: [Self; 2] = [Self::Sync, Self::Response];
+    pub const ALL: [Self; 2] = [Self::Sync, Self::Response];
 
     /// The word for it in messages and metrics.
     #[must_use]
@@ -95,7 +95,7 @@ impl BrokerCondition {
     }
 
     /// The record that gives `broker` this condition.
-    pub(crate) fn record(self, broker: &BrokerImage) -> MetadataRecord {
+    pub fn record(self, broker: &BrokerImage) -> MetadataRecord {
         let healthy = BrokerConditionRecord {
             broker_id: broker.id.0,
             broker_epoch: broker.epoch,

@@ -29,7 +29,7 @@ pub enum CopyStage {
 
 impl CopyStage {
     /// The stage of a topic that clients may write to.
-    pub(crate) fn writable(origin: &str) -> Self {
+    pub fn writable(origin: &str) -> Self {
         if origin.is_empty() { Self::Released } else { Self::Opened }
     }
 
@@ -70,7 +70,7 @@ pub struct CopyRound {
 
 impl CopyRound {
     /// The change from `old` to this round, but for its time; `None` if they are equal.
-    pub(crate) fn change_after(&self, old: &Self, topic_id: Uuid) -> Option<TopicRound> {
+    pub fn change_after(&self, old: &Self, topic_id: Uuid) -> Option<TopicRound> {
         (self != old).then(|| TopicRound {
             topic_id,
             end_offsets: (self.end_offsets != old.end_offsets).then(|| self.end_offsets.to_vec()),
@@ -80,21 +80,21 @@ impl CopyRound {
     }
 
     /// The record that changes `old` to this round; `None` if they are equal.
-    pub(crate) fn record_after(&self, old: &Self, topic_id: Uuid) -> Option<MetadataRecord> {
+    pub fn record_after(&self, old: &Self, topic_id: Uuid) -> Option<MetadataRecord> {
         Some(Self::record(self.time_ms, vec![self.change_after(old, topic_id)?]))
     }
 
-    pub(crate) fn record(time_ms: Option<i64>, topics: Vec<TopicRound>) -> MetadataRecord {
+    pub fn record(time_ms: Option<i64>, topics: Vec<TopicRound>) -> MetadataRecord {
         CopyRoundRecord { time_ms: time_ms.unwrap_or(-1), topics, ..CopyRoundRecord::default() }.into()
     }
 }
 
-pub(crate) fn shared_note_record(name: &str, value: &Bytes) -> MetadataRecord {
+pub fn shared_note_record(name: &str, value: &Bytes) -> MetadataRecord {
     SharedNoteRecord { name: name.into(), value: value.clone(), ..SharedNoteRecord::default() }.into()
 }
 
 impl TopicCopy {
-    pub(crate) fn record(&self, topic_id: Uuid) -> MetadataRecord {
+    pub fn record(&self, topic_id: Uuid) -> MetadataRecord {
         let record = TopicCopyRecord {
             topic_id,
             origin: self.origin.as_str().into(),

@@ -26,7 +26,7 @@ pub struct CopyStatus {
 
 impl CopyStatus {
     /// The record that changes `old` to this status; `None` if they are equal.
-    pub(crate) fn record_after(&self, old: &Self, topic_id: Uuid) -> Option<MetadataRecord> {
+    pub fn record_after(&self, old: &Self, topic_id: Uuid) -> Option<MetadataRecord> {
         let status = (self != old).then(|| TopicStatus {
             topic_id,
             holder: self.holder,

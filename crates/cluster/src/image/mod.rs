@@ -22,23 +22,29 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use crate::acl::Acls;
 use crate::config::{ConfigMap, Layers};
-use crate::controller::{FULL_DIRECTORY, LOST_DIRECTORY};
 use crate::limits::DEGRADED_ISR_MIN;
 use crate::ownership::Owned;
 use crate::quotas::ClientQuotas;
 
 pub use access::Users;
-pub(crate) use access::{HAD_USERS, acl_record, credential_record};
+pub use access::{HAD_USERS, acl_record, credential_record};
 pub use apply::ApplyError;
 pub use condition::{ALL_LOG_DIRS, BrokerCondition, Degradation, LatencyKind, Slowness};
-pub(crate) use copy::shared_note_record;
+pub use copy::shared_note_record;
 pub use copy::{CopyRound, CopyStage, TopicCopy};
 pub use copy_status::CopyStatus;
 pub use delta::MetadataDelta;
 pub use record::{MetadataRecord, RecordError};
 pub use tier::{PartitionTier, Uploaded};
-pub(crate) use tier::{retired_tier_record, topic_tier_record};
-pub(crate) use usage::{TopicUsage, Usage, copy_bytes, settings_bytes};
+pub use tier::{retired_tier_record, topic_tier_record};
+pub use usage::{TopicUsage, Usage, copy_bytes, settings_bytes};
+
+/// Directory of a replica that was lost with an unknown directory (KIP-858), or whose log is damaged.
+pub const LOST_DIRECTORY: Uuid = Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
+/// Directory of a replica whose disk is full: it may neither be in sync nor lead. One of the ids that no directory has (KIP-858).
+pub const FULL_DIRECTORY: Uuid = Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 99]);
+/// Reported instead of [`LOST_DIRECTORY`] by a leader that cannot open its log at all. It is never stored as a replica's directory.
+pub const OFFLINE_LOG_DIRECTORY: Uuid = Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 98]);
 
 /// Everything the metadata log says up to [`MetadataImage::index`].
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -334,7 +340,7 @@ impl MetadataImage {
     }
 
     /// Resources used by topics, and the load of each broker.
-    pub(crate) fn usage(&self) -> &Usage {
+    pub fn usage(&self) -> &Usage {
         &self.usage
     }
 

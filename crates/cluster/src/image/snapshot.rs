@@ -105,7 +105,7 @@ fn feature_record(name: &str, feature_level: i16) -> MetadataRecord {
 
 impl BrokerImage {
     /// [`BrokerImage::directory_epochs`] as a registration record contains them.
-    pub(crate) fn directory_epoch_records(&self) -> Vec<BrokerDirectoryEpoch> {
+    pub fn directory_epoch_records(&self) -> Vec<BrokerDirectoryEpoch> {
         let record = |(&directory_id, &broker_epoch)| BrokerDirectoryEpoch {
             directory_id,
             broker_epoch,

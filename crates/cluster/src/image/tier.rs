@@ -61,7 +61,7 @@ pub(super) struct TopicTier {
 }
 
 impl PartitionTier {
-    pub(crate) fn record(&self, topic_id: Uuid, partition_id: i32) -> MetadataRecord {
+    pub fn record(&self, topic_id: Uuid, partition_id: i32) -> MetadataRecord {
         let manifest = self.uploaded.map(|uploaded| CommittedManifest {
             revision: uploaded.revision,
             leader_epoch: uploaded.epoch.0,
@@ -119,7 +119,7 @@ impl TopicImage {
     }
 
     /// The generation that the topic has, or had last; 0 if it was never tiered.
-    pub(crate) fn last_tier_generation(&self) -> i32 {
+    pub fn last_tier_generation(&self) -> i32 {
         self.tier.as_ref().map_or(0, |tier| tier.generation)
     }
 
@@ -213,10 +213,10 @@ impl MetadataImage {
     }
 }
 
-pub(crate) fn topic_tier_record(topic_id: Uuid, generation: i32, enabled: bool) -> MetadataRecord {
+pub fn topic_tier_record(topic_id: Uuid, generation: i32, enabled: bool) -> MetadataRecord {
     TopicTierRecord { topic_id, generation, enabled, ..TopicTierRecord::default() }.into()
 }
 
-pub(crate) fn retired_tier_record(topic_id: Uuid, generation: i32, emptied: bool) -> MetadataRecord {
+pub fn retired_tier_record(topic_id: Uuid, generation: i32, emptied: bool) -> MetadataRecord {
     RetiredTierRecord { topic_id, generation, emptied, ..RetiredTierRecord::default() }.into()
 }

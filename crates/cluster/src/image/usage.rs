@@ -15,7 +15,7 @@ const SETTING_BYTES: usize = 100;
 
 /// The counts. Entries that reach zero are removed, so that equal metadata has equal counts regardless of its history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Usage {
+pub struct Usage {
     /// Of all topics.
     total: TopicUsage,
     /// Of each owner's topics.
@@ -25,28 +25,28 @@ pub(crate) struct Usage {
 
 /// What topics use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct TopicUsage {
-    pub(crate) partitions: usize,
+pub struct TopicUsage {
+    pub partitions: usize,
     /// Computed by [`settings_bytes`] and [`copy_bytes`].
-    pub(crate) settings_bytes: usize,
+    pub settings_bytes: usize,
 }
 
 /// What is assigned to a broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct BrokerLoad {
+pub struct BrokerLoad {
     /// Partitions of which it is the preferred leader.
-    pub(crate) leaders: usize,
-    pub(crate) replicas: usize,
+    pub leaders: usize,
+    pub replicas: usize,
 }
 
 impl Usage {
     /// What all topics use.
-    pub(crate) fn total(&self) -> TopicUsage {
+    pub fn total(&self) -> TopicUsage {
         self.total
     }
 
     /// What the topics of that owner use.
-    pub(crate) fn of_owner(&self, owner: &str) -> TopicUsage {
+    pub fn of_owner(&self, owner: &str) -> TopicUsage {
         self.owners.get(owner).copied().unwrap_or_default()
     }
 
@@ -55,7 +55,7 @@ impl Usage {
     }
 
     /// The load of that broker.
-    pub(crate) fn broker_load(&self, id: BrokerId) -> BrokerLoad {
+    pub fn broker_load(&self, id: BrokerId) -> BrokerLoad {
         self.brokers.get(&id).copied().unwrap_or_default()
     }
 
@@ -91,7 +91,7 @@ impl Usage {
 }
 
 /// Bytes that the settings of a resource take.
-pub(crate) fn settings_bytes(resource: &str, settings: &ConfigMap) -> usize {
+pub fn settings_bytes(resource: &str, settings: &ConfigMap) -> usize {
     settings.iter().map(|(name, value)| setting_bytes(resource, name, value)).sum()
 }
 
@@ -101,7 +101,7 @@ pub(super) fn setting_bytes(resource: &str, name: &str, value: &str) -> usize {
 }
 
 /// Bytes that the copy into a topic takes. They count as settings of the topic.
-pub(crate) fn copy_bytes(copy: Option<&TopicCopy>) -> usize {
+pub fn copy_bytes(copy: Option<&TopicCopy>) -> usize {
     copy.map_or(0, |copy| {
         SETTING_BYTES + copy.origin.len() + copy.note.len() + size_of_val(copy.end_offsets.as_slice())
     })

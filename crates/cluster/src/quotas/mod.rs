@@ -51,7 +51,7 @@ impl QuotaKind {
 }
 
 /// The only key for addresses: new connections per second.
-pub(crate) const CONNECTION_RATE_KEY: &str = "connection_creation_rate";
+pub const CONNECTION_RATE_KEY: &str = "connection_creation_rate";
 
 /// The quota that applies to a client. All clients whose names are equal as far as they count share it.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -118,7 +118,7 @@ impl ClientQuotas {
     }
 
     /// The value that is set for exactly this entity.
-    pub(crate) fn value(&self, entity: &Entity<'_>, key: &str) -> Option<f64> {
+    pub fn value(&self, entity: &Entity<'_>, key: &str) -> Option<f64> {
         self.entities.get(entity)?.get(key).copied()
     }
 
@@ -158,12 +158,12 @@ impl ClientQuotas {
 }
 
 /// Bytes that one quota of this entity takes. Each record repeats the names.
-pub(crate) fn quota_bytes(entity: &Entity<'_>) -> usize {
+pub fn quota_bytes(entity: &Entity<'_>) -> usize {
     QUOTA_BYTES + entity.parts().filter_map(|(_, name)| name).map(str::len).sum::<usize>()
 }
 
 /// The record that sets a quota or, without a value, removes it.
-pub(crate) fn quota_record(entity: &Entity<'_>, key: &'static str, value: Option<f64>) -> MetadataRecord {
+pub fn quota_record(entity: &Entity<'_>, key: &'static str, value: Option<f64>) -> MetadataRecord {
     let parts = entity.parts().map(|(kind, name)| EntityData {
         entity_type: Str::from_static(kind),
         entity_name: name.map(Str::from),

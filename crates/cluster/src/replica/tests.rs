@@ -157,6 +157,4 @@ fn who_leaves_an_earlier_leadership_late_follows_this_one() {
 
 mod following;
 mod leading;
-mod random;
-mod world;
 mod yielding;

@@ -83,7 +83,7 @@ pub fn bucket_owner_request(
 
 impl TierRequest {
     /// `None` for an unknown kind, a commit without a manifest, or negative sizes.
-    pub(crate) fn from_wire(wire: &RequestedTierChange) -> Option<Self> {
+    pub fn from_wire(wire: &RequestedTierChange) -> Option<Self> {
         let change = match wire.kind {
             RAISE_START => TierChange::RaiseStart(Offset(wire.log_start_offset)),
             COMMIT => TierChange::Commit {

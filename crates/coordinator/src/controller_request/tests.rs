@@ -1,7 +1,7 @@
 //! Registration of a broker in the process of the leading coordinator.
 
-use ottla_cluster::controller::Settings;
 use ottla_cluster::image::MetadataImage;
+use ottla_controller::Settings;
 use ottla_protocol::ids::Uuid;
 use ottla_transport::client::Credentials;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ottla_cluster::controller::{Context, Controller, RECONNECT_MS, Settings, SoftState, TickEvent};
 use ottla_cluster::image::{MetadataDelta, MetadataImage};
+use ottla_controller::{Context, Controller, RECONNECT_MS, Settings, SoftState, TickEvent};
 use ottla_protocol::generated::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::generated::records::RegisterBrokerRecord;
 use ottla_protocol::ids::Uuid;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_cluster::acl::Operation;
 use ottla_cluster::config::concerns_listeners;
 use ottla_cluster::config::describe::{Describer, distinct, refused};
-use ottla_cluster::controller::error_text;
+use ottla_cluster::error_text::error_text;
 use ottla_cluster::image::Resource;
 use ottla_process::logging::loggers;
 use ottla_protocol::generated::ErrorCode;

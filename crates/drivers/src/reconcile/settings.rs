@@ -1,10 +1,10 @@
 //! Resolves a topic's configuration into the settings of its partitions.
 
 use ottla_cluster::config::{CleanupPolicy, TopicConfig};
-use ottla_cluster::controller::INTERNAL_TOPICS;
 use ottla_cluster::features::{CLOSED_COMPACTION_LEVEL, DISK_CHECKS_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::MetadataImage;
 use ottla_cluster::replica::Durability;
+use ottla_cluster::topic_name::INTERNAL_TOPICS;
 use ottla_partition::TopicSettings;
 use ottla_storage::log::{CopyState, LogConfig};
 

@@ -5,7 +5,7 @@ use std::sync::{LazyLock, Mutex, MutexGuard};
 
 use ottla_cluster::config::ConfigMap;
 use ottla_cluster::config::describe::{BROKER_LOGGER, check_loggers_of};
-use ottla_cluster::controller::error_text;
+use ottla_cluster::error_text::error_text;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::incremental_alter_configs::{
     AlterConfigsResourceResponse, AlterableConfig, IncrementalAlterConfigsRequest,

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use ottla_cluster::controller::{DirectoryAssignment, FULL_DIRECTORY, LOST_DIRECTORY};
 use ottla_cluster::features::{Features, REMOTE_STORAGE_FEATURE};
-use ottla_cluster::image::{MetadataDelta, MetadataImage};
+use ottla_cluster::image::{FULL_DIRECTORY, LOST_DIRECTORY, MetadataDelta, MetadataImage};
 use ottla_cluster::replica::{ProposalAnswer, ProposalError};
+use ottla_controller::DirectoryAssignment;
 use ottla_drivers::directory_epochs;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_partition::{

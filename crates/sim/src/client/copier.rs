@@ -4,7 +4,7 @@
 //! In a failback it then seals the topic, reclaims it as the copy of a log that continues it, fills it, and opens it again.
 
 use bytes::Bytes;
-use ottla_cluster::controller::CopyAction;
+use ottla_cluster::copy_action::CopyAction;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse, WantedCopy};
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};

@@ -2,7 +2,7 @@
 //! interrupted at any step, and begins again knowing only what the cluster tells.
 
 use bytes::Bytes;
-use ottla_cluster::controller::CopyAction;
+use ottla_cluster::copy_action::CopyAction;
 use ottla_partition::copied::CopiedBounds;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_copies::{AlterCopiesResponse, WantedCopy};

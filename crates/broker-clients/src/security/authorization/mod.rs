@@ -12,7 +12,7 @@ use ottla_broker_node::config::{BrokerConfig, SecurityProtocol};
 use ottla_cluster::acl::{
     Acls, Authorizer, CLUSTER_NAME, Operation, Principal, Requester, ResourceType, WILDCARD,
 };
-use ottla_cluster::controller::UNKNOWN_TOPIC_ID;
+use ottla_cluster::error_text::UNKNOWN_TOPIC_ID;
 use ottla_cluster::image::MetadataImage;
 use ottla_cluster::limits::TOPIC_NAME_BYTES_MAX;
 use ottla_process::audit::{Audit, ClientIdentity, Denied, EventQueue, principal_called};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use ottla_cluster::config::{NameStrategy, SchemaValidation};
-use ottla_cluster::controller::error_text;
+use ottla_cluster::error_text::error_text;
 use ottla_protocol::records::Record;
 use ottla_registry::Registry;
 use ottla_schema::Schema;

@@ -12,8 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use ottla_cluster::controller::FULL_DIRECTORY;
-use ottla_cluster::image::MetadataImage;
+use ottla_cluster::image::{FULL_DIRECTORY, MetadataImage};
 use ottla_partition::{Partition, PartitionKey};
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_storage::log::{CopyProgress, LogCopy, MoveError};

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use ottla_cluster::controller::LOST_DIRECTORY;
-use ottla_cluster::image::MetadataImage;
+use ottla_cluster::image::{LOST_DIRECTORY, MetadataImage};
 use ottla_partition::PartitionKey;
 use ottla_protocol::ids::{BrokerId, Offset, Uuid};
 use ottla_storage::directory::{LogDirectory, MoveMarks};

@@ -7,9 +7,9 @@ use ottla_broker_records::api::request::Context;
 use ottla_broker_records::api::state::State;
 use ottla_broker_replicas::disks::logs::absolute;
 use ottla_broker_replicas::limits::PREFERRED_DIRECTORIES_MAX;
-use ottla_cluster::controller::validate_topic_name;
 use ottla_cluster::features::{DIRECTORY_MOVES_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::MetadataImage;
+use ottla_cluster::topic_name::validate_topic_name;
 use ottla_partition::PartitionKey;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_replica_log_dirs::{

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use ottla_broker_coordination::shards;
 use ottla_broker_records::api::state::State;
-use ottla_cluster::controller::{NEXT_IN_SYNC, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_cluster::image::TopicImage;
+use ottla_cluster::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_cluster::transactions;
+use ottla_controller::NEXT_IN_SYNC;
 use ottla_groups::{self as groups, Client, Disturbance, Refusal};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::elect_leaders::{ElectLeadersRequest, TopicPartitions};

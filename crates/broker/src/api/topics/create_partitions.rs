@@ -1,7 +1,7 @@
 //! CreatePartitions: adds partitions to topics. They exist on this broker when the response is sent.
 
 use ottla_broker_records::api::request::Context;
-use ottla_cluster::controller::protection_text;
+use ottla_cluster::error_text::protection_text;
 use ottla_cluster::topic_name::AUDIT_TOPIC;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::create_partitions::{

@@ -4,7 +4,7 @@ use ottla_broker_records::api::reasons::remember_refused;
 use ottla_broker_records::api::request::Context;
 use ottla_cluster::config::Layers;
 use ottla_cluster::config::keys::broker;
-use ottla_cluster::controller::OFFSETS_TOPIC;
+use ottla_cluster::topic_name::OFFSETS_TOPIC;
 use ottla_process::audit::{Changes, PendingChange, audited};
 use ottla_protocol::generated::create_topics::{
     CreatableTopic, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,

@@ -1,7 +1,7 @@
 //! ElectLeaders: the controller decides. The type of election that exists for faults is not for clients.
 
 use ottla_broker_records::api::request::Context;
-use ottla_cluster::controller::NEXT_IN_SYNC;
+use ottla_controller::NEXT_IN_SYNC;
 use ottla_coordinator::ErrorResponse as _;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};

@@ -7,8 +7,9 @@ use ottla_broker_records::api::request::Context;
 use ottla_broker_records::api::state::State;
 use ottla_cluster::config::concerns_listeners;
 use ottla_cluster::config::keys::broker::CORDONED_LOG_DIRS;
-use ottla_cluster::controller::{error_text, named_twice};
+use ottla_cluster::error_text::error_text;
 use ottla_cluster::image::Resource;
+use ottla_controller::named_twice;
 use ottla_process::logging::loggers;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::incremental_alter_configs::{

@@ -1,7 +1,7 @@
 //! ListConfigResources: lists everything that has settings, according to this broker's metadata image (KIP-1142).
 
 use ottla_broker_records::api::request::Context;
-use ottla_cluster::controller::list_config_resources;
+use ottla_controller::list_config_resources;
 use ottla_protocol::generated::list_config_resources::{
     ListConfigResourcesRequest, ListConfigResourcesResponse,
 };

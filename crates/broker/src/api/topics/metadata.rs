@@ -9,9 +9,8 @@ use ottla_broker_records::api::leaders::LeaderView;
 use ottla_broker_records::api::request::{Context, RawRequest};
 use ottla_broker_records::api::state::{NodeEndpoint, State};
 use ottla_broker_replicas::partitions::replication::leader::has_stale_leaders;
-use ottla_cluster::controller::{OFFSETS_TOPIC, validate_topic_name};
 use ottla_cluster::image::{MetadataImage, TopicImage};
-use ottla_cluster::topic_name::is_internal;
+use ottla_cluster::topic_name::{OFFSETS_TOPIC, is_internal, validate_topic_name};
 use ottla_protocol::generated::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker, MetadataResponseTopic,
 };

@@ -5,7 +5,7 @@ use ottla_broker_coordination::shards::groups::partition_in;
 use ottla_broker_coordination::shards::transactions::unexpected_reply;
 use ottla_broker_coordination::transactions::codes::CodesSince;
 use ottla_broker_records::api::request::Context;
-use ottla_cluster::controller::OFFSETS_TOPIC;
+use ottla_cluster::topic_name::OFFSETS_TOPIC;
 use ottla_cluster::transactions::{Partitions, Producer, Reply, Request, TransactionVersion};
 use ottla_protocol::generated::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode};

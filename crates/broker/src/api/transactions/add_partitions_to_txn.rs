@@ -6,8 +6,7 @@ use ottla_broker_coordination::shards::transactions::{exists, unexpected_reply};
 use ottla_broker_coordination::transactions::codes::CodesSince;
 use ottla_broker_records::api::request::{Context, RawRequest, decode};
 use ottla_broker_records::api::state::State;
-use ottla_cluster::controller::OFFSETS_TOPIC;
-use ottla_cluster::topic_name::is_internal;
+use ottla_cluster::topic_name::{OFFSETS_TOPIC, is_internal};
 use ottla_cluster::transactions::{Partitions, Producer, Reply, Request, TransactionVersion};
 use ottla_protocol::generated::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,

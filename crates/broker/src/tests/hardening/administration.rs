@@ -1,6 +1,6 @@
 //! Requests of administrators, in every version that is served.
 
-use ottla_cluster::controller::METADATA_TOPIC;
+use ottla_cluster::topic_name::METADATA_TOPIC;
 use ottla_protocol::generated::ErrorCode::{
     BrokerIdNotRegistered, ElectionNotNeeded, InvalidConfig, InvalidReplicaAssignment, InvalidRequest,
     InvalidTopicException, InvalidUpdateVersion, MismatchedEndpointType, NoReassignmentInProgress,

@@ -4,7 +4,7 @@ mod standby;
 
 use ottla_broker_clients::metrics::exposition;
 use ottla_broker_replicas::partitions::replication::connection::{decoded, encoded};
-use ottla_cluster::controller::CopyAction;
+use ottla_cluster::copy_action::CopyAction;
 use ottla_protocol::generated::ErrorCode::{
     CorruptMessage, InvalidRecord, NotLeaderOrFollower, OutOfOrderSequenceNumber, PolicyViolation,
     ProducerFenced, UnknownTopicId, UnknownTopicOrPartition,

@@ -4,7 +4,7 @@ use ottla_broker_clients::metrics::refusals::BudgetKind;
 use ottla_broker_services::faults::{ADD, CLEAR, LIST};
 use ottla_broker_services::limits::{FAULT_DELAY_MAX, FAULT_NAME_BYTES_MAX, FAULT_RULES_MAX};
 use ottla_cluster::acl::{Operation, ResourceType};
-use ottla_cluster::controller::NEXT_IN_SYNC;
+use ottla_controller::NEXT_IN_SYNC;
 use ottla_protocol::generated::api_versions::ApiVersionsResponse;
 use ottla_protocol::generated::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
 use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};

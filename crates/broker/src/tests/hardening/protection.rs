@@ -1,6 +1,6 @@
 //! Topics that are protected from deletion.
 
-use ottla_cluster::controller::CopyAction;
+use ottla_cluster::copy_action::CopyAction;
 use ottla_protocol::generated::ErrorCode::{PolicyViolation, TopicDeletionDisabled};
 use ottla_protocol::generated::alter_copies::AlterCopiesResponse;
 use ottla_protocol::generated::append_batches::AppendBatchesRequest;

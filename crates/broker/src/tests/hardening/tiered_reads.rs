@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use ottla_broker_clients::clock::now_ms;
 use ottla_broker_clients::metrics::tiering::Operation;
 use ottla_broker_replicas::limits::{TIERED_CURSOR_IDLE_MAX, TIERED_CURSOR_OWED_MAX};
-use ottla_cluster::controller::CopyAction;
+use ottla_cluster::copy_action::CopyAction;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_copies::AlterCopiesResponse;
 use ottla_protocol::generated::call_registry::RegistryFetch;

@@ -1,6 +1,6 @@
 //! Offsets that producers commit in transactions, from the request to the log and back.
 
-use ottla_cluster::controller::OFFSETS_TOPIC;
+use ottla_cluster::topic_name::OFFSETS_TOPIC;
 use ottla_cluster::transactions::{Producer, TransactionVersion};
 use ottla_protocol::generated::ErrorCode::{
     self, ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable, GroupIdNotFound,

@@ -2,8 +2,8 @@
 
 use ottla_broker_records::api::records::fetch::READ_COMMITTED;
 use ottla_broker_replicas::partitions::maintenance;
-use ottla_cluster::controller::TRANSACTIONS_TOPIC;
 use ottla_cluster::features::TRANSACTIONS_LEVEL;
+use ottla_cluster::topic_name::TRANSACTIONS_TOPIC;
 use ottla_cluster::transactions::TransactionVersion;
 use ottla_protocol::generated::ErrorCode::{
     self, FencedLeaderEpoch, NotLeaderOrFollower, OffsetNotAvailable, OffsetOutOfRange, UnknownLeaderEpoch,

@@ -1,7 +1,7 @@
 //! A copied log on several replicas: whichever leads next has its offsets, and none of its producers.
 
 use ottla_broker_clients::clock::now_ms;
-use ottla_cluster::controller::CopyAction;
+use ottla_cluster::copy_action::CopyAction;
 use ottla_cluster::features::COPIES_LEVEL;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::append_batches::{AppendBatchesRequest, AppendBatchesResponse};

@@ -1,7 +1,7 @@
 //! Consumer groups wait for their level of `ottla.version`.
 
-use ottla_cluster::controller::OFFSETS_TOPIC;
 use ottla_cluster::features::GROUP_TYPES_LEVEL;
+use ottla_cluster::topic_name::OFFSETS_TOPIC;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::consumer_group_heartbeat::ConsumerGroupHeartbeatResponse;
 

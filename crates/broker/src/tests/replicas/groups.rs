@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use ottla_broker_coordination::shards::placement::partition_of;
 use ottla_broker_replicas::partitions::reconciler::{InternalPartition, InternalTopic as _};
-use ottla_cluster::controller::TRANSACTIONS_TOPIC;
 use ottla_cluster::features::{ELIGIBLE_LEADERS_LEVEL, TRANSACTIONS_LEVEL};
+use ottla_cluster::topic_name::TRANSACTIONS_TOPIC;
 use ottla_cluster::transactions::{Producer, TransactionVersion};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::offset_commit::{

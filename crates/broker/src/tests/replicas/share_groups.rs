@@ -1,10 +1,10 @@
 //! Share groups whose coordinator, share coordinator and leader are three different brokers.
 
 use ottla_broker_coordination::share::persister::Persister;
-use ottla_cluster::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use ottla_cluster::features::GROUP_TYPES_LEVEL;
 use ottla_cluster::share::state::ShareStateShard;
 use ottla_cluster::share::{DeliveryState, SharePartitionKey, ShareState, StateBatch};
+use ottla_cluster::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_share_group_offsets::*;
 use ottla_protocol::generated::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};

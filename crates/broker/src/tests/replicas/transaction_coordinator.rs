@@ -1,7 +1,7 @@
 //! Transactional ids are served from their level on, and move with the leader of their partition.
 
-use ottla_cluster::controller::TRANSACTIONS_TOPIC;
 use ottla_cluster::features::TRANSACTIONS_LEVEL;
+use ottla_cluster::topic_name::TRANSACTIONS_TOPIC;
 use ottla_cluster::transactions::{Partitions, Producer, Reply, Request, State, TransactionVersion};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};

@@ -1,8 +1,8 @@
 //! Transactions whose coordinator and leaders are different brokers.
 
 use ottla_broker_coordination::limits::VERIFICATION_CONNECTIONS;
-use ottla_cluster::controller::TRANSACTIONS_TOPIC;
 use ottla_cluster::features::TRANSACTIONS_LEVEL;
+use ottla_cluster::topic_name::TRANSACTIONS_TOPIC;
 use ottla_cluster::transactions::TransactionVersion::{self, V1, V2};
 use ottla_cluster::transactions::{AttemptId, Marker, MarkerAttempt, Producer, Reply, Request};
 use ottla_drivers::markers::Attempt;

@@ -1,6 +1,6 @@
 //! Changes of topics and their records.
 
-use ottla_cluster::controller::CopyAction;
+use ottla_cluster::copy_action::CopyAction;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse};
 use ottla_protocol::generated::append_batches::{AppendBatchesRequest, AppendBatchesResponse};

@@ -557,7 +557,7 @@ async fn cluster(matrix: &mut Matrix<'_>) {
         .await;
     matrix
         .each(never, |_, target| alter_copies::AlterCopiesRequest {
-            action: ottla_cluster::controller::CopyAction::Replace as i8,
+            action: ottla_cluster::copy_action::CopyAction::Replace as i8,
             topics: vec![alter_copies::WantedCopy { topic_id: target.id, ..Default::default() }],
             ..Default::default()
         })

@@ -1,0 +1,213 @@
+//! The controller's soft state while it leads: when each broker was last heard from, how far it has read the metadata, and when the next
+//! housekeeping is due. Nothing of it is stored: a new leader gives every broker a whole session, except those that died with the
+//! previous leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_cluster::image::MetadataImage;
+use ottla_cluster::limits::BROKER_CONNECTIONS_MAX;
+use ottla_protocol::ids::BrokerId;
+
+use super::Settings;
+use super::stragglers::Stragglers;
+
+/// How long a broker may take to open another control connection after its last one was reset.
+pub const RECONNECT_MS: i64 = 500;
+/// If a tick comes this much too late, the controller's own process was stalled. Brokers then get this much time to be heard from.
+const STALL_MS: i64 = 1000;
+/// Interval between checks for missing replicas of `__consumer_offsets`, for eligible replicas and for reassignments.
+const RAISE_INTERVAL_MS: i64 = 10_000;
+
+/// The soft state of one term as controller. Times are monotonic milliseconds.
+#[derive(Clone, Debug)]
+pub struct SoftState {
+    session_ms: i64,
+    rebalance_ms: Option<i64>,
+    sessions: BTreeMap<BrokerId, BrokerSession>,
+    pub(super) rebalance_due_ms: Option<i64>,
+    pub(super) raise_due_ms: i64,
+    pub(super) stragglers: Stragglers,
+    /// The latest time at which the driver should call next.
+    expected_ms: Option<i64>,
+}
+
+/// What is known of a broker under one registration.
+#[derive(Clone, Debug)]
+struct BrokerSession {
+    epoch: i64,
+    heard_ms: i64,
+    /// Index of the last metadata entry that it reported as read.
+    metadata_index: i64,
+    connections: BTreeSet<u64>,
+    reset_ms: Option<i64>,
+    /// Index of the entry that moved leadership away from it for its controlled shutdown.
+    shutdown_index: Option<i64>,
+}
+
+impl BrokerSession {
+    fn new(epoch: i64, heard_ms: i64) -> Self {
+        Self {
+            epoch,
+            heard_ms,
+            metadata_index: -1,
+            connections: BTreeSet::new(),
+            reset_ms: None,
+            shutdown_index: None,
+        }
+    }
+
+    fn deadline_ms(&self, session_ms: i64) -> i64 {
+        let session = self.heard_ms + session_ms;
+        self.reset_ms.map_or(session, |reset| session.min(reset + RECONNECT_MS))
+    }
+}
+
+impl SoftState {
+    /// The state of a term that begins at `now_ms`: every broker has a whole session.
+    #[must_use]
+    pub fn new(image: &MetadataImage, settings: &Settings, now_ms: i64) -> Self {
+        let rebalance_ms = settings.leader_rebalance_ms;
+        let mut soft_state = Self {
+            session_ms: settings.broker_session_ms,
+            rebalance_ms,
+            sessions: BTreeMap::new(),
+            rebalance_due_ms: rebalance_ms.map(|every| now_ms + every),
+            raise_due_ms: now_ms,
+            stragglers: Stragglers::new(settings.straggler_timing, settings.broker_session_ms),
+            expected_ms: None,
+        };
+        soft_state.add_sessions(image, now_ms);
+        soft_state
+    }
+
+    /// A broker has opened a control connection and identified itself on it. `connection` is the connection's number.
+    pub fn handle_connected(&mut self, id: BrokerId, epoch: i64, connection: u64) {
+        let Some(session) = self.sessions.get_mut(&id).filter(|session| session.epoch == epoch) else {
+            return;
+        };
+        if session.connections.len() < BROKER_CONNECTIONS_MAX {
+            session.connections.insert(connection);
+            session.reset_ms = None;
+        }
+    }
+
+    /// A control connection was reset or closed. A broker without another one has [`RECONNECT_MS`] left.
+    pub fn handle_disconnected(&mut self, id: BrokerId, connection: u64, now_ms: i64) {
+        let Some(session) = self.sessions.get_mut(&id) else { return };
+        if session.connections.remove(&connection) && session.connections.is_empty() {
+            session.reset_ms = Some(now_ms);
+        }
+    }
+
+    /// The node in which a broker runs has not been heard from since this term began, or has restarted. So the broker's session ends now,
+    /// unless it has a control connection.
+    pub fn handle_gone(&mut self, id: BrokerId, now_ms: i64) {
+        if let Some(session) = self.sessions.get_mut(&id).filter(|session| session.connections.is_empty()) {
+            session.heard_ms = now_ms - self.session_ms;
+        }
+    }
+
+    /// When [`super::Controller::tick`] has to be called next.
+    #[must_use]
+    pub fn next_deadline_ms(&self) -> i64 {
+        let sessions = self.sessions.values().map(|session| session.deadline_ms(self.session_ms));
+        sessions
+            .chain(self.rebalance_due_ms)
+            .chain(self.stragglers.due_ms())
+            .fold(self.raise_due_ms, i64::min)
+    }
+
+    /// Whether a broker's session under this registration is still valid.
+    pub(super) fn is_alive(&self, id: BrokerId, epoch: i64, now_ms: i64) -> bool {
+        let session = self.sessions.get(&id).filter(|session| session.epoch == epoch);
+        session.is_some_and(|session| now_ms < session.deadline_ms(self.session_ms))
+    }
+
+    /// A broker was heard from, and has read the metadata up to `metadata_index`.
+    pub(super) fn touch(&mut self, id: BrokerId, epoch: i64, metadata_index: i64, now_ms: i64) {
+        let session = self.sessions.entry(id).or_insert_with(|| BrokerSession::new(epoch, now_ms));
+        if session.epoch != epoch {
+            *session = BrokerSession::new(epoch, now_ms);
+        }
+        session.heard_ms = session.heard_ms.max(now_ms);
+        session.metadata_index = session.metadata_index.max(metadata_index);
+        self.expect_tick();
+    }
+
+    /// Ends a broker's session.
+    pub(super) fn forget(&mut self, id: BrokerId) {
+        self.sessions.remove(&id);
+    }
+
+    /// The entry at `index` moved leadership away from a broker for its controlled shutdown.
+    pub(super) fn handle_moved_away(&mut self, id: BrokerId, index: i64) {
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.shutdown_index = Some(index);
+        }
+    }
+
+    /// Whether all brokers that serve have read that leadership moved away from `id`.
+    pub(super) fn is_move_known(&self, image: &MetadataImage, id: BrokerId) -> bool {
+        let moved = self.sessions.get(&id).and_then(|session| session.shutdown_index);
+        let Some(moved) = moved else { return true };
+        let serving = image.brokers().filter(|broker| !broker.fenced && broker.id != id);
+        let mut sessions = serving.filter_map(|broker| self.sessions.get(&broker.id));
+        sessions.all(|session| session.metadata_index >= moved)
+    }
+
+    /// Unfenced brokers whose sessions have expired. If the controller's own process was stalled, heartbeats may still wait to be read:
+    /// then brokers get a little longer.
+    pub(super) fn expired(&mut self, image: &MetadataImage, now_ms: i64) -> Vec<BrokerId> {
+        let late_ms = self.expected_ms.map_or(0, |expected| now_ms - expected);
+        if late_ms > STALL_MS {
+            let least_ms = now_ms - self.session_ms + STALL_MS.min(self.session_ms);
+            for session in self.sessions.values_mut() {
+                session.heard_ms = session.heard_ms.max(least_ms);
+                session.reset_ms = session.reset_ms.map(|_| now_ms);
+            }
+        }
+        self.add_sessions(image, now_ms);
+        let session_ms = self.session_ms;
+        self.sessions.retain(|id, session| {
+            let registered = image.broker(*id).filter(|broker| broker.epoch == session.epoch);
+            // A fenced broker whose session has expired is forgotten: another process may take its id.
+            registered.is_some_and(|broker| !broker.fenced || now_ms < session.deadline_ms(session_ms))
+        });
+        let expired = self.sessions.iter().filter(|(_, session)| session.deadline_ms(session_ms) <= now_ms);
+        expired.map(|(id, _)| *id).collect()
+    }
+
+    /// Housekeeping is done: schedules the next one.
+    pub(super) fn schedule(&mut self, now_ms: i64, rebalance_again: bool) {
+        if self.raise_due_ms <= now_ms {
+            self.raise_due_ms = now_ms + RAISE_INTERVAL_MS;
+        }
+        if self.rebalance_due_ms.is_some_and(|due| due <= now_ms) {
+            let every = self.rebalance_ms.map(|every| if rebalance_again { 1 } else { every });
+            self.rebalance_due_ms = every.map(|every| now_ms + every);
+        }
+        self.expect_tick();
+    }
+
+    /// A broker has begun to serve, so that more replicas may be possible.
+    pub(super) fn raise_soon(&mut self, now_ms: i64) {
+        self.raise_due_ms = now_ms;
+        self.expect_tick();
+    }
+
+    /// Starts the session of each unfenced broker that has none.
+    fn add_sessions(&mut self, image: &MetadataImage, now_ms: i64) {
+        for broker in image.brokers().filter(|broker| !broker.fenced) {
+            let session =
+                self.sessions.entry(broker.id).or_insert_with(|| BrokerSession::new(broker.epoch, now_ms));
+            if session.epoch != broker.epoch {
+                *session = BrokerSession::new(broker.epoch, now_ms);
+            }
+        }
+        self.expect_tick();
+    }
+
+    fn expect_tick(&mut self) {
+        self.expected_ms = Some(self.next_deadline_ms());
+    }
+}

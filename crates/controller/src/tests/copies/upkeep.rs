@@ -1,0 +1,54 @@
+//! Holders, problems, and the changes that only a copy's holder may make.
+
+use ottla_cluster::features::{COPY_STATUS_LEVEL, STANDBY_LEVEL};
+
+use super::*;
+
+#[test]
+fn below_its_level_no_holder_is_stored_and_nothing_is_refused() {
+    let mut s = at_level(STANDBY_LEVEL);
+    s.run_copies("claim a holder=7 time=5");
+    assert_eq!(s.image.topic_by_name("a").unwrap().copy_status, Default::default());
+    s.assert_copies_begin("report a holder=7", "UNSUPPORTED_VERSION");
+    s.assert_copies_begin("replace a partitions=1", "PRODUCER_FENCED");
+    s.grow("a", 3, None);
+    s.check("a NONE");
+}
+
+#[test]
+fn problems_outlast_their_mirror_and_end_with_the_opening() {
+    let mut s = at_level(COPY_STATUS_LEVEL);
+    let problems = |s: &Script, now_ms| {
+        Vec::from_iter(
+            s.image.copy_problems(now_ms).iter().map(|it| format!("{} {}", it.topic, it.kind.name())),
+        )
+    };
+    s.run_copies("claim a,b holder=7 time=0");
+    s.run_copies("report b holder=7 time=0 problems=c");
+    s.run_copies("heartbeat a holder=7 time=20000");
+    assert_eq!(problems(&s, 30_000), ["c conflict"]);
+    assert_eq!(problems(&s, 40_000), ["a unattended", "b unattended", "c conflict"]);
+
+    s.run_copies("claim a,b holder=-8 time=40000");
+    for action in ["claim", "report", "heartbeat", "configure", "discard", "replace"] {
+        s.assert_copies_begin(&format!("{action} b holder=7 partitions=2"), "PRODUCER_FENCED");
+    }
+    assert_eq!(problems(&s, 40_000), ["c conflict"]);
+    s.run_copies("open b epoch=2 ends=0");
+    assert_eq!(problems(&s, 40_000), [""; 0]);
+    s.assert_copies_begin("discard b epoch=2", "PRODUCER_FENCED");
+}
+
+#[test]
+fn the_holder_grows_replaces_and_discards_a_copy_but_discards_no_protected_one() {
+    let mut s = at_level(COPY_STATUS_LEVEL);
+    s.alter(2, "b", &[("ottla.deletion.protection", 0, Some("true"))]);
+    s.run_copies("claim a,b holder=7");
+    s.grow("a", 5, None);
+    s.run_copies("configure a partitions=3");
+    assert_eq!(s.image.topic_by_name("a").unwrap().partitions.len(), 3);
+    s.assert_copies_begin("discard b", "TOPIC_DELETION_DISABLED");
+    s.check_copies("> replace b partitions=2 origin=new\nclosed \"new\" 1 b\"\" []");
+    s.run_copies("discard a");
+    assert!(s.image.topic_by_name("a").is_none());
+}

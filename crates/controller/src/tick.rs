@@ -1,0 +1,140 @@
+//! What the controller does without a request: it fences silent brokers, degrades slow ones, returns leadership to preferred leaders,
+//! raises internal topics to their replication factor, and re-evaluates eligible replicas and reassignments.
+
+use std::fmt;
+
+use ottla_cluster::image::{MetadataImage, MetadataRecord, PartitionImage, Slowness};
+use ottla_protocol::ids::BrokerId;
+
+use super::placement::{Loads, active_count};
+use super::reassignment::{is_in_progress, start};
+use super::soft_state::SoftState;
+use super::{Context, Controller, Outcome};
+
+/// Something that a tick has done, for the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TickEvent {
+    /// The broker's session has expired.
+    Fenced(BrokerId),
+    /// The broker is persistently much slower than its peers.
+    Degraded(BrokerId, Slowness),
+    /// The broker is no longer degraded.
+    Restored(BrokerId),
+    /// This many partitions are led by their preferred leader again.
+    Rebalanced(usize),
+    /// This many partitions of an internal topic get more replicas.
+    Raised(&'static str, usize),
+}
+
+impl fmt::Display for TickEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Fenced(id) => write!(f, "broker {id} is fenced: its session expired"),
+            Self::Degraded(id, slowness) => write!(f, "broker {id} is degraded: {slowness}"),
+            Self::Restored(id) => write!(f, "broker {id} is no longer degraded"),
+            Self::Rebalanced(count) => write!(f, "{count} partition(s) return to their preferred leader"),
+            Self::Raised(topic, count) => write!(f, "{count} partition(s) of {topic} get more replicas"),
+        }
+    }
+}
+
+impl Controller<'_> {
+    /// To be called when [`SoftState::next_deadline_ms`] is reached; an earlier call does no harm.
+    pub fn tick(
+        &mut self,
+        soft_state: &mut SoftState,
+        now_ms: i64,
+        context: &mut Context<'_>,
+    ) -> Outcome<Vec<TickEvent>> {
+        let (mut records, mut response) = (Vec::new(), Vec::new());
+        for id in soft_state.expired(&self.image, now_ms) {
+            if let Some(broker) = self.image.broker(id).cloned() {
+                records.extend(self.fence(&broker));
+                soft_state.forget(id);
+                response.push(TickEvent::Fenced(id));
+            }
+        }
+        if soft_state.stragglers.due_ms().is_some_and(|due| due <= now_ms) {
+            let outcome = self.route_around_stragglers(&mut soft_state.stragglers, now_ms);
+            records.extend(outcome.records);
+            response.extend(outcome.response);
+        }
+        let mut rebalance_again = false;
+        if soft_state.rebalance_due_ms.is_some_and(|due| due <= now_ms) {
+            let (new, more) = self.rebalance_leaders();
+            rebalance_again = more;
+            if !new.is_empty() {
+                response.push(TickEvent::Rebalanced(new.len()));
+            }
+            records.extend(new);
+        }
+        if soft_state.raise_due_ms <= now_ms {
+            // Re-evaluates these partitions: the previous controller may have been configured with a higher `min.insync.replicas`, and a
+            // reassignment may have been waiting for a leader.
+            let is_open =
+                |partition: &PartitionImage| !partition.eligible.is_empty() || is_in_progress(partition);
+            records.extend(self.change_partitions(is_open, |_| ()));
+            for (name, settings) in self.internal_topics().into_iter().chain(self.service_topics()) {
+                let new = self.raise_topic(name, settings.replication_factor, context);
+                if !new.is_empty() {
+                    response.push(TickEvent::Raised(name, new.len()));
+                }
+                records.extend(new);
+            }
+        }
+        soft_state.schedule(now_ms, rebalance_again);
+        Outcome { records, response }
+    }
+
+    /// Adds replicas to partitions of an internal topic that have fewer than the configured factor, as far as there are brokers, and
+    /// spreads their preferred leaders over all brokers.
+    fn raise_topic(&mut self, name: &str, configured: i16, context: &mut Context<'_>) -> Vec<MetadataRecord> {
+        let Some(topic) = self.image.topic_by_name(name).cloned() else { return Vec::new() };
+        let configured = usize::try_from(configured).unwrap_or(1);
+        let factor = configured.min(active_count(&self.image));
+        let low = |partition: &PartitionImage| {
+            let kept = without_lost(&self.image, partition);
+            // A reassignment to a broker that is no longer registered would never end, so that a new one replaces it.
+            let is_settled = kept.len() < partition.replicas.len() || !is_in_progress(partition);
+            (is_settled && kept.len() < factor).then_some(kept)
+        };
+        let mut records: Vec<MetadataRecord> = Vec::new();
+        if topic.partitions.iter().any(|partition| low(partition).is_some()) {
+            let mut loads = Loads::new(&self.image, name, factor, context.entropy);
+            for (number, partition) in topic.partitions() {
+                let Some(kept) = low(partition) else { continue };
+                let target = more_replicas(&mut loads, kept, factor);
+                let mut change = self.change_of(&topic, number, partition);
+                change.set_replicas(start(partition, &target));
+                records.extend(change.record().map(MetadataRecord::from));
+            }
+        }
+        self.apply_records(&records);
+        records
+    }
+}
+
+/// The replicas of a partition without those that are being added on a broker that is no longer registered.
+fn without_lost(image: &MetadataImage, partition: &PartitionImage) -> Vec<BrokerId> {
+    let is_lost = |id: &BrokerId| partition.adding.contains(id) && image.broker(*id).is_none();
+    partition.replicas.iter().copied().filter(|id| !is_lost(id)).collect()
+}
+
+/// The replicas of a partition and new ones up to `factor`. The broker with the fewest preferred leaderships comes first.
+fn more_replicas(loads: &mut Loads<'_>, mut target: Vec<BrokerId>, factor: usize) -> Vec<BrokerId> {
+    let first = target.first().copied();
+    while target.len() < factor {
+        let Some(next) = loads.next_follower(&target) else { break };
+        loads.add_replica(first.unwrap_or(next), next);
+        target.push(next);
+    }
+    if let Some(first) = first {
+        loads.remove_leader(first);
+    }
+    if let Some(leader) = loads.next_leader(&target) {
+        loads.add_leader(leader);
+        target.retain(|id| *id != leader);
+        target.insert(0, leader);
+    }
+    target
+}
