@@ -7,7 +7,7 @@ SHELL := bash
 ARGS ?=
 # For `make dist` and `images`. Other tools export an ARCH too, so from the environment only our names count.
 ARCH := $(filter x86_64 amd64 aarch64 arm64,$(ARCH))
-TIMED := scripts/timed
+TIMED := scripts/lib/timed
 SETUP := $(TIMED) "set-up" 5 integration-tests/setup
 # Where `make setup` puts cargo nextest.
 export PATH := $(PATH):$(CURDIR)/.venv/nextest/bin
@@ -16,7 +16,7 @@ SIMULATION = --locked --profile sim --quiet -p ottla-sim --features planted-bugs
 # What `make test-all` runs. CONTRIBUTING.md says what each tier needs.
 TIERS ?= test test-clients test-upgrade test-deep test-crates test-packages test-deployment test-ecosystem
 SEEDS ?= 2000
-TRANSCRIPTS = python3 scripts/check_transcripts.py "$${OTTLA_BIN:-$$(scripts/target-directory)/debug}" README.md docs/tutorial.md
+TRANSCRIPTS = python3 scripts/test/transcripts.py "$${OTTLA_BIN:-$$(scripts/lib/target-directory)/debug}" README.md docs/tutorial.md
 
 .PHONY: help run test test-all test-clients test-upgrade test-deep test-crates test-packages test-deployment test-ecosystem test-fast \
 	test-programs test-simulation test-build programs static last-release test-kubernetes ecosystem check lints fix gen bench fuzz sim sim-bugs \
@@ -27,48 +27,48 @@ help: ## list the commands
 
 run: tools ## build the broker and the ottla command, and run the broker on 127.0.0.1:9092, with the schema registry on port 8081, data in ./ottla-data
 	cargo build --locked --profile quick -p ottla-broker -p ottla
-	@printf '\nThe ottla command is %q/quick/ottla. To use it in another terminal, run:\n    export PATH=%q/quick:"$$PATH"\n\n' "$$(scripts/target-directory)"{,}
+	@printf '\nThe ottla command is %q/quick/ottla. To use it in another terminal, run:\n    export PATH=%q/quick:"$$PATH"\n\n' "$$(scripts/lib/target-directory)"{,}
 	@OTTLA_DEFAULT_OTTLA_REGISTRY_LISTENER=127.0.0.1:8081 OTTLA_DEFAULT_OTTLA_REGISTRY_LISTENER_REQUIRED=false \
-	exec "$$(scripts/target-directory)/quick/ottla-broker" $(ARGS)
+	exec "$$(scripts/lib/target-directory)/quick/ottla-broker" $(ARGS)
 
 test: test-build ## the tests that need only Rust and a C compiler: all crates, real brokers with our own client, some seeds; ARGS=WORD selects
-	$(TIMED) "tests" 10 scripts/test-runner basic $(ARGS)
+	$(TIMED) "tests" 10 scripts/test/runner basic $(ARGS)
 
 test-all: ## every tier of tests, on the programs of `make dist`, with a summary; needs root, Docker and micromamba
-	scripts/test-all $(TIERS)
+	scripts/test/all $(TIERS)
 
 test-clients: programs ## tier: librdkafka, Kafka's Java client and tools, Python, Go, kcat, S3, Azurite and a browser; ARGS=WORD selects
 	$(SETUP) librdkafka kcat kdc openssl chromium python java franz nextest seaweedfs azurite
-	$(TIMED) "real clients" 20 scripts/test-runner clients $(ARGS)
+	$(TIMED) "real clients" 20 scripts/test/runner clients $(ARGS)
 	$(if $(ARGS),,$(TIMED) "tour" 2 integration-tests/tour.sh)
 	$(if $(ARGS),,$(TIMED) "README and tutorial" 1 $(TRANSCRIPTS))
 
 test-upgrade: programs last-release ## tier: a rolling upgrade from the last release, and the data of the first one
 	$(SETUP) librdkafka python nextest
-	$(TIMED) "upgrade" 4 scripts/test-runner upgrade $(ARGS)
+	$(TIMED) "upgrade" 4 scripts/test/runner upgrade $(ARGS)
 
 test-deep: test-build test-simulation ## tier: all crash images and random schedules, the sweep of damaged files, 2,000 seeds of the simulation, planted bugs
-	$(TIMED) "all crash images and schedules" 20 scripts/test-runner deep $(ARGS)
+	$(TIMED) "all crash images and schedules" 20 scripts/test/runner deep $(ARGS)
 
 test-crates: programs ## tier: the tutorial's program in Rust, the crates as users get them, and the fuzz targets' build
 	$(SETUP) kcat python
-	$(TIMED) "quick start" 4 scripts/quick-start
-	$(TIMED) "packaged crates" 6 scripts/examples rust
-	$(TIMED) "fuzz targets" 3 cargo check --locked --manifest-path fuzz/Cargo.toml --no-default-features --target-dir "$$(scripts/target-directory)" --quiet
+	$(TIMED) "quick start" 4 scripts/examples/quick-start
+	$(TIMED) "packaged crates" 6 scripts/examples/run rust
+	$(TIMED) "fuzz targets" 3 cargo check --locked --manifest-path fuzz/Cargo.toml --no-default-features --target-dir "$$(scripts/lib/target-directory)" --quiet
 
 test-packages: dist ## tier: install and use the tarball, the .deb and the wheel; needs root and micromamba
 	$(TIMED) "installation" 1 integration-tests/dist.sh
 	$(TIMED) "another distribution" 1 integration-tests/foreign-root.sh
-	$(TIMED) "wheel" 1 scripts/test-wheel
-	$(TIMED) "example for pytest" 1 scripts/examples pytest
+	$(TIMED) "wheel" 1 scripts/test/wheel
+	$(TIMED) "example for pytest" 1 scripts/examples/run pytest
 
 test-deployment: programs ## tier: power cuts, clusters of containers, Kubernetes, Testcontainers; needs root, Docker and micromamba
 	$(SETUP) librdkafka kcat openssl python java go nextest
 	$(TIMED) "power cuts" 2 integration-tests/power-cuts.sh
-	$(TIMED) "containers" 15 scripts/container-tests containers:: --skip containers::soak
+	$(TIMED) "containers" 15 scripts/test/containers containers:: --skip containers::soak
 	$(TIMED) "Kubernetes" 4 integration-tests/kubernetes/run
-	$(TIMED) "examples with the image" 2 scripts/examples junit compose
-	$(TIMED) "Testcontainers for Go, Python and Node" 3 scripts/examples go python node
+	$(TIMED) "examples with the image" 2 scripts/examples/run junit compose
+	$(TIMED) "Testcontainers for Go, Python and Node" 3 scripts/examples/run go python node
 
 test-ecosystem: tools ## tier: Flink, Spark, Debezium, Sarama and kafkajs, while a broker is killed; ARGS=flink for one
 	$(TIMED) "ecosystem" 20 integration-tests/ecosystem/run $(ARGS)
@@ -84,10 +84,10 @@ test-build: tools
 programs: $(if $(OTTLA_BIN),tools,test-build)
 
 static: tools
-	$(TIMED) "static programs" 30 scripts/static
+	$(TIMED) "static programs" 30 scripts/build/static
 
 last-release: tools
-	$(TIMED) "last release" 10 scripts/released
+	$(TIMED) "last release" 10 scripts/build/released
 
 test-simulation: tools
 	$(TIMED) "build of the simulation" 5 cargo build $(SIMULATION)
@@ -109,7 +109,7 @@ sim-bugs: tools ## plant one bug at a time, and check that the simulation catche
 quick: programs ## check the output of the examples in the README and the tutorial, and run the tutorial's program in Rust
 	$(SETUP) kcat python
 	$(TRANSCRIPTS)
-	scripts/quick-start
+	scripts/examples/quick-start
 
 tour: tools ## write and read a text with every codec, with a kill -9 in between, by kcat and Python clients
 	$(SETUP) kcat python
@@ -119,14 +119,14 @@ tour: tools ## write and read a text with every codec, with a kill -9 in between
 check: lints ## formatting, lints, types, generated files, house rules, licences, manifests; the tiers lint their own Go and Java
 	$(SETUP) python promtool
 	$(TIMED) "format" 1 cargo fmt --all --check
-	$(TIMED) "Python" 1 scripts/check-python
-	$(TIMED) "JavaScript" 1 scripts/check-javascript
+	$(TIMED) "Python" 1 scripts/check/python
+	$(TIMED) "JavaScript" 1 scripts/check/javascript
 	$(TIMED) "generated files" 1 cargo xtask gen --check
 	$(TIMED) "public API" 1 cargo xtask api --check
 	$(TIMED) "house rules" 1 cargo xtask tidy
-	$(TIMED) "licences and sources" 1 scripts/check-dependencies
-	$(TIMED) "workflows" 1 scripts/check-workflows
-	$(TIMED) "manifests" 1 scripts/check-deploy
+	$(TIMED) "licences and sources" 1 scripts/check/dependencies
+	$(TIMED) "workflows" 1 scripts/check/workflows
+	$(TIMED) "manifests" 1 scripts/check/deploy
 
 # The part of `make check` that needs only compilers.
 lints: tools
@@ -139,40 +139,40 @@ fix: tools ## format, and apply the fixes that lints suggest
 	cargo clippy --locked --workspace --all-targets --all-features --fix --allow-dirty --allow-staged --quiet
 	cargo fmt --all
 	if [[ -x .venv/go/bin/gofmt ]]; then .venv/go/bin/gofmt -w integration-tests/{clients/go,ecosystem/sarama} examples/go; fi
-	scripts/check-python --fix
-	scripts/check-javascript --fix
+	scripts/check/python --fix
+	scripts/check/javascript --fix
 
 gen: tools ## write generated code and reference from protocol-spec, the copies of the version, the listings of the crates' public API, docs/configuration.md, docs/metrics.md and deploy/kubernetes
 	cargo xtask gen
 	cargo xtask api
 	page=$$(cargo run --locked --quiet -p ottla-broker -- print-config-docs); printf '%s\n' "$$page" > docs/configuration.md
 	page=$$(cargo run --locked --quiet -p ottla-broker -- print-metrics-docs); printf '%s\n' "$$page" > docs/metrics.md
-	scripts/manifests
+	scripts/package/manifests
 
 # Of the load program, only what its loops use is optimized. The clients' generic code is compiled with the program itself.
 bench: tools ## measure the programs of `make dist` beside Kafka and the limits of this machine, for docs/benchmarks.md and README.md
 	$(SETUP) librdkafka openssl python java franz seaweedfs
-	programs=$${OTTLA_BIN:-$$(scripts/static)}; OTTLA_BIN=$$programs cargo bench --locked --profile quick \
+	programs=$${OTTLA_BIN:-$$(scripts/build/static)}; OTTLA_BIN=$$programs cargo bench --locked --profile quick \
 		--config=profile.quick.package.{ottla-{integration-tests,client-sdk},rdkafka{,-sys},futures-{core,util},tracing{,-core}}.opt-level=2 \
 		--config=profile.quick.package.ottla-{cluster,storage}.opt-level=0 \
 		-p ottla-integration-tests --features clients --bench figures -- $(ARGS)
 
 fuzz: tools ## fuzz every decoder and parser for FUZZ_SECONDS each (default 60; needs a nightly compiler)
-	scripts/fuzz
+	scripts/test/fuzz
 
 dist: tools ## write a tarball, a .deb, a wheel and their checksums to dist/; ARCH=aarch64 or x86_64 for another processor
-	OTTLA_ARCH=$(ARCH) scripts/dist
+	OTTLA_ARCH=$(ARCH) scripts/package/dist
 
 images: tools ## build the images ottla-broker, ottla-coordinator and ottla (static binaries in empty images), and ottla-kafka, the substitute for Kafka's images
-	OTTLA_ARCH=$(ARCH) scripts/images
+	OTTLA_ARCH=$(ARCH) scripts/package/images
 
 faults: tools ## test clusters of containers that are killed, paused, disconnected, wiped and filled up; needs Docker
 	$(SETUP) librdkafka kcat openssl python java nextest
-	scripts/container-tests $(or $(ARGS),containers:: --skip containers::soak)
+	scripts/test/containers $(or $(ARGS),containers:: --skip containers::soak)
 
 soak: tools ## test a cluster of containers under load with random faults for MINUTES=n (60); SEED=n repeats a run
 	$(SETUP) librdkafka python nextest
-	OTTLA_SOAK_MINUTES=$(or $(MINUTES),60) OTTLA_SOAK_SEED=$(or $(SEED),$$RANDOM) scripts/container-tests containers::soak
+	OTTLA_SOAK_MINUTES=$(or $(MINUTES),60) OTTLA_SOAK_SEED=$(or $(SEED),$$RANDOM) scripts/test/containers containers::soak
 
 cluster: tools ## run three coordinators and three brokers as processes, clients at 127.0.0.1:19092, 29092, 39092
 	scripts/cluster start
@@ -195,7 +195,7 @@ cluster-delete: ## remove those containers AND ALL THEIR DATA
 setup: tools ## install what the tiers need besides Rust: kcat, Chromium, and clients for Python, Java and Go, promtool, SeaweedFS, Azurite and nextest in .venv
 	@integration-tests/setup
 
-tools: ; @scripts/tools
+tools: ; @scripts/lib/tools
 
 clean: ## remove build output and .venv
 	cargo clean

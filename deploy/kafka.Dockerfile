@@ -1,5 +1,5 @@
 # The broker with what Testcontainers and compose files expect of apache/kafka and Confluent's images: a shell, their start scripts and
-# some of their tools. `make images` puts the files of scripts/kafka-image-root and the command beside this file.
+# some of their tools. `make images` puts the files of scripts/package/kafka-image-root and the command beside this file.
 FROM ottla-broker:latest
 COPY root /
 COPY ottla /usr/bin/ottla

@@ -253,10 +253,10 @@ esac
 
 script=$(realpath "$0")
 cd "$(dirname "$script")/.."
-source scripts/packages
+source scripts/lib/packages
 [[ -f dist/SHA256SUMS ]] || fail "no packages: run make dist"
-version=$(scripts/version)
-lychee=$(scripts/conda-tool lychee 0.23)
+version=$(scripts/lib/version)
+lychee=$(scripts/lib/conda-tool lychee 0.23)
 # Programs that were built beforehand may be of any commit, unless OTTLA_COMMIT names it.
 built_commit=${OTTLA_COMMIT:-}
 if [[ -z $built_commit && -z ${OTTLA_STATIC:-} ]]; then built_commit=$(git rev-parse HEAD); fi

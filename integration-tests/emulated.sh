@@ -4,8 +4,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 OTTLA_ARCH=${1:-aarch64}
-source scripts/packages
-source scripts/processor
+source scripts/lib/packages
+source scripts/lib/processor
 need_emulator
 command -v kcat >/dev/null || install_packages kcat kcat
 work=$(mktemp -d) pid=

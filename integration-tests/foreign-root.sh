@@ -43,7 +43,7 @@ fi
 
 script=$(realpath "$0")
 cd "$(dirname "$script")/.."
-source scripts/packages
+source scripts/lib/packages
 PATH=$PATH:/usr/sbin:/sbin
 [[ -f dist/SHA256SUMS ]] || fail "no packages: run make dist"
 namespaces=(unshare --mount --net --uts --pid --fork --kill-child)

@@ -2,7 +2,7 @@
 # Cuts the power of real file systems under a broker (clients/power_cuts.py). Needs root and loop devices.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-source scripts/packages
+source scripts/lib/packages
 PATH=$PATH:/usr/sbin:/sbin
 # All mounts and processes end with these.
 namespaces=(unshare --mount --net --pid --fork --kill-child)
@@ -25,5 +25,5 @@ if grep -qw xfs /proc/filesystems; then
     command -v mkfs.xfs >/dev/null || install_packages "mkfs.xfs" xfsprogs
     kinds+=(xfs)
 fi
-broker=${OTTLA_BIN:-$(scripts/target-directory)/debug}/ottla-broker
+broker=${OTTLA_BIN:-$(scripts/lib/target-directory)/debug}/ottla-broker
 "${as_root[@]}" env PATH="$PATH" timeout 10m "${namespaces[@]}" .venv/bin/python -B integration-tests/clients/power_cuts.py "$broker" "$work" "${kinds[@]}"

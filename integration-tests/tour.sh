@@ -5,7 +5,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 codecs=(none gzip snappy lz4 zstd)
-broker=${OTTLA_BIN:-$(scripts/target-directory)/${1:-debug}}/ottla-broker
+broker=${OTTLA_BIN:-$(scripts/lib/target-directory)/${1:-debug}}/ottla-broker
 python=$PWD/.venv/bin/python
 clients=$PWD/integration-tests/clients
 work=$(mktemp -d "${TMPDIR:-/tmp}/ottla-tour.XXXXXX")

@@ -38,5 +38,5 @@ def static_machine(program: Path) -> str:
     (table,) = struct.unpack_from("<Q", elf, 32)
     size, count = struct.unpack_from("<HH", elf, 54)
     if any(struct.unpack_from("<I", elf, table + index * size) == (PT_INTERP,) for index in range(count)):
-        raise ValueError(f"{program} is linked dynamically: build it with scripts/static")
+        raise ValueError(f"{program} is linked dynamically: build it with scripts/build/static")
     return machine

@@ -1,4 +1,4 @@
-"""What the chart renders, without a cluster. scripts/check-deploy runs this."""
+"""What the chart renders, without a cluster. scripts/check/deploy runs this."""
 
 import json
 import unittest

@@ -24,10 +24,9 @@ impl Source {
         self.path.ends_with(".rs")
     }
 
-    /// A manifest of the product; those of `fuzz`, `quick-start` and the examples are written as users write theirs.
+    /// A manifest of the product; those of `fuzz` and the examples are written as users write theirs.
     fn is_manifest(&self) -> bool {
-        let is_outside =
-            ["fuzz/", "quick-start/", "examples/"].iter().any(|folder| self.path.starts_with(folder));
+        let is_outside = ["fuzz/", "examples/"].iter().any(|folder| self.path.starts_with(folder));
         self.path.ends_with("/Cargo.toml") && !is_outside
     }
 

@@ -29,7 +29,7 @@ const EXAMPLE: (&str, &[Mention]) =
     ("examples/rust/Cargo.toml", &[Mention { line_with: "ottla-", after: " = " }]);
 
 /// The directories whose `Cargo.lock` lists our crates.
-const WORKSPACES: [&str; 3] = [".", "fuzz", "quick-start"];
+const WORKSPACES: [&str; 3] = [".", "fuzz", "examples/quick-start"];
 
 /// Reads `workspace.package.version`.
 pub fn current(root: &Path) -> Result<String> {

@@ -1,5 +1,5 @@
 //! A busy machine can make a process late, but it cannot make it wrong. So a test gets a second try only after a
-//! [`TimedOut`]. `scripts/test-binary` knows such a panic by its location: nothing else panics in this file.
+//! [`TimedOut`]. `scripts/test/binary` knows such a panic by its location: nothing else panics in this file.
 
 use std::fmt::Display;
 use std::panic::panic_any;

@@ -1,4 +1,4 @@
-//! Runs `scripts/test-binary` on this program, whose test `subject` then fails as it is told to.
+//! Runs `scripts/test/binary` on this program, whose test `subject` then fails as it is told to.
 
 #![cfg(test)]
 
@@ -42,7 +42,7 @@ fn subject() {
 
 #[test]
 fn only_a_time_out_gets_a_second_try_and_is_counted() {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/test-binary");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/test/binary");
     let cases = [
         ("late", true, 2),
         ("always late", false, 2),

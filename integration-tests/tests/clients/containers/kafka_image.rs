@@ -53,7 +53,7 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        // Otherwise `scripts/container-tests` removes it.
+        // Otherwise `scripts/test/containers` removes it.
         engine::try_docker(&["rm", "--force", "--volumes", &self.name]).ok();
     }
 }
