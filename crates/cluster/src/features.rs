@@ -16,7 +16,7 @@ pub const OTTLA_FEATURE: &str = "ottla.version";
 /// The lowest level that this program can work with.
 pub const OTTLA_FEATURE_LEVEL_MIN: i16 = 1;
 /// The level that a new cluster begins with, and the highest that this program knows.
-pub const OTTLA_FEATURE_LEVEL: i16 = 11;
+pub const OTTLA_FEATURE_LEVEL: i16 = 12;
 /// From this level on the controller maintains eligible leader replicas (KIP-966). A controller that does not know them would leave them
 /// unchanged while it decides, and its successor would rely on replicas that lack records.
 pub const ELIGIBLE_LEADERS_LEVEL: i16 = 2;
