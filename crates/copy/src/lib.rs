@@ -39,7 +39,7 @@ pub use ottla_bucket::BucketError;
 use ottla_client_sdk::Client;
 pub use ottla_registry::{TOPIC as SCHEMAS_TOPIC, Unserved};
 
-#[doc(hidden)]
+#[cfg(feature = "testing")]
 pub use crate::backup::fuzzing;
 use crate::backup::{BackupSink, BackupSource};
 pub use crate::backup::{Condition, Listed, Place, list, verify};

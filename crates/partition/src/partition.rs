@@ -335,7 +335,7 @@ impl Partition {
     }
 
     /// Lets a test change the open log without the replica machine's knowledge.
-    #[doc(hidden)]
+    #[cfg(feature = "testing")]
     pub fn change_log_in_test<T>(&self, change: impl FnOnce(&mut Log) -> T) -> Option<T> {
         self.state().change_open_log(change)
     }

@@ -1,8 +1,11 @@
 //! All files that storage uses are accessed through [`Files`] and [`File`]. There is a real implementation, and one in memory that
 //! tears writes, loses data, flips bits and returns errors, to test recovery.
 
+#[cfg(feature = "testing")]
 mod contents;
+#[cfg(feature = "testing")]
 mod crash;
+#[cfg(feature = "testing")]
 pub mod faulty;
 mod locks;
 pub mod real;

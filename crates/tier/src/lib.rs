@@ -9,6 +9,7 @@ mod footer;
 mod lineage;
 mod manifest;
 mod mark;
+#[cfg(feature = "testing")]
 mod memory;
 mod names;
 mod object;
@@ -29,6 +30,7 @@ pub use footer::{Block, Footer, Span};
 pub use lineage::{Lineage, claim_of, first_revision};
 pub use manifest::Manifest;
 pub use mark::OwnerMark;
+#[cfg(feature = "testing")]
 pub use memory::{MemoryStore, at_once};
 pub use names::{PartitionPath, Stamp, TopicPath, cluster_directory, object_offsets, start_of_file};
 pub use object::{BLOCK_BYTES, BuiltObject, OBJECT_BYTES_MAX, ObjectBuilder, ParsedObject};

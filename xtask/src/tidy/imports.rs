@@ -86,7 +86,12 @@ const TABLE: &[Row] = &[
     Row { package: "ottla-pattern", imports: &[], never: &["tokio"], words: CLOCKS_AND_FILES },
     Row { package: "ottla-schema", imports: &[], never: &["tokio"], words: CLOCKS_AND_FILES },
     Row { package: "ottla-registry", imports: &["ottla-schema"], never: &["tokio"], words: CLOCKS_AND_FILES },
-    Row { package: "ottla-kerberos", imports: &["ottla-transport"], never: &[], words: CLOCKS_AND_FILES },
+    Row {
+        package: "ottla-kerberos",
+        imports: &["ottla-protocol", "ottla-transport"],
+        never: &[],
+        words: CLOCKS_AND_FILES,
+    },
     Row { package: "ottla-resolver", imports: &[], never: &[], words: &[] },
     Row { package: "ottla-transport", imports: &["ottla-protocol"], never: &[], words: &[] },
     Row {
@@ -214,6 +219,7 @@ const TABLE: &[Row] = &[
         never: &[],
         words: &[],
     },
+    Row { package: "ottla-test-features", imports: &[], never: &[], words: &[] },
     Row { package: "ottla-test-support", imports: &[], never: &[], words: &[] },
     Row { package: "ottla-test", imports: &["ottla-broker", "ottla-client-sdk"], never: &[], words: &[] },
     Row { package: "base2histogram", imports: &[], never: &[], words: &[] },

@@ -4,6 +4,7 @@
 
 mod chunk;
 mod failback;
+#[cfg(feature = "testing")]
 pub mod fuzzing;
 mod history;
 mod manifest;

@@ -2,10 +2,12 @@
 
 mod connection;
 mod login;
+#[cfg(feature = "testing")]
 mod raw;
 
 pub use connection::{Client, ClientOptions, Credentials, PendingResponse};
 pub use login::{TOKEN_USER, nonce};
+#[cfg(feature = "testing")]
 pub use raw::RawConnection;
 
 use ottla_protocol::wire::{DecodeError, EncodeError};

@@ -8,7 +8,7 @@ mod failure;
 mod frame_reader;
 #[cfg(test)]
 mod frame_reader_tests;
-#[doc(hidden)]
+#[cfg(feature = "testing")]
 pub mod fuzzing;
 mod handshake;
 mod hang_up;

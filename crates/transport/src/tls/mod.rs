@@ -6,7 +6,7 @@
 mod client;
 mod directory;
 mod explain;
-#[doc(hidden)]
+#[cfg(feature = "testing")]
 pub mod fuzzing;
 #[cfg(feature = "server")]
 mod java_pattern;
