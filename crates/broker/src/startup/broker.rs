@@ -59,10 +59,11 @@ use ottla_broker_services::security::listener_reconciler::{ListenerParts, Listen
 use ottla_broker_services::security::listener_security::ListenerSecurity;
 use ottla_cluster::features::Features;
 use ottla_cluster::image::{MetadataDelta, MetadataImage};
-use ottla_coordinator::{Coordinator, ImageReplica, MetadataFeed};
+use ottla_coordinator::{Coordinator, CoordinatorHandle, ImageReplica, MetadataFeed};
 use ottla_process::audit::{AUDIT_PERIOD, Audit};
 use ottla_process::random;
 use ottla_process::shutdown::Reason;
+use ottla_protocol::generated::broker_registration::BrokerRegistrationRequest;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_storage::directory::LockedDirectory;
 use ottla_storage::files::Files;
@@ -110,10 +111,7 @@ impl Broker {
         shell: Shell,
         files: Arc<dyn Files>,
     ) -> anyhow::Result<Broker> {
-        config.replication.warn_of_selector();
-        check_key_files(&config.sasl).await?;
-        check_kerberos(&config.sasl).await?;
-        config.registry.warn_of_kerberos(&config.sasl);
+        check_config(&config).await?;
         // Ports first: a second broker on the same port ends before it has touched any data.
         let mut bound = BoundListeners::new(&config)?;
         let registry = BoundRegistry::new(&config, &bound.clients)?;
@@ -142,49 +140,16 @@ impl Broker {
         let Partitions { logs, topics, replication, .. } = &*state.partitions;
         let assignments = DirectoryAssignments::new(me, logs.clone(), topics.clone());
 
-        let (logs, registered, health) = (logs.clone(), replication.clone(), shell.health.clone());
-        let (followers, partitions) = (state.followers.clone(), state.partitions.clone());
         let condition = ConditionMonitor::new(state.partitions.clone());
-        let reported = condition.clone();
-        let context = HeartbeatContext {
-            handle: handle.clone(),
-            registration: joined.registration.subscribe(),
-            image: images.clone(),
-            offline_dirs: Box::new(move || logs.offline_ids()),
-            condition: Box::new(move || reported.heartbeat()),
-            on_registered: Box::new(move |epoch| registered.set_broker_epoch(epoch)),
-            on_membership: Box::new(move |standing| health.set_membership(standing)),
-            is_isolated: Box::new(move |silence_max| {
-                followers.are_gone(me, &partitions.image(), &partitions.topics, silence_max)
-            }),
-            interval: config.heartbeat_interval,
-            session: config.session_timeout,
-        };
+        let context =
+            heartbeat_context(&state, &shell, &handle, joined.registration.subscribe(), condition.clone());
         let heartbeats = lifecycle.clone().start_heartbeats(context, &shell.control);
 
-        let (partitions, reconciling) = (state.partitions.clone(), reconciler.clone());
-        let recover = move || {
-            let (Partitions { config, logs, topics, .. }, image) = (&*partitions, partitions.image());
-            reconciling.apply(&image, &MetadataDelta::everything(&image));
-            recovery::set_aside_strays(logs, &image, me);
-            logs.tell_moved(&image, me);
-            let threads = DynamicConfig::resolve(config, &image).recovery_threads_per_dir;
-            recovery::run(topics, logs, &image, threads);
-        };
-        tokio::task::spawn_blocking(recover).await.context("recovery panicked")?;
-        state.groups.start();
-        state.transactions.start();
-        state.share_states.start();
+        recover(&state, reconciler.clone()).await?;
         assignments.update(&image, &MetadataDelta::everything(&image));
 
-        let listener_parts = ListenerParts {
-            config: config.clone(),
-            images: images.clone(),
-            security: state.security.clone(),
-            authentication: state.authentication.clone(),
-        };
         let listeners = ListenerReconciler::new(
-            Arc::new(listener_parts),
+            listener_parts(&state),
             &mut bound.clients,
             joined.controllers,
             joined.registration,
@@ -194,87 +159,18 @@ impl Broker {
         state.security.watch_certificate(images.clone(), &shell.health);
         replication.start(Arc::new(state.controller.clone()), topics.clone());
         let limits = ConnectionLimits::new(&config, &state.image());
-        let options = ServerOptions {
-            request_bytes_max: config.socket.request_max_bytes as usize,
-            queued_request_bytes_max: Some(config.queued_max_request_bytes),
-            idle_max: config.connections_idle_max,
-            drain_max: DRAIN_MAX,
-            connections: limits.resolve().await,
-            ..Default::default()
-        };
         let stop = CancellationToken::new();
-        let service = Arc::new(Dispatch::new(&ROUTES, state.clone()));
-        let clients = bound.handed_over().await;
-        let server = Arc::new(Server::start(options, clients, service, stop.child_token())?);
+        let server = start_server(&state, bound, &limits, &stop).await?;
 
-        let mut tasks = maintenance::start(&state.partitions, &stop);
-        tasks.extend(tiering::start(&state.partitions, &state.controller, &stop));
-        state.registry.start_uploading();
-        tasks.push(maintenance::every(
-            config.groups.retention_check_interval,
-            &state.groups,
-            &stop,
-            Groups::expire,
-        ));
-        tasks.push(maintenance::every(
-            EARLY_EXPIRY_PERIOD,
-            &state.transactions,
-            &stop,
-            Transactions::expire_early,
-        ));
-        tasks.push(maintenance::every(
-            SHARE_STATE_SWEEP_PERIOD,
-            &state.share_persister,
-            &stop,
-            Persister::remove_deleted_topics,
-        ));
-        tasks.push(maintenance::every(
-            SHARE_SWEEP_PERIOD,
-            &state.share_partitions,
-            &stop,
-            SharePartitions::sweep,
-        ));
-        tasks.push(maintenance::every(QUOTA_SWEEP_PERIOD, &state.quotas, &stop, Quotas::sweep));
-        tasks.push(maintenance::every(FETCH_SESSIONS_SWEEP_PERIOD, &state, &stop, |state| {
-            state.sessions.sweep(std::time::Instant::now());
-        }));
-        tasks.push(maintenance::every(
-            OBSERVATION_SWEEP_PERIOD,
-            &state.observations,
-            &stop,
-            Observations::sweep,
-        ));
-        tasks.push(maintenance::every(OBSERVATION_SWEEP_PERIOD, &state.errors, &stop, Errors::sweep));
-        tasks.push(maintenance::every(OBSERVATION_SWEEP_PERIOD, &state.writers, &stop, Writers::sweep));
-        tasks.push(tokio::spawn(state.partitions.history.clone().run(stop.clone())));
-        tasks.push(maintenance::every(AUDIT_PERIOD, &state.authorization.audit, &stop, Audit::end_period));
+        let mut tasks = start_maintenance(&state, &stop);
         tasks.push(tokio::spawn(listeners.follow(server.clone(), stop.clone())));
         tasks.push(tokio::spawn(condition.run(stop.clone())));
-        tasks.extend(disk_monitor::start(&state.partitions, &assignments, &shell, &stop));
-        tasks.push(tokio::spawn(mover::run(state.partitions.clone(), assignments.clone(), stop.clone())));
-        tasks.push(shell.control.spawn(assignments.clone().run(
-            handle.clone(),
-            lifecycle.clone(),
-            stop.clone(),
-        )));
+        tasks.extend(start_disk_tasks(&state, &shell, &assignments, &handle, &lifecycle, &stop));
         tasks.push(tokio::spawn(limits.follow(images, server.clone(), stop.clone())));
         tasks.push(tokio::spawn(reachable::warn_of_unknown_names(config.clone(), stop.clone())));
-        let (metrics, shutdown) = (shell.metrics.clone(), shell.shutdown.clone());
-        let (quotas, serving) = (state.quotas.clone(), server.clone());
-        let feed = follow(joined.feed, joined.followed, stop.clone(), move |image, delta| {
-            let before = publish.borrow().clone();
-            metrics.replication.count(&before, &image, &delta, me);
-            warn_of_ignored(me, &before, &image);
-            reconciler.apply(&image, &delta);
-            if quotas.update(image.client_quotas()) {
-                // Debts stay, so that a client whose own quota is the same is muted again by its next request.
-                serving.unmute_all();
-            }
-            publish.send_replace(image.clone());
-            // After the image is published: `DirectoryAssignments::look_for_shortage` reads the latest published one, and must not
-            // overwrite this with an older state.
-            assignments.update(&image, &delta);
-        });
+        let apply = metadata_applier(&state, reconciler, assignments, server.clone(), publish);
+        let (feed, shutdown) =
+            (follow(joined.feed, joined.followed, stop.clone(), apply), shell.shutdown.clone());
         tasks.push(shell.control.spawn(async move {
             if let Err(error) = feed.await {
                 shutdown.request(Reason::Fatal(format!("the metadata feed ended: {error:#}")));
@@ -295,13 +191,7 @@ impl Broker {
         state.faults.catch_up().await;
         // Listeners that were added at run time have to serve, too.
         state.security.applied(image.index()).await;
-        first_users::make(&config.first_users, state.controller.images(), &handle).await?;
-        for user in config.first_users.iter().filter(|user| state.authentication.is_reserved(&user.name)) {
-            let name = &user.name;
-            tracing::warn!(
-                "ottla.first.users: {name} cannot log in, because this name is reserved for nodes: choose another"
-            );
-        }
+        create_first_users(&state, &handle).await?;
         tasks.extend(wanted_topics::create(&config.create_topics, &state.controller, &stop).await);
         if let Some(registry) = registry {
             let address = registry.serve(&state.registry, state.authentication.clone());
@@ -429,6 +319,167 @@ impl Broker {
         self.state.share_states.stopped().await;
         self.metadata_lock
     }
+}
+
+/// Checks the files that the configuration refers to, and warns about settings that have no effect.
+async fn check_config(config: &BrokerConfig) -> anyhow::Result<()> {
+    config.replication.warn_of_selector();
+    check_key_files(&config.sasl).await?;
+    check_kerberos(&config.sasl).await?;
+    config.registry.warn_of_kerberos(&config.sasl);
+    Ok(())
+}
+
+/// Connects the heartbeats to the parts that they report on or notify.
+fn heartbeat_context(
+    state: &State,
+    shell: &Shell,
+    handle: &CoordinatorHandle,
+    registration: watch::Receiver<BrokerRegistrationRequest>,
+    condition: Arc<ConditionMonitor>,
+) -> HeartbeatContext {
+    let (config, me) = (&state.config, BrokerId(state.config.node_id));
+    let (followers, partitions) = (state.followers.clone(), state.partitions.clone());
+    let (logs, replication, health) =
+        (partitions.logs.clone(), partitions.replication.clone(), shell.health.clone());
+    HeartbeatContext {
+        handle: handle.clone(),
+        registration,
+        image: state.controller.images(),
+        offline_dirs: Box::new(move || logs.offline_ids()),
+        condition: Box::new(move || condition.heartbeat()),
+        on_registered: Box::new(move |epoch| replication.set_broker_epoch(epoch)),
+        on_membership: Box::new(move |standing| health.set_membership(standing)),
+        is_isolated: Box::new(move |silence_max| {
+            followers.are_gone(me, &partitions.image(), &partitions.topics, silence_max)
+        }),
+        interval: config.heartbeat_interval,
+        session: config.session_timeout,
+    }
+}
+
+/// Creates the partitions and recovers their logs, then starts the coordinators that load state from them.
+async fn recover(state: &State, reconciler: Arc<Reconciler>) -> anyhow::Result<()> {
+    let (partitions, me) = (state.partitions.clone(), BrokerId(state.config.node_id));
+    let recover = move || {
+        let (Partitions { config, logs, topics, .. }, image) = (&*partitions, partitions.image());
+        reconciler.apply(&image, &MetadataDelta::everything(&image));
+        recovery::set_aside_strays(logs, &image, me);
+        logs.tell_moved(&image, me);
+        let threads = DynamicConfig::resolve(config, &image).recovery_threads_per_dir;
+        recovery::run(topics, logs, &image, threads);
+    };
+    tokio::task::spawn_blocking(recover).await.context("recovery panicked")?;
+    state.groups.start();
+    state.transactions.start();
+    state.share_states.start();
+    Ok(())
+}
+
+fn listener_parts(state: &State) -> Arc<ListenerParts> {
+    Arc::new(ListenerParts {
+        config: state.config.clone(),
+        images: state.controller.images(),
+        security: state.security.clone(),
+        authentication: state.authentication.clone(),
+    })
+}
+
+/// Stops rejecting connections on the bound listeners and serves requests on them.
+async fn start_server(
+    state: &Arc<State>,
+    bound: BoundListeners,
+    limits: &ConnectionLimits,
+    stop: &CancellationToken,
+) -> anyhow::Result<Arc<Server>> {
+    let config = &state.config;
+    let options = ServerOptions {
+        request_bytes_max: config.socket.request_max_bytes as usize,
+        queued_request_bytes_max: Some(config.queued_max_request_bytes),
+        idle_max: config.connections_idle_max,
+        drain_max: DRAIN_MAX,
+        connections: limits.resolve().await,
+        ..Default::default()
+    };
+    let service = Arc::new(Dispatch::new(&ROUTES, state.clone()));
+    let clients = bound.handed_over().await;
+    Ok(Arc::new(Server::start(options, clients, service, stop.child_token())?))
+}
+
+/// Starts the periodic work: log maintenance, uploads, and the expiry of state that is kept for clients.
+fn start_maintenance(state: &Arc<State>, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
+    use maintenance::every;
+    let mut tasks = maintenance::start(&state.partitions, stop);
+    tasks.extend(tiering::start(&state.partitions, &state.controller, stop));
+    state.registry.start_uploading();
+    tasks.extend([
+        every(state.config.groups.retention_check_interval, &state.groups, stop, Groups::expire),
+        every(EARLY_EXPIRY_PERIOD, &state.transactions, stop, Transactions::expire_early),
+        every(SHARE_STATE_SWEEP_PERIOD, &state.share_persister, stop, Persister::remove_deleted_topics),
+        every(SHARE_SWEEP_PERIOD, &state.share_partitions, stop, SharePartitions::sweep),
+        every(QUOTA_SWEEP_PERIOD, &state.quotas, stop, Quotas::sweep),
+        every(FETCH_SESSIONS_SWEEP_PERIOD, state, stop, |state| {
+            state.sessions.sweep(std::time::Instant::now());
+        }),
+        every(OBSERVATION_SWEEP_PERIOD, &state.observations, stop, Observations::sweep),
+        every(OBSERVATION_SWEEP_PERIOD, &state.errors, stop, Errors::sweep),
+        every(OBSERVATION_SWEEP_PERIOD, &state.writers, stop, Writers::sweep),
+        tokio::spawn(state.partitions.history.clone().run(stop.clone())),
+        every(AUDIT_PERIOD, &state.authorization.audit, stop, Audit::end_period),
+    ]);
+    tasks
+}
+
+/// Starts the tasks that monitor the log directories, move logs between them and report where each log is.
+fn start_disk_tasks(
+    state: &State,
+    shell: &Shell,
+    assignments: &Arc<DirectoryAssignments>,
+    handle: &CoordinatorHandle,
+    lifecycle: &Arc<Lifecycle>,
+    stop: &CancellationToken,
+) -> Vec<JoinHandle<()>> {
+    let mut tasks = Vec::from_iter(disk_monitor::start(&state.partitions, assignments, shell, stop));
+    tasks.push(tokio::spawn(mover::run(state.partitions.clone(), assignments.clone(), stop.clone())));
+    tasks.push(shell.control.spawn(assignments.clone().run(handle.clone(), lifecycle.clone(), stop.clone())));
+    tasks
+}
+
+/// Returns the function that applies a metadata change to the running broker and publishes the new image.
+fn metadata_applier(
+    state: &State,
+    reconciler: Arc<Reconciler>,
+    assignments: Arc<DirectoryAssignments>,
+    server: Arc<Server>,
+    publish: watch::Sender<Arc<MetadataImage>>,
+) -> impl Fn(Arc<MetadataImage>, MetadataDelta) + Send + Sync + use<> {
+    let (me, metrics, quotas) = (BrokerId(state.config.node_id), state.metrics.clone(), state.quotas.clone());
+    move |image, delta| {
+        let before = publish.borrow().clone();
+        metrics.replication.count(&before, &image, &delta, me);
+        warn_of_ignored(me, &before, &image);
+        reconciler.apply(&image, &delta);
+        if quotas.update(image.client_quotas()) {
+            // Debts stay, so that a client whose own quota is the same is muted again by its next request.
+            server.unmute_all();
+        }
+        publish.send_replace(image.clone());
+        // After the image is published: `DirectoryAssignments::look_for_shortage` reads the latest published one, and must not
+        // overwrite this with an older state.
+        assignments.update(&image, &delta);
+    }
+}
+
+async fn create_first_users(state: &State, handle: &CoordinatorHandle) -> anyhow::Result<()> {
+    let users = &state.config.first_users;
+    first_users::make(users, state.controller.images(), handle).await?;
+    for user in users.iter().filter(|user| state.authentication.is_reserved(&user.name)) {
+        let name = &user.name;
+        tracing::warn!(
+            "ottla.first.users: {name} cannot log in, because this name is reserved for nodes: choose another"
+        );
+    }
+    Ok(())
 }
 
 /// Puts the parts of a broker together. Of their tasks and threads, only the flusher and the writer of markers run yet.
@@ -594,7 +645,7 @@ fn first_session_id() -> i32 {
 mod tests {
     use bytes::Bytes;
     use ottla_cluster::image::MetadataRecord;
-    use ottla_coordinator::{CoordinatorHandle, OTTLA_FEATURE, OTTLA_FEATURE_LEVEL, RemoteOptions};
+    use ottla_coordinator::{OTTLA_FEATURE, OTTLA_FEATURE_LEVEL, RemoteOptions};
     use ottla_protocol::generated::fetch_metadata::{FetchMetadataResponse, MetadataEntry};
     use ottla_protocol::generated::records::FeatureLevelRecord;
     use ottla_protocol::generated::{ApiKey, RequestHeader, ResponseHeader};
