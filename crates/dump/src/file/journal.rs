@@ -1,10 +1,7 @@
-//! Finds records that are in the journal of a log directory, but not yet in their segments. Numbers are big-endian.
+//! Finds records that are in the journal of a log directory, but not yet in their segments.
 //!
-//! ```text
-//! frame: salt (8), CRC-32C of the rest (4), version (1), position (8), end of the previous file (8), length (8), body
-//! body:  from version 1 on generation (8) and block size (4); entries
-//! entry: kind (1), length of the name (1), name of the log's directory, and what its kind adds
-//! ```
+//! `journal/format.rs` and `journal/marker.rs` of the storage crate define the format. That crate requires
+//! Linux, so this is a separate reader. `tests/it/journal.rs` checks that both agree on the same files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -12,11 +9,20 @@ use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use crc_fast::{CrcAlgorithm, Digest};
+use ottla_protocol::ids::Uuid;
 
 use crate::limits::JOURNALED_SEGMENTS_MAX;
 
 const FILE_PREFIX: &str = ".ottla-journal-";
+const MARKER_FILE: &str = "journal-in-use";
 const HEADER_BYTES: u64 = 37;
+/// The version of frames that have a generation and a block size.
+const VERSION_RECYCLED: u8 = 1;
+const BLOCK_BYTES_MIN: usize = 512;
+/// The rest of a file is searched for intact frames in pieces of this size.
+const SEARCH_BYTES: u64 = 1 << 20;
+/// Maximum number of attempts to read a journal that keeps changing.
+const READS_MAX: usize = 10;
 
 /// Cancels the log's earlier entries.
 const KIND_VOID: u8 = 0;
@@ -42,7 +48,7 @@ pub enum JournalNotice {
         /// How much it lacks.
         bytes: u64,
     },
-    /// The journal cannot be read.
+    /// The journal is damaged or cannot be read.
     #[error("{}: cannot tell whether the journal has more records than the segments: {why}", directory.display())]
     Unreadable {
         /// The log directory.
@@ -73,7 +79,7 @@ pub fn journal_notices(paths: &[PathBuf]) -> Vec<JournalNotice> {
     }
     let mut notices = Vec::new();
     for (directory, mut logs) in directories {
-        if let Err(why) = read_journal(&directory, &mut logs) {
+        if let Err(why) = read_in_use(&directory, &mut logs) {
             notices.push(JournalNotice::Unreadable { directory, why });
             continue;
         }
@@ -108,7 +114,22 @@ fn locate(path: &Path) -> Option<(PathBuf, String, Option<i64>)> {
     Some((log.parent()?.canonicalize().ok()?, name.to_owned(), base_offset))
 }
 
+/// A file that a running broker recycles during the read looks damaged, so an error counts only if it repeats.
+fn read_in_use(directory: &Path, logs: &mut Logs) -> io::Result<()> {
+    let mut previous = None;
+    for _ in 1..READS_MAX {
+        match read_journal(directory, logs) {
+            Err(error) if previous != Some(error.to_string()) => previous = Some(error.to_string()),
+            read => return read,
+        }
+        logs.values_mut().for_each(|log| log.ends.clear());
+    }
+    read_journal(directory, logs)
+}
+
 fn read_journal(directory: &Path, logs: &mut Logs) -> io::Result<()> {
+    // The marker is read first, since it describes only what was written before it.
+    let marker = read_small(&directory.join(MARKER_FILE))?;
     let mut numbers: BTreeSet<u64> = BTreeSet::new();
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
@@ -119,74 +140,191 @@ fn read_journal(directory: &Path, logs: &mut Logs) -> io::Result<()> {
         let name = entry.file_name();
         numbers.extend(name.to_str().and_then(|name| name.strip_prefix(FILE_PREFIX)?.parse::<u64>().ok()));
     }
+    if numbers.is_empty() {
+        return marker.map_or(Ok(()), |_| Err(io::Error::other(format!("{FILE_PREFIX}* is missing"))));
+    }
+    let (salt, mut ends) = (salt(directory)?, BTreeMap::new());
     for number in numbers {
-        match read_file(&directory.join(format!("{FILE_PREFIX}{number}")), number, logs) {
-            // A running broker has retired the file, or its frames have ended.
-            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) => {}
-            read => read?,
+        let file = BufReader::new(File::open(directory.join(format!("{FILE_PREFIX}{number}")))?);
+        let last = JournalFile { file, number }.read(salt, logs)?;
+        if let Some((&before, &end)) = ends.last_key_value()
+            && end < last.previous_end
+        {
+            return Err(damaged(before, end));
         }
+        ends.insert(number, last.next);
     }
-    Ok(())
+    let Some([oldest, newest, synced_end]) = marker.and_then(|bytes| synced_frames(&bytes)) else {
+        return Ok(());
+    };
+    (oldest..=newest).try_for_each(|number| match ends.get(&number) {
+        None => Err(io::Error::other(format!("{FILE_PREFIX}{number} is missing"))),
+        Some(&end) if number == newest && end < synced_end => Err(damaged(number, end)),
+        Some(_) => Ok(()),
+    })
 }
 
-fn read_file(path: &Path, number: u64, logs: &mut Logs) -> io::Result<()> {
-    let (mut file, mut position) = (BufReader::new(File::open(path)?), 0);
-    while let Some((version, length)) = whole_frame(&mut file, position)? {
-        let mut body = file.by_ref().take(length);
+fn damaged(number: u64, position: u64) -> io::Error {
+    io::Error::other(format!("{FILE_PREFIX}{number} is damaged at byte {position}"))
+}
+
+/// The beginning of a file, or `None` if it does not exist.
+fn read_small(path: &Path) -> io::Result<Option<Vec<u8>>> {
+    let mut bytes = Vec::new();
+    match File::open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        file => file?.take(SEARCH_BYTES).read_to_end(&mut bytes).map(|_| Some(bytes)),
+    }
+}
+
+/// The oldest and the newest file that must exist, and the synced end of the newest. `None` if the marker is
+/// empty or torn.
+fn synced_frames(marker: &[u8]) -> Option<[u64; 3]> {
+    let (checked, crc) = marker.split_last_chunk()?;
+    let (&[oldest, newest, end], []) = checked.strip_prefix(&[0])?.as_chunks() else { return None };
+    (crc_fast::crc32_iscsi(checked) == u32::from_be_bytes(*crc))
+        .then(|| [oldest, newest, end].map(u64::from_be_bytes))
+}
+
+/// The first bytes of every frame, which are derived from the id of the log directory.
+fn salt(directory: &Path) -> io::Result<[u8; 8]> {
+    let meta = read_small(&directory.join("meta.properties"))?.unwrap_or_default();
+    let parse = |line: &str| Uuid::parse(line.trim().strip_prefix("directory.id=")?);
+    let Uuid(id) = String::from_utf8_lossy(&meta).lines().find_map(parse).unwrap_or_default();
+    Ok(std::array::from_fn(|i| id[i] ^ id[i + 8].rotate_left(4) ^ b"ottla-jl"[i]))
+}
+
+/// The header of an intact frame.
+#[derive(Default)]
+struct Frame {
+    salt: [u8; 8],
+    version: u8,
+    entries_bytes: u64,
+    /// Where the next frame begins.
+    next: u64,
+    /// Where the frames of the previous file end.
+    previous_end: u64,
+}
+
+struct JournalFile {
+    file: BufReader<File>,
+    number: u64,
+}
+
+impl JournalFile {
+    /// Applies the entries to `logs`, and returns the last intact frame.
+    fn read(&mut self, salt: [u8; 8], logs: &mut Logs) -> io::Result<Frame> {
+        let (mut last, mut is_foreign) = (Frame::default(), false);
+        while let Some(frame) = self.frame_at(last.next)? {
+            // Old records follow the last frame of a recycled file, and they may look like a frame.
+            is_foreign = last.version == VERSION_RECYCLED && frame.salt != last.salt;
+            if is_foreign {
+                break;
+            }
+            if frame.version > VERSION_RECYCLED {
+                return Err(io::Error::other(format!("it has version {}; use a newer ottla", frame.version)));
+            }
+            let mut entries = self.file.by_ref().take(frame.entries_bytes);
+            while entries.limit() > 0 {
+                read_entry(&mut entries, logs).map_err(|error| match error.kind() {
+                    ErrorKind::UnexpectedEof | ErrorKind::InvalidData => damaged(self.number, last.next),
+                    _ => error,
+                })?;
+            }
+            last = frame;
+        }
+        // Only the last frame can be torn. If it is intact by now, a running broker has continued the file.
+        let step = if last.version == VERSION_RECYCLED { BLOCK_BYTES_MIN } else { 1 };
+        if self.has_frame_from(last.next, step, salt)? && (is_foreign || self.frame_at(last.next)?.is_none())
+        {
+            return Err(damaged(self.number, last.next));
+        }
+        Ok(last)
+    }
+
+    /// Whether an intact frame with this salt begins a multiple of `step` after `from`.
+    fn has_frame_from(&mut self, from: u64, step: usize, salt: [u8; 8]) -> io::Result<bool> {
+        for start in (from..self.file.get_ref().metadata()?.len()).step_by(SEARCH_BYTES as usize) {
+            let mut bytes = Vec::new();
+            self.file.seek(SeekFrom::Start(start))?;
+            self.file.by_ref().take(SEARCH_BYTES + HEADER_BYTES).read_to_end(&mut bytes)?;
+            for at in (0..bytes.len()).step_by(step) {
+                if bytes[at] == salt[0]
+                    && bytes[at..].starts_with(&salt)
+                    && self.frame_at(start + at as u64)?.is_some()
+                {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// The frame at `position`, if it is intact. The file is then positioned at its entries.
+    fn frame_at(&mut self, position: u64) -> io::Result<Option<Frame>> {
+        match self.read_frame(position) {
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(None),
+            frame => frame,
+        }
+    }
+
+    fn read_frame(&mut self, position: u64) -> io::Result<Option<Frame>> {
+        let file = &mut self.file;
+        file.seek(SeekFrom::Start(position))?;
+        let (salt, crc, [version]) = (take(file)?, u32::from_be_bytes(take(file)?), take(file)?);
+        let numbers = [take(file)?, take(file)?, take(file)?];
+        let [own_position, previous_end, length] = numbers.map(u64::from_be_bytes);
+        let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
+        digest.update(&[version]);
+        digest.update(numbers.as_flattened());
+        if own_position != position
+            || io::copy(&mut file.by_ref().take(length), &mut digest)? < length
+            || digest.finalize() != u64::from(crc)
+        {
+            return Ok(None);
+        }
+        file.seek_relative(-length.cast_signed())?;
+        let mut body = file.take(length);
         let (generation, block_bytes) = match version {
-            0 => (number, 1),
-            1 => (u64::from_be_bytes(take(&mut body)?), u32::from_be_bytes(take(&mut body)?)),
-            _ => return Err(io::Error::other(format!("it has version {version}; use a newer ottla"))),
+            VERSION_RECYCLED => (u64::from_be_bytes(take(&mut body)?), u32::from_be_bytes(take(&mut body)?)),
+            _ => (self.number, 1),
         };
-        // The frame is left from the last use of a recycled file.
-        if generation != number {
-            break;
-        }
-        while body.limit() > 0 {
-            read_entry(&mut body, logs)?;
-        }
         let next = (position + HEADER_BYTES + length).checked_next_multiple_of(block_bytes.into());
-        position = next.ok_or_else(|| io::Error::other("a frame has no block size"))?;
+        let frame = next.map(|next| Frame { salt, version, entries_bytes: body.limit(), next, previous_end });
+        // A frame of another generation is left from an earlier use of a recycled file.
+        Ok(frame.filter(|frame| frame.entries_bytes > 0 && generation == self.number))
     }
-    Ok(())
 }
 
-/// Version and length of the frame at `position`, if it is whole. Then `file` is at its body.
-fn whole_frame(file: &mut BufReader<File>, position: u64) -> io::Result<Option<(u8, u64)>> {
-    file.seek(SeekFrom::Start(position))?;
-    let (_salt, crc, [version]) = (take::<8>(file)?, u32::from_be_bytes(take(file)?), take(file)?);
-    let numbers = [take(file)?, take(file)?, take(file)?];
-    let [own_position, _previous_end, length] = numbers.map(u64::from_be_bytes);
-    if own_position != position || length == 0 {
-        return Ok(None);
-    }
-    let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
-    digest.update(&[version]);
-    digest.update(numbers.as_flattened());
-    if io::copy(&mut file.by_ref().take(length), &mut digest)? < length || digest.finalize() != u64::from(crc)
-    {
-        return Ok(None);
-    }
-    file.seek_relative(-length.cast_signed())?;
-    Ok(Some((version, length)))
+/// Whether the name has the form `TOPIC-PARTITION`. The directories of one topic begin with `@`.
+fn is_log_name(name: &str) -> bool {
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    name.rsplit_once('-').is_some_and(|(topic, index)| {
+        (topic == "@.ottla-journal" || topic.bytes().all(is_legal) && !matches!(topic, "" | "." | ".."))
+            && index.parse::<i32>().is_ok_and(|number| number.to_string() == index)
+    })
 }
 
 fn read_entry(body: &mut impl Read, logs: &mut Logs) -> io::Result<()> {
     let [kind, name_bytes] = take(body)?;
     let name = &mut [0; 255][..usize::from(name_bytes)];
     body.read_exact(name)?;
+    let name = str::from_utf8(name).ok().filter(|name| is_log_name(name)).ok_or(ErrorKind::InvalidData)?;
     let mut unwanted = Log::default();
-    let log = logs.get_mut(&*String::from_utf8_lossy(name)).unwrap_or(&mut unwanted);
+    let log = logs.get_mut(name).unwrap_or(&mut unwanted);
     match kind {
         KIND_VOID => log.ends.clear(),
         KIND_VOID_BELOW => log.ends = log.ends.split_off(&i64::from_be_bytes(take(body)?)),
         KIND_BYTES | KIND_NEW_LOG => {
             let (_topic_id, base_offset) = (take::<16>(body)?, i64::from_be_bytes(take(body)?));
             let [position, length] = [take(body)?, take(body)?].map(u64::from_be_bytes);
-            let length = io::copy(&mut body.by_ref().take(length), &mut io::sink())?;
+            let present = io::copy(&mut body.by_ref().take(length), &mut io::sink())?;
+            if present < length || base_offset < 0 || position.checked_add(length).is_none() {
+                return Err(ErrorKind::InvalidData.into());
+            }
             if log.wanted.contains(&None) || log.wanted.contains(&Some(base_offset)) {
                 let end = log.ends.entry(base_offset).or_default();
-                *end = position.saturating_add(length).max(*end);
+                *end = (position + length).max(*end);
             }
             if log.ends.len() > log.wanted.len().max(JOURNALED_SEGMENTS_MAX) {
                 log.ends.pop_first();
@@ -201,104 +339,4 @@ fn take<const N: usize>(input: &mut impl Read) -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     input.read_exact(&mut bytes)?;
     Ok(bytes)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const FIRST: &str = "t-0/00000000000000000000.log";
-
-    fn entry(kind: u8, log: &str, rest: &[u8]) -> Vec<u8> {
-        [&[kind, log.len() as u8], log.as_bytes(), rest].concat()
-    }
-
-    fn records(log: &str, base_offset: u64, position: u64, length: u64) -> Vec<u8> {
-        let numbers = [1, 1, base_offset, position, length].map(u64::to_be_bytes);
-        let kind = if position == 0 { KIND_NEW_LOG } else { KIND_BYTES };
-        entry(kind, log, &[numbers.concat(), vec![7; length as usize]].concat())
-    }
-
-    /// A file with a frame for each generation and entries.
-    fn file(version: u8, frames: &[(u64, Vec<u8>)]) -> Vec<u8> {
-        let mut file = Vec::new();
-        for (generation, entries) in frames {
-            let mut body = entries.clone();
-            if version > 0 {
-                file.resize(file.len().next_multiple_of(512), 0);
-                body = [&generation.to_be_bytes()[..], &512_u32.to_be_bytes(), &body].concat();
-            }
-            let numbers = [file.len() as u64, 0, body.len() as u64].map(u64::to_be_bytes);
-            let checked = [vec![version], numbers.concat(), body].concat();
-            file.extend([&[9; 8][..], &crc_fast::crc32_iscsi(&checked).to_be_bytes(), &checked].concat());
-        }
-        file
-    }
-
-    /// The files are numbered from 9 on. The only segment is `FIRST`, with 10 bytes.
-    fn notices(files: &[&[u8]], path: &str) -> Vec<JournalNotice> {
-        let directory = tempfile::tempdir().unwrap();
-        fs::create_dir(directory.path().join("t-0")).unwrap();
-        fs::write(directory.path().join(FIRST), [0; 10]).unwrap();
-        for (bytes, number) in files.iter().zip(9..) {
-            fs::write(directory.path().join(format!("{FILE_PREFIX}{number}")), bytes).unwrap();
-        }
-        journal_notices(&[directory.path().join(path)])
-    }
-
-    #[track_caller]
-    fn check(files: &[&[u8]], path: &str, missing_bytes: &[u64]) {
-        let found = notices(files, path).into_iter().map(|notice| match notice {
-            JournalNotice::HasMore { bytes, .. } => bytes,
-            JournalNotice::Unreadable { why, .. } => panic!("{why}"),
-        });
-        assert_eq!(found.collect::<Vec<_>>(), missing_bytes);
-    }
-
-    #[test]
-    fn only_short_and_missing_segments_are_reported() {
-        for version in [0, 1] {
-            let later = [records("new-1", 0, 0, 20_000), records("t-0", 0, 10, 5), records("t-0", 4, 0, 6)];
-            let frames = [(9, records("t-0", 0, 0, 10)), (9, later.concat())];
-            check(&[&file(version, &frames[..1])], FIRST, &[]);
-            let journal = [file(version, &frames), vec![0; 1000]].concat();
-            check(&[&journal], FIRST, &[5]);
-            check(&[&journal], "t-0", &[5, 6]);
-            check(&[&journal], "t-0/00000000000000000000.index", &[]);
-            for path in ["new-1", "new-1/*.log", "new-1/00000000000000000000.log"] {
-                check(&[&journal], path, &[20_000]);
-            }
-        }
-    }
-
-    #[test]
-    fn cancelled_entries_do_not_count() {
-        let older = file(0, &[(9, records("t-0", 0, 10, 5)), (9, records("t-0", 4, 0, 6))]);
-        let newer = |entry| file(1, &[(10, entry)]);
-        check(&[&older, &newer(entry(KIND_VOID, "t-0", &[]))], "t-0", &[]);
-        check(&[&older, &newer(entry(KIND_VOID, "t-1", &[]))], "t-0", &[5, 6]);
-        check(&[&older, &newer(entry(KIND_VOID_BELOW, "t-0", &4_i64.to_be_bytes()))], "t-0", &[6]);
-    }
-
-    #[test]
-    fn a_stale_or_torn_frame_ends_the_file() {
-        let with =
-            |generation| file(1, &[(9, records("t-0", 0, 10, 5)), (generation, records("t-0", 0, 15, 5))]);
-        let whole = with(9);
-        check(&[&whole], FIRST, &[10]);
-        check(&[&with(7)], FIRST, &[5]);
-        for at in 512 + 8..whole.len() {
-            check(&[&whole[..at]], FIRST, &[5]);
-            let mut torn = whole.clone();
-            torn[at] ^= 0x80;
-            check(&[&torn], FIRST, &[5]);
-        }
-    }
-
-    #[test]
-    fn an_unknown_format_is_reported() {
-        for journal in [file(2, &[(9, vec![0])]), file(1, &[(9, entry(4, "t-0", &[]))])] {
-            assert!(notices(&[&journal], FIRST)[0].to_string().ends_with("use a newer ottla"));
-        }
-    }
 }

@@ -8,6 +8,7 @@ mod files;
 mod golden;
 mod groups;
 mod hostile;
+mod journal;
 mod proxy;
 mod secrets;
 mod sessions;
