@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::BoxFuture;
 use ottla_client_sdk::{Admin, Error, ErrorCode, ErrorFilter, RememberedError, Report, TopicWriter};
+use ottla_protocol::phrases::{DENIED, TRIED_PRINCIPALS};
 
 use crate::lookups::{PATIENCE, briefly};
 use crate::times::now_ms;
@@ -90,7 +91,7 @@ pub fn add_reason<'a>(
 fn own_reason(entries: &[RememberedError], message: Option<&str>) -> Option<String> {
     let latest = entries.first().filter(|latest| entries.iter().all(|one| one.user == latest.user))?;
     match message.filter(|text| {
-        !text.to_lowercase().ends_with("authorization failed.") && !latest.reason.starts_with(text)
+        !text.to_lowercase().ends_with(&DENIED.to_lowercase()) && !latest.reason.starts_with(text)
     }) {
         Some(specific) => Some(format!("{specific}; {}", tried_principals(&latest.reason)?)),
         None => Some(latest.reason.clone()),
@@ -99,7 +100,7 @@ fn own_reason(entries: &[RememberedError], message: Option<&str>) -> Option<Stri
 
 /// The end of a reason: `tried the principals User:alice, Group:ops`. Brokers add it only for a client that has groups.
 pub fn tried_principals(reason: &str) -> Option<&str> {
-    Some(&reason[reason.find("tried the principals ")?..])
+    Some(&reason[reason.find(TRIED_PRINCIPALS)?..])
 }
 
 /// Why a report may lack errors.

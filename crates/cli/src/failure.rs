@@ -5,7 +5,9 @@ use std::io::{self, ErrorKind};
 
 use ottla_admin::error::{PlanError, is_unreachable};
 use ottla_admin::schemas::RegistryError;
-use ottla_client_sdk::{ClientError, Error, ErrorCode};
+use ottla_client_sdk::{ClientError, Error, ErrorCode, Resource};
+use ottla_protocol::phrases::{LOGIN_REQUIRED, tls};
+use ottla_protocol::sasl::{GSSAPI, OAUTHBEARER};
 
 use crate::output::remark;
 
@@ -216,7 +218,7 @@ fn hint(error: &anyhow::Error) -> Option<&'static str> {
         Some(RegistryError::Refused { status: 409, .. }) => {
             Some("`ottla schema compatibility SUBJECT` shows and sets the level")
         }
-        Some(RegistryError::Unreachable(why)) if why.contains("certificate") => {
+        Some(RegistryError::Unreachable(why)) if why.contains(tls::CERTIFICATE) => {
             Some("--registry-ca FILE sets the trusted CA certificates")
         }
         _ => of_error(error.chain().find_map(of_client)?),
@@ -252,12 +254,14 @@ fn of_error(error: &Error) -> Option<&'static str> {
             let absent = "specify the cluster with --bootstrap HOST:PORT, or start a broker: `ottla-broker`";
             return wanted(last).or(Some(absent));
         }
-        Error::Login { user: None, reason, .. } if reason.ends_with("by OAUTHBEARER") => {
+        Error::Login { user: None, reason, .. }
+            if reason.strip_prefix(LOGIN_REQUIRED) == Some(OAUTHBEARER) =>
+        {
             return Some(
                 "use --oauth-endpoint URL and --oauth-client-id ID, or --command-config FILE with Kafka client properties",
             );
         }
-        Error::Login { user: None, reason, .. } if reason.ends_with("by GSSAPI") => {
+        Error::Login { user: None, reason, .. } if reason.strip_prefix(LOGIN_REQUIRED) == Some(GSSAPI) => {
             return Some("ottla does not support Kerberos: use a listener with PLAIN, SCRAM or OAUTHBEARER");
         }
         Error::Login { user: None, .. } => {
@@ -289,17 +293,24 @@ fn of_error(error: &Error) -> Option<&'static str> {
         ErrorCode::LeaderNotAvailable
         | ErrorCode::NotEnoughReplicas
         | ErrorCode::NotEnoughReplicasAfterAppend => Some("`ottla cluster health` shows what is offline"),
-        ErrorCode::InvalidConfig => Some(match error {
-            Error::Refused { what, .. } if what.contains("broker") => {
+        ErrorCode::InvalidConfig => Some(match refused_resource(error) {
+            Some(Resource::Broker(_) | Resource::Brokers) => {
                 "`ottla config describe broker ID --all` shows keys and values"
             }
-            Error::Refused { what, .. } if what.starts_with("group ") => {
-                "`ottla config describe group GROUP --all` shows keys and values"
-            }
+            Some(Resource::Group(_)) => "`ottla config describe group GROUP --all` shows keys and values",
             _ => "`ottla config describe topic TOPIC --all` shows keys and values",
         }),
         _ => None,
     }
+}
+
+/// The brokers or the group whose configuration was refused. The error has only the resource's display form.
+fn refused_resource(error: &Error) -> Option<Resource> {
+    let Error::Refused { what, .. } = error else { return None };
+    let (_kind, name) = what.split_once(' ')?;
+    let broker = name.parse().ok().map(Resource::Broker);
+    let mut candidates = broker.into_iter().chain([Resource::Brokers, Resource::Group(name.to_owned())]);
+    candidates.find(|resource| resource.to_string() == *what)
 }
 
 /// Whether the reader of the output has closed it (`ottla ... | head`).
@@ -372,7 +383,22 @@ mod tests {
             connection(ClientError::Connect { address: "x:1".to_owned(), source })
         };
         let silence = || connection(ClientError::Timeout(std::time::Duration::ZERO));
+        let invalid = |resource: Resource| Error::Refused {
+            what: resource.to_string(),
+            code: ErrorCode::InvalidConfig,
+            message: None,
+        };
+        let login = |mechanisms: &str| Error::Login {
+            broker: "x:1".into(),
+            user: None,
+            reason: format!("{LOGIN_REQUIRED}{mechanisms}"),
+        };
         let cases = [
+            (invalid(Resource::Brokers), "config describe broker"),
+            (invalid(Resource::Group("stock brokers".to_owned())), "config describe group"),
+            (login("OAUTHBEARER"), "--oauth-endpoint"),
+            (login("GSSAPI"), "does not support Kerberos"),
+            (login("PLAIN or GSSAPI"), "--user NAME"),
             (hung_up(), "--tls"),
             (bootstrap(hung_up()), "--tls"),
             (bootstrap(untrusted()), "--ca FILE"),
@@ -386,10 +412,7 @@ mod tests {
                 Error::NoSuchPartition { topic: "copy".to_owned(), partition: 1, count: 1 },
                 "alter TOPIC --partitions",
             ),
-            (
-                Error::Refused { what: "broker 1".to_owned(), code: ErrorCode::InvalidConfig, message: None },
-                "config describe broker ID --all",
-            ),
+            (invalid(Resource::Broker(1)), "config describe broker ID --all"),
             (topic(ErrorCode::InvalidConfig), "config describe topic TOPIC --all"),
         ];
         for (error, said) in cases {

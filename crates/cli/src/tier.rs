@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use futures_util::{StreamExt as _, stream};
 use ottla_admin::health;
 use ottla_client_sdk::{Admin, TierBucket, TierCheck, TierReport, TopicPartition};
+use ottla_protocol::field_values::broker_problem;
 use serde_json::json;
 
 use crate::failure::{Denied, NotFound, UNHEALTHY, shell_word};
@@ -102,7 +103,7 @@ async fn verify(bucket: &TierBucket, selection: &Selection, session: &mut Sessio
     let partitions = partitions(&session.admin(), bucket, &selection.topic).await?;
     let found = pass(&partitions, selection.check(), false, session).await?;
     let mut problems = health::storage_problems(&session.admin()).await;
-    problems.retain(|problem| problem.kind == "bucket");
+    problems.retain(|problem| problem.kind == broker_problem::BUCKET);
     health::problem_texts(&problems).iter().for_each(|text| remark(text));
     let is_sound = found.repairable.is_empty() && !found.has_lasting_flaw;
     let verdict = if is_sound { "nothing is missing or damaged" } else { "see the problems above" };

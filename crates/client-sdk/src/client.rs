@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
+use ottla_protocol::phrases::LOGIN_REQUIRED;
 use ottla_protocol::sasl::SaslLogin;
 use ottla_protocol::settings::typed;
 use ottla_protocol::wire::{Message, Str};
@@ -480,7 +481,7 @@ impl Client {
         if mechanisms.is_empty() {
             return Ok(());
         }
-        let reason = format!("the listener requires a login by {}", mechanisms.join(" or "));
+        let reason = format!("{LOGIN_REQUIRED}{}", mechanisms.join(" or "));
         Err(Error::Login { broker, user: None, reason })
     }
 

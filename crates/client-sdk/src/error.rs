@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ottla_protocol::CHANGED_NOTHING;
 use ottla_protocol::generated::{ApiKey, ErrorCode};
+use ottla_protocol::phrases::{FROM_INTERNAL_TOPIC, IS_NOT_A};
 use ottla_transport::client::{ClientError, TOKEN_USER};
 
 use crate::coordinator::Key;
@@ -510,12 +511,12 @@ fn why(code: ErrorCode, said: &Option<String>) -> String {
         (_, Some(said)) if code == ErrorCode::UnsupportedVersion && !said.is_empty() => said.clone(),
         // Also the code for an operation that internal topics do not allow, where the name is not at fault.
         (_, Some(said))
-            if code == ErrorCode::InvalidTopicException && said.ends_with("from an internal topic") =>
+            if code == ErrorCode::InvalidTopicException && said.ends_with(FROM_INTERNAL_TOPIC) =>
         {
             said.clone()
         }
         // Also the code for a group of another type, which Kafka tells only in words.
-        (_, Some(said)) if code == ErrorCode::GroupIdNotFound && said.contains(" is not a ") => {
+        (_, Some(said)) if code == ErrorCode::GroupIdNotFound && said.contains(IS_NOT_A) => {
             format!("the id belongs to a group of another type: choose another one ({said})")
         }
         (Some(advice), Some(said)) => format!("{advice} ({said})"),
@@ -667,6 +668,12 @@ mod tests {
                 ErrorCode::InvalidTopicException,
                 Some("not from an internal topic"),
                 "topic t: INVALID_TOPIC_EXCEPTION: not from an internal topic",
+            ),
+            (
+                ErrorCode::GroupIdNotFound,
+                Some("Group g is not a share group."),
+                "topic t: GROUP_ID_NOT_FOUND: the id belongs to a group of another type: choose another one \
+                 (Group g is not a share group.)",
             ),
             (ErrorCode::PolicyViolation, Some("too many"), "topic t: POLICY_VIOLATION: too many"),
             (

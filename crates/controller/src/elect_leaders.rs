@@ -1,6 +1,7 @@
 //! ElectLeaders: preferred leaders (KIP-183) or, on request, unclean ones (KIP-460).
 
 use ottla_cluster::image::{LOST_DIRECTORY, MetadataRecord};
+use ottla_protocol::field_values::election_type::{PREFERRED, UNCLEAN};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
@@ -10,10 +11,6 @@ use ottla_protocol::wire::Str;
 use super::partition_change::{Election, NO_LEADER};
 use super::{Controller, Outcome, Refusal};
 
-/// `ElectionType` of an election of preferred leaders.
-const PREFERRED: i8 = 0;
-/// `ElectionType` of an election in which records may be lost.
-const UNCLEAN: i8 = 1;
 /// Ottla's own `ElectionType`, which a broker sends for an event of ManageFaults. The next replica in sync leads; if there is none, the
 /// leader begins a new epoch. The message of each partition says which it was.
 pub const NEXT_IN_SYNC: i8 = i8::MAX;

@@ -8,6 +8,7 @@ use ottla_cluster::image::Resource;
 use ottla_cluster::topic_name::AUDIT_TOPIC;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::BrokerId;
+use ottla_protocol::phrases::CLEANUP_POLICY;
 
 use super::{Controller, Refusal};
 
@@ -77,11 +78,11 @@ impl Controller<'_> {
 fn check(topic: &str, old: &Layers<'_>, new: &Layers<'_>) -> Result<(), Refusal> {
     let (old, new) = (TopicConfig::resolve(old).cleanup_policy, TopicConfig::resolve(new).cleanup_policy);
     let what = if new.delete && !old.delete {
-        "cleanup.policy cannot gain delete"
+        "cannot gain delete"
     } else if old.compact && !new.compact {
-        "cleanup.policy cannot lose compact"
+        "cannot lose compact"
     } else {
         return Ok(());
     };
-    Err((ErrorCode::PolicyViolation, protection_text(topic, what)))
+    Err((ErrorCode::PolicyViolation, protection_text(topic, &format!("{CLEANUP_POLICY} {what}"))))
 }

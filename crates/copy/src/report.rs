@@ -14,6 +14,9 @@ pub struct Note {
     pub problem: String,
     /// What to do.
     pub advice: String,
+    /// The key of the topic setting that the target has rejected, if that is the problem.
+    #[serde(skip)]
+    pub rejected_setting: Option<String>,
 }
 
 impl Note {
@@ -26,7 +29,12 @@ impl Note {
         problem: impl Into<String>,
         advice: impl Into<String>,
     ) -> Self {
-        Self { subject: subject.into(), problem: problem.into(), advice: advice.into() }
+        Self {
+            subject: subject.into(),
+            problem: problem.into(),
+            advice: advice.into(),
+            rejected_setting: None,
+        }
     }
 }
 

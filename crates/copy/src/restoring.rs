@@ -56,11 +56,17 @@ pub(crate) fn new_names<'a>(
     Ok(names)
 }
 
+/// Where the records of a restore come from.
+#[derive(Clone, Copy)]
+pub(crate) enum SourceKind {
+    Backup,
+    Bucket,
+}
+
 /// What the batches tell. Topics have their stored names here.
 pub(crate) struct Survey<'a> {
     restore: &'a Restore,
-    /// `backup` or `bucket`.
-    kind: &'static str,
+    kind: SourceKind,
     cuts: ByPartition<Cut>,
     planner: Option<Planner>,
     salvages: ByPartition<Salvage>,
@@ -73,7 +79,7 @@ pub(crate) struct Survey<'a> {
 
 impl<'a> Survey<'a> {
     /// `cuts` are those of all that is stored.
-    pub(crate) fn new(cuts: ByPartition<Cut>, restore: &'a Restore, kind: &'static str) -> Self {
+    pub(crate) fn new(cuts: ByPartition<Cut>, restore: &'a Restore, kind: SourceKind) -> Self {
         let planner = restore.until_ms.map(|until_ms| Planner::until(&cuts, until_ms));
         let (oldest, firsts) = (BTreeMap::new(), BTreeMap::new());
         let fresh = |cuts: &[Cut]| cuts.iter().map(|_| Salvage::default()).collect();
@@ -224,7 +230,7 @@ fn emptied_note(
     topic: &Topic,
     firsts: &BTreeMap<i32, BatchHeader>,
     cuts: &[Cut],
-    kind: &str,
+    kind: SourceKind,
 ) -> Option<Note> {
     let emptied = || {
         firsts.iter().filter(|(index, first)| {
@@ -235,7 +241,10 @@ fn emptied_note(
     let earliest_ms = emptied().map(|(_, first)| first.max_timestamp).min()?;
     let count = emptied().count();
     let named: Vec<String> = emptied().take(NAMED_MAX).map(|(index, _)| index.to_string()).collect();
-    let otherwise = if kind == "backup" { ", or from an earlier --backup" } else { "" };
+    let (kind, otherwise) = match kind {
+        SourceKind::Backup => ("backup", ", or from an earlier --backup"),
+        SourceKind::Bucket => ("bucket", ""),
+    };
     let (named, more) = (named.join(", "), if count > NAMED_MAX { ", ..." } else { "" });
     Some(Note::new(
         format!("topic {}", topic.name),

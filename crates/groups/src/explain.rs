@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ottla_protocol::field_values::group_event;
 use ottla_protocol::ids::Uuid;
+use ottla_protocol::phrases::{MEMBER, REPLACED};
 use ottla_protocol::text::printable;
 use ottla_protocol::wire::Str;
 
@@ -144,35 +146,37 @@ pub(super) enum Cause {
 impl Cause {
     const fn kind(&self) -> &'static str {
         match self {
-            Self::Joined(_) => "joined",
-            Self::Left(_) => "left",
-            Self::TimedOut => "timed-out",
-            Self::DidNotRejoin | Self::DidNotSync | Self::TooMany | Self::TooSlow => "removed",
-            Self::Replaced(_) => "replaced",
-            Self::Changed => "changed",
-            Self::Asked(_) | Self::LoadedTooMany | Self::TopicsChanged | Self::Demanded => "rebalancing",
-            Self::Upgraded | Self::Downgraded => "converted",
-            Self::NotStored(_) => "not-stored",
+            Self::Joined(_) => group_event::JOINED,
+            Self::Left(_) => group_event::LEFT,
+            Self::TimedOut => group_event::TIMED_OUT,
+            Self::DidNotRejoin | Self::DidNotSync | Self::TooMany | Self::TooSlow => group_event::REMOVED,
+            Self::Replaced(_) => group_event::REPLACED,
+            Self::Changed => group_event::CHANGED,
+            Self::Asked(_) | Self::LoadedTooMany | Self::TopicsChanged | Self::Demanded => {
+                group_event::REBALANCING
+            }
+            Self::Upgraded | Self::Downgraded => group_event::CONVERTED,
+            Self::NotStored(_) => group_event::NOT_STORED,
         }
     }
 
     fn text(&self, member: &str) -> String {
         let member = shown(member);
         match self {
-            Self::Joined(None) => format!("member {member} joined"),
-            Self::Joined(Some(reason)) => format!("member {member} joined ({})", shortened(reason)),
-            Self::Left(None) => format!("member {member} left without a reason"),
-            Self::Left(Some(reason)) => format!("member {member} left ({})", shortened(reason)),
-            Self::TimedOut => format!("member {member} timed out"),
-            Self::DidNotRejoin => format!("member {member} did not rejoin in time"),
-            Self::DidNotSync => format!("member {member} did not ask for its assignment in time"),
-            Self::TooMany => format!("member {member} is one too many"),
-            Self::Replaced(old) => format!("member {member} replaced {}", shown(old)),
-            Self::Changed => format!("member {member} changed its subscription"),
-            Self::Asked(reason) => format!("member {member} asked to rebalance ({})", shortened(reason)),
+            Self::Joined(None) => format!("{MEMBER} {member} joined"),
+            Self::Joined(Some(reason)) => format!("{MEMBER} {member} joined ({})", shortened(reason)),
+            Self::Left(None) => format!("{MEMBER} {member} left without a reason"),
+            Self::Left(Some(reason)) => format!("{MEMBER} {member} left ({})", shortened(reason)),
+            Self::TimedOut => format!("{MEMBER} {member} timed out"),
+            Self::DidNotRejoin => format!("{MEMBER} {member} did not rejoin in time"),
+            Self::DidNotSync => format!("{MEMBER} {member} did not ask for its assignment in time"),
+            Self::TooMany => format!("{MEMBER} {member} is one too many"),
+            Self::Replaced(old) => format!("{MEMBER} {member} {REPLACED} {}", shown(old)),
+            Self::Changed => format!("{MEMBER} {member} changed its subscription"),
+            Self::Asked(reason) => format!("{MEMBER} {member} asked to rebalance ({})", shortened(reason)),
             Self::NotStored(error) => format!("the assignment was not stored ({error})"),
             Self::LoadedTooMany => "the group was loaded with more members than are allowed".to_owned(),
-            Self::TooSlow => format!("member {member} did not finish rebalancing in time"),
+            Self::TooSlow => format!("{MEMBER} {member} did not finish rebalancing in time"),
             Self::TopicsChanged => "the group's topics changed".to_owned(),
             Self::Demanded => "a rebalance was asked for as a fault".to_owned(),
             Self::Upgraded => "the group changed to the consumer protocol".to_owned(),
@@ -260,7 +264,7 @@ impl History {
         self.push(about_group(
             cx.now.wall_ms,
             generation,
-            "loaded",
+            group_event::LOADED,
             format!("loaded with {members} members"),
         ));
     }
@@ -302,7 +306,12 @@ impl History {
     /// The group has no members any more. Returns the reasons.
     pub fn emptied(&mut self, timestamp_ms: i64, generation: i32) -> String {
         let reasons = self.take_reasons();
-        self.push(about_group(timestamp_ms, generation, "empty", format!("no members, because {reasons}")));
+        self.push(about_group(
+            timestamp_ms,
+            generation,
+            group_event::EMPTY,
+            format!("no members, because {reasons}"),
+        ));
         let because = Str::from(&reasons);
         for ownership in self.ownerships.values_mut() {
             ownership.set_owner(None, generation, &because);
@@ -456,12 +465,12 @@ impl ClassicGroup {
             counted(members, "member"),
             counted(moved, "partition")
         );
-        history.push(about_group(wall_ms, generation, "stable", text));
+        history.push(about_group(wall_ms, generation, group_event::STABLE, text));
         if idle > 0 {
             let text = format!(
                 "{idle} of {members} members have no partition: {partitions} partitions for {members} members"
             );
-            history.push(about_group(wall_ms, generation, "idle", text));
+            history.push(about_group(wall_ms, generation, group_event::IDLE, text));
         }
         let group_id = self.id.clone();
         cx.log(Event::Rebalanced { group_id, generation, members, protocol, moved, idle, reasons });
@@ -541,10 +550,10 @@ impl<T: GroupType> ModernGroup<T> {
         let reasons = history.take_reasons();
         let moved = history.targeted(self.target_owners(cx.image), epoch, &Str::from(&reasons));
         let text = format!("{members} members, {moved} partitions move, because {reasons}");
-        history.push(about_group(cx.now.wall_ms, epoch, "assigned", text));
+        history.push(about_group(cx.now.wall_ms, epoch, group_event::ASSIGNED, text));
         if idle > 0 {
             let text = format!("{idle} of {members} members have nothing assigned");
-            history.push(about_group(cx.now.wall_ms, epoch, "idle", text));
+            history.push(about_group(cx.now.wall_ms, epoch, group_event::IDLE, text));
         }
         let (group_id, group_type) = (self.id.clone(), T::NAME);
         cx.log(Event::Assigned { group_id, group_type, epoch, members, moved, idle, reasons });

@@ -6,6 +6,7 @@ use ottla_protocol::generated::describe_groups::{DescribedGroup, DescribedGroupM
 use ottla_protocol::generated::list_groups::ListedGroup;
 use ottla_protocol::generated::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchResponseGroup};
 use ottla_protocol::ids::Uuid;
+use ottla_protocol::phrases::IS_NOT_A;
 use ottla_protocol::wire::Str;
 
 use super::classic::{ClassicGroup, State};
@@ -139,8 +140,9 @@ impl GroupShard {
         };
         if version >= DESCRIBE_NOT_FOUND_SINCE {
             out.error_code = ErrorCode::GroupIdNotFound.code();
-            let what = if group.is_some() { "is not a classic group" } else { "not found" };
-            out.error_message = Some(format!("Group {} {what}.", shown(group_id)).into());
+            let what =
+                if group.is_some() { format!("{IS_NOT_A}classic group") } else { " not found".to_owned() };
+            out.error_message = Some(format!("Group {}{what}.", shown(group_id)).into());
         }
         out
     }

@@ -81,9 +81,9 @@ impl Acceptor {
 
     fn decrypt_ticket(&self, request: &ApRequest<'_>) -> Result<Vec<u8>, Refusal> {
         let own = self.keytab.principal();
-        if let Some(part) = request.service.difference(own) {
+        if let Some(mismatch) = request.service.difference(own) {
             let (requested, own) = (request.service.to_string(), own.to_string());
-            return Err(Refusal::WrongService { part, requested, own });
+            return Err(Refusal::WrongService { mismatch, requested, own });
         }
         request.key_type.suite("ticket")?;
         // The version is only a hint: a keytab that was made from a password often has the right key under another number.

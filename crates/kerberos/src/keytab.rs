@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use crate::key::Key;
+use crate::principal::Mismatch;
 use crate::{EncryptionType, Principal};
 
 /// How many principals or encryption types an error lists.
@@ -35,7 +36,8 @@ impl Keytab {
         let mut entries = Cursor(records).entries().ok_or("it is truncated or damaged")?;
         let names = entries.iter().map(|entry| &entry.principal);
         let is_meant = |name: &&Principal| {
-            name.difference(principal).is_none_or(|part| part == "realm" && principal.realm.is_empty())
+            name.difference(principal)
+                .is_none_or(|part| part == Mismatch::Realm && principal.realm.is_empty())
         };
         let Some(principal) = names.clone().find(is_meant).cloned() else {
             return Err(format!("it has no key for {principal}; its principals are [{}]", listed(names)));

@@ -16,7 +16,7 @@ mod principal;
 mod refusal;
 mod replay;
 mod rules;
-#[doc(hidden)]
+#[cfg(feature = "testing")]
 pub mod testing;
 
 pub use acceptor::{Acceptor, Clock, Request};
@@ -24,7 +24,7 @@ pub use key::EncryptionType;
 pub use keytab::Keytab;
 pub use krb5_conf::{Include, Krb5Conf};
 pub use negotiation::Negotiation;
-pub use principal::Principal;
+pub use principal::{Mismatch, Principal};
 pub use refusal::Refusal;
 pub use replay::ReplayCache;
 pub use rules::Rules;

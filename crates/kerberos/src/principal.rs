@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use ottla_protocol::phrases::kerberos::{WRONG_HOST, WRONG_REALM, WRONG_SERVICE_NAME};
+
 /// A name such as `kafka/db1.example.com@EXAMPLE.COM`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Principal {
@@ -19,16 +21,27 @@ impl Principal {
     }
 
     /// The first part in which two service principals differ. Case is ignored, as in Active Directory: the key proves the identity.
-    pub(crate) fn difference(&self, other: &Self) -> Option<&'static str> {
+    pub(crate) fn difference(&self, other: &Self) -> Option<Mismatch> {
         let mut pairs = self.components.iter().zip(&other.components);
         match pairs.position(|(one, other)| !one.eq_ignore_ascii_case(other)) {
-            Some(0) => Some("service name"),
+            Some(0) => Some(Mismatch::ServiceName),
             None if self.components.len() == other.components.len() => {
-                (!self.realm.eq_ignore_ascii_case(&other.realm)).then_some("realm")
+                (!self.realm.eq_ignore_ascii_case(&other.realm)).then_some(Mismatch::Realm)
             }
-            _ => Some("host"),
+            _ => Some(Mismatch::Host),
         }
     }
+}
+
+/// The first part in which two service principals differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Mismatch {
+    #[error("{WRONG_SERVICE_NAME}")]
+    ServiceName,
+    #[error("{WRONG_HOST}")]
+    Host,
+    #[error("{WRONG_REALM}")]
+    Realm,
 }
 
 /// Escapes control characters, because unauthenticated clients choose some of these names.

@@ -1,8 +1,12 @@
 //! Why a client is not authenticated.
 
-use crate::{EncryptionType, Principal};
+use ottla_protocol::phrases::kerberos::{
+    CLOCK_SKEW, EXPIRED_TICKET, UNMAPPED_PRINCIPAL, UNSUPPORTED_ENCRYPTION, WRONG_KEY,
+};
 
-/// The texts contain no secrets, and are also sent to the client. `ottla doctor` recognizes a cause by the words before the colon.
+use crate::{EncryptionType, Mismatch, Principal};
+
+/// The texts contain no secrets, and are also sent to the client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error("malformed {0}")]
@@ -10,37 +14,37 @@ pub enum Refusal {
     #[error("{0} is not supported")]
     Unsupported(&'static str),
     #[error(
-        "unsupported encryption type: the {0} uses {1}, but only aes256-cts-hmac-sha1-96 and aes128-cts-hmac-sha1-96 are supported"
+        "{UNSUPPORTED_ENCRYPTION}: the {0} uses {1}, but only aes256-cts-hmac-sha1-96 and aes128-cts-hmac-sha1-96 are supported"
     )]
     EncryptionType(&'static str, EncryptionType),
     #[error(
-        "wrong {part} in the service principal: the ticket is for {requested:.150}, but this broker is {own}"
+        "{mismatch} in the service principal: the ticket is for {requested:.150}, but this broker is {own}"
     )]
-    WrongService { part: &'static str, requested: String, own: String },
-    #[error("wrong key version: the ticket was issued for version {ticket}, but the keytab has {keytab:?}")]
+    WrongService { mismatch: Mismatch, requested: String, own: String },
+    #[error("{WRONG_KEY} version: the ticket was issued for version {ticket}, but the keytab has {keytab:?}")]
     KeyVersion { ticket: u32, keytab: Vec<u32> },
-    #[error("wrong key: the keytab has no {0} key that decrypts the ticket")]
+    #[error("{WRONG_KEY}: the keytab has no {0} key that decrypts the ticket")]
     WrongKey(EncryptionType),
     #[error("the {0} failed its integrity check")]
     Integrity(&'static str),
     #[error("invalid ticket: {0}")]
     InvalidTicket(&'static str),
-    #[error("expired ticket: it expired {0} s ago")]
+    #[error("{EXPIRED_TICKET}: it expired {0} s ago")]
     Expired(u64),
-    #[error("clock skew: by the broker's clock, the ticket only becomes valid in {0} s")]
+    #[error("{CLOCK_SKEW}: by the broker's clock, the ticket only becomes valid in {0} s")]
     NotYetValid(u64),
     #[error(
-        "clock skew: the client's clock is {seconds} s {direction} the broker's, and the limit is {limit} s"
+        "{CLOCK_SKEW}: the client's clock is {seconds} s {direction} the broker's, and the limit is {limit} s"
     )]
     ClockSkew { seconds: u64, direction: &'static str, limit: u64 },
     #[error("replay: this authenticator has been used before")]
     Replay,
     /// The client may be honest, and should retry.
     #[error(
-        "clock skew: the authenticator is {0} s old, and the broker's replay cache does not go back that far"
+        "{CLOCK_SKEW}: the authenticator is {0} s old, and the broker's replay cache does not go back that far"
     )]
     PossibleReplay(u64),
-    #[error("unmapped principal: {0:.150} has no user name, because {1}")]
+    #[error("{UNMAPPED_PRINCIPAL}: {0:.150} has no user name, because {1}")]
     Unmapped(Principal, &'static str),
 }
 

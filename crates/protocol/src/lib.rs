@@ -5,10 +5,12 @@
 pub mod acl;
 pub mod copies;
 pub mod error_response;
+pub mod field_values;
 pub mod frame;
 pub mod generated;
 pub mod history;
 pub mod ids;
+pub mod phrases;
 pub mod records;
 pub mod sasl;
 pub mod schema;

@@ -147,6 +147,11 @@ impl Operation {
         }
     }
 
+    /// Whether it reads the mode of the registry or of a subject.
+    pub fn reads_mode(&self) -> bool {
+        matches!(self.route, Route::Mode(_))
+    }
+
     /// Whether a deletion cannot be undone.
     pub fn is_permanent(&self) -> bool {
         self.query.flag("permanent")

@@ -11,6 +11,43 @@
 //! There are at most two files: the current one, and one that is being retired or waits for its next use. No threads, no clock.
 //!
 //! Locks: `retiring`, `writer`, `live`, in this order. The others are leaves.
+//!
+//! # What goes through the journal
+//!
+//! Each byte in the journal is written twice, so the group commit (`ottla_partition::commit`) measures what a
+//! sync costs. Partitions that wait together share a sync if they have at most 64 KiB each on average, or up
+//! to 1 MiB on a disk whose syncs are slow. Otherwise each segment is synced by itself, and so is a batch
+//! above 256 KiB. Without room for the journal, each log is synced by itself.
+//!
+//! # Files
+//!
+//! The segments of a file are synced after a minute, or when the file is full: at 32 MiB for each 250
+//! partitions in it, up to 128 MiB. While both files are full, writes wait for up to four seconds. From
+//! feature level 10 on, the files are reused, and written with `O_DIRECT` where the file system allows it; a
+//! partition that waits alone then uses them too, for up to 8 KiB. They are removed after a minute or two
+//! without writes, and by a clean stop.
+//!
+//! # Write buffers
+//!
+//! From level 10 on, a batch of up to 64 KiB with `acks=all` is acknowledged when it is in the journal. It
+//! waits in memory, where followers and consumers read it, until its partition has gathered 256 KiB or has
+//! been idle for two to four seconds, or the journal's file is recycled. A new partition gets its directory
+//! at the same time. A batch that is acknowledged before a sync is written to its segment at once, so that it
+//! survives `kill -9`.
+//!
+//! Buffered batches count against the free space, and none are buffered on a disk that is nearly full. If
+//! another program fills the disk, the journal keeps them until there is room. To delete an active segment
+//! then, the broker first writes the buffered batches into its reserve, and frees the segment without waiting
+//! for `file.delete.delay.ms`.
+//!
+//! # After a crash
+//!
+//! A start verifies the journal and copies its batches to their segments, before any log is recovered. If a
+//! thousand or more partitions are new, their directories are created after the start.
+//!
+//! From level 11 on, `journal-in-use` records how far the journal was synced, and a journal that ends before
+//! that is refused. This record is not synced itself: it is exact after `kill -9`, but after a power failure
+//! it may not cover the last half minute.
 
 mod buffers;
 mod contents;
@@ -56,7 +93,7 @@ pub use format::JournalFormat;
 pub use limits::JournalLimits;
 pub use moved::MovedPartitions;
 pub(crate) use replay::replay_at_start;
-pub use replay::{exists, replay};
+pub use replay::{DROPPED_RECORDS_PHRASE, exists, replay};
 pub(crate) use resume::BufferedSegment;
 
 /// Making the journal's file costs about what it saves in so many syncs of lone logs.

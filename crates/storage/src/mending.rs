@@ -175,7 +175,7 @@ pub fn examine(files: &dyn Files, dir: &Path, recovery_point: Offset) -> Result<
         walk.found.holes.sort_by_key(|hole| hole.from);
         Ok(walk.found)
     };
-    examine().map_err(|error| LogError::io(format!("cannot read the log in {}", dir.display()), error))
+    examine().map_err(|error| LogError::read(format!("cannot read the log in {}", dir.display()), error))
 }
 
 fn missing_segment(dir: &Path, from: Offset, until: Offset) -> Hole {

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
 use ottla_protocol::generated::{ApiKey, ErrorCode};
+use ottla_protocol::phrases::kerberos::cause_and_details;
 use ottla_protocol::text::printable;
 use ottla_protocol::wire::Subject;
 use ottla_transport::server::LogGate;
@@ -216,7 +217,7 @@ impl Errors {
         };
         self.lose(self.recent.make_room(now_ms, Remembered::counts));
         // Many Kerberos refusals come before the user is known, so that one client's cause would replace another's.
-        let cause = occurrence.reason.strip_prefix("GSSAPI: ").and_then(|rest| rest.split(':').next());
+        let cause = cause_and_details(occurrence.reason).map(|(cause, details)| cause.unwrap_or(details));
         let about = (api, name, cause, topic, is_topic_looked_up, group_id, transactional_id);
         let add = |entry: &mut Entry<Remembered>| entry.value.add(&occurrence, entry.noted_ms, now_ms);
         match self.recent.note(sender, about, now_ms, new, add) {

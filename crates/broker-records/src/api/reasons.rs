@@ -13,6 +13,7 @@ use ottla_partition::PartitionError;
 use ottla_process::audit::ClientIdentity;
 use ottla_protocol::generated::create_topics::CreatableTopicResult;
 use ottla_protocol::generated::{ApiKey, ErrorCode};
+use ottla_protocol::phrases::{DENIED, FROM_INTERNAL_TOPIC};
 use ottla_protocol::wire::{ResponseError, Subject};
 use ottla_transport::server::ConnectionInfo;
 
@@ -120,7 +121,7 @@ pub(super) fn lack_of_room(call: &Call, code: ErrorCode, subject: &Subject<'_>) 
 }
 
 /// Kafka's message when CreateTopics is denied. Unlike the others, it does not name the type of the resource.
-pub const CREATION_DENIED: &str = "Authorization failed.";
+pub const CREATION_DENIED: &str = DENIED;
 
 /// The response's own text; where that says nothing or the API has none, what the broker knows of the code.
 pub fn reason<'a>(call: &Call, code: ErrorCode, error: &ResponseError<'a>) -> Cow<'a, str> {
@@ -200,7 +201,7 @@ fn explain(call: &Call, code: ErrorCode, subject: &Subject<'_>) -> Option<String
             }
         }
         ErrorCode::InvalidTopicException if call.key == ApiKey::DeleteRecords => {
-            "records cannot be deleted from an internal topic".into()
+            format!("records cannot be deleted {FROM_INTERNAL_TOPIC}")
         }
         ErrorCode::InvalidTopicException if call.key == ApiKey::Produce && is_internal(subject.topic) => {
             "only brokers write to an internal topic".into()

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ottla_broker_coordination::peers::Item;
 use ottla_cluster::image::MetadataImage;
+use ottla_protocol::field_values::fault_operation::{EVENT, STORE};
 use ottla_protocol::generated::manage_faults::{FaultState, ManageFaultsRequest, ManageFaultsResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::BrokerId;
@@ -11,7 +12,7 @@ use ottla_transport::client::Client;
 use tokio::time::timeout;
 
 use super::book::Book;
-use super::{EVENT, Faults, STORE, named, off, refusal};
+use super::{Faults, named, off, refusal};
 use crate::limits::FAULT_COPY_WAIT_MAX;
 
 pub(super) struct Question(ManageFaultsRequest);

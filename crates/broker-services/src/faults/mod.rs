@@ -18,6 +18,7 @@ use ottla_broker_clients::metrics::refusals::BudgetKind;
 use ottla_broker_coordination::peers::{Peers, Queues};
 use ottla_broker_replicas::partitions::Partitions;
 use ottla_process::random;
+use ottla_protocol::field_values::fault_operation::{ADD, CLEAR, COUNT, LIST, REMOVE, STORE};
 use ottla_protocol::generated::manage_faults::{FaultRule, ManageFaultsRequest, ManageFaultsResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::BrokerId;
@@ -27,15 +28,6 @@ use crate::limits::{FAULT_CONFLICTS_MAX, FAULT_RULES_MAX};
 use book::{Book, Change, Full, Version};
 use copies::Question;
 use rule::{InvalidRule, Rule};
-
-// The operations of ManageFaults.
-pub const LIST: i8 = 0;
-pub const ADD: i8 = 1;
-pub const REMOVE: i8 = 2;
-pub const CLEAR: i8 = 3;
-pub const EVENT: i8 = 4;
-const COUNT: i8 = 5;
-const STORE: i8 = 6;
 
 pub struct Faults {
     me: BrokerId,

@@ -183,7 +183,7 @@ impl SchemaRegistry {
             Freshness::Latest => {}
         }
         let followed = self.latest().await?;
-        let tells_mode = parsed.operation.name() == "get_mode";
+        let tells_mode = parsed.operation.reads_mode();
         let read_only = if tells_mode { self.read_only().await.unwrap_or_default() } else { None };
         let outcome = self.answer(parsed, followed.registry.clone(), read_only).await;
         if outcome.records.is_empty() {

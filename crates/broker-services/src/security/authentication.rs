@@ -27,6 +27,7 @@ use ottla_process::login_backoff::LoginBackoff;
 use ottla_process::random;
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::Uuid;
+use ottla_protocol::phrases::authentication_failure;
 use ottla_protocol::sasl::{
     BearerCredentials, INVALID_TOKEN_CHALLENGE, OAUTHBEARER, PlainCredentials, SaslError, SaslMechanism,
     ScramChallenge, ScramCredential, ScramFirst, ScramMechanism,
@@ -445,7 +446,7 @@ impl Authentication {
         why: &str,
     ) -> (ErrorCode, String) {
         self.audit.login_refused(connection, user, mechanism.name(), why);
-        (ErrorCode::ThrottlingQuotaExceeded, format!("{}: {why}", mechanism.name()))
+        (ErrorCode::ThrottlingQuotaExceeded, authentication_failure(mechanism.name(), &why))
     }
 
     /// Whether another broker logs in. It never has to wait: otherwise, failing logins from a broker's address could cut it off.
@@ -540,7 +541,7 @@ impl Authentication {
         self.sessions.end(connection.id(), now);
         self.audit.login_refused(connection, user, mechanism.name(), why);
         let (user, reason) =
-            (user.map(|user| format!("User:{}", cut(user))), format!("{}: {why}", mechanism.name()));
+            (user.map(|user| format!("User:{}", cut(user))), authentication_failure(mechanism.name(), &why));
         let sender = Sender { user: user.as_deref(), is_proven: false, ..Sender::of(connection) };
         let name = ErrorCode::SaslAuthenticationFailed.name();
         self.errors.note(sender, Occurrence::new(Some(ApiKey::SaslAuthenticate), name, &reason));

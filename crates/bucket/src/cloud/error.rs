@@ -9,7 +9,6 @@ use ottla_transport::tls::explain;
 
 use super::Service;
 
-const NO_CONNECTION: &str = "no connection to the server or its proxy";
 /// Parts of the codes with which S3, STS and their imitations ask for another try, whatever the status is. In lower case.
 const BUSY_CODES: [&str; 13] = [
     "throttl",
@@ -48,9 +47,15 @@ pub enum BucketError {
     /// The server does not accept the credentials or the request.
     #[error("{0}")]
     Refused(String),
+    /// The requested range begins after the end of the object.
+    #[error("{0}")]
+    InvalidRange(String),
     /// The server says that it cannot serve now.
     #[error("{0}")]
     Busy(String),
+    /// The server cannot have seen the request.
+    #[error("no connection to the server or its proxy: {0}")]
+    Unsent(String),
     /// No answer has come, or only a part of one, or that of a gateway.
     #[error("{0}")]
     Unanswered(String),
@@ -60,14 +65,14 @@ pub enum BucketError {
 }
 
 impl BucketError {
-    /// Whether the server cannot have seen the request.
-    pub(super) fn is_unsent(&self) -> bool {
-        matches!(self, Self::Unanswered(why) if why.starts_with(NO_CONNECTION))
-    }
-
     /// Says that the request was for credentials, and to whom.
     pub(super) fn of_issuer(mut self, host: &str) -> Self {
-        if let Self::Refused(why) | Self::Busy(why) | Self::Unanswered(why) | Self::Failed(why) = &mut self {
+        if let Self::Refused(why)
+        | Self::Busy(why)
+        | Self::Unsent(why)
+        | Self::Unanswered(why)
+        | Self::Failed(why) = &mut self
+        {
             *why = format!("{why} (when asking {host} for credentials)");
         }
         self
@@ -128,6 +133,7 @@ impl BucketError {
             )),
             _ if is_404 => Self::Unrouted,
             "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated" => Self::Archived,
+            "InvalidRange" => Self::InvalidRange(answer),
             _ if is_busy(code) => Self::Busy(answer),
             _ if service != Service::S3 => Self::Refused(answer),
             "NotImplemented" => Self::Refused(format!(
@@ -164,9 +170,7 @@ pub(super) fn of_http(service: Service, error: &HttpError) -> BucketError {
             service.variable("CA_BUNDLE")
         )),
         (Some(request), _) if request.is_builder() || request.is_redirect() => BucketError::Failed(root),
-        (Some(request), _) if request.is_connect() => {
-            BucketError::Unanswered(format!("{NO_CONNECTION}: {root}"))
-        }
+        (Some(request), _) if request.is_connect() => BucketError::Unsent(root),
         _ => BucketError::Unanswered(root),
     }
 }

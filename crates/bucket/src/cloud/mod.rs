@@ -2,6 +2,15 @@
 //!
 //! For each `service`, one of `amazon`, `google` and `azure` configures object_store from `variables`. That spells and signs the requests.
 //! `http` sends them, `retries` repeats them, and `pace` spaces the writes of one key. `credentials` outlast a failed refresh.
+//!
+//! * An object counts as missing only if the server answers `NoSuchKey` or `BlobNotFound`, or, except with
+//!   Azure, a listing lacks it. Any other 404, such as a proxy's, is an outage. Throttled requests are
+//!   retried, even if their status is 400.
+//! * Only uploads to S3 carry a checksum for the server. With every service, `--verify` and a restore check
+//!   the files' own checksums.
+//! * A process writes each key at most once a second, retries included, since some providers refuse more.
+//! * Temporary credentials are refreshed from four or five minutes before they expire. If that fails, Ottla
+//!   logs a warning and uses them until then.
 
 mod amazon;
 mod azure;
@@ -171,7 +180,7 @@ impl Bucket {
             let (path, options) = (&self.path(name), &GetOptions::new().with_range(Some(range)));
             let read = self.retries.run(|limit| async move {
                 match self.ask_for(path, limit, self.client.store.get_opts(path, options.clone())).await {
-                    Err(BucketError::Refused(why)) if why.starts_with("InvalidRange") => Ok(Bytes::new()),
+                    Err(BucketError::InvalidRange(_)) => Ok(Bytes::new()),
                     object => body(object?, limit).await,
                 }
             });

@@ -61,7 +61,7 @@ impl Pace {
         }
         let mut turn = Turn { free_from, gap: GAP };
         let outcome = write.await;
-        if outcome.as_ref().is_err_and(BucketError::is_unsent) {
+        if matches!(outcome, Err(BucketError::Unsent(_))) {
             turn.gap = Duration::ZERO;
         }
         drop(turn);
@@ -116,5 +116,16 @@ mod tests {
         sleep(GAP).await;
         assert_eq!(delay_ms(&pace, "b", 0).await, Some(0));
         assert_eq!(pace.0.lock().unwrap().slots.len(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unsent_write_delays_nothing() {
+        for (error, delay) in
+            [(BucketError::Unsent(String::new()), 0), (BucketError::Unanswered(String::new()), 1000)]
+        {
+            let pace = Pace::new();
+            pace.run("a".to_owned(), async { Err::<(), _>(error) }).await.unwrap_err();
+            assert_eq!(delay_ms(&pace, "a", 0).await, Some(delay));
+        }
     }
 }

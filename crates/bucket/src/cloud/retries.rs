@@ -100,7 +100,7 @@ impl Retries {
         if matches!(self.purpose, Purpose::Tiering) {
             let took = began.elapsed();
             match outcome {
-                Err(BucketError::Unanswered(_)) if took >= self.silence_max => {
+                Err(BucketError::Unsent(_) | BucketError::Unanswered(_)) if took >= self.silence_max => {
                     self.factor.fetch_max((factor * 2).min(FACTOR_MAX), Ordering::Relaxed);
                 }
                 Ok(_) if bytes as f64 > took.as_secs_f64() * BROKER_BYTES_PER_SECOND_MIN => {
@@ -122,9 +122,12 @@ impl Retries {
         loop {
             tries += 1;
             match request(limit).await {
-                Err(BucketError::Unanswered(_) | BucketError::Unrouted | BucketError::Busy(_))
-                    if tries < self.tries_max.min(BROKER_TRIES_MAX)
-                        && began.elapsed() < BROKER_TRYING_MAX => {}
+                Err(
+                    BucketError::Unsent(_)
+                    | BucketError::Unanswered(_)
+                    | BucketError::Unrouted
+                    | BucketError::Busy(_),
+                ) if tries < self.tries_max.min(BROKER_TRIES_MAX) && began.elapsed() < BROKER_TRYING_MAX => {}
                 outcome => return outcome,
             }
             sleep(PAUSE_MIN * (1 << (tries - 1))).await;
@@ -147,7 +150,9 @@ impl Retries {
             let began = Instant::now();
             tries += 1;
             let error = match request(limit).await {
-                Err(error @ (BucketError::Unanswered(_) | BucketError::Unrouted)) => error,
+                Err(
+                    error @ (BucketError::Unsent(_) | BucketError::Unanswered(_) | BucketError::Unrouted),
+                ) => error,
                 Err(error @ BucketError::Busy(_)) => {
                     self.has_answered.store(true, Ordering::Relaxed);
                     error
@@ -209,7 +214,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_outage_of_minutes_is_ridden_out_and_a_longer_one_is_an_error() {
         let retries = Retries::new(Service::S3, u32::MAX);
-        for fault in [Some(BucketError::Busy as fn(_) -> _), Some(BucketError::Unanswered), None] {
+        for fault in [
+            Some(BucketError::Busy as fn(_) -> _),
+            Some(BucketError::Unsent),
+            Some(BucketError::Unanswered),
+            None,
+        ] {
             assert!(outcome(&retries, fault, 9 * MINUTE).await.0);
             assert!(matches!(outcome(&retries, fault, 60 * MINUTE).await, (false, 600..1000)));
         }

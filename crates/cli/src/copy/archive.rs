@@ -110,6 +110,7 @@ pub fn note_of_earlier_runs(directory: &Path) -> Option<Note> {
         subject: "saved records".to_owned(),
         problem: format!("earlier runs have saved records in {}", names.join(", ")),
         advice: "check whether they have to be written back with `ottla produce --json`".to_owned(),
+        rejected_setting: None,
     })
 }
 

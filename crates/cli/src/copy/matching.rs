@@ -70,8 +70,11 @@ pub fn check(args: &CopyArgs, names: &Names, ending: Ending) -> Result<Vec<Note>
                 _ if !all.iter().any(|name| pattern.matches(name)) => {
                     let problem = format!("no {kind} {} matches {text}", names.owner);
                     if stops {
-                        let without =
-                            if kind == "group" { " (--no-groups copies no committed offsets)" } else { "" };
+                        let without = if option == "--group" {
+                            " (--no-groups copies no committed offsets)"
+                        } else {
+                            ""
+                        };
                         bail!(NotFound(format!("{problem}{without}: {advice}")));
                     }
                     problem
@@ -79,7 +82,7 @@ pub fn check(args: &CopyArgs, names: &Names, ending: Ending) -> Result<Vec<Note>
                 Some(name) => format!("it does not match {kind} {name}"),
                 None => continue,
             };
-            notes.push(Note { subject: format!("{option} {text}"), problem, advice });
+            notes.push(Note { subject: format!("{option} {text}"), problem, advice, rejected_setting: None });
         }
     }
     let selection = args.options(None, false)?.selection.topics;
@@ -91,6 +94,7 @@ pub fn check(args: &CopyArgs, names: &Names, ending: Ending) -> Result<Vec<Note>
             subject: "--exclude-topic".to_owned(),
             problem: problem.to_owned(),
             advice: advice.to_owned(),
+            rejected_setting: None,
         });
     }
     Ok(notes)

@@ -160,7 +160,7 @@ impl Observer for Reporter<'_> {
         if !self.told.borrow_mut().insert(note.clone()) {
             return;
         }
-        let Note { subject, problem, advice } = note;
+        let Note { subject, problem, advice, .. } = note;
         if self.out.borrow().is_json() {
             return self
                 .json(&json!({"kind": "note", "subject": subject, "problem": problem, "advice": advice}));

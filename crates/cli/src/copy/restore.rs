@@ -126,7 +126,12 @@ fn note_unaltered(summary: &mut Summary) {
     let advice = "use `ottla topic alter`; if records are gone already, delete the topic and restore again";
     for topic in summary.topics.iter().filter(|topic| topic.was_finished) {
         let subject = format!("topic {}", topic.name);
-        summary.notes.push(Note { subject, problem: problem.to_owned(), advice: advice.to_owned() });
+        summary.notes.push(Note {
+            subject,
+            problem: problem.to_owned(),
+            advice: advice.to_owned(),
+            rejected_setting: None,
+        });
     }
 }
 

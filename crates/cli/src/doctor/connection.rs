@@ -7,6 +7,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use ottla_admin::error::without_advice;
 use ottla_client_sdk::{Client, ClientError, ClientOptions, ClusterInfo, Error, Probe, Tls};
+use ottla_protocol::phrases::tls::{
+    CERTIFICATE, CERTIFICATE_REQUIRED, EXPIRED, NOT_VALID_YET, OTHER_HOST, OWN_REJECTED, UNTRUSTED,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
@@ -154,7 +157,7 @@ impl Attempt<'_> {
         let (other, greeting) = tokio::join!(other.probe(self.address), within(self.limit, greeting(peer)));
         let greeting = greeting.unwrap_or_default();
         let shows_certificate =
-            other.as_ref().err().and_then(tls_reason).is_some_and(|reason| reason.contains("certificate"));
+            other.as_ref().err().and_then(tls_reason).is_some_and(|reason| reason.contains(CERTIFICATE));
         let speaks_tls = greeting.starts_with(&TLS_ALERT) || shows_certificate;
         let greeting = String::from_utf8_lossy(&greeting);
         let first_line = greeting.lines().next().unwrap_or_default();
@@ -293,19 +296,16 @@ fn tls_reason(error: &Error) -> Option<&str> {
 /// What mends the certificate that the client's reason speaks of; `None` if it speaks of none.
 fn certificate_remedy(reason: &str) -> Option<&'static str> {
     let remedies = [
-        ("requires a certificate", "use --certificate FILE, and --key-file FILE if the key is not in it"),
+        (CERTIFICATE_REQUIRED, "use --certificate FILE, and --key-file FILE if the key is not in it"),
         (
-            "this side's",
+            OWN_REJECTED,
             "use --certificate FILE with a valid certificate from a CA in the broker's trust store",
         ),
-        ("trusted authority", "use --ca FILE with the CA that signed the broker's certificate"),
-        (
-            "certificate is for",
-            "connect by a name that is in the certificate, or add this one to its subjectAltName",
-        ),
-        ("has expired", "renew the broker's certificate, or set this machine's clock"),
-        ("not valid yet", "set the clock of this machine, or of the one that has issued the certificate"),
-        ("certificate", "give the broker another certificate"),
+        (UNTRUSTED, "use --ca FILE with the CA that signed the broker's certificate"),
+        (OTHER_HOST, "connect by a name that is in the certificate, or add this one to its subjectAltName"),
+        (EXPIRED, "renew the broker's certificate, or set this machine's clock"),
+        (NOT_VALID_YET, "set the clock of this machine, or of the one that has issued the certificate"),
+        (CERTIFICATE, "give the broker another certificate"),
     ];
     remedies.into_iter().find(|(words, _)| reason.contains(words)).map(|(_, remedy)| remedy)
 }
@@ -322,4 +322,25 @@ async fn greeting(peer: SocketAddr) -> io::Result<Vec<u8>> {
 async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let late = |_elapsed| Err(io::Error::new(ErrorKind::TimedOut, format!("no answer within {limit:?}")));
     timeout(limit, work).await.unwrap_or_else(late)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn certificate_errors_have_specific_remedies() {
+        for (reason, remedy) in [
+            ("it requires a certificate, but this side has none", "--key-file"),
+            ("it rejected this side's certificate as expired", "a valid certificate"),
+            ("its certificate is not signed by a trusted authority", "--ca FILE"),
+            ("its certificate is for db1, not for db2", "subjectAltName"),
+            ("its certificate has expired", "renew"),
+            ("its certificate is not valid yet", "set the clock"),
+            ("its certificate is invalid: BadEncoding", "another certificate"),
+        ] {
+            assert!(certificate_remedy(reason).is_some_and(|found| found.contains(remedy)), "{reason}");
+        }
+        assert_eq!(certificate_remedy("it does not respond with TLS"), None);
+    }
 }

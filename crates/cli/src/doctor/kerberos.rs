@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ottla_admin::refusals::{gaps, is_recent, origin};
 use ottla_client_sdk::{ClientOptions, ErrorFilter, RememberedError};
+use ottla_protocol::phrases::kerberos;
 
 use super::check::{Check, Step};
 
@@ -12,26 +13,32 @@ const EXAMPLES_MAX: usize = 3;
 
 /// How a broker's reason begins, and the remedy.
 const REMEDIES: [(&str, &str); 8] = [
-    ("clock skew", "synchronize the clocks of the client, the broker and the KDC, for example with NTP"),
     (
-        "wrong key",
+        kerberos::CLOCK_SKEW,
+        "synchronize the clocks of the client, the broker and the KDC, for example with NTP",
+    ),
+    (
+        kerberos::WRONG_KEY,
         "compare `kvno PRINCIPAL` with `klist -ke KEYTAB`; give the broker a current keytab, or the client a new ticket",
     ),
     (
-        "wrong host",
+        kerberos::WRONG_HOST,
         "use the host of the broker's principal in bootstrap.servers and advertised.listeners, and check the client's reverse DNS",
     ),
     (
-        "wrong service name",
+        kerberos::WRONG_SERVICE_NAME,
         "set the client's sasl.kerberos.service.name to the first part of the broker's principal",
     ),
-    ("wrong realm", "map the broker's host to its realm in [domain_realm] of the client's krb5.conf"),
+    (kerberos::WRONG_REALM, "map the broker's host to its realm in [domain_realm] of the client's krb5.conf"),
     (
-        "unsupported encryption type",
+        kerberos::UNSUPPORTED_ENCRYPTION,
         "give the broker's principal only keys of the supported types, and export a new keytab",
     ),
-    ("expired ticket", "renew the client's ticket with `kinit`, or give the client a keytab"),
-    ("unmapped principal", "add a rule for it to the brokers' sasl.kerberos.principal.to.local.rules"),
+    (kerberos::EXPIRED_TICKET, "renew the client's ticket with `kinit`, or give the client a keytab"),
+    (
+        kerberos::UNMAPPED_PRINCIPAL,
+        "add a rule for it to the brokers' sasl.kerberos.principal.to.local.rules",
+    ),
 ];
 
 /// A warning for each cause, if the user may describe the cluster.
@@ -50,8 +57,8 @@ pub async fn check(options: &ClientOptions, address: &str, limit: Duration) -> V
 fn warnings(address: &str, errors: &[RememberedError]) -> Vec<Check> {
     let mut by_cause = BTreeMap::new();
     for error in errors.iter().filter(|error| is_recent(error)) {
-        let Some(reason) = error.reason.strip_prefix("GSSAPI: ") else { continue };
-        let (cause, details) = reason.split_once(": ").unwrap_or(("other causes", reason));
+        let Some((cause, details)) = kerberos::cause_and_details(&error.reason) else { continue };
+        let cause = cause.unwrap_or("other causes");
         let check = by_cause.entry(cause).or_insert_with(|| {
             let known = REMEDIES.iter().find(|(start, _)| cause.starts_with(start));
             let remedy = known.map_or("see `ottla errors` and the broker's log", |(_, remedy)| remedy);

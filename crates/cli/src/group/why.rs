@@ -8,6 +8,7 @@ use ottla_admin::why::group::{self, Surroundings};
 use ottla_admin::why::progress::{COMMITS_APART_MAX, Outlook, Progress, Why, state_meaning};
 use ottla_admin::why::stuck::{Status, StatusFields};
 use ottla_client_sdk::{Admin, DescribedGroup, GroupEvent, GroupExplanation, GroupType};
+use ottla_protocol::phrases::{MEMBER, REPLACED};
 use serde::Serialize;
 
 use crate::output::{Column, Highlight, remark};
@@ -135,7 +136,7 @@ fn folded(events: &[GroupEvent]) -> Vec<(&GroupEvent, (usize, i64))> {
     let key = |event: &GroupEvent| {
         let mut words: Vec<&str> = event.text.split(' ').collect();
         for index in 1..words.len() {
-            if matches!(words[index - 1], "member" | "replaced") {
+            if matches!(words[index - 1], MEMBER | REPLACED) {
                 words[index] = "";
             }
         }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use ottla_protocol::field_values::fault_event;
+use ottla_protocol::field_values::fault_operation::{ADD, CLEAR, EVENT, LIST, REMOVE};
 use ottla_protocol::generated::manage_faults::{self as wire, ManageFaultsRequest, ManageFaultsResponse};
 use ottla_protocol::wire::Str;
 
@@ -12,12 +14,6 @@ use crate::error::{Error, check};
 use crate::heartbeats::random_uuid;
 
 const MANAGE_FAULTS_VERSIONS: (i16, i16) = (0, 0);
-
-const LIST: i8 = 0;
-const ADD: i8 = 1;
-const REMOVE: i8 = 2;
-const CLEAR: i8 = 3;
-const EVENT: i8 = 4;
 
 /// What happens to a request that a [`Fault`] hits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -314,10 +310,14 @@ impl TryFrom<&wire::FaultRule> for FaultRule {
 impl From<&FaultEvent> for wire::FaultEvent {
     fn from(event: &FaultEvent) -> Self {
         let (kind, target, member, partition) = match event {
-            FaultEvent::Rebalance { group } => ("rebalance", group, None, None),
-            FaultEvent::ExpireMember { group, member } => ("expire-member", group, member.as_deref(), None),
-            FaultEvent::Fence { transactional_id } => ("fence", transactional_id, None, None),
-            FaultEvent::MoveLeader { topic, partition } => ("move-leader", topic, None, *partition),
+            FaultEvent::Rebalance { group } => (fault_event::REBALANCE, group, None, None),
+            FaultEvent::ExpireMember { group, member } => {
+                (fault_event::EXPIRE_MEMBER, group, member.as_deref(), None)
+            }
+            FaultEvent::Fence { transactional_id } => (fault_event::FENCE, transactional_id, None, None),
+            FaultEvent::MoveLeader { topic, partition } => {
+                (fault_event::MOVE_LEADER, topic, None, *partition)
+            }
         };
         Self {
             kind: Str::from_static(kind),

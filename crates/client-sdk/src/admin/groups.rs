@@ -11,6 +11,7 @@ use ottla_protocol::generated::list_groups::{ListGroupsRequest, ListGroupsRespon
 use ottla_protocol::generated::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic, OffsetDeleteResponse,
 };
+use ottla_protocol::phrases::REMOVED_BY_ADMIN;
 use ottla_protocol::wire::Str;
 
 use super::Admin;
@@ -249,7 +250,7 @@ impl Admin {
             }
             None => MemberIdentity { member_id: member.id.as_str().into(), ..Default::default() },
         };
-        let reason = Some(Str::from_static("an administrator removes it"));
+        let reason = Some(Str::from_static(REMOVED_BY_ADMIN));
         let members = vec![MemberIdentity { reason, ..identity }];
         let request = LeaveGroupRequest { group_id: Str::from(group), members, ..Default::default() };
         let judge = |response: &LeaveGroupResponse| {

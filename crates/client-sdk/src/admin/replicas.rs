@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_protocol::field_values::election_type;
 use ottla_protocol::generated::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartition,
     ReassignableTopic,
@@ -83,8 +84,8 @@ impl Admin {
         });
         let request = ElectLeadersRequest {
             election_type: match election {
-                Election::Preferred => 0,
-                Election::Unclean => 1,
+                Election::Preferred => election_type::PREFERRED,
+                Election::Unclean => election_type::UNCLEAN,
             },
             topic_partitions,
             timeout_ms: self.timeout_ms(),

@@ -1,5 +1,6 @@
 //! Checks, repairs and claims the bucket of tiered storage, using Ottla's own API ManageTiers (key 1020). Kafka's brokers do not have it.
 
+use ottla_protocol::field_values::tier_operation::{CHECK, CLAIM, DESCRIBE, REPAIR};
 use ottla_protocol::generated::manage_tiers::{ManageTiersRequest, ManageTiersResponse};
 use ottla_protocol::wire::Str;
 
@@ -9,10 +10,6 @@ use crate::error::{Error, check};
 use crate::{ErrorCode, TopicPartition};
 
 const MANAGE_TIERS_VERSIONS: (i16, i16) = (0, 0);
-const DESCRIBE: i8 = 0;
-const CLAIM: i8 = 1;
-const CHECK: i8 = 2;
-const REPAIR: i8 = 3;
 
 /// The bucket of tiered storage, as one broker sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -8,6 +8,7 @@ use ottla_cluster::image::Resource;
 use ottla_cluster::topic_name::AUDIT_TOPIC;
 use ottla_process::audit::{Changes, ClientIdentity, Denied, PendingChange};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
+use ottla_protocol::phrases::{CLUSTER_DENIED, GROUP_DENIED, TOPIC_DENIED};
 use ottla_transport::server::ConnectionInfo;
 
 use super::ServerState;
@@ -52,7 +53,7 @@ impl Rights {
 
     /// Demands an operation on the cluster. A denial is logged.
     pub(super) fn on_cluster(&self, operation: Operation) -> Result<(), Refusal> {
-        let refusal = (ErrorCode::ClusterAuthorizationFailed, "Cluster authorization failed.");
+        let refusal = (ErrorCode::ClusterAuthorizationFailed, CLUSTER_DENIED);
         self.demand(operation, ResourceType::Cluster, CLUSTER_NAME, refusal)
     }
 
@@ -65,14 +66,14 @@ impl Rights {
     ) -> Result<(), Refusal> {
         match Resource::from_wire(resource_type, name) {
             Some(Resource::Topic(_)) => {
-                let refusal = (ErrorCode::TopicAuthorizationFailed, "Topic authorization failed.");
+                let refusal = (ErrorCode::TopicAuthorizationFailed, TOPIC_DENIED);
                 if name == AUDIT_TOPIC && operation == Operation::AlterConfigs {
                     return self.on_cluster(operation);
                 }
                 self.demand(operation, ResourceType::Topic, name, refusal)
             }
             Some(Resource::Group(_)) => {
-                let refusal = (ErrorCode::GroupAuthorizationFailed, "Group authorization failed.");
+                let refusal = (ErrorCode::GroupAuthorizationFailed, GROUP_DENIED);
                 self.demand(operation, ResourceType::Group, name, refusal)
             }
             Some(Resource::Broker(_) | Resource::Brokers) | None => self.on_cluster(operation),

@@ -21,7 +21,7 @@ use crate::error::Error;
 use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Topic, by_partition};
 use crate::options::{Mode, Restore, Selection};
 use crate::report::{Note, Observer};
-use crate::restoring::{Survey, new_names};
+use crate::restoring::{SourceKind, Survey, new_names};
 use crate::salvage::Salvage;
 use crate::{SCHEMAS_TOPIC, transactions};
 
@@ -78,7 +78,7 @@ impl BackupSource {
         let cuts_of = |stored: &StoredTopic| stored.logs.iter().map(|log| log.cut.clone()).collect();
         let cuts =
             manifest.topics.iter().map(|stored| (stored.topic.name.clone(), cuts_of(stored))).collect_map();
-        let mut survey = Survey::new(cuts, restore, "backup");
+        let mut survey = Survey::new(cuts, restore, SourceKind::Backup);
         read_all(place, &manifest.topics, observer, selection.skips_damage, |partition, chunk, loaded| {
             match loaded {
                 Ok(batches) => survey.feed(partition, batches, None),

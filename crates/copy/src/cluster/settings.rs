@@ -12,6 +12,7 @@ use ottla_protocol::generated::alter_copies::{WantedCopy, WantedSetting};
 use ottla_protocol::generated::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse, DescribeConfigsResult,
 };
+use ottla_protocol::phrases::CLEANUP_POLICY;
 
 use super::catalog::REQUESTS_MAX;
 use super::copies::{self, Action};
@@ -448,7 +449,7 @@ impl<'a> Plan<'a> {
             }
             // The target's topic is compacted and protected, as its registry makes `_schemas`.
             Err(sdk::Error::Topic { code: ErrorCode::PolicyViolation, message: Some(why), .. })
-                if why.contains("cleanup.policy") =>
+                if why.contains(CLEANUP_POLICY) =>
             {
                 Ok(Some(why))
             }
@@ -479,11 +480,12 @@ impl<'a> Plan<'a> {
                     ));
                     break;
                 }
-                notes.push(Note::new(
+                let note = Note::new(
                     format!("topic {}", self.topic.name),
                     format!("{key}={value} is not copied: {why}"),
                     "check that nothing relies on it; `ottla config describe topic TOPIC --all` shows what is in effect",
-                ));
+                );
+                notes.push(Note { rejected_setting: Some(key), ..note });
             }
         }
         Ok((accepted, notes))
@@ -644,6 +646,7 @@ mod tests {
         let (accepted, notes) = refusing(ErrorCode::InvalidConfig).await.unwrap();
         assert_eq!(accepted, plan.pairs(|key, _| key != "b"));
         assert!(matches!(&notes[..], [note] if note.problem == "b=2 is not copied: no"), "{notes:?}");
+        assert_eq!(notes[0].rejected_setting.as_deref(), Some("b"));
         assert!(refusing(ErrorCode::TopicAuthorizationFailed).await.is_err());
     }
 }

@@ -1,6 +1,7 @@
 //! Tells before a restore if the target will not upload the restored topics.
 
 use ottla_client_sdk::Client;
+use ottla_protocol::field_values::broker_problem;
 
 use crate::model::Topic;
 use crate::report::Note;
@@ -11,7 +12,7 @@ pub(crate) async fn note_on_uploads(target: &Client, topics: &[Topic]) -> Option
         return None;
     }
     let problems = target.admin().list_storage_problems().await.ok()?.entries;
-    let problem = problems.into_iter().find(|problem| problem.kind == "bucket")?;
+    let problem = problems.into_iter().find(|problem| problem.kind == broker_problem::BUCKET)?;
     Some(Note::new(
         "the target's tiered storage",
         problem.text,

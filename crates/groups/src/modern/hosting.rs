@@ -2,6 +2,7 @@
 
 use ottla_cluster::invariants::ARE_CHECKED;
 use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::phrases::IS_NOT_A;
 use ottla_protocol::wire::Str;
 
 use super::{Change, GroupType, Key, ModernGroup, Refusal};
@@ -199,5 +200,5 @@ fn not_found(group_id: &str) -> Refusal {
 }
 
 fn other_type<T: GroupType>(group_id: &str) -> Refusal {
-    Refusal::new(ErrorCode::GroupIdNotFound, format!("Group {} is not a {} group.", shown(group_id), T::NAME))
+    Refusal::new(ErrorCode::GroupIdNotFound, format!("Group {}{IS_NOT_A}{} group.", shown(group_id), T::NAME))
 }

@@ -38,7 +38,7 @@ impl TieredReplica<'_> {
             };
             let mut bytes = vec![0; slice.len_bytes()];
             fill(&slice, &mut bytes, 0)
-                .map_err(|error| failed(LogError::io("cannot read a segment", error)))?;
+                .map_err(|error| failed(LogError::read("cannot read a segment", error)))?;
             let (mut size_bytes, mut end, mut has_jump) = (0, from, false);
             for batch in Batches::new(&bytes).map_while(Result::ok) {
                 has_jump |= batch.header().base_offset != end;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ottla_cluster::acl::{Principal, Requester};
 use ottla_cluster::limits::TOPIC_NAME_BYTES_MAX;
+use ottla_protocol::phrases::TRIED_PRINCIPALS;
 use ottla_transport::server::{ClientKey, ConnectionInfo};
 
 /// Maximum length of the list of principals in an error message.
@@ -52,7 +53,7 @@ impl ClientIdentity {
             return reason;
         }
         let groups = self.first_groups(PRINCIPALS_BYTES_MAX).join(", ");
-        format!("{reason}; tried the principals {}, {groups}", self.principal)
+        format!("{reason}; {TRIED_PRINCIPALS}{}, {groups}", self.principal)
     }
 
     /// As many groups as fit into a list of `bytes_max`, followed by the number of the others.

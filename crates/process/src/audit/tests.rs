@@ -9,6 +9,8 @@ use ottla_protocol::generated::delete_topics::{
 use ottla_protocol::generated::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
+use ottla_protocol::generated::manage_faults::{FaultEvent, FaultRule, ManageFaultsRequest};
+use ottla_protocol::generated::manage_tiers::ManageTiersRequest;
 use serde_json::{Value, json};
 
 use super::event::AUDIT_TEXT_BYTES_MAX;
@@ -332,4 +334,24 @@ fn quotas_are_described_unless_they_are_only_validated() {
         [r#"user "a\u{1b}" client-id default: producer_byte_rate=5, no request_percentage"#]
     );
     assert!(texts(&AlterClientQuotasRequest { validate_only: true, ..request }).is_empty());
+}
+
+/// The numbers are those that released clients send.
+#[test]
+fn only_changing_operations_are_audited() {
+    let check = |texts: Vec<String>, action: &str| {
+        assert!(
+            texts.is_empty() == action.is_empty() && texts.concat().contains(action),
+            "{action}: {texts:?}"
+        );
+    };
+    for (operation, action) in (0..).zip(["", "claim the bucket", "", "repair partition"]) {
+        check(texts(&ManageTiersRequest { operation, ..Default::default() }), action);
+    }
+    for (operation, action) in
+        (0..).zip(["", "add the", "remove the", "remove all", "start the", "", "replace all"])
+    {
+        let (rule, event) = (Some(FaultRule::default()), Some(FaultEvent::default()));
+        check(texts(&ManageFaultsRequest { operation, rule, event, ..Default::default() }), action);
+    }
 }

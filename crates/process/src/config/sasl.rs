@@ -40,7 +40,7 @@ impl Mechanism {
         match self {
             Self::Password(mechanism) => mechanism.name(),
             Self::OAuthBearer => OAUTHBEARER,
-            Self::Gssapi => "GSSAPI",
+            Self::Gssapi => ottla_protocol::sasl::GSSAPI,
         }
     }
 

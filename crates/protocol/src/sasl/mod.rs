@@ -4,8 +4,6 @@
 mod oauthbearer;
 mod plain;
 mod scram;
-#[cfg(test)]
-mod tests;
 
 pub use oauthbearer::{
     BearerCredentials, CHALLENGE_ACKNOWLEDGEMENT, INVALID_TOKEN_CHALLENGE, OAUTHBEARER, TOKEN_BYTES_MAX,
@@ -18,6 +16,9 @@ pub use scram::{
 };
 
 use std::fmt;
+
+/// The name of the Kerberos mechanism.
+pub const GSSAPI: &str = "GSSAPI";
 
 /// A mechanism for logins with a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -47,6 +47,7 @@ use ottla_storage::checkpoint::RECOVERY_POINT_FILE;
 use ottla_storage::compaction::KeyHash;
 use ottla_storage::directory::{CLEAN_SHUTDOWN_FILE, DirectoryError, Identity, LogDirectory};
 use ottla_storage::files::faulty::Survival;
+use ottla_storage::journal::DROPPED_RECORDS_PHRASE;
 
 use crate::disk::Disk;
 use crate::env::Env;
@@ -276,7 +277,7 @@ impl Broker {
                 Identity { cluster_id: CLUSTER.to_owned(), node_id: self.id, new_directory_id: Uuid(id) };
             let opened = LogDirectory::open(self.disk.files.shared(), PathBuf::from(path), &identity);
             let (directory, found) = opened?;
-            let dropped = found.warnings.iter().find(|warning| warning.contains("in the journal"));
+            let dropped = found.warnings.iter().find(|warning| warning.contains(DROPPED_RECORDS_PHRASE));
             assert_eq!(dropped, None, "every entry has its place, unless somebody changes the files");
             Ok(directory)
         };

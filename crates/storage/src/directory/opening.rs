@@ -160,7 +160,7 @@ impl LogDirectory {
     fn topic_of(&self, partition: &TopicPartition, topic_id: Uuid) -> Result<DirectoryTopic, LogError> {
         let dir = self.partition_dir(partition);
         let judged = PartitionMetadata { topic_id }.judge(&*self.files, &dir);
-        judged.map_err(|error| LogError::io(format!("cannot read {}", dir.display()), error))
+        judged.map_err(|error| LogError::read(format!("cannot read {}", dir.display()), error))
     }
 
     /// Writes the topic's id into the partition's directory, durably.

@@ -17,6 +17,9 @@ use crate::meta::{DirectoryTopic, PartitionMetadata};
 use crate::names::{base_offset_of, current_dir_name, segment_path};
 use crate::planted::{Bug, planted};
 
+/// Identifies the warning that a replay has dropped records, which the simulation treats as a failure.
+pub const DROPPED_RECORDS_PHRASE: &str = "in the journal";
+
 /// The threads of a replay, at most. They mostly wait for the file system.
 const THREADS_MAX: usize = 8;
 /// Fewer logs than this are not worth a thread.
@@ -138,8 +141,10 @@ fn run(
         match redone {
             Redone::Written => {}
             Redone::Dropped(why) => {
-                warnings
-                    .push(format!("records of {log} in the journal of {} are dropped: {why}", dir.display()));
+                warnings.push(format!(
+                    "records of {log} {DROPPED_RECORDS_PHRASE} of {} are dropped: {why}",
+                    dir.display()
+                ));
             }
             Redone::Lacking(end) => lacking.push((Arc::clone(log), end)),
         }

@@ -55,7 +55,7 @@ impl Indexing {
             IndexSource::Files => {
                 let read = || AbortIndex::read(&**self.descriptors.files(), &self.dir, extent);
                 let read = self.descriptors.with_reclaim(read);
-                read.map_err(|error| LogError::io("cannot read an index of aborted transactions", error))
+                read.map_err(|error| LogError::read("cannot read an index of aborted transactions", error))
             }
             IndexSource::Batches => self.rebuild(extent),
         });

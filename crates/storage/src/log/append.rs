@@ -250,7 +250,7 @@ impl Log {
         let index_bytes = usize::try_from(self.config.segment_index_bytes).unwrap_or(usize::MAX);
         let is_full = |len: io::Result<usize>, entry_bytes: usize, spare: usize| {
             len.map(|len| len + fill.batches + spare >= (index_bytes / entry_bytes).max(1 + spare))
-                .map_err(|error| LogError::io("cannot read an index", error))
+                .map_err(|error| LogError::read("cannot read an index", error))
         };
         Ok(is_full(active.indexes.offsets.len(), OffsetEntry::BYTES, 0)?
             || is_full(active.indexes.times.len(), TimeEntry::BYTES, 1)?)

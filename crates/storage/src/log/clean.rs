@@ -318,7 +318,7 @@ impl CleaningPlanner<'_> {
         let source =
             |index| SourceSegment::of(&self.store.segments[index], self.store.segments.extent(index).end);
         let sources: io::Result<Vec<SourceSegment>> = (0..self.store.segments.len()).map(source).collect();
-        let mut sources = sources.map_err(|error| LogError::io("cannot read an index", error))?;
+        let mut sources = sources.map_err(|error| LogError::read("cannot read an index", error))?;
         let count = sources.iter().take_while(|source| source.next_offset <= cleanable.end).count();
         let rest = sources.split_off(count);
         let last_batches = self.producers.last_batches().map(|(id, epoch, last)| (id, (epoch, last)));

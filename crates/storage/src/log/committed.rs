@@ -109,7 +109,10 @@ impl CommittedRead {
             Err((_, IndexSource::Batches)) if plain_to.is_none() => {
                 let segment = &log.store.segments[index];
                 self.probe = Some(Probe {
-                    file: segment.log.get().map_err(|error| LogError::io("cannot read a segment", error))?,
+                    file: segment
+                        .log
+                        .get()
+                        .map_err(|error| LogError::read("cannot read a segment", error))?,
                     path: segment_path(&log.store.dir, segment.base_offset, "log"),
                     positions: first.position..last_position,
                     size_bytes: segment.size_bytes,

@@ -237,6 +237,8 @@ pub enum LogError {
         what: String,
         /// The system's error.
         source: Arc<io::Error>,
+        /// Whether the operation was a read.
+        is_read: bool,
     },
     /// The batch does not continue the log, or does not fit a segment.
     #[error("batch cannot be appended: {0}")]
@@ -244,10 +246,16 @@ pub enum LogError {
 }
 
 impl LogError {
-    /// A file operation failed.
+    /// A file operation other than a [read](Self::read) failed.
     #[must_use]
     pub fn io(what: impl Into<String>, source: io::Error) -> Self {
-        Self::Io { what: what.into(), source: Arc::new(source) }
+        Self::Io { what: what.into(), source: Arc::new(source), is_read: false }
+    }
+
+    /// A read failed. While a log is being opened, a device error in a read counts as damage of that log.
+    #[must_use]
+    pub fn read(what: impl Into<String>, source: io::Error) -> Self {
+        Self::Io { what: what.into(), source: Arc::new(source), is_read: true }
     }
 
     /// Whether there was no disk space; a retry may succeed once there is some.
@@ -262,14 +270,28 @@ impl LogError {
         }
     }
 
-    /// Whether a file has lost its data. Only the errors of reads, which begin with "cannot read", show that.
+    /// Whether a file has lost its data. Only the errors of reads show that.
     pub(crate) fn is_unreadable(&self) -> bool {
-        matches!(self, Self::Io { what, source } if what.starts_with("cannot read") && is_unreadable(source))
+        matches!(self, Self::Io { source, is_read: true, .. } if is_unreadable(source))
     }
 
     /// Whether there was no file descriptor left: nothing is wrong with the log, and a retry may soon succeed.
     #[must_use]
     pub fn is_out_of_files(&self) -> bool {
         matches!(self, Self::Io { source, .. } if is_out_of_files(source))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::io::Errno;
+
+    use super::*;
+
+    #[test]
+    fn only_device_errors_in_reads_are_damage() {
+        assert!(LogError::read("any text", Errno::IO.into()).is_unreadable());
+        assert!(!LogError::read("cannot read", Errno::MFILE.into()).is_unreadable());
+        assert!(!LogError::io("cannot read", Errno::IO.into()).is_unreadable());
     }
 }

@@ -272,7 +272,7 @@ impl Log {
 pub(crate) fn read_error(path: &Path, from: Offset, error: SegmentError) -> LogError {
     let (position, why) = match error {
         SegmentError::Io(source) if is_unreadable(&source) => (0, format!("it cannot be read: {source}")),
-        SegmentError::Io(source) => return LogError::io(format!("cannot read {}", path.display()), source),
+        SegmentError::Io(source) => return LogError::read(format!("cannot read {}", path.display()), source),
         SegmentError::Bad { position, why } => (position, why.to_string()),
     };
     LogError::Damaged(Box::new(DamagedRange {

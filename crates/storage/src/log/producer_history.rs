@@ -160,7 +160,7 @@ pub(crate) fn newest_snapshot(
             Ok(None) | Err(SnapshotError::Damaged { .. }) => {}
             Err(SnapshotError::Io { source, .. }) if is_unreadable(&source) => {}
             Err(SnapshotError::Io { path, source }) => {
-                return Err(LogError::io(format!("cannot read {}", path.display()), source));
+                return Err(LogError::read(format!("cannot read {}", path.display()), source));
             }
         }
     }

@@ -456,7 +456,7 @@ impl SegmentReader<'_> {
         if first.next_offset() > upper || !(first.size_bytes <= max_bytes as u64 || at_least_one_batch) {
             return Ok(nothing);
         }
-        let unreadable = |error| LogError::io("cannot read a segment", error);
+        let unreadable = |error| LogError::read("cannot read a segment", error);
         let mut readable_end = segment.size_bytes;
         if upper < segment.next_offset
             && let Some(bound) =

@@ -45,7 +45,7 @@ impl RemovalOffset {
     /// Reads the file of the log in `dir`; `None` if it is absent or damaged.
     pub(crate) fn read_file(descriptors: &Descriptors, dir: &Path) -> Result<Option<Self>, LogError> {
         match descriptors.with_reclaim(|| read_whole(&**descriptors.files(), &dir.join(FILE))) {
-            Err(error) if is_passing(&error) => Err(LogError::io(format!("cannot read {FILE}"), error)),
+            Err(error) if is_passing(&error) => Err(LogError::read(format!("cannot read {FILE}"), error)),
             read => Ok(read.ok().flatten().and_then(|contents| Self::decode(&contents))),
         }
     }

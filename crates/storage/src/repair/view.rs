@@ -267,7 +267,7 @@ impl SegmentView {
     }
 
     pub(super) fn read_error(&self, error: io::Error) -> LogError {
-        LogError::io(format!("cannot read {}", self.path().display()), error)
+        LogError::read(format!("cannot read {}", self.path().display()), error)
     }
 }
 

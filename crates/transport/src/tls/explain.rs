@@ -2,6 +2,9 @@
 
 use std::io;
 
+use ottla_protocol::phrases::tls::{
+    CERTIFICATE, CERTIFICATE_REQUIRED, EXPIRED, NOT_VALID_YET, OTHER_HOST, OWN_REJECTED, UNTRUSTED,
+};
 use rustls::{AlertDescription, CertificateError, Error};
 
 /// The reason in plain words if it concerns TLS, otherwise the system's error.
@@ -25,49 +28,53 @@ pub(super) fn describe(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(reason) => certificate(reason),
         Error::AlertReceived(alert) => alerted(*alert),
-        Error::NoCertificatesPresented => "it sent no certificate, but one is required".to_owned(),
+        Error::NoCertificatesPresented => format!("it sent no {CERTIFICATE}, but one is required"),
         Error::InvalidMessage(_) => "it does not respond with TLS".to_owned(),
-        Error::InconsistentKeys(_) => "the certificate does not belong to the private key".to_owned(),
+        Error::InconsistentKeys(_) => format!("the {CERTIFICATE} does not belong to the private key"),
         other => other.to_string(),
     }
 }
 
 fn certificate(reason: &CertificateError) -> String {
     match reason {
-        CertificateError::UnknownIssuer => "its certificate is not signed by a trusted authority".to_owned(),
+        CertificateError::UnknownIssuer => format!("its {UNTRUSTED}"),
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "its certificate has expired".to_owned()
+            format!("its {CERTIFICATE} {EXPIRED}")
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "its certificate is not valid yet".to_owned()
+            format!("its {CERTIFICATE} is {NOT_VALID_YET}")
         }
-        CertificateError::NotValidForName => "its certificate is for another host".to_owned(),
+        CertificateError::NotValidForName => format!("its {OTHER_HOST} another host"),
         CertificateError::NotValidForNameContext { expected, presented } => match &presented[..] {
             [] => {
                 let host = expected.to_str();
-                format!("its certificate names no host, but must be for {host}; {}", how_to_name(&host))
+                format!("its {CERTIFICATE} names no host, but must be for {host}; {}", how_to_name(&host))
             }
             names => {
                 let names: Vec<&str> = names.iter().map(|name| bare(name)).collect();
-                format!("its certificate is for {}, not for {}", names.join(", "), expected.to_str())
+                format!("its {OTHER_HOST} {}, not for {}", names.join(", "), expected.to_str())
             }
         },
         CertificateError::UnsupportedSignatureAlgorithmContext { .. } => {
-            "its certificate is signed by a method that is not supported, such as SHA-1 or DSA; have it signed again, by an RSA or \
+            format!(
+                "its {CERTIFICATE} is signed by a method that is not supported, such as SHA-1 or DSA; have it signed again, by an RSA or \
              ECDSA key: openssl x509 -req -sha256 -in REQUEST -CA ca.pem -CAkey ca.key"
-                .to_owned()
+            )
         }
-        CertificateError::Other(other) if other.0.is::<super::trust::IndirectVersion1>() => other.0.to_string(),
+        CertificateError::Other(other) if other.0.is::<super::trust::IndirectVersion1>() => {
+            other.0.to_string()
+        }
         // The library's own errors have no other public form.
         CertificateError::Other(other) if other.0.to_string() == "CaUsedAsEndEntity" => {
-            "its certificate is that of an authority (CA:TRUE), and is not itself in the trust store; add it there, or make one \
+            format!(
+                "its {CERTIFICATE} is that of an authority (CA:TRUE), and is not itself in the trust store; add it there, or make one \
              with: openssl req -addext basicConstraints=CA:FALSE"
-                .to_owned()
+            )
         }
         CertificateError::Other(other) if other.0.to_string() == "EndEntityUsedAsCa" => {
-            "its certificate is not signed by a trusted authority: the certificate that signed it lacks CA:TRUE".to_owned()
+            format!("its {UNTRUSTED}: the {CERTIFICATE} that signed it lacks CA:TRUE")
         }
-        other => format!("its certificate is invalid: {other}"),
+        other => format!("its {CERTIFICATE} is invalid: {other}"),
     }
 }
 
@@ -86,19 +93,24 @@ fn bare(name: &str) -> &str {
 }
 
 fn alerted(alert: AlertDescription) -> String {
-    let reason = match alert {
-        AlertDescription::UnknownCA => "it does not trust the authority that signed this side's certificate",
-        AlertDescription::CertificateExpired => "it rejected this side's certificate as expired",
-        AlertDescription::CertificateRequired => "it requires a certificate, but this side has none",
+    match alert {
+        AlertDescription::UnknownCA => {
+            format!("it does not trust the authority that signed {OWN_REJECTED} {CERTIFICATE}")
+        }
+        AlertDescription::CertificateExpired => {
+            format!("it rejected {OWN_REJECTED} {CERTIFICATE} as expired")
+        }
+        AlertDescription::CertificateRequired => format!("it {CERTIFICATE_REQUIRED}, but this side has none"),
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
-            "it does not accept this side's certificate"
+            format!("it does not accept {OWN_REJECTED} {CERTIFICATE}")
         }
-        AlertDescription::ProtocolVersion => "it supports other versions of TLS",
-        AlertDescription::UnexpectedMessage => "it did not expect TLS: the listener may be unencrypted",
+        AlertDescription::ProtocolVersion => "it supports other versions of TLS".to_owned(),
+        AlertDescription::UnexpectedMessage => {
+            "it did not expect TLS: the listener may be unencrypted".to_owned()
+        }
         AlertDescription::HandshakeFailure => {
-            "it supports none of this side's cipher suites, or requires a certificate"
+            format!("it supports none of this side's cipher suites, or {CERTIFICATE_REQUIRED}")
         }
-        other => return format!("it ended the handshake with the alert {other:?}"),
-    };
-    reason.to_owned()
+        other => format!("it ended the handshake with the alert {other:?}"),
+    }
 }

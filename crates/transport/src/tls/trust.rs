@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use ottla_protocol::phrases::tls::UNTRUSTED;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
@@ -34,7 +35,7 @@ pub(super) type Certificate = CertificateInner<Raw>;
 /// Why a certificate of version 1 is refused, if no trusted authority has the name of its issuer.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "its certificate is not signed by a trusted authority; since it is of X.509 version 1, the authority that signed it must \
+    "its {UNTRUSTED}; since it is of X.509 version 1, the authority that signed it must \
      itself be in the trust store, and have no name constraints"
 )]
 pub(super) struct IndirectVersion1;

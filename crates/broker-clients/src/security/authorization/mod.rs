@@ -19,6 +19,7 @@ use ottla_process::audit::{Audit, ClientIdentity, Denied, EventQueue, principal_
 use ottla_process::config::authorizer::STANDARD;
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::Uuid;
+use ottla_protocol::phrases::{CLUSTER_DENIED, GROUP_DENIED, TOPIC_DENIED, TRANSACTIONAL_ID_DENIED};
 use ottla_protocol::wire::Str;
 use ottla_transport::server::{ConnectionInfo, Listener};
 
@@ -237,7 +238,7 @@ fn check_coordinators(config: &BrokerConfig) {
     let is_open = config.tls.controllers.is_none() && config.nodes.login.is_none();
     if config.authorizer.is_some() && is_open && !config.quorum.addresses().is_empty() {
         tracing::warn!(
-            "connections to the coordinators are neither encrypted nor authenticated: whoever can reach a coordinator can bypass the access control entries; docs/security.md describes how nodes authenticate each other"
+            "connections to the coordinators are neither encrypted nor authenticated: whoever can reach a coordinator can bypass the access control entries; docs/secure/inter-broker.md describes how nodes authenticate each other"
         );
     }
 }
@@ -253,7 +254,7 @@ fn check_brokers(config: &BrokerConfig, acls: &Acls, listeners: &[Listener]) {
         (None, _) if config.must_stay_alone() => {
             return tracing::warn!(
                 listener = config.inter_broker_listener,
-                "this broker has to stay alone: brokers log in to each other by PLAIN, and it has no such login; docs/security.md describes how to give it one"
+                "this broker has to stay alone: brokers log in to each other by PLAIN, and it has no such login; docs/secure/inter-broker.md describes how to give it one"
             );
         }
         (None, _) => {
@@ -560,13 +561,13 @@ fn refusal_of_consumer(api: ApiKey, operation: Operation, kind: ResourceType) ->
 #[must_use]
 pub const fn refusal(kind: ResourceType) -> (ErrorCode, &'static str) {
     match kind {
-        ResourceType::Topic => (ErrorCode::TopicAuthorizationFailed, "Topic authorization failed."),
-        ResourceType::Group => (ErrorCode::GroupAuthorizationFailed, "Group authorization failed."),
+        ResourceType::Topic => (ErrorCode::TopicAuthorizationFailed, TOPIC_DENIED),
+        ResourceType::Group => (ErrorCode::GroupAuthorizationFailed, GROUP_DENIED),
         ResourceType::TransactionalId => {
-            (ErrorCode::TransactionalIdAuthorizationFailed, "Transactional Id authorization failed.")
+            (ErrorCode::TransactionalIdAuthorizationFailed, TRANSACTIONAL_ID_DENIED)
         }
         ResourceType::Cluster | ResourceType::DelegationToken | ResourceType::User => {
-            (ErrorCode::ClusterAuthorizationFailed, "Cluster authorization failed.")
+            (ErrorCode::ClusterAuthorizationFailed, CLUSTER_DENIED)
         }
     }
 }

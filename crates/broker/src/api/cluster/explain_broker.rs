@@ -20,6 +20,7 @@ use ottla_broker_replicas::partitions::{Partitions, repair};
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_cluster::features::{BUCKET_OWNER_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::MetadataImage;
+use ottla_protocol::field_values::broker_problem;
 use ottla_protocol::generated::explain_broker::{
     ClosedTopic, ExplainBrokerRequest, ExplainBrokerResponse, ExplainedBudget, ExplainedError,
     ExplainedProblem, ExplainedWarning, ExplainedWriter, WantedErrors,
@@ -98,19 +99,20 @@ fn problems(partitions: &Partitions, view: &View) -> Vec<ExplainedProblem> {
         .logs
         .full()
         .map(|path| format!("the log directory {} is full, and refuses writes", path.display()));
-    let mut problems: Vec<_> = full.map(|text| ("disk-full", text)).collect();
+    let mut problems: Vec<_> = full.map(|text| (broker_problem::DISK_FULL, text)).collect();
     problems.extend(
-        repair::problem(partitions, |topic| view.sees_topic(topic)).map(|text| ("damaged-log", text)),
+        repair::problem(partitions, |topic| view.sees_topic(topic))
+            .map(|text| (broker_problem::DAMAGED_LOG, text)),
     );
     if let Some(remote) = &partitions.remote {
         let conflicting = partitions.metrics.tiering.backlog().conflicting;
         let conflict = (conflicting > 0).then(|| {
             format!("the uploads of {conflicting} partitions have met files of another copy of this cluster, and have stopped: see `ottla tier claim`")
         });
-        problems.extend(remote.ownership_problem().or(conflict).map(|text| ("bucket", text)));
-        problems.extend(remote.unreadable.problem().map(|text| ("tiered-records", text)));
+        problems.extend(remote.ownership_problem().or(conflict).map(|text| (broker_problem::BUCKET, text)));
+        problems.extend(remote.unreadable.problem().map(|text| (broker_problem::TIERED_RECORDS, text)));
     } else if has_tiered_replicas(partitions) {
-        problems.push(("bucket", NO_BUCKET.to_owned()));
+        problems.push((broker_problem::BUCKET, NO_BUCKET.to_owned()));
     }
     let explained = |(kind, text): (_, String)| ExplainedProblem {
         kind: Str::from_static(kind),

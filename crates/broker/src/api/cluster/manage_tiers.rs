@@ -5,14 +5,11 @@ use ottla_broker_replicas::partitions::Partitions;
 use ottla_broker_replicas::partitions::tiering::Remote;
 use ottla_broker_replicas::partitions::tiering::operations::TierOperation;
 use ottla_drivers::tiering::{Flaw, Inspection, Report};
+use ottla_protocol::field_values::tier_operation::{CHECK, CLAIM, DESCRIBE, REPAIR};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::manage_tiers::{FoundTierFlaw, ManageTiersRequest, ManageTiersResponse};
 use ottla_protocol::wire::Str;
 
-const DESCRIBE: i8 = 0;
-const CLAIM: i8 = 1;
-const CHECK: i8 = 2;
-const REPAIR: i8 = 3;
 /// Further flaws of a partition are only counted.
 const FLAWS_MAX: usize = 1000;
 

@@ -10,6 +10,7 @@ use ottla_cluster::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_cluster::transactions;
 use ottla_controller::NEXT_IN_SYNC;
 use ottla_groups::{self as groups, Client, Disturbance, Refusal};
+use ottla_protocol::field_values::fault_event;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 use ottla_protocol::generated::manage_faults::{FaultEvent, ManageFaultsRequest, ManageFaultsResponse};
@@ -66,15 +67,21 @@ async fn attempt(state: &Arc<State>, request: &ManageFaultsRequest) -> Begun {
         return invalid("the name of the group, transactional id or topic is empty");
     }
     match (kind.as_str(), member_id, *partition_index) {
-        ("rebalance", None, ALL_PARTITIONS) => disturb(state, request, target, Disturbance::Rebalance).await,
-        ("expire-member", _, ALL_PARTITIONS) => {
+        (fault_event::REBALANCE, None, ALL_PARTITIONS) => {
+            disturb(state, request, target, Disturbance::Rebalance).await
+        }
+        (fault_event::EXPIRE_MEMBER, _, ALL_PARTITIONS) => {
             disturb(state, request, target, Disturbance::ExpireMember(member_id.clone())).await
         }
-        ("fence", None, ALL_PARTITIONS) => fence(state, request, target).await,
-        ("move-leader", None, partition) => move_leader(state, target, partition).await,
-        ("rebalance" | "expire-member" | "fence" | "move-leader", ..) => {
-            invalid("only expire-member takes a member, and only move-leader a partition")
-        }
+        (fault_event::FENCE, None, ALL_PARTITIONS) => fence(state, request, target).await,
+        (fault_event::MOVE_LEADER, None, partition) => move_leader(state, target, partition).await,
+        (
+            fault_event::REBALANCE
+            | fault_event::EXPIRE_MEMBER
+            | fault_event::FENCE
+            | fault_event::MOVE_LEADER,
+            ..,
+        ) => invalid("only expire-member takes a member, and only move-leader a partition"),
         _ => invalid("the event is none of rebalance, expire-member, fence and move-leader"),
     }
 }

@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use ottla_broker_records::api::request::{RawRequest, decode};
 use ottla_broker_records::api::state::State;
-use ottla_broker_services::faults::{self, EVENT, refusal};
+use ottla_broker_services::faults::{self, refusal};
 use ottla_process::audit::audited;
+use ottla_protocol::field_values::fault_operation::EVENT;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::manage_faults::{ManageFaultsRequest, ManageFaultsResponse};
 use ottla_protocol::ids::BrokerId;

@@ -1,5 +1,6 @@
 //! Rules and events as JSON. What their values mean is checked where ManageFaults is served.
 
+use ottla_protocol::field_values::fault_event;
 use ottla_protocol::generated::manage_faults::{FaultEvent, FaultRule};
 use ottla_protocol::wire::Str;
 use serde::Deserialize;
@@ -54,10 +55,10 @@ pub(super) fn read_rule(body: &[u8]) -> serde_json::Result<FaultRule> {
 
 pub(super) fn read_event(body: &[u8]) -> serde_json::Result<FaultEvent> {
     let (kind, target, member, partition) = match serde_json::from_slice(body)? {
-        Event::Rebalance { group } => ("rebalance", group, None, None),
-        Event::ExpireMember { group, member } => ("expire-member", group, member, None),
-        Event::Fence { transactional_id } => ("fence", transactional_id, None, None),
-        Event::MoveLeader { topic, partition } => ("move-leader", topic, None, partition),
+        Event::Rebalance { group } => (fault_event::REBALANCE, group, None, None),
+        Event::ExpireMember { group, member } => (fault_event::EXPIRE_MEMBER, group, member, None),
+        Event::Fence { transactional_id } => (fault_event::FENCE, transactional_id, None, None),
+        Event::MoveLeader { topic, partition } => (fault_event::MOVE_LEADER, topic, None, partition),
     };
     Ok(FaultEvent {
         kind: Str::from_static(kind),

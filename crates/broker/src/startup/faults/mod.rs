@@ -6,9 +6,9 @@ mod json;
 use std::sync::{Arc, Weak, mpsc};
 
 use ottla_broker_records::api::state::State;
-use ottla_broker_services::faults::{ADD, CLEAR, EVENT, LIST, REMOVE};
 use ottla_process::audit::{Changes, ClientIdentity, PendingChange, audited};
 use ottla_process::random;
+use ottla_protocol::field_values::fault_operation::{ADD, CLEAR, EVENT, LIST, REMOVE};
 use ottla_protocol::generated::manage_faults::{
     FaultEvent, FaultRule, ManageFaultsRequest, ManageFaultsResponse,
 };

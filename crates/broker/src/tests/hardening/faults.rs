@@ -1,10 +1,10 @@
 //! Rules of faults on one broker: what each action does, what the conditions choose, and what is refused.
 
 use ottla_broker_clients::metrics::refusals::BudgetKind;
-use ottla_broker_services::faults::{ADD, CLEAR, LIST};
 use ottla_broker_services::limits::{FAULT_DELAY_MAX, FAULT_NAME_BYTES_MAX, FAULT_RULES_MAX};
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_controller::NEXT_IN_SYNC;
+use ottla_protocol::field_values::fault_operation::{ADD, CLEAR, LIST};
 use ottla_protocol::generated::api_versions::ApiVersionsResponse;
 use ottla_protocol::generated::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
 use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};

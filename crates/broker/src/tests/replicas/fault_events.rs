@@ -1,9 +1,9 @@
 //! Events of ManageFaults reach their coordinator from any broker.
 
-use ottla_broker_services::faults::EVENT;
 use ottla_cluster::features::GROUP_TYPES_LEVEL;
 use ottla_cluster::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_controller::NEXT_IN_SYNC;
+use ottla_protocol::field_values::fault_operation::EVENT;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::consumer_group_heartbeat::ConsumerGroupHeartbeatResponse;
 use ottla_protocol::generated::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};

@@ -1,6 +1,6 @@
 //! Rules of faults on three brokers.
 
-use ottla_broker_services::faults::LIST;
+use ottla_protocol::field_values::fault_operation::LIST;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::api_versions::ApiVersionsResponse;
 use ottla_protocol::generated::manage_faults::FaultRule;

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_protocol::field_values::group_event;
 use ottla_protocol::generated::explain_clients::{ExplainedConnection, ExplainedPosition};
 use ottla_protocol::wire::Str;
 
@@ -110,7 +111,7 @@ impl Evidence {
     /// Whether a member with this client id has joined in the last `ms`.
     pub fn has_joined_within(&self, client_id: &str, ms: i64) -> bool {
         self.events.iter().any(|event| {
-            matches!(event.kind.as_str(), "joined" | "replaced")
+            matches!(event.kind.as_str(), group_event::JOINED | group_event::REPLACED)
                 && event.client_id.as_deref() == Some(client_id)
                 && self.age_ms(event.timestamp_ms) <= ms
         })
@@ -118,9 +119,12 @@ impl Evidence {
 
     /// When the first member joined, if the events go back to that and the group has had members ever since.
     pub fn first_joined_ms(&self) -> Option<i64> {
-        let first = self.events.first().filter(|event| event.kind == "joined" && event.generation <= 2)?;
-        let is_interrupted =
-            self.events.iter().any(|event| matches!(event.kind.as_str(), "empty" | "loaded"));
+        let first =
+            self.events.first().filter(|event| event.kind == group_event::JOINED && event.generation <= 2)?;
+        let is_interrupted = self
+            .events
+            .iter()
+            .any(|event| matches!(event.kind.as_str(), group_event::EMPTY | group_event::LOADED));
         (!is_interrupted).then_some(first.timestamp_ms)
     }
 

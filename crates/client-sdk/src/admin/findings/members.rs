@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_protocol::field_values::group_event;
+
 use super::evidence::{
     Evidence, RECENT_MS, Readers, is_foreign, is_of, is_open, is_same_client, is_within, may_be_observer,
     readers_of,
@@ -78,7 +80,7 @@ fn nobody_reads(evidence: &Evidence) -> Option<Finding> {
     );
     let count = logs().map(|log| log.waiting().max(0)).fold(0, i64::saturating_add);
     let is_attempt = |event: &&GroupEvent| {
-        event.kind == "joined"
+        event.kind == group_event::JOINED
             && Some(event.timestamp_ms) > commit_ms
             && evidence.age_ms(event.timestamp_ms) <= REBALANCES_MS
     };
@@ -273,8 +275,8 @@ fn not_committing<'a>(
 
 /// Kafka's clients say only in the words of their reason (KIP-800) that they leave because the application does not poll.
 fn is_expulsion(event: &GroupEvent) -> bool {
-    matches!(event.kind.as_str(), "timed-out" | "removed")
-        || (event.kind == "left" && event.text.contains("poll "))
+    matches!(event.kind.as_str(), group_event::TIMED_OUT | group_event::REMOVED)
+        || (event.kind == group_event::LEFT && event.text.contains("poll "))
 }
 
 /// The events by which each client has caused a rebalance. Members that go together count once.
@@ -284,7 +286,7 @@ fn disturbances(evidence: &Evidence) -> BTreeMap<&str, Vec<&GroupEvent>> {
     let mut changed_in = i32::MIN;
     for event in evidence.events.iter().filter(|event| evidence.age_ms(event.timestamp_ms) <= REBALANCES_MS) {
         let Some(client) = event.client_id.as_deref() else {
-            if event.kind == "rebalancing" {
+            if event.kind == group_event::REBALANCING {
                 changed_in = event.generation;
             }
             continue;

@@ -166,9 +166,8 @@ impl Standby for ClusterSink {
         }
         let notes = settings::align(&self.target, &[topic]).await?;
         // Without these, the copy would not keep the records that its source keeps.
-        let is_essential =
-            |note: &&Note| ["cleanup.policy=", "retention."].iter().any(|key| note.problem.starts_with(key));
-        match notes.iter().find(is_essential) {
+        let is_essential = |key: &str| key == "cleanup.policy" || key.starts_with("retention.");
+        match notes.iter().find(|note| note.rejected_setting.as_deref().is_some_and(is_essential)) {
             Some(refused) => Err(Error::Refused(refused.problem.clone())),
             None => Ok(notes),
         }

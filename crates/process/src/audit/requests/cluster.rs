@@ -1,6 +1,7 @@
 //! Changes of leaders, replicas, nodes, features, the bucket and injected faults.
 
 use ottla_cluster::acl::ResourceType;
+use ottla_protocol::field_values::{election_type, fault_event, fault_operation, tier_operation};
 use ottla_protocol::generated::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use ottla_protocol::generated::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
@@ -22,8 +23,8 @@ impl Auditable for ElectLeadersRequest {
 
     fn describe(&self, changes: &mut Changes) {
         let kind = match self.election_type {
-            0 => "preferred",
-            1 => "unclean",
+            election_type::PREFERRED => "preferred",
+            election_type::UNCLEAN => "unclean",
             _ => "other",
         };
         let Some(topics) = &self.topic_partitions else {
@@ -136,8 +137,8 @@ impl Auditable for ManageTiersRequest {
 
     fn describe(&self, changes: &mut Changes) {
         match self.operation {
-            1 => changes.add(Resource::cluster(), "claim the bucket"),
-            3 => changes.add(
+            tier_operation::CLAIM => changes.add(Resource::cluster(), "claim the bucket"),
+            tier_operation::REPAIR => changes.add(
                 topic(&self.topic),
                 format_args!("repair partition {} in the bucket", self.partition_index),
             ),
@@ -157,7 +158,7 @@ impl Auditable for ManageFaultsRequest {
 
     fn describe(&self, changes: &mut Changes) {
         match (self.operation, &self.rule, &self.event) {
-            (1, Some(rule), _) => {
+            (fault_operation::ADD, Some(rule), _) => {
                 let target = rule.topic.as_deref().map(topic).or_else(|| rule.group.as_deref().map(group));
                 let (action, api) = (cut(&rule.action), cut(rule.api.as_deref().unwrap_or("any")));
                 changes.add(
@@ -165,13 +166,13 @@ impl Auditable for ManageFaultsRequest {
                     format_args!("add the fault {action:?} for the API {api:?}"),
                 );
             }
-            (2, ..) => changes
+            (fault_operation::REMOVE, ..) => changes
                 .add(Resource::cluster(), format_args!("remove the faults {}", list(self.rule_ids.iter()))),
-            (3, ..) => changes.add(Resource::cluster(), "remove all faults"),
-            (4, _, Some(event)) => {
+            (fault_operation::CLEAR, ..) => changes.add(Resource::cluster(), "remove all faults"),
+            (fault_operation::EVENT, _, Some(event)) => {
                 let kind = match event.kind.as_str() {
-                    "move-leader" => ResourceType::Topic,
-                    "fence" => ResourceType::TransactionalId,
+                    fault_event::MOVE_LEADER => ResourceType::Topic,
+                    fault_event::FENCE => ResourceType::TransactionalId,
                     _ => ResourceType::Group,
                 };
                 changes.add(
@@ -179,7 +180,7 @@ impl Auditable for ManageFaultsRequest {
                     format_args!("start the fault event {:?}", cut(&event.kind)),
                 );
             }
-            (6, ..) => changes.add(Resource::cluster(), "replace all faults"),
+            (fault_operation::STORE, ..) => changes.add(Resource::cluster(), "replace all faults"),
             _ => {}
         }
     }

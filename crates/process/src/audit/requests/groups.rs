@@ -23,6 +23,7 @@ use ottla_protocol::generated::txn_offset_commit::{TxnOffsetCommitRequest, TxnOf
 use ottla_protocol::generated::write_share_group_state::{
     WriteShareGroupStateRequest, WriteShareGroupStateResponse,
 };
+use ottla_protocol::phrases::REMOVED_BY_ADMIN;
 
 use super::{Auditable, Changes, cut, group, list, topic};
 
@@ -170,9 +171,12 @@ impl Auditable for LeaveGroupRequest {
     type Response = LeaveGroupResponse;
 
     fn describe(&self, changes: &mut Changes) {
-        let removed = self.members.iter().filter(|it| {
-            it.member_id.is_empty() || it.reason.as_deref().is_some_and(|why| why.contains("admin"))
-        });
+        // Kafka's admin client sends "member was removed by an admin".
+        let is_admin = |reason: &str| reason == REMOVED_BY_ADMIN || reason.contains("admin");
+        let removed = self
+            .members
+            .iter()
+            .filter(|it| it.member_id.is_empty() || it.reason.as_deref().is_some_and(is_admin));
         let ids: Vec<&str> =
             removed.map(|it| cut(it.group_instance_id.as_deref().unwrap_or(&it.member_id))).collect();
         if !ids.is_empty() {

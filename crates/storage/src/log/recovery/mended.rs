@@ -13,7 +13,7 @@ pub(super) fn cut_mended(
     now_ms: i64,
 ) -> Result<(), LogError> {
     let path = log.store.dir.join(MENDED_FILE);
-    let failed = |error| LogError::io(format!("cannot read or remove {}", path.display()), error);
+    let failed = |error| LogError::read(format!("cannot read or remove {}", path.display()), error);
     let Some(from) = read_mended_from(log.store.files(), &log.store.dir).map_err(failed)? else {
         return Ok(());
     };

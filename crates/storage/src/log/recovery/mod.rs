@@ -116,7 +116,7 @@ fn recover(
     add_segments(&mut store, &entries);
     let is_buffered = buffered.is_some();
     if let Some(last) = buffered {
-        store.adopt_buffer(last).map_err(|error| LogError::io("cannot read a segment", error))?;
+        store.adopt_buffer(last).map_err(|error| LogError::read("cannot read a segment", error))?;
     }
     let marked = marked_segments(&entries);
     completeness::check(&mut store, &config, &entries, &marked, from, on_damage, &mut report)?;
@@ -260,7 +260,7 @@ fn read_gaps(store: &SegmentStore, entries: &[Entry]) -> Result<Offset, LogError
         return Ok(store.gaps_below);
     }
     let read = read_gaps_below(store.files(), &store.dir);
-    read.map_err(|error| LogError::io(format!("cannot read {GAPS_FILE}"), error))
+    read.map_err(|error| LogError::read(format!("cannot read {GAPS_FILE}"), error))
 }
 
 /// Replaces a damaged file of gaps, which would allow them everywhere, by one that allows those that the log has now.

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
-use ottla_broker_services::faults::CLEAR;
 use ottla_protocol::error_response::Request;
+use ottla_protocol::field_values::fault_operation::CLEAR;
 use ottla_protocol::generated::api_versions::ApiVersionsResponse;
 use ottla_protocol::generated::manage_faults::FaultRule;
 use ottla_protocol::generated::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};

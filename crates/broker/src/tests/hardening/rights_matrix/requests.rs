@@ -48,7 +48,7 @@ pub(super) async fn ask(matrix: &mut Matrix<'_>) {
         .await;
     matrix
         .each(never, |_, _| manage_faults::ManageFaultsRequest {
-            operation: ottla_broker_services::faults::REMOVE,
+            operation: ottla_protocol::field_values::fault_operation::REMOVE,
             ..Default::default()
         })
         .await;
