@@ -10,6 +10,7 @@ mod tests;
 use anyhow::{Result, anyhow, bail};
 use clap::{Arg, Command, CommandFactory, Parser};
 
+use crate::help;
 use crate::options::Options;
 use table::{COMMANDS, ELSEWHERE, OPTIONS, WITHOUT_ARGUMENTS};
 
@@ -27,7 +28,9 @@ pub fn parse() -> Result<Options> {
         && let Some([program, words @ ..]) = words.as_deref()
         && let Some(ours) = translate(words)?
     {
-        let mut options = Options::parse_from(std::iter::once(program).chain(&ours));
+        let line = std::iter::once(program).chain(&ours);
+        let mut options =
+            Options::try_parse_from(line.clone()).unwrap_or_else(|error| help::exit(&error, line));
         if let crate::options::Command::Produce(args) = &mut options.command {
             // rpk has some of the same options, and the same partitioner as Ottla.
             args.has_kcat_options = !words.windows(2).any(|pair| pair == ["topic", "produce"])
@@ -37,7 +40,7 @@ pub fn parse() -> Result<Options> {
         }
         return Ok(options);
     }
-    refusal.exit()
+    help::exit(&refusal, std::env::args_os())
 }
 
 /// What an option of another tool is here.

@@ -17,6 +17,7 @@ mod fault;
 mod findings;
 mod group;
 mod habits;
+mod help;
 mod login;
 mod manual;
 mod moves;
@@ -75,7 +76,8 @@ fn run(options: Options) -> Result<ExitCode> {
     match options.command {
         // These need no settings, and work even if the settings are invalid.
         Command::Completions { shell } => return manual::completions(shell),
-        Command::Man { directory } => return manual::pages(directory.as_deref()),
+        Command::Man { markdown: true, .. } => return manual::reference(),
+        Command::Man { directory, .. } => return manual::pages(directory.as_deref()),
         Command::Profile { command: Some(command) } => {
             return profile::run(command, &options.global, &environment).map(|()| ExitCode::SUCCESS);
         }

@@ -1,5 +1,7 @@
 //! Generates completion scripts and manual pages from the definition of the command line.
 
+mod markdown;
+
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
@@ -37,5 +39,14 @@ pub fn pages(directory: Option<&Path>) -> Result<ExitCode> {
             io::stdout().write_all(&page)?;
         }
     }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Writes the reference of all commands to standard output.
+///
+/// # Errors
+/// When standard output cannot be written.
+pub fn reference() -> Result<ExitCode> {
+    io::stdout().write_all(markdown::render().as_bytes())?;
     Ok(ExitCode::SUCCESS)
 }

@@ -34,22 +34,28 @@ use crate::topic::TopicArgs;
 use crate::transaction::TransactionArgs;
 use crate::user::UserArgs;
 
-const EXIT_CODES: &str = "Exit codes:
-  0  success
-  1  completed, but a problem was found (health, doctor, security check, dump, transaction hanging,
-     schema check, tier), or records could not be decoded,
-     or records were refused, or it is unknown whether they were written,
-     or the metadata quorum has no leader, or a drain has left replicas,
-     or a move was cancelled while the command waited for it,
-     or a backup is damaged, or a copy differs from its source or has skipped damage,
-     or a topic could not be promoted
+/// The heading of the global options that the help of every subcommand lists.
+pub const GLOBAL_HEADING: &str = "Global options";
+
+pub const EXIT_CODES: &str = "  0  success
+  1  completed, but a problem was found:
+     - by health, cluster health, doctor, security check, schema check, tier,
+       transaction hanging or dump
+     - records were refused, not acknowledged or not decoded
+     - the outcome of a commit is unknown
+     - the metadata quorum has no leader
+     - a drain has left replicas, or a move was cancelled while the command waited
+     - a backup is damaged, or a copy differs from its source or has skipped damage
+     - a topic could not be promoted
   2  invalid arguments or input
   3  a specified resource does not exist
   4  a broker, registry or backup location is unreachable, or a request timed out
-  5  the cluster refused the request, or authentication failed, or a copy was refused
-  130  interrupted before everything was read or acknowledged
+  5  the cluster or the registry refused the request, authentication failed,
+     there is no registry, or a copy was refused or taken over by another run
+  130  interrupted before everything was read, acknowledged, moved or copied,
+     or interrupted twice, so that work in progress was not finished";
 
-Environment: OTTLA_BOOTSTRAP, OTTLA_USER, OTTLA_PASSWORD, OTTLA_KEY_PASSWORD,
+pub const VARIABLES: &str = "  OTTLA_BOOTSTRAP, OTTLA_USER, OTTLA_PASSWORD, OTTLA_KEY_PASSWORD,
   OTTLA_CA_PASSWORD, OTTLA_PROFILE, OTTLA_CONFIG (the file with profiles),
   OTTLA_OAUTH_ENDPOINT, OTTLA_OAUTH_CLIENT_ID, OTTLA_OAUTH_SECRET,
   OTTLA_OAUTH_SCOPE, OTTLA_OAUTH_TOKEN,
@@ -58,7 +64,8 @@ Environment: OTTLA_BOOTSTRAP, OTTLA_USER, OTTLA_PASSWORD, OTTLA_KEY_PASSWORD,
 
 /// The command line of `ottla`.
 #[derive(Debug, Parser)]
-#[command(name = "ottla", version, about = "Command-line tool for Ottla and Kafka clusters.", after_help = EXIT_CODES)]
+#[command(name = "ottla", version, about = "Command-line tool for Ottla and Kafka clusters.")]
+#[command(after_help = format!("Exit codes:\n{EXIT_CODES}\n\nEnvironment:\n{VARIABLES}"))]
 pub struct Options {
     /// Options of all subcommands.
     #[command(flatten)]
@@ -70,7 +77,7 @@ pub struct Options {
 
 /// Options of all subcommands, before or after the subcommand.
 #[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Global options")]
+#[command(next_help_heading = GLOBAL_HEADING)]
 pub struct GlobalArgs {
     /// Addresses of brokers [env: OTTLA_BOOTSTRAP] [default: 127.0.0.1:9092]
     #[arg(short, long, global = true, value_name = "HOST:PORT,...")]
@@ -199,5 +206,8 @@ pub enum Command {
         /// Directory for the pages of all subcommands
         #[arg(long, value_name = "DIRECTORY")]
         directory: Option<PathBuf>,
+        /// Writes the reference of all commands in Markdown
+        #[arg(long, hide = true, conflicts_with = "directory")]
+        markdown: bool,
     },
 }

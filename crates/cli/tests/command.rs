@@ -233,6 +233,40 @@ fn every_subcommand_has_help_a_completion_and_a_manual_page() {
 }
 
 #[test]
+fn help_of_subcommands_only_points_to_connection_options() {
+    let lists_them = |page: &str| page.contains("--oauth-scope") && page.contains("--registry-ca");
+    for line in [
+        "consume --help",
+        "topic create -h",
+        "help topic create",
+        "topics --create --help",
+        "topic",
+        "--tls top --help",
+    ] {
+        let output = run(&Vec::from_iter(line.split(' ')), "");
+        let help = text(&[output.stdout, output.stderr].concat());
+        assert!(help.contains("--bootstrap") && help.contains("`ottla --help`"), "{line}: {help}");
+        assert!(!help.contains("--oauth-scope") && !help.contains("--registry-ca"), "{line}: {help}");
+    }
+    assert!(lists_them(&text(&run(&["--help"], "").stdout)));
+
+    let script = text(&run(&["completions", "bash"], "").stdout);
+    assert!(lists_them(script.lines().find(|line| line.contains("--kcat-format")).unwrap()));
+    let directory = tempfile::tempdir().unwrap();
+    run(&["man", "--directory", directory.path().to_str().unwrap()], "");
+    let page = std::fs::read_to_string(directory.path().join("ottla-consume.1")).unwrap();
+    assert!(lists_them(&page.replace("\\-", "-")), "{page}");
+}
+
+#[test]
+fn the_command_reference_is_current() {
+    let output = run(&["man", "--markdown"], "");
+    assert!(output.status.success(), "{}", text(&output.stderr));
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/commands.md");
+    assert!(std::fs::read(path).unwrap() == output.stdout, "run `make gen`");
+}
+
+#[test]
 fn profiles_come_from_a_file_and_are_shown() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("config.toml");
