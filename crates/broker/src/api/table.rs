@@ -1,6 +1,6 @@
 //! One row for each API: the rights that it needs, how it is audited, whether it takes long, its handler, and where it differs from most,
-//! as in what it may overlap. The rights are those of Kafka's documentation ("Operations and Resources on Protocols"); `docs/security.md`
-//! shows them.
+//! as in what it may overlap. The rights are those of Kafka's documentation ("Operations and Resources on Protocols");
+//! `docs/reference/permissions.md` is generated from them.
 
 use ottla_broker_coordination::limits::REQUEST_BYTES_INLINE_MAX;
 use ottla_broker_records::api::call::Call;
@@ -206,26 +206,6 @@ mod tests {
         for key in ApiKey::ALL {
             let rows = TABLE.iter().filter(|api| api.key == *key).count();
             assert_eq!(rows, usize::from(key.served_versions().is_some()), "{}", key.name());
-        }
-    }
-
-    #[test]
-    fn the_documentation_shows_the_same_table() {
-        let page = include_str!("../../../../docs/security.md");
-        for api in ApiKey::ALL.iter().filter(|api| api.served_versions().is_some()) {
-            let rights = rights(*api).iter();
-            let shown: Vec<String> =
-                rights.map(|(kind, operation)| format!("{operation:?} on {kind:?}")).collect();
-            let shown = if shown.is_empty() { "everybody".to_owned() } else { shown.join(", ") };
-            let audited = match ROUTES.find(*api).unwrap().audited {
-                Unaudited => "no",
-                Each => "yes",
-                Aggregated => "aggregated",
-                FromClients => "unless a broker sends it",
-                ByHandler => "by its effect",
-            };
-            let row = format!("| {} | {shown} | {audited} |\n", api.name());
-            assert!(page.contains(&row), "docs/security.md lacks\n{row}");
         }
     }
 

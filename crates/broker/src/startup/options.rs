@@ -63,6 +63,9 @@ pub(crate) enum Command {
     /// Writes the reference of all metrics in Markdown
     #[command(hide = true)]
     PrintMetricsDocs,
+    /// Writes the reference of the permissions that each API requires in Markdown
+    #[command(hide = true)]
+    PrintPermissionsDocs,
 }
 
 #[cfg(test)]

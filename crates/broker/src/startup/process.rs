@@ -66,6 +66,7 @@ pub fn main() -> ExitCode {
             .and_then(|settings| recover_quorum::run(&settings, &recover.args)),
         Some(Command::PrintConfigDocs) => print(&ottla_cluster::config::docs::render()),
         Some(Command::PrintMetricsDocs) => print(&ottla_broker_clients::metrics::docs::render()),
+        Some(Command::PrintPermissionsDocs) => print(&crate::api::docs::render()),
         Some(Command::Manual(manual)) => manual.run::<Options>(),
     };
     runner::exit_code(PROGRAM, done)
@@ -243,8 +244,8 @@ fn announce(config: &BrokerConfig, file: Option<&Path>) {
 mod tests {
     #[test]
     fn the_configuration_reference_is_current() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/configuration.md");
-        let written = std::fs::read_to_string(path).expect("docs/configuration.md is there");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/configuration.md");
+        let written = std::fs::read_to_string(path).expect("docs/reference/configuration.md is there");
         assert!(written == ottla_cluster::config::docs::render(), "run `make gen`");
     }
 }
