@@ -1,4 +1,5 @@
 # promtool test rules: each case is the course of a cluster's metrics, with the alerts that must fire.
+# Run it with scripts/check/monitoring.py, which adds the constant annotations `description` and `runbook`.
 rule_files: [alerts.yaml]
 evaluation_interval: 15s
 tests:

@@ -1,5 +1,5 @@
 """Checks deploy/monitoring: promtool accepts the files and the cases of alerts.test.yaml, the dashboard's expressions are valid PromQL,
-docs/metrics.md lists every metric that is used, docs/monitoring.md explains every alert, and every alert fires in at least one case."""
+docs/reference/metrics.md lists every metric that is used, and every alert fires in at least one case."""
 import json
 import pathlib
 import re
@@ -25,7 +25,18 @@ dashboard = json.loads((MONITORING / "dashboard.json").read_text())
 drawn = [target["expr"] for panel in dashboard["panels"] for target in panel.get("targets", [])]
 
 promtool("check", "rules", "alerts.yaml")
-promtool("test", "rules", "alerts.test.yaml")
+cases = yaml.safe_load((MONITORING / "alerts.test.yaml").read_text())
+tests = [test for case in cases["tests"] for test in case.get("alert_rule_test", [])]
+# promtool compares all annotations, but the cases state only the summary, since the others are constant.
+annotations = {rule["alert"]: rule["annotations"] for rule in rules if "alert" in rule}
+for test in tests:
+    for expected in test.get("exp_alerts", []):
+        for key in ("description", "runbook"):
+            expected["exp_annotations"][key] = annotations[test["alertname"]][key]
+with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
+    yaml.safe_dump(cases | {"rule_files": [str(MONITORING / "alerts.yaml")]}, file)
+    file.flush()
+    promtool("test", "rules", file.name)
 for name in ("prometheus.yaml", "prometheus-kubernetes.yaml"):
     config = yaml.safe_load((MONITORING / name).read_text())
     # By default Prometheus scrapes once a minute, and rates over one minute would be empty.
@@ -44,8 +55,8 @@ with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
     file.flush()
     promtool("check", "rules", file.name)
 
-text = (ROOT / "docs/monitoring.md").read_text()
-metrics = (ROOT / "docs/metrics.md").read_text()
+text = (ROOT / "docs/reference/jmx.md").read_text()
+metrics = (ROOT / "docs/reference/metrics.md").read_text()
 # Rows of the table of metrics begin with the metric's name. Histograms have these suffixes in Prometheus.
 known = set(re.findall(r"^\| `((?:ottla|process)_\w+)", metrics, re.M))
 known |= {f"{name}_{part}" for name in known for part in ("bucket", "sum", "count")}
@@ -54,14 +65,11 @@ for expression in drawn + [rule["expr"] for rule in rules]:
     bare = re.sub(r'"[^"]*"', "", expression)
     for name in re.findall(r"\b(?:ottla|process)[_:][\w:]+", bare):
         if name not in known:
-            sys.exit(f"{name} is used in deploy/monitoring, and docs/metrics.md does not list it")
-for name in re.findall(r"\b(?:ottla|process)[_:][\w:]+", text.split("## Kafka's JMX metrics")[1]):
+            sys.exit(f"{name} is used in deploy/monitoring, and docs/reference/metrics.md does not list it")
+for name in re.findall(r"\b(?:ottla|process)[_:][\w:]+", text):
     if name not in known:
-        sys.exit(f"{name} is named in docs/monitoring.md, and docs/metrics.md does not list it")
-stories = yaml.safe_load((MONITORING / "alerts.test.yaml").read_text())["tests"]
-fired = {test["alertname"] for story in stories for test in story.get("alert_rule_test", []) if test.get("exp_alerts")}
-for alert in (rule["alert"] for rule in rules if "alert" in rule):
-    if f"`{alert}`" not in text:
-        sys.exit(f"{alert}: docs/monitoring.md does not say what it means and what to do")
+        sys.exit(f"{name} is named in docs/reference/jmx.md, and docs/reference/metrics.md does not list it")
+fired = {test["alertname"] for test in tests if test.get("exp_alerts")}
+for alert in annotations:
     if alert not in fired:
         sys.exit(f"{alert}: no story of alerts.test.yaml shows that it fires")

@@ -1,4 +1,5 @@
-//! Writes `crates/protocol/src/generated` and `docs/protocol` from `protocol-spec`, and the copies of the workspace's version.
+//! Writes `crates/protocol/src/generated` and `docs/protocol` from `protocol-spec`, the reference of alerts,
+//! and the copies of the workspace's version.
 
 /// Adds formatted text to a string.
 macro_rules! text {
@@ -13,6 +14,7 @@ macro_rules! line {
     }};
 }
 
+mod alerts;
 mod docs;
 mod error_codes;
 mod error_responses;
@@ -54,6 +56,8 @@ pub fn run(root: &Path, mode: Mode) -> Result<()> {
     for (path, text) in docs::files(&spec) {
         files.insert(root.join("docs/protocol").join(path), text);
     }
+    let rules = fs::read_to_string(root.join("deploy/monitoring/alerts.yaml")).context("alerts.yaml")?;
+    files.insert(root.join("docs/reference/alerts.md"), alerts::page(&rules)?);
     files.extend(crate::version::copies(root)?);
     let owned = [root.join("crates/protocol/src/generated"), root.join("docs/protocol")];
     let mut stale: BTreeSet<PathBuf> = BTreeSet::new();
