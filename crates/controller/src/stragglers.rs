@@ -29,6 +29,11 @@
 //! The broker recovers when it has been below half of the thresholds, or idle, for 30 seconds. That time
 //! doubles whenever it is degraded again within an hour, up to 16 minutes. If any broker fails or begins a
 //! controlled shutdown, the degradation ends immediately.
+//!
+//! After such an early end, producers may get NOT_ENOUGH_REPLICAS until the slow broker has caught up, and
+//! then writes wait for it again. An idempotent librdkafka producer builds up a backlog if it writes to many
+//! partitions, since it sends one partition per request and has five requests in flight per broker: with
+//! syncs of 400 ms, 300 partitions on one leader take at least 24 seconds.
 
 use std::collections::BTreeMap;
 

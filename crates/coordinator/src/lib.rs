@@ -1,9 +1,22 @@
 //! The metadata quorum: the committed metadata log and the controller's driver.
 //!
-//! The controller in `ottla-cluster` decides; this crate does its I/O. Decisions become entries of the metadata log, which a Raft library
+//! `ottla-controller` decides; this crate does its I/O. Decisions become entries of the metadata log, which a Raft library
 //! (behind the module `raft`) commits; clients get no answer before that. Brokers follow the committed entries through [`MetadataFeed`].
 //! The quorum is one node inside the broker's process, or three or five nodes anywhere. This crate must never know what is in a
 //! partition.
+//!
+//! A metadata change takes these steps:
+//!
+//! 1. A broker's handler calls `ControllerClient`, which answers once this broker has applied the decision.
+//!    Its `CoordinatorHandle` asks the coordinator in this process, or the leader over the network
+//!    (`QuorumClient::ask`). Both ways end in `ControllerRequest::decide`.
+//! 2. The coordinator's `Driver` decides the waiting requests as one group (the controller, on a working
+//!    copy), heartbeats first, and proposes one entry (`Quorum::propose`). openraft commits it, and
+//!    `raft::state_machine` applies it to the `MetadataImage` and publishes that. Only then are the replies
+//!    released.
+//! 3. `MetadataFeed::next` returns committed entries to the broker, from memory or by a long poll.
+//!    `drivers::reconcile` creates and removes partitions, and tells each changed one its metadata by one
+//!    `Partition::apply`; nothing else does. The broker's `partitions/reconciler.rs` is its host.
 
 mod controller_listeners;
 mod controller_request;

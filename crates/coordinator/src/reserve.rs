@@ -1,6 +1,9 @@
 //! Space that is reserved on disk, so that brokers can still start and a deletion can still be committed when the disk is full. A start
 //! changes the leader of every partition, so the reserve grows with their number. It is released in small steps, since other writes and
 //! other programs take whatever is free.
+//!
+//! The reserve is 256 KiB, plus 1 KiB per partition up to 32 MiB. That lets a cluster whose disks are all
+//! full restart several times and delete topics.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};

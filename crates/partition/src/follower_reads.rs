@@ -5,6 +5,15 @@
 //! only below the start that its leader has reported: its own log may begin later and end earlier, and a client that has given up its
 //! preferred replica while the request was under way would reset its position. Below that start it has to, since kafkajs never
 //! recovers from another error.
+//!
+//! * Without `replica.selector.class`, an in-sync follower still answers a consumer that comes to it with
+//!   Fetch version 11 or newer. It then learns of committed records up to `replica.fetch.wait.max.ms` late.
+//! * With the selector, a consumer that has a rack and a newer leader epoch than the follower gets
+//!   NOT_LEADER_OR_FOLLOWER instead of UNKNOWN_LEADER_EPOCH, so that it returns to the leader.
+//! * A follower that leaves the ISR or loses its connection to the leader sends its consumers back. It
+//!   notices a silent leader after `replica.socket.timeout.ms`.
+//! * Above its high watermark, a follower answers OFFSET_NOT_AVAILABLE. For records that only it has deleted,
+//!   it answers NOT_LEADER_OR_FOLLOWER.
 
 use std::sync::Arc;
 

@@ -7,6 +7,15 @@
 //!
 //! Simulated code must not depend on real time, real files, threads or the order of hashes: equal seeds give equal
 //! traces.
+//!
+//! The clusters have groups, transactions, copies with promotions and failbacks, moves, throttles, changed
+//! settings, recreated topics and a failing bucket. Power fails; disks fill up, hang, break and corrupt data;
+//! clocks jump; networks lose, duplicate and cut messages; controllers do not know that they are deposed; a
+//! copy of all disks starts on the same bucket; nodes are slow, and flap.
+//!
+//! The simulation is built with overflow checks and assertions. A check that a fault excuses is lifted only
+//! for what the fault has hit, and only until its effect ends. Each planted bug has a seed that fails with it
+//! and passes without.
 
 mod accidents;
 mod broker;

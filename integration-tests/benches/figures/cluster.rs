@@ -1,4 +1,6 @@
 //! Writes with three replicas.
+//!
+//! `cluster-cost` writes with Java's producer.
 
 use crate::loads::Loads;
 use crate::report::{Better, Report};

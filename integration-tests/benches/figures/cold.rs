@@ -1,4 +1,8 @@
 //! Reads records that are not in the page cache, while a producer writes to another topic.
+//!
+//! `cold` fetches 2 GiB, 1 MiB at a time, after `posix_fadvise` has dropped them from the page cache. The
+//! host of a virtual machine may still cache them. Meanwhile a producer writes up to 16 MB/s to another
+//! topic, in batches of 64 KiB.
 
 use std::fs::{self, File};
 use std::path::Path;

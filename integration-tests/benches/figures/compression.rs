@@ -1,4 +1,7 @@
 //! What compressed batches cost a broker, which has to decompress them to validate their records.
+//!
+//! `compression` writes words and random numbers to 12 partitions with librdkafka, in batches of up to 64
+//! KiB, with gzip, zstd and lz4.
 
 use std::time::Duration;
 

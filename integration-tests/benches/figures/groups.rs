@@ -1,4 +1,9 @@
 //! What it costs when one of 200 members joins a consumer group, and how fast a share group works off a queue.
+//!
+//! `groups` sets both brokers to a heartbeat interval of 500 ms and to assignment without delay. The share
+//! consumers accept a backlog of records of 200 bytes in 4 partitions. The group of 200 uses franz-go and the
+//! consumer protocol on 400 partitions. For the gap, each partition gets a record every 100 ms, so a gap of
+//! 100 ms means no pause; partitions that move are left out. The CPU is measured without records.
 
 use std::time::{Duration, Instant};
 

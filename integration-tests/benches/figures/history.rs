@@ -1,4 +1,10 @@
 //! What the history of the last hour costs, against the same broker without one.
+//!
+//! `history` compares a broker with one that has `ottla.history.bytes.max=0`. Both get the same requests in
+//! alternation, in turns of five seconds, with ready batches of one record of 100 bytes; a request has one
+//! batch for each partition. For the memory, each partition gets a record every five seconds, for a minute.
+//! The history grows for an hour; a unit test of the broker simulates that hour, and checks that 10,000 busy
+//! partitions fit into 32 MiB.
 
 use std::time::{Duration, Instant};
 

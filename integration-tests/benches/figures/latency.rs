@@ -1,4 +1,7 @@
 //! How soon a record can be read. Sends plain requests, so that no client's timers are measured.
+//!
+//! `latency` takes the median of single requests without a client library. The time begins when the record is
+//! sent; for the consumer that polls without waiting, it begins with the acknowledgement.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,9 @@
 //! Very many partitions in a cluster: three real coordinators, 100 simulated brokers, and a real one without replicas.
+//!
+//! `metadata` runs three coordinators, one real broker without replicas, and 100 simulated brokers, which
+//! send heartbeats and fetch only the failover's entry. Topics have 100 partitions, three replicas and no
+//! records. Moving leaders is timed from the request to fence a broker until all other brokers have the
+//! change. A coordinator is replaced by an empty one. 100,000 partitions are too few to cause a snapshot.
 
 use std::fs;
 use std::time::Instant;

@@ -1,4 +1,7 @@
 //! `ottla migrate` from Kafka, beside reading that Kafka and writing the target with the ordinary clients of the part `produce`.
+//!
+//! `migrate` times the whole command `ottla migrate`, which copies 8 partitions from Kafka to a new Ottla.
+//! The copy is compared with the clients of `produce`; unlike them, it does not handle single records.
 
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};

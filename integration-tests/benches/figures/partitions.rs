@@ -1,4 +1,7 @@
 //! Small writes to many partitions, with Java's producer, which puts many partitions into one request, and with ready batches.
+//!
+//! `partitions` writes with Java's producer and with ready batches. "One record to each" is one flush of 200
+//! bytes per partition. A request of ready batches has one record for each partition.
 
 use ottla_integration_tests::wire::Connection;
 

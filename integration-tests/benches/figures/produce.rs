@@ -1,5 +1,8 @@
 //! Writes large batches with librdkafka and reads them again, beside Kafka and beside the ceilings of the machine. Each load has a
 //! pair of its own, so that the disk holds the records of only one.
+//!
+//! `produce` and `sustained` write to 6 partitions with librdkafka. `linger.ms=1000` is the default of
+//! `rdkafka_performance`; the linger of the last batches is part of that row's time.
 
 use std::time::Instant;
 

@@ -1,4 +1,13 @@
 //! Clients of a quiet topic: a few consumers and monitors of many partitions, and many consumers of one partition.
+//!
+//! Both parts send requests without a client library, and write one record per request with `acks=all`.
+//! Opening connections and fetch sessions is not measured.
+//!
+//! `fan-out` writes up to 5 records/s to one partition, on which 1,000 consumers wait without fetch sessions.
+//!
+//! `wide` has one topic of 2,000 partitions. Four consumers read all of them with fetch sessions, while up to
+//! 100 records/s are written. Then one connection requests all end offsets without pause, and then the
+//! topic's metadata.
 
 use std::time::Duration;
 

@@ -1,4 +1,9 @@
 //! The start after `kill -9`, with little and with much in the active segments.
+//!
+//! `recovery` fills 16 partitions with batches of 0.9 MB, waits for a checkpoint
+//! (`log.flush.offset.checkpoint.interval.ms=500`), kills the broker and drops its segments from the page
+//! cache. The time ends when each partition has acknowledged a write. Records written after the last
+//! checkpoint would add to it.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,8 @@
 //! The schema registry: lookups, loading its topic, and what validation costs producers.
+//!
+//! `registry-lookups` asks for 10,000 Avro schemas on 8 connections, each of which waits for its response.
+//! `registry-validation` writes Avro records with a field for every seven bytes; its ready batches have 1,000
+//! records of 100 bytes.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;

@@ -1,6 +1,27 @@
 //! The client crate beside rust-rdkafka and franz-go, on one broker and with equal settings: records a second, and the client's CPU.
 //!
 //! Each client handles one record before it is timed, so that connecting does not count.
+//!
+//! * **Turns.** The clients take three turns each on one Ottla, in rotating order. A turn has 1.5 million
+//!   values of 100 bytes or 250,000 of 1 KiB, cut from the same text, in one partition. It is timed from
+//!   after the first record, so connecting does not count. The broker shares the cores and syncs what it
+//!   acknowledges, so it can limit a rate.
+//! * **CPU** is the user and system time of all threads of the client's process. Both Rust clients and
+//!   librdkafka are compiled at optimization level 2, without LTO. Go has its default garbage collection, and
+//!   franz-go no pools of records.
+//! * **Producers** have `acks=all`, idempotence, a linger of 5 ms, batches of 512 KiB and a buffer of 32 MiB;
+//!   these are the client crate's defaults. They send records one by one, and wait for acknowledgements at
+//!   the end. The end offset is checked. rust-rdkafka uses `BaseProducer` with
+//!   `delivery.report.only.error=true`. It alone runs without idempotence, in its favour: with idempotence,
+//!   librdkafka has only one large batch of a partition in flight, and polls its socket without pause until
+//!   the acknowledgement.
+//! * **Consumers** all read the batches that librdkafka wrote, without a group, with `read_committed` and 1
+//!   MiB a fetch. They verify CRCs, and each record's offset and size are checked. The Rust clients fetch up
+//!   to 16 MiB ahead, and franz-go one fetch. rust-rdkafka uses `BaseConsumer` with
+//!   `fetch.queue.backoff.ms=1`.
+//! * **Handlers.** A concurrent consumer with a limit of 500 reads 150,000 records with 10,000 scattered keys
+//!   from one partition. Its handler sleeps for 10 ms, so the ideal is 50,000 records/s. tokio's timer adds
+//!   about 1 ms to each sleep, which counts against the client.
 
 mod concurrent;
 mod franz;

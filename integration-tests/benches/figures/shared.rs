@@ -1,4 +1,8 @@
 //! How closely quotas and throttles hold their rates, against clients and followers that take all they get.
+//!
+//! `shared` sets quotas and replication throttles to 2 MB/s, and measures each rate for ten seconds with
+//! batches of 64 KiB. The clients never pause by themselves, and count from their first throttled response.
+//! The throttles apply to three partitions that get a second replica.
 
 use std::time::{Duration, Instant};
 

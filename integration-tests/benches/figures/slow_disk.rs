@@ -1,5 +1,8 @@
 //! Writes to one log directory while another one is slow, as on a throttled volume: strace delays each write and sync
 //! of the broker there.
+//!
+//! `slow-disk` uses strace to delay each write and sync in one of two log directories by 200 ms. The figure
+//! is the mean latency of writes to the other directory, which are 20 ms apart.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,10 @@
 //! A standby: how far it is behind a source under load, and how long its promotion takes.
+//!
+//! `standby` mirrors 8 partitions from one Ottla to another. It first finds the source's top rate with
+//! librdkafka and no mirror, and then writes at half of that. Every 100 ms it reads the source's end offsets,
+//! and takes the time until the standby has reached them. Then it times the whole command
+//! `ottla migrate --promote` for 1,000 partitions with a record each. Both brokers, the mirror and the load
+//! share the machine.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};

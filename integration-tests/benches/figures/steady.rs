@@ -1,5 +1,13 @@
 //! How long records take from Java's producer to Java's consumer at a steady rate (`Steady.java`), also while a cluster is
 //! restarted node by node, or has a slow disk.
+//!
+//! `steady` and `cluster-steady` send 3,000 records/s over 24 partitions from Java's producer (`linger.ms=1`)
+//! to Java's consumer. A record's latency begins when it was due to be sent. In the rolling restart, each
+//! turn restarts one node and ends two seconds after the ISRs are full again.
+//!
+//! `straggler` runs the steady load on three nodes, and has strace delay each sync of one node by 200 ms. It
+//! measures from ten seconds after the delay begins. Kafka does not sync for a write, but strace also stops
+//! that node briefly at each other system call.
 
 use std::time::Duration;
 

@@ -1,5 +1,12 @@
 //! Tiered storage: with an S3 server beside plain requests to it, and with a directory beside Kafka. Sends plain requests, so that no
 //! client's queues are measured.
+//!
+//! `tiering` uploads to a directory, for which Kafka uses the `LocalTieredStorage` of its own tests, or to
+//! SeaweedFS on the same machine. Batches have 64 KiB, and no client library is used. Four consumers fetch
+//! 128 MiB each, 1 MiB at a time, and the 100 readers 8 MiB each. The plain requests read from the same
+//! server on four connections, 4 MiB at a time. A proxy adds the 50 ms and counts the requests of idle
+//! partitions. For a p99, a producer writes up to 16 MB/s into segments of 16 MiB. To make uploads hang, the
+//! server is paused.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};

@@ -1,4 +1,7 @@
 //! Writes and reads ready batches over TLS.
+//!
+//! `tls` uses rustls with TLS 1.3. It writes ready batches of 1 MB to 6 partitions, and each consumer fetches
+//! one partition, 1 MiB at a time.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,6 @@
 //! Commits a second, and how soon a commit is read.
+//!
+//! `transactions` writes one record to each of two partitions in a transaction.
 
 use crate::Options;
 use crate::loads::Loads;

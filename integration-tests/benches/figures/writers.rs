@@ -1,4 +1,14 @@
 //! Producers that send one record per request: a single one that never pauses, and thousands that are mostly idle.
+//!
+//! Both parts send requests without a client library, and write one record per request with `acks=all`.
+//! Opening connections is not measured.
+//!
+//! `one-writer` sends each record when the previous one is acknowledged. Its ceiling, measured before each
+//! turn of Ottla, is a thread that receives the same request, overwrites a block of a file with `O_DIRECT` as
+//! the journal does, calls `fdatasync` and replies.
+//!
+//! `connections` writes 1,000 records/s to 12 partitions, each record on the next connection. With 1,000
+//! connections, each writes once a second. With 10,000, nine in ten stay idle during a turn.
 
 use std::time::Duration;
 

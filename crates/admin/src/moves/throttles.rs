@@ -6,6 +6,9 @@
 //! * Rates and list entries of this command begin with a zero (`010485760`, `03:2`), which brokers ignore.
 //! * A broker's own rate that had to be lowered is kept in a topic's list, as entries for partitions that no topic has
 //!   (see [`note`]).
+//!
+//! If that topic is deleted while no command is waiting for the move, the saved rate is lost. An existing
+//! rate that is lower than the requested one stays in effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 

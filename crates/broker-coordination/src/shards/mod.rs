@@ -1,5 +1,17 @@
 //! State machines that are kept in an internal topic, with one shard for each of its partitions that this broker leads. The decisions
 //! are made by a [`Machine`], and [`ottla_drivers::shard`] joins it with its log; this module has the locks, the clocks and the tasks.
+//!
+//! A group's request takes these steps:
+//!
+//! 1. `Respond::via_group` has `__consumer_offsets` created if necessary. The handler finds the group's
+//!    `Shard`: there is one for each partition of that topic that this broker leads, added and removed by the
+//!    reconciler.
+//! 2. Under the shard's lock, `drivers::shard::Driver::ask` passes the request to
+//!    `groups::GroupShard::handle`, and performs the actions: replies, and records, which are appended as one
+//!    batch with acks=all. So the log has the state machine's order.
+//! 3. `Shard::run`, the shard's only task, first loads the log. Then it tells the state machine of committed
+//!    records (`handle_stored`) and of deadlines (`tick_or_defer`). Offset commits and assignments are
+//!    answered only after the commit. If other brokers may have coordinated meanwhile, the shard is reloaded.
 
 mod clock;
 pub mod groups;

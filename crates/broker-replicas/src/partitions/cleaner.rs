@@ -1,6 +1,10 @@
 //! Compacts this broker's logs one at a time, the dirtiest first, as Kafka does (`log.cleaner.*`). Considers only topics with
 //! `cleanup.policy` compact: sleeps while there are none, and for `log.cleaner.backoff.ms` when none is dirty enough. Wakes up when such a
 //! topic is added or removed, or when the cleaner's settings change.
+//!
+//! Compaction needs space for a copy of the segments that it cleans. If the disk is too full, it retries as
+//! soon as there is room, and at least every four minutes. It retries after an hour if another error occurs.
+//! Both times scale with `log.cleaner.backoff.ms`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;

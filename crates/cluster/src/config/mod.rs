@@ -1,6 +1,6 @@
 //! The registry of configuration keys: name, type, default, where a key may be set, and what Ottla does with it.
 //!
-//! It is the one source for `server.properties`, for DescribeConfigs and the alter requests, and for `docs/configuration.md`.
+//! It is the one source for `server.properties`, for DescribeConfigs and the alter requests, and for `docs/reference/configuration.md`.
 //!
 //! # How to add a setting
 //!
@@ -11,7 +11,7 @@
 //! 2. Read it with `Reader::get` at the start, or with `Layers::get` if it can change at run time. For
 //!    example, `layers.get(broker::LOG_CLEANER_BACKOFF_MS)` is a `Duration`. A new Rust type implements
 //!    `config::Value`.
-//! 3. Run `make gen` for `docs/configuration.md`, and raise the number of keys in
+//! 3. Run `make gen` for `docs/reference/configuration.md`, and raise the number of keys in
 //!    `crates/cluster/src/config/tests.rs`.
 
 mod definition;

@@ -1,9 +1,33 @@
 //! The state of one replica of a partition: its own progress, its followers' progress when it leads, and the resulting high watermark.
-//! Pure: progress and answers in, actions out. The durability contract is in `ARCHITECTURE.md`.
+//! Pure: progress and answers in, actions out.
 //!
 //! A leader measures each follower's progress by the topic's durability. The high watermark is the lowest progress in the *maximal* ISR:
 //! the committed members, those that a proposal in flight would add (KIP-497), and followers about to be proposed. A follower appends
 //! what its leader sends, after truncating what does not match the leader's log (KIP-595's diverging epoch).
+//!
+//! # What an acknowledgement promises
+//!
+//! * `acks=all` means that the records are on disk (fdatasynced) on every member of the ISR, which has at
+//!   least `min.insync.replicas` members. Records acknowledged this way are never lost, never reordered, and
+//!   never duplicated for an idempotent producer. `acks=1` and `acks=0` promise nothing across a failover.
+//! * The high watermark follows what is on disk, so that records that a consumer has read cannot vanish
+//!   either. It never goes back, and does not advance while the ISR is smaller than `min.insync.replicas`.
+//! * A topic with `ottla.durability=replicated` has Kafka's rule instead: records are acknowledged once they
+//!   are in the memory of the ISR. The metadata log, internal topics, transactional batches and markers never
+//!   use this rule.
+//! * A replica that may have lost records leaves every ISR with other members before it can lead again. The
+//!   last member of an ISR stays in it and leads again, since it has everything acknowledged on disk. With
+//!   `ottla.durability=replicated` it first waits for eligible replicas.
+//! * A node that was restored from an old copy has broken these promises, so the others remember how far it
+//!   was: the controller the broker epoch of each log directory (`controller::stale_directories`), and the
+//!   coordinators each voter's last entry (`raft::acknowledged`).
+//! * A follower deletes no committed records on its leader's word alone. Unless the metadata has an accepted
+//!   loss that explains the truncation, it objects, and a leader that has committed nothing of its own yields
+//!   to it (`objection`). Otherwise it sets them aside.
+//! * A degraded broker only leaves an ISR that keeps two members and `min.insync.replicas`. Until it is back
+//!   or has failed, that partition needs two in-sync replicas to commit (`PartitionImage::min_isr`).
+//! * A replica is eligible (KIP-966) if it has left an ISR with fewer members than `min.insync.replicas`:
+//!   nothing more is committed then, so that it has everything committed.
 
 mod compaction;
 mod follower;

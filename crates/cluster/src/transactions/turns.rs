@@ -1,5 +1,9 @@
 //! Which transaction of a shard may have its markers written next. If all began at once, all might miss their deadline, and be written
 //! again without end. The wait is here and not in the driver, so that it does not count for an attempt's timeout.
+//!
+//! Markers are written up to 250 at a time, and count towards their limit until the slowest is answered: up
+//! to 8 seconds if a replica is stalled. That can delay other transactions in the same partition of
+//! `__transaction_state`.
 
 use std::collections::{BTreeMap, VecDeque};
 

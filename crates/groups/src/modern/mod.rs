@@ -4,6 +4,17 @@
 //!
 //! A type's heartbeat runs in [`GroupShard::heartbeat`](super::GroupShard::heartbeat), and is either [`ModernGroup::leave`] or
 //! [`ModernGroup::check`], [`ModernGroup::admit`], [`ModernGroup::update_target`] and [`ModernGroup::reconcile`].
+//!
+//! A heartbeat takes these steps:
+//!
+//! 1. The broker's handler checks the feature level and the permissions, and matches a regular expression
+//!    outside of the shard's lock.
+//! 2. `ModernGroup` admits the member, computes the target assignment if the group's epoch has risen, and
+//!    moves the member towards it: an exclusive item is assigned only after its owner has revoked it. A
+//!    `GroupType` supplies the subscription, the items, the assignor and the records. `crate::conversion`
+//!    lets classic members take part.
+//! 3. The state changes at once. Its records go through the group's `write_queue`, in order, and the reply
+//!    waits for their commit.
 
 mod commits;
 mod config;

@@ -10,6 +10,10 @@
 //! makes the leader notice its own damage while this replica can still help.
 //!
 //! A `Repair` has no network and no clock: its owner carries the requests, so that the simulation runs the same code.
+//!
+//! A missing end of the log, or a missing segment of a compacted log, is fetched only once another replica
+//! leads. The repair of a compacted log does not use a replica whose outdated batches could bring back a
+//! deleted key.
 
 mod judge;
 mod replacing;

@@ -4,6 +4,9 @@
 //! recovery point has reached it. So two files take turns: with points at the offsets 100 and 200 and the recovery point at 190,
 //! recovery continues at 100, and that file is not replaced before 200 is durable. The older one also serves when a power loss has
 //! taken the newer one, or its index entries.
+//!
+//! From feature level 10 on, a log whose active segment has 256 KiB or more gets a point with the periodic
+//! checkpoints, after a recovery and at a clean stop, unless it has hardly grown.
 
 use std::io::{self, IoSlice};
 use std::ops::RangeInclusive;

@@ -1,4 +1,13 @@
 //! Removes the start of a log: by retention, by local retention of a tiered topic, and by DeleteRecords.
+//!
+//! On a full disk, writes resume once there is room for 2 MiB and the largest refused batch. The broker keeps
+//! one of these MiB as a reserve.
+//!
+//! Deleting a segment can itself need space. The broker first needs a producer snapshot that covers the
+//! segment, so that it recognizes a retried batch after a crash. Most segments have one; for the others the
+//! broker frees its reserve and writes one. If the snapshot still does not fit, the segment stays until there
+//! is room, or until the partition has had no write for ten more minutes and two retention checks. That is
+//! longer than clients retry by default. Only in this last case can a restart forget the segment's producers.
 
 use ottla_protocol::ids::Offset;
 

@@ -1,5 +1,24 @@
 //! Handles Fetch of consumers. A request makes passes over the partitions of its session that are due, and [`FetchWait`] decides after
 //! each pass whether it responds or waits. Without a session, all its partitions are always due.
+//!
+//! 1. The handler takes the session (`fetch_sessions.rs`), and reads the partitions that are due through
+//!    `partitions/reading.rs`, as share groups and lookups by time do: only that module knows where records
+//!    are stored. A log is opened on first use, while another thread serves the other connections. A read at
+//!    the end of a log, like ListOffsets, needs only what the partition has published (`partition::view`).
+//! 2. `Log::read` finds the position with the sparse index and returns a `LogSlice`, which keeps its segment
+//!    alive. Reads do not verify checksums; appends, followers and `partitions/scrubber.rs` do.
+//!    `partition::scrutiny` checks the offsets of old batches, and the batches of a reader that is stuck.
+//! 3. `Call::spliced` builds a reply from a head and slices. The transport uses sendfile, or copies chunk by
+//!    chunk if slices are short, not in the page cache, or sent over TLS.
+//! 4. After each pass, `partition::sessions::fetch_wait` decides whether the request responds or waits. A
+//!    read or a wait that lacks only unsynced records has them synced immediately. If those were acknowledged
+//!    and the partition commits alone, the request waits for that in any case. A partition that the consumer
+//!    has read to its end becomes idle (`Partition::watch_idle`): no request of the session reads it until a
+//!    change puts it on the session's ready list. Followers and share consumers use the same table
+//!    (`partition::sessions::partitions`).
+//! 5. With `replica.selector.class`, a leader may name a follower in the client's rack instead of records
+//!    (`replica_selector.rs`). With or without it, a follower serves up to the high watermark, while it has
+//!    all that is committed and its leader answers (`partition::follower_reads`).
 
 mod lookup;
 mod pass;

@@ -1,4 +1,23 @@
 //! Handles Produce: validates batches before any lock, appends on the connection's own task, and responds according to acks.
+//!
+//! 1. The handler splits the request by partition. `protocol::records` checks every batch before any lock is
+//!    taken. Batches that are costly to decompress wait for a turn, and hold back the connection's next
+//!    requests (`DeferredProduce`).
+//! 2. `Partition::append_as_leader` runs on the same task, under the partition's mutex. It checks epoch,
+//!    producer and sequence, assigns offsets, and appends the patched header and the unchanged payload
+//!    (`Log::append_as`): to the segment's write buffer if the batch is small and waits for a sync, otherwise
+//!    by one write. All readers see the buffer through `SegmentFile`. If the directory's appends were slow
+//!    lately (`WritePace`), the request first waits for a turn, and whoever writes or waits for the mutex
+//!    leaves the runtime's worker (`disks/slow.rs`).
+//! 3. At the end of the request, `SyncBatch` wakes the followers and hands all its partitions to the
+//!    directory's `partition::commit`. That has no threads: it decides by measured cost whether a group
+//!    shares a sync of `storage::journal`, and `disks/syncs.rs` or the simulation runs the `Flush`, which
+//!    syncs without the partitions' locks and then moves their high watermarks. The group commit also decides
+//!    when write buffers go to their segments, and when a file of the journal is recycled. The journal is
+//!    replayed before any log is recovered. A producer that waits for each response may have the `Flush` run
+//!    on its connection's thread (`SyncBatch::sync_here`).
+//! 4. `ProduceReply::answer` replies immediately (acks=1), or when `Partition::committed` allows it
+//!    (acks=all).
 
 use std::cell::Cell;
 use std::future::Future;

@@ -1,5 +1,23 @@
 //! Replication between brokers: fetchers for partitions that follow other brokers, fetch sessions of followers, and ISR proposals to the
 //! controller. This module does the I/O; the decisions are made by `ottla_cluster::replica` in `ottla_partition`.
+//!
+//! A record reaches the followers in these steps:
+//!
+//! 1. The reconciler gives the partition its role, and calls `Replication::follow`. For each leader broker,
+//!    `fetcher.rs` has one connection and one session (`partition::sessions::follower`).
+//! 2. On the leader, `leader.rs` waits on `partition::sessions::leader`. `LeaderSide::read_for_follower`
+//!    reads only partitions that have new data (`LeaderSide::watch_bounds`) or are named in the request.
+//! 3. `FollowerSide::handle_fetched` verifies checksums before it takes the lock. Then it does what
+//!    `cluster::replica` decides: append the batches unchanged (`Log::append_fetched`), truncate, or start an
+//!    empty log.
+//! 4. The follower's `Flush` calls `ReplicationObserver::report_due`. The fetcher sends the reports as one
+//!    ReportDurable, which has no response. `LeaderSide::handle_durable_report` moves the leader's high
+//!    watermark and releases acks=all.
+//! 5. `isr.rs` sends the ISR changes that leaders propose (`ReplicationObserver::propose`). Only leaders with
+//!    a lagging follower are ticked.
+//! 6. Under a throttle, either end holds the partitions that catch up (`partition::sessions::throttle`), and
+//!    serves the others as before. `throttle.rs` grants the sessions turns at the broker's rate, which their
+//!    held partitions use in order.
 
 pub mod clock;
 pub mod connection;

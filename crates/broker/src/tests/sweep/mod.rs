@@ -6,6 +6,10 @@
 //!
 //! A case mostly waits for elections, so several workers share the cases. Each worker is a process of this test program, in which every
 //! panic and every log line belongs to the one case that is running.
+//!
+//! The nodes start after a crash or an ordered shutdown, and the file is flipped, cut short, removed,
+//! outdated or unreadable. Its node may refuse to start if it says what to do. The cluster must keep every
+//! acknowledged record, committed offset and setting, and accept writes.
 
 mod base;
 mod cases;

@@ -3,6 +3,9 @@
 //! A comparison begins when a replica leads as the only member of the ISR and no other replica has confirmed its log since its broker
 //! started. It also begins with the first objection of a leadership. Meanwhile the leader serves no clients, commits nothing and leaves
 //! the ISR as it is.
+//!
+//! Clients get NOT_LEADER_OR_FOLLOWER during the comparison, and retry. The leader waits for up to five
+//! seconds for a replica whose broker is running, and for one second for the others.
 
 use ottla_protocol::ids::{BrokerId, LeaderEpoch};
 
