@@ -56,7 +56,7 @@ has_no_dead_links() {
 # has_documents DIRECTORY
 has_documents() {
     has_notices "$1"
-    [[ -s $1/README.md && -s $1/SECURITY.md && -s $1/docs/install.md ]] || fail "$1 lacks the manual"
+    [[ -s $1/README.md && -s $1/SECURITY.md && -s $1/docs/start/install.md ]] || fail "$1 lacks the manual"
     grep -qxF "## $version" "$1/CHANGELOG.md" || fail "the changelog in $1 has no section for $version"
     has_no_dead_links "$1/**/*.md"
 }

@@ -1,4 +1,4 @@
-"""The nodes' certificate, with the names that docs/kubernetes.md asks for."""
+"""The nodes' certificate, with the names that docs/secure/kubernetes.md asks for."""
 
 import ssl
 from contextlib import suppress

@@ -21,7 +21,10 @@ const COPIES: [(&str, &[Mention]); 3] = [
         "deploy/helm/ottla/Chart.yaml",
         &[Mention { line_with: "version:", after: ":" }, Mention { line_with: "appVersion:", after: ":" }],
     ),
-    ("docs/kubernetes.md", &[Mention { line_with: "registry.example.com/", after: "registry.example.com/" }]),
+    (
+        "docs/operate/kubernetes.md",
+        &[Mention { line_with: "registry.example.com/", after: "registry.example.com/" }],
+    ),
 ];
 
 /// The example asks for a series, such as `0.1`, as a user's manifest does.

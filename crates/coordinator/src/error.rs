@@ -212,7 +212,7 @@ impl OpenError {
             "{self}. If a majority of the coordinators is intact, move the directory {METADATA_DIR} out of this node's data directory and \
              start the node again: it fetches the metadata log from the coordinators in controller.quorum.voters or \
              controller.quorum.bootstrap.servers. If only a minority is intact, run recover-quorum on one of those, as described in \
-             docs/cluster.md. If this is the only coordinator, restore it from a backup"
+             docs/repair/lost-quorum.md. If this is the only coordinator, restore it from a backup"
         )
     }
 

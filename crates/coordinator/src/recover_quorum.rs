@@ -79,7 +79,7 @@ pub fn run(settings: &StaticSettings, args: &RecoverQuorumArgs) -> anyhow::Resul
     say(&survivor.summary())?;
     ensure!(
         args.yes,
-        "nothing was changed. With --yes this node becomes the only voter; committed entries that it lacks are then lost. docs/cluster.md \
+        "nothing was changed. With --yes this node becomes the only voter; committed entries that it lacks are then lost. docs/repair/lost-quorum.md \
          describes which node to choose if most voters are lost permanently, and what to do before"
     );
     if !args.others_are_stopped

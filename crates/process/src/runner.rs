@@ -112,7 +112,7 @@ pub fn warn_of_open_listeners<'a>(listeners: impl IntoIterator<Item = &'a Listen
     if !open.is_empty() {
         tracing::warn!(
             listeners = open.join(","),
-            "OPEN TO EVERYBODY on the network: no login, no encryption; docs/security.md describes how to change that"
+            "OPEN TO EVERYBODY on the network: no login, no encryption; docs/secure/cluster.md describes how to change that"
         );
     }
 }

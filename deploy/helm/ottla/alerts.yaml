@@ -1,5 +1,5 @@
 # Generated from deploy/monitoring/alerts.yaml by `make gen`.
-# Alerts that need an operator immediately, and alerts that can wait until the morning. docs/monitoring.md explains each
+# Alerts that need an operator immediately, and alerts that can wait until the morning. docs/reference/alerts.md explains each
 # one and what to do; alerts.test.yaml shows when they fire. Metrics of a cluster are aggregated by `namespace`, each of
 # which has one cluster. Without that label, as outside of Kubernetes, there is one cluster in total.
 groups:

@@ -1,4 +1,4 @@
-# By default, three pods that are both broker and coordinator. See examples/, and docs/kubernetes.md.
+# By default, three pods that are both broker and coordinator. See examples/, and docs/operate/kubernetes.md.
 
 image:
   # Where ottla-broker, ottla-coordinator and ottla are, such as registry.example.com/team. Empty: the nodes have them.
@@ -117,7 +117,7 @@ tieredStorage:
   # Only for another server than the cloud's usual one.
   endpoint: ""
   # A Secret with variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or
-  # AZURE_STORAGE_CONNECTION_STRING. For a workload identity, see docs/tiered-storage.md.
+  # AZURE_STORAGE_CONNECTION_STRING. For a workload identity, see docs/data/tiering.md.
   secretName: ""
 
 # Makes this cluster a standby: a pod runs `ottla migrate --follow` from another cluster to this one. Turn it off after a promotion.

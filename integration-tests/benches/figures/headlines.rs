@@ -2,7 +2,7 @@
 
 use crate::report::{Compared, Report};
 
-const ROWS_MAX: usize = 6;
+const ROWS_MAX: usize = 4;
 /// In order of preference. The later ones replace rows in which Kafka was starved.
 const NAMES: [&str; 9] = [
     "sustained writing until all is on disk, MB/s",

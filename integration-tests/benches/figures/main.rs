@@ -1,5 +1,6 @@
 //! `make bench`: measures Ottla beside Apache Kafka and beside the ceilings of the machine, and writes the figures into
-//! `docs/benchmarks.md`, which describes the method, and some of them into the README.
+//! `docs/reference/benchmarks.md`, and some of them into the README. The method is described in
+//! `docs/reference/benchmark-method.md`, and each load in the comment of its module.
 #![allow(clippy::print_stdout, reason = "a command line tool")]
 
 mod batches;
@@ -170,7 +171,7 @@ impl Options {
             parts.extend(PAGE_PARTS.into_iter().filter(|part| !tune || TUNED_PARTS.contains(&part.0)));
         }
         if page.is_none() && fills_tables {
-            page = Some(clients::root().join("docs/benchmarks.md"));
+            page = Some(clients::root().join("docs/reference/benchmarks.md"));
             readme.get_or_insert_with(|| clients::root().join("README.md"));
         }
         let page = page.filter(|_| !print);

@@ -1,4 +1,4 @@
-//! The metrics at `/metrics` are those that `docs/metrics.md` lists. `make check` compares alerts and the dashboard
+//! The metrics at `/metrics` are those that `docs/reference/metrics.md` lists. `make check` compares alerts and the dashboard
 //! with that list.
 
 use std::collections::BTreeSet;
@@ -20,7 +20,7 @@ fn told(text: &str) -> BTreeSet<String> {
 
 /// The names in the tables of the documentation under these headings.
 fn documented(headings: &[&str]) -> BTreeSet<String> {
-    let path = clients::root().join("docs/metrics.md");
+    let path = clients::root().join("docs/reference/metrics.md");
     let text = std::fs::read_to_string(path).expect("the documentation");
     let tables = text.split("\n\n").filter(|part| headings.iter().any(|heading| part.starts_with(heading)));
     tables

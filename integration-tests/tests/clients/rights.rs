@@ -135,7 +135,7 @@ fn a_cluster_that_would_refuse_itself_says_so() {
     }
 }
 
-/// The configuration for three machines in docs/security.md, except for what differs between the machines.
+/// The configuration for three machines in docs/secure/cluster.md, except for what differs between the machines.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_documented_cluster_lets_in_its_users() {
     use ottla_client_sdk::{Client, Record, SaslLogin, ScramMechanism, Tls};
@@ -148,7 +148,7 @@ async fn the_documented_cluster_lets_in_its_users() {
         "ssl.truststore.location",
     ];
     let (_, example) =
-        include_str!("../../../docs/security.md").split_once("\n    node.id=1\n").expect("an example");
+        include_str!("../../../docs/secure/cluster.md").split_once("\n    node.id=1\n").expect("an example");
     // The name in the certificates of tests.
     let example = example.replace("CN=ottla-node", "CN=broker");
     let lines = example.lines().map_while(|line| line.strip_prefix("    ")?.split_once('='));

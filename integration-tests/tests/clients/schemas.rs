@@ -1,4 +1,4 @@
-//! The walk-through of `docs/schemas.md`, with Confluent's serializer for Python.
+//! The walk-through of `docs/develop/schemas.md`, with Confluent's serializer for Python.
 
 use std::process::Command;
 
@@ -7,7 +7,7 @@ use ottla_integration_tests::{Broker, cli, clients, work_directory};
 
 #[test]
 fn the_walk_through_prints_what_the_manual_says() {
-    let page = std::fs::read_to_string(clients::root().join("docs/schemas.md")).expect("the page");
+    let page = std::fs::read_to_string(clients::root().join("docs/develop/schemas.md")).expect("the page");
     let section = page.split("\n## ").nth(1).expect("a first section");
     let blocks =
         |language| section.split("```").filter_map(|it| it.strip_prefix(language)).collect::<String>();

@@ -446,7 +446,8 @@ fn as_on_paper(line: &str) -> String {
 #[test]
 fn the_session_in_the_docs_is_what_one_sees() {
     let broker = quick_groups();
-    let page = std::fs::read_to_string(ottla_integration_tests::clients::root().join("docs/cli.md"));
+    let page =
+        std::fs::read_to_string(ottla_integration_tests::clients::root().join("docs/start/command-line.md"));
     let page = page.expect("the page");
     let session = page.split("## A first session").nth(1).and_then(|rest| rest.split("\n(A broker").next());
     let session: Vec<&str> =

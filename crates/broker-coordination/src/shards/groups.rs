@@ -119,7 +119,7 @@ impl Host for GroupHost {
         tracing::error!(
             partition = %partition.key(),
             %error,
-            "the consumer groups of this partition are unavailable: its log cannot be loaded. It is loaded again when it has been repaired from another replica; if none has the records, see docs/operations.md"
+            "the consumer groups of this partition are unavailable: its log cannot be loaded. It is loaded again when it has been repaired from another replica; if none has the records, see docs/repair/damaged-log.md"
         );
     }
 }

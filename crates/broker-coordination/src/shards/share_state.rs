@@ -73,7 +73,7 @@ impl Host for ShareStateHost {
         tracing::error!(
             partition = %partition.key(),
             %error,
-            "the share partitions that are stored in this partition are unavailable: its log cannot be loaded. It is loaded again when it has been repaired from another replica; if none has the records, see docs/operations.md"
+            "the share partitions that are stored in this partition are unavailable: its log cannot be loaded. It is loaded again when it has been repaired from another replica; if none has the records, see docs/repair/damaged-log.md"
         );
     }
 }

@@ -116,7 +116,7 @@ impl Host for TransactionHost {
         tracing::error!(
             partition = %partition.key(),
             %error,
-            "the transactional ids of this partition are unavailable, and their transactions stay open: its log cannot be loaded. It is loaded again when it has been repaired from another replica; if none has the records, see docs/operations.md"
+            "the transactional ids of this partition are unavailable, and their transactions stay open: its log cannot be loaded. It is loaded again when it has been repaired from another replica; if none has the records, see docs/repair/damaged-log.md"
         );
     }
 }

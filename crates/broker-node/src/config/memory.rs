@@ -38,7 +38,7 @@ impl BrokerConfig {
             tracing::warn!(
                 limit_bytes,
                 budgets_bytes,
-                "clients can make this broker exceed its cgroup's memory limit: raise the limit, or set lower budgets (docs/limits.md)"
+                "clients can make this broker exceed its cgroup's memory limit: raise the limit, or set lower budgets (docs/operate/sizing.md)"
             );
         }
         fitted

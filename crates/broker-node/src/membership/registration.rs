@@ -140,7 +140,7 @@ pub async fn register(
                 // The next leader gives every broker a full session again.
                 refused_since = None;
                 let advice = match error == RequestError::TimedOut {
-                    true => "; if most coordinators are lost permanently, see docs/cluster.md",
+                    true => "; if most coordinators are lost permanently, see docs/repair/lost-quorum.md",
                     false => "",
                 };
                 format!("{error}{advice}")

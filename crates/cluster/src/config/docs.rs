@@ -1,4 +1,4 @@
-//! Generates `docs/configuration.md` from the registry.
+//! Generates `docs/reference/configuration.md` from the registry.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ precedence:
 2. `KAFKA_*` environment variables: `KAFKA_LOG_DIRS` is `log.dirs`, and so is Bitnami's `KAFKA_CFG_LOG_DIRS`
 3. `--override key=value` on the command line
 
-An unknown key has no effect and causes a warning. [A misspelled security setting](operations.md#starting-and-stopping) stops the start.
+An unknown key has no effect and causes a warning. [A misspelled security setting](../operate/settings.md) stops the start.
 
 If a key is set in several places, the first of these counts: the topic, the single broker at run time, all brokers at run time, the sources
 above, the default.

@@ -315,7 +315,7 @@ impl LocalNode {
         let why = format!(
             "the metadata log of node {id} lacks the committed entry {}, which it once had: it was restored from an old copy or is \
              damaged. It takes no part in elections until it has caught up. Start all other coordinators; if a majority of them is lost \
-             or was restored, too, use recover-quorum as described in docs/cluster.md",
+             or was restored, too, use recover-quorum as described in docs/repair/lost-quorum.md",
             lost.index
         );
         if self.state().reported_losses.insert(id) {
@@ -351,7 +351,7 @@ impl LocalNode {
             "node {} leads the metadata quorum without committed entries that this node has, up to entry {}: another coordinator was \
              restored from an old copy. To continue with the metadata of the running quorum, move the directory {METADATA_DIR} out of this \
              node's data directory and start it again. To keep this node's metadata instead, stop all coordinators and run recover-quorum \
-             here, as described in docs/cluster.md",
+             here, as described in docs/repair/lost-quorum.md",
             leader.voted_for, applied.index
         );
         self.leave(&why);

@@ -204,7 +204,7 @@ impl MembershipReconciler {
                 nodes = ?lost,
                 "the metadata quorum cannot elect a leader, because these voters have lost their metadata logs. Start them with their \
                  original data directories if those still exist. Otherwise stop all nodes and run recover-quorum, as described in \
-                 docs/cluster.md"
+                 docs/repair/lost-quorum.md"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! An event as it is stored in the audit topic. `docs/audit.md` describes the fields, which programs rely on.
+//! An event as it is stored in the audit topic. `docs/reference/audit-events.md` describes the fields, which programs rely on.
 
 use ottla_cluster::acl::{CLUSTER_NAME, ResourceType};
 use serde::Serialize;

@@ -82,7 +82,7 @@ fn refuse_open(r: &Reader<'_>, controllers: &[Listener]) -> Result<(), ConfigErr
     let reason =
         format!("it cannot be enforced on {name}, where nodes cannot be distinguished from other clients");
     let advice = format!(
-        "give {name} the protocol SSL or SASL_SSL in listener.security.protocol.map (see docs/security.md), or add User:ANONYMOUS to super.users if only nodes can reach this node's open listeners"
+        "give {name} the protocol SSL or SASL_SSL in listener.security.protocol.map (see docs/secure/inter-broker.md), or add User:ANONYMOUS to super.users if only nodes can reach this node's open listeners"
     );
     Err(r.bad(broker::AUTHORIZER_CLASS_NAME.name, reason, advice))
 }

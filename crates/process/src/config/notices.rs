@@ -188,7 +188,10 @@ impl Notice {
             }
             Notice::NotUsed { keys } => {
                 let keys = keys.join(", ");
-                tracing::info!(keys, "known settings without effect; docs/configuration.md explains why");
+                tracing::info!(
+                    keys,
+                    "known settings without effect; docs/reference/configuration.md explains why"
+                );
             }
         }
     }

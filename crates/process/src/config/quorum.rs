@@ -188,7 +188,8 @@ fn refuse_zookeeper(r: &Reader<'_>) -> Result<(), ConfigError> {
         return Ok(());
     }
     let reason = "Ottla does not use ZooKeeper, by which brokers would find each other";
-    let advice = format!("leave it out for a single broker; for several set {VOTERS}, see docs/cluster.md");
+    let advice =
+        format!("leave it out for a single broker; for several set {VOTERS}, see docs/operate/cluster.md");
     Err(r.bad(ZOOKEEPER, reason, advice))
 }
 

@@ -106,7 +106,7 @@ fn listener_tls(
                 r.bad(
                     &key_of(r, name, RULES),
                     error.to_string(),
-                    "see docs/security.md for the form of rules",
+                    "see docs/secure/client-certificates.md for the form of rules",
                 )
             })?;
             Some(rules)

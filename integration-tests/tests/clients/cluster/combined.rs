@@ -84,7 +84,7 @@ fn listen(first: &Node, listeners: Option<&str>) -> i16 {
     reply.responses[0].error_code
 }
 
-/// The procedure of `docs/cluster.md`: a process that was started alone gets a listener for other nodes, and need not
+/// The procedure of `docs/operate/one-to-three.md`: a process that was started alone gets a listener for other nodes, and need not
 /// be restarted for that.
 #[test]
 fn one_process_with_the_defaults_grows_into_three() {

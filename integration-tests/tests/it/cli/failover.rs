@@ -89,7 +89,7 @@ fn fail_back(new: &Broker, old: &Broker, saved: &Path, more: &str) -> Vec<Value>
 
 #[test]
 fn the_drill_of_the_manual_works_as_written() {
-    let page = std::fs::read_to_string(root().join("docs/disaster-recovery.md")).expect("the page");
+    let page = std::fs::read_to_string(root().join("docs/data/failover.md")).expect("the page");
     let (_, drill) = page.split_once("## A drill").expect("the section");
     let script: String =
         drill.lines().filter_map(|line| line.strip_prefix("    ")).flat_map(|line| [line, "\n"]).collect();

@@ -129,7 +129,7 @@ keys! {
     );
     pub const OTTLA_SLOW_BROKER_DETECTION_ENABLE: Key<bool> = KeyDef::new(
         "ottla.slow.broker.detection.enable", Boolean, Some("true"), AllBrokers, Any,
-        Honoured("Whether a broker that is persistently much slower than the others hands over its leaderships and leaves the ISRs until it has recovered. Requires feature level 11."),
+        Honoured("Whether a broker that is persistently much slower than the others hands over its leaderships and leaves the ISRs until it has recovered."),
     );
     pub const PROCESS_ROLES: Key<Vec<String>> = KeyDef::new(
         "process.roles", List, Some(""), ReadOnly, Any,

@@ -28,7 +28,7 @@ keys! {
     );
     pub const CORDONED_LOG_DIRS: Key<Vec<String>> = KeyDef::new(
         "cordoned.log.dirs", List, Some(""), PerBroker, Any,
-        Honoured("Log directories that get no new partitions: entries of log.dirs, or * for all. If all are cordoned, the broker gets no new replicas, and leads only partitions that no other replica can lead. Requires feature level 11."),
+        Honoured("Log directories that get no new partitions: entries of log.dirs, or * for all. If all are cordoned, the broker gets no new replicas, and leads only partitions that no other replica can lead."),
     );
     pub const CREATE_TOPIC_POLICY_CLASS_NAME: Key<Option<String>> =
         KeyDef::new("create.topic.policy.class.name", Class, None, ReadOnly, Any, JAVA);
