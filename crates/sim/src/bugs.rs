@@ -59,7 +59,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Cluster(cluster::Bug::AnsweredUncommitted), 0),
             (Cluster(cluster::Bug::ChecksumsIgnored), 19),
             (Cluster(cluster::Bug::DamageKept), 5),
-            (Cluster(cluster::Bug::RepairDiscardsFirst), 122),
+            (Cluster(cluster::Bug::RepairDiscardsFirst), 78),
             (Cluster(cluster::Bug::CancelDropsEligible), 47),
         ],
     ),

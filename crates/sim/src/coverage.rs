@@ -70,8 +70,16 @@ const NEEDED: &[&str] = &[
     "zombies",
 ];
 
+/// Any range of this many seeds also has the rare events.
+const RARE_SEEDS_MIN: u64 = 2000;
+
+const RARE: &[&str] =
+    &["damage on two replicas, compacted", "damage on two replicas, tiered", "elections after damage"];
+
 /// The events that this number of seeds should have had, but that are not among those `seen`.
 #[must_use]
 pub fn missing_events(seed_count: u64, seen: &BTreeMap<&'static str, u64>) -> Vec<&'static str> {
-    NEEDED.iter().copied().filter(|what| seed_count >= SEEDS_MIN && !seen.contains_key(what)).collect()
+    let needed = NEEDED.iter().filter(|_| seed_count >= SEEDS_MIN);
+    let rare = RARE.iter().filter(|_| seed_count >= RARE_SEEDS_MIN);
+    needed.chain(rare).copied().filter(|what| !seen.contains_key(what)).collect()
 }

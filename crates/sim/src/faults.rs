@@ -91,6 +91,10 @@ const SURVIVALS: [Survival; 4] =
 /// When records may rot, one in this many faults is rot.
 const ROT_ODDS: u64 = 4;
 
+/// One in this many pairs of damaged replicas is scrubbed at once. Compaction and uploads seldom reveal the
+/// damage of both before the third replica, which is wiped, has left the ISR.
+const EARLY_SCRUB_ODDS: u64 = 2;
+
 /// When a cancelled move may remove a needed replica, one in this many faults is such a move.
 const MOVE_ODDS: u64 = 3;
 
@@ -423,7 +427,9 @@ impl World {
         };
         let is_kept = |partition: &PartitionImage| partition.isr.iter().chain(&partition.eligible).any(keeps);
         let mut selected = image.topics().filter(|topic| is_selected(&topic.name));
-        selected.all(|topic| topic.partitions().all(|(_, p)| is_kept(p)))
+        // The only in-sync replica of a stranded partition is empty.
+        let is_stranded = |topic| self.history.stranded().any(|tp| tp.0 == topic);
+        selected.all(|topic| !is_stranded(topic.id) && topic.partitions().all(|(_, p)| is_kept(p)))
     }
 
     fn cut(&mut self, kind: &str, victim: Address) {
@@ -459,6 +465,7 @@ impl World {
         let after_us = self.env.random.between(50_000, 3_000_000);
         broker.start_after(&mut self.env, after_us);
         self.history.damage(victim, true);
+        self.history.note_wiped(broker.id);
     }
 
     /// Whether all is well, and no fault is about to change that. If brokers were fenced, the remaining one would be the last in-sync replica.
@@ -498,18 +505,24 @@ impl World {
         let mut others: Vec<_> =
             partition.replicas.iter().map(|id| id.0.cast_unsigned()).filter(|it| *it != victim).collect();
         let wiped = others.swap_remove(self.env.random.below(others.len() as u64) as usize);
-        // Compaction or an upload could reveal the damage of both before the wiped replica has left the ISR. That one would be its last
-        // member, and the partition would need an unclean election.
-        let is_data = image.topic_by_name(crate::TOPIC).map(|it| it.id) == Some(tp.0);
-        let is_read_soon = if is_data { self.config.tier.is_some() } else { self.config.compacts };
         if let [second] = others[..]
             && partition.removing.is_empty()
             && !self.env.random.one_in(3)
-            && !is_read_soon
             && self.rot_on(second, |other| other == tp).is_some()
         {
             self.env.trace.count("damage on two replicas");
+            if self.history.is_compacted(tp) {
+                self.env.trace.count("damage on two replicas, compacted");
+            } else if self.history.tier(tp).is_some() {
+                self.env.trace.count("damage on two replicas, tiered");
+            }
             self.faults.needs_replicas = true;
+            if self.env.random.one_in(EARLY_SCRUB_ODDS) {
+                for address in [victim, second] {
+                    let process = self.brokers.get_mut(&address).and_then(|it| it.process.as_mut());
+                    process.expect("all brokers serve").scrub(&mut self.env, &mut self.history);
+                }
+            }
         }
         self.wipe(wiped);
     }

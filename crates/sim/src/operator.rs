@@ -1,10 +1,12 @@
 //! An operator who changes settings and replication throttles, and deletes a topic and creates it again, while faults occur.
+//! The operator also requests an unclean election where the manual says that one is needed.
 
 use std::collections::BTreeMap;
 
 use ottla_cluster::image::Resource;
 use ottla_cluster::replica::Durability;
 use ottla_protocol::generated::delete_topics::DeleteTopicsRequest;
+use ottla_protocol::generated::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 use ottla_protocol::generated::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
@@ -17,6 +19,8 @@ const ODDS: u64 = 3;
 /// Values of `AlterableConfig.ConfigOperation`.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
+/// Value of `ElectLeadersRequest.ElectionType`.
+const UNCLEAN: i8 = 1;
 
 /// The value that each changed setting had at the beginning; `None` if it was not set.
 #[derive(Default)]
@@ -84,6 +88,35 @@ impl World {
         changed.retain(|(resource, name), first| image.config(resource).get(*name) != first.as_ref());
         for ((resource, name), first) in changed {
             self.configure(&resource, name, first);
+        }
+    }
+
+    /// Requests an unclean election for each stranded partition that has a repaired replica. It waits until
+    /// the wiped broker is back, so that the controller could choose the empty replica by mistake. Called
+    /// after each decision, since a request may be lost.
+    pub(crate) fn elect_stranded(&mut self) {
+        for tp in self.history.stranded().collect::<Vec<_>>() {
+            let image = self.quorum.image();
+            let Some(topic) = image.topic_by_id(&tp.0) else { continue };
+            let Some(partition) = topic.partition(tp.1).filter(|it| it.leader.0 < 0) else { continue };
+            let serves = |id| image.serving_epoch(id).is_some();
+            let has_log =
+                |id| image.broker(id).is_some_and(|it| it.has_directory(partition.directory_on(id)));
+            if !serves(partition.isr[0]) || !partition.replicas.iter().any(|id| serves(*id) && has_log(*id)) {
+                continue;
+            }
+            self.env.trace.tell(|| format!("operator: unclean election for {}-{}", topic.name, tp.1));
+            let named = TopicPartitions {
+                topic: (&*topic.name).into(),
+                partitions: vec![tp.1],
+                ..Default::default()
+            };
+            self.history.note_election_request(tp);
+            self.control(ControlRequest::Elect(ElectLeadersRequest {
+                election_type: UNCLEAN,
+                topic_partitions: Some(vec![named]),
+                ..ElectLeadersRequest::default()
+            }));
         }
     }
 

@@ -150,6 +150,7 @@ impl World {
             self.handle(event);
             if self.hear_decided() {
                 self.prepare();
+                self.elect_stranded();
             }
         }
     }

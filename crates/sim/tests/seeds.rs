@@ -28,4 +28,6 @@ fn only_many_seeds_must_have_all_kinds_of_events() {
     assert!(missing_events(1, &seen).is_empty());
     let missing = missing_events(500, &seen);
     assert!(missing.contains(&"elections") && !missing.contains(&"kills"));
+    assert!(!missing.contains(&"elections after damage"));
+    assert!(missing_events(2000, &seen).contains(&"elections after damage"));
 }

@@ -547,7 +547,7 @@ impl Process {
             Timer::Checkpoint => {
                 self.maintain(env, history);
                 self.checkpoint(env);
-                self.scrub(env, history);
+                self.scrub_if_due(env, history);
                 self.tick_syncs(env);
                 self.wait(env, CHECKPOINT_US, Timer::Checkpoint);
             }

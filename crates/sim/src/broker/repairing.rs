@@ -24,16 +24,19 @@ pub(super) struct RunningRepair {
 }
 
 impl Process {
-    /// Verifies all open logs, if that is due.
-    pub(super) fn scrub(&mut self, env: &mut Env, history: &mut History) {
+    pub(super) fn scrub_if_due(&mut self, env: &mut Env, history: &mut History) {
         let is_due = if env.is_healed {
             self.scrubbed_us < HEALED_US
         } else {
             env.now_us >= self.scrubbed_us + SCRUB_US
         };
-        if !is_due || !self.is_active {
-            return;
+        if is_due && self.is_active {
+            self.scrub(env, history);
         }
+    }
+
+    /// Verifies all open logs.
+    pub(crate) fn scrub(&mut self, env: &mut Env, history: &mut History) {
         self.scrubbed_us = env.now_us;
         for (tp, partition) in self.partitions.iter() {
             let mut from = Offset(0);

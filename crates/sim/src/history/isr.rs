@@ -1,6 +1,7 @@
 //! Invariant: every member of the committed ISR has everything that is committed, on disk if the topic is durable. So
 //! does every eligible replica. Only the last in-sync replica may have lost something, if the metadata marks it.
 //! Transactional batches and markers are on disk whatever the topic, unless the replica has left them to the bucket.
+//! The last in-sync replica of a [stranded](super::stranded) partition is empty, and must not lead.
 
 use ottla_cluster::replica::Durability;
 
@@ -24,6 +25,7 @@ impl History {
             if registered != Some(view.broker_epoch)
                 || self.damaged.contains(&address)
                 || self.is_outdated(env, address)
+                || (partition.isr == [*member] && partition.leader != *member && self.is_stranded(tp))
             {
                 continue;
             }

@@ -30,6 +30,7 @@ mod replicas;
 mod resurrected;
 mod shared;
 mod stable;
+mod stranded;
 mod tiers;
 mod transactions;
 mod unclean;
@@ -57,6 +58,7 @@ use copied::Copying;
 pub(crate) use copied::promotion_marker;
 use leaders::ProducerBatches;
 use shared::SharedRecord;
+use stranded::WipedMember;
 use tiers::Tiers;
 pub(crate) use transactions::TransactionNumber;
 use transactions::{Entry, Ledger, Transaction};
@@ -153,6 +155,7 @@ pub(crate) struct History {
     consumed: SmallMap<Tp, Offset>,
     /// Brokers whose disks have less than they promised.
     damaged: BTreeSet<Address>,
+    wiped_members: BTreeMap<Tp, WipedMember>,
     /// A broker that was restored from a live snapshot, and the time by which no partition may rely on its old logs any more.
     outdated: Option<(Address, u64)>,
     /// The last damaged batch that was sent to each follower: the leader epoch and its offset.
@@ -197,6 +200,7 @@ impl History {
             deleted: SmallMap::default(),
             consumed: SmallMap::default(),
             damaged: BTreeSet::new(),
+            wiped_members: BTreeMap::new(),
             outdated: None,
             sent_damaged: SmallMap::default(),
             image: MetadataImage::default(),
@@ -224,6 +228,7 @@ impl History {
         self.note_unclean(env, image);
         self.check_moved(env, image);
         self.check_degraded(env, image);
+        self.check_stranded(env, image);
         let before = std::mem::replace(&mut self.image, image.clone());
         self.follow_tiers(env, &before);
         self.follow_copy(env);
@@ -270,7 +275,7 @@ impl History {
         self.image.topic_by_id(&tp.0).is_none_or(|topic| &*topic.name != crate::TOPIC)
     }
 
-    fn is_compacted(&self, tp: Tp) -> bool {
+    pub(crate) fn is_compacted(&self, tp: Tp) -> bool {
         self.compacts && self.is_internal(tp)
     }
 

@@ -29,7 +29,7 @@ impl History {
         self.tiers.needed.values().flatten()
     }
 
-    pub(super) fn tier(&self, tp: Tp) -> Option<PartitionTier> {
+    pub(crate) fn tier(&self, tp: Tp) -> Option<PartitionTier> {
         self.image.topic_by_id(&tp.0)?.tier(tp.1)
     }
 
