@@ -50,6 +50,21 @@ jobs:
           version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
           rustup toolchain install "$version" --profile minimal --component clippy,rustfmt
           rustup default "$version"
+      # It keeps the downloaded and the compiled third-party crates, but not the workspace's own.
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ matrix.command }}
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+      - name: Cache the downloads of Maven, Go, pip and npm
+        uses: actions/cache@v4
+        with:
+          path: |
+            ~/.m2/repository
+            ~/go/pkg/mod
+            ~/.cache/pip
+            ~/.npm
+          key: >-
+            downloads-${{ matrix.command }}-${{ hashFiles('**/pom.xml', '**/go.sum', '**/requirements.txt', '**/package-lock.json') }}
       # The tiers fetch their tools with micromamba and apt. GitHub sets CI=true, which lets them start Docker.
       - uses: mamba-org/setup-micromamba@v2
         with:

@@ -11,7 +11,7 @@ mod certificates;
 mod cli;
 mod client_quirks;
 mod cluster;
-#[cfg(feature = "codec-oracle")]
+#[cfg(feature = "libraries")]
 #[allow(clippy::unwrap_used, reason = "a helper that fails is a test that fails")]
 mod codec_oracle;
 mod compaction;

@@ -4,6 +4,9 @@
 mod kafka;
 mod members;
 mod mock;
+mod registry;
+#[cfg(feature = "libraries")]
+mod spans;
 mod typed;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -184,7 +184,7 @@ fn only_bad_records_become_dead_letters_after_a_decoding_error() {
         let records = take(&mut reader, 2).await;
         let down = SchemaRegistry::options(&format!("http://127.0.0.1:{}", free_port())).build().unwrap();
         let decode = async |registry: &SchemaRegistry, index: usize| {
-            Decoder::<i32>::avro(registry, r#""int""#).decode_value(&records[index]).await.unwrap_err()
+            Decoder::<i32>::json_schema(registry).decode_value(&records[index]).await.unwrap_err()
         };
         let (bad, outage) = (decode(&down, 0).await, decode(&down, 1).await);
         let misconfigured = decode(&SchemaRegistry::of(client), 1).await;

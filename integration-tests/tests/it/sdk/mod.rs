@@ -7,7 +7,5 @@ mod consumer_protocol;
 mod partitioners;
 mod rebalances;
 mod share;
-mod spans;
 mod statistics;
 mod transactions;
-mod typed;

@@ -1,4 +1,4 @@
-//! Typed records, with the registry in a broker. `tests/clients/sdk/typed.rs` exchanges them with Confluent's serializers.
+//! Typed records, with the registry in a broker. `typed.rs` exchanges them with Confluent's serializers.
 
 use ottla_client_sdk::typed::{
     DecodeError, Decoder, Encoder, Json, RegistryOptions, Schema, SchemaRegistry, SubjectName,

@@ -6,13 +6,11 @@ use opentelemetry::KeyValue;
 use opentelemetry::trace::{SpanKind, Status, TracerProvider as _};
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
-use ottla_client_sdk::{ConsumerRecord, Record};
+use ottla_client_sdk::{ConfigChange, ConsumerRecord, NewTopic, Record, Resource};
 use ottla_integration_tests::Broker;
 use ottla_integration_tests::sdk::{client, run};
 use tracing::Instrument as _;
 use tracing_subscriber::layer::SubscriberExt as _;
-
-use super::share::queue;
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 const ORIGIN: &str = "b7ad6b7169203331";
@@ -46,7 +44,10 @@ fn a_trace_passes_through_records_if_the_producer_opts_in() {
     let _subscribed = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));
     run(async {
         let client = client(&broker.bootstrap()).await;
-        let mut member = queue(&client, "t", 1).await.start().unwrap();
+        client.admin().create_topic(&NewTopic::new("t").partitions(1)).await.unwrap();
+        let earliest = ConfigChange::Set("share.auto.offset.reset".to_owned(), "earliest".to_owned());
+        client.admin().alter_configs(&Resource::Group("t".to_owned()), &[earliest]).await.unwrap();
+        let mut member = client.consumer().share_group("t").subscribe(["t"]).start().unwrap();
         let producer = client.producer().trace_context(true).start().await.unwrap();
         let naming =
             |span: &str| [format!("traceparent: 00-{TRACE}-{span}-01"), "tracestate: a=b".to_owned()];
