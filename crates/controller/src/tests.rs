@@ -2,7 +2,6 @@
 
 use std::fmt::Write as _;
 
-use ottla_cluster::error_text::UNKNOWN_TOPIC_ID;
 use ottla_cluster::features::{OTTLA_FEATURE, OTTLA_FEATURE_LEVEL, OTTLA_FEATURE_LEVEL_MIN};
 use ottla_cluster::image::{PartitionImage, Resource};
 use ottla_cluster::limits::ELECTIONS_PER_REBALANCE_MAX;

@@ -4,7 +4,6 @@ mod standby;
 mod upkeep;
 
 use ottla_cluster::copy_action::CopyAction;
-use ottla_cluster::error_text::UNKNOWN_TOPIC_ID;
 use ottla_cluster::features::COPIES_LEVEL;
 use ottla_cluster::limits::{
     COPIES_PER_REQUEST_MAX, COPY_END_MAX, COPY_NOTE_BYTES_MAX, COPY_ORIGIN_BYTES_MAX,

@@ -2,7 +2,6 @@
 
 use ottla_cluster::config::TopicConfig;
 use ottla_cluster::config::keys::topic::{OTTLA_DELETION_PROTECTION, REMOTE_STORAGE_ENABLE};
-use ottla_cluster::error_text::UNKNOWN_TOPIC_ID;
 use ottla_cluster::features::{REMOTE_STORAGE_FEATURE, TIERING_LEVEL};
 use ottla_cluster::image::{PartitionTier, Uploaded, retired_tier_record};
 use ottla_cluster::limits::{RETIRED_TIERS_MAX, TIER_CHANGES_PER_REQUEST_MAX};

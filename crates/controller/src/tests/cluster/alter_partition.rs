@@ -1,7 +1,5 @@
 //! AlterPartition.
 
-use ottla_cluster::error_text::UNKNOWN_TOPIC_ID;
-
 use super::*;
 
 #[test]

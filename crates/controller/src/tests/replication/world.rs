@@ -594,3 +594,7 @@ fn answer_of(response: &AlterPartitionResponse) -> Result<ProposalAnswer, Propos
         other => panic!("unexpected answer to a leader: {other:?}"),
     }
 }
+
+fn progress(end: i64, durable: i64) -> Progress {
+    Progress { end: Offset(end), durable: Offset(durable) }
+}
