@@ -41,7 +41,8 @@ pub enum ProblemKind {
     Other,
 }
 
-const KINDS: [(ProblemKind, &str, &str); 12] = [
+/// Each kind of problem, with its name on the wire and its remedy.
+pub const KINDS: [(ProblemKind, &str, &str); 12] = [
     (ProblemKind::Offline, "offline", "check `ottla health` on both clusters; the mirror keeps retrying"),
     (ProblemKind::Lagging, "lagging", "check the mirror's lag, and `ottla transaction list` on the source"),
     (ProblemKind::Diverged, "diverged", "replace the copy with `ottla migrate --from SOURCE --resync TOPIC`"),
@@ -180,18 +181,3 @@ macro_rules! convert {
 }
 
 convert!(WantedProblem, DescribedProblem, ExplainedCopyProblem, StoredProblem);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_kind_survives_the_wire_and_long_texts_are_cut() {
-        for (kind, ..) in KINDS {
-            let problem = Problem::new("t", kind, &"€".repeat(200), 7).of_group("g");
-            assert_eq!(problem.detail.len(), 399);
-            assert_eq!(Problem::from(&StoredProblem::from(&problem)), problem);
-        }
-        assert_eq!(ProblemKind::named("of a later release"), ProblemKind::Other);
-    }
-}

@@ -4,7 +4,8 @@ use super::compression::{Decoder, DecompressLimit, Framing};
 use super::header::{
     BatchError, BatchHeader, CompressionType, HEADER_BYTES, TimestampType, check_crc, compute_crc,
 };
-use super::record::{Record, Sketch, at_record, record_length, skim};
+use super::record::{Record, at_record, record_length, skim};
+use super::sketch::Sketch;
 use super::source::{Fault, SliceSource, Source, StreamSource};
 use crate::ids::Offset;
 

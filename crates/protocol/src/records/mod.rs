@@ -13,6 +13,7 @@ mod header;
 mod record;
 mod retain;
 pub mod rewrite;
+mod sketch;
 mod source;
 pub mod validate;
 

@@ -1,6 +1,7 @@
 //! One record: its layout in a batch, how it is read and written, and a fast walk over it without its contents.
 
 use super::header::BatchError;
+use super::sketch::{Sketch, glance};
 use super::source::{Fault, SliceSource, Source};
 
 /// A record with its contents, which borrow from the batch or from the iterator's buffer.
@@ -85,14 +86,6 @@ impl<'a> Iterator for Headers<'a> {
 
 impl ExactSizeIterator for Headers<'_> {}
 
-/// The part of a record that is read without its contents.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Sketch {
-    pub timestamp_delta: i64,
-    pub offset_delta: i32,
-    pub has_key: bool,
-}
-
 /// Walks over one record, including its length. Lengths must not exceed the rest of the record, and the record's own length not the
 /// rest of the source.
 #[inline(always)]
@@ -108,54 +101,6 @@ pub(super) fn skim<S: Source>(source: &mut S) -> Result<Sketch, Fault> {
     };
     source.skip(left)?;
     Ok(sketch)
-}
-
-/// [`skim`] for typical records: completely in memory, without headers, and with no number of more than two bytes. Also returns the
-/// record's size, including its length. `None` for all others, for invalid records, and near the end of the available bytes.
-#[inline(always)]
-#[expect(
-    clippy::inline_always,
-    reason = "called for each record: a call more is a tenth of what checking one costs"
-)]
-fn glance(bytes: &[u8]) -> Option<(Sketch, usize)> {
-    // A missing key or value has the length -1.
-    let content_bytes = |length: i32| (length >= -1).then_some(length.max(0) as usize);
-    let head = bytes.first_chunk()?;
-    let (length, at) = short_varint(head, 0)?;
-    let end = at + usize::try_from(length).ok()?;
-    // Skips the attributes.
-    let (timestamp_delta, at) = short_varint(head, at + 1)?;
-    let (offset_delta, at) = short_varint(head, at)?;
-    let (key_length, mut at) = short_varint(head, at)?;
-    let value_length;
-    if key_length <= 0 {
-        content_bytes(key_length)?;
-        (value_length, at) = short_varint(head, at)?;
-    } else {
-        let behind_key = at + key_length as usize;
-        (value_length, at) = short_varint(bytes.get(behind_key..)?.first_chunk()?, 0)?;
-        at += behind_key;
-    }
-    at += content_bytes(value_length)?;
-    let ends_without_headers = bytes.get(at) == Some(&0) && at + 1 == end;
-    let sketch = Sketch { timestamp_delta: timestamp_delta.into(), offset_delta, has_key: key_length >= 0 };
-    ends_without_headers.then_some((sketch, end))
-}
-
-/// The number at `at`, and the position behind it; `None` if it takes more than two bytes. Numbers begin within the first eleven bytes.
-#[inline]
-fn short_varint(head: &[u8; 16], at: usize) -> Option<(i32, usize)> {
-    let mut bits = u32::from(head[at & 15]);
-    let mut end = at + 1;
-    if bits >= 0x80 {
-        let second = u32::from(head[end & 15]);
-        if second >= 0x80 {
-            return None;
-        }
-        bits = (bits & 0x7f) | (second << 7);
-        end += 1;
-    }
-    Some(((bits >> 1) as i32 ^ -((bits & 1) as i32), end))
 }
 
 /// [`skim`] for any record. Not inlined, so that the loop around it stays small.
@@ -295,32 +240,5 @@ pub(super) fn at_record(fault: Fault, index: u32) -> BatchError {
     match fault {
         Fault::Reason(reason) => BatchError::Record { index, reason },
         Fault::Batch(error) => error,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_glance_sees_what_a_walk_sees_or_nothing() {
-        let (key, value) = (b"key".as_slice(), [7_u8; 100]);
-        for (key, value) in [(None, None), (Some(key), None), (Some(key), Some(value.as_slice()))] {
-            let mut record = Vec::new();
-            write_record(&mut record, (-70, 1), key, value, &[]);
-            // The bytes behind it are in memory, too.
-            record.extend([0; 16]);
-            assert!(glance(&record).is_some());
-            for at in 0..record.len() {
-                for byte in 0..=u8::MAX {
-                    let mut changed = record.clone();
-                    changed[at] = byte;
-                    let Some((sketch, size)) = glance(&changed) else { continue };
-                    let mut source = SliceSource::new(&changed);
-                    let walked = walk_over(&mut source).ok();
-                    assert_eq!((walked, source.position()), (Some(sketch), size as u64), "{changed:?}");
-                }
-            }
-        }
     }
 }

@@ -9,8 +9,9 @@ use thiserror::Error;
 use super::batch::Batch;
 use super::compression::{Compression, DecompressLimit, Framing};
 use super::header::{BatchError, BatchHeader, CompressionType, HEADER_BYTES, NO_TIMESTAMP, TimestampType};
-use super::record::{Record, Sketch};
+use super::record::Record;
 use super::rewrite::{self, RewriteError};
+use super::sketch::Sketch;
 use crate::ids::{Offset, ProducerId};
 
 /// Maximum number of records listed in one error; the message has the total.

@@ -112,6 +112,3 @@ impl Records {
         }
     }
 }
-
-#[cfg(test)]
-mod tests;

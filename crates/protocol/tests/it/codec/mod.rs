@@ -5,6 +5,8 @@ mod corpus;
 mod error_responses;
 #[allow(dead_code, reason = "shared with other tests, which need more of it")]
 mod filler;
+mod frame;
 mod recordings;
 mod sessions;
 mod tables;
+mod wire;

@@ -1,4 +1,8 @@
-use super::*;
+//! The messages of the SASL mechanisms.
+
+mod oauthbearer;
+
+use ottla_protocol::sasl::*;
 
 const RFC_NONCE: &str = "rOprNGfwEbeRWgbNEkqO";
 const RFC_SERVER_NONCE: &str = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";

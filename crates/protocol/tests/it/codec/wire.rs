@@ -1,9 +1,10 @@
 //! Edge cases of the primitive types, and errors of the writer.
 
-use super::*;
-use crate::generated::fetch::{FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData};
-use crate::generated::metadata::{MetadataRequest, MetadataRequestTopic};
-use crate::generated::{ApiKey, ErrorCode, RequestHeader};
+use bytes::Bytes;
+use ottla_protocol::generated::fetch::{FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData};
+use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic};
+use ottla_protocol::generated::{ApiKey, ErrorCode, RequestHeader};
+use ottla_protocol::wire::*;
 
 fn reader(bytes: &'static [u8], flexible: bool) -> Reader {
     let mut r = Reader::new(Bytes::from_static(bytes));
@@ -263,7 +264,7 @@ fn strings_are_slices_of_the_frame_and_compare_as_text() {
 
 #[test]
 fn a_tagged_struct_that_is_null_is_read_as_kafka_writes_it() {
-    use crate::generated::records::ConsumerGroupMemberMetadataValue;
+    use ottla_protocol::generated::records::ConsumerGroupMemberMetadataValue;
     // Kafka 4.3 wrote this for a member of a consumer group: one tag, number 0, one byte, 0.
     let bytes = b"\0\0\x08rdkafka\x0b/127.0.0.1\x02\x07codecs\x01\0\x04\x93\xe0\0\x01\0\x01\0";
     let value = ConsumerGroupMemberMetadataValue::decode(Bytes::from_static(bytes), 0).unwrap();

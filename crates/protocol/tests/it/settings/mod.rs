@@ -1,0 +1,5 @@
+//! Files and values of settings.
+
+mod jaas;
+mod properties;
+mod typed;
