@@ -1,4 +1,4 @@
-//! House rules that neither the compiler nor clippy checks: imports between crates, and forbidden words.
+//! House rules that neither the compiler nor clippy checks: imports between crates, links and forbidden words.
 //! Reads the tracked files and their manifests; writes nothing.
 
 use std::fmt::Write as _;
@@ -8,7 +8,9 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 
 mod imports;
+mod links;
 mod text;
+mod unit_tests;
 
 /// The only crate with unsafe code, which the workspace's lints forbid.
 const UNSAFE_CRATE: &str = "crates/resolver/";
@@ -47,6 +49,8 @@ pub fn run() -> Result<()> {
         }
     }
     breaches.extend(imports::check(&sources));
+    breaches.extend(links::check(&sources, &|path| root.join(path).exists()));
+    breaches.extend(unit_tests::check(&sources));
     breaches.extend(licences(&sources));
     if breaches.is_empty() {
         return Ok(());
