@@ -1,7 +1,9 @@
 # Generated from deploy/monitoring/alerts.yaml by `make gen`.
-# Alerts that need an operator immediately, and alerts that can wait until the morning. docs/reference/alerts.md explains each
-# one and what to do; alerts.test.yaml shows when they fire. Metrics of a cluster are aggregated by `namespace`, each of
-# which has one cluster. Without that label, as outside of Kubernetes, there is one cluster in total.
+# Alerts that need an operator immediately, and alerts that can wait until the morning. The annotation
+# `runbook` names the page of the manual that says what to do; the Debian package installs the manual in
+# /usr/share/doc/ottla. `make gen` writes docs/reference/alerts.md from this file, and alerts.test.yaml shows
+# when the alerts fire. Metrics of a cluster are aggregated by `namespace`, each of which has one cluster.
+# Without that label, as outside of Kubernetes, there is one cluster in total.
 groups:
   - name: ottla-now
     rules:
@@ -11,6 +13,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions have no leader: nobody can write to them or read them"
+          description: "A partition has no leader: all replicas that may lead are down, or the last in-sync one may have lost records and waits for an eligible one."
+          runbook: docs/repair/no-leader.md
       - alert: OttlaNoBroker
         # Prometheus forgets deleted pods together with their `up`, so the last hour counts.
         expr: >-
@@ -20,6 +24,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "no broker serves: nobody can write or read"
+          description: "No broker runs, or none can join the cluster. The alert keeps firing for an hour after you remove a cluster."
+          runbook: docs/repair/node-down.md
       - alert: OttlaNoController
         expr: >-
           max by (namespace) (ottla_quorum_has_leader) == 0
@@ -29,29 +35,39 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "no coordinator hears a leader: nothing is decided, and no broker that fails is replaced"
+          description: "The metadata quorum has no leader, because most coordinators are down or unreachable. Clients continue until a broker fails."
+          runbook: docs/repair/lost-quorum.md
       - alert: OttlaPartitionsUnderMinIsr
         expr: sum by (namespace) (ottla_partitions_under_min_isr) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions refuse acks=all for want of replicas in sync"
+          description: "A partition has too few in-sync replicas. It refuses `acks=all`, and consumers see no new records."
+          runbook: docs/repair/under-replicated.md
       - alert: OttlaLogDirectoryOffline
         expr: ottla_log_dirs_offline > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} log directories of {{ $labels.instance }} have failed"
+          description: "A log directory has failed."
+          runbook: docs/repair/failed-disk.md
       - alert: OttlaDiskAlmostFull
         expr: ottla_log_dir_usable_bytes / ottla_log_dir_size_bytes < 0.1
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of {{ $labels.path }} left"
+          description: "Less than a tenth of a log directory's disk is free."
+          runbook: docs/repair/full-disk.md
       - alert: OttlaDown
         expr: up{job=~"ottla.*"} == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
+          description: "Prometheus cannot reach a broker or a coordinator."
+          runbook: docs/repair/node-down.md
 
   - name: ottla-soon
     rules:
@@ -67,6 +83,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} registered brokers do not serve"
+          description: "A registered broker misses heartbeats or is recovering."
+          runbook: docs/repair/node-down.md
       - alert: OttlaBrokerDegraded
         expr: max by (namespace, broker, cause) (ottla_cluster_degraded_latency_seconds)
         labels: {severity: warning}
@@ -77,24 +95,32 @@ groups:
             {{- with print "ottla_cluster_degraded_since_seconds" $of | query }} since {{ . | first | value | humanizeTimestamp }}{{ end }}:
             {{ $labels.cause }} take {{ $value | humanizeDuration }}
             {{- with print "ottla_cluster_degraded_peer_latency_seconds" $of | query }}, {{ . | first | value | humanizeDuration }} on the others{{ end }}
+          description: "The cluster routes around a slow broker, so its partitions have one in-sync replica less."
+          runbook: docs/repair/slow-broker.md
       - alert: OttlaCoordinatorMissing
         expr: sum by (namespace) (ottla_quorum_has_leader) < max by (namespace) (ottla_quorum_voters)
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} coordinators are in touch with the quorum, fewer than vote"
+          description: "A coordinator is down or unreachable. Another failure may cost the quorum its majority."
+          runbook: docs/repair/node-down.md
       - alert: OttlaPartitionsUnderReplicated
         expr: sum by (namespace) (ottla_partitions_under_replicated) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} partitions lack a replica in sync"
+          description: "A replica is out of sync."
+          runbook: docs/repair/under-replicated.md
       - alert: OttlaPartitionsOffline
         expr: ottla_partitions_offline > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.instance }} are offline: their logs cannot be used"
+          description: "A broker cannot use a partition's log, because the disk has failed or the log is damaged."
+          runbook: docs/repair/damaged-log.md
       - alert: OttlaReplicasComeAndGo
         # Not the number of missing replicas: a planned restart removes one from every partition at once.
         expr: changes(ottla_isr_shrinks_total[15m]) > 10
@@ -102,6 +128,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "followers of {{ $labels.instance }} have left the replicas in sync at {{ $value }} times in 15 minutes"
+          description: "Followers have left the in-sync replicas on more than ten occasions in 15 minutes. A disk or the network is at its limit."
+          runbook: docs/repair/under-replicated.md
       - alert: OttlaSlowDisk
         expr: >-
           histogram_quantile(0.99, sum by (namespace, instance, le) (rate(ottla_fdatasync_duration_seconds_bucket[5m]))) > 0.5
@@ -109,6 +137,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "one fdatasync in a hundred takes {{ $value | humanizeDuration }} on {{ $labels.instance }}"
+          description: "More than 1% of a broker's syncs take over half a second, which delays `acks=all`."
+          runbook: docs/repair/slow-broker.md#a-slow-disk
       - alert: OttlaGroupFallsBehind
         expr: >-
           sum by (namespace, group, topic) (ottla:group_lag_records) > 1000
@@ -119,16 +149,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "group {{ $labels.group }} is {{ $value | humanize }} records behind in {{ $labels.topic }}, and falls back further"
+          description: "An active group's lag in a topic is above 1,000 records, and has grown in the last 30 minutes."
+          runbook: docs/develop/troubleshooting.md#the-lag-grows
       - alert: OttlaGroupsNotLoaded
         expr: ottla_group_shards_failed > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot load {{ $value }} partitions of __consumer_offsets: their groups stand still"
+          description: "A partition of `__consumer_offsets` is unreadable, so its groups are unavailable."
+          runbook: docs/repair/damaged-log.md#an-internal-topic-cannot-be-loaded
       - alert: OttlaShareGroupsNotLoaded
         expr: ottla_share_shards_failed > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot load {{ $value }} partitions of __share_group_state: their share groups stand still"
+          description: "A partition of `__share_group_state` is unreadable, so its share groups are unavailable."
+          runbook: docs/repair/damaged-log.md#an-internal-topic-cannot-be-loaded
       - alert: OttlaTransactionOpenTooLong
         # Five minutes more than `transaction.max.timeout.ms`. A leader also sees a transaction that no coordinator knows.
         expr: ottla_partition_transaction_oldest_open_seconds > 1200 or ottla_transaction_oldest_open_seconds > 1200
@@ -136,17 +172,23 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "a transaction on {{ $labels.instance }} has been open for {{ $value | humanizeDuration }}: read_committed consumers wait for it"
+          description: "A transaction has blocked `read_committed` consumers for 20 minutes. Raise this threshold along with `transaction.max.timeout.ms`."
+          runbook: docs/repair/open-transaction.md
       - alert: OttlaTransactionsNotLoaded
         expr: ottla_transaction_shards_failed > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot load {{ $value }} partitions of __transaction_state: their producers stand still"
+          description: "A partition of `__transaction_state` is unreadable, so its transactional ids are unavailable."
+          runbook: docs/repair/damaged-log.md#an-internal-topic-cannot-be-loaded
       - alert: OttlaLogsNotCompacted
         expr: ottla_cleaner_uncleanable_logs > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} logs of {{ $labels.instance }} are not compacted any more, and grow"
+          description: "The compaction of a log has failed or lacks disk space."
+          runbook: docs/data/compaction.md#when-compaction-fails
       - alert: OttlaUploadsFallBehind
         # A lag that has never been worked off in half an hour, and has grown.
         expr: >-
@@ -156,12 +198,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanize1024 }}B on {{ $labels.instance }} wait for their upload, and cannot leave the disk"
+          description: "The backlog of uploads to tiered storage has grown in the last 30 minutes, and was never empty in that time."
+          runbook: docs/repair/tiering.md#uploads-fall-behind
       - alert: OttlaUploadsHeldByTransaction
         expr: ottla_remote_partitions_held > 0 and ottla_partition_transaction_oldest_open_seconds > 1200
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "an open transaction keeps {{ $value }} partitions of {{ $labels.instance }} from uploading: they fill the disk"
+          description: "A transaction that has been open for 20 minutes blocks uploads to tiered storage."
+          runbook: docs/repair/open-transaction.md
       - alert: OttlaTieringFails
         expr: >-
           max by (instance) (ottla_remote_partitions_failing) > 0
@@ -171,18 +217,24 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps failing to use the bucket of tiered storage"
+          description: "Requests to the bucket of tiered storage keep failing, or clients keep reading a file that is missing or damaged there."
+          runbook: docs/repair/tiering.md#the-bucket-is-unavailable
       - alert: OttlaBucketOwnershipInDoubt
         expr: ottla_remote_ownership_in_doubt > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot show that the bucket is its cluster's own, and holds back uploads or deletions"
+          description: "A broker cannot verify that the bucket belongs to its cluster. It may be a clone, run on restored disks, or have the wrong location."
+          runbook: docs/repair/bucket-ownership.md
       - alert: OttlaTieredRecordsUnreadable
         expr: ottla_remote_partitions_unreadable > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has found missing or damaged files of {{ $value }} partitions in the bucket"
+          description: "A file in the bucket of tiered storage is missing or damaged."
+          runbook: docs/repair/tiering.md#records-are-unreadable
       - alert: OttlaStandbyStale
         # `ottla health` warns from the same age on.
         expr: max by (namespace) (ottla_cluster_standby_age_seconds) > 300
@@ -190,6 +242,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the standby's copy is {{ $value | humanizeDuration }} old: a promotion would lose what was written since"
+          description: "The mirror has completed no round for a topic of this standby for five minutes."
+          runbook: docs/repair/standby.md#the-copy-is-stale
       - alert: OttlaStandbyIncomplete
         # A first copy takes its time, and so do a migration and a restore, which complete no rounds.
         expr: max by (namespace) (ottla_cluster_standby_topics_incomplete) > 0
@@ -197,33 +251,45 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} read-only topics have no complete copy yet"
+          description: "A read-only topic has no complete copy yet."
+          runbook: docs/repair/standby.md#the-copy-is-incomplete
       - alert: OttlaStandbyProblems
         expr: max by (namespace) (ottla_cluster_standby_topics_with_problems) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} topics of the standby differ from their source or are not being mirrored"
+          description: "A topic of this standby differs from its source, or is not being mirrored."
+          runbook: docs/repair/standby.md#a-topic-has-a-problem
       - alert: OttlaStandbyMayLackTombstones
         expr: max by (namespace) (ottla_cluster_standby_topics_lacking_tombstones) > 0
         labels: {severity: warning}
         annotations:
           summary: "in {{ $value }} topics of the standby, keys may live on that the source has deleted"
+          description: "The mirror has paused for so long that the source may have removed tombstones before they were copied."
+          runbook: docs/repair/standby.md#the-copy-may-lack-tombstones
       - alert: OttlaRestarts
         expr: changes(process_start_time_seconds{job=~"ottla.*"}[15m]) > 2
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has started {{ $value }} times in 15 minutes"
+          description: "A process has restarted more than twice in 15 minutes."
+          runbook: docs/repair/node-down.md
       - alert: OttlaCertificateExpires
         expr: ottla_certificate_expires_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: "the certificate in {{ $labels.keystore }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "A certificate expires in less than two weeks. Lower this threshold for short-lived certificates."
+          runbook: docs/secure/tls.md#renew-a-certificate
       - alert: OttlaConnectionsRefused
         # Not the number of open descriptors: logs and clients have limits of their own, which together never reach it.
         expr: increase(ottla_connections_refused_total[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} turns clients away: it has as many connections as it may"
+          description: "A broker has refused connections in the last ten minutes, because it has reached a connection limit."
+          runbook: docs/repair/limit-reached.md#connections-are-refused
       - alert: OttlaBudgetNearlyFull
         # `ottla health` warns from the same fullness on.
         expr: ottla_budget_fullness_ratio{when_full="refuses"} >= 0.8
@@ -233,13 +299,19 @@ groups:
           summary: >-
             the budget {{ $labels.budget }} of {{ $labels.instance }} is {{ $value | humanizePercentage }} full: at 100% a client gets no
             more{{ with $labels.setting }}, so raise {{ . }} or use less{{ end }}
+          description: "A limit on clients is 80% of the way to its first refusal."
+          runbook: docs/repair/limit-reached.md
       - alert: OttlaBudgetUsedUp
         expr: increase(ottla_budget_refusals_total[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses a client: the budget {{ $labels.budget }}, or the client's share of it, is used up"
+          description: "A broker has refused a client in the last ten minutes, because a limit on clients was reached."
+          runbook: docs/repair/limit-reached.md
       - alert: OttlaTransactionalIdsExpireEarly
         expr: increase(ottla_transactional_ids_expired_early_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} removes idle transactional ids before their time: their memory is short"
+          description: "A broker has removed idle transactional ids early in the last hour, because a client has very many. That client's older savepoints may not restore."
+          runbook: docs/repair/limit-reached.md#transactional-ids-expire-early
