@@ -5,7 +5,9 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::Output;
 
-use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse, WantedCopy};
+use ottla_protocol::generated::alter_copies::{
+    AlterCopiesRequest, AlterCopiesResponse, WantedCopy, WantedProblem,
+};
 use ottla_protocol::generated::call_registry::{CallRegistryRequest, CallRegistryResponse};
 use serde_json::{Value, json};
 
@@ -17,10 +19,13 @@ use crate::{Broker, BrokerOptions, reference_data, wait_until};
 const BUCKET_LEVEL: i64 = 9;
 /// The `ottla.version` that has brought the bucket's owner mark, standby clusters, backoff, resume points and GUIDs that cover rule sets.
 const STANDBY_LEVEL: i64 = 10;
+/// The `ottla.version` that has brought checksums of small files, cordoned brokers and a standby's problems.
+const DISK_CHECKS_LEVEL: i64 = 11;
 /// Records of 1,000 bytes that make a segment large enough for a resume point.
 const LONG_RECORDS: usize = 300;
 const ORDER_SCHEMA: &str = r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]}"#;
 const GROUPS: [&str; 2] = ["--group shipping --group-protocol consumer", "--share workers"];
+const PROBLEM_DETAIL: &str = "reported before the upgrade";
 const TIERED_RECORDS: &str = "cold 0\ncold 1\n";
 
 /// A broker with its data and bucket in `place`. Nothing expires, since the fixtures are opened for years.
@@ -110,7 +115,7 @@ pub fn write(level: i64, place: &Path) -> Broker {
         run("config set group workers ottla.share.retry.backoff.ms=1500", "");
         run("topic create long --config retention.ms=-1", "");
         run("produce long", &long_records());
-        write_standby(&mut connection);
+        write_standby(level, &mut connection);
         let rules = json!({"domainRules": [{"name": "mask", "type": "CEL_FIELD"}]});
         let version = json!({"schema": ORDER_SCHEMA, "ruleSet": rules}).to_string();
         let id = ask_registry(&broker, "POST", "/subjects/masked-value/versions", &version)["id"].take();
@@ -125,18 +130,33 @@ pub fn write(level: i64, place: &Path) -> Broker {
             &(0..50).map(|key| format!("{key}:small\n")).collect::<String>(),
         );
     }
+    if level >= DISK_CHECKS_LEVEL {
+        run("config set broker 1 cordoned.log.dirs=*", "");
+        wait_until(TIMEOUT, "the broker to be cordoned", || is_cordoned(&broker).then_some(()));
+    }
     broker
 }
 
-/// Creates the topic `mirrored` as a mirror does, and completes a round of it long ago.
-fn write_standby(connection: &mut Connection) {
+/// Creates the topic `mirrored` as a mirror does, completes a round of it long ago, and reports a problem.
+fn write_standby(level: i64, connection: &mut Connection) {
     const CLAIM: i8 = 1;
     const ROUND: i8 = 5;
+    const REPORT: i8 = 9;
     let topic_id = connection.create_topic("mirrored", 1, &[]).id;
     let origin = format!("primary/{topic_id}").into();
     let claimed = WantedCopy { topic_id, origin, copy_epoch: 1, ..Default::default() };
     let copied = WantedCopy { round_time_ms: 1000, may_lack_tombstones: true, ..claimed.clone() };
-    for (action, topic) in [(CLAIM, claimed), (ROUND, copied)] {
+    let problem = WantedProblem {
+        kind: "deleted".into(),
+        topic: "mirrored".into(),
+        partition_index: -1,
+        detail: PROBLEM_DETAIL.into(),
+        since_ms: 1000,
+        ..Default::default()
+    };
+    let reported = WantedCopy { round_time_ms: 1000, holder: 7, problems: vec![problem], ..claimed.clone() };
+    let report = (level >= DISK_CHECKS_LEVEL).then_some((REPORT, reported));
+    for (action, topic) in [(CLAIM, claimed), (ROUND, copied)].into_iter().chain(report) {
         let request = AlterCopiesRequest { action, topics: vec![topic], ..Default::default() };
         let reply: AlterCopiesResponse = connection.ask(&request, 0);
         assert_eq!((reply.error_code, reply.error_message), (0, None));
@@ -221,7 +241,14 @@ fn check_state(broker: &Broker, level: i64, before: i32) {
         let standby = serde_json::from_slice::<Value>(&health).expect("a report")["standby"].take();
         assert_eq!(standby["incomplete"], 0, "{standby}");
         assert_eq!(standby["may_lack_tombstones"], json!(["mirrored"]), "{standby}");
+        let has_problem = standby["problems"].to_string().contains(PROBLEM_DETAIL);
+        assert_eq!(has_problem, level >= DISK_CHECKS_LEVEL, "{standby}");
     }
+    assert_eq!(is_cordoned(broker), level >= DISK_CHECKS_LEVEL);
+}
+
+fn is_cordoned(broker: &Broker) -> bool {
+    rows(broker, &["cluster"]).iter().any(|row| row["is_cordoned"] == true)
 }
 
 fn finalized_level(broker: &Broker) -> i64 {

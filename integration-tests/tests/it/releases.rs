@@ -41,3 +41,8 @@ fn the_data_backup_bucket_and_schemas_of_e3c56d39_open() {
 fn the_data_standby_and_rule_sets_of_15119d36_open() {
     opens("15119d36", 10);
 }
+
+#[test]
+fn the_data_checksums_and_cordon_of_bfa16178_open() {
+    opens("bfa16178", 11);
+}

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ottla_integration_tests::cluster::{Node, NodeKind};
+use ottla_integration_tests::cluster::Node;
 use ottla_integration_tests::{Cluster, broker, cli, wait_until};
 
 use super::WAIT_MAX;
@@ -20,19 +20,6 @@ fn journal(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
         .filter_map(|entry| Some((entry.path(), fs::read(entry.path()).ok()?)))
         .filter(|(_, bytes)| bytes.iter().any(|byte| *byte != 0))
         .collect()
-}
-
-/// Starts a broker without replicas, which stays online while the others restart. If all brokers are fenced, version 0.1.1 sends metadata
-/// without brokers, after which librdkafka never connects again.
-fn start_bystander(cluster: &Cluster) -> Node {
-    let quorum: Vec<_> = cluster.coordinators.iter().map(Node::address).collect();
-    let settings = ["node.id=4", "process.roles=broker", "controller.listener.names=CONTROLLER"];
-    let mut node = cluster.extra_node(NodeKind::Broker, &settings);
-    node.set(&format!("listeners=PLAINTEXT://{}", node.address()));
-    node.set(&format!("controller.quorum.bootstrap.servers={}", quorum.join(",")));
-    node.start();
-    node.wait_ready();
-    node
 }
 
 #[test]
@@ -55,7 +42,6 @@ fn a_cluster_that_is_killed_before_the_level_is_finalized_goes_back_and_forward_
         histories.iter().for_each(History::wait_for_progress);
     }
     settle();
-    let mut bystander = start_bystander(&cluster);
     let has_journal = |node: &Node| !journal(node.directory()).is_empty();
     wait_until(WAIT_MAX, "the journals", || cluster.brokers.iter().all(has_journal).then_some(()));
     cluster.nodes().for_each(Node::kill);
@@ -64,7 +50,6 @@ fn a_cluster_that_is_killed_before_the_level_is_finalized_goes_back_and_forward_
     cluster.nodes().for_each(|node| node.use_programs(&released));
     let mut cluster = cluster.begin();
     settle();
-    bystander.stop();
 
     // The release has run in between, and has not maintained anything that it does not know.
     cluster.nodes().for_each(Node::kill);
