@@ -63,7 +63,7 @@ pub(crate) fn check(config: &BrokerConfig, args: &CheckArgs) -> anyhow::Result<(
         return say(&format!("{} logs with {bytes} bytes are intact", found.len()));
     }
     bail!(
-        "{} of {} logs are damaged. Stop the broker. If another replica is in sync, remove the partition's directory: the broker fetches \
+        "{} of {} logs are damaged. Stop the broker. If another replica is in sync, move the partition's directory out of the log directory: the broker fetches \
          the records again. Only for partitions without such a replica, run with the same settings: ottla-broker mend {}",
         damaged.len(),
         found.len(),

@@ -61,7 +61,7 @@ pub(super) fn refusal(mut reasons: Vec<String>) -> Error {
     }
     Error::Refused(format!(
         "on the target, {}: exclude the topic, delete it there, or restore it under another name; if the target is an old \
-         primary, use --failback DIR",
+         primary, use `ottla migrate --failback DIR`",
         reasons.join("; ")
     ))
 }
