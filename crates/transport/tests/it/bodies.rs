@@ -40,9 +40,8 @@ impl Pattern {
             return Err(io::Error::other("segment is gone"));
         }
         let bytes = buffer.len().min(self.step_bytes);
-        for (index, byte) in buffer[..bytes].iter_mut().enumerate() {
-            *byte = ((at + index as u64) % 251) as u8;
-        }
+        let start = (at % 251) as usize;
+        buffer[..bytes].copy_from_slice(&pattern(start + bytes)[start..]);
         self.reads.bytes.fetch_add(bytes as u64, Ordering::SeqCst);
         Ok(bytes)
     }
@@ -73,8 +72,11 @@ fn serve_frame(make: impl Fn() -> ReplyFrame + Send + Sync + 'static) -> crate::
     serve(ServerOptions::default(), move |_connection, _frame| Reply::Ready(make()))
 }
 
-fn pattern(bytes: u64) -> impl Iterator<Item = u8> {
-    (0..bytes).map(|at| (at % 251) as u8)
+/// Copies whole periods, since a loop over each byte takes seconds in an unoptimized build.
+fn pattern(bytes: usize) -> Vec<u8> {
+    let mut periods = Vec::from_iter(0..251).repeat(bytes.div_ceil(251));
+    periods.truncate(bytes);
+    periods
 }
 
 #[tokio::test]
@@ -96,11 +98,12 @@ async fn bodies_are_spliced_where_they_belong() {
             ReplyFrame::spliced(Bytes::from_static(b"headtail"), splices)
         }
     });
-    let mut expected: Vec<u8> = pattern(3).collect();
+    let mut expected = pattern(3);
     expected.extend(b"head");
     expected.extend(pattern(3_000_000));
     expected.extend(b"tail");
-    expected.extend(pattern(70_000).chain(pattern(300)));
+    expected.extend(pattern(70_000));
+    expected.extend(pattern(300));
     let mut connection = server.connect().await;
     for _ in 0..3 {
         connection.send_frame(b"x").await.unwrap();
@@ -149,7 +152,7 @@ async fn clients_that_read_nothing_cost_nearly_nothing_and_miss_nothing() {
         let splices = vec![splice(0, 7), splice(2, 30_000_000), splice(4, 0), splice(4, 300_000)];
         ReplyFrame::spliced(Bytes::from_static(b"headtail"), splices)
     });
-    let mut expected: Vec<u8> = pattern(7).collect();
+    let mut expected = pattern(7);
     expected.extend(b"he");
     expected.extend(pattern(30_000_000));
     expected.extend(b"ad");
@@ -197,7 +200,7 @@ async fn who_takes_no_reply_has_no_further_request_read() {
         server.assert_echoes().await;
     }
     assert_eq!(server.stats.requests_total(), 1 + 20);
-    assert!(silent.receive().await.unwrap().unwrap() == pattern(BYTES as u64).collect::<Vec<_>>());
+    assert!(silent.receive().await.unwrap().unwrap() == pattern(BYTES));
     for number in 0..10 {
         assert_eq!(silent.receive().await.unwrap().as_deref(), Some(&[number][..]));
     }
