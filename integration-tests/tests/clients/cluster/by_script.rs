@@ -37,7 +37,7 @@ impl Script {
     fn idle() -> Script {
         let script = Script::new();
         for name in PROGRAMS {
-            script.program(&format!("quick/{name}"), IDLE);
+            script.program(&format!("quick/debug/{name}"), IDLE);
         }
         script
     }
@@ -45,14 +45,14 @@ impl Script {
     fn real() -> Script {
         let script = Script::new();
         for name in PROGRAMS {
-            symlink(built(name), script.directory.path().join("quick").join(name)).expect("a link");
+            symlink(built(name), script.directory.path().join("quick/debug").join(name)).expect("a link");
         }
         script
     }
 
     fn new() -> Script {
         let directory = tempfile::tempdir_in(work_directory()).expect("a temporary directory");
-        fs::create_dir(directory.path().join("quick")).expect("a directory");
+        fs::create_dir_all(directory.path().join("quick/debug")).expect("a directory");
         let mut free = free_ranges();
         let script = Script { directory, ports: std::array::from_fn(|_| free.next().expect("free ports")) };
         script.program("cargo", CARGO);
