@@ -49,8 +49,8 @@ has_notices() {
 # has_no_dead_links PATH...: checks the relative links of these pages, with their anchors.
 has_no_dead_links() {
     local report
-    # lychee takes the NAME://host:port in the description of listeners for a link.
-    report=$("$lychee" --offline --include-fragments --no-ignore --no-progress --exclude /host:port -- "$@" 2>&1) || fail "dead links: $report"
+    # lychee takes the placeholders NAME://host:port and file:///DIR in the generated reference for links.
+    report=$("$lychee" --offline --include-fragments --no-ignore --no-progress --exclude '/host:port|^file:///DIR$' -- "$@" 2>&1) || fail "dead links: $report"
 }
 
 # has_documents DIRECTORY
