@@ -66,6 +66,9 @@ pub const BROKER_CONDITIONS_LEVEL: i16 = 11;
 /// From this level on the metadata says which process copies into a topic, and what problems it reports. A node that does not know these
 /// fields would drop them from its snapshots.
 pub const COPY_STATUS_LEVEL: i16 = 11;
+/// From this level on brokers are degraded for broken links, and echo large probes. A node that does not
+/// know these causes cannot apply the log.
+pub const BROKEN_LINKS_LEVEL: i16 = 12;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized, and brokers of earlier releases do
 /// not list it.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";

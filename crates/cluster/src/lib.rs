@@ -10,6 +10,7 @@ pub mod image;
 pub mod invariants;
 pub mod latency;
 pub mod limits;
+pub mod links;
 pub mod machine;
 pub mod ownership;
 pub mod planted;

@@ -97,6 +97,10 @@ pub enum Bug {
     CommitsAloneWhenDegraded,
     /// A slow replica leaves an ISR that has only one other member.
     DegradedBelowTwo,
+    /// The controller ignores reports of brokers that cannot reach each other.
+    BrokenLinksIgnored,
+    /// A leader that knows that it was replaced keeps accepting writes, and naming itself as leader.
+    ReplacedLeaderServes,
 }
 
 #[cfg(feature = "planted-bugs")]

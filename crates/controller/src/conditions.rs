@@ -1,4 +1,4 @@
-//! Degrades and cordons brokers, and ends that. `stragglers` decides who is slow, and `partition_change` what follows for each partition.
+//! Degrades and cordons brokers, and ends that. `stragglers` decides who is degraded, and `partition_change` what follows for each partition.
 
 use ottla_cluster::config::EMPTY_CONFIG;
 use ottla_cluster::config::keys::broker::{
@@ -13,7 +13,7 @@ use super::stragglers::Stragglers;
 use super::{Controller, Outcome, Refusal, TickEvent};
 
 impl Controller<'_> {
-    /// Degrades brokers that have been slow for long enough, and restores those that have recovered.
+    /// Degrades brokers that are slow or have broken links, and restores those that have recovered.
     pub(super) fn route_around_stragglers(
         &mut self,
         stragglers: &mut Stragglers,
@@ -26,7 +26,7 @@ impl Controller<'_> {
         for (id, degradation) in stragglers.judge(&self.image, is_enabled, own_min_isr, now_ms) {
             records.extend(self.change_condition(id, |condition| condition.degradation = degradation));
             response
-                .push(degradation.map_or(TickEvent::Restored(id), |it| TickEvent::Degraded(id, it.slowness)));
+                .push(degradation.map_or(TickEvent::Restored(id), |it| TickEvent::Degraded(id, it.cause)));
         }
         // New partitions begin with all replicas in their ISRs.
         let may_have_new = self.image.degraded_brokers().next().is_some()
@@ -38,9 +38,12 @@ impl Controller<'_> {
         Outcome { records, response }
     }
 
-    /// A broker has failed or is about to stop. The returned records are applied already.
-    pub(super) fn end_degradations(&mut self) -> Vec<MetadataRecord> {
-        let degraded: Vec<BrokerId> = self.image.degraded_brokers().map(|(broker, _)| broker.id).collect();
+    /// The broker `gone` has failed or is about to stop, which ends its own degradation and those of slow
+    /// brokers. The returned records are applied already.
+    pub(super) fn end_degradations(&mut self, gone: BrokerId) -> Vec<MetadataRecord> {
+        let ending =
+            self.image.degraded_brokers().filter(|(broker, it)| broker.id == gone || !it.cause.is_link());
+        let degraded: Vec<BrokerId> = ending.map(|(broker, _)| broker.id).collect();
         let mut records = Vec::new();
         for id in degraded {
             records.extend(self.change_condition(id, |condition| condition.degradation = None));

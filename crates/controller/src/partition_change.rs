@@ -13,13 +13,15 @@
 //! * A new leader begins a new leader epoch. So does the removal of a replica, whose late requests are thereby refused.
 //! * An unclean election is an accepted loss. So is the crash of the last replica that had all records in memory. The record then has the
 //!   first leader epoch after the loss, so that followers do not object to their leader's shorter log.
-//! * A degraded or cordoned broker leads only if no other member of the ISR can.
+//! * A degraded or cordoned broker leads only if no other member of the ISR can. The exception is a broker that
+//!   cannot reach the others: where it has to stay in the ISR, it leads, since it could not follow.
+//! * A leader that others cannot reach, and that has too few replicas left to commit, yields to an eligible one.
 //! * A degraded broker is kept out of an ISR for as long as that has enough other members. Until it is back, or would have left anyway
 //!   because it has failed, the partition needs two in-sync replicas: routing around it must not leave records with a single copy.
 //! * Every record begins a new partition epoch.
 
 use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
-use ottla_cluster::image::{BrokerImage, MetadataImage, PartitionImage};
+use ottla_cluster::image::{BrokerImage, DegradationCause, LOST_DIRECTORY, MetadataImage, PartitionImage};
 use ottla_cluster::limits::DEGRADED_ISR_MIN;
 use ottla_cluster::planted::{Bug, planted};
 use ottla_protocol::generated::records::PartitionChangeRecord;
@@ -51,9 +53,9 @@ pub(super) enum Election {
     Preferred,
     /// The replica in the ISR that follows the leader, round the list of replicas; else as `Clean`.
     Next,
-    /// As `Clean`, then from all other replicas: records may be lost.
+    /// As `Clean`, then from all other replicas, provided that one is intact: records may be lost.
     Unclean,
-    /// As `Unclean`, then also on brokers that have lost the replica's directory: everything may be lost.
+    /// As `Unclean`, even if all replicas are damaged or have lost their directories: everything may be lost.
     Forced,
 }
 
@@ -210,6 +212,7 @@ impl<'a> PartitionChange<'a> {
     pub(super) fn record(mut self) -> Option<PartitionChangeRecord> {
         self.complete_reassignment();
         self.remove_degraded_from_isr();
+        self.replace_unreachable_leader();
         self.fill_isr();
         let old = self.partition;
         let unchanged = self.record.clone();
@@ -266,6 +269,26 @@ impl<'a> PartitionChange<'a> {
         let leaving: Vec<BrokerId> = self.isr.iter().copied().filter(|id| self.is_kept_out(*id)).collect();
         self.isr.retain(|id| !leaving.contains(id));
         self.slow.extend(leaving);
+    }
+
+    /// Makes an eligible replica the whole ISR, in place of a leader that the others cannot catch up with. This
+    /// is what fencing that leader would do.
+    fn replace_unreachable_leader(&mut self) {
+        let leader = self.partition.leader;
+        if self.isr != [leader]
+            || !matches!(self.cause_of(leader), Some(DegradationCause::UnreachableFrom(_)))
+        {
+            return;
+        }
+        let is_healthy = |id: &BrokerId| self.can_lead(*id) && self.cause_of(*id).is_none();
+        if let Some(successor) = self.eligible().into_iter().find(is_healthy) {
+            self.isr = vec![successor];
+            self.slow.push(leader);
+        }
+    }
+
+    fn cause_of(&self, id: BrokerId) -> Option<DegradationCause> {
+        self.image.degradation(id).map(|it| it.cause)
     }
 
     /// The replicas that would be in the wanted ISR if their brokers had not been degraded.
@@ -437,7 +460,8 @@ impl<'a> PartitionChange<'a> {
     fn elect(&self) -> ElectionResult {
         let clean = |leader| ElectionResult { leader, unclean: false };
         let replicas = || self.replicas.iter().map(|(id, _)| *id);
-        let rank = |id: BrokerId| self.may_lead(id).then(|| leader_rank(self.image, id));
+        let can_follow = |id: BrokerId| !matches!(self.cause_of(id), Some(DegradationCause::CannotReach(_)));
+        let rank = |id: BrokerId| self.may_lead(id).then(|| (can_follow(id), leader_rank(self.image, id)));
         let best = self.isr.iter().copied().filter_map(rank).min();
         let is_candidate = |id: BrokerId| best.is_some() && rank(id) == best;
         let stays = |id: BrokerId| (id != NO_LEADER && is_candidate(id)).then_some(id);
@@ -454,15 +478,31 @@ impl<'a> PartitionChange<'a> {
         if let Some(leader) = in_sync.or_else(|| self.eligible().into_iter().find(|id| self.can_lead(*id))) {
             return clean(leader);
         }
-        let live = |id: &BrokerId| is_active(self.image, *id);
-        let candidates = || self.isr.iter().copied().chain(self.last_eligible()).chain(replicas());
-        let with_directory = || candidates().find(|id| self.can_lead(*id));
         let unclean = match self.election {
             Election::Clean | Election::Preferred | Election::Next => None,
-            Election::Unclean => with_directory(),
-            Election::Forced => with_directory().or_else(|| replicas().find(live)),
+            Election::Unclean if !replicas().any(|id| self.can_lead(id)) => None,
+            Election::Unclean | Election::Forced => self.unclean_leader(),
         };
         unclean.map_or(clean(NO_LEADER), |leader| ElectionResult { leader, unclean: true })
+    }
+
+    /// The replica on an active broker that is likely to have the most records.
+    ///
+    /// The metadata does not distinguish a replica that lags from one that is empty because its disk was
+    /// replaced. So a damaged replica takes precedence over both: it usually lacks only a few batches, which
+    /// it can copy from the others, whereas an empty leader makes all replicas truncate their logs.
+    fn unclean_leader(&self) -> Option<BrokerId> {
+        let old = self.partition;
+        let live = || self.replicas.iter().map(|(id, _)| *id).filter(|id| is_active(self.image, *id));
+        // The last member of the ISR has this mark only if its log is gone or cannot be opened.
+        let is_damaged = |id: &BrokerId| self.directory(*id) == LOST_DIRECTORY && !old.isr.contains(id);
+        let mut recently_complete = self.isr.iter().copied().chain(self.last_eligible());
+        recently_complete
+            .find(|id| self.can_lead(*id))
+            .or_else(|| live().find(is_damaged))
+            .or_else(|| live().find(|id| self.can_lead(*id)))
+            .or_else(|| live().find(|id| old.is_full_on(*id)))
+            .or_else(|| live().next())
     }
 
     /// Whether a replica is in the wanted ISR and can lead. One that may have lost records has to wait for an eligible replica.

@@ -1,4 +1,5 @@
-//! Finds brokers that are persistently much slower than their peers, from the latencies in heartbeats.
+//! Finds brokers that are persistently much slower than their peers, from the latencies in heartbeats, and those
+//! with broken links (see [`links`]). Both are degraded, but never at the same time: broken links come first.
 //!
 //! An acknowledgement takes a sync and a round trip, and the two are compared separately. The time that a leader waits for its followers
 //! would not do: it cannot tell a slow leader from slow followers. Each broker reports its own syncs, while its responses are timed by the
@@ -28,17 +29,24 @@
 //!
 //! The broker recovers when it has been below half of the thresholds, or idle, for 30 seconds. That time
 //! doubles whenever it is degraded again within an hour, up to 16 minutes. If any broker fails or begins a
-//! controlled shutdown, the degradation ends immediately.
+//! controlled shutdown, a slow broker's degradation ends immediately.
 //!
 //! After such an early end, producers may get NOT_ENOUGH_REPLICAS until the slow broker has caught up, and
 //! then writes wait for it again. An idempotent librdkafka producer builds up a backlog if it writes to many
 //! partitions, since it sends one partition per request and has five requests in flight per broker: with
 //! syncs of 400 ms, 300 partitions on one leader take at least 24 seconds.
 
-use std::collections::BTreeMap;
+mod links;
 
-use ottla_cluster::image::{BrokerImage, Degradation, LatencyKind, MetadataImage, PartitionImage, Slowness};
+use std::collections::{BTreeMap, VecDeque};
+use std::mem::discriminant;
+
+use ottla_cluster::features::{BROKEN_LINKS_LEVEL, OTTLA_FEATURE};
+use ottla_cluster::image::{
+    BrokerImage, Degradation, DegradationCause, LatencyKind, MetadataImage, PartitionImage, Slowness,
+};
 use ottla_cluster::limits::TIMED_PEERS_MAX;
+use ottla_cluster::planted::{Bug, planted};
 use ottla_protocol::generated::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::ids::BrokerId;
 
@@ -53,6 +61,8 @@ const STILL_SLOW: Threshold = Threshold { sync_us: 15_000, response_us: 25_000, 
 const PEERS_MIN: usize = 2;
 /// Heartbeats are gathered for this long before they are judged.
 const GATHER_MS: i64 = 100;
+/// The times of this many heartbeats of each broker are kept.
+const HEARD_MAX: usize = 16;
 /// Relapses double the time to recover, up to this multiple of the first.
 const RECOVERY_FACTOR_MAX: i64 = 32;
 /// A degradation is a relapse if it begins within this time after a recovery.
@@ -65,11 +75,14 @@ pub struct StragglerTiming {
     pub slow_ms: i64,
     /// It returns when it has been fast for this long, unless it has had a relapse.
     pub recovery_ms: i64,
+    /// How far apart brokers may notice the same change of the network. The choice of a broker with broken
+    /// links has to stay the same for this long.
+    pub link_ms: i64,
 }
 
 impl Default for StragglerTiming {
     fn default() -> Self {
-        Self { slow_ms: 4000, recovery_ms: 30_000 }
+        Self { slow_ms: 4000, recovery_ms: 30_000, link_ms: 1000 }
     }
 }
 
@@ -81,6 +94,8 @@ pub(super) struct Stragglers {
     reports: BTreeMap<BrokerId, Report>,
     /// Brokers that are slow but not degraded, and since when.
     slow_since_ms: BTreeMap<BrokerId, i64>,
+    /// Brokers that are to be degraded for broken links, and since when.
+    culprit_since_ms: BTreeMap<BrokerId, i64>,
     /// Brokers that are degraded but fast, and since when.
     fast_since_ms: BTreeMap<BrokerId, i64>,
     /// When each broker has last recovered, and how long it had to be fast for that.
@@ -97,6 +112,10 @@ struct Report {
     wall_ms: i64,
     sync_us: i32,
     round_trips_us: Vec<(BrokerId, i32)>,
+    /// The brokers that it cannot reach, and for how long.
+    unreached_ms: Vec<(BrokerId, i64)>,
+    /// When some of its recent heartbeats arrived.
+    heard_ms: VecDeque<i64>,
     min_isr: i32,
 }
 
@@ -131,23 +150,36 @@ impl Stragglers {
     ) {
         let id = BrokerId(request.broker_id);
         let round_trips = request.round_trips.iter().take(TIMED_PEERS_MAX);
+        let routes_around_links =
+            image.feature(OTTLA_FEATURE) >= BROKEN_LINKS_LEVEL && !planted(Bug::BrokenLinksIgnored);
+        let unreached = request.unreached_brokers.iter().filter(|_| routes_around_links);
+        let mut heard_ms = self.reports.remove(&id).map(|it| it.heard_ms).unwrap_or_default();
+        if heard_ms.back().is_none_or(|last_ms| now_ms - last_ms >= self.timing.link_ms / 4) {
+            heard_ms.push_back(now_ms);
+            heard_ms.drain(..heard_ms.len().saturating_sub(HEARD_MAX));
+        }
         let report = Report {
             received_ms: now_ms,
             wall_ms: request.time_ms,
             sync_us: request.sync_us,
             round_trips_us: round_trips.map(|it| (BrokerId(it.broker_id), it.median_us)).collect(),
+            unreached_ms: unreached
+                .map(|it| (BrokerId(it.broker_id), it.duration_ms.clamp(0, RELAPSE_MS)))
+                .collect(),
+            heard_ms,
             min_isr: request.min_insync_replicas,
         };
         let is_high = report.sync_us >= SLOW.sync_us
             || report.round_trips_us.iter().any(|(_, us)| *us >= SLOW.response_us);
-        if is_high || !self.slow_since_ms.is_empty() || image.degradation(id).is_some() {
+        let has_suspects = !self.slow_since_ms.is_empty() || !self.culprit_since_ms.is_empty();
+        if is_high || !report.unreached_ms.is_empty() || has_suspects || image.degradation(id).is_some() {
             self.due_ms.get_or_insert(now_ms + GATHER_MS);
         }
         self.reports.insert(id, report);
     }
 
     /// Returns the brokers to degrade, and with `None` those to restore. A decision that is not committed is returned again.
-    /// `own_min_isr` is the controller's static `min.insync.replicas`.
+    /// `own_min_isr` is the controller's static `min.insync.replicas`. `is_enabled` concerns only slow brokers.
     pub(super) fn judge(
         &mut self,
         image: &MetadataImage,
@@ -160,16 +192,27 @@ impl Stragglers {
         self.recoveries.retain(|_, (at_ms, _)| now_ms - *at_ms <= RELAPSE_MS);
         let (was_slow, was_fast) =
             (std::mem::take(&mut self.slow_since_ms), std::mem::take(&mut self.fast_since_ms));
-        if !is_enabled {
-            return image.degraded_brokers().map(|(broker, _)| (broker.id, None)).collect();
+        let broken = links::broken(&self.reports, self.timing.link_ms);
+        let culprits = links::culprits(image, &broken);
+        let mut changes = self.judge_links(image, &culprits, own_min_isr, now_ms);
+        if !changes.is_empty() {
+            return changes;
         }
         let latencies = LatencyKind::ALL.map(|kind| self.latencies(image, kind));
         let slowness =
             |id: BrokerId, threshold: &Threshold| latencies.iter().find_map(|it| it.slowness(id, threshold));
-        let mut changes = Vec::new();
 
-        for (&BrokerImage { id, .. }, Degradation { recovery_ms, .. }) in image.degraded_brokers() {
-            if slowness(id, &STILL_SLOW).is_none() {
+        for (&BrokerImage { id, .. }, Degradation { cause, recovery_ms, .. }) in image.degraded_brokers() {
+            let is_slow = !cause.is_link() && slowness(id, &STILL_SLOW).is_some();
+            // A link that its other end explains does not keep this broker degraded.
+            let is_cut_off = culprits.contains_key(&id)
+                || broken
+                    .iter()
+                    .filter_map(|link| link.peer_of(id))
+                    .any(|peer| !culprits.contains_key(&peer));
+            if !is_enabled && !cause.is_link() {
+                changes.push((id, None));
+            } else if !is_slow && !is_cut_off {
                 let since_ms = was_fast.get(&id).copied().unwrap_or(now_ms);
                 self.fast_since_ms.insert(id, since_ms);
                 if now_ms - since_ms >= recovery_ms {
@@ -179,7 +222,9 @@ impl Stragglers {
             }
         }
 
-        if lacks_broker(image) {
+        let has_broken_link =
+            !broken.is_empty() || image.degraded_brokers().any(|(_, it)| it.cause.is_link());
+        if !is_enabled || has_broken_link || lacks_broker(image) {
             return changes;
         }
         let mut degraded: Vec<&BrokerImage> = image.degraded_brokers().map(|(broker, _)| broker).collect();
@@ -193,15 +238,45 @@ impl Stragglers {
             self.slow_since_ms.insert(id, since_ms);
             // By the time of the report: the last heartbeat of a suspended process is no evidence of persistence.
             if report.received_ms - since_ms >= self.timing.slow_ms {
-                let (recovery_ms, isr_min) = (self.recovery_ms(id), self.higher_min_isr(own_min_isr));
-                changes.push((
-                    id,
-                    Some(Degradation { since_ms: report.wall_ms, slowness, recovery_ms, isr_min }),
-                ));
+                changes.push((id, Some(self.degradation(id, DegradationCause::Slow(slowness), own_min_isr))));
                 degraded.push(broker);
             }
         }
         changes
+    }
+
+    /// Degrades the brokers that explain the broken links, once that choice is stable. All other degraded brokers
+    /// are restored then, since the ISRs may need them.
+    fn judge_links(
+        &mut self,
+        image: &MetadataImage,
+        culprits: &BTreeMap<BrokerId, DegradationCause>,
+        own_min_isr: i32,
+        now_ms: i64,
+    ) -> Vec<(BrokerId, Option<Degradation>)> {
+        let before = std::mem::take(&mut self.culprit_since_ms);
+        let mut changes = Vec::new();
+        for (&id, cause) in culprits {
+            if image.degradation(id).is_some_and(|it| discriminant(&it.cause) == discriminant(cause)) {
+                continue;
+            }
+            let since_ms = before.get(&id).copied().unwrap_or(now_ms);
+            self.culprit_since_ms.insert(id, since_ms);
+            if now_ms - since_ms >= self.timing.link_ms {
+                changes.push((id, Some(self.degradation(id, *cause, own_min_isr))));
+            }
+        }
+        if !changes.is_empty() {
+            let others = image.degraded_brokers().filter(|(broker, _)| !culprits.contains_key(&broker.id));
+            changes.extend(others.map(|(broker, _)| (broker.id, None)));
+        }
+        changes
+    }
+
+    /// A degradation that begins now, of a broker that has a report.
+    fn degradation(&self, id: BrokerId, cause: DegradationCause, own_min_isr: i32) -> Degradation {
+        let (recovery_ms, isr_min) = (self.recovery_ms(id), self.higher_min_isr(own_min_isr));
+        Degradation { since_ms: self.reports[&id].wall_ms, cause, recovery_ms, isr_min }
     }
 
     fn recovery_ms(&self, id: BrokerId) -> i64 {

@@ -1,4 +1,5 @@
-//! Why work is kept away from a broker that is online: an operator has cordoned it, or the controller has degraded it for being slow.
+//! Why work is kept away from a broker that is online: an operator has cordoned it, or the controller has degraded it for being slow
+//! or having a broken link.
 
 use std::fmt;
 
@@ -21,17 +22,65 @@ pub struct BrokerCondition {
     pub degradation: Option<Degradation>,
 }
 
-/// The controller's decision to route around a slow broker.
+/// The controller's decision to route around a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Degradation {
     /// When it began, by the broker's wall clock.
     pub since_ms: i64,
-    /// The measurements at that time.
-    pub slowness: Slowness,
-    /// How long the broker has to be fast before it returns.
+    /// What was observed at that time.
+    pub cause: DegradationCause,
+    /// How long the broker has to be healthy before it returns.
     pub recovery_ms: i64,
     /// The broker only leaves ISRs that keep this many members, even if the controller knows of a lower `min.insync.replicas`.
     pub isr_min: i32,
+}
+
+/// Why a broker is degraded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DegradationCause {
+    /// It is much slower than its peers.
+    Slow(Slowness),
+    /// This other broker cannot reach it, and so cannot follow it. The opposite direction may be broken too.
+    UnreachableFrom(BrokerId),
+    /// It cannot reach this other broker, but all brokers reach it. So it can lead, but not follow.
+    CannotReach(BrokerId),
+}
+
+/// Values of `BrokerConditionRecord.DegradedBy`, besides those of [`LatencyKind`].
+const UNREACHABLE_FROM: i8 = 3;
+const CANNOT_REACH: i8 = 4;
+
+impl DegradationCause {
+    /// The measurements, unless the cause is a broken link.
+    #[must_use]
+    pub fn slowness(self) -> Option<Slowness> {
+        match self {
+            Self::Slow(slowness) => Some(slowness),
+            Self::UnreachableFrom(_) | Self::CannotReach(_) => None,
+        }
+    }
+
+    /// Whether the cause is a broken link.
+    #[must_use]
+    pub fn is_link(self) -> bool {
+        self.slowness().is_none()
+    }
+
+    /// The word for it in metrics.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        self.slowness().map_or("link", |it| it.kind.name())
+    }
+}
+
+impl fmt::Display for DegradationCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Slow(slowness) => slowness.fmt(f),
+            Self::UnreachableFrom(peer) => write!(f, "broker {peer} could not reach it"),
+            Self::CannotReach(peer) => write!(f, "it could not reach broker {peer}"),
+        }
+    }
 }
 
 /// A broker's latency beside that of its peers.
@@ -86,11 +135,16 @@ impl BrokerCondition {
             ..
         } = *record;
         let kind = LatencyKind::ALL.into_iter().find(|kind| *kind as i8 == degraded_by);
-        if kind.is_none() && degraded_by != 0 {
-            return Err(ApplyError(format!("a broker is degraded for the unknown cause {degraded_by}")));
-        }
-        let slowness = kind.map(|kind| Slowness { kind, latency_us, peer_latency_us });
-        let degradation = slowness.map(|slowness| Degradation { since_ms, slowness, recovery_ms, isr_min });
+        let cause = match (kind, degraded_by) {
+            (Some(kind), _) => Some(DegradationCause::Slow(Slowness { kind, latency_us, peer_latency_us })),
+            (None, UNREACHABLE_FROM) => Some(DegradationCause::UnreachableFrom(BrokerId(record.peer_id))),
+            (None, CANNOT_REACH) => Some(DegradationCause::CannotReach(BrokerId(record.peer_id))),
+            (None, 0) => None,
+            (None, _) => {
+                return Err(ApplyError(format!("a broker is degraded for the unknown cause {degraded_by}")));
+            }
+        };
+        let degradation = cause.map(|cause| Degradation { since_ms, cause, recovery_ms, isr_min });
         Ok(Self { are_all_dirs_cordoned: record.all_dirs_cordoned, degradation })
     }
 
@@ -102,18 +156,20 @@ impl BrokerCondition {
             all_dirs_cordoned: self.are_all_dirs_cordoned,
             ..BrokerConditionRecord::default()
         };
-        let Some(Degradation { since_ms, slowness, recovery_ms, isr_min }) = self.degradation else {
+        let Some(Degradation { since_ms, cause, recovery_ms, isr_min }) = self.degradation else {
             return healthy.into();
         };
-        let Slowness { kind, latency_us, peer_latency_us } = slowness;
-        BrokerConditionRecord {
-            degraded_by: kind as i8,
-            since_ms,
-            latency_us,
-            peer_latency_us,
-            recovery_ms,
-            isr_min,
-            ..healthy
+        let degraded = BrokerConditionRecord { since_ms, recovery_ms, isr_min, ..healthy };
+        match cause {
+            DegradationCause::Slow(Slowness { kind, latency_us, peer_latency_us }) => {
+                BrokerConditionRecord { degraded_by: kind as i8, latency_us, peer_latency_us, ..degraded }
+            }
+            DegradationCause::UnreachableFrom(peer) => {
+                BrokerConditionRecord { degraded_by: UNREACHABLE_FROM, peer_id: peer.0, ..degraded }
+            }
+            DegradationCause::CannotReach(peer) => {
+                BrokerConditionRecord { degraded_by: CANNOT_REACH, peer_id: peer.0, ..degraded }
+            }
         }
         .into()
     }
@@ -126,7 +182,7 @@ impl MetadataImage {
         self.broker(id)?.condition.degradation
     }
 
-    /// The degraded brokers: none, one, or some of one rack.
+    /// The degraded brokers: either slow ones of one rack, or those with broken links.
     pub fn degraded_brokers(&self) -> impl Iterator<Item = (&BrokerImage, Degradation)> {
         self.brokers().filter_map(|broker| Some((&**broker, broker.condition.degradation?)))
     }

@@ -29,7 +29,7 @@ use crate::quotas::ClientQuotas;
 pub use access::Users;
 pub use access::{HAD_USERS, acl_record, credential_record};
 pub use apply::ApplyError;
-pub use condition::{ALL_LOG_DIRS, BrokerCondition, Degradation, LatencyKind, Slowness};
+pub use condition::{ALL_LOG_DIRS, BrokerCondition, Degradation, DegradationCause, LatencyKind, Slowness};
 pub use copy::shared_note_record;
 pub use copy::{CopyRound, CopyStage, TopicCopy};
 pub use copy_status::CopyStatus;

@@ -37,6 +37,10 @@ pub struct BrokerHeartbeatRequest {
     pub time_ms: i64,
     /// Ottla only: `min.insync.replicas` in the broker's static configuration; 0 if it is not set. (versions 1+, tag 10004)
     pub min_insync_replicas: i32,
+    /// Ottla only: the brokers that this one cannot reach on the inter-broker listener. (versions 1+, tag 10005)
+    pub unreached_brokers: Vec<UnreachedBroker>,
+    /// Ottla only: whether the broker is waiting for metadata, and its last attempt to fetch it has failed. (versions 1+, tag 10006)
+    pub is_feed_interrupted: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -56,6 +60,8 @@ impl Default for BrokerHeartbeatRequest {
             round_trips: Vec::new(),
             time_ms: 0,
             min_insync_replicas: 0,
+            unreached_brokers: Vec::new(),
+            is_feed_interrupted: false,
             unknown_tags: Tags::default(),
         }
     }
@@ -80,6 +86,10 @@ impl BrokerHeartbeatRequest {
                 10002 if version >= 1 => out.round_trips = r.array(1, |r| RoundTrip::read(r, version)),
                 10003 if version >= 1 => out.time_ms = r.i64(),
                 10004 if version >= 1 => out.min_insync_replicas = r.i32(),
+                10005 if version >= 1 => {
+                    out.unreached_brokers = r.array(1, |r| UnreachedBroker::read(r, version))
+                }
+                10006 if version >= 1 => out.is_feed_interrupted = r.bool(),
                 _ => return false,
             }
             true
@@ -138,6 +148,16 @@ impl BrokerHeartbeatRequest {
                     w.i32(self.min_insync_replicas);
                 });
             }
+            if version >= 1 && !self.unreached_brokers.is_empty() {
+                w.tag(10005, |w| {
+                    w.array(&self.unreached_brokers, |w, x| x.write(w, version));
+                });
+            }
+            if version >= 1 && self.is_feed_interrupted {
+                w.tag(10006, |w| {
+                    w.bool(self.is_feed_interrupted);
+                });
+            }
         });
     }
 }
@@ -193,6 +213,47 @@ impl RoundTrip {
         }
         if version < 1 && self.median_us != 0 {
             w.refuse("BrokerHeartbeatRequest.MedianUs", version);
+        }
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `BrokerHeartbeatRequest`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct UnreachedBroker {
+    /// (versions 1+)
+    pub broker_id: i32,
+    /// How long all attempts have failed. (versions 1+)
+    pub duration_ms: i64,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl UnreachedBroker {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, version: i16) -> Self {
+        let mut out = Self::default();
+        if version >= 1 {
+            out.broker_id = r.i32();
+            out.duration_ms = r.i64();
+        }
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, version: i16) {
+        if version >= 1 {
+            w.i32(self.broker_id);
+        }
+        if version < 1 && self.broker_id != 0 {
+            w.refuse("BrokerHeartbeatRequest.BrokerId", version);
+        }
+        if version >= 1 {
+            w.i64(self.duration_ms);
+        }
+        if version < 1 && self.duration_ms != 0 {
+            w.refuse("BrokerHeartbeatRequest.DurationMs", version);
         }
         w.unknown_tags(&self.unknown_tags);
     }

@@ -228,10 +228,12 @@ pub struct DescribeClusterBroker {
     pub is_fenced: bool,
     /// Ottla only: whether all of its log directories are cordoned. (versions 2+, tag 10000)
     pub is_cordoned: bool,
-    /// Ottla only: when it was degraded for being slow. (versions 2+, tag 10001)
+    /// Ottla only: when it was degraded for being slow or having a broken link. (versions 2+, tag 10001)
     pub degraded_since_ms: i64,
-    /// Ottla only: the measurements for which it was degraded; null if it is not. (versions 2+, tag 10002, nullable in 2+)
+    /// Ottla only: why it was degraded; null if it is not. (versions 2+, tag 10002, nullable in 2+)
     pub degraded_reason: Option<Str>,
+    /// Ottla only: whether it was degraded for a broken link, and not for being slow. (versions 2+, tag 10003)
+    pub degraded_by_link: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -252,6 +254,7 @@ impl DescribeClusterBroker {
                 10000 if version >= 2 => out.is_cordoned = r.bool(),
                 10001 if version >= 2 => out.degraded_since_ms = r.i64(),
                 10002 if version >= 2 => out.degraded_reason = r.nullable_str(),
+                10003 if version >= 2 => out.degraded_by_link = r.bool(),
                 _ => return false,
             }
             true
@@ -283,6 +286,11 @@ impl DescribeClusterBroker {
             if version >= 2 && self.degraded_reason.is_some() {
                 w.tag(10002, |w| {
                     w.nullable_str(&self.degraded_reason);
+                });
+            }
+            if version >= 2 && self.degraded_by_link {
+                w.tag(10003, |w| {
+                    w.bool(self.degraded_by_link);
                 });
             }
         });

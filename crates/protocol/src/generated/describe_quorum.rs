@@ -119,6 +119,8 @@ pub struct DescribeQuorumResponse {
     pub topics: Vec<ResponseTopicData>,
     /// (versions 2+)
     pub nodes: Vec<Node>,
+    /// Ottla only: the coordinators that the leader cannot reach. (versions 2+, tag 10000)
+    pub broken_links: Vec<BrokenQuorumLink>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -136,7 +138,16 @@ impl DescribeQuorumResponse {
         if version >= 2 {
             out.nodes = r.array(1, |r| Node::read(r, version));
         }
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                10000 if version >= 2 => {
+                    out.broken_links = r.array(1, |r| BrokenQuorumLink::read(r, version))
+                }
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -151,7 +162,13 @@ impl DescribeQuorumResponse {
         if version >= 2 {
             w.array(&self.nodes, |w, x| x.write(w, version));
         }
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if version >= 2 && !self.broken_links.is_empty() {
+                w.tag(10000, |w| {
+                    w.array(&self.broken_links, |w, x| x.write(w, version));
+                });
+            }
+        });
     }
 
     /// Calls `f` with each error code, including 0.
@@ -393,6 +410,47 @@ impl Node {
         if version >= 2 {
             w.i32(self.node_id);
             w.array(&self.listeners, |w, x| x.write(w, version));
+        }
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `DescribeQuorumResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct BrokenQuorumLink {
+    /// (versions 2+)
+    pub node_id: i32,
+    /// The `host:port` that cannot be reached. (versions 2+)
+    pub address: Str,
+    /// 1: timeouts, 2: connections refused, 3: connections closed, 4: unknown host or no route, 5: TLS or authentication failures, 6: stalled transfers. (versions 2+)
+    pub fault: i8,
+    /// How long all attempts have failed. (versions 2+)
+    pub duration_ms: i64,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl BrokenQuorumLink {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, version: i16) -> Self {
+        let mut out = Self::default();
+        if version >= 2 {
+            out.node_id = r.i32();
+            out.address = r.str();
+            out.fault = r.i8();
+            out.duration_ms = r.i64();
+        }
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, version: i16) {
+        if version >= 2 {
+            w.i32(self.node_id);
+            w.str(&self.address);
+            w.i8(self.fault);
+            w.i64(self.duration_ms);
         }
         w.unknown_tags(&self.unknown_tags);
     }

@@ -251,6 +251,8 @@ pub struct ExplainBrokerResponse {
     pub warnings: Vec<ExplainedWarning>,
     /// With IncludeClosedTopics: where a standby differs from its source. The fields are those of AlterCopies. (versions 0+, tag 6)
     pub copy_problems: Vec<ExplainedCopyProblem>,
+    /// With IncludeProblems: what keeps the broker from replicating and committing. Null from earlier releases. (versions 0+, tag 7, nullable in 0+)
+    pub availability: Option<ExplainedAvailability>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -280,6 +282,7 @@ impl ExplainBrokerResponse {
                 4 => out.history = r.nullable_struct(|r| ExplainedHistory::read(r, version)),
                 5 => out.warnings = r.array(3, |r| ExplainedWarning::read(r, version)),
                 6 => out.copy_problems = r.array(18, |r| ExplainedCopyProblem::read(r, version)),
+                7 => out.availability = r.nullable_struct(|r| ExplainedAvailability::read(r, version)),
                 _ => return false,
             }
             true
@@ -336,6 +339,11 @@ impl ExplainBrokerResponse {
             if !self.copy_problems.is_empty() {
                 w.tag(6, |w| {
                     w.array(&self.copy_problems, |w, x| x.write(w, version));
+                });
+            }
+            if self.availability.is_some() {
+                w.tag(7, |w| {
+                    w.nullable_struct(&self.availability, |w, x| x.write(w, version));
                 });
             }
         });
@@ -889,6 +897,158 @@ impl ExplainedCopyProblem {
         w.str(&self.detail);
         w.i64(self.since_ms);
         w.bool(self.holds_offsets);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `ExplainBrokerResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct ExplainedLink {
+    /// (versions 0+)
+    pub node_id: i32,
+    /// Whether the address is that of a controller listener, and not of the inter-broker listener. (versions 0+)
+    pub to_coordinator: bool,
+    /// As `host:port`. (versions 0+)
+    pub address: Str,
+    /// How the attempts fail, for people, such as `timeouts`. (versions 0+)
+    pub fault: Str,
+    /// How long all attempts have failed. (versions 0+)
+    pub duration_ms: i64,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl ExplainedLink {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        let mut out = Self::default();
+        out.node_id = r.i32();
+        out.to_coordinator = r.bool();
+        out.address = r.str();
+        out.fault = r.str();
+        out.duration_ms = r.i64();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.i32(self.node_id);
+        w.bool(self.to_coordinator);
+        w.str(&self.address);
+        w.str(&self.fault);
+        w.i64(self.duration_ms);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `ExplainBrokerResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct ExplainedBlockedPartition {
+    /// (versions 0+)
+    pub topic: Str,
+    /// (versions 0+)
+    pub partition_index: i32,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl ExplainedBlockedPartition {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        let mut out = Self::default();
+        out.topic = r.str();
+        out.partition_index = r.i32();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.str(&self.topic);
+        w.i32(self.partition_index);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `ExplainBrokerResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct ExplainedBlockedWrites {
+    /// Whether writes are refused; otherwise they wait. (versions 0+)
+    pub refused: bool,
+    /// The cause, for people; empty if it is unknown. (versions 0+)
+    pub reason: Str,
+    /// The replicas that the writes wait for, as far as they are known. (versions 0+)
+    pub waiting_for: Vec<i32>,
+    /// The longest time for which one of the partitions has committed nothing; 0 if writes are refused. (versions 0+)
+    pub duration_ms: i64,
+    /// (versions 0+)
+    pub partition_count: i32,
+    /// The first of them that the caller may describe. With WrittenTopics, only partitions of those topics are listed and counted. (versions 0+)
+    pub partitions: Vec<ExplainedBlockedPartition>,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl ExplainedBlockedWrites {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, version: i16) -> Self {
+        let mut out = Self::default();
+        out.refused = r.bool();
+        out.reason = r.str();
+        out.waiting_for = r.array(4, Reader::i32);
+        out.duration_ms = r.i64();
+        out.partition_count = r.i32();
+        out.partitions = r.array(6, |r| ExplainedBlockedPartition::read(r, version));
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, version: i16) {
+        w.bool(self.refused);
+        w.str(&self.reason);
+        w.array(&self.waiting_for, |w, x| w.i32(*x));
+        w.i64(self.duration_ms);
+        w.i32(self.partition_count);
+        w.array(&self.partitions, |w, x| x.write(w, version));
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `ExplainBrokerResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct ExplainedAvailability {
+    /// The broker that responds. (versions 0+)
+    pub broker_id: i32,
+    /// Index of the last metadata entry that it has applied. (versions 0+)
+    pub metadata_index: i64,
+    /// The nodes that it has been unable to reach for some seconds. (versions 0+)
+    pub broken_links: Vec<ExplainedLink>,
+    /// Partitions that it leads and that do not commit, grouped by cause. (versions 0+)
+    pub blocked_writes: Vec<ExplainedBlockedWrites>,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl ExplainedAvailability {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, version: i16) -> Self {
+        let mut out = Self::default();
+        out.broker_id = r.i32();
+        out.metadata_index = r.i64();
+        out.broken_links = r.array(16, |r| ExplainedLink::read(r, version));
+        out.blocked_writes = r.array(17, |r| ExplainedBlockedWrites::read(r, version));
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, version: i16) {
+        w.i32(self.broker_id);
+        w.i64(self.metadata_index);
+        w.array(&self.broken_links, |w, x| x.write(w, version));
+        w.array(&self.blocked_writes, |w, x| x.write(w, version));
         w.unknown_tags(&self.unknown_tags);
     }
 }

@@ -239,6 +239,8 @@ pub struct RaftAppendResponse {
     pub level_min: i16,
     /// Highest level of `ottla.version` that it supports. (versions 0+)
     pub level_max: i16,
+    /// Brokers whose heartbeats have recently reached the responding node instead of the leader. (versions 0+, tag 0)
+    pub searching_brokers: Vec<SearchingBroker>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -257,6 +259,7 @@ impl Default for RaftAppendResponse {
             matching_term: 0,
             level_min: 0,
             level_max: 0,
+            searching_brokers: Vec::new(),
             unknown_tags: Tags::default(),
         }
     }
@@ -264,7 +267,7 @@ impl Default for RaftAppendResponse {
 
 impl RaftAppendResponse {
     /// Decodes the struct in `version`. The reader keeps the first error.
-    pub fn read(r: &mut Reader, _version: i16) -> Self {
+    pub fn read(r: &mut Reader, version: i16) -> Self {
         r.set_flexible(true);
         let mut out = Self::default();
         out.error_code = r.i16();
@@ -278,12 +281,19 @@ impl RaftAppendResponse {
         out.matching_term = r.i32();
         out.level_min = r.i16();
         out.level_max = r.i16();
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                0 => out.searching_brokers = r.array(17, |r| SearchingBroker::read(r, version)),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
     /// Encodes the struct in `version`. The writer keeps the first error.
-    pub fn write(&self, w: &mut Writer, _version: i16) {
+    pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(true);
         w.i16(self.error_code);
         w.nullable_str(&self.error_message);
@@ -296,7 +306,13 @@ impl RaftAppendResponse {
         w.i32(self.matching_term);
         w.i16(self.level_min);
         w.i16(self.level_max);
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if !self.searching_brokers.is_empty() {
+                w.tag(0, |w| {
+                    w.array(&self.searching_brokers, |w, x| x.write(w, version));
+                });
+            }
+        });
     }
 
     /// Calls `f` with each error code, including 0.
@@ -344,5 +360,38 @@ impl crate::wire::Message for RaftAppendResponse {
         f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
     ) {
         self.errors(subject, f);
+    }
+}
+
+/// Part of `RaftAppendResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct SearchingBroker {
+    /// (versions 0+)
+    pub broker_id: i32,
+    /// (versions 0+)
+    pub broker_epoch: i64,
+    /// Time since the last such heartbeat. (versions 0+)
+    pub age_ms: i32,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl SearchingBroker {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        let mut out = Self::default();
+        out.broker_id = r.i32();
+        out.broker_epoch = r.i64();
+        out.age_ms = r.i32();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.i32(self.broker_id);
+        w.i64(self.broker_epoch);
+        w.i32(self.age_ms);
+        w.unknown_tags(&self.unknown_tags);
     }
 }

@@ -17,6 +17,8 @@ pub struct ReachBrokerRequest {
     pub broker_id: i32,
     /// Epoch of that broker's registration. (versions 0+)
     pub broker_epoch: i64,
+    /// If not empty, no connection is made, and the response returns these bytes. This tests a link with large packets. (versions 0+, tag 0)
+    pub echo: Bytes,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -28,7 +30,14 @@ impl ReachBrokerRequest {
         let mut out = Self::default();
         out.broker_id = r.i32();
         out.broker_epoch = r.i64();
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                0 => out.echo = r.bytes(),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -37,7 +46,13 @@ impl ReachBrokerRequest {
         w.set_flexible(true);
         w.i32(self.broker_id);
         w.i64(self.broker_epoch);
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if !self.echo.is_empty() {
+                w.tag(0, |w| {
+                    w.bytes(&self.echo);
+                });
+            }
+        });
     }
 }
 
@@ -67,6 +82,8 @@ pub struct ReachBrokerResponse {
     pub error_code: i16,
     /// Explanation of the error; null if there is none. (versions 0+, nullable in 0+)
     pub error_message: Option<Str>,
+    /// The bytes of the request. (versions 0+, tag 0)
+    pub echo: Bytes,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -79,7 +96,14 @@ impl ReachBrokerResponse {
         out.throttle_time_ms = r.i32();
         out.error_code = r.i16();
         out.error_message = r.nullable_str();
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                0 => out.echo = r.bytes(),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -89,7 +113,13 @@ impl ReachBrokerResponse {
         w.throttle_time_ms(self.throttle_time_ms);
         w.i16(self.error_code);
         w.nullable_str(&self.error_message);
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if !self.echo.is_empty() {
+                w.tag(0, |w| {
+                    w.bytes(&self.echo);
+                });
+            }
+        });
     }
 
     /// Calls `f` with each error code, including 0.

@@ -1,6 +1,7 @@
 //! A client connection.
 
 use super::ClientError;
+use super::silence::{self, Watched};
 use crate::limits::{FRAME_RESERVE_BYTES_MAX, LENGTH_PREFIX_BYTES, RESPONSE_BYTES_MAX};
 use crate::network::{Established, Network};
 use crate::tls::{ClientTls, explain};
@@ -14,6 +15,7 @@ use std::future::Future;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -34,6 +36,12 @@ pub struct ClientOptions {
     pub connect_max: Duration,
     /// How long to wait for an answer.
     pub request_max: Duration,
+    /// Closes the connection if an answer is awaited and no byte arrives for this long. Requests then fail with
+    /// [`ClientError::Timeout`].
+    pub silence_max: Option<Duration>,
+    /// Closes the connection if the other host acknowledges no packet for this long, which also works if
+    /// answers may take long. Needs the feature `server`.
+    pub unacknowledged_max: Option<Duration>,
     /// A longer response closes the connection.
     pub response_bytes_max: usize,
     /// How to log in after connecting, if the listener requires a login.
@@ -68,6 +76,8 @@ impl Default for ClientOptions {
             client_id: Some("ottla".to_owned()),
             connect_max: Duration::from_secs(10),
             request_max: Duration::from_secs(30),
+            silence_max: None,
+            unacknowledged_max: None,
             response_bytes_max: RESPONSE_BYTES_MAX,
             login: None,
             tls: None,
@@ -111,6 +121,15 @@ struct Pending {
     closed: Option<Arc<str>>,
     /// Cancelled when the connection has ended.
     ended: CancellationToken,
+    /// The limit, if the connection was closed for being silent.
+    silence: Option<Duration>,
+}
+
+impl Pending {
+    /// The error of a request on a connection that has ended for this reason.
+    fn error(&self, reason: Arc<str>) -> ClientError {
+        self.silence.map_or(ClientError::Closed(reason), ClientError::Timeout)
+    }
 }
 
 impl Client {
@@ -162,6 +181,12 @@ impl Client {
         }
         let stream = connect_any(address, options.connect_max).await.map_err(failed)?;
         stream.set_nodelay(true).map_err(failed)?;
+        if let Some(Err(error)) =
+            options.unacknowledged_max.map(|it| silence::limit_unacknowledged(&stream, it))
+        {
+            // Some sandboxes lack these options. The timeouts of requests still apply.
+            tracing::debug!(%error, "cannot set the TCP timeouts of a connection");
+        }
         let (peer, local) = (stream.peer_addr().map_err(failed)?, stream.local_addr().map_err(failed)?);
         match options.tls.clone() {
             None => Ok(Client::from_halves(stream.into_split(), peer, local, options)),
@@ -183,7 +208,12 @@ impl Client {
         options: ClientOptions,
     ) -> Client {
         let pending = Arc::new(Mutex::new(Pending::default()));
-        let reader = tokio::spawn(read_responses(read_half, options.response_bytes_max, pending.clone()));
+        let reader = tokio::spawn(read_responses(
+            read_half,
+            options.response_bytes_max,
+            options.silence_max,
+            pending.clone(),
+        ));
         let stream = Box::new(write_half);
         let writer = tokio::sync::Mutex::new(FrameWriter { stream, next_correlation_id: 0, torn: false });
         Client { options, peer, local, writer, pending, reader, login_ends: None }
@@ -279,7 +309,7 @@ impl Client {
         let said = i32::try_from(length).map_err(|_beyond| failed(EncodeError::TooLong { length }))?;
         let said = said.to_be_bytes();
         if let Some(reason) = self.closed() {
-            return Err(ClientError::Closed(reason));
+            return Err(self.error(reason));
         }
         let response = answered.then(|| self.expect_response(correlation_id));
         // If this future is dropped during the write, the connection can no longer be used.
@@ -287,9 +317,13 @@ impl Client {
         let mut frame = Vec::with_capacity(2 + pieces.len());
         frame.extend([IoSlice::new(&said), IoSlice::new(&head)]);
         frame.extend(pieces.iter().map(|piece| IoSlice::new(piece)));
-        if let Err(error) = write_all(&mut writer.stream, &mut frame).await {
-            let reason = close(&self.pending, explain(&error));
-            return Err(ClientError::Closed(reason));
+        let written = tokio::select! {
+            biased;
+            written = write_all(&mut writer.stream, &mut frame) => written,
+            () = self.ended(), if self.options.silence_max.is_some() => Err(io::ErrorKind::BrokenPipe.into()),
+        };
+        if let Err(error) = written {
+            return Err(self.error(close(&self.pending, explain(&error))));
         }
         writer.torn = false;
         Ok(response)
@@ -301,6 +335,10 @@ impl Client {
     /// `Closed`.
     pub async fn send_one_way(&self, api_key: ApiKey, version: i16, body: &[u8]) -> Result<(), ClientError> {
         self.send_pieces(api_key, version, &[body], false).await.map(|_none| ())
+    }
+
+    fn error(&self, reason: Arc<str>) -> ClientError {
+        self.pending.lock().expect("no panic under this lock").error(reason)
     }
 
     fn expect_response(&self, correlation_id: i32) -> PendingResponse {
@@ -416,7 +454,7 @@ impl Future for PendingResponse {
                 let pending = self.pending.lock().expect("no panic under this lock");
                 let reason =
                     pending.closed.clone().unwrap_or_else(|| "its correlation id was used again".into());
-                Poll::Ready(Err(ClientError::Closed(reason)))
+                Poll::Ready(Err(pending.error(reason)))
             }
             Poll::Pending => {
                 ready!(self.deadline.as_mut().poll(context));
@@ -455,9 +493,32 @@ async fn write_all(stream: &mut (impl AsyncWrite + Unpin), mut slices: &mut [IoS
     stream.flush().await
 }
 
-async fn read_responses(stream: impl AsyncRead + Unpin, bytes_max: usize, pending: Arc<Mutex<Pending>>) {
+async fn read_responses(
+    stream: impl AsyncRead + Unpin,
+    bytes_max: usize,
+    silence_max: Option<Duration>,
+    pending: Arc<Mutex<Pending>>,
+) {
+    let (has_read, lock) = (AtomicBool::new(false), || pending.lock().expect("no panic under this lock"));
+    let reason = tokio::select! {
+        biased;
+        reason = deliver_responses(Watched { stream, has_read: &has_read }, bytes_max, &pending) => reason,
+        limit = silence::detect(silence_max, &has_read, || !lock().by_correlation_id.is_empty()) => {
+            lock().silence = Some(limit);
+            format!("nothing has arrived for {limit:?}")
+        }
+    };
+    close(&pending, reason);
+}
+
+/// Returns why the stream has ended.
+async fn deliver_responses(
+    stream: impl AsyncRead + Unpin,
+    bytes_max: usize,
+    pending: &Mutex<Pending>,
+) -> String {
     let mut stream = BufReader::new(stream);
-    let reason = loop {
+    loop {
         match read_frame(&mut stream, bytes_max).await {
             Ok(Some(frame)) => {
                 let Some(id) = frame.first_chunk::<4>() else { break "response without a header".to_owned() };
@@ -471,8 +532,7 @@ async fn read_responses(stream: impl AsyncRead + Unpin, bytes_max: usize, pendin
             Ok(None) => break "by the peer".to_owned(),
             Err(error) => break explain(&error),
         }
-    };
-    close(&pending, reason);
+    }
 }
 
 /// The next frame; `None` at the end of the stream.

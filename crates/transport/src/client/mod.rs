@@ -4,6 +4,7 @@ mod connection;
 mod login;
 #[cfg(feature = "testing")]
 mod raw;
+mod silence;
 
 pub use connection::{Client, ClientOptions, Credentials, PendingResponse};
 pub use login::{TOKEN_USER, nonce};

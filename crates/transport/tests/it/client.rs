@@ -140,3 +140,13 @@ async fn a_dropped_client_closes_its_connection_and_nobody_home_is_an_error() {
     let refused = Client::connect(server.address).await.unwrap_err();
     assert!(refused.to_string().starts_with(&format!("cannot connect to {}: ", server.address)), "{refused}");
 }
+
+#[tokio::test]
+async fn a_silent_connection_is_closed_and_its_requests_time_out() {
+    let (server, limit) = (echo_service(), Duration::from_millis(80));
+    let options = ClientOptions { silence_max: Some(limit), ..options(Duration::from_secs(60)) };
+    let client = Client::connect_with(server.address, options).await.unwrap();
+    let error = client.send(ApiKey::Metadata, 0, b"never").await.unwrap().await.unwrap_err();
+    assert!(matches!(error, ClientError::Timeout(after) if after == limit), "{error}");
+    assert!(client.closed().is_some());
+}

@@ -13,6 +13,8 @@ use super::{Replication, Shared};
 
 /// How long one attempt to connect to a broker may take.
 const CONNECT_MAX: Duration = Duration::from_secs(3);
+/// A connection is closed if the other host acknowledges no packet for this long.
+const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(4);
 
 impl Replication {
     /// The address at which a broker listens for other brokers, and the options with which this one connects there.
@@ -38,6 +40,7 @@ impl Shared {
             client_id: Some(format!("broker-{}-{purpose}", self.me)),
             connect_max: self.config.request_max.min(CONNECT_MAX),
             request_max,
+            unacknowledged_max: Some(UNACKNOWLEDGED_MAX),
             ..ClientOptions::default()
         };
         Some((address, options.with(&self.credentials)))

@@ -5,15 +5,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_cluster::links::Traffic;
 use ottla_partition::sessions::follower::{FollowerSession, Notice};
 use ottla_protocol::generated::fetch::FetchResponse;
 use ottla_protocol::generated::report_durable::{ReportDurableRequest, ReportedPartition, ReportedTopic};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::{BrokerId, Uuid};
-use ottla_transport::client::{Client, ClientError, PendingResponse};
+use ottla_transport::client::{Client, ClientError, ClientOptions, PendingResponse};
 use tokio::time::Instant;
 
 use super::connection::{decoded, encoded, renewal};
+use super::links::{LARGE_MESSAGE_BYTES, SILENCE_MAX};
 use super::{FetcherCommand, Mailbox, Shared, clock};
 use crate::disks::outbox::Reports;
 
@@ -24,6 +26,10 @@ const RENEW_PAUSE: Duration = Duration::from_secs(5);
 /// How long it may take to notify a leader that this broker no longer follows it.
 const LEAVE_MAX: Duration = Duration::from_secs(1);
 
+/// After repeated timeouts a leader may be silent for up to this many times as long, so that a very slow one is still
+/// followed.
+const SILENCE_FACTOR_MAX: u32 = 8;
+
 /// State of a fetcher's task.
 pub(super) struct Fetcher {
     shared: Arc<Shared>,
@@ -33,6 +39,8 @@ pub(super) struct Fetcher {
     connection: Option<Connection>,
     /// Consecutive errors.
     failures: u32,
+    /// Connections that have timed out since the last response.
+    silences: u32,
 }
 
 struct Connection {
@@ -60,7 +68,7 @@ impl Fetcher {
         if let Some(rack) = &shared.config.served_rack {
             session.serve_consumers(rack);
         }
-        Self { shared, leader, mailbox, session, connection: None, failures: 0 }
+        Self { shared, leader, mailbox, session, connection: None, failures: 0, silences: 0 }
     }
 
     /// Runs until the stop.
@@ -73,6 +81,8 @@ impl Fetcher {
         loop {
             self.take_changes();
             if self.session.is_empty() {
+                self.shared.links().handle_fetching_ended(self.leader);
+                self.silences = 0;
                 self.notify_leave().await;
                 self.connection = None;
                 self.session.begin();
@@ -90,6 +100,10 @@ impl Fetcher {
                 self.connection = None;
                 if let FetcherError::Client(ClientError::Closed(_) | ClientError::Connect { .. }) = &why {
                     self.shared.observer.outbox.note_lost(self.leader, std::time::Instant::now());
+                }
+                if let FetcherError::Client(error) = &why {
+                    self.shared.note_failure(self.leader, Traffic::Fetch, error);
+                    self.silences += u32::from(matches!(error, ClientError::Timeout(_)));
                 }
                 self.failures += 1;
                 if self.failures == 1 {
@@ -163,7 +177,10 @@ impl Fetcher {
         let request_max = self.shared.config.request_max + self.shared.config.fetch_wait_max;
         let way = self.shared.way_to(self.leader, "fetcher", request_max);
         let (address, options) = way.ok_or(FetcherError::NoAddress)?;
-        let client = Client::connect_with(address, options).await?;
+        let silence_max = Some(
+            self.shared.config.fetch_wait_max + SILENCE_MAX * self.silences.clamp(1, SILENCE_FACTOR_MAX),
+        );
+        let client = Client::connect_with(address, ClientOptions { silence_max, ..options }).await?;
         self.shared.observer.outbox.note_found(self.leader);
         let renew_at = renewal(&client);
         self.connection = Some(Connection { client, pending: VecDeque::new(), renew_at });
@@ -190,6 +207,7 @@ impl Fetcher {
     }
 
     fn handle(&mut self, number: u64, frame: bytes::Bytes) -> Result<(), FetcherError> {
+        self.note_response(frame.len());
         let response: FetchResponse = decoded(frame, ApiKey::Fetch, FETCH_VERSION)?;
         let syncs = self.shared.observer.syncs.batch();
         self.session
@@ -200,6 +218,16 @@ impl Fetcher {
             self.failures = 0;
         }
         Ok(())
+    }
+
+    fn note_response(&mut self, size_bytes: usize) {
+        self.silences = 0;
+        let mut links = self.shared.links();
+        links.handle_success(self.leader, Traffic::Fetch);
+        if size_bytes >= LARGE_MESSAGE_BYTES {
+            // Probes may fail on a saturated link, but one that carries records works.
+            links.handle_success(self.leader, Traffic::Probe);
+        }
     }
 
     /// Reports to the leader what is on disk.

@@ -24,6 +24,7 @@ pub mod connection;
 mod fetcher;
 pub mod isr;
 pub mod leader;
+pub(crate) mod links;
 pub mod throttle;
 
 use std::collections::{BTreeMap, HashMap};
@@ -33,6 +34,7 @@ use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use ottla_broker_clients::metrics::Metrics;
 use ottla_broker_node::config::replication::ReplicationConfig;
 use ottla_cluster::image::{MetadataDelta, MetadataImage};
+use ottla_cluster::links::{BrokerLinks, SILENCE_MS};
 use ottla_drivers::reconcile::ReplicationRates;
 use ottla_partition::Partition;
 use ottla_partition::sessions::throttle::TakesTurns;
@@ -77,6 +79,8 @@ struct Shared {
     image: watch::Receiver<Arc<MetadataImage>>,
     /// Index of the last image with a change to a serving broker; -1 before the first.
     served_anew_at: AtomicI64,
+    /// Guards nothing else.
+    links: Mutex<BrokerLinks>,
     leader_throttle: Throttle,
     follower_throttle: Throttle,
     metrics: Arc<Metrics>,
@@ -150,6 +154,7 @@ impl Replication {
             observer,
             image,
             served_anew_at,
+            links: Mutex::new(BrokerLinks::new(SILENCE_MS)),
             leader_throttle: Throttle::new(),
             follower_throttle: Throttle::new(),
             metrics,
@@ -175,6 +180,7 @@ impl Replication {
     /// images that the ticking task sees.
     pub(crate) fn note_brokers(&self, image: &MetadataImage, delta: &MetadataDelta) {
         *self.serving.write().expect("no code panics while it holds the brokers") = image.serving_brokers();
+        self.links().set_serving(image.serving_brokers());
         if delta.brokers_changed.iter().any(|id| image.serving_epoch(*id).is_some()) {
             self.shared.served_anew_at.store(image.index(), Ordering::Relaxed);
         }

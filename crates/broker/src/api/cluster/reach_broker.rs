@@ -1,5 +1,5 @@
 //! ReachBroker: tests a connection to another broker, which has just registered and cannot reach itself. Only addresses in the metadata are
-//! tried, so that the API cannot be used to scan the network.
+//! tried, so that the API cannot be used to scan the network. It also echoes the large probes of other brokers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +32,9 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
 /// Responds without an error if a connection could be made, with `BROKER_NOT_AVAILABLE` if not, and with `BROKER_ID_NOT_REGISTERED` if this
 /// broker does not receive the registration in time.
 pub(crate) async fn handle(state: Arc<State>, request: ReachBrokerRequest) -> ReachBrokerResponse {
+    if !request.echo.is_empty() {
+        return ReachBrokerResponse { echo: request.echo, ..ReachBrokerResponse::default() };
+    }
     let (id, mut images) = (BrokerId(request.broker_id), state.controller.images());
     let is_known = |image: &Arc<MetadataImage>| {
         image.broker(id).is_some_and(|broker| broker.epoch >= request.broker_epoch)

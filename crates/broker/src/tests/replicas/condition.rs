@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use ottla_broker_replicas::partitions::condition::ConditionMonitor;
-use ottla_cluster::features::BROKER_CONDITIONS_LEVEL;
+use ottla_cluster::features::{BROKEN_LINKS_LEVEL, BROKER_CONDITIONS_LEVEL};
+use ottla_cluster::links::LinkFault;
 use ottla_test_support::InTime as _;
 use tokio_util::sync::CancellationToken;
 
 use crate::tests::replicas::cluster::Cluster;
-use crate::tests::replicas::support::{batch, pause, produce};
+use crate::tests::replicas::support::{batch, pause, produce, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_reports_its_syncs_the_responses_of_its_peers_and_its_cordoned_directories() {
@@ -31,6 +32,22 @@ async fn a_follower_reports_its_syncs_the_responses_of_its_peers_and_its_cordone
     };
     let heartbeat = tokio::time::timeout(Duration::from_secs(30), writing).await.in_time("the latencies");
     assert_eq!(heartbeat.cordoned_log_dirs.map(|dirs| dirs.len()), Some(1));
+    stop.cancel();
+    probing.await.unwrap();
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_broker_reports_a_peer_that_accepts_connections_but_never_responds() {
+    let cluster = Cluster::start(2).await;
+    let _silent = cluster.start_silent(3);
+    cluster.metadata.finalize(BROKEN_LINKS_LEVEL);
+    let partitions = cluster.nodes[&1].state.partitions.clone();
+    let (monitor, stop) = (ConditionMonitor::new(partitions.clone()), CancellationToken::new());
+    let probing = tokio::spawn(monitor.clone().run(stop.clone()));
+    until("the report", || monitor.heartbeat().unreached_brokers.iter().map(|it| it.broker_id).eq([3])).await;
+    let links = partitions.replication.broken_links();
+    assert!(links.iter().map(|it| (it.node_id, it.fault)).eq([(3, LinkFault::Stalled)]), "{links:?}");
     stop.cancel();
     probing.await.unwrap();
     cluster.stop().await;

@@ -12,7 +12,7 @@ const FIRST_SLOW: &[i32] = &[200, 1, 1];
 const NOBODY: [i32; 0] = [];
 
 impl Cluster {
-    fn with_conditions(count: i32, replicas: &[i32]) -> Self {
+    pub(super) fn with_conditions(count: i32, replicas: &[i32]) -> Self {
         let mut c = Self::with_topic(count, replicas);
         let level = FeatureLevelRecord {
             name: OTTLA_FEATURE.into(),
@@ -31,7 +31,7 @@ impl Cluster {
     }
 
     /// The serving brokers send heartbeats for a while. Returns those that are degraded then.
-    fn report(&mut self, seconds: i64, edit: impl Fn(&mut BrokerHeartbeatRequest)) -> Vec<i32> {
+    pub(super) fn report(&mut self, seconds: i64, edit: impl Fn(&mut BrokerHeartbeatRequest)) -> Vec<i32> {
         for _ in 0..2 * seconds {
             for id in self.script.image().serving_brokers().into_keys() {
                 let mut request = self.heartbeat(id.0);
@@ -49,7 +49,7 @@ impl Cluster {
 
     /// Checks the last partition.
     #[track_caller]
-    fn check_partition(&mut self, leader: i32, lists: &str) {
+    pub(super) fn check_partition(&mut self, leader: i32, lists: &str) {
         self.show();
         let text = std::mem::take(&mut self.script.text);
         let line = text.lines().last().unwrap();
@@ -57,7 +57,7 @@ impl Cluster {
     }
 
     #[track_caller]
-    fn check_said(&mut self, part: &str) {
+    pub(super) fn check_said(&mut self, part: &str) {
         let text = std::mem::take(&mut self.script.text);
         assert!(text.contains(part), "{text}");
     }

@@ -2535,10 +2535,10 @@ impl crate::wire::Message for SharedNoteRecord {
     }
 }
 
-/// Ottla only: sets whether a broker is cordoned, and whether it is degraded for being slow.
+/// Ottla only: sets whether a broker is cordoned, and whether it is degraded for being slow or having a broken link.
 ///
 /// metadata 1007, versions 0, flexible 0+.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct BrokerConditionRecord {
     /// (versions 0+)
     pub broker_id: i32,
@@ -2546,7 +2546,7 @@ pub struct BrokerConditionRecord {
     pub broker_epoch: i64,
     /// Whether the broker reports all of its log directories as cordoned. (versions 0+)
     pub all_dirs_cordoned: bool,
-    /// 0: not degraded, 1: slow syncs, 2: slow responses. The following fields are 0 if it is not degraded. (versions 0+)
+    /// 0: not degraded, 1: slow syncs, 2: slow responses, 3: another broker cannot reach it, 4: it cannot reach another broker. The following fields are 0 if it is not degraded. (versions 0+)
     pub degraded_by: i8,
     /// (versions 0+)
     pub since_ms: i64,
@@ -2558,8 +2558,28 @@ pub struct BrokerConditionRecord {
     pub recovery_ms: i64,
     /// It only leaves ISRs that keep at least this many members. (versions 0+)
     pub isr_min: i32,
+    /// The broker at the other end of the broken link; -1 for other causes. (versions 0+, tag 0)
+    pub peer_id: i32,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
+}
+
+impl Default for BrokerConditionRecord {
+    fn default() -> Self {
+        Self {
+            broker_id: 0,
+            broker_epoch: 0,
+            all_dirs_cordoned: false,
+            degraded_by: 0,
+            since_ms: 0,
+            latency_us: 0,
+            peer_latency_us: 0,
+            recovery_ms: 0,
+            isr_min: 0,
+            peer_id: -1,
+            unknown_tags: Tags::default(),
+        }
+    }
 }
 
 impl BrokerConditionRecord {
@@ -2576,7 +2596,14 @@ impl BrokerConditionRecord {
         out.peer_latency_us = r.i32();
         out.recovery_ms = r.i64();
         out.isr_min = r.i32();
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                0 => out.peer_id = r.i32(),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -2592,7 +2619,13 @@ impl BrokerConditionRecord {
         w.i32(self.peer_latency_us);
         w.i64(self.recovery_ms);
         w.i32(self.isr_min);
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if self.peer_id != -1 {
+                w.tag(0, |w| {
+                    w.i32(self.peer_id);
+                });
+            }
+        });
     }
 }
 

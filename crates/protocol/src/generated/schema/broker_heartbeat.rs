@@ -11,6 +11,14 @@ static ROUND_TRIP: StructSchema = StructSchema {
     ],
 };
 
+static UNREACHED_BROKER: StructSchema = StructSchema {
+    name: "UnreachedBroker",
+    fields: &[
+        FieldSchema::new("BrokerId", Type::Int32, 1, i16::MAX).is("brokerId"),
+        FieldSchema::new("DurationMs", Type::Int64, 1, i16::MAX).about("How long all attempts have failed."),
+    ],
+};
+
 pub(super) static BROKER_HEARTBEAT_REQUEST: Schema = Schema {
 name: "BrokerHeartbeatRequest",
 kind: Kind::Request,
@@ -31,6 +39,8 @@ FieldSchema::new("SyncUs", Type::Int32, 1, i16::MAX).tag(10001, 1, i16::MAX).ign
 FieldSchema::new("RoundTrips", Type::Struct(&ROUND_TRIP), 1, i16::MAX).array().tag(10002, 1, i16::MAX).ignorable().about("Ottla only: how long other brokers have recently taken to respond to this one."),
 FieldSchema::new("TimeMs", Type::Int64, 1, i16::MAX).tag(10003, 1, i16::MAX).ignorable().about("Ottla only: the broker's wall clock."),
 FieldSchema::new("MinInsyncReplicas", Type::Int32, 1, i16::MAX).tag(10004, 1, i16::MAX).ignorable().about("Ottla only: `min.insync.replicas` in the broker's static configuration; 0 if it is not set."),
+FieldSchema::new("UnreachedBrokers", Type::Struct(&UNREACHED_BROKER), 1, i16::MAX).array().tag(10005, 1, i16::MAX).ignorable().about("Ottla only: the brokers that this one cannot reach on the inter-broker listener."),
+FieldSchema::new("IsFeedInterrupted", Type::Bool, 1, i16::MAX).tag(10006, 1, i16::MAX).ignorable().about("Ottla only: whether the broker is waiting for metadata, and its last attempt to fetch it has failed."),
 ],
 recode: recode::<crate::generated::broker_heartbeat::BrokerHeartbeatRequest>,
 decode: decode::<crate::generated::broker_heartbeat::BrokerHeartbeatRequest>,

@@ -39,13 +39,17 @@ static DESCRIBE_CLUSTER_BROKER: StructSchema = StructSchema {
         FieldSchema::new("DegradedSinceMs", Type::Int64, 2, i16::MAX)
             .tag(10001, 2, i16::MAX)
             .ignorable()
-            .about("Ottla only: when it was degraded for being slow."),
+            .about("Ottla only: when it was degraded for being slow or having a broken link."),
         FieldSchema::new("DegradedReason", Type::Str, 2, i16::MAX)
             .nullable(2, i16::MAX)
             .tag(10002, 2, i16::MAX)
             .default("null")
             .ignorable()
-            .about("Ottla only: the measurements for which it was degraded; null if it is not."),
+            .about("Ottla only: why it was degraded; null if it is not."),
+        FieldSchema::new("DegradedByLink", Type::Bool, 2, i16::MAX)
+            .tag(10003, 2, i16::MAX)
+            .ignorable()
+            .about("Ottla only: whether it was degraded for a broken link, and not for being slow."),
     ],
 };
 

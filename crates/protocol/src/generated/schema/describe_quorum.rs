@@ -76,6 +76,16 @@ static NODE: StructSchema = StructSchema {
     ],
 };
 
+static BROKEN_QUORUM_LINK: StructSchema = StructSchema {
+name: "BrokenQuorumLink",
+fields: &[
+FieldSchema::new("NodeId", Type::Int32, 2, i16::MAX),
+FieldSchema::new("Address", Type::Str, 2, i16::MAX).about("The `host:port` that cannot be reached."),
+FieldSchema::new("Fault", Type::Int8, 2, i16::MAX).about("1: timeouts, 2: connections refused, 3: connections closed, 4: unknown host or no route, 5: TLS or authentication failures, 6: stalled transfers."),
+FieldSchema::new("DurationMs", Type::Int64, 2, i16::MAX).about("How long all attempts have failed."),
+],
+};
+
 static REPLICA_STATE: StructSchema = StructSchema {
     name: "ReplicaState",
     fields: &[
@@ -105,6 +115,11 @@ pub(super) static DESCRIBE_QUORUM_RESPONSE: Schema = Schema {
             .about("Explanation of the error; null if there is none."),
         FieldSchema::new("Topics", Type::Struct(&RESPONSE_TOPIC_DATA), 0, i16::MAX).array(),
         FieldSchema::new("Nodes", Type::Struct(&NODE), 2, i16::MAX).array(),
+        FieldSchema::new("BrokenLinks", Type::Struct(&BROKEN_QUORUM_LINK), 2, i16::MAX)
+            .array()
+            .tag(10000, 2, i16::MAX)
+            .ignorable()
+            .about("Ottla only: the coordinators that the leader cannot reach."),
     ],
     recode: recode::<crate::generated::describe_quorum::DescribeQuorumResponse>,
     decode: decode::<crate::generated::describe_quorum::DescribeQuorumResponse>,

@@ -207,6 +207,57 @@ static EXPLAINED_COPY_PROBLEM: StructSchema = StructSchema {
     ],
 };
 
+static EXPLAINED_LINK: StructSchema = StructSchema {
+    name: "ExplainedLink",
+    fields: &[
+        FieldSchema::new("NodeId", Type::Int32, 0, i16::MAX),
+        FieldSchema::new("ToCoordinator", Type::Bool, 0, i16::MAX).about(
+            "Whether the address is that of a controller listener, and not of the inter-broker listener.",
+        ),
+        FieldSchema::new("Address", Type::Str, 0, i16::MAX).about("As `host:port`."),
+        FieldSchema::new("Fault", Type::Str, 0, i16::MAX)
+            .about("How the attempts fail, for people, such as `timeouts`."),
+        FieldSchema::new("DurationMs", Type::Int64, 0, i16::MAX).about("How long all attempts have failed."),
+    ],
+};
+
+static EXPLAINED_BLOCKED_PARTITION: StructSchema = StructSchema {
+    name: "ExplainedBlockedPartition",
+    fields: &[
+        FieldSchema::new("Topic", Type::Str, 0, i16::MAX).is("topicName"),
+        FieldSchema::new("PartitionIndex", Type::Int32, 0, i16::MAX),
+    ],
+};
+
+static EXPLAINED_BLOCKED_WRITES: StructSchema = StructSchema {
+name: "ExplainedBlockedWrites",
+fields: &[
+FieldSchema::new("Refused", Type::Bool, 0, i16::MAX).about("Whether writes are refused; otherwise they wait."),
+FieldSchema::new("Reason", Type::Str, 0, i16::MAX).about("The cause, for people; empty if it is unknown."),
+FieldSchema::new("WaitingFor", Type::Int32, 0, i16::MAX).array().is("brokerId").about("The replicas that the writes wait for, as far as they are known."),
+FieldSchema::new("DurationMs", Type::Int64, 0, i16::MAX).about("The longest time for which one of the partitions has committed nothing; 0 if writes are refused."),
+FieldSchema::new("PartitionCount", Type::Int32, 0, i16::MAX),
+FieldSchema::new("Partitions", Type::Struct(&EXPLAINED_BLOCKED_PARTITION), 0, i16::MAX).array().about("The first of them that the caller may describe. With WrittenTopics, only partitions of those topics are listed and counted."),
+],
+};
+
+static EXPLAINED_AVAILABILITY: StructSchema = StructSchema {
+    name: "ExplainedAvailability",
+    fields: &[
+        FieldSchema::new("BrokerId", Type::Int32, 0, i16::MAX)
+            .is("brokerId")
+            .about("The broker that responds."),
+        FieldSchema::new("MetadataIndex", Type::Int64, 0, i16::MAX)
+            .about("Index of the last metadata entry that it has applied."),
+        FieldSchema::new("BrokenLinks", Type::Struct(&EXPLAINED_LINK), 0, i16::MAX)
+            .array()
+            .about("The nodes that it has been unable to reach for some seconds."),
+        FieldSchema::new("BlockedWrites", Type::Struct(&EXPLAINED_BLOCKED_WRITES), 0, i16::MAX)
+            .array()
+            .about("Partitions that it leads and that do not commit, grouped by cause."),
+    ],
+};
+
 pub(super) static EXPLAIN_BROKER_RESPONSE: Schema = Schema {
 name: "ExplainBrokerResponse",
 kind: Kind::Response,
@@ -233,6 +284,7 @@ FieldSchema::new("Problems", Type::Struct(&EXPLAINED_PROBLEM), 0, i16::MAX).arra
 FieldSchema::new("History", Type::Struct(&EXPLAINED_HISTORY), 0, i16::MAX).nullable(0, i16::MAX).tag(4, 0, i16::MAX).default("null").about("Null if none was asked for."),
 FieldSchema::new("Warnings", Type::Struct(&EXPLAINED_WARNING), 0, i16::MAX).array().tag(5, 0, i16::MAX).about("With IncludeProblems: what an operator should know about the broker's storage, although it works."),
 FieldSchema::new("CopyProblems", Type::Struct(&EXPLAINED_COPY_PROBLEM), 0, i16::MAX).array().tag(6, 0, i16::MAX).about("With IncludeClosedTopics: where a standby differs from its source. The fields are those of AlterCopies."),
+FieldSchema::new("Availability", Type::Struct(&EXPLAINED_AVAILABILITY), 0, i16::MAX).nullable(0, i16::MAX).tag(7, 0, i16::MAX).default("null").about("With IncludeProblems: what keeps the broker from replicating and committing. Null from earlier releases."),
 ],
 recode: recode::<crate::generated::explain_broker::ExplainBrokerResponse>,
 decode: decode::<crate::generated::explain_broker::ExplainBrokerResponse>,

@@ -50,6 +50,15 @@ recode: recode::<crate::generated::raft_append::RaftAppendRequest>,
 decode: decode::<crate::generated::raft_append::RaftAppendRequest>,
 };
 
+static SEARCHING_BROKER: StructSchema = StructSchema {
+    name: "SearchingBroker",
+    fields: &[
+        FieldSchema::new("BrokerId", Type::Int32, 0, i16::MAX).is("brokerId"),
+        FieldSchema::new("BrokerEpoch", Type::Int64, 0, i16::MAX),
+        FieldSchema::new("AgeMs", Type::Int32, 0, i16::MAX).about("Time since the last such heartbeat."),
+    ],
+};
+
 pub(super) static RAFT_APPEND_RESPONSE: Schema = Schema {
 name: "RaftAppendResponse",
 kind: Kind::Response,
@@ -69,6 +78,7 @@ FieldSchema::new("MatchingIndex", Type::Int64, 0, i16::MAX).default("-1").about(
 FieldSchema::new("MatchingTerm", Type::Int32, 0, i16::MAX),
 FieldSchema::new("LevelMin", Type::Int16, 0, i16::MAX).about("Lowest level of the feature `ottla.version` that the responding node supports."),
 FieldSchema::new("LevelMax", Type::Int16, 0, i16::MAX).about("Highest level of `ottla.version` that it supports."),
+FieldSchema::new("SearchingBrokers", Type::Struct(&SEARCHING_BROKER), 0, i16::MAX).array().tag(0, 0, i16::MAX).about("Brokers whose heartbeats have recently reached the responding node instead of the leader."),
 ],
 recode: recode::<crate::generated::raft_append::RaftAppendResponse>,
 decode: decode::<crate::generated::raft_append::RaftAppendResponse>,

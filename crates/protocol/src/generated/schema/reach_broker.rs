@@ -4,21 +4,19 @@
 use crate::schema::{FieldSchema, Kind, Schema, StructSchema, Type, Versions, decode, recode};
 
 pub(super) static REACH_BROKER_REQUEST: Schema = Schema {
-    name: "ReachBrokerRequest",
-    kind: Kind::Request,
-    key: Some(1011),
-    versions: Versions { min: 0, max: 0 },
-    flexible_since: Some(0),
-    description: "Makes a broker test whether it can connect to the sender, which has registered but cannot reach its own advertised address.",
-    fields: &[
-        FieldSchema::new("BrokerId", Type::Int32, 0, i16::MAX)
-            .is("brokerId")
-            .about("Broker to connect to, at its registered address on the inter-broker listener."),
-        FieldSchema::new("BrokerEpoch", Type::Int64, 0, i16::MAX)
-            .about("Epoch of that broker's registration."),
-    ],
-    recode: recode::<crate::generated::reach_broker::ReachBrokerRequest>,
-    decode: decode::<crate::generated::reach_broker::ReachBrokerRequest>,
+name: "ReachBrokerRequest",
+kind: Kind::Request,
+key: Some(1011),
+versions: Versions { min: 0, max: 0 },
+flexible_since: Some(0),
+description: "Makes a broker test whether it can connect to the sender, which has registered but cannot reach its own advertised address.",
+fields: &[
+FieldSchema::new("BrokerId", Type::Int32, 0, i16::MAX).is("brokerId").about("Broker to connect to, at its registered address on the inter-broker listener."),
+FieldSchema::new("BrokerEpoch", Type::Int64, 0, i16::MAX).about("Epoch of that broker's registration."),
+FieldSchema::new("Echo", Type::Bytes, 0, i16::MAX).tag(0, 0, i16::MAX).about("If not empty, no connection is made, and the response returns these bytes. This tests a link with large packets."),
+],
+recode: recode::<crate::generated::reach_broker::ReachBrokerRequest>,
+decode: decode::<crate::generated::reach_broker::ReachBrokerRequest>,
 };
 
 pub(super) static REACH_BROKER_RESPONSE: Schema = Schema {
@@ -38,6 +36,9 @@ pub(super) static REACH_BROKER_RESPONSE: Schema = Schema {
             .default("null")
             .ignorable()
             .about("Explanation of the error; null if there is none."),
+        FieldSchema::new("Echo", Type::Bytes, 0, i16::MAX)
+            .tag(0, 0, i16::MAX)
+            .about("The bytes of the request."),
     ],
     recode: recode::<crate::generated::reach_broker::ReachBrokerResponse>,
     decode: decode::<crate::generated::reach_broker::ReachBrokerResponse>,

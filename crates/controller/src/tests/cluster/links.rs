@@ -1,0 +1,122 @@
+//! Brokers that cannot reach each other. A link is written as (from, to).
+
+use ottla_cluster::features::BROKEN_LINKS_LEVEL;
+use ottla_protocol::generated::broker_heartbeat::UnreachedBroker;
+
+use super::*;
+
+const NOBODY: [i32; 0] = [];
+const TO_FIRST: &[(i32, i32)] = &[(2, 1), (3, 1)];
+
+fn add_links(request: &mut BrokerHeartbeatRequest, links: &[(i32, i32)], duration_ms: i64) {
+    let own = links.iter().filter(|(from, _)| *from == request.broker_id);
+    request.unreached_brokers =
+        own.map(|&(_, broker_id)| UnreachedBroker { broker_id, duration_ms, ..Default::default() }).collect();
+}
+
+impl Cluster {
+    fn with_links(count: i32, replicas: &[i32]) -> Self {
+        let mut c = Self::with_topic(count, replicas);
+        let level = FeatureLevelRecord {
+            name: OTTLA_FEATURE.into(),
+            feature_level: BROKEN_LINKS_LEVEL,
+            ..Default::default()
+        };
+        c.script.commit(vec![level.into()]);
+        c
+    }
+
+    /// These links are broken for a while. Returns the brokers that are degraded then.
+    fn cut(&mut self, seconds: i64, links: &[(i32, i32)]) -> Vec<i32> {
+        self.report(seconds, |request| add_links(request, links, 5000))
+    }
+}
+
+#[test]
+fn the_broker_that_explains_the_failures_is_degraded_until_its_links_have_worked_for_a_while() {
+    for links in [TO_FIRST, &[(1, 2), (1, 3)], &[(2, 1)], &[(1, 2), (3, 1)]] {
+        let mut c = Cluster::with_links(3, &[1, 2, 3]);
+        assert_eq!(c.cut(3, links), [1], "{links:?}");
+        c.check_partition(2, "isr 2,3 degraded 1");
+        assert_eq!([c.cut(40, links), c.cut(29, &[])], [[1], [1]]);
+        assert_eq!(c.cut(2, &[]), NOBODY);
+    }
+}
+
+#[test]
+fn one_end_of_a_link_is_kept_until_another_broker_explains_more() {
+    let mut c = Cluster::with_links(3, &[1, 2, 3]);
+    assert_eq!(c.cut(3, &[(2, 1)]), [1]);
+    c.check_said("broker 1 is degraded: broker 2 could not reach it");
+    c.soft_state = SoftState::new(c.script.image(), &c.script.settings, c.now_ms);
+    assert_eq!([c.cut(40, &[(1, 2), (2, 1)]), c.cut(5, &[(1, 2)])], [[1], [1]]);
+    assert_eq!(c.cut(3, &[(1, 2), (3, 2)]), [2]);
+    c.isr("a", &[2, 3, 1]);
+    c.check_partition(3, "isr 3,1 degraded 2");
+}
+
+#[test]
+fn of_two_replicas_both_stay_in_sync_and_the_one_that_can_be_reached_leads() {
+    for (links, leader) in [(TO_FIRST, 2), (&[(1, 2), (1, 3)], 1)] {
+        let mut c = Cluster::with_links(3, &[2, 1]);
+        assert_eq!(c.cut(3, links), [1]);
+        c.elect(0, None);
+        c.check_partition(leader, "isr 2,1");
+    }
+}
+
+#[test]
+fn an_unreachable_leader_that_has_removed_its_followers_yields_only_to_an_eligible_replica() {
+    for (min_isr, leader, lists) in [("2", 2, "isr 2 eligible 1,3 returning 1"), ("1", 1, "isr 1")] {
+        let mut c = Cluster::with_links(3, &[1, 2, 3]);
+        c.script.alter(2, "a", &[("min.insync.replicas", 0, Some(min_isr))]);
+        c.isr("a", &[1]);
+        assert_eq!(c.cut(3, TO_FIRST), [1]);
+        c.check_partition(leader, lists);
+    }
+}
+
+#[test]
+fn a_broken_link_takes_precedence_over_slowness_and_outlasts_the_failure_of_another_broker() {
+    let mut c = Cluster::with_links(5, &[1, 2, 3, 4, 5]);
+    let slow = |it: &mut BrokerHeartbeatRequest| it.sync_us = if it.broker_id == 2 { 200_000 } else { 1000 };
+    assert_eq!(c.report(5, slow), [2]);
+    let both = |it: &mut BrokerHeartbeatRequest| {
+        slow(it);
+        add_links(it, TO_FIRST, 5000);
+    };
+    assert_eq!(c.report(10, both), [1]);
+    c.kill(4);
+    assert_eq!(c.cut(0, &[]), [1]);
+    c.kill(1);
+    assert_eq!(c.cut(0, &[]), NOBODY);
+    assert_eq!(c.cut(3, &[(3, 5)]), [5]);
+}
+
+#[test]
+fn a_broker_that_sends_no_heartbeats_is_left_to_fencing() {
+    let mut c = Cluster::with_links(3, &[1, 2, 3]);
+    for duration_ms in (0..3500).step_by(500) {
+        for id in [2, 3] {
+            let mut request = c.heartbeat(id);
+            add_links(&mut request, TO_FIRST, duration_ms);
+            c.beat_as(&request);
+        }
+        c.pass(500, &[]);
+    }
+    assert_eq!(c.cut(2, &[]), NOBODY);
+    c.check_partition(1, "isr 1,2,3");
+}
+
+#[test]
+fn no_broker_is_degraded_without_a_healthy_half_or_before_the_upgrade_is_finalized() {
+    assert_eq!(Cluster::with_links(3, &[1, 2, 3]).cut(5, &[(1, 2), (2, 3), (3, 1)]), NOBODY);
+    assert_eq!(Cluster::with_conditions(3, &[1, 2, 3]).cut(5, TO_FIRST), NOBODY);
+}
+
+#[test]
+fn one_end_of_a_link_between_two_degraded_brokers_recovers() {
+    let mut c = Cluster::with_links(5, &[1, 2, 3]);
+    assert_eq!(c.cut(3, &[(2, 1), (3, 1), (4, 1), (3, 2), (4, 2)]), [1, 2]);
+    assert_eq!(c.cut(32, &[(2, 1)]), [1]);
+}
