@@ -18,7 +18,7 @@ SIMULATION = --locked --profile sim --quiet -p ottla-sim --features planted-bugs
 # All features except `containers`, which `make test-deployment` lints.
 CLIPPY = cargo clippy --locked --quiet --workspace --all-targets --features ottla-integration-tests/libraries,ottla-sim/planted-bugs
 # What `make test-all` runs. CONTRIBUTING.md says what each tier needs.
-TIERS ?= test test-clients test-upgrade test-deep test-crates test-packages test-deployment test-ecosystem
+TIERS ?= test test-clients test-upgrade test-deep test-network test-crates test-packages test-deployment test-ecosystem
 SEEDS ?= 2000
 BUILT = "$$(scripts/lib/target-directory)/debug"
 TRANSCRIPTS = python3 scripts/test/transcripts.py "$${OTTLA_BIN:-$$(scripts/lib/target-directory)/debug}" README.md docs/start/tutorial.md
@@ -120,6 +120,10 @@ test-upgrade: programs last-release ## a rolling upgrade from the last release, 
 
 test-deep: test-build test-simulation ## all crash images and random schedules, the sweep of damaged files, 2,000 seeds of the simulation, planted bugs
 	$(TIMED) "all crash images and schedules" 20 scripts/test/runner deep $(ARGS)
+
+test-network: programs ## clusters with a lasting fault on each link and port; needs root or user namespaces; ARGS=WORD selects
+	$(SETUP) python nftables
+	PATH=$$PATH:/usr/sbin:/sbin OTTLA_BIN=$${OTTLA_BIN:-$(BUILT)} $(TIMED) "network faults" 10 .venv/bin/python -B integration-tests/network/sweep.py $(ARGS)
 
 test-crates: programs ## the programs of `make run`, the tutorial's program in Rust, the crates as users get them, and the fuzz targets' build
 	$(SETUP) kcat python
