@@ -1,7 +1,7 @@
 //! Accepted losses of committed records, and leaders that yield to a follower because of a loss that nobody has accepted.
 
 use ottla_cluster::features::DISK_CHECKS_LEVEL;
-use ottla_cluster::image::{LOST_DIRECTORY, OFFLINE_LOG_DIRECTORY};
+use ottla_cluster::image::{FULL_DIRECTORY, LOST_DIRECTORY, OFFLINE_LOG_DIRECTORY};
 
 use super::*;
 
@@ -91,10 +91,14 @@ fn the_first_crash_after_a_topic_has_become_durable_may_have_lost_records() {
 
 /// Broker 1 reports this directory for its replica. Returns whether the leader is offline afterwards.
 fn report(c: &mut Cluster, directory: Uuid) -> bool {
-    let (topic, epoch) = (c.script.image().topic_by_name("a").unwrap().id, c.epoch(1));
+    report_from(c, 1, directory)
+}
+
+fn report_from(c: &mut Cluster, id: i32, directory: Uuid) -> bool {
+    let (topic, epoch) = (c.script.image().topic_by_name("a").unwrap().id, c.epoch(id));
     let assignments = [DirectoryAssignment { topic, partition: 0, directory }];
     let results =
-        c.script.decide(|controller, _| controller.assign_directories(BrokerId(1), epoch, &assignments));
+        c.script.decide(|controller, _| controller.assign_directories(BrokerId(id), epoch, &assignments));
     assert_eq!(results, [ErrorCode::None]);
     c.script.image().partition(topic, 0).unwrap().is_leader_offline
 }
@@ -132,4 +136,42 @@ fn a_single_broker_that_restarts_is_no_longer_an_offline_leader() {
     c.script.decide(|controller, context| controller.register_broker(&request, context));
     let partition = &c.script.image().topic_by_name("a").unwrap().partitions[0];
     assert_eq!((partition.leader, partition.is_leader_offline), (BrokerId(1), false));
+}
+
+/// Restarts a broker with an empty disk.
+fn wipe(c: &mut Cluster, id: i32) {
+    c.kill(id);
+    let (incarnation_id, log_dirs) = (Uuid([9; 16]), vec![Uuid([91; 16])]);
+    c.admit_as(&BrokerRegistrationRequest { incarnation_id, log_dirs, ..registration(id, -1) });
+    c.beat(id);
+}
+
+#[test]
+fn an_unclean_election_passes_over_a_wiped_last_in_sync_replica() {
+    for directory in [LOST_DIRECTORY, FULL_DIRECTORY] {
+        let mut c = led_alone(DISK_CHECKS_LEVEL, &[]);
+        report_from(&mut c, 2, directory);
+        report_from(&mut c, 3, directory);
+        wipe(&mut c, 1);
+        assert_eq!(epochs(&c).0, -1);
+        c.elect(1, None);
+        assert_eq!(epochs(&c).0, 2);
+    }
+}
+
+#[test]
+fn an_unclean_election_prefers_a_damaged_replica_to_a_wiped_follower() {
+    for (is_automatic, leader) in [("true", 3), ("false", -1)] {
+        let mut c = led_alone(DISK_CHECKS_LEVEL, &[("unclean.leader.election.enable", is_automatic)]);
+        wipe(&mut c, 2);
+        report_from(&mut c, 3, LOST_DIRECTORY);
+        c.kill(1);
+        assert_eq!(epochs(&c).0, leader);
+        c.elect(1, None);
+        assert_eq!(epochs(&c).0, 3);
+        // If the damaged log cannot be opened, the operator can still elect the other replica.
+        assert!(report_from(&mut c, 3, OFFLINE_LOG_DIRECTORY));
+        c.elect(1, None);
+        assert_eq!(epochs(&c).0, 2);
+    }
 }
