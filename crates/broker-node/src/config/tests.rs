@@ -175,6 +175,16 @@ fn a_coordinator_on_all_interfaces_is_known_by_its_place_in_the_quorum() {
     assert_eq!(told("1@localhost:9093", "advertised.listeners="), named);
 }
 
+#[test]
+fn a_coordinator_bound_to_an_ip_address_keeps_its_name_in_the_quorum() {
+    let config = config(&[
+        "listeners=PLAINTEXT://192.0.2.1:9092,CONTROLLER://192.0.2.1:9093",
+        "controller.listener.names=CONTROLLER",
+        "controller.quorum.voters=1@one.example:9093,2@two.example:9093,3@three.example:9093",
+    ]);
+    assert_eq!(config.advertised_controllers[0].to_string(), "CONTROLLER://one.example:9093");
+}
+
 fn own_host() -> String {
     ottla_process::config::host_name::own(true)
 }

@@ -359,7 +359,9 @@ fn check_roles(
 }
 
 /// Advertised addresses of the controller listeners in `read`: those in `advertised.listeners`, otherwise the listeners' own. The quorum
-/// uses the first of `names`: if that listens on all interfaces, it is advertised with this node's address in `controller.quorum.voters`.
+/// uses the first of `names`: if that listens on all interfaces, it is advertised with this node's address in
+/// `controller.quorum.voters`. A host name there also replaces the IP address to which the listener is bound,
+/// since certificates are issued for the name.
 fn advertised_controllers(
     r: &Reader<'_>,
     read: &Listeners,
@@ -375,8 +377,12 @@ fn advertised_controllers(
             None => (LISTENERS, host.clone(), *port),
         };
         let is_first = names.first() == Some(name);
+        let ip = |host: &str| host.parse::<std::net::IpAddr>().ok();
+        let yields_to = |voter: &str| {
+            is_any(&host) || (ip(&host).is_some_and(|ip| !ip.is_loopback()) && ip(voter).is_none())
+        };
         let (host, port) = match super::quorum::own_voter(r)? {
-            Some(own) if is_any(&host) && told.is_none() && is_first && !is_local_host(&own.host) => {
+            Some(own) if yields_to(&own.host) && told.is_none() && is_first && !is_local_host(&own.host) => {
                 (own.host, own.port)
             }
             // Other machines may not know this name. But a node that is not alone is in the quorum's configuration, or has an advertised
