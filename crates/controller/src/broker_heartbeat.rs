@@ -26,9 +26,9 @@ const YES: i8 = 1;
 const NO: i8 = -1;
 
 impl Controller<'_> {
-    /// A fenced broker is unfenced as soon as it has read its own registration. A broker is fenced when it requests that, or when it has
-    /// no log directory left. One that wants to stop hands over its leaderships first, and may stop when it leads nothing and every other
-    /// broker has read that in the metadata.
+    /// A fenced broker is unfenced as soon as it has read its own registration. A broker is fenced when it requests that, when it has
+    /// no log directory left, or while it gets no metadata. One that wants to stop hands over its leaderships
+    /// first, and may stop when it leads nothing and every other broker has read that in the metadata.
     pub fn broker_heartbeat(
         &mut self,
         request: &BrokerHeartbeatRequest,
@@ -51,7 +51,8 @@ impl Controller<'_> {
         if let Some(cordoned) = &request.cordoned_log_dirs {
             records.extend(self.directories_cordoned(id, cordoned));
         }
-        let next = self.next_state(&broker, request, soft_state);
+        let is_stale = soft_state.judge_metadata(request, broker.fenced, context.index - 1, now_ms);
+        let next = self.next_state(&broker, request, is_stale, soft_state);
         match next {
             ControlState::Fenced | ControlState::ShutdownNow if !broker.fenced => {
                 records.extend(self.fence(&broker))
@@ -73,7 +74,7 @@ impl Controller<'_> {
             records.extend(self.record_directory_epochs(&broker, &request.current_log_dirs));
         }
         let response = BrokerHeartbeatResponse {
-            is_caught_up: request.current_metadata_offset >= broker.epoch,
+            is_caught_up: request.current_metadata_offset >= broker.epoch && !is_stale,
             is_fenced: matches!(next, ControlState::Fenced | ControlState::ShutdownNow),
             should_shut_down: next == ControlState::ShutdownNow,
             ..BrokerHeartbeatResponse::default()
@@ -85,13 +86,14 @@ impl Controller<'_> {
         &self,
         broker: &BrokerImage,
         request: &BrokerHeartbeatRequest,
+        is_stale: bool,
         soft_state: &SoftState,
     ) -> ControlState {
         let (shut_down, caught_up) =
             (request.want_shut_down, request.current_metadata_offset >= broker.epoch);
         let dirs = &broker.log_dirs;
         let none_left = !dirs.is_empty() && dirs.iter().all(|dir| request.offline_log_dirs.contains(dir));
-        let fence = request.want_fence || none_left;
+        let fence = request.want_fence || none_left || is_stale;
         match (broker.fenced, shut_down, fence) {
             (true, true, _) | (false, true, true) => ControlState::ShutdownNow,
             (true, false, false) if caught_up => ControlState::Unfenced,

@@ -58,7 +58,7 @@ pub use internal_topics::InternalTopicSettings;
 pub use list_config_resources::list_config_resources;
 pub use list_partition_reassignments::list_partition_reassignments;
 pub use log_directories::DirectoryAssignment;
-pub use soft_state::{RECONNECT_MS, SoftState};
+pub use soft_state::{CutOff, RECONNECT_MS, SoftState};
 pub use stale_directories::stale_directories;
 pub use stragglers::StragglerTiming;
 pub use tick::TickEvent;

@@ -1,6 +1,9 @@
 //! The controller's soft state while it leads: when each broker was last heard from, how far it has read the metadata, and when the next
-//! housekeeping is due. Nothing of it is stored: a new leader gives every broker a whole session, except those that died with the
+//! housekeeping is due. Nothing of it is stored: a new leader gives every broker a new session, except those that died with the
 //! previous leader.
+
+mod cut_off;
+mod stale_metadata;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +13,8 @@ use ottla_protocol::ids::BrokerId;
 
 use super::Settings;
 use super::stragglers::Stragglers;
+pub use cut_off::CutOff;
+use stale_metadata::Stall;
 
 /// How long a broker may take to open another control connection after its last one was reset.
 pub const RECONNECT_MS: i64 = 500;
@@ -23,7 +28,10 @@ const RAISE_INTERVAL_MS: i64 = 10_000;
 pub struct SoftState {
     session_ms: i64,
     rebalance_ms: Option<i64>,
+    began_ms: i64,
     sessions: BTreeMap<BrokerId, BrokerSession>,
+    /// When brokers have last reached each other coordinator, since their last heartbeat to this one.
+    searching: BTreeMap<BrokerId, BTreeMap<i32, i64>>,
     pub(super) rebalance_due_ms: Option<i64>,
     pub(super) raise_due_ms: i64,
     pub(super) stragglers: Stragglers,
@@ -38,6 +46,11 @@ struct BrokerSession {
     heard_ms: i64,
     /// Index of the last metadata entry that it reported as read.
     metadata_index: i64,
+    /// When the session was last extended without a heartbeat.
+    extended_ms: Option<i64>,
+    stall: Option<Stall>,
+    /// After it was fenced for stale metadata, the entry that it has to read before it serves again.
+    catch_up_index: Option<i64>,
     connections: BTreeSet<u64>,
     reset_ms: Option<i64>,
     /// Index of the entry that moved leadership away from it for its controlled shutdown.
@@ -50,6 +63,9 @@ impl BrokerSession {
             epoch,
             heard_ms,
             metadata_index: -1,
+            extended_ms: None,
+            stall: None,
+            catch_up_index: None,
             connections: BTreeSet::new(),
             reset_ms: None,
             shutdown_index: None,
@@ -57,7 +73,7 @@ impl BrokerSession {
     }
 
     fn deadline_ms(&self, session_ms: i64) -> i64 {
-        let session = self.heard_ms + session_ms;
+        let session = self.extended_ms.map_or(self.heard_ms, |it| it.max(self.heard_ms)) + session_ms;
         self.reset_ms.map_or(session, |reset| session.min(reset + RECONNECT_MS))
     }
 }
@@ -70,7 +86,9 @@ impl SoftState {
         let mut soft_state = Self {
             session_ms: settings.broker_session_ms,
             rebalance_ms,
+            began_ms: now_ms,
             sessions: BTreeMap::new(),
+            searching: BTreeMap::new(),
             rebalance_due_ms: rebalance_ms.map(|every| now_ms + every),
             raise_due_ms: now_ms,
             stragglers: Stragglers::new(settings.straggler_timing, settings.broker_session_ms),
@@ -78,6 +96,17 @@ impl SoftState {
         };
         soft_state.add_sessions(image, now_ms);
         soft_state
+    }
+
+    /// Counts the time without a leader before this term towards the sessions, so that a session does not
+    /// start over after an election. Brokers keep enough time to find the new leader, and for
+    /// [`Self::cut_off`]. After a long outage they keep a whole session, since they retry less often by then.
+    pub fn count_election(&mut self, leaderless_ms: i64) {
+        if leaderless_ms < self.session_ms {
+            let heard_ms = self.began_ms - leaderless_ms.min(self.session_ms / 4 + self.session_ms / 8);
+            self.sessions.values_mut().for_each(|session| session.heard_ms = heard_ms);
+            self.expect_tick();
+        }
     }
 
     /// A broker has opened a control connection and identified itself on it. `connection` is the connection's number.
@@ -131,6 +160,7 @@ impl SoftState {
         }
         session.heard_ms = session.heard_ms.max(now_ms);
         session.metadata_index = session.metadata_index.max(metadata_index);
+        self.searching.remove(&id);
         self.expect_tick();
     }
 

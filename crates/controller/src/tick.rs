@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use ottla_cluster::image::{MetadataImage, MetadataRecord, PartitionImage, Slowness};
+use ottla_cluster::image::{DegradationCause, MetadataImage, MetadataRecord, PartitionImage};
 use ottla_protocol::ids::BrokerId;
 
 use super::placement::{Loads, active_count};
@@ -16,8 +16,8 @@ use super::{Context, Controller, Outcome};
 pub enum TickEvent {
     /// The broker's session has expired.
     Fenced(BrokerId),
-    /// The broker is persistently much slower than its peers.
-    Degraded(BrokerId, Slowness),
+    /// The broker is persistently much slower than its peers, or has broken links.
+    Degraded(BrokerId, DegradationCause),
     /// The broker is no longer degraded.
     Restored(BrokerId),
     /// This many partitions are led by their preferred leader again.
@@ -30,7 +30,7 @@ impl fmt::Display for TickEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Fenced(id) => write!(f, "broker {id} is fenced: its session expired"),
-            Self::Degraded(id, slowness) => write!(f, "broker {id} is degraded: {slowness}"),
+            Self::Degraded(id, cause) => write!(f, "broker {id} is degraded: {cause}"),
             Self::Restored(id) => write!(f, "broker {id} is no longer degraded"),
             Self::Rebalanced(count) => write!(f, "{count} partition(s) return to their preferred leader"),
             Self::Raised(topic, count) => write!(f, "{count} partition(s) of {topic} get more replicas"),

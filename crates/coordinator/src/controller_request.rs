@@ -130,8 +130,8 @@ pub trait ControllerRequest: Message + Clone + Send + Sync + 'static {
     /// Decides it on the working copy.
     fn decide(&self, scope: &mut DecisionScope<'_>, origin: Origin) -> Outcome<Self::Response>;
 
-    /// The broker that it shows to be alive.
-    fn heartbeat_sender(&self) -> Option<BrokerId> {
+    /// The request, if it is a broker's heartbeat.
+    fn as_heartbeat(&self) -> Option<&BrokerHeartbeatRequest> {
         None
     }
 }
@@ -242,9 +242,19 @@ impl ControllerRequest for BrokerHeartbeatRequest {
 
     fn decide(&self, scope: &mut DecisionScope<'_>, origin: Origin) -> Outcome<BrokerHeartbeatResponse> {
         let id = BrokerId(self.broker_id);
+        let was_serving = scope.controller.image().broker(id).is_some_and(|it| !it.fenced);
         let outcome = scope.controller.broker_heartbeat(self, scope.soft_state, scope.now_ms, &scope.context);
         if outcome.response.error_code != ErrorCode::None.code() {
             return outcome;
+        }
+        if was_serving
+            && outcome.response.is_fenced
+            && !outcome.response.is_caught_up
+            && self.is_feed_interrupted
+        {
+            tracing::warn!(
+                "fencing broker {id}: its metadata is behind, and it cannot fetch any from a coordinator"
+            );
         }
         scope.local_node.note_broker(id, self.current_metadata_offset.saturating_add(1), scope.context.index);
         if let Origin::Connection(connection) = origin {
@@ -256,8 +266,8 @@ impl ControllerRequest for BrokerHeartbeatRequest {
         outcome
     }
 
-    fn heartbeat_sender(&self) -> Option<BrokerId> {
-        Some(BrokerId(self.broker_id))
+    fn as_heartbeat(&self) -> Option<&BrokerHeartbeatRequest> {
+        Some(self)
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_cluster::features::COORDINATOR_FEATURE;
 use ottla_cluster::image::{MetadataImage, MetadataRecord, RecordError};
-use ottla_controller::{Context, Controller, Settings, SoftState};
+use ottla_controller::{Context, Controller, RECONNECT_MS, Settings, SoftState};
 use ottla_protocol::generated::broker_heartbeat::BrokerHeartbeatRequest;
 use tokio::sync::{mpsc, oneshot};
 
@@ -18,7 +18,10 @@ use crate::driver_handle::{ClosedConnections, DriverHandle};
 use crate::error::RequestError;
 use crate::feed::{FeedEntry, FeedError, PublishedMetadata};
 use crate::leadership::Leadership;
-use crate::limits::{DEAD_BROKER_CHECK_MS, ENTRY_BYTES_MAX, GROUP_BYTES_MAX, GROUP_MS_MAX, HEARTBEAT_MS};
+use crate::limits::{
+    CUT_OFF_LEADS_MIN_MS, DEAD_BROKER_CHECK_MS, ENTRY_BYTES_MAX, GROUP_BYTES_MAX, GROUP_MS_MAX, HEARTBEAT_MS,
+};
+use crate::raft::handover::{hand_over, hand_over_when_faulty};
 use crate::raft::local_node::LocalNode;
 use crate::raft::plan::MembershipChange;
 use crate::raft::quorum::Quorum;
@@ -102,6 +105,8 @@ pub(crate) struct Driver {
     local_broker: Option<LocalBroker>,
     /// The whole metadata as one entry, as long as a feed still holds it.
     whole: Weak<FeedEntry>,
+    /// When this node last handed over because most brokers could not reach it.
+    cut_off_ms: Option<i64>,
 }
 
 /// The driver's state for a term in which this node leads.
@@ -112,12 +117,19 @@ pub(crate) struct LeaderState {
     dead_broker_check_ms: Option<i64>,
     /// The earliest time at which this node hands over its leadership if it is degraded.
     transfer_ms: i64,
+    /// When to ask the other coordinators whether a broker whose connection has ended has turned to them.
+    inquiry_ms: Option<i64>,
+    /// The leader that handed over to this one. It is alive, even if this node cannot reach it.
+    predecessor: Option<i32>,
 }
 
 impl LeaderState {
     /// When [`Driver::tick`] has to be called.
     fn next_deadline_ms(&self) -> i64 {
-        self.dead_broker_check_ms.into_iter().fold(self.soft_state.next_deadline_ms(), i64::min)
+        self.dead_broker_check_ms
+            .into_iter()
+            .chain(self.inquiry_ms)
+            .fold(self.soft_state.next_deadline_ms(), i64::min)
     }
 
     /// Finds brokers that died together with the previous leader. They never had a control connection to this controller, so that no
@@ -130,7 +142,8 @@ impl LeaderState {
         if is_late {
             return;
         }
-        let unheard = quorum.unheard();
+        let mut unheard = quorum.unheard();
+        unheard.retain(|id| Some(*id) != self.predecessor);
         // A degraded node is known to respond late, and keeps its whole session.
         for broker in image.brokers().filter(|it| !it.fenced && it.condition.degradation.is_none()) {
             // Only a coordinator in the broker's own process says something about the broker; one in another process may have the same
@@ -192,25 +205,33 @@ impl Driver {
             leader_state: None,
             local_broker: None,
             whole: Weak::new(),
+            cut_off_ms: None,
         }
     }
 
     /// Runs until it is stopped, all senders are gone, this node can no longer follow the others, or its disk hangs.
     pub(crate) async fn run(self) -> Result<(), RequestError> {
         let disk_hangs = self.quorum.disk_hangs();
+        let handovers = hand_over_when_faulty(self.local_node.clone(), self.quorum.disk.clone());
         // When the disk hangs, everything that waits for it is dropped: it would wait forever, and so would an orderly stop.
         tokio::select! {
             ended = self.decide_until_stopped() => ended,
             why = disk_hangs => Err(why),
+            never = handovers => match never {},
         }
     }
 
     async fn decide_until_stopped(mut self) -> Result<(), RequestError> {
         let mut changes = self.quorum.changes();
         while self.quorum.fenced().is_none() && !changes.ended {
-            self.published.set_leadership(Leadership::of(&self.local_node));
+            let leadership = Leadership::of(&self.local_node);
+            self.local_node.handover.note_term(leadership.term);
+            self.published.set_leadership(leadership);
             self.update_leader_state();
             self.note_closed_connections();
+            if self.note_searching_brokers() && self.hand_over_if_cut_off().await {
+                continue;
+            }
             let is_able = self.is_able();
             let wait = match &self.leader_state {
                 Some(leader_state) if is_able => Some(leader_state.next_deadline_ms() - (self.monotonic)()),
@@ -226,6 +247,7 @@ impl Driver {
                     biased;
                     command = next_command(&mut self.next, &mut self.queue) => command.or(Some(Command::Stop)),
                     () = self.closed_connections.added.notified() => None,
+                    () = self.local_node.searching.reported.notified() => None,
                     () = changes.wait(self.leader_state.is_some()) => None,
                     () = sleep_ms(wait) => None,
                 }
@@ -265,13 +287,58 @@ impl Driver {
         let Some(leader_state) = self.leader_state.as_mut().filter(|it| it.transfer_ms <= now_ms) else {
             return;
         };
-        let combined =
-            image.degraded_brokers().filter(|(broker, _)| broker.features.contains_key(COORDINATOR_FEATURE));
-        let degraded: Vec<i32> = combined.map(|(broker, _)| broker.id.0).collect();
+        let degraded = degraded_nodes(&image);
         if degraded.contains(&self.local_node.me.id) {
             leader_state.transfer_ms = now_ms + TRANSFER_PAUSE_MS;
-            self.quorum.transfer_away_from(&degraded).await;
+            hand_over(&self.local_node, &degraded, None, "the broker in its process is degraded").await;
         }
+    }
+
+    /// Processes the reports of other coordinators. Returns whether there were any.
+    fn note_searching_brokers(&mut self) -> bool {
+        let reports = self.local_node.searching.take_reports();
+        let Some(leader_state) = self.leader_state.as_mut().filter(|_| !reports.is_empty()) else {
+            return false;
+        };
+        let (image, now_ms) = (self.published.image(), (self.monotonic)());
+        for ((id, coordinator), contact) in reports {
+            // Rounding must not move a contact after the heartbeat that followed it.
+            let at_ms = now_ms - elapsed_ms(contact.at) - 1;
+            leader_state.soft_state.handle_searching(&image, id, contact.epoch, coordinator, at_ms);
+        }
+        true
+    }
+
+    /// Lets another voter lead if half of the brokers reach other coordinators, but not this one.
+    /// Returns whether it did.
+    async fn hand_over_if_cut_off(&mut self) -> bool {
+        let (now_ms, me) = ((self.monotonic)(), self.local_node.me.id);
+        // Heartbeats that wait in the queue have reached this node.
+        let leader_state =
+            self.leader_state.as_ref().filter(|_| self.queue.heartbeats.is_empty() && self.next.is_none());
+        let Some(cut_off) = leader_state.and_then(|it| it.soft_state.cut_off(now_ms)) else { return false };
+        let (image, members) = (self.published.image(), self.local_node.view().members);
+        let degraded = degraded_nodes(&image);
+        let candidates = members.voter_ids().map(|it| it.id).filter(|id| *id != me && !degraded.contains(id));
+        let best = candidates.map(|id| (cut_off.reached.get(&id).copied().unwrap_or(0), id)).max();
+        let Some((reached, successor)) = best else { return false };
+        // The broker in this process reaches every coordinator that this one does.
+        let has_broker =
+            image.brokers().any(|it| it.id.0 == me && it.features.contains_key(COORDINATOR_FEATURE));
+        let is_better = reached + usize::from(has_broker) > cut_off.others;
+        // Handovers that gain brokers cannot go round in circles, but others could.
+        if !is_better && self.cut_off_ms.is_some_and(|at_ms| now_ms - at_ms < CUT_OFF_LEADS_MIN_MS) {
+            return false;
+        }
+        let ids: Vec<i32> = cut_off.brokers.iter().map(|id| id.0).collect();
+        let why = format!("brokers {ids:?} are running, but cannot reach its controller listener");
+        let has_yielded = hand_over(&self.local_node, &[me], Some(successor), &why).await;
+        if has_yielded {
+            self.cut_off_ms = Some(now_ms);
+        } else if let Some(leader_state) = &mut self.leader_state {
+            leader_state.soft_state.extend_sessions(&cut_off, now_ms);
+        }
+        has_yielded
     }
 
     /// Processes ended control connections. Their brokers have a moment to reconnect.
@@ -280,13 +347,17 @@ impl Driver {
         let Some(leader_state) = &mut self.leader_state else { return };
         for (broker, connection) in ended {
             leader_state.soft_state.handle_disconnected(broker, connection, (self.monotonic)());
+            leader_state.inquiry_ms.get_or_insert((self.monotonic)() + RECONNECT_MS / 2);
         }
     }
 
     /// Whether a decision could be committed now. Not while the outcome of an earlier one is unknown, since the image may lack it.
     fn is_able(&mut self) -> bool {
         self.unsettled = self.unsettled && !self.quorum.is_settled();
-        self.fenced.is_none() && !self.unsettled && self.quorum.has_majority()
+        self.fenced.is_none()
+            && !self.unsettled
+            && self.quorum.has_majority()
+            && !self.local_node.handover.has_yielded()
     }
 
     fn take_next(&mut self) -> Option<Command> {
@@ -309,12 +380,15 @@ impl Driver {
         self.local_broker = None;
         self.leader_state = term.map(|term| {
             let now_ms = (self.monotonic)();
-            let soft_state = SoftState::new(&self.published.image(), &self.settings, now_ms);
+            let mut soft_state = SoftState::new(&self.published.image(), &self.settings, now_ms);
+            soft_state.count_election(self.local_node.leader_heard_at().map_or(0, elapsed_ms));
             LeaderState {
                 term,
                 soft_state,
                 dead_broker_check_ms: Some(now_ms + DEAD_BROKER_CHECK_MS),
                 transfer_ms: now_ms,
+                inquiry_ms: None,
+                predecessor: self.local_node.handover.predecessor(term),
             }
         });
     }
@@ -414,6 +488,9 @@ impl Driver {
         let image = self.published.image();
         let index = image.index() + 1;
         let now_ms = (self.monotonic)();
+        if leader_state.inquiry_ms.take_if(|due_ms| *due_ms <= now_ms).is_some() {
+            self.quorum.send_heartbeats().await;
+        }
         leader_state.find_dead_brokers(&self.quorum, &image, now_ms);
         let mut scope = DecisionScope {
             controller: Controller::new(image, &self.settings),
@@ -481,6 +558,17 @@ impl Driver {
         self.whole = Arc::downgrade(&whole);
         whole
     }
+}
+
+/// The ids of the coordinators that share their process with a degraded broker.
+fn degraded_nodes(image: &MetadataImage) -> Vec<i32> {
+    let combined =
+        image.degraded_brokers().filter(|(broker, _)| broker.features.contains_key(COORDINATOR_FEATURE));
+    combined.map(|(broker, _)| broker.id.0).collect()
+}
+
+fn elapsed_ms(since: tokio::time::Instant) -> i64 {
+    i64::try_from(since.elapsed().as_millis()).unwrap_or(i64::MAX)
 }
 
 /// Sends a heartbeat for a broker in this process that does not send any yet. It requests to be fenced as soon as another broker could

@@ -79,7 +79,7 @@ impl DriverHandle {
                 Ok(scope) => {
                     let outcome = request.decide(scope, origin);
                     if let (Some(broker), Origin::Connection(connection)) =
-                        (request.heartbeat_sender(), origin)
+                        (request.as_heartbeat().map(|it| BrokerId(it.broker_id)), origin)
                         && reply.is_closed()
                     {
                         // The connection has ended before its heartbeat was handled. The driver may have processed that end already, and

@@ -12,6 +12,7 @@ use crate::leadership::Leadership;
 use crate::limits::{
     FEED_BATCH_ENTRIES_MAX, FEED_ENTRIES_MAX, FEED_PARTITIONS_SHARE, FEED_RECORDS_MAX, RECORDS_PER_TURN,
 };
+use crate::remote::fallback::FeedWithFallback;
 use crate::remote::feed::RemoteFeed;
 
 /// A committed entry. One without records (a leader's first, a change of voters) only advances the index.
@@ -203,7 +204,7 @@ pub struct MetadataFeed {
 
 #[derive(Debug)]
 enum Source {
-    Local(LocalFeed),
+    Local(Box<FeedWithFallback>),
     Remote(Box<RemoteFeed>),
 }
 
@@ -212,7 +213,7 @@ impl MetadataFeed {
     #[must_use]
     pub fn next_index(&self) -> i64 {
         match &self.source {
-            Source::Local(feed) => feed.next,
+            Source::Local(feed) => feed.next_index(),
             Source::Remote(feed) => feed.next_index(),
         }
     }
@@ -232,9 +233,9 @@ impl MetadataFeed {
     }
 }
 
-impl From<LocalFeed> for MetadataFeed {
-    fn from(feed: LocalFeed) -> Self {
-        Self { source: Source::Local(feed) }
+impl From<FeedWithFallback> for MetadataFeed {
+    fn from(feed: FeedWithFallback) -> Self {
+        Self { source: Source::Local(Box::new(feed)) }
     }
 }
 
@@ -247,7 +248,7 @@ impl From<RemoteFeed> for MetadataFeed {
 /// The feed of the coordinator in this process.
 #[derive(Debug)]
 pub(crate) struct LocalFeed {
-    next: i64,
+    pub(crate) next: i64,
     published: Arc<PublishedMetadata>,
     committed: watch::Receiver<i64>,
     queue: mpsc::Sender<Command>,

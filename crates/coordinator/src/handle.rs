@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ottla_cluster::config::ConfigMap;
 use ottla_cluster::image::MetadataImage;
+use ottla_cluster::links::BrokenLink;
 use ottla_controller::auto_create_request;
 use ottla_process::audit::ClientIdentity;
 use ottla_protocol::generated::auto_create_topics::AutoCreateTopicsRequest;
@@ -14,6 +15,7 @@ use ottla_protocol::generated::broker_registration::{BrokerRegistrationRequest, 
 use ottla_protocol::generated::create_topics::{
     CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };
+use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::Str;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -21,12 +23,14 @@ use tokio::time::{Instant, timeout_at};
 use crate::controller_request::Origin;
 use crate::driver_handle::DriverHandle;
 use crate::error::RequestError;
-use crate::feed::MetadataFeed;
-use crate::leader_request::LeaderRequest;
+use crate::feed::{LocalFeed, MetadataFeed};
+use crate::leader_request::{LeaderRequest, answer_here};
 use crate::leadership::Leadership;
-use crate::limits::{HEARTBEAT_ANSWER_MS_MAX, RETRY_PAUSE_MS};
+use crate::limits::{HEARTBEAT_ANSWER_MS_MAX, LEADER_NAMED, RETRY_PAUSE_MS};
+use crate::links;
 use crate::raft::is_alone;
 use crate::remote::audit::AuditSource;
+use crate::remote::fallback::FeedWithFallback;
 use crate::remote::feed::RemoteFeed;
 use crate::remote::{Attempt, QuorumClient, RemoteOptions};
 
@@ -197,7 +201,7 @@ impl CoordinatorHandle {
     #[must_use]
     pub fn is_led(&self) -> bool {
         match &self.backend {
-            Backend::Local { driver, .. } => driver.local_node.is_led(),
+            Backend::Local { driver, peers } => driver.local_node.is_led() || peers.is_leader_confirmed(),
             Backend::Remote(remote) => remote.knows_leader(),
         }
     }
@@ -228,8 +232,26 @@ impl CoordinatorHandle {
     #[must_use]
     pub fn feed(&self, from: i64) -> MetadataFeed {
         match &self.backend {
-            Backend::Local { driver, .. } => driver.feed(from).into(),
+            Backend::Local { driver, peers } => {
+                FeedWithFallback::new(driver.clone(), peers.clone(), from).into()
+            }
             Backend::Remote(remote) => RemoteFeed::new(remote.clone(), from).into(),
+        }
+    }
+
+    /// All entries of the coordinator in this process, and of no other.
+    pub(crate) fn local_feed(&self) -> Option<LocalFeed> {
+        let Backend::Local { driver, .. } = &self.backend else { return None };
+        Some(driver.feed(0))
+    }
+
+    /// The controller listeners that this process keeps failing to reach with heartbeats, the feed or Raft's
+    /// requests. The node's id is -1 for a bootstrap address that no coordinator advertises.
+    #[must_use]
+    pub fn broken_links(&self) -> Vec<BrokenLink> {
+        match &self.backend {
+            Backend::Local { driver, peers } => links::broken(&[&driver.local_node.links, &peers.links]),
+            Backend::Remote(remote) => links::broken(&[&remote.links]),
         }
     }
 
@@ -237,7 +259,7 @@ impl CoordinatorHandle {
     pub fn update_audit_sources(&self, sources: &mut Vec<AuditSource>) {
         match &self.backend {
             Backend::Local { driver, peers } => {
-                peers.learn(&Leadership::told_by(&driver.local_node));
+                peers.learn(&driver.local_node, &Leadership::told_by(&driver.local_node));
                 peers.update_audit_sources(sources);
             }
             Backend::Remote(remote) => remote.update_audit_sources(sources),
@@ -335,7 +357,23 @@ impl CoordinatorHandle {
         &self,
         request: BrokerHeartbeatRequest,
     ) -> CommitResult<BrokerHeartbeatResponse> {
-        self.ask(&request).await
+        let client = match &self.backend {
+            Backend::Local { driver, peers } => {
+                // A serving broker asks to be fenced only after a fatal error, which may affect this coordinator.
+                let id = BrokerId(request.broker_id);
+                if request.want_fence
+                    && driver.published.image().broker(id).is_some_and(|it| {
+                        !it.fenced && it.epoch == request.broker_epoch && id.0 == driver.local_node.me.id
+                    })
+                {
+                    driver.local_node.handover.broker_failed.notify_one();
+                }
+                peers
+            }
+            Backend::Remote(remote) => remote,
+        };
+        self.ask(&BrokerHeartbeatRequest { is_feed_interrupted: client.is_feed_interrupted(), ..request })
+            .await
     }
 
     /// Waits until the control connection ends: then a heartbeat should be sent. Waits forever when there is none, as with the leader in
@@ -358,38 +396,54 @@ async fn ask_local_then_remote<Q: LeaderRequest>(
 ) -> CommitResult<Q::Response> {
     let deadlines = Deadlines::new(peers.request_timeout(), leader_wait);
     let mut leadership = driver.published.leadership();
+    let local_node = &driver.local_node;
+    let is_led = || local_node.is_led() || peers.is_leader_confirmed();
     loop {
         // After a timeout the driver may have started on the request, so that it is unknown whether it will be committed.
-        let asked = timeout_at(deadlines.answer, request.clone().answer(driver, Origin::Process)).await;
+        let asked = timeout_at(deadlines.answer, answer_here(request.clone(), driver, Origin::Process)).await;
         let error = match asked.unwrap_or(Err(RequestError::LeadershipLost)) {
             Err(error @ RequestError::NotLeader) => error,
             Err(error @ RequestError::LeadershipLost) if Q::RULES.may_repeat => error,
+            // A broker whose coordinator has failed still has to resign.
+            Err(error @ (RequestError::Stopped | RequestError::Fenced(_)))
+                if request.as_heartbeat().is_some_and(|it| it.want_fence) =>
+            {
+                error
+            }
             other => return other,
         };
-        let now = leadership.borrow_and_update().clone();
+        let mut now = leadership.borrow_and_update().clone();
         if !now.has_others() {
             return Err(error);
         }
         let elsewhere = now.leader.as_ref().is_some_and(|leader| leader.id != now.own_id);
-        peers.learn(&now);
-        if elsewhere {
-            // This node remembers the last leader until there is a new one.
-            let deadline = deadlines.of_attempt::<Q>(driver.local_node.is_led());
+        let hears_leader = local_node.is_led_within(LEADER_NAMED);
+        // This node remembers the last leader until there is a new one, which may be unable to reach it. So
+        // heartbeats search for the leader at the other coordinators, and other requests use their result.
+        let is_outdated = Q::RULES.is_heartbeat && !hears_leader && now.term <= peers.term();
+        now.leader.take_if(|_| is_outdated || !elsewhere);
+        peers.learn(local_node, &now);
+        let searches = !hears_leader && (Q::RULES.is_heartbeat || peers.is_leader_confirmed());
+        if elsewhere || searches || local_node.handover.has_yielded() {
+            let deadline = deadlines.of_attempt::<Q>(is_led());
             let mut attempt = pin!(peers.attempt(request, identity, deadline));
             let mut news = leadership.clone();
             let attempted = loop {
                 tokio::select! {
                     attempted = &mut attempt => break attempted,
                     // Learning of a new leader ends the wait for the old one.
-                    Ok(()) = news.changed() => peers.learn(&news.borrow()),
+                    Ok(()) = news.changed() => peers.learn(local_node, &news.borrow()),
                 }
             };
             if let Attempt::Done(result) = attempted {
                 return result;
             }
+            if let Some(heartbeat) = request.as_heartbeat() {
+                local_node.searching.note(heartbeat);
+            }
         }
         let pause = Instant::now() + Duration::from_millis(RETRY_PAUSE_MS);
-        if pause >= deadlines.of_retries(driver.local_node.is_led()) {
+        if pause >= deadlines.of_retries(is_led()) {
             return Err(RequestError::TimedOut);
         }
         // Either the pause is over, or the leadership has changed: both are reasons to try again.

@@ -4,9 +4,9 @@
 use std::future::Future;
 
 use ottla_protocol::generated::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
+use ottla_protocol::generated::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::generated::describe_quorum::{DescribeQuorumRequest, DescribeQuorumResponse};
 use ottla_protocol::generated::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
-use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::Message;
 
 use crate::controller_request::{ControllerRequest, Origin, Rules};
@@ -30,8 +30,8 @@ pub trait LeaderRequest: Message + Clone + Send + Sync + 'static {
         origin: Origin,
     ) -> impl Future<Output = Result<Committed<Self::Response>, RequestError>> + Send;
 
-    /// The broker that it shows to be alive.
-    fn heartbeat_sender(&self) -> Option<BrokerId> {
+    /// The request, if it is a broker's heartbeat.
+    fn as_heartbeat(&self) -> Option<&BrokerHeartbeatRequest> {
         None
     }
 }
@@ -48,8 +48,8 @@ impl<Q: ControllerRequest> LeaderRequest for Q {
         driver.ask(self, origin)
     }
 
-    fn heartbeat_sender(&self) -> Option<BrokerId> {
-        ControllerRequest::heartbeat_sender(self)
+    fn as_heartbeat(&self) -> Option<&BrokerHeartbeatRequest> {
+        ControllerRequest::as_heartbeat(self)
     }
 }
 
@@ -92,6 +92,24 @@ impl LeaderRequest for RemoveRaftVoterRequest {
         _: Origin,
     ) -> Result<Committed<RemoveRaftVoterResponse>, RequestError> {
         Ok(seen(driver, voters::remove(&driver.local_node, &self).await?))
+    }
+}
+
+/// [`LeaderRequest::answer`], without waiting for the driver of a node that has given up its leadership.
+pub(crate) async fn answer_here<Q: LeaderRequest>(
+    request: Q,
+    driver: &DriverHandle,
+    origin: Origin,
+) -> Result<Committed<Q::Response>, RequestError> {
+    let handover = &driver.local_node.handover;
+    if handover.has_yielded() {
+        return Err(RequestError::NotLeader);
+    }
+    // A request that is dropped may still take effect.
+    tokio::select! {
+        biased;
+        answer = request.answer(driver, origin) => answer,
+        () = handover.yielded(), if Q::RULES.may_repeat => Err(RequestError::LeadershipLost),
     }
 }
 

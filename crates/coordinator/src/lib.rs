@@ -34,6 +34,7 @@ mod hard_state;
 mod leader_request;
 mod leadership;
 pub mod limits;
+mod links;
 mod member_marker;
 mod metadata_log;
 pub mod process;

@@ -87,7 +87,7 @@ pub const FEED_PAUSE_MS_MAX: u64 = 500;
 pub const FEED_WAIT_MS: i32 = 1000;
 /// The longest such wait that a feed may request.
 pub const FEED_WAIT_MS_MAX: i32 = 30_000;
-/// How much longer a feed waits for its answer than it asked the coordinator to wait.
+/// How much longer a feed's connection may be silent than the feed asked the coordinator to wait.
 pub const FEED_ANSWER_MS_MAX: u64 = 2000;
 /// Size of the records after which a response to a feed takes no further entry, and size of the pieces in which the whole metadata is
 /// sent.
@@ -154,8 +154,24 @@ pub const QUORUM_CHANGE_MAX: Duration = Duration::from_secs(5);
 pub const VOTER_REMOVAL_MAX: Duration = Duration::from_secs(10);
 /// How long a stopping leader waits for its successor.
 pub const TRANSFER_MAX: Duration = Duration::from_millis(1500);
-/// How long a leader with a full disk continues to lead before it hands over leadership again.
-pub const FULL_LEADS_MIN: Duration = Duration::from_secs(60);
+/// How long a leader with a full or stalled disk, or with stalled transfers, continues
+/// to lead before it hands over leadership again.
+pub const FAULTY_LEADS_MIN: Duration = Duration::from_secs(60);
+/// How long a leader that most brokers cannot reach continues to lead before it hands over again, unless
+/// another coordinator is known to be reached by more of them.
+pub const CUT_OFF_LEADS_MIN_MS: i64 = 300_000;
+/// How long a coordinator reports a heartbeat that has not reached the leader.
+pub const SEARCH_REPORTED_FOR: Duration = Duration::from_secs(2);
+/// Maximum number of brokers in such a report.
+pub const SEARCHING_BROKERS_MAX: usize = 4096;
+/// How long the coordinator in a broker's process may be behind before the broker asks another for metadata.
+pub const FALLBACK_CHECK: Duration = Duration::from_millis(HEARTBEAT_MS);
+/// A connection to a coordinator is closed when its host acknowledges no packet for this long.
+pub const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(3);
+/// A link is no longer reported as broken when no attempt has failed for this long.
+pub const LINK_UNTRIED_MAX: Duration = Duration::from_secs(5);
+/// A leader whose disk has not answered for this long hands over its leadership.
+pub const DISK_STALL_MAX: Duration = Duration::from_secs(2);
 /// How long a leader waits until a majority that answers it has written an entry.
 pub const COMMIT_MAX: Duration = Duration::from_secs(15);
 /// A disk that has not answered for this long is hanging.

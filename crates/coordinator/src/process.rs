@@ -141,7 +141,7 @@ async fn run(config: CoordinatorConfig, started: Instant) -> anyhow::Result<()> 
     let shutdown = Shutdown::new();
     let signals = listen_for_signals(shutdown.clone()).context("installing the signal handlers")?;
     let health = Arc::new(Health::default());
-    let metrics = Arc::new(exposition::Source::new(config.metadata_log_dir.clone()));
+    let metrics = Arc::new(exposition::Source::new(config.node_id, config.metadata_log_dir.clone()));
     let content = http::Content {
         program: PROGRAM,
         health: health.clone(),
@@ -255,7 +255,7 @@ async fn live(
         tracing::warn!("{other}");
     }
     let _directory = own(config, locked, &cluster_id)?;
-    let mut feed = handle.feed(0);
+    let mut feed = handle.local_feed().expect("the coordinator is in this process");
     loop {
         // Both branches are cancel-safe.
         tokio::select! {
@@ -312,7 +312,7 @@ mod tests {
         let own = ["node.id=101", "listeners=CONTROLLER://127.0.0.1:0"].map(str::to_owned);
         let settings = StaticSettings::gather(None, [], &[&own[..], settings].concat()).unwrap();
         let config = CoordinatorConfig::from_settings(settings).unwrap();
-        let metrics = Arc::new(exposition::Source::new(config.metadata_log_dir.clone()));
+        let metrics = Arc::new(exposition::Source::new(config.node_id, config.metadata_log_dir.clone()));
         start(&config, &metrics).map(|(coordinator, _, _)| coordinator.stop().unwrap())
     }
 

@@ -10,8 +10,8 @@ use ottla_process::config::VOTERS_MAX;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use ottla_protocol::generated::describe_quorum::{
-    DescribeQuorumRequest, DescribeQuorumResponse, Listener, Node, ReplicaState, ResponsePartitionData,
-    ResponseTopicData,
+    BrokenQuorumLink, DescribeQuorumRequest, DescribeQuorumResponse, Listener, Node, ReplicaState,
+    ResponsePartitionData, ResponseTopicData,
 };
 use ottla_protocol::generated::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use ottla_protocol::ids::Uuid;
@@ -77,7 +77,19 @@ pub(crate) fn describe(
         listeners: node.node.endpoints.iter().map(listener).collect(),
         ..Node::default()
     });
-    Ok(DescribeQuorumResponse { topics, nodes: nodes.collect(), ..DescribeQuorumResponse::default() })
+    let broken = crate::links::broken(&[&local_node.links]).into_iter().map(|link| BrokenQuorumLink {
+        node_id: link.node_id,
+        address: link.address.into(),
+        fault: link.fault as i8,
+        duration_ms: link.duration_ms,
+        ..BrokenQuorumLink::default()
+    });
+    Ok(DescribeQuorumResponse {
+        topics,
+        nodes: nodes.collect(),
+        broken_links: broken.collect(),
+        ..DescribeQuorumResponse::default()
+    })
 }
 
 fn listener(endpoint: &VoterEndpoint) -> Listener {

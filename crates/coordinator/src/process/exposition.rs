@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use ottla_cluster::image::MetadataImage;
 use ottla_process::metrics::{
-    self, DirectorySpace, LatencyHistogram, build, certificates, gauge, histogram, log_dirs,
+    self, DirectorySpace, LatencyHistogram, NodeLinks, build, certificates, gauge, histogram, log_dirs,
 };
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
@@ -22,12 +22,13 @@ pub struct Source {
     pub fdatasync: LatencyHistogram,
     /// Directory of the metadata log.
     dir: PathBuf,
+    node_id: i32,
 }
 
 impl Source {
     /// The sources for a coordinator with its log in `dir` that has not started yet.
-    pub fn new(dir: PathBuf) -> Self {
-        Self { handle: OnceLock::new(), fdatasync: LatencyHistogram::default(), dir }
+    pub fn new(node_id: i32, dir: PathBuf) -> Self {
+        Self { handle: OnceLock::new(), fdatasync: LatencyHistogram::default(), dir, node_id }
     }
 
     /// The coordinator has started.
@@ -48,6 +49,8 @@ impl Collector for CoordinatorCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), Error> {
         encode_process(&mut encoder, &self.0)?;
         let Some(handle) = self.0.handle.get() else { return Ok(()) };
+        let (node_id, to_coordinators) = (self.0.node_id, handle.broken_links());
+        NodeLinks { node_id, to_brokers: Vec::new(), to_coordinators }.encode(&mut encoder)?;
         encode_metadata(&mut encoder, &handle.image(), handle.quorum())
     }
 }
@@ -63,7 +66,8 @@ struct SampleCollector(QuorumStatus);
 
 impl Collector for SampleCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), Error> {
-        encode_process(&mut encoder, &Source::new(PathBuf::new()))?;
+        encode_process(&mut encoder, &Source::new(1, PathBuf::new()))?;
+        NodeLinks::default().encode(&mut encoder)?;
         encode_metadata(&mut encoder, &MetadataImage::default(), Some(self.0))
     }
 }

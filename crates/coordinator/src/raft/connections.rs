@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
+use ottla_cluster::links::LinkFault;
 use ottla_protocol::wire::Message;
 use ottla_transport::client::Client;
 use tokio::time::Instant;
@@ -15,6 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::local_node::LocalNode;
 use super::network::connect;
 use crate::limits::PEER_SILENCE_MAX;
+use crate::links::LinkError;
 
 /// The connections to one other node.
 #[derive(Default)]
@@ -40,13 +42,13 @@ impl PeerConnections {
 pub(super) struct SharedConnection(Mutex<Option<Connection>>);
 
 /// The future client of a connection in progress.
-type Connecting = Shared<BoxFuture<'static, Result<Arc<Client>, String>>>;
+type Connecting = Shared<BoxFuture<'static, Result<Arc<Client>, LinkError>>>;
 
 struct Connection {
     address: String,
     client: Connecting,
     /// Continues to connect even if nobody waits for it.
-    _connecting: AbortOnDropHandle<Result<Arc<Client>, String>>,
+    _connecting: AbortOnDropHandle<Result<Arc<Client>, LinkError>>,
     /// When the connection was begun, or has last brought an answer.
     heard_at: Instant,
 }
@@ -62,7 +64,7 @@ impl SharedConnection {
         &self,
         local_node: &Arc<LocalNode>,
         address: String,
-    ) -> Result<(), String> {
+    ) -> Result<(), LinkError> {
         let connecting = self.connection(local_node, address);
         let reached = connecting.clone().await;
         let mut kept = self.lock();
@@ -73,19 +75,24 @@ impl SharedConnection {
     }
 
     /// Sends a request to `address` and waits at most `wait_max` for its answer. Cancel-safe: the connection remains.
+    /// `connected` is called before the request is sent.
     pub(super) async fn call<Q: Message, R: Message>(
         &self,
         local_node: &Arc<LocalNode>,
         address: String,
         request: &Q,
         wait_max: Duration,
-    ) -> Result<R, String> {
+        connected: impl FnOnce(),
+    ) -> Result<R, LinkError> {
         let connecting = self.connection(local_node, address);
         let answered = tokio::time::timeout(wait_max, async {
             let client = connecting.clone().await?;
-            client.call::<Q, R>(request, 0).await.map_err(|error| error.to_string())
+            connected();
+            client.call::<Q, R>(request, 0).await.map_err(LinkError::from)
         });
-        let Ok(answered) = answered.await else { return Err(format!("no answer within {wait_max:?}")) };
+        let Ok(answered) = answered.await else {
+            return Err(LinkError::new(LinkFault::Timeout, format!("no answer within {wait_max:?}")));
+        };
         let mut kept = self.lock();
         if let Some(connection) = kept.as_mut().filter(|kept| kept.client.ptr_eq(&connecting)) {
             match answered {

@@ -27,8 +27,7 @@ use crate::entry::LogEntry;
 use crate::feed::PublishedMetadata;
 use crate::hard_state::{EntryPlace, HardState, HardStateError};
 use crate::limits::{
-    DESCRIPTOR_PAUSE, DESCRIPTOR_WAIT_MAX, DISK_HANG_MAX, RECENT_BYTES_MAX, RECENT_ENTRIES_MAX,
-    ROOM_BYTES_MIN,
+    DESCRIPTOR_PAUSE, DESCRIPTOR_WAIT_MAX, RECENT_BYTES_MAX, RECENT_ENTRIES_MAX, ROOM_BYTES_MIN,
 };
 use crate::metadata_log::MetadataLog;
 use crate::reserve::Reserve;
@@ -218,11 +217,11 @@ impl DiskHandle {
         self.view.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Completes when one request takes so long that the disk must be hanging. Only time in which this task runs is counted, since the
+    /// Completes when one request takes longer than `limit`. Only time in which this task runs is counted, since the
     /// disk is not to blame when the whole process is stalled. Cancel-safe.
-    pub(crate) async fn hangs(&self) {
+    pub(crate) async fn hangs(&self, limit: Duration) {
         let (mut seen, mut waited) = (0, Duration::ZERO);
-        while waited < DISK_HANG_MAX {
+        while waited < limit {
             tokio::time::sleep(HANG_CHECK).await;
             let now = self.turns.load(Ordering::Relaxed);
             waited = if now == seen && now % 2 == 1 { waited + HANG_CHECK } else { Duration::ZERO };

@@ -18,14 +18,17 @@ use tokio::time::Instant;
 
 use super::acknowledged::{Acknowledged, excludes};
 use super::disk::{DiskHandle, DiskRequest};
+use super::handover::Handover;
 use super::plan::has_its_place;
 use super::progress::FollowerProgress;
 use super::quorum::has_majority;
 use super::reconciler::{VoterRequests, silence};
+use super::searching::SearchingBrokers;
 use super::{
     EntryId, Raft, StoredMembership, TypeConfig, Vote, VoterEndpoint, VoterId, VoterNode, leader, to_i64,
 };
 use crate::limits::{KNOWN_NODES_MAX, LEADER_LIVES};
+use crate::links::Links;
 
 /// What this node knows of itself and of the others.
 pub(crate) struct LocalNode {
@@ -40,6 +43,10 @@ pub(crate) struct LocalNode {
     pub(crate) reconcile: Notify,
     /// Changes of the voters that administrators have requested.
     pub(crate) voter_requests: VoterRequests,
+    pub(crate) handover: Handover,
+    pub(crate) searching: SearchingBrokers,
+    /// The failures of Raft's requests to other nodes.
+    pub(crate) links: Links,
     state: Mutex<State>,
 }
 
@@ -145,6 +152,9 @@ impl LocalNode {
             cluster_id: watch::Sender::new(cluster_id),
             reconcile: Notify::new(),
             voter_requests: VoterRequests::default(),
+            handover: Handover::default(),
+            searching: SearchingBrokers::default(),
+            links: Links::default(),
             state,
         }
     }
@@ -205,6 +215,8 @@ impl LocalNode {
     /// Stops answering messages of the quorum.
     pub(crate) fn close(&self) {
         self.state().running = None;
+        // Requests no longer bypass the driver, so that they fail.
+        self.handover.note_term(i32::MAX);
     }
 
     /// [`LocalNode::close`] for a node that was killed, whose disk is still open. Blocks.
@@ -394,9 +406,9 @@ impl LocalNode {
         self.state().hellos.clone()
     }
 
-    /// Whether another node was heard as leader since this one has started.
-    pub(crate) fn has_heard_leader(&self) -> bool {
-        self.state().led_at.is_some()
+    /// When another node was last heard as leader, since this one has started.
+    pub(crate) fn leader_heard_at(&self) -> Option<Instant> {
+        self.state().led_at
     }
 
     /// Remembers that another node was heard as leader.
@@ -414,7 +426,8 @@ impl LocalNode {
     /// [`LocalNode::is_led`] with another limit for the time since the leader was heard.
     pub(crate) fn is_led_within(&self, time: Duration) -> bool {
         let Some(raft) = self.raft() else { return false };
-        has_majority(&raft) || self.state().led_at.is_some_and(|at| at.elapsed() < time)
+        (has_majority(&raft) && !self.handover.has_yielded())
+            || self.state().led_at.is_some_and(|at| at.elapsed() < time)
     }
 
     /// Whether this node votes and has applied all entries that it knows to be committed. With `may_listen` it need not vote if it is a

@@ -31,8 +31,9 @@ use super::wire::{self, Route};
 use super::{TypeConfig, VoterId, VoterNode, to_i64};
 use crate::limits::{
     CONNECT_MAX, KNOWN_NODES_MAX, PEER_BACKOFF, PEER_REQUEST_MAX, PEER_SILENCE_MAX, SMALL_ENTRIES_BYTES_MAX,
-    SNAPSHOT_BACKOFF_MAX, SNAPSHOT_PIECE_BYTES,
+    SNAPSHOT_BACKOFF_MAX, SNAPSHOT_PIECE_BYTES, UNACKNOWLEDGED_MAX,
 };
+use crate::links::{LinkError, Traffic};
 
 /// Creates the clients for other nodes.
 #[derive(Clone)]
@@ -91,18 +92,17 @@ fn unreachable(error: &dyn std::fmt::Display) -> Unreachable<TypeConfig> {
 /// Connects this node to another one of the quorum.
 ///
 /// # Errors
-/// The reason, as text.
-pub(crate) async fn connect(local_node: &LocalNode, address: String) -> Result<Client, String> {
+/// When the node cannot be reached.
+pub(crate) async fn connect(local_node: &LocalNode, address: String) -> Result<Client, LinkError> {
     let options = ClientOptions {
         client_id: Some("coordinator".to_owned()),
         connect_max: CONNECT_MAX,
         request_max: PEER_REQUEST_MAX,
+        unacknowledged_max: Some(UNACKNOWLEDGED_MAX),
         network: local_node.network.clone(),
         ..ClientOptions::default()
     };
-    Client::connect_with(address, options.with(&local_node.credentials))
-        .await
-        .map_err(|error| error.to_string())
+    Client::connect_with(address, options.with(&local_node.credentials)).await.map_err(LinkError::from)
 }
 
 impl Peer {
@@ -117,10 +117,15 @@ impl Peer {
     async fn call<Q: Message, R: Message>(
         &self,
         connection: &SharedConnection,
+        traffic: Traffic,
         request: &Q,
         wait_max: Duration,
     ) -> Result<R, Unreachable<TypeConfig>> {
-        let answered = connection.call(&self.local_node, self.address()?, request, wait_max).await;
+        let address = self.address()?;
+        let mut attempt = self.local_node.links.begin(self.route.to.id, &address);
+        let connected = || attempt.traffic = traffic;
+        let answered = connection.call(&self.local_node, address.clone(), request, wait_max, connected).await;
+        attempt.end(answered.as_ref().err().map(|error| error.fault));
         answered.map_err(|error| unreachable(&error))
     }
 
@@ -149,7 +154,7 @@ impl Peer {
         request.acknowledged = self.local_node.merge_acknowledged(Acknowledged::default()).to_vote();
         self.first_election.note_request(self.route.to);
         let response: Result<RaftVoteResponse, _> =
-            self.call(&self.connections.small, &request, wait_max).await;
+            self.call(&self.connections.small, Traffic::Control, &request, wait_max).await;
         // A voter that knows of this node's lost entries refuses with a storage error. Other errors come from nodes that are not that voter.
         let is_of_voter = |response: &&RaftVoteResponse| {
             [ErrorCode::None.code(), ErrorCode::KafkaStorageError.code()].contains(&response.error_code)
@@ -182,11 +187,14 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             0..=SMALL_ENTRIES_BYTES_MAX => (&self.connections.small, PEER_SILENCE_MAX),
             _ => (&self.connections.large, PEER_REQUEST_MAX),
         };
-        let response: RaftAppendResponse = self.call(connection, &request, wait_max).await?;
+        let traffic = if rpc.entries.is_empty() { Traffic::Control } else { Traffic::Metadata };
+        let asked_at = tokio::time::Instant::now();
+        let response: RaftAppendResponse = self.call(connection, traffic, &request, wait_max).await?;
         self.accepted(response.error_code, response.error_message.as_ref())?;
         self.connections.is_vote_overdue.store(false, Ordering::Relaxed);
         let levels = Levels { min: response.level_min, max: response.level_max };
         self.local_node.note_levels(self.route.to, levels);
+        self.local_node.searching.handle_report(self.route.to.id, &response.searching_brokers, asked_at);
         Ok(wire::read_append_response(&response).map_err(|error| unreachable(&error))?)
     }
 
@@ -209,7 +217,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = wire::vote_request(&self.route, wire::PRE_VOTE, &rpc);
         let mut response = wire::read_vote_response(&self.vote_call(request, option.hard_ttl()).await?);
-        if response.vote_granted && !self.local_node.has_heard_leader() {
+        if response.vote_granted && self.local_node.leader_heard_at().is_none() {
             response.vote_granted = !self.first_election.defers(option.hard_ttl() / 2).await;
         }
         if response.vote_granted && self.connections.is_vote_overdue.load(Ordering::Relaxed) {
@@ -263,7 +271,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                     ..RaftSnapshotRequest::default()
                 };
                 let response: RaftSnapshotResponse =
-                    self.call(&self.connections.large, &request, PEER_REQUEST_MAX).await?;
+                    self.call(&self.connections.large, Traffic::Metadata, &request, PEER_REQUEST_MAX).await?;
                 self.accepted(response.error_code, response.error_message.as_ref())?;
                 if at == bytes.len() {
                     return Ok::<_, Unreachable<TypeConfig>>(wire::vote(
@@ -288,6 +296,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = wire::transfer_request(&self.route, &rpc);
+        self.local_node.handover.note_yielded(request.vote_term);
         let response = self.vote_call(request, option.hard_ttl()).await?;
         if response.granted {
             return Ok(Ok(()));

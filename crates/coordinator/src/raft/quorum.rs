@@ -21,6 +21,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::disk::{Disk, DiskHandle, DiskRequest, StartDisk};
+use super::handover::transfer_leadership;
 use super::log_store::LogStore;
 use super::plan::MembershipChange;
 use super::reconciler::silence;
@@ -30,7 +31,7 @@ use crate::entry::{EntryKind, LogEntry};
 use crate::error::{OpenError, RequestError};
 use crate::feed::{FeedEntry, FeedError};
 use crate::limits::{
-    COMMIT_MAX, DISK_HANG_MAX, FULL_LEADS_MIN, NODE_LIVES, QUORUM_CHANGE_MAX, STOP_WAITS_MAX, TRANSFER_MAX,
+    COMMIT_MAX, DISK_HANG_MAX, FAULTY_LEADS_MIN, QUORUM_CHANGE_MAX, STOP_WAITS_MAX, TRANSFER_MAX,
 };
 
 /// How long a quorum of one may take to elect its leader, which needs a few syncs.
@@ -232,6 +233,12 @@ impl Quorum {
         silent_nodes(nodes, |id| *id == self.me || heard.contains_key(id))
     }
 
+    /// Sends heartbeats to the other nodes now.
+    pub(crate) async fn send_heartbeats(&self) {
+        // If the library has ended, the driver notices that in its next round.
+        self.raft.trigger().heartbeat().await.ok();
+    }
+
     /// Notifies of changes that affect leadership.
     pub(crate) fn changes(&self) -> LeadershipChanges {
         LeadershipChanges { server: self.raft.server_metrics(), all: self.raft.metrics(), ended: false }
@@ -349,7 +356,7 @@ impl Quorum {
     async fn yield_leadership(&self) -> RequestError {
         {
             let mut yielded_at = self.yielded_at.lock().unwrap_or_else(PoisonError::into_inner);
-            if yielded_at.is_some_and(|at| at.elapsed() < FULL_LEADS_MIN) {
+            if yielded_at.is_some_and(|at| at.elapsed() < FAULTY_LEADS_MIN) {
                 return RequestError::NoSpace;
             }
             *yielded_at = Some(tokio::time::Instant::now());
@@ -364,30 +371,15 @@ impl Quorum {
         }
     }
 
-    /// Hands over leadership to a voter that is not among these slow nodes, if the others that respond are a majority. Otherwise
-    /// the successor would need a slow node's vote, which may take longer than its election lasts.
-    pub(crate) async fn transfer_away_from(&self, slow: &[i32]) {
-        let metrics = self.raft.metrics().borrow_watched().clone();
-        let silence = silence(&metrics);
-        let voters: Vec<_> = metrics
-            .membership_config
-            .voter_ids()
-            .map(|voter| (voter.id, silence.get(&voter).copied()))
-            .collect();
-        if has_majority_without(slow, &voters) {
-            transfer_leadership(&self.raft, self.me, slow).await;
-        }
-    }
-
     /// Completes when the disk has been hanging for so long that this node has to stop and let another lead. A node that is the only
     /// voter continues to wait: nobody could take over, and the disk may just be busy.
     pub(crate) fn disk_hangs(&self) -> impl Future<Output = RequestError> + use<> {
         let (disk, raft, me) = (self.disk.clone(), self.raft.clone(), self.me);
         async move {
             let has_others = || raft.metrics().borrow_watched().membership_config.voter_ids().count() > 1;
-            disk.hangs().await;
+            disk.hangs(DISK_HANG_MAX).await;
             while !has_others() {
-                disk.hangs().await;
+                disk.hangs(DISK_HANG_MAX).await;
             }
             let why = format!(
                 "the disk of the metadata log hangs: a request has not finished within {DISK_HANG_MAX:?}"
@@ -420,48 +412,6 @@ impl Quorum {
             (Err(error), None) => Err(RequestError::Fenced(error.to_string())),
         }
     }
-}
-
-/// Hands over leadership to the most advanced voter, so that no election timeout has to pass. Returns whether another node leads now.
-/// The nodes in `excluded` are no candidates.
-async fn transfer_leadership(raft: &Raft, me: VoterId, excluded: &[i32]) -> bool {
-    let metrics = raft.metrics().borrow_watched().clone();
-    if leader(&metrics) != Some(me) {
-        return false;
-    }
-    let silence = silence(&metrics);
-    let lives = |id: &VoterId| silence.get(id).is_some_and(|ago| *ago < NODE_LIVES);
-    let voters: BTreeSet<_> = metrics.membership_config.voter_ids().collect();
-    let others = metrics.replication.iter().flatten();
-    let others =
-        others.filter(|(id, _)| **id != me && voters.contains(id) && lives(id) && !excluded.contains(&id.id));
-    let others: Vec<_> = others.map(|(id, matching)| (*id, matching.map(|last| last.index))).collect();
-    let most = others.iter().map(|(_, matching)| *matching).max();
-    let best = || others.iter().filter(|(_, matching)| Some(*matching) == most).map(|(id, _)| *id);
-    // Candidates are taken in order of their ids, starting after this node: if one node after the other hands over, each gets its turn.
-    let Some(next) = best().find(|id| *id > me).or_else(|| best().next()) else { return false };
-    if raft.trigger().transfer_leader(next).await.is_err() {
-        return false;
-    }
-    let other = |metrics: &RaftMetrics<TypeConfig>| metrics.current_leader.is_some_and(|leader| leader != me);
-    let taken_over = raft.wait(Some(TRANSFER_MAX)).metrics(other, "another leads").await;
-    match &taken_over {
-        Ok(_) => tracing::info!(to = %next, "transferred the leadership of the metadata quorum"),
-        // A node learns of its successor only after it has synced its vote, which takes long on a slow disk.
-        Err(_) => tracing::info!(
-            to = %next,
-            "asked another coordinator to lead the metadata quorum, but its election is not confirmed yet; `ottla cluster quorum` shows the leader"
-        ),
-    }
-    taken_over.is_ok()
-}
-
-/// `voters` has the id of each voter, and the time since its last response.
-fn has_majority_without(slow: &[i32], voters: &[(i32, Option<Duration>)]) -> bool {
-    let healthy = voters
-        .iter()
-        .filter(|(id, silence)| !slow.contains(id) && silence.is_some_and(|ago| ago < NODE_LIVES));
-    healthy.count() > voters.len() / 2
 }
 
 /// See [`Quorum::has_majority`].
@@ -562,13 +512,5 @@ mod tests {
         until(|| quorum.is_settled()).await;
         assert_eq!(published.image().index(), index);
         quorum.stop().await.unwrap();
-    }
-
-    #[test]
-    fn a_slow_leader_is_dispensable_only_while_the_other_voters_respond() {
-        let recently = Some(Duration::ZERO);
-        for (third, expected) in [(recently, true), (Some(NODE_LIVES), false), (None, false)] {
-            assert_eq!(has_majority_without(&[1], &[(1, recently), (2, recently), (3, third)]), expected);
-        }
     }
 }

@@ -5,23 +5,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_cluster::links::LinkFault;
 use ottla_protocol::generated::{ApiKey, ResponseHeader};
 use ottla_protocol::wire::{DecodeError, Message, Reader};
 use ottla_transport::client::{Client, ClientOptions, PendingResponse};
 use tokio::sync::Mutex;
 
 use super::RemoteOptions;
-use crate::limits::CONNECT_MS_MAX;
+use crate::limits::{CONNECT_MS_MAX, UNACKNOWLEDGED_MAX};
+use crate::links::LinkError;
 
 /// Why there is no response.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CallError {
     /// The request was not sent, and has had no effect.
     #[error("{0}")]
-    Unsent(String),
+    Unsent(LinkError),
     /// The request may have been processed.
     #[error("{0}")]
-    Unanswered(String),
+    Unanswered(LinkError),
 }
 
 /// A connection with concurrent users.
@@ -45,24 +47,25 @@ impl SharedConnection {
         body: &[u8],
         given_up: impl Future<Output = &'static str>,
     ) -> Result<R, CallError> {
-        let mut given_up = pin!(given_up);
+        let mut given_up = pin!(async { LinkError::new(LinkFault::Timeout, given_up.await) });
         let client = tokio::select! {
             biased;
             // This includes waiting for another user who is connecting.
             client = self.client(address) => client.map_err(CallError::Unsent)?,
-            why = &mut given_up => return Err(CallError::Unsent(why.to_owned())),
+            why = &mut given_up => return Err(CallError::Unsent(why)),
         };
         let answered = async {
             let pending = client.send(api_key, 0, body).await;
             // An incomplete request cannot have been processed.
-            let pending = pending.map_err(|error| CallError::Unsent(error.to_string()))?;
-            let frame = pending.await.map_err(|error| CallError::Unanswered(error.to_string()))?;
-            decode(frame, api_key).map_err(|error| CallError::Unanswered(error.to_string()))
+            let pending = pending.map_err(|error| CallError::Unsent(error.into()))?;
+            let frame = pending.await.map_err(|error| CallError::Unanswered(error.into()))?;
+            decode(frame, api_key)
+                .map_err(|error| CallError::Unanswered(LinkError::new(LinkFault::Rejected, error)))
         };
         let answered = tokio::select! {
             biased;
             answered = answered => answered,
-            why = given_up => Err(CallError::Unanswered(why.to_owned())),
+            why = given_up => Err(CallError::Unanswered(why)),
         };
         if answered.is_err() {
             self.close(&client).await;
@@ -70,7 +73,7 @@ impl SharedConnection {
         answered
     }
 
-    async fn client(&self, address: &str) -> Result<Arc<Client>, String> {
+    async fn client(&self, address: &str) -> Result<Arc<Client>, LinkError> {
         let mut kept = self.client.lock().await;
         if let Some((to, client)) = &*kept
             && to == address
@@ -79,7 +82,7 @@ impl SharedConnection {
             return Ok(client.clone());
         }
         *kept = None;
-        let client = Arc::new(connect(address, &self.options).await?);
+        let client = Arc::new(connect(address, &self.options, None).await?);
         *kept = Some((address.to_owned(), client.clone()));
         Ok(client)
     }
@@ -102,18 +105,22 @@ impl SharedConnection {
 }
 
 /// Connects with a timeout.
-pub(super) async fn connect(address: &str, options: &RemoteOptions) -> Result<Client, String> {
+pub(super) async fn connect(
+    address: &str,
+    options: &RemoteOptions,
+    silence_max: Option<Duration>,
+) -> Result<Client, LinkError> {
     let client_options = ClientOptions {
         client_id: Some(options.client_id.clone()),
         network: options.network.clone(),
         connect_max: Duration::from_millis(CONNECT_MS_MAX),
         // Callers have their own deadlines.
         request_max: Duration::from_secs(3600),
+        silence_max,
+        unacknowledged_max: Some(UNACKNOWLEDGED_MAX),
         ..ClientOptions::default()
     };
-    Client::connect_with(address, client_options.with(&options.credentials))
-        .await
-        .map_err(|error| error.to_string())
+    Client::connect_with(address, client_options.with(&options.credentials)).await.map_err(LinkError::from)
 }
 
 /// A response that has not arrived yet.

@@ -2,13 +2,15 @@
 
 pub(crate) mod audit;
 mod connection;
+pub(crate) mod fallback;
 pub(crate) mod feed;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_cluster::links::LinkFault;
 use ottla_process::audit::ClientIdentity;
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::fetch_metadata::{FetchMetadataRequest, FetchMetadataResponse};
@@ -24,9 +26,11 @@ use crate::handle::{Committed, Deadlines};
 use crate::leader_request::LeaderRequest;
 use crate::leadership::{Leadership, NodeAddress};
 use crate::limits::{
-    FORWARDED_BYTES_MAX, HEARTBEAT_ANSWER_MS_MAX, OWN_CONNECTIONS_MAX, REPEATABLE_MS_MAX,
+    FORWARDED_BYTES_MAX, HEARTBEAT_ANSWER_MS_MAX, LEADER_LIVES, OWN_CONNECTIONS_MAX, REPEATABLE_MS_MAX,
     REPLACED_ANSWER_MS_MAX, REQUEST_TIMEOUT_MS, RETRY_PAUSE_MS, SILENT_LAST,
 };
+use crate::links::{Links, Traffic};
+use crate::raft::local_node::LocalNode;
 use connection::{CallError, SharedConnection};
 
 /// The options for coordinators on the network.
@@ -96,9 +100,11 @@ pub(crate) struct QuorumClient {
     clients: SharedConnection,
     /// Limits the requests with connections of their own, since a client may send many of them simultaneously.
     turns: Semaphore,
+    /// The failures of heartbeats and of the feed.
+    pub(crate) links: Links,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct State {
     cluster_id: Option<String>,
     /// `host:port` of the coordinators, those of the configuration first.
@@ -107,12 +113,30 @@ struct State {
     next: usize,
     /// Coordinators that have not answered, with the time of the last attempt.
     silent: BTreeMap<String, Instant>,
+    /// The addresses that were logged as unreachable.
+    logged: BTreeSet<String>,
+    /// `node.id` by advertised address.
+    ids: BTreeMap<String, i32>,
+    /// `node.id` of the coordinator in this process, which is never asked over the network.
+    own_id: Option<i32>,
+    /// When a coordinator has last named a leader in a response.
+    confirmed_at: Option<Instant>,
+    /// The index in the leader's last response.
+    committed: i64,
+    /// Whether the feed is waiting for metadata, and its last attempt has failed.
+    is_feed_interrupted: bool,
+}
+
+impl State {
+    fn is_own(&self, address: &str) -> bool {
+        self.ids.get(address).is_some_and(|id| Some(*id) == self.own_id)
+    }
 }
 
 impl QuorumClient {
     pub(crate) fn new(options: RemoteOptions) -> Self {
         let (cluster_id, nodes) = (options.cluster_id.clone(), options.bootstrap.clone());
-        let state = State { cluster_id, nodes, next: 0, silent: BTreeMap::new() };
+        let state = State { cluster_id, nodes, ..State::default() };
         let connection = || SharedConnection::new(options.clone());
         Self {
             leader: watch::channel(KnownLeader::default()).0,
@@ -121,6 +145,7 @@ impl QuorumClient {
             requests: connection(),
             clients: connection(),
             turns: Semaphore::new(OWN_CONNECTIONS_MAX),
+            links: Links::default(),
             options,
         }
     }
@@ -133,6 +158,33 @@ impl QuorumClient {
         self.leader.borrow().address.is_some()
     }
 
+    /// Whether another coordinator has recently named a leader.
+    pub(crate) fn is_leader_confirmed(&self) -> bool {
+        self.state().confirmed_at.is_some_and(|at| at.elapsed() < LEADER_LIVES)
+    }
+
+    /// The highest term in which a leader was named.
+    pub(crate) fn term(&self) -> i32 {
+        self.leader.borrow().term
+    }
+
+    pub(crate) fn is_feed_interrupted(&self) -> bool {
+        self.state().is_feed_interrupted
+    }
+
+    /// Logs once why a broker cannot register. It serves no requests yet, so only its log can name the link.
+    fn warn_if_broken(&self, address: &str, error: &CallError) {
+        let is_broken = self.links.broken_for(Traffic::Control).iter().any(|it| it.address == address);
+        if is_broken && self.state().logged.insert(address.to_owned()) {
+            tracing::warn!(%address, %error, "cannot reach a coordinator to register this broker; retrying");
+        }
+    }
+
+    fn note_link(&self, address: &str, traffic: Traffic, began: Instant, fault: Option<LinkFault>) {
+        let node_id = self.state().ids.get(address).copied().unwrap_or(-1);
+        self.links.note(node_id, address, traffic, began, fault);
+    }
+
     /// Waits until the heartbeats' connection has ended, and a moment longer, so that a connection that ends after each answer is not
     /// remade without a pause. Waits forever when there is none.
     pub(crate) async fn heartbeats_ended(&self) {
@@ -141,8 +193,12 @@ impl QuorumClient {
     }
 
     /// Takes over what a coordinator in this process knows.
-    pub(crate) fn learn(&self, leadership: &Leadership) {
-        self.learn_nodes(leadership.nodes.iter().map(NodeAddress::address));
+    pub(crate) fn learn(&self, local_node: &LocalNode, leadership: &Leadership) {
+        let cluster_id = local_node.cluster_id().borrow().clone();
+        let mut state = self.state();
+        (state.cluster_id, state.own_id) = (cluster_id, Some(local_node.me.id));
+        drop(state);
+        self.learn_nodes(leadership.nodes.iter().map(|node| (node.id, node.address())));
         if let Some(leader) = &leadership.leader {
             self.learn_leader(leadership.term, leader.address());
         }
@@ -224,9 +280,16 @@ impl QuorumClient {
             (false, true) => (connection, Duration::from_millis(REPEATABLE_MS_MAX)),
             (false, false) => (connection, self.options.request_timeout),
         };
-        let given_up = self.given_up(&address, deadline.min(Instant::now() + wait), Q::RULES.may_repeat);
+        let began = Instant::now();
+        let given_up = self.given_up(&address, deadline.min(began + wait), Q::RULES.may_repeat);
         let answered: Result<ForwardResponse, _> =
             connection.call(&address, ApiKey::Forward, &body, given_up).await;
+        let is_registration = Q::KEY == Some(ApiKey::BrokerRegistration.code());
+        if Q::RULES.is_heartbeat || is_registration {
+            let fault =
+                answered.as_ref().err().map(|(CallError::Unsent(it) | CallError::Unanswered(it))| it.fault);
+            self.note_link(&address, Traffic::Control, began, fault);
+        }
         match answered {
             Ok(response) if response.failure == Failure::Unreadable as i8 => {
                 Err(response.error_message.as_ref().map_or_else(String::new, ToString::to_string))
@@ -234,6 +297,9 @@ impl QuorumClient {
             Ok(response) => Ok(self.take(&address, response, Q::RULES.may_repeat, version)),
             Err(error) => {
                 tracing::debug!(%address, %error, api = Q::NAME, "a coordinator does not respond");
+                if is_registration {
+                    self.warn_if_broken(&address, &error);
+                }
                 self.avoid(&address);
                 Ok(match error {
                     CallError::Unanswered(_) if !Q::RULES.may_repeat => {
@@ -309,6 +375,10 @@ impl QuorumClient {
             let (host, port) = (response.leader_host.to_string(), response.leader_port);
             let leader = NodeAddress { id: response.leader_id, host, port };
             self.learn_leader(response.leader_epoch, leader.address());
+            self.state().confirmed_at = Some(Instant::now());
+        }
+        if failure == Some(Failure::None) {
+            self.state().committed = response.index;
         }
         match failure {
             Some(Failure::None) => Attempt::Done(match R::decode(response.response_body, version) {
@@ -397,7 +467,7 @@ impl QuorumClient {
         let address = |node: &ottla_protocol::generated::fetch_metadata::MetadataNode| {
             NodeAddress { id: node.node_id, host: node.host.to_string(), port: node.port }.address()
         };
-        self.learn_nodes(response.nodes.iter().map(address));
+        self.learn_nodes(response.nodes.iter().map(|node| (node.node_id, address(node))));
         let leader = response.nodes.iter().find(|node| node.node_id == response.leader_id);
         if let Some(leader) = leader {
             self.learn_leader(response.leader_epoch, address(leader));
@@ -405,10 +475,12 @@ impl QuorumClient {
         Ok(())
     }
 
-    fn learn_nodes(&self, addresses: impl Iterator<Item = String>) {
+    fn learn_nodes(&self, addresses: impl Iterator<Item = (i32, String)>) {
         let mut state = self.state();
         let mut nodes = self.options.bootstrap.clone();
-        for address in addresses {
+        state.ids.clear();
+        for (id, address) in addresses {
+            state.ids.insert(address.clone(), id);
             if !nodes.contains(&address) {
                 nodes.push(address);
             }
@@ -428,18 +500,31 @@ impl QuorumClient {
         });
     }
 
-    /// The coordinator for the next request: the leader, else the next one in the list. Those that were silent lately come last.
+    /// The coordinator for the next request: the leader, else the next one in the list.
     fn target(&self) -> Option<String> {
-        if let Some(leader) = &self.leader.borrow().address {
-            return Some(leader.clone());
+        let leader = self.leader.borrow().address.clone();
+        match leader {
+            Some(own) if self.state().is_own(&own) => self.forget(&own),
+            Some(leader) => return Some(leader),
+            None => {}
         }
+        self.next_in_turn()
+    }
+
+    /// The next coordinator in the list. Those that were silent lately come last.
+    fn next_in_turn(&self) -> Option<String> {
         let mut state = self.state();
         let next = state.next;
         state.next = next.wrapping_add(1);
         state.silent.retain(|_, at| at.elapsed() < SILENT_LAST);
         let State { nodes, silent, .. } = &*state;
         let (before, after) = nodes.split_at(next % nodes.len().max(1));
-        after.iter().chain(before).min_by_key(|node| silent.get(*node)).cloned()
+        after
+            .iter()
+            .chain(before)
+            .filter(|node| !state.is_own(node))
+            .min_by_key(|node| silent.get(*node))
+            .cloned()
     }
 
     /// A coordinator has not answered, and may have failed.

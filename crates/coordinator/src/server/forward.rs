@@ -37,7 +37,7 @@ use ottla_protocol::wire::{Message, Str};
 use super::ServerState;
 use crate::controller_request::Origin;
 use crate::error::RequestError;
-use crate::leader_request::LeaderRequest;
+use crate::leader_request::{LeaderRequest, answer_here};
 use crate::leadership::Leadership;
 use crate::remote::Failure;
 
@@ -147,15 +147,19 @@ async fn ask<Q: LeaderRequest>(
     }
     let decoded = Q::decode(request.request_body, version)
         .map_err(|error| (Failure::Unreadable, format!("{}: {error}", Q::NAME)))?;
-    if let Some(broker) = decoded.heartbeat_sender() {
+    let heartbeat = decoded.as_heartbeat().cloned();
+    if let Some(heartbeat) = &heartbeat {
         // This happens before the request is decided, since the connection may end right afterwards.
-        state.control.note(connection, broker);
+        state.control.note(connection, BrokerId(heartbeat.broker_id));
     }
     // The forwarding broker writes the event to the audit topic.
     let change = Changes::of(&decoded, &|| Arc::new(state.driver.published.image()))
         .zip(ApiKey::from_i16(request.request_api_key))
         .map(|(changes, api)| PendingChange::new(&state.admission.audit, identity, api, changes).log_only());
-    let asked = decoded.answer(&state.driver, Origin::Connection(connection)).await;
+    let asked = answer_here(decoded, &state.driver, Origin::Connection(connection)).await;
+    if let (Some(heartbeat), Err(RequestError::NotLeader)) = (&heartbeat, &asked) {
+        state.local_node.searching.note(heartbeat);
+    }
     if let Some(change) = change {
         match &asked {
             Ok(committed) => change.answered(&committed.response),

@@ -104,6 +104,7 @@ async fn answer_vote(state: &ServerState, request: &RaftVoteRequest) -> Result<R
         wire::VOTE => raft.vote(wire::read_vote(request)).await.map_err(|error| failed(&error))?,
         wire::PRE_VOTE => raft.pre_vote(wire::read_vote(request)).await.map_err(|error| failed(&error))?,
         wire::TRANSFER => {
+            state.local_node.handover.note_predecessor(request.vote_term, sender.id);
             let answer = raft.handle_transfer_leader(wire::read_transfer(request)).await;
             let granted = answer.map_err(|error| failed(&error))?.is_ok();
             return Ok(RaftVoteResponse { granted, ..RaftVoteResponse::default() });
@@ -150,6 +151,7 @@ async fn answer_append(
     Ok(RaftAppendResponse {
         level_min: OTTLA_FEATURE_LEVEL_MIN,
         level_max: OTTLA_FEATURE_LEVEL,
+        searching_brokers: state.local_node.searching.report(),
         ..wire::append_response(&answer)
     })
 }

@@ -30,6 +30,7 @@ use crate::raft::VoterId;
 
 mod failover;
 mod invariants;
+mod lasting_faults;
 mod network;
 mod recovery;
 mod restored;

@@ -15,6 +15,7 @@ use super::{SeededRng, simulated};
 
 /// Bytes in transit in one direction.
 const BYTES_MAX: usize = 16 * 1024;
+const PACKET_BYTES: usize = 1400;
 /// Connections that have not been accepted yet.
 const BACKLOG: usize = 16;
 
@@ -29,6 +30,19 @@ pub(super) enum End {
     /// The connections stay open, but silent.
     Silent,
 }
+
+/// A fault of the connections that one node makes to the listener of another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Block {
+    Dropped,
+    /// Existing connections are reset, too.
+    Refused,
+    /// A connection stalls at its first message of more than [`PACKET_BYTES`].
+    LargeDropped,
+}
+
+/// The node that has made a connection, and the one that has accepted it.
+type Link = (IncarnationId, IncarnationId);
 
 /// The connections between all nodes.
 #[derive(Clone, Debug)]
@@ -45,6 +59,7 @@ struct State {
     listeners: BTreeMap<SocketAddr, (IncarnationId, mpsc::Sender<Established>)>,
     /// The sender and receiver of connections that are cut.
     cut: BTreeSet<(IncarnationId, IncarnationId)>,
+    blocked: BTreeMap<Link, Block>,
     ended: BTreeMap<IncarnationId, End>,
     /// The minimum delay of each message.
     latency: Duration,
@@ -75,6 +90,21 @@ impl SimulatedNetwork {
         self.change(|state| state.cut.extend([(from, to)]));
     }
 
+    pub(super) fn block(&self, from: IncarnationId, to: IncarnationId, block: Block) {
+        self.change(|state| state.blocked.extend([((from, to), block)]));
+    }
+
+    /// Waits while a message of this size is dropped.
+    async fn unblocked(&self, link: Link, bytes: usize) {
+        let passes = |_: &u64| {
+            self.state()
+                .blocked
+                .get(&link)
+                .is_none_or(|it| *it == Block::LargeDropped && bytes <= PACKET_BYTES)
+        };
+        drop(self.changes.subscribe().wait_for(passes).await);
+    }
+
     /// Sets the minimum delay between all nodes.
     pub(super) fn set_latency(&self, latency: Duration) {
         self.state().latency = latency;
@@ -82,7 +112,10 @@ impl SimulatedNetwork {
 
     /// Restores all connections between live nodes.
     pub(super) fn heal(&self) {
-        self.change(|state| state.cut.clear());
+        self.change(|state| {
+            state.cut.clear();
+            state.blocked.clear();
+        });
     }
 
     /// Ends a node or caller: none of its messages arrives any more.
@@ -108,17 +141,19 @@ impl SimulatedNetwork {
         drop(self.changes.subscribe().wait_for(is_open).await);
     }
 
-    /// Waits until one of them has ended and its system has closed the connection.
-    async fn closed(&self, one: IncarnationId, other: IncarnationId) {
+    /// Waits until one of them has ended and its system has closed the connection, or it is reset.
+    async fn closed(&self, (one, other): Link) {
         let is_closed = |_: &u64| {
             let state = self.state();
             [one, other].iter().any(|incarnation| state.ended.get(incarnation) == Some(&End::Closed))
+                || state.blocked.get(&(one, other)) == Some(&Block::Refused)
         };
         drop(self.changes.subscribe().wait_for(is_closed).await);
     }
 
     async fn carry(
         self,
+        link: Link,
         (from, to): (IncarnationId, IncarnationId),
         mut read: ReadHalf<tokio::io::DuplexStream>,
         mut write: WriteHalf<tokio::io::DuplexStream>,
@@ -126,16 +161,18 @@ impl SimulatedNetwork {
         let moving = async {
             let mut buffer = vec![0; BYTES_MAX];
             while let Ok(count @ 1..) = read.read(&mut buffer).await {
+                self.unblocked(link, count).await;
                 self.pass(from, to).await;
                 if write.write_all(&buffer[..count]).await.is_err() {
                     return;
                 }
             }
+            self.unblocked(link, 0).await;
             self.pass(from, to).await;
         };
         tokio::select! {
             () = moving => {}
-            () = self.closed(from, to) => {}
+            () = self.closed(link) => {}
         }
         // The writer may be closed already.
         write.shutdown().await.ok();
@@ -166,14 +203,19 @@ impl Network for NetworkInterface {
             let found = self.network.state().listeners.get(&to).cloned();
             let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
             let (peer, listener) = found.ok_or_else(refused)?;
+            let link = (self.incarnation, peer);
+            if self.network.state().blocked.get(&link) == Some(&Block::Refused) {
+                return Err(refused());
+            }
+            self.network.unblocked(link, 0).await;
             self.network.pass(self.incarnation, peer).await;
             self.network.pass(peer, self.incarnation).await;
             let ((near, near_end), (far, far_end)) = (duplex(BYTES_MAX), duplex(BYTES_MAX));
             let accepted = Established { stream: Box::new(far), peer: self.address, local: to };
             listener.send(accepted).await.map_err(|_| refused())?;
             let ((near_read, near_write), (far_read, far_write)) = (split(near_end), split(far_end));
-            tokio::spawn(self.network.clone().carry((self.incarnation, peer), near_read, far_write));
-            tokio::spawn(self.network.clone().carry((peer, self.incarnation), far_read, near_write));
+            tokio::spawn(self.network.clone().carry(link, link, near_read, far_write));
+            tokio::spawn(self.network.clone().carry(link, (peer, self.incarnation), far_read, near_write));
             Ok(Established { stream: Box::new(near), peer: to, local: self.address })
         })
     }

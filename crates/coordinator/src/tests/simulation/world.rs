@@ -310,13 +310,17 @@ impl World {
 
     /// A caller without a coordinator in its process.
     pub(super) fn caller(&self, id: i32) -> CoordinatorHandle {
-        let network: Arc<dyn ottla_transport::network::Network> = Arc::new(self.network.attach(address(id)));
+        self.attach_caller(id).1
+    }
+
+    pub(super) fn attach_caller(&self, id: i32) -> (IncarnationId, CoordinatorHandle) {
+        let interface = self.network.attach(address(id));
         let options = RemoteOptions {
             node_id: id,
-            network: Some(network),
+            network: Some(Arc::new(interface.clone())),
             ..RemoteOptions::new(addresses(), format!("broker-{id}"))
         };
-        CoordinatorHandle::remote(options)
+        (interface.incarnation, CoordinatorHandle::remote(options))
     }
 
     /// Registers a broker with the id of that node, in its process or not, which sends one heartbeat. Its connection ends with the
@@ -324,6 +328,17 @@ impl World {
     pub(super) async fn register_broker_on(&self, slot: usize, is_inside: bool) -> CoordinatorHandle {
         let id = self.nodes[slot].id;
         let broker = self.caller(90 + id);
+        self.register_through(&broker, id, is_inside).await;
+        broker
+    }
+
+    /// Registers a broker, and returns its first heartbeat.
+    pub(super) async fn register_through(
+        &self,
+        broker: &CoordinatorHandle,
+        id: i32,
+        is_inside: bool,
+    ) -> BrokerHeartbeatRequest {
         let mut request = BrokerRegistrationRequest {
             broker_id: id,
             cluster_id: broker.cluster_id().await.unwrap().as_str().into(),
@@ -340,8 +355,8 @@ impl World {
             current_metadata_offset: registered.index,
             ..BrokerHeartbeatRequest::default()
         };
-        assert!(!broker.broker_heartbeat(heartbeat).await.unwrap().response.is_fenced);
-        broker
+        assert!(!broker.broker_heartbeat(heartbeat.clone()).await.unwrap().response.is_fenced);
+        heartbeat
     }
 }
 

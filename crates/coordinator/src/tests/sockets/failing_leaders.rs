@@ -26,8 +26,11 @@ async fn a_leader_whose_disk_hangs_ends_and_another_leads() {
     let files = cluster.node(leader).files.clone();
     let (coordinator, handle) = cluster.node(leader).running.take().expect("it runs");
     let hanging = files.hang();
+    let own = handle.clone();
     let asked = tokio::spawn(async move { handle.create_topics(creation("b", 1)).await });
     cluster.create("c").await;
+    // The node has handed over without ending, and its requests bypass the blocked driver.
+    own.create_topics(creation("d", 1)).await.unwrap();
     // The disk is still hanging, and the stop does not wait for it.
     let ended = coordinator.stop();
     assert!(matches!(&ended, Err(RequestError::Fenced(why)) if why.contains("hangs")), "{ended:?}");

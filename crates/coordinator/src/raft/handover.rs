@@ -1,0 +1,183 @@
+//! Hands the leadership of the quorum over to another voter.
+//!
+//! The library cannot cancel a transfer: the leader sends no more heartbeats, so that the others elect a new
+//! one even if the chosen voter declines. If its successor cannot reach the former leader, the library there
+//! keeps reporting it as the leader. [`Handover::has_yielded`] is then the only sign that it is not.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use openraft::RaftMetrics;
+use openraft::async_runtime::watch::WatchReceiver;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep};
+
+use super::disk::DiskHandle;
+use super::local_node::LocalNode;
+use super::reconciler::silence;
+use super::{Raft, TypeConfig, VoterId, leader};
+use crate::limits::{DISK_STALL_MAX, FAULTY_LEADS_MIN, NODE_LIVES, TRANSFER_MAX};
+use crate::links::Traffic;
+
+/// This node's part in transfers of the leadership.
+#[derive(Default)]
+pub(crate) struct Handover {
+    /// The term whose leadership this node has given up, until its driver has seen a later one.
+    yielded: watch::Sender<Option<i32>>,
+    /// The term and `node.id` of the last other leader that handed over. The lock is only held briefly.
+    predecessor: Mutex<Option<(i32, i32)>>,
+    /// Notified when the broker in this process has a fatal error.
+    pub(crate) broker_failed: Notify,
+}
+
+impl Handover {
+    pub(super) fn note_yielded(&self, term: i32) {
+        self.yielded.send_replace(Some(term));
+    }
+
+    /// The driver is running, and knows this term.
+    pub(crate) fn note_term(&self, term: i32) {
+        self.yielded.send_if_modified(|yielded| yielded.take_if(|it| *it < term).is_some());
+    }
+
+    /// Whether requests have to bypass this node's driver, which may be waiting for its disk.
+    pub(crate) fn has_yielded(&self) -> bool {
+        self.yielded.borrow().is_some()
+    }
+
+    /// Waits until [`Self::has_yielded`]. Cancel-safe.
+    pub(crate) async fn yielded(&self) {
+        // `self` keeps the sender alive.
+        self.yielded.subscribe().wait_for(Option::is_some).await.ok();
+    }
+
+    pub(crate) fn note_predecessor(&self, term: i32, id: i32) {
+        *self.predecessor.lock().unwrap_or_else(PoisonError::into_inner) = Some((term, id));
+    }
+
+    /// The leader whose handover has begun `term`.
+    pub(crate) fn predecessor(&self, term: i32) -> Option<i32> {
+        let predecessor = *self.predecessor.lock().unwrap_or_else(PoisonError::into_inner);
+        predecessor.filter(|(led, _)| *led == term - 1).map(|(_, id)| id)
+    }
+}
+
+/// Hands over whenever this node leads, but is found faulty. It runs beside the driver, which such faults block.
+pub(crate) async fn hand_over_when_faulty(
+    local_node: Arc<LocalNode>,
+    disk: DiskHandle,
+) -> std::convert::Infallible {
+    let mut allowed_at = Instant::now();
+    loop {
+        let stalled = async {
+            // Without this pause, the leadership would move in circles if all nodes had the fault.
+            tokio::time::sleep_until(allowed_at).await;
+            tokio::select! {
+                () = disk.hangs(DISK_STALL_MAX) => "the disk of its metadata log is stalled",
+                () = entries_stall(&local_node) => "its entries do not reach a majority of the voters",
+            }
+        };
+        // All branches are cancel-safe.
+        let why = tokio::select! {
+            why = stalled => why,
+            () = local_node.handover.broker_failed.notified() => "the broker in its process has failed",
+        };
+        if hand_over(&local_node, &[local_node.me.id], None, why).await {
+            allowed_at = Instant::now() + FAULTY_LEADS_MIN;
+        }
+    }
+}
+
+/// Completes when so many voters accept connections but no entries that nothing can be committed.
+async fn entries_stall(local_node: &LocalNode) {
+    loop {
+        sleep(NODE_LIVES / 2).await;
+        let (stalled, members) = (local_node.links.broken_for(Traffic::Metadata), local_node.view().members);
+        let count = members.voter_ids().filter(|it| stalled.iter().any(|link| link.node_id == it.id)).count();
+        if 2 * count >= members.voter_ids().count() {
+            return;
+        }
+    }
+}
+
+/// Hands over to the `preferred` voter, or else to any that is not `faulty`, if the other voters that respond
+/// are a majority. Otherwise the successor would need a faulty node's vote, which may take longer than its
+/// election lasts. Returns whether this node has given up its leadership.
+pub(crate) async fn hand_over(
+    local_node: &LocalNode,
+    faulty: &[i32],
+    preferred: Option<i32>,
+    why: &str,
+) -> bool {
+    let Some(raft) = local_node.raft().filter(|_| !local_node.handover.has_yielded()) else { return false };
+    let metrics = raft.metrics().borrow_watched().clone();
+    let silence = silence(&metrics);
+    let voters = metrics.membership_config.voter_ids();
+    let voters: Vec<_> = voters.map(|voter| (voter.id, silence.get(&voter).copied())).collect();
+    if leader(&metrics) != Some(local_node.me) || !has_majority_without(faulty, &voters) {
+        return false;
+    }
+    tracing::warn!("this node hands over the leadership of the metadata quorum: {why}");
+    let (chosen, others): (Vec<_>, Vec<_>) = voters
+        .into_iter()
+        .partition(|(id, ago)| Some(*id) == preferred && ago.is_some_and(|it| it < NODE_LIVES));
+    let others: Vec<i32> = others.into_iter().map(|(id, _)| id).collect();
+    transfer_leadership(&raft, local_node.me, if chosen.is_empty() { faulty } else { &others }).await;
+    true
+}
+
+/// Hands over leadership to the most advanced voter, so that no election timeout has to pass. Returns whether another node leads now.
+/// The nodes in `excluded` are no candidates.
+pub(super) async fn transfer_leadership(raft: &Raft, me: VoterId, excluded: &[i32]) -> bool {
+    let metrics = raft.metrics().borrow_watched().clone();
+    if leader(&metrics) != Some(me) {
+        return false;
+    }
+    let silence = silence(&metrics);
+    let lives = |id: &VoterId| silence.get(id).is_some_and(|ago| *ago < NODE_LIVES);
+    let voters: BTreeSet<_> = metrics.membership_config.voter_ids().collect();
+    let others = metrics.replication.iter().flatten();
+    let others =
+        others.filter(|(id, _)| **id != me && voters.contains(id) && lives(id) && !excluded.contains(&id.id));
+    let others: Vec<_> = others.map(|(id, matching)| (*id, matching.map(|last| last.index))).collect();
+    let most = others.iter().map(|(_, matching)| *matching).max();
+    let best = || others.iter().filter(|(_, matching)| Some(*matching) == most).map(|(id, _)| *id);
+    // Candidates are taken in order of their ids, starting after this node: if one node after the other hands over, each gets its turn.
+    let Some(next) = best().find(|id| *id > me).or_else(|| best().next()) else { return false };
+    if raft.trigger().transfer_leader(next).await.is_err() {
+        return false;
+    }
+    let other = |metrics: &RaftMetrics<TypeConfig>| metrics.current_leader.is_some_and(|leader| leader != me);
+    let taken_over = raft.wait(Some(TRANSFER_MAX)).metrics(other, "another leads").await;
+    match &taken_over {
+        Ok(_) => tracing::info!(to = %next, "transferred the leadership of the metadata quorum"),
+        // A node learns of its successor only after it has synced its vote, which takes long on a slow disk.
+        Err(_) => tracing::info!(
+            to = %next,
+            "asked another coordinator to lead the metadata quorum, but its election is not confirmed yet; `ottla cluster quorum` shows the leader"
+        ),
+    }
+    taken_over.is_ok()
+}
+
+/// `voters` has the id of each voter, and the time since its last response.
+fn has_majority_without(slow: &[i32], voters: &[(i32, Option<Duration>)]) -> bool {
+    let healthy = voters
+        .iter()
+        .filter(|(id, silence)| !slow.contains(id) && silence.is_some_and(|ago| ago < NODE_LIVES));
+    healthy.count() > voters.len() / 2
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_leader_is_dispensable_only_while_the_other_voters_respond() {
+        let recently = Some(Duration::ZERO);
+        for (third, expected) in [(recently, true), (Some(NODE_LIVES), false), (None, false)] {
+            assert_eq!(has_majority_without(&[1], &[(1, recently), (2, recently), (3, third)]), expected);
+        }
+    }
+}
