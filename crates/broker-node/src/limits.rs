@@ -32,6 +32,9 @@ pub(crate) const STOPPING_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(5
 /// How often a broker logs that its heartbeats fail, while all of them do.
 pub(crate) const HEARTBEAT_NOTICE_INTERVAL: Duration = Duration::from_secs(60);
 
+/// How often a broker checks whether others have replaced it.
+pub(crate) const STANDING_INTERVAL: Duration = Duration::from_millis(200);
+
 /// How long the response to a heartbeat may be overdue before this broker doubts that it still leads.
 pub(crate) const HEARTBEAT_SLACK: Duration = Duration::from_millis(1500);
 

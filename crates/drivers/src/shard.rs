@@ -23,8 +23,6 @@ const STORED_AT_ONCE_MAX: usize = 1000;
 /// What a shard of the machine `M` needs of its broker. `A` is the way back to a client that waits for a reply.
 pub trait Host<M: Machine, A> {
     fn now(&self) -> Now;
-    /// Whether the broker has not heard from the controller for so long that others may have taken over.
-    fn is_isolated(&self) -> bool;
     /// How batches are compressed, and the size of the largest.
     fn batch_settings(&self) -> (Compression, usize);
     fn empty_machine(&self) -> M;
@@ -133,11 +131,6 @@ impl<M: Machine, A> Unloaded<M, A> {
     }
 }
 
-/// Whether another broker may coordinate the partition while this one is isolated.
-pub fn is_isolated<M: Machine, A>(host: &impl Host<M, A>, partition: &Partition) -> bool {
-    host.is_isolated() && !partition.is_led_alone()
-}
-
 impl<M: Machine, A> Driver<M, A> {
     /// A shard that is loading.
     pub fn new(partition: Arc<Partition>, empty_machine: M) -> Self {
@@ -177,13 +170,13 @@ impl<M: Machine, A> Driver<M, A> {
         self.machine.next_deadline_ms().filter(|_| self.stage == Stage::Serving)
     }
 
-    /// The machine, if it may answer clients. It may not when another broker may coordinate, even if this one was not notified: its
-    /// followers have left for another leader, or do not fetch any more. Then the state here is outdated.
+    /// The machine, if it may answer clients. It may not when another broker may coordinate, even if this one was not notified: the
+    /// partition's leader is stale or isolated. Then the state here is outdated.
     ///
     /// # Errors
     /// COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR.
-    pub fn read(&self, host: &impl Host<M, A>) -> Result<&M, ErrorCode> {
-        if is_isolated(host, &self.partition) || self.partition.is_stale_leader() {
+    pub fn read(&self) -> Result<&M, ErrorCode> {
+        if self.partition.is_isolated() || self.partition.is_stale_leader() {
             return Err(ErrorCode::NotCoordinator);
         }
         if self.has_preview && self.stage == Stage::Loading {
@@ -200,7 +193,7 @@ impl<M: Machine, A> Driver<M, A> {
         request: M::Request,
         guard: Option<VerificationGuard>,
     ) -> Asked<M::Reply> {
-        if let Err(code) = self.read(&host) {
+        if let Err(code) = self.read() {
             return Asked::Answered(Err(code));
         }
         if self.stage == Stage::Loading {
@@ -297,7 +290,7 @@ impl<M: Machine, A> Driver<M, A> {
     /// Clients that are refused while this broker is isolated cannot keep their sessions. So the state is dropped and loaded again
     /// afterwards, which gives them full sessions. To be called before a tick, and after such a refusal.
     pub fn unload_if_isolated(&mut self, host: &impl Host<M, A>) -> Option<Unloaded<M, A>> {
-        let unloads = self.stage == Stage::Serving && is_isolated(host, &self.partition);
+        let unloads = self.stage == Stage::Serving && self.partition.is_isolated();
         unloads.then(|| self.unload(host, Stage::Loading))
     }
 

@@ -93,6 +93,13 @@ impl Question {
         }
     }
 
+    /// Whether one of the partitions has begun to refuse writes, so that the producer should not wait any longer.
+    #[must_use]
+    pub fn is_isolated(&self) -> bool {
+        let mut partitions = self.partitions.iter().zip(&self.verifications);
+        partitions.any(|(partition, verification)| verification.is_ok() && partition.is_isolated())
+    }
+
     /// The coordinator has answered, or was not heard. It was first asked `waited` ago.
     #[must_use]
     pub fn handle_answer(mut self, outcomes: &Outcomes, waited: Duration) -> Step {

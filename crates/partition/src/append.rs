@@ -98,7 +98,7 @@ impl Inner {
                     let isr = leadership.isr.len();
                     return Err(PartitionError::NotEnoughReplicasAfterAppend { isr, needed });
                 }
-                if !is_committed && self.core.replica.is_stale_leader() {
+                if !is_committed && (self.core.replica.is_stale_leader() || self.core.replica.is_isolated()) {
                     return Err(PartitionError::NotLeader);
                 }
                 Ok(is_committed)

@@ -22,6 +22,7 @@ pub(crate) struct Published {
     has_damage: AtomicBool,
     is_closed_by_damage: AtomicBool,
     is_stale_leader: AtomicBool,
+    is_isolated: AtomicBool,
     is_leader: AtomicBool,
     led_since_ms: AtomicI64,
     is_open: AtomicBool,
@@ -49,6 +50,7 @@ impl Published {
             *self.view.lock().unwrap_or_else(PoisonError::into_inner) = view;
         }
         self.is_stale_leader.store(inner.core.replica.is_stale_leader(), Ordering::Release);
+        self.is_isolated.store(inner.core.replica.is_isolated(), Ordering::Release);
         self.is_closed_by_damage.store(inner.core.slot.is_closed_by_damage(), Ordering::Release);
         let log_start = inner.core.slot.log().map(|log| log.log_start_offset().0);
         self.log_start.store(log_start.unwrap_or(0), Ordering::Relaxed);
@@ -71,6 +73,10 @@ impl Published {
 
     pub(crate) fn set_damage(&self, has_damage: bool) {
         self.has_damage.store(has_damage, Ordering::Release);
+    }
+
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.is_isolated.load(Ordering::Acquire)
     }
 
     pub(crate) fn is_stale_leader(&self) -> bool {

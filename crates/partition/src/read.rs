@@ -495,7 +495,7 @@ impl Partition {
         if INTERNAL_TOPICS.contains(&&*self.key().topic) {
             return Err(PartitionError::Internal);
         }
-        let epoch = inner.core.check_serving(LeaderEpoch::NONE)?;
+        let epoch = inner.core.check_writable()?;
         inner.copy.check_open(epoch)?;
         let settings = &inner.core.settings.log;
         if settings.compact_enabled && !settings.delete_enabled {

@@ -89,7 +89,7 @@ impl ReplicaCore {
         check_leader_epoch(asked, current)
     }
 
-    /// Like [`ReplicaCore::check_leader`], for clients' requests: a leader does not count if its followers have left it for another one, or
+    /// Like [`ReplicaCore::check_leader`], for clients' requests: a leader does not count if it is stale, or
     /// while it may be about to yield.
     pub(crate) fn check_serving(&self, asked: LeaderEpoch) -> Result<LeaderEpoch, PartitionError> {
         if self.replica.is_stale_leader() || self.replica.is_comparing() {
@@ -98,9 +98,17 @@ impl ReplicaCore {
         self.check_leader(asked)
     }
 
+    /// Like [`ReplicaCore::check_serving`], for writes and their preparation, which an isolated leader refuses.
+    pub(crate) fn check_writable(&self) -> Result<LeaderEpoch, PartitionError> {
+        if self.replica.is_isolated() {
+            return Err(PartitionError::NotLeader);
+        }
+        self.check_serving(LeaderEpoch::NONE)
+    }
+
     /// Checks that this replica may append, and returns its leader epoch.
     pub(crate) fn check_appending(&self, acks: Acks) -> Result<LeaderEpoch, PartitionError> {
-        let epoch = self.check_serving(LeaderEpoch::NONE)?;
+        let epoch = self.check_writable()?;
         let leadership = self.replica.leadership().ok_or(PartitionError::NotLeader)?;
         if acks == Acks::All && !leadership.has_enough_replicas() {
             let needed = leadership.min_insync_replicas;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_cluster::replica::{
     Action, CompactionReport, DurableReport, EpochEnd, FetchAnswer, FetchRefusal, FollowerFetch, Leadership,
-    Objection, Proposal, ProposalAnswer, ProposalError, Replica, Serving,
+    Objection, Proposal, ProposalAnswer, ProposalError, Replica, Serving, Standing,
 };
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_storage::log::LogSlice;
@@ -100,6 +100,21 @@ impl Partition {
     #[must_use]
     pub fn is_stale_leader(&self) -> bool {
         self.context().published.is_stale_leader()
+    }
+
+    /// See [`Replica::is_isolated`]. Never blocks.
+    #[must_use]
+    pub fn is_isolated(&self) -> bool {
+        self.context().published.is_isolated()
+    }
+
+    /// Sets the standing of this broker, and fails the waiting writes if it affects this partition. It has to be
+    /// set again after the partition's metadata has changed.
+    pub fn set_standing(&self, standing: &Standing) {
+        let mut inner = self.lock();
+        if inner.core.replica.handle_standing(standing) {
+            inner.core.waiters.release_all();
+        }
     }
 
     /// Sets `replica.lag.time.max.ms`: how long a follower may lack what the leader has before it leaves the ISR.
@@ -271,7 +286,7 @@ impl LeaderSide<'_> {
         })
     }
 
-    /// A follower reports that it no longer fetches from the leadership of `epoch`. If no follower is left, waiters and clients learn
+    /// A follower reports that it no longer fetches from the leadership of `epoch`. If it is in the ISR, waiters and clients learn
     /// immediately that another replica leads: the metadata may take long to say so if only the connection to the coordinators is cut.
     /// Without this report, clients that ask this broker for metadata would be sent to it again. While all coordinators are down nobody
     /// leaves, and the leader continues.

@@ -120,7 +120,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<Option<VerificationGuard>, PartitionError> {
         let mut inner = self.lock();
-        let leader_epoch = inner.core.check_serving(LeaderEpoch::NONE)?;
+        let leader_epoch = inner.core.check_writable()?;
         inner.copy.check_open(leader_epoch)?;
         let log = self.state().log(&mut inner, now_ms)?;
         if let Some(known) = log.producers().get(producer.id).filter(|_| !log.is_below_mark()) {
@@ -227,7 +227,7 @@ impl Partition {
         ends_epoch: i16,
         now_ms: i64,
     ) -> Result<Appended, PartitionError> {
-        let epoch = inner.core.check_serving(LeaderEpoch::NONE)?;
+        let epoch = inner.core.check_writable()?;
         let is_sealed = inner.copy.is_sealed();
         let (log, replica) = self.state().log_and_replica(inner, now_ms)?;
         // It may have begun here just before the closing. Then the claim is released, and without its marker it would hang for ever.

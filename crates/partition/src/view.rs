@@ -102,7 +102,9 @@ impl Partition {
         waiter: &Arc<Waiter>,
     ) -> Option<Bounds> {
         let mut inner = self.state().lock_to_look();
-        let bounds = inner.view.filter(|view| view.is_at_end(source, from, until))?.bounds;
+        // The consumers of an isolated leader have to be redirected, although the partition does not change.
+        let view = inner.view.filter(|_| !inner.core.replica.is_isolated());
+        let bounds = view.filter(|view| view.is_at_end(source, from, until))?.bounds;
         inner.core.waiters.commits.add(bounds.high_watermark, waiter);
         Some(bounds)
     }

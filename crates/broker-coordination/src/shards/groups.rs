@@ -11,7 +11,6 @@ use ottla_broker_clients::metrics::groups::GroupsView;
 use ottla_broker_clients::metrics::refusals::BudgetKind;
 use ottla_broker_clients::observations::history::History;
 use ottla_broker_node::config::groups::GroupsConfig;
-use ottla_broker_node::membership::lifecycle::Lifecycle;
 use ottla_broker_replicas::disks::logs::Logs;
 use ottla_cluster::features::{GROUP_TYPES_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{MetadataImage, TopicImage};
@@ -132,7 +131,6 @@ impl Groups {
         images: watch::Receiver<Arc<MetadataImage>>,
         logs: Arc<Logs>,
         metrics: Arc<Metrics>,
-        lifecycle: Arc<Lifecycle>,
     ) -> Self {
         let GroupsConfig { compression, load_buffer_bytes, .. } = config;
         let memory = SharedMemory::new(&metrics.budgets, Limit::GROUPS, config.bytes_max);
@@ -146,7 +144,7 @@ impl Groups {
             rebalance_lines: gate(),
             failure_lines: gate(),
         };
-        Self::of(host, compression, load_buffer_bytes, logs, lifecycle)
+        Self::of(host, compression, load_buffer_bytes, logs)
     }
 
     /// Checks that groups of this type are served: `consumer`, `share` or `streams`. `Err` is the text for UNSUPPORTED_VERSION.

@@ -25,7 +25,6 @@ use std::error::Error;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use ottla_broker_node::membership::lifecycle::Lifecycle;
 use ottla_broker_replicas::disks::logs::Logs;
 use ottla_broker_replicas::partitions::reconciler::{InternalPartition, InternalTopic};
 use ottla_cluster::machine::{Client, DeletedTopics, Machine};
@@ -93,7 +92,6 @@ struct ShardContext<H> {
     compression: Compression,
     load_buffer_bytes: usize,
     clock: Clock,
-    lifecycle: Arc<Lifecycle>,
     /// Permits for loading shards; none before the logs are recovered.
     loads: Semaphore,
     /// Cancelled when the broker stops: writes in progress are finished, and nothing new begins.
@@ -102,16 +100,9 @@ struct ShardContext<H> {
 
 impl<H: Host> Shards<H> {
     /// Starts without shards. Must be called inside the runtime in which the shards shall run.
-    pub fn of(
-        host: H,
-        compression: Compression,
-        load_buffer_bytes: usize,
-        logs: Arc<Logs>,
-        lifecycle: Arc<Lifecycle>,
-    ) -> Self {
+    pub fn of(host: H, compression: Compression, load_buffer_bytes: usize, logs: Arc<Logs>) -> Self {
         let (clock, loads, stop) = (Clock::start(), Semaphore::new(0), CancellationToken::new());
-        let context =
-            Arc::new(ShardContext { host, compression, load_buffer_bytes, clock, lifecycle, loads, stop });
+        let context = Arc::new(ShardContext { host, compression, load_buffer_bytes, clock, loads, stop });
         Self {
             context,
             shards: Mutex::default(),

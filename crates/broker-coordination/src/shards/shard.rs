@@ -66,10 +66,6 @@ impl<H: Host> driver::Host<H::Machine, Asker<H>> for &Shard<H> {
         self.context.clock.now()
     }
 
-    fn is_isolated(&self) -> bool {
-        self.context.lifecycle.is_isolated()
-    }
-
     fn batch_settings(&self) -> (Compression, usize) {
         (self.context.compression, self.batch_bytes_max.load(Ordering::Relaxed))
     }
@@ -135,7 +131,7 @@ impl<H: Host> Shard<H> {
 
     /// Whether another broker may coordinate while this one is isolated.
     pub(super) fn is_isolated(&self) -> bool {
-        driver::is_isolated(&self, &self.partition)
+        self.partition.is_isolated()
     }
 
     /// A client was refused. If isolation is the reason, the task has to unload the machine.
@@ -191,7 +187,7 @@ impl<H: Host> Shard<H> {
     /// # Errors
     /// COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR.
     pub fn read<T>(&self, look: impl FnOnce(&H::Machine) -> T) -> Result<T, ErrorCode> {
-        self.lock().driver.read(&self).map(look).inspect_err(|_| self.note_refusal())
+        self.lock().driver.read().map(look).inspect_err(|_| self.note_refusal())
     }
 
     /// Reads much of the machine's state, with pauses in which requests get a turn. `step` gets the id that it has returned last, and

@@ -10,7 +10,6 @@ use ottla_broker_clients::metrics::budgets::{Budgets, Limit};
 use ottla_broker_clients::metrics::share::ShardsView;
 use ottla_broker_clients::observations::history::{History, Progress};
 use ottla_broker_node::config::BrokerConfig;
-use ottla_broker_node::membership::lifecycle::Lifecycle;
 use ottla_broker_replicas::disks::logs::Logs;
 use ottla_cluster::features::{GROUP_TYPES_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{MetadataImage, TopicImage};
@@ -80,17 +79,11 @@ impl Host for ShareStateHost {
 
 impl ShareStates {
     /// See [`Shards::of`].
-    pub fn new(
-        config: &BrokerConfig,
-        history: Arc<History>,
-        logs: Arc<Logs>,
-        budgets: &Budgets,
-        lifecycle: Arc<Lifecycle>,
-    ) -> Self {
+    pub fn new(config: &BrokerConfig, history: Arc<History>, logs: Arc<Logs>, budgets: &Budgets) -> Self {
         let bytes_max = config.share_state_bytes_max();
         let host =
             ShareStateHost { memory: SharedMemory::new(budgets, Limit::SHARE_STATE, bytes_max), history };
-        Self::of(host, Compression::None, config.share_state_load_buffer_bytes, logs, lifecycle)
+        Self::of(host, Compression::None, config.share_state_load_buffer_bytes, logs)
     }
 
     #[must_use]

@@ -12,7 +12,6 @@ use ottla_broker_clients::metrics::budgets::{Level, Limit};
 use ottla_broker_clients::metrics::refusals::BudgetKind;
 use ottla_broker_clients::metrics::transactions::TransactionsView;
 use ottla_broker_node::config::transactions::TransactionsConfig;
-use ottla_broker_node::membership::lifecycle::Lifecycle;
 use ottla_broker_replicas::disks::logs::Logs;
 use ottla_cluster::image::MetadataImage;
 use ottla_cluster::machine::Client;
@@ -127,7 +126,6 @@ impl Transactions {
         config: TransactionsConfig,
         logs: Arc<Logs>,
         metrics: Arc<Metrics>,
-        lifecycle: Arc<Lifecycle>,
     ) -> (Self, mpsc::UnboundedReceiver<MarkerAttempt>) {
         let (markers, attempts) = mpsc::unbounded_channel();
         let (memory, load_buffer_bytes) =
@@ -151,7 +149,7 @@ impl Transactions {
             overdue_lines: gate(),
             expiry_lines: Mutex::new(LogGate::new(REFUSAL_LINES_MAX)),
         };
-        (Self::of(host, Compression::None, load_buffer_bytes, logs, lifecycle), attempts)
+        (Self::of(host, Compression::None, load_buffer_bytes, logs), attempts)
     }
 
     /// Counts the ids and transactions of all shards.

@@ -1,6 +1,7 @@
 //! The network and the waiting for [`ottla_drivers::verification`].
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_broker_clients::clock::now_ms;
 use ottla_cluster::image::MetadataImage;
@@ -22,6 +23,9 @@ use crate::handler_response::HandlerResponse;
 use crate::limits::VERIFICATION_CONNECTIONS;
 use crate::peers::{Item, Peers, Queues};
 use crate::shards::transactions::Transactions;
+
+/// How often a verification that waits for another broker checks whether this one is isolated.
+const ISOLATION_CHECK: Duration = Duration::from_millis(250);
 
 /// Asks coordinators about producers.
 pub struct Verifier {
@@ -70,7 +74,16 @@ impl Verifier {
         if question.coordinator == self.me {
             Outcomes::of_reply(self.transactions.ask(image, question.request()).ready().await)
         } else {
-            self.queues.ask(question.coordinator, for_other_broker(question)).await
+            let isolated = async {
+                while !question.is_isolated() {
+                    tokio::time::sleep(ISOLATION_CHECK).await;
+                }
+            };
+            // A cancelled request has the same effect as one that times out.
+            tokio::select! {
+                outcomes = self.queues.ask(question.coordinator, for_other_broker(question)) => outcomes,
+                () = isolated => Outcomes::unanswered(),
+            }
         }
     }
 }

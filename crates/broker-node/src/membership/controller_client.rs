@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 use ottla_cluster::config::ConfigMap;
 use ottla_cluster::error_text::error_text;
 use ottla_cluster::image::MetadataImage;
+use ottla_cluster::links::BrokenLink;
+use ottla_cluster::replica::Standing;
 use ottla_cluster::tiering::{TierRequest, alter_tiers_request, bucket_owner_request};
 use ottla_coordinator::{Committed, CoordinatorHandle, RequestError};
 use ottla_partition::Partition;
@@ -63,6 +65,18 @@ impl ControllerClient {
         self.image.clone()
     }
 
+    /// The links from this process to controller listeners that have a lasting outage.
+    #[must_use]
+    pub fn broken_links(&self) -> Vec<BrokenLink> {
+        self.coordinator.broken_links()
+    }
+
+    /// Whether this broker can rely on the leaderships in its metadata.
+    #[must_use]
+    pub fn standing(&self) -> Standing {
+        self.lifecycle.standings().borrow().clone()
+    }
+
     /// Whether there is no other node, neither a broker nor a member of the quorum.
     #[must_use]
     pub fn is_alone(&self) -> bool {
@@ -70,7 +84,18 @@ impl ControllerClient {
         self.coordinator.is_alone() && image.brokers().all(|broker| broker.id.0 == self.broker_id)
     }
 
-    /// Whether this broker is isolated and other brokers have replaced it.
+    /// Notes that another broker has fetched from this one.
+    pub fn note_follower(&self, id: BrokerId) {
+        self.lifecycle.detector().handle_contact(id);
+    }
+
+    /// See [`Lifecycle::is_replaced`].
+    #[must_use]
+    pub fn is_replaced(&self) -> bool {
+        self.lifecycle.is_replaced()
+    }
+
+    /// See [`Lifecycle::is_isolated`].
     #[must_use]
     pub fn is_isolated(&self) -> bool {
         self.lifecycle.is_isolated()

@@ -3,11 +3,12 @@
 //!
 //! Runs on the control runtime, so that a hanging disk does not stop the heartbeats.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use ottla_cluster::image::MetadataImage;
+use ottla_cluster::replica::{Standing, StandingDetector};
 use ottla_coordinator::CoordinatorHandle;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
@@ -21,7 +22,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::limits::{
     CONFIRM_MAX, CONTROLLED_SHUTDOWN_MAX, HEARTBEAT_NOTICE_INTERVAL, HEARTBEAT_SLACK, RESIGN_MAX,
-    STOPPING_HEARTBEAT_INTERVAL,
+    STANDING_INTERVAL, STOPPING_HEARTBEAT_INTERVAL,
 };
 use crate::membership::registration;
 use ottla_process::health;
@@ -46,9 +47,11 @@ enum BrokerState {
     Fenced,
     /// It may lead.
     Serving,
-    /// No coordinator responds. The followers still do, so this broker continues to lead.
+    /// No coordinator responds. Nothing indicates that this broker was replaced, so it continues to lead.
     Disconnected,
-    /// No coordinator responds, and the followers are gone: others may lead.
+    /// The metadata shows that it was fenced after its last heartbeat. The next one may unfence it.
+    Expired,
+    /// No coordinator responds, and others may lead.
     Isolated,
     /// It leads nothing, and all brokers know.
     MayStop,
@@ -66,6 +69,9 @@ pub struct Lifecycle {
     last_heartbeat: watch::Sender<LastHeartbeat>,
     /// The log directories in which `epoch` is stored.
     current_dirs: watch::Sender<Vec<Uuid>>,
+    /// Guards nothing else.
+    detector: Mutex<StandingDetector>,
+    standing: watch::Sender<Standing>,
 }
 
 /// The last heartbeat that was answered.
@@ -85,15 +91,15 @@ pub struct HeartbeatContext {
     /// The metadata that this broker has applied.
     pub image: watch::Receiver<Arc<MetadataImage>>,
     /// Returns the ids of the offline log directories.
-    pub offline_dirs: Box<dyn Fn() -> Vec<Uuid> + Send>,
+    pub offline_dirs: Box<dyn Fn() -> Vec<Uuid> + Send + Sync>,
     /// Returns a heartbeat in which only the latencies and the cordoned log directories are filled in.
-    pub condition: Box<dyn Fn() -> BrokerHeartbeatRequest + Send>,
+    pub condition: Box<dyn Fn() -> BrokerHeartbeatRequest + Send + Sync>,
     /// Called with each new epoch of the broker.
-    pub on_registered: Box<dyn Fn(i64) + Send>,
+    pub on_registered: Box<dyn Fn(i64) + Send + Sync>,
     /// Called when the controller's view of the broker changes.
-    pub on_membership: Box<dyn Fn(health::Membership) + Send>,
-    /// Whether the followers of this broker have left it, or none has fetched for the given time. Called while no coordinator responds.
-    pub is_isolated: Box<dyn Fn(Duration) -> bool + Send>,
+    pub on_membership: Box<dyn Fn(health::Membership) + Send + Sync>,
+    /// Whether followers have left this broker for another leader. Called while no coordinator responds.
+    pub has_stale_leaders: Box<dyn Fn() -> bool + Send + Sync>,
     /// `broker.heartbeat.interval.ms`.
     pub interval: Duration,
     /// `broker.session.timeout.ms`: the controller considers this broker dead after this time without a heartbeat.
@@ -125,7 +131,20 @@ impl Lifecycle {
         let (epoch, answered_index, now) = (AtomicI64::new(epoch), AtomicI64::new(-1), Instant::now());
         let last_heartbeat = watch::channel(LastHeartbeat { sent: now, next_by: now }).0;
         let current_dirs = watch::Sender::default();
-        Arc::new(Self { id, epoch, target, state, answered_index, last_heartbeat, current_dirs })
+        // There is no session before the heartbeats start.
+        let (detector, standing) =
+            (Mutex::new(StandingDetector::new(id, i64::MAX)), watch::Sender::default());
+        Arc::new(Self {
+            id,
+            epoch,
+            target,
+            state,
+            answered_index,
+            last_heartbeat,
+            current_dirs,
+            detector,
+            standing,
+        })
     }
 
     /// Has heartbeats report that these log directories have stored the present epoch.
@@ -139,10 +158,27 @@ impl Lifecycle {
         self.epoch.load(Ordering::Relaxed)
     }
 
-    /// Whether no coordinator responds and other brokers have replaced this one.
+    /// The detector, to which contact with other brokers has to be reported.
+    pub fn detector(&self) -> MutexGuard<'_, StandingDetector> {
+        self.detector.lock().expect("no code panics while it holds the detector")
+    }
+
+    /// The broker's standing, and its changes.
+    #[must_use]
+    pub fn standings(&self) -> watch::Receiver<Standing> {
+        self.standing.subscribe()
+    }
+
+    /// Whether other brokers have replaced this one, or may have, and its metadata may not say so.
     #[must_use]
     pub fn is_isolated(&self) -> bool {
-        *self.state.borrow() == BrokerState::Isolated
+        *self.state.borrow() == BrokerState::Isolated || *self.standing.borrow() != Standing::Trusted
+    }
+
+    /// Whether this broker is known to be fenced, although its metadata says otherwise.
+    #[must_use]
+    pub fn is_replaced(&self) -> bool {
+        *self.standing.borrow() == Standing::Replaced
     }
 
     /// Whether others may lead the partitions that this broker leads according to `image`: it is fenced, or was and has not applied the
@@ -153,7 +189,7 @@ impl Lifecycle {
         match *self.state.borrow() {
             // Before the first response it leads nothing, unless it is alone with the controller in its process: then it leads as soon as
             // it is registered.
-            BrokerState::Fenced | BrokerState::Isolated => answered_index >= 0,
+            BrokerState::Fenced | BrokerState::Expired | BrokerState::Isolated => answered_index >= 0,
             BrokerState::Serving => {
                 image.index() < answered_index || self.last_heartbeat.borrow().next_by < Instant::now()
             }
@@ -248,34 +284,29 @@ impl Lifecycle {
         Heartbeats { task, stop: stop.drop_guard() }
     }
 
-    async fn run(self: Arc<Self>, mut context: HeartbeatContext, stop: CancellationToken) {
-        let mut target = self.target.subscribe();
-        let mut answered = Instant::now();
+    async fn run(self: Arc<Self>, context: HeartbeatContext, stop: CancellationToken) {
+        *self.detector() = StandingDetector::new(self.id, as_ms(context.session));
+        let both = async { tokio::join!(self.send_heartbeats(&context), self.watch_standing(&context)) };
+        stop.run_until_cancelled(both).await;
+    }
+
+    async fn send_heartbeats(&self, context: &HeartbeatContext) {
+        let (mut target, mut registration) = (self.target.subscribe(), context.registration.clone());
         // When failing heartbeats were last logged; `None` after a successful one.
         let mut told: Option<Instant> = None;
         loop {
             let wanted = *target.borrow_and_update();
-            if wanted == TargetState::Starting && self.is_admitted(&context) {
+            if wanted == TargetState::Starting && self.is_admitted(context) {
                 // A heartbeat would have to request fencing, and the broker would lose its leadership.
-                tokio::select! {
-                    _ = target.changed() => continue,
-                    () = stop.cancelled() => return,
-                }
+                target.changed().await.expect("the sender is a part of `self`");
+                continue;
             }
-            // Cancel-safe: the response to the next heartbeat includes the effects of a cancelled one.
-            let beat = tokio::select! {
-                beat = self.send_heartbeat(&mut context, wanted) => beat,
-                () = stop.cancelled() => return,
-            };
-            match beat {
-                Ok(()) => (answered, told) = (Instant::now(), None),
+            match self.send_heartbeat(context, wanted).await {
+                Ok(()) => told = None,
                 Err(why) => {
                     if told.is_none_or(|told| told.elapsed() >= HEARTBEAT_NOTICE_INTERVAL) {
                         told = Some(Instant::now());
                         tracing::warn!(why, "a heartbeat to the controller has failed");
-                    }
-                    if answered.elapsed() > context.session {
-                        self.handle_disconnect(&context);
                     }
                 }
             }
@@ -286,8 +317,7 @@ impl Lifecycle {
                 () = tokio::time::sleep(pause) => {}
                 () = context.handle.control_connection_ended() => {}
                 _ = target.changed() => {}
-                Ok(()) = context.registration.changed() => {}
-                () = stop.cancelled() => return,
+                Ok(()) = registration.changed() => {}
             }
         }
     }
@@ -299,12 +329,8 @@ impl Lifecycle {
     }
 
     /// Sends one heartbeat. Returns the reason if it has failed.
-    async fn send_heartbeat(
-        &self,
-        context: &mut HeartbeatContext,
-        target: TargetState,
-    ) -> Result<(), String> {
-        let index = context.image.borrow_and_update().index();
+    async fn send_heartbeat(&self, context: &HeartbeatContext, target: TargetState) -> Result<(), String> {
+        let index = context.image.borrow().index();
         let request = BrokerHeartbeatRequest {
             broker_id: self.id.0,
             broker_epoch: self.epoch(),
@@ -316,18 +342,21 @@ impl Lifecycle {
             ..(context.condition)()
         };
         let sent = Instant::now();
+        self.detector().handle_heartbeat_sent();
         // A broker without heartbeats for a session is fenced, and has to know that by then.
         let asked = tokio::time::timeout(context.session, context.handle.broker_heartbeat(request));
-        let response = match asked.await {
+        let (index, response) = match asked.await {
             Ok(Ok(decided)) => {
                 self.answered_index.store(decided.index, Ordering::Relaxed);
-                decided.response
+                (decided.index, decided.response)
             }
             Ok(Err(error)) => return Err(error.to_string()),
             Err(_) => return Err(format!("no answer within {:?}", context.session)),
         };
         match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => {
+                self.detector()
+                    .handle_heartbeat_response(index, response.is_fenced && !response.should_shut_down);
                 self.handle_response(context, &response, target);
                 self.last_heartbeat
                     .send_replace(LastHeartbeat { sent, next_by: sent + context.interval + HEARTBEAT_SLACK });
@@ -335,6 +364,7 @@ impl Lifecycle {
                 Ok(())
             }
             Some(code @ (ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered)) => {
+                self.detector().handle_heartbeat_response(index, true);
                 self.register_again(context, code).await;
                 Ok(())
             }
@@ -357,20 +387,50 @@ impl Lifecycle {
         }
     }
 
-    /// Handles the loss of all coordinators. Either the quorum is lost, and all brokers continue as before; or only this broker cannot
-    /// reach it, and others replace it. Its followers show which is the case.
-    fn handle_disconnect(&self, context: &HeartbeatContext) {
-        let before = *self.state.borrow();
-        match before {
-            BrokerState::Serving | BrokerState::Disconnected | BrokerState::Isolated => {
-                let is_isolated = (context.is_isolated)(context.session);
-                self.set_state(
-                    context,
-                    if is_isolated { BrokerState::Isolated } else { BrokerState::Disconnected },
-                );
+    /// Runs beside the heartbeats, so that it never waits for the timeout of one.
+    async fn watch_standing(&self, context: &HeartbeatContext) {
+        let (started, mut images) = (Instant::now(), context.image.clone());
+        loop {
+            let image = images.borrow_and_update().clone();
+            let standing = self.detector().update(as_ms(started.elapsed()), &image).clone();
+            self.infer_state(context, &image, &standing);
+            if *self.standing.borrow() != standing {
+                log_standing(&standing);
+                self.standing.send_replace(standing);
             }
-            BrokerState::Fenced | BrokerState::MayStop => {}
+            // Both branches are cancel-safe.
+            tokio::select! {
+                () = tokio::time::sleep(STANDING_INTERVAL) => {}
+                Ok(()) = images.changed() => {}
+            }
         }
+    }
+
+    /// Updates the state with what has happened since the last response to a heartbeat.
+    fn infer_state(&self, context: &HeartbeatContext, image: &MetadataImage, standing: &Standing) {
+        if matches!(*self.state.borrow(), BrokerState::Fenced | BrokerState::MayStop) {
+            return;
+        }
+        let is_fenced = image.broker(self.id).is_none_or(|own| own.fenced);
+        let is_newer = image.index() > self.answered_index.load(Ordering::Relaxed);
+        let is_disconnected = self.detector().is_disconnected();
+        if is_disconnected {
+            let is_isolated = is_fenced || self.is_affected(image, standing) || (context.has_stale_leaders)();
+            self.set_state(
+                context,
+                if is_isolated { BrokerState::Isolated } else { BrokerState::Disconnected },
+            );
+        } else if is_fenced && is_newer && *self.target.borrow() == TargetState::Serving {
+            self.set_state(context, BrokerState::Expired);
+        }
+    }
+
+    /// False for a trusted broker, and for an isolated one that leads partitions and can serve all of them.
+    fn is_affected(&self, image: &MetadataImage, standing: &Standing) -> bool {
+        let partitions = image.topics().flat_map(|topic| topic.partitions()).map(|(_, partition)| partition);
+        let mut led = partitions.filter(|partition| partition.leader == self.id).peekable();
+        *standing != Standing::Trusted
+            && (led.peek().is_none() || led.any(|it| standing.affects(it.isr.iter().chain(&it.eligible))))
     }
 
     fn set_state(&self, context: &HeartbeatContext, now: BrokerState) {
@@ -387,7 +447,10 @@ impl Lifecycle {
                 tracing::warn!("no coordinator responds: this broker continues with the last known metadata");
                 (context.on_membership)(health::Membership::Disconnected);
             }
-            BrokerState::Fenced | BrokerState::Isolated => {
+            BrokerState::Fenced | BrokerState::Expired | BrokerState::Isolated => {
+                if matches!(before, BrokerState::Expired | BrokerState::Isolated) {
+                    return;
+                }
                 tracing::warn!(
                     "this broker is fenced: others lead its partitions until the controller receives its heartbeats again"
                 );
@@ -399,7 +462,7 @@ impl Lifecycle {
 
     /// Registers again when the metadata has outdated listeners of this broker. It keeps its identity and epoch. After an error, this is
     /// retried after the next heartbeat.
-    async fn update_listeners(&self, context: &mut HeartbeatContext) {
+    async fn update_listeners(&self, context: &HeartbeatContext) {
         let is_known = {
             let (image, wanted) = (context.image.borrow(), context.registration.borrow());
             image.broker(self.id).is_none_or(|own| registration::is_at(own, &wanted.listeners))
@@ -411,7 +474,7 @@ impl Lifecycle {
     }
 
     /// Registers again after the registration is gone: an administrator removed it, or another process has registered with this id.
-    async fn register_again(&self, context: &mut HeartbeatContext, code: ErrorCode) {
+    async fn register_again(&self, context: &HeartbeatContext, code: ErrorCode) {
         tracing::warn!(
             code = code.name(),
             "the controller does not know this broker's registration: registering anew"
@@ -420,7 +483,7 @@ impl Lifecycle {
         self.register(context).await;
     }
 
-    async fn register(&self, context: &mut HeartbeatContext) {
+    async fn register(&self, context: &HeartbeatContext) {
         let mut request = context.registration.borrow().clone();
         // The epochs that were found on disk are only valid for a process that has just started.
         request.previous_broker_epoch = -1;
@@ -435,4 +498,22 @@ impl Lifecycle {
             Err(error) => tracing::error!("cannot register this broker: {error:#}"),
         }
     }
+}
+
+fn log_standing(standing: &Standing) {
+    match standing {
+        Standing::Trusted => tracing::info!("this broker relies on its metadata again"),
+        Standing::Isolated { unreachable } => tracing::warn!(
+            unreachable = ?unreachable.iter().map(|id| id.0).collect::<Vec<_>>(),
+            "this broker reaches neither the controller nor a majority of the brokers: \
+             partitions that an unreachable broker could lead refuse writes"
+        ),
+        Standing::Replaced => tracing::warn!(
+            "this broker was replaced and its metadata is out of date: it sends clients to other brokers"
+        ),
+    }
+}
+
+fn as_ms(duration: Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }

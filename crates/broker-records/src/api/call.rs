@@ -215,7 +215,9 @@ impl Call {
     /// Counts and remembers the errors that a response carries. Those of one topic's partitions are remembered as one.
     pub(crate) fn note_errors<T: Message>(&self, response: &T, delivery: Delivery) {
         let (mut noted, mut left_out) = (Vec::new(), 0);
+        let mut is_not_leader = false;
         response.errors(self.subject(), &mut |error| {
+            is_not_leader |= error.code == ErrorCode::NotLeaderOrFollower.code();
             self.state.metrics.api(self.key.code()).error(error.code);
             if noted.len() >= RESPONSE_ERRORS_MAX {
                 left_out += u64::from(self.patience_ms(&error, delivery) == Some(0));
@@ -225,6 +227,9 @@ impl Call {
             }
         });
         self.state.errors.lose(left_out);
+        if is_not_leader && self.state.controller.is_isolated() {
+            self.state.redirects.handle_refusal(self);
+        }
     }
 
     fn patience_ms(&self, error: &ResponseError<'_>, delivery: Delivery) -> Option<i64> {

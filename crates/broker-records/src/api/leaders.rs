@@ -21,6 +21,7 @@ pub struct LeaderView<'a> {
     image: &'a MetadataImage,
     own: BrokerId,
     lost: Vec<BrokerId>,
+    hides_isolated: bool,
 }
 
 impl<'a> LeaderView<'a> {
@@ -30,7 +31,14 @@ impl<'a> LeaderView<'a> {
             image,
             own: BrokerId(state.config.node_id),
             lost: state.partitions.observer.outbox.lost(Instant::now()),
+            hides_isolated: false,
         }
+    }
+
+    /// With `hides_isolated`, no leader is shown for partitions that are only readable here.
+    #[must_use]
+    pub fn hiding_isolated(self, hides_isolated: bool) -> Self {
+        Self { hides_isolated, ..self }
     }
 
     /// `served` is this broker's side of the topic. If the leader's log is known to have failed, no leader is shown.
@@ -87,7 +95,11 @@ impl<'a> LeaderView<'a> {
     /// controller needs half a second to notice a death, and librdkafka then asks again only after a second.
     fn is_gone(&self, leader: BrokerId, replica: Option<&Arc<Partition>>) -> bool {
         if leader == self.own {
-            replica.is_some_and(|replica| replica.has_failed() || replica.is_stale_leader())
+            replica.is_some_and(|replica| {
+                replica.has_failed()
+                    || replica.is_stale_leader()
+                    || (self.hides_isolated && replica.is_isolated())
+            })
         } else {
             self.lost.contains(&leader)
         }

@@ -7,6 +7,7 @@ pub mod metering;
 pub mod old_clients;
 pub mod reasons;
 pub mod records;
+pub mod redirects;
 pub mod request;
 pub mod routes;
 pub mod state;

@@ -13,7 +13,7 @@ use crate::api::call::Call;
 use crate::api::state::State;
 
 /// Why [`RawRequest::check_not_stale`] closes a connection.
-pub(crate) const STALE: &str = "this broker is isolated, and its metadata is out of date";
+pub const STALE: &str = "this broker is isolated, and its metadata is out of date";
 
 /// The way from a request to its API's handler.
 pub type Serve = fn(RawRequest<'_>) -> Result<Reply, String>;
@@ -60,7 +60,8 @@ impl RawRequest<'_> {
     /// Closing the connection makes them try another broker. If no other broker responds at all, they may be dead, and clients can still
     /// read here. `is_taken_over` says that of the roles which the response would name.
     pub fn check_not_stale(&self, is_taken_over: fn(&State) -> bool) -> Result<(), String> {
-        if self.state.controller.is_isolated() && is_taken_over(self.state) {
+        let controller = &self.state.controller;
+        if controller.is_isolated() && (controller.is_replaced() || is_taken_over(self.state)) {
             Err(STALE.to_owned())
         } else {
             Ok(())

@@ -36,6 +36,7 @@ use ottla_protocol::ids::BrokerId;
 use crate::api::old_clients::OldClients;
 use crate::api::records::early_batches::EarlyBatches;
 use crate::api::records::fetch_sessions::FetchSessions;
+use crate::api::redirects::Redirects;
 
 /// The broker's parts, as handlers use them.
 pub struct State {
@@ -78,6 +79,8 @@ pub struct State {
     pub share_partitions: Arc<SharePartitions>,
     /// Batches of idempotent producers that arrived before their partition existed here.
     pub early_batches: EarlyBatches,
+    /// Clients that are being sent to other brokers because this one is isolated.
+    pub redirects: Redirects,
     /// Clients whose protocol is too old.
     pub old_clients: OldClients,
     /// What was lately seen of consumers.

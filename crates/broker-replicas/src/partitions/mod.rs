@@ -13,6 +13,8 @@ pub mod recovery;
 pub mod repair;
 pub mod replication;
 pub mod scrubber;
+pub mod stalls;
+pub mod standing;
 pub mod tiering;
 pub mod topics;
 
@@ -43,6 +45,7 @@ pub struct Partitions {
     pub logs: Arc<Logs>,
     pub observer: Arc<LogObserver>,
     pub replication: Arc<Replication>,
+    pub stalls: stalls::Stalls,
     /// `None` without tiered storage.
     pub remote: Option<Arc<Remote>>,
     pub tiered_reads: Arc<tiering::reads::TieredReads>,

@@ -36,6 +36,7 @@ use ottla_broker_records::api::dispatch::Dispatch;
 use ottla_broker_records::api::old_clients::OldClients;
 use ottla_broker_records::api::records::early_batches::EarlyBatches;
 use ottla_broker_records::api::records::fetch_sessions::FetchSessions;
+use ottla_broker_records::api::redirects::Redirects;
 use ottla_broker_records::api::state::State;
 use ottla_broker_replicas::disks::logs::Logs;
 use ottla_broker_replicas::disks::observer::LogObserver;
@@ -44,10 +45,12 @@ use ottla_broker_replicas::partitions::condition::ConditionMonitor;
 use ottla_broker_replicas::partitions::directory_assignments::DirectoryAssignments;
 use ottla_broker_replicas::partitions::reconciler::Reconciler;
 use ottla_broker_replicas::partitions::replication::Replication;
+use ottla_broker_replicas::partitions::replication::clock::steady_ms;
+use ottla_broker_replicas::partitions::stalls::{STALL_SAMPLE_PERIOD, Stalls};
 use ottla_broker_replicas::partitions::tiering::Remote;
 use ottla_broker_replicas::partitions::tiering::reads::TieredReads;
 use ottla_broker_replicas::partitions::topics::Topics;
-use ottla_broker_replicas::partitions::{disk_monitor, maintenance, mover, recovery, tiering};
+use ottla_broker_replicas::partitions::{disk_monitor, maintenance, mover, recovery, standing, tiering};
 use ottla_broker_services::audit_topic::AuditTopic;
 use ottla_broker_services::faults::Faults;
 use ottla_broker_services::registry::SchemaRegistry;
@@ -165,6 +168,11 @@ impl Broker {
         let mut tasks = start_maintenance(&state, &stop);
         tasks.push(tokio::spawn(listeners.follow(server.clone(), stop.clone())));
         tasks.push(tokio::spawn(condition.run(stop.clone())));
+        tasks.push(shell.control.spawn(standing::run(
+            state.partitions.clone(),
+            lifecycle.clone(),
+            stop.clone(),
+        )));
         tasks.extend(start_disk_tasks(&state, &shell, &assignments, &handle, &lifecycle, &stop));
         tasks.push(tokio::spawn(limits.follow(images, server.clone(), stop.clone())));
         tasks.push(tokio::spawn(reachable::warn_of_unknown_names(config.clone(), stop.clone())));
@@ -338,8 +346,7 @@ fn heartbeat_context(
     registration: watch::Receiver<BrokerRegistrationRequest>,
     condition: Arc<ConditionMonitor>,
 ) -> HeartbeatContext {
-    let (config, me) = (&state.config, BrokerId(state.config.node_id));
-    let (followers, partitions) = (state.followers.clone(), state.partitions.clone());
+    let (config, partitions) = (&state.config, state.partitions.clone());
     let (logs, replication, health) =
         (partitions.logs.clone(), partitions.replication.clone(), shell.health.clone());
     HeartbeatContext {
@@ -349,10 +356,8 @@ fn heartbeat_context(
         offline_dirs: Box::new(move || logs.offline_ids()),
         condition: Box::new(move || condition.heartbeat()),
         on_registered: Box::new(move |epoch| replication.set_broker_epoch(epoch)),
-        on_membership: Box::new(move |standing| health.set_membership(standing)),
-        is_isolated: Box::new(move |silence_max| {
-            followers.are_gone(me, &partitions.image(), &partitions.topics, silence_max)
-        }),
+        on_membership: Box::new(move |membership| health.set_membership(membership)),
+        has_stale_leaders: Box::new(move || standing::has_stale_leaders(&partitions.topics)),
         interval: config.heartbeat_interval,
         session: config.session_timeout,
     }
@@ -417,6 +422,7 @@ fn start_maintenance(state: &Arc<State>, stop: &CancellationToken) -> Vec<JoinHa
         every(EARLY_EXPIRY_PERIOD, &state.transactions, stop, Transactions::expire_early),
         every(SHARE_STATE_SWEEP_PERIOD, &state.share_persister, stop, Persister::remove_deleted_topics),
         every(SHARE_SWEEP_PERIOD, &state.share_partitions, stop, SharePartitions::sweep),
+        every(STALL_SAMPLE_PERIOD, &state.partitions, stop, |it| it.sample_stalls(steady_ms())),
         every(QUOTA_SWEEP_PERIOD, &state.quotas, stop, Quotas::sweep),
         every(FETCH_SESSIONS_SWEEP_PERIOD, state, stop, |state| {
             state.sessions.sweep(std::time::Instant::now());
@@ -511,18 +517,11 @@ pub(crate) fn assemble(
         controller.images(),
         logs.clone(),
         metrics.clone(),
-        lifecycle.clone(),
     ));
     let (transactions, attempts) =
-        Transactions::new(config.transactions.clone(), logs.clone(), metrics.clone(), lifecycle.clone());
+        Transactions::new(config.transactions.clone(), logs.clone(), metrics.clone());
     let transactions = Arc::new(transactions);
-    let share_states = Arc::new(ShareStates::new(
-        config,
-        history.clone(),
-        logs.clone(),
-        &metrics.budgets,
-        lifecycle.clone(),
-    ));
+    let share_states = Arc::new(ShareStates::new(config, history.clone(), logs.clone(), &metrics.budgets));
     let topics = Arc::new(Topics::default());
     let reconciler = Reconciler::new(
         config.clone(),
@@ -547,6 +546,7 @@ pub(crate) fn assemble(
         logs,
         observer,
         replication,
+        stalls: Stalls::default(),
         tiered_reads: TieredReads::new(config, metrics, remote.clone(), controller.images()),
         remote,
         images: controller.images(),
@@ -586,6 +586,7 @@ pub(crate) fn assemble(
         groups,
         transactions,
         followers: Arc::default(),
+        redirects: Redirects::default(),
         sessions: FetchSessions::new(
             slots,
             config.budget(FETCH_SESSIONS_BYTES_MAX),

@@ -9,6 +9,8 @@
 //!    `Lifecycle::serve` asks to be unfenced. `/readyz` returns 503 until then, and whenever the broker is fenced.
 //! 3. A broker that was fenced or stalled continues to run. Until it has applied the decisions made meanwhile, it tells clients nothing about
 //!    the ends of its logs (`ControllerClient::check_ends`). A request for offsets beyond an end waits for `Lifecycle::confirm_leadership`.
+//!    If its metadata stays behind, `partitions::standing` makes its partitions refuse writes, and
+//!    `api::redirects` sends its clients to other brokers.
 //! 4. `Broker::stop` serves until others lead and all brokers know that (`Lifecycle::controlled_shutdown`), and then closes connections and
 //!    logs. A process that cannot continue calls `Lifecycle::resign` instead.
 //! 5. A log directory with many logs is synced as a whole: before recovery (`Log::open_synced`), and at the stop before and after the logs'

@@ -10,7 +10,7 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use crate::invariants::ARE_CHECKED;
 use crate::planted::{Bug, planted};
 
-use super::{EpochEnd, Leadership, Measure, Objection, Progress, Replica, Role, Serving};
+use super::{EpochEnd, Leadership, Measure, Objection, Progress, Replica, Role, Serving, Standing};
 use yielding::Comparison;
 
 /// A follower outside the ISR that had caught up this recently is about to join, and the high watermark waits for it. Under load the
@@ -164,6 +164,14 @@ pub(super) struct LeaderState {
     no_proposal_before_ms: Option<i64>,
     comparison: Comparison,
     has_had_objection: bool,
+    suspicion: Option<Suspicion>,
+}
+
+/// The [`Standing`] of a broker, for a leadership that it affects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Suspicion {
+    Isolated,
+    Replaced,
 }
 
 impl LeaderState {
@@ -179,6 +187,7 @@ impl LeaderState {
             no_proposal_before_ms: None,
             comparison: Comparison::None,
             has_had_objection: false,
+            suspicion: None,
         }
     }
 
@@ -240,10 +249,10 @@ impl LeaderState {
         [isr, proposed, joining].into_iter().flatten().min()
     }
 
-    /// Whether every other member of the ISR has stopped fetching from this leader.
-    pub(super) fn is_stale_leader(&self) -> bool {
-        let mut others = self.leadership.isr.iter().filter(|id| **id != self.me).peekable();
-        others.peek().is_some() && others.all(|id| self.followers.get(id).is_some_and(|other| other.has_left))
+    /// See [`Replica::is_stale_leader`].
+    fn is_stale_leader(&self) -> bool {
+        let has_left = self.followers.iter().any(|(id, it)| it.has_left && self.leadership.isr.contains(id));
+        (has_left || self.suspicion == Some(Suspicion::Replaced)) && !planted(Bug::ReplacedLeaderServes)
     }
 
     /// The lag in records of each follower that has fetched in this leadership.
@@ -489,8 +498,30 @@ impl Replica {
         self.is_stale_leader()
     }
 
-    /// Whether this replica leads although all others in the ISR have left: another one seems to lead, and the metadata that says so has
-    /// not arrived here. Nothing can be committed, unless newer metadata confirms this leadership without them.
+    /// Sets the standing of this replica's broker, for the present leader epoch. Returns
+    /// [`Replica::is_isolated`].
+    pub fn handle_standing(&mut self, standing: &Standing) -> bool {
+        if let Role::Leader(state) = &mut self.role {
+            let proposed = state.proposal.iter().flat_map(|proposal| &proposal.isr).map(|(id, _)| id);
+            let candidates = state.leadership.isr.iter().chain(&state.leadership.eligible).chain(proposed);
+            let is_affected = standing.affects(candidates) && !planted(Bug::ReplacedLeaderServes);
+            let is_replaced = *standing == Standing::Replaced;
+            state.suspicion =
+                is_affected.then_some(if is_replaced { Suspicion::Replaced } else { Suspicion::Isolated });
+        }
+        self.is_isolated()
+    }
+
+    /// Whether this leader refuses writes because of its broker's [`Standing`]. It serves reads unless it is
+    /// also stale.
+    #[must_use]
+    pub fn is_isolated(&self) -> bool {
+        matches!(&self.role, Role::Leader(state) if state.suspicion.is_some())
+    }
+
+    /// Whether this leader epoch has ended although the metadata here does not say so: the broker is fenced, or
+    /// a member of the ISR has left, without which nothing new can be committed. Followers outside the ISR do
+    /// not count: a follower also leaves when its replica is removed, and the leader can continue without it.
     #[must_use]
     pub fn is_stale_leader(&self) -> bool {
         match &self.role {

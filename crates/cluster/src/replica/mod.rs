@@ -33,6 +33,7 @@ mod compaction;
 mod follower;
 mod leader;
 mod objection;
+mod standing;
 
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 
@@ -48,6 +49,7 @@ pub use leader::{
     Action, DurableReport, FetchAnswer, FetchRefusal, FollowerFetch, Proposal, ProposalAnswer, ProposalError,
 };
 pub use objection::{Objection, Truncation};
+pub use standing::{Standing, StandingDetector};
 
 /// What an acknowledgement by all replicas means for a topic (`ottla.durability`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

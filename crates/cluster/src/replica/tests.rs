@@ -115,7 +115,7 @@ fn nothing_is_committed_that_an_eligible_replica_may_lack() {
 }
 
 #[test]
-fn a_leader_is_stale_once_all_others_in_the_isr_have_left() {
+fn a_leader_is_stale_once_a_member_of_the_isr_has_left() {
     let mut replica = Replica::new(BrokerId(1), Durability::Replicated, progress(0, 0), Offset(0));
     replica.handle_lead(leadership(&[1, 2, 3], 2));
     let fetch = |replica: &mut Replica, id| {
@@ -133,10 +133,9 @@ fn a_leader_is_stale_once_all_others_in_the_isr_have_left() {
     };
     fetch(&mut replica, 2);
     fetch(&mut replica, 3);
-    assert!(!replica.handle_left(BrokerId(2), LeaderEpoch(0)), "another follows still");
-    assert!(replica.handle_left(BrokerId(3), LeaderEpoch(0)));
+    assert!(replica.handle_left(BrokerId(2), LeaderEpoch(0)));
     fetch(&mut replica, 2);
-    assert!(!replica.is_stale_leader(), "one has come back");
+    assert!(!replica.is_stale_leader(), "it has come back");
     assert!(replica.handle_left(BrokerId(2), LeaderEpoch(0)));
     replica.handle_lead(Leadership {
         partition_epoch: 1,
@@ -144,6 +143,25 @@ fn a_leader_is_stale_once_all_others_in_the_isr_have_left() {
         ..leadership(&[1, 2, 3], 1)
     });
     assert!(!replica.is_stale_leader(), "it is the only one in sync, and continues to lead");
+}
+
+#[test]
+fn isolation_affects_partitions_that_an_unreachable_broker_could_lead() {
+    let isolated = Standing::Isolated { unreachable: [BrokerId(3)].into() };
+    let eligible = Leadership { eligible: vec![BrokerId(3)], ..leadership(&[1], 2) };
+    for (led, is_affected) in
+        [(leadership(&[1, 2, 3], 2), true), (leadership(&[1, 2], 2), false), (eligible, true)]
+    {
+        let led = Leadership { replicas: [1, 2, 3].map(BrokerId).into(), ..led };
+        let mut replica = Replica::new(BrokerId(1), Durability::Replicated, progress(0, 0), Offset(0));
+        replica.handle_lead(led.clone());
+        assert_eq!(replica.handle_standing(&isolated), is_affected);
+        assert!(!replica.is_stale_leader());
+        assert!(!replica.handle_standing(&Standing::Trusted));
+        assert!(replica.handle_standing(&Standing::Replaced) && replica.is_stale_leader());
+        replica.handle_lead(Leadership { epoch: LeaderEpoch(2), ..led });
+        assert!(!replica.is_isolated() && !replica.is_stale_leader(), "it was elected again");
+    }
 }
 
 #[test]

@@ -58,8 +58,8 @@ impl Process {
         group: &'static str,
         of: i32,
     ) -> Result<i64, Failure> {
-        let (host, shards) = self.shards(env);
-        let machine = shards.groups.read(env, host).ok_or(Failure::Retry)?;
+        let (_, shards) = self.shards(env);
+        let machine = shards.groups.read().ok_or(Failure::Retry)?;
         let asked = OffsetFetchRequestGroup {
             group_id: group.into(),
             topics: Some(vec![OffsetFetchRequestTopics {

@@ -82,10 +82,6 @@ impl<M: Hosted> shard::Host<M, Asker> for Shell<'_, M> {
         self.1.now
     }
 
-    fn is_isolated(&self) -> bool {
-        false
-    }
-
     fn batch_settings(&self) -> (Compression, usize) {
         (Compression::None, 1 << 20)
     }
@@ -161,9 +157,8 @@ impl<M: Hosted> Coordinator<M> {
     }
 
     /// The machine, if it may answer clients.
-    pub(super) fn read(&mut self, env: &mut Env, host: Host<'_>) -> Option<&M> {
-        let shard = self.0.as_mut()?;
-        shard.driver.read(&Shell(env, host, &mut shard.outbox)).ok()
+    pub(super) fn read(&self) -> Option<&M> {
+        self.0.as_ref()?.driver.read().ok()
     }
 
     /// Has the machine handle a request. `guard` is for what it stores in the asker's transaction.

@@ -37,7 +37,7 @@ use ottla_partition::sessions::consumer::FetchPosition;
 use ottla_partition::sessions::fetch_wait::{FetchWait, Step};
 use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
-use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_protocol::wire::Str;
 use ottla_transport::server::{Answer, ConnectionInfo, Reply};
 use tokio::time::{Instant, timeout_at};
@@ -102,10 +102,13 @@ pub fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
             return Ok(Reply::long_poll(async move { call.spliced(&response.await, Vec::new()) }));
         }
         return Ok(match leader::handle(&state.followers, &state.partitions, &request) {
-            Ok(wait) => Reply::long_poll(async move {
-                let answer = wait.await;
-                call.spliced(&answer.response, answer.slices)
-            }),
+            Ok(wait) => {
+                state.controller.note_follower(BrokerId(request.replica_state.replica_id));
+                Reply::long_poll(async move {
+                    let answer = wait.await;
+                    call.spliced(&answer.response, answer.slices)
+                })
+            }
             Err(code) => fetch_refused(&call, code),
         });
     }

@@ -338,6 +338,10 @@ impl ShareFetch {
     fn open(&self, Found { id, replica, .. }: &Found) -> Result<Arc<Deliveries>, ErrorCode> {
         let (partition, client) =
             (replica.as_ref().map_err(|code| *code)?, self.requester.connection.client());
+        if partition.is_isolated() {
+            // Another leader may be delivering the same records.
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         let group_id = &self.session.member.group_id;
         self.requester.state.share_partitions.find_or_add(group_id, *id, partition, &self.settings, &client)
     }

@@ -1,15 +1,12 @@
-//! Serves the fetches of followers: `ottla_partition::sessions` makes the decisions, this module waits. Also detects whether an isolated
-//! leader has been replaced.
+//! Serves the fetches of followers: `ottla_partition::sessions` makes the decisions, this module waits.
 
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use ottla_cluster::image::MetadataImage;
 use ottla_partition::sessions::leader::{Answer, FollowerSessions, ParkedFetch};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::fetch::FetchRequest;
@@ -17,7 +14,6 @@ use ottla_protocol::ids::BrokerId;
 
 use crate::partitions::Partitions;
 use crate::partitions::replication::clock;
-use crate::partitions::topics::Topics;
 
 /// How much longer than its last fetch could wait a follower may be silent before no more consumers are sent to it. On an idle partition
 /// it stays in the ISR, but may never learn the last high watermark.
@@ -27,8 +23,6 @@ const SILENCE_MS_MAX: i64 = 2000;
 #[derive(Debug, Default)]
 pub struct Followers {
     sessions: FollowerSessions,
-    /// When any follower fetched last, by the monotonic clock.
-    heard_ms: AtomicI64,
     /// Until when each follower that serves consumers counts as present, by the monotonic clock. Guards nothing else.
     serves_until_ms: Mutex<BTreeMap<BrokerId, i64>>,
 }
@@ -42,39 +36,6 @@ impl Followers {
     fn serves_until_ms(&self) -> MutexGuard<'_, BTreeMap<BrokerId, i64>> {
         self.serves_until_ms.lock().expect("no code panics while it holds the followers")
     }
-
-    /// Whether other brokers have replaced `me`: the last metadata had it fenced, it leads nothing, its followers have left it, or none of
-    /// them has fetched for `silence_max`. Does not wait for partitions.
-    pub fn are_gone(
-        &self,
-        me: BrokerId,
-        image: &MetadataImage,
-        topics: &Topics,
-        silence_max: Duration,
-    ) -> bool {
-        if image.broker(me).is_none_or(|own| own.fenced) {
-            return true;
-        }
-        if has_stale_leaders(topics) {
-            return true;
-        }
-        let partitions = image.topics().flat_map(|topic| topic.partitions());
-        let mut led =
-            partitions.map(|(_, partition)| partition).filter(|partition| partition.leader == me).peekable();
-        if led.peek().is_none() {
-            return true;
-        }
-        let silence_ms = clock::steady_ms() - self.heard_ms.load(Ordering::Relaxed);
-        u128::try_from(silence_ms).is_ok_and(|silence_ms| silence_ms > silence_max.as_millis())
-            && led.any(|partition| partition.isr.len() > 1 || !partition.eligible.is_empty())
-    }
-}
-
-/// Whether this broker considers itself the leader of a partition whose followers follow another broker.
-#[must_use]
-pub fn has_stale_leaders(topics: &Topics) -> bool {
-    let topics = topics.all();
-    topics.iter().flat_map(|topic| topic.partitions()).any(|(_, partition)| partition.is_stale_leader())
 }
 
 /// A follower's fetch in progress.
@@ -100,10 +61,8 @@ pub fn handle(
         partitions.partition(topic, index)
     };
     let parked = followers.sessions.handle(request, &image, find)?;
-    let now_ms = clock::steady_ms();
-    followers.heard_ms.store(now_ms, Ordering::Relaxed);
     if !request.rack_id.is_empty() {
-        let until_ms = now_ms + i64::from(request.max_wait_ms) + SILENCE_MS_MAX;
+        let until_ms = clock::steady_ms() + i64::from(request.max_wait_ms) + SILENCE_MS_MAX;
         followers.serves_until_ms().insert(BrokerId(request.replica_state.replica_id), until_ms);
     }
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
@@ -138,49 +97,5 @@ impl Future for FollowerWait {
             }
             is_over = true;
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use ottla_cluster::image::{MetadataDelta, MetadataRecord};
-    use ottla_protocol::generated::records::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
-    use ottla_protocol::ids::Uuid;
-
-    use super::*;
-
-    #[test]
-    fn followers_are_gone_when_the_metadata_or_their_silence_says_so() {
-        let sessions = Followers::default();
-        let are_gone = |fenced: bool, leader: i32, (isr, eligible): (&[i32], &[i32]), silence_ms: i64| {
-            let topic_id = Uuid([7; 16]);
-            let partition = PartitionRecord {
-                partition_id: 0,
-                topic_id,
-                replicas: vec![1, 2],
-                isr: isr.to_vec(),
-                eligible_leader_replicas: Some(eligible.to_vec()),
-                leader,
-                directories: vec![Uuid([1; 16]); 2],
-                ..PartitionRecord::default()
-            };
-            let mut image = MetadataImage::default();
-            for record in [
-                RegisterBrokerRecord { broker_id: 1, fenced, ..Default::default() }.into(),
-                TopicRecord { name: "t".into(), topic_id, ..Default::default() }.into(),
-                MetadataRecord::from(partition),
-            ] {
-                image.apply(&record, &mut MetadataDelta::default()).expect("a valid record");
-            }
-            sessions.heard_ms.store(clock::steady_ms() - silence_ms, Ordering::Relaxed);
-            sessions.are_gone(BrokerId(1), &image, &Topics::default(), Duration::from_secs(60))
-        };
-        let both: (&[i32], &[i32]) = (&[1, 2], &[]);
-        assert!(!are_gone(false, 1, both, 0), "only the quorum is lost");
-        assert!(are_gone(false, 1, both, 61_000));
-        assert!(are_gone(false, 1, (&[1], &[2]), 61_000), "an eligible replica could lead");
-        assert!(!are_gone(false, 1, (&[1], &[]), 61_000), "no other replica could lead");
-        assert!(are_gone(true, 1, both, 0));
-        assert!(are_gone(false, 2, both, 0), "it leads nothing");
     }
 }

@@ -10,7 +10,7 @@ use ottla_broker_records::api::leaders::LeaderView;
 use ottla_broker_records::api::request::Context;
 use ottla_broker_records::api::request::RawRequest;
 use ottla_broker_records::api::state::{NodeEndpoint, State};
-use ottla_broker_replicas::partitions::replication::leader::has_stale_leaders;
+use ottla_broker_replicas::partitions::standing::has_stale_leaders;
 use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_cluster::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_protocol::generated::find_coordinator::{

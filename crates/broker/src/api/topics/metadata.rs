@@ -6,9 +6,10 @@ use ottla_broker_clients::limits::OBSERVED_REFUSALS_MAX;
 use ottla_broker_clients::security::authorized_operations;
 use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_broker_records::api::leaders::LeaderView;
-use ottla_broker_records::api::request::{Context, RawRequest};
+use ottla_broker_records::api::redirects::Redirect;
+use ottla_broker_records::api::request::{Context, RawRequest, STALE};
 use ottla_broker_records::api::state::{NodeEndpoint, State};
-use ottla_broker_replicas::partitions::replication::leader::has_stale_leaders;
+use ottla_broker_replicas::partitions::standing::has_stale_leaders;
 use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_cluster::topic_name::{OFFSETS_TOPIC, is_internal, validate_topic_name};
 use ottla_protocol::generated::metadata::{
@@ -44,11 +45,20 @@ fn is_made_on_use(name: &str) -> bool {
 /// Checks the client's rights by the same metadata image that the response is made from. A newer image may lack a topic, and a client that
 /// may only describe it would cause it to be created again.
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
-    raw.check_not_stale(|state| has_stale_leaders(&state.partitions.topics))?;
+    let is_isolated = raw.state.controller.is_isolated();
+    let redirect = is_isolated.then(|| raw.state.redirects.handle_metadata(&raw.call)).flatten();
+    match redirect {
+        None => raw.check_not_stale(|state| has_stale_leaders(&state.partitions.topics))?,
+        Some(Redirect::HideLeaders) => {}
+        Some(Redirect::Close) => return Err(STALE.to_owned()),
+    }
     let (image, context, amending) = (raw.state.image(), raw.context(), raw.context());
     raw.respond_as_of(
         &image,
-        |request| handle(context, &image, request),
+        |request| match redirect {
+            None => handle(context, &image, request),
+            Some(_) => HandlerResponse::Now(describe(&context, &image, &request, redirect)),
+        },
         move |response| list_self_if_none(&amending, response),
     )
 }
@@ -62,19 +72,24 @@ pub(crate) fn handle(
 ) -> HandlerResponse<MetadataResponse> {
     let missing = wants_creation(&context.state, image, &request);
     if missing.is_empty() {
-        return HandlerResponse::Now(describe(&context, image, &request));
+        return HandlerResponse::Now(describe(&context, image, &request, None));
     }
     // As in Kafka, a topic that could not be created is reported as unknown, whatever the controller's error: clients retry after that
     // code, while some fail after others.
     HandlerResponse::Later(Box::pin(async move {
         auto_create(&context, missing).await;
-        describe(&context, &context.state.image(), &request)
+        describe(&context, &context.state.image(), &request, None)
     }))
 }
 
-fn describe(context: &Context, image: &MetadataImage, request: &MetadataRequest) -> MetadataResponse {
+fn describe(
+    context: &Context,
+    image: &MetadataImage,
+    request: &MetadataRequest,
+    redirect: Option<Redirect>,
+) -> MetadataResponse {
     let Context { ref state, ref connection, version, .. } = *context;
-    let leaders = LeaderView::new(state, image);
+    let leaders = LeaderView::new(state, image).hiding_isolated(redirect.is_some());
     let brokers = state.endpoints(image, connection.listener());
     let unreachable = match version {
         LISTENER_NOT_FOUND_SINCE.. => ErrorCode::ListenerNotFound,

@@ -8,7 +8,9 @@ use ottla_broker_node::membership::lifecycle::{HeartbeatContext, Heartbeats, Lif
 use ottla_broker_node::membership::registration;
 use ottla_cluster::image::MetadataImage;
 use ottla_coordinator::{Coordinator, CoordinatorHandle, CoordinatorOptions, RemoteOptions, VoterEndpoint};
+use ottla_process::health::Membership;
 use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::generated::broker_registration::BrokerRegistrationRequest;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_storage::files::faulty::FaultyFiles;
@@ -53,7 +55,7 @@ impl Relay {
 }
 
 /// Of a broker that says each `interval` that it lives.
-fn context(
+pub fn context(
     handle: CoordinatorHandle,
     registration: BrokerRegistrationRequest,
     image: watch::Receiver<Arc<MetadataImage>>,
@@ -67,7 +69,7 @@ fn context(
         condition: Box::new(Default::default),
         on_registered: Box::new(|_| {}),
         on_membership: Box::new(|_| {}),
-        is_isolated: Box::new(|_| false),
+        has_stale_leaders: Box::new(|| false),
         interval,
         session: NEVER,
     }
@@ -258,4 +260,48 @@ async fn a_broker_that_is_fenced_tells_nobody_where_its_logs_end() {
     assert_eq!(latest(&client, "t").await.0, ErrorCode::NotLeaderOrFollower);
     heartbeats.stop().await;
     cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_is_fenced_between_heartbeats_is_not_ready() {
+    let coordinator = TestCoordinator::open().await;
+    let (handle, images) = (&coordinator.handle, coordinator.images());
+    let request = registration::request(&config(1, &[]), CLUSTER, &[], None, &[]);
+    let broker_epoch = registration::register(handle, &request, NEVER).await.unwrap();
+    images.clone().wait_for(|image| image.index() >= broker_epoch).await.unwrap();
+    let (report, membership) = watch::channel(None);
+    let context = HeartbeatContext {
+        on_membership: Box::new(move |now| report.send(Some(now)).unwrap()),
+        ..context(handle.clone(), request, images.clone(), NEVER)
+    };
+    let lifecycle = Lifecycle::new(BrokerId(1), broker_epoch);
+    let heartbeats = lifecycle.clone().start_heartbeats(context, &Handle::current());
+    tokio::time::timeout(DEADLINE, lifecycle.serve(images)).await.in_time("an answer");
+    let fence = BrokerHeartbeatRequest { broker_id: 1, broker_epoch, want_fence: true, ..Default::default() };
+    handle.broker_heartbeat(fence).await.unwrap();
+    until("it to report that", || *membership.borrow() == Some(Membership::Fenced)).await;
+    heartbeats.stop().await;
+    coordinator.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_heartbeat_response_shows_that_the_metadata_is_stale() {
+    let coordinator = TestCoordinator::open().await;
+    let (lifecycle, heartbeats) = coordinator.admit(1).await;
+    let (_other, others) = coordinator.admit(2).await;
+    heartbeats.stop().await;
+    let (publish, images) = watch::channel(Arc::new(coordinator.handle.image()));
+    let request = registration::request(&config(1, &[]), CLUSTER, &[], None, &[]);
+    let context = context(coordinator.handle.clone(), request, images, NEVER);
+    let heartbeats = lifecycle.clone().start_heartbeats(context, &Handle::current());
+    lifecycle.resign(&coordinator.handle.image()).await;
+    until("the response", || lifecycle.is_replaced()).await;
+    until("current metadata to end that", || {
+        publish.send_replace(Arc::new(coordinator.handle.image()));
+        !lifecycle.is_replaced()
+    })
+    .await;
+    heartbeats.stop().await;
+    others.stop().await;
+    coordinator.close().await;
 }

@@ -1,5 +1,6 @@
 //! Several brokers in one process that replicate over sockets: what producers, consumers and groups see of it.
 
+mod blocked_writes;
 mod closest_replica;
 mod cluster;
 mod condition;
@@ -22,6 +23,7 @@ mod settings;
 mod shards;
 mod share_fetch;
 mod share_groups;
+mod standing;
 pub mod support;
 mod throttles;
 mod transaction_coordinator;

@@ -55,8 +55,8 @@ async fn another_machine_stores_resigns_and_is_loaded_again() {
     let cluster = Cluster::start(1).await;
     cluster.create(Keys::TOPIC, &[]).await;
     let node = cluster.leader(Keys::TOPIC);
-    let (logs, lifecycle) = (node.state.partitions.logs.clone(), node.lifecycle.clone());
-    let shards = Shards::of(Keys(Vec::new()), Compression::None, 1, logs, lifecycle);
+    let logs = node.state.partitions.logs.clone();
+    let shards = Shards::of(Keys(Vec::new()), Compression::None, 1, logs);
     shards.start();
     let epoch = cluster.metadata.partition(Keys::TOPIC).leader_epoch;
     for (replayed, key) in [("", "a"), ("a", "b"), ("ab", "c")] {
@@ -100,8 +100,8 @@ async fn a_shard_that_has_met_damage_is_loaded_after_the_repair() {
         let node = &cluster.nodes[&leader];
         node.catch_up(&cluster.metadata).await;
 
-        let (logs, lifecycle) = (node.state.partitions.logs.clone(), node.lifecycle.clone());
-        let shards = Shards::of(Keys(Vec::new()), Compression::None, 1, logs, lifecycle);
+        let logs = node.state.partitions.logs.clone();
+        let shards = Shards::of(Keys(Vec::new()), Compression::None, 1, logs);
         shards.start();
         let partition = cluster.partition(leader, Keys::TOPIC).unwrap();
         let epoch = cluster.metadata.partition(Keys::TOPIC).leader_epoch;

@@ -258,6 +258,25 @@ impl Fetch {
         }
     }
 
+    /// Makes a consumer look for another leader once it has read everything in the isolated partitions.
+    pub(super) fn refuse_if_isolated(&self, pass: &mut Pass) {
+        let is_isolated =
+            |part: &Part| part.read.is_ok() && part.due.replica.as_ref().is_ok_and(|it| it.is_isolated());
+        let isolated: Vec<_> = pass.parts.iter_mut().filter(|part| is_isolated(part)).collect();
+        if isolated.is_empty() || self.is_debugging {
+            return;
+        }
+        let has_records = isolated.iter().any(|part| {
+            part.awaited.is_some()
+                || part.read.as_ref().is_ok_and(|read| read.slice.is_some() || read.has_more)
+        });
+        if self.call.state.redirects.handle_fetch(&self.call, has_records) {
+            for part in isolated {
+                (part.read, part.preferred) = (Err(ErrorCode::NotLeaderOrFollower), None);
+            }
+        }
+    }
+
     fn told_code(&self, partition: &Partition, code: ErrorCode) -> ErrorCode {
         match code {
             // This error implies where the log ends, which may be wrong if another broker leads by now.

@@ -24,6 +24,7 @@ const LEADERS_SINCE: i16 = 16;
 impl Fetch {
     pub(super) fn respond(mut self, mut pass: Pass) -> Answer {
         self.refuse_failed_loads(&mut pass);
+        self.refuse_if_isolated(&mut pass);
         self.count(&pass);
         let mut response = FetchResponse { session_id: self.session.id, ..FetchResponse::default() };
         let (mut slices, mut last_topic) = (Vec::new(), None);
