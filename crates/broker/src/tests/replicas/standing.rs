@@ -123,6 +123,7 @@ async fn an_isolated_leader_redirects_clients_and_stays_readable() {
     assert_eq!(write(&node.client().await, "t", 1).await, refused);
     assert_eq!(leader(&client).await, Some(-1));
 
+    cluster.metadata.pass(20_000, &[node]);
     cluster.start_node(2, files).await;
     let node = &cluster.nodes[&1];
     until("the isolation to end", || !node.lifecycle.is_isolated() && !partition.is_isolated()).await;
