@@ -470,3 +470,30 @@ tests:
           - exp_labels: {severity: warning, broker: "3", cause: syncs}
             exp_annotations: {summary: "broker 3 is degraded since 1970-01-01 00:01:00 +0000 UTC: syncs take 204ms, 1.1ms on the others"}
       - {eval_time: 5m, alertname: OttlaBrokerDegraded}
+  - name: a broken link is named, but not a link to a node that is down
+    interval: 1m
+    input_series:
+      - {series: 'ottla_node_info{instance="b1", node="1"}', values: "1x6"}
+      - {series: 'ottla_node_info{instance="b3", node="3"}', values: "1 stale"}
+      - {series: 'ottla_node_info{namespace="other", node="3"}', values: "1x6"}
+      - {series: 'ottla_link_broken_seconds{node="2", peer="1", peer_role="broker", address="n1:9092"}', values: "_ 12+60x2 stale"}
+      - {series: 'ottla_link_broken_seconds{node="2", peer="3", peer_role="coordinator", address="n3:9093"}', values: "_ 12+60x5"}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: OttlaLinkBroken}
+      - eval_time: 2m
+        alertname: OttlaLinkBroken
+        exp_alerts:
+          - exp_labels: {severity: warning, node: "2", peer: "1", peer_role: broker, address: "n1:9092"}
+            exp_annotations: {summary: "node 2 cannot reach broker 1 at n1:9092 (for 1m 12s)"}
+      - {eval_time: 5m, alertname: OttlaLinkBroken}
+  - name: stalled writes are reported unless a failover ends them
+    interval: 15s
+    input_series:
+      - {series: 'ottla_partitions_stalled{instance="b1"}', values: "0 4x8"}
+      - {series: 'ottla_partitions_stalled{instance="b2"}', values: "0x7 4"}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: OttlaWritesStalled
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: b1}
+            exp_annotations: {summary: "writes to 4 partitions of b1 are waiting to be committed"}

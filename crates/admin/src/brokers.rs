@@ -14,7 +14,7 @@ use crate::lookups::{PATIENCE, briefly};
 use crate::times::time_text;
 
 /// Voters contact the leader several times a second. One that has been silent for this long does not follow it.
-const VOTER_SILENT_MS_MAX: i64 = 5_000;
+pub(crate) const VOTER_SILENT_MS_MAX: i64 = 5_000;
 /// Kafka's releases, each with the first level of `metadata.version` that it brought.
 const KAFKA_RELEASES: [(i16, &str); 13] = [
     (4, "3.3"),
@@ -48,17 +48,18 @@ pub fn controller<'a>(
     cluster: &'a ClusterInfo,
     patience: Duration,
 ) -> BoxFuture<'a, Option<i32>> {
-    Box::pin(async move {
-        match timeout(patience, admin.describe_quorum()).await {
-            Ok(Ok(quorum)) => quorum_leader(&quorum),
-            // Kafka with ZooKeeper has no quorum, and not every user is authorized to see it.
-            Ok(Err(Error::Unsupported { .. })) => cluster.controller,
-            Ok(Err(error)) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
-                cluster.controller
-            }
-            Ok(Err(_)) | Err(_) => None,
-        }
-    })
+    Box::pin(async move { controller_by(&timeout(patience, admin.describe_quorum()).await.ok()?, cluster) })
+}
+
+/// The controller according to the result of DescribeQuorum.
+pub(crate) fn controller_by(described: &Result<Quorum, Error>, cluster: &ClusterInfo) -> Option<i32> {
+    match described {
+        Ok(quorum) => quorum_leader(quorum),
+        // Kafka with ZooKeeper has no quorum, and not every user is authorized to see it.
+        Err(Error::Unsupported { .. }) => cluster.controller,
+        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => cluster.controller,
+        Err(_) => None,
+    }
 }
 
 /// The brokers that are registered, but fenced.
@@ -93,7 +94,7 @@ pub async fn conditions(admin: &Admin) -> Vec<BrokerCondition> {
     briefly(PATIENCE, admin.list_broker_conditions()).await.unwrap_or_default()
 }
 
-/// Names a degraded broker, since when it is, and the measurements.
+/// Names a degraded broker, since when it is, and why.
 pub fn degradation_text(condition: &BrokerCondition) -> Option<String> {
     let degradation = condition.degradation.as_ref()?;
     let since = time_text(degradation.since_ms).map(|time| format!(" since {time}")).unwrap_or_default();

@@ -1,14 +1,19 @@
 //! What is wrong with a cluster and its partitions.
 
+mod availability;
+mod survey;
+
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use ottla_client_sdk::{
-    Admin, Broker, BrokerCondition, BudgetUsage, ClusterInfo, LogDirectory, Partition, Resource,
-    StorageProblem, Topic,
+    Admin, BudgetUsage, ErrorCode, LogDirectory, Partition, Resource, StorageProblem, Topic,
 };
+use tokio::time::timeout;
 
+pub use self::availability::{BlockedPartition, BlockedWrites, BrokenLink};
+pub use self::survey::Survey;
 use crate::brokers;
 use crate::copies::Standby;
 use crate::lookups::{PATIENCE, briefly};
@@ -129,26 +134,12 @@ pub fn offline_directories(directories: &[LogDirectory]) -> impl Iterator<Item =
     directories.iter().filter(|directory| directory.error.is_some())
 }
 
-/// The budgets that will soon refuse a client, or do; the fullest first. None of the brokers that do not tell, or not soon.
-pub async fn nearly_full_budgets(admin: &Admin) -> Vec<BudgetUsage> {
-    // After the first answer, the client itself waits as long as `PATIENCE` for a broker that hangs.
-    nearly_full(
-        briefly(2 * PATIENCE, admin.list_budgets()).await.map(|report| report.entries).unwrap_or_default(),
-    )
-}
-
 /// What the brokers know to be wrong with their disks and their bucket. None of the brokers that do not tell, or not soon.
 pub async fn storage_problems(admin: &Admin) -> Vec<StorageProblem> {
     briefly(2 * PATIENCE, admin.list_storage_problems())
         .await
         .map(|report| report.entries)
         .unwrap_or_default()
-}
-
-/// What the brokers warn of although their storage works, such as committed records that were set aside.
-pub async fn storage_warnings(admin: &Admin) -> Vec<StorageProblem> {
-    let report = briefly(2 * PATIENCE, admin.list_storage_warnings()).await;
-    report.map(|report| report.entries).unwrap_or_default()
 }
 
 /// One text for each problem, however many brokers have it.
@@ -166,7 +157,7 @@ fn nearly_full(mut budgets: Vec<BudgetUsage>) -> Vec<BudgetUsage> {
     budgets
 }
 
-/// One text for each budget among [`nearly_full_budgets`], however many brokers have it.
+/// One text for each budget among [`Survey::nearly_full_budgets`], however many brokers have it.
 pub fn budget_warnings(budgets: &[BudgetUsage]) -> Vec<String> {
     let mut warnings = Vec::new();
     for (index, BudgetUsage { broker, name, setting, fullness, .. }) in budgets.iter().enumerate() {
@@ -189,19 +180,12 @@ pub fn budget_warnings(budgets: &[BudgetUsage]) -> Vec<String> {
     warnings
 }
 
-/// The state of a cluster, as its metadata shows it.
+/// The state of a cluster, as its metadata and its brokers show it.
 #[derive(Default)]
 pub struct Health<'a> {
     pub controller: Option<i32>,
-    /// False while a cluster starts, and no broker is unfenced yet.
-    pub has_brokers: bool,
-    /// Empty, too, if the cluster does not tell.
-    pub offline_brokers: Vec<Broker>,
-    pub conditions: Vec<BrokerCondition>,
+    pub survey: Survey,
     pub troubled: Vec<Troubled<'a>>,
-    pub nearly_full_budgets: Vec<BudgetUsage>,
-    pub storage_problems: Vec<StorageProblem>,
-    pub storage_warnings: Vec<StorageProblem>,
     pub standby: Option<Standby>,
 }
 
@@ -209,7 +193,7 @@ impl<'a> Health<'a> {
     /// A controller that has not answered after `patience` counts as absent.
     pub fn of<'call>(
         admin: &'call Admin,
-        cluster: &'call ClusterInfo,
+        mut survey: Survey,
         topics: &'a [Topic],
         patience: Duration,
     ) -> BoxFuture<'call, Health<'a>>
@@ -217,36 +201,21 @@ impl<'a> Health<'a> {
         'a: 'call,
     {
         Box::pin(async move {
-            let (
-                controller,
-                offline_brokers,
-                conditions,
-                troubled,
-                nearly_full_budgets,
-                storage_problems,
-                storage_warnings,
-                standby,
-            ) = tokio::join!(
-                brokers::controller(admin, cluster, patience),
-                briefly(patience, brokers::offline(admin, cluster)),
-                brokers::conditions(admin),
+            let (quorum, mut troubled, standby) = tokio::join!(
+                timeout(patience, admin.describe_quorum()),
                 troubled(admin, topics, patience),
-                nearly_full_budgets(admin),
-                storage_problems(admin),
-                storage_warnings(admin),
                 Standby::read(admin),
             );
-            Health {
-                controller,
-                has_brokers: !cluster.brokers.is_empty(),
-                offline_brokers: offline_brokers.unwrap_or_default(),
-                conditions,
-                troubled,
-                nearly_full_budgets,
-                storage_problems,
-                storage_warnings,
-                standby,
+            match &quorum {
+                Ok(Ok(quorum)) => survey.add_quorum(quorum),
+                Ok(Err(error)) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+                    survey.note_not_authorized()
+                }
+                Ok(Err(_)) | Err(_) => {}
             }
+            survey.mark_refusing(&mut troubled);
+            let controller = quorum.ok().and_then(|it| brokers::controller_by(&it, &survey.cluster));
+            Health { controller, survey, troubled, standby }
         })
     }
 
@@ -255,13 +224,13 @@ impl<'a> Health<'a> {
         self.troubled.iter().filter(|one| one.trouble == trouble).count()
     }
 
-    /// Whether there are a controller and a broker, every partition has a leader and its replicas in sync, and no storage has a problem.
+    /// Whether there are a controller and a broker, every partition has a leader and its replicas in sync, and no broker reports a problem.
     /// A broker that is offline and has no replicas is only a complaint, and so are a budget that is nearly full, a storage warning
     /// and a stale copy.
     pub fn is_healthy(&self) -> bool {
         self.controller.is_some()
-            && self.has_brokers
-            && self.storage_problems.is_empty()
+            && !self.survey.cluster.brokers.is_empty()
+            && !self.survey.has_problems()
             && self.count(Trouble::BeingMoved) == self.troubled.len()
     }
 
@@ -271,7 +240,7 @@ impl<'a> Health<'a> {
         if self.controller.is_none() {
             complaints.push((true, "no controller is available".to_owned()));
         }
-        if !self.has_brokers {
+        if self.survey.cluster.brokers.is_empty() {
             complaints.push((true, "no broker is online".to_owned()));
         }
         if is_silent {
@@ -290,17 +259,22 @@ impl<'a> Health<'a> {
                 }
             }
         }
-        complaints.extend(problem_texts(&self.storage_problems).into_iter().map(|text| (true, text)));
-        complaints
-            .extend(self.conditions.iter().filter_map(brokers::degradation_text).map(|text| (false, text)));
-        for broker in &self.offline_brokers {
+        complaints.extend(self.survey.blocked_writes.iter().map(|it| (true, it.to_string())));
+        let links = self.survey.broken_links.iter().chain(&self.survey.unreachable_coordinators);
+        complaints.extend(links.map(|it| (false, it.to_string())));
+        complaints.extend(problem_texts(&self.survey.storage_problems).into_iter().map(|text| (true, text)));
+        complaints.extend(
+            self.survey.conditions.iter().filter_map(brokers::degradation_text).map(|text| (false, text)),
+        );
+        for broker in &self.survey.offline_brokers {
             complaints.push((false, format!("broker {} is offline", broker.id)));
         }
         for LogDirectory { broker, path, .. } in offline_directories(directories) {
             complaints.push((false, format!("the log directory {path} of broker {broker} is offline")));
         }
-        complaints.extend(problem_texts(&self.storage_warnings).into_iter().map(|text| (false, text)));
-        complaints.extend(budget_warnings(&self.nearly_full_budgets).into_iter().map(|text| (false, text)));
+        complaints.extend(problem_texts(&self.survey.storage_warnings).into_iter().map(|text| (false, text)));
+        complaints
+            .extend(budget_warnings(&self.survey.nearly_full_budgets).into_iter().map(|text| (false, text)));
         complaints.extend(self.standby.iter().flat_map(Standby::warnings).map(|text| (false, text)));
         complaints
     }
@@ -308,7 +282,15 @@ impl<'a> Health<'a> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_client_sdk::Broker;
+
     use super::*;
+
+    fn healthy() -> Health<'static> {
+        let mut health = Health { controller: Some(1), ..Health::default() };
+        health.survey.cluster.brokers.push(Broker::default());
+        health
+    }
 
     /// The trouble of a partition on brokers 1 to 3, the replicas that count, and whether its cluster is healthy.
     fn judged(
@@ -324,17 +306,7 @@ mod tests {
         let topics = [topic];
         let mut troubled = find(&topics, &[(("t", 0), adding)].into());
         troubled.iter_mut().for_each(|one| one.set_min_isr(min_isr));
-        let health = Health {
-            storage_problems: Vec::new(),
-            storage_warnings: Vec::new(),
-            standby: None,
-            controller: Some(1),
-            offline_brokers: Vec::new(),
-            conditions: Vec::new(),
-            has_brokers: true,
-            troubled,
-            nearly_full_budgets: Vec::new(),
-        };
+        let health = Health { troubled, ..healthy() };
         assert_eq!(health.complaints(&[], false).is_empty(), health.is_healthy());
         (health.troubled.first().map(|one| (one.trouble, one.replicas.clone())), health.is_healthy())
     }
@@ -355,18 +327,8 @@ mod tests {
             (1, "c", 1.0, false),
             (3, "d", 0.875, true),
         ];
-        let nearly_full_budgets = nearly_full(all.map(budget).into());
-        let health = Health {
-            storage_problems: Vec::new(),
-            storage_warnings: Vec::new(),
-            standby: None,
-            controller: Some(1),
-            offline_brokers: Vec::new(),
-            conditions: Vec::new(),
-            has_brokers: true,
-            troubled: Vec::new(),
-            nearly_full_budgets,
-        };
+        let mut health = healthy();
+        health.survey.nearly_full_budgets = nearly_full(all.map(budget).into());
         assert!(health.is_healthy());
         let expected = [
             "the budget a is 99% full on broker 2 (and nearly full on 1 more): at 100% requests are rejected, so increase a.max or reduce usage",

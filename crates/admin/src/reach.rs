@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use futures_util::future::{LocalBoxFuture, select_ok};
 use futures_util::{StreamExt, stream};
-use ottla_client_sdk::{Admin, Broker, ClientOptions, ClusterInfo, Error, Probe};
+use ottla_client_sdk::{Admin, Broker, ClientOptions, Error, Probe};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use crate::error::without_advice;
+use crate::health::Survey;
 
 /// Most brokers whose advertised addresses are tried at once.
 pub const PROBES_MAX: usize = 64;
@@ -26,9 +27,9 @@ pub struct UnreachableBroker {
 
 /// The cluster, as far as it can be reached from here.
 pub struct Reach {
-    pub cluster: ClusterInfo,
+    pub survey: Survey,
     pub unreachable: Vec<UnreachableBroker>,
-    /// Stays with a bootstrap address if any broker is unreachable, so that the rest can still be found out.
+    /// Stays with one address if any broker is unreachable or has stale metadata.
     pub admin: Admin,
 }
 
@@ -52,10 +53,13 @@ impl Reach {
                 let error = probe(anonymous, &address).await.err()?;
                 Some(UnreachableBroker { broker: broker.id, address, reason: without_advice(&error) })
             });
-            let tried: Vec<_> = stream::iter(tried).buffered(PROBES_MAX).collect().await;
-            let unreachable: Vec<_> = tried.into_iter().flatten().collect();
-            let admin = if unreachable.is_empty() { admin } else { direct };
-            Ok(Reach { cluster, unreachable, admin })
+            let tried = stream::iter(tried).buffered(PROBES_MAX).collect::<Vec<_>>();
+            let (tried, survey) = tokio::join!(tried, Survey::of(&direct, cluster.clone(), None));
+            let mut unreachable: Vec<_> = tried.into_iter().flatten().collect();
+            let admin =
+                survey.best_informed.clone().unwrap_or(if unreachable.is_empty() { admin } else { direct });
+            unreachable.retain(|one| survey.cluster.brokers.iter().any(|online| online.id == one.broker));
+            Ok(Reach { survey, unreachable, admin })
         })
     }
 }

@@ -1,8 +1,8 @@
-//! `ottla cluster` and `ottla health`: the state of brokers, metadata quorum and partitions.
+//! `ottla cluster`: the state of brokers and of the metadata quorum.
 
 mod balance;
+pub mod health;
 
-use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -11,16 +11,12 @@ use clap::{Args, Subcommand};
 use futures_util::future::try_join_all;
 use ottla_admin::brokers::{self, quorum_leader};
 use ottla_admin::error::is_unreachable;
-use ottla_admin::health::{self, Health, Trouble, Troubled};
 use ottla_admin::lookups::{PATIENCE, briefly};
-use ottla_admin::reach::{Reach, UnreachableBroker};
-use ottla_client_sdk::{
-    Admin, BudgetUsage, Error, ErrorCode, LogDirectory, QuorumNode, Resource, StorageProblem, Uuid,
-};
+use ottla_client_sdk::{Admin, Error, ErrorCode, QuorumNode, Resource, Uuid};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::failure::{DOCTOR_HINT, NotFound, UNHEALTHY};
+use crate::failure::{NotFound, UNHEALTHY};
 use crate::output::{Column, Highlight, remark};
 use crate::session::Session;
 
@@ -42,14 +38,14 @@ pub struct ClusterArgs {
 #[derive(Debug, Default, Subcommand)]
 pub enum ClusterCommand {
     /// Shows the brokers: address, rack, number of leaders and replicas, and whether they are fenced (registered, but offline), cordoned
-    /// or degraded (slow)
+    /// or degraded (slow, or with a broken link)
     #[default]
     Brokers,
     /// Shows the metadata quorum: its leader, its voters, and how far they are behind; exit code 1 if there is no
     /// leader
     Quorum,
     /// Shows partitions without a leader, and those with replicas that are not in sync; exit code 1 if there are any,
-    /// or if a broker cannot be reached at its advertised address
+    /// if a broker cannot be reached at its advertised address, if a link between nodes is broken, or if writes are stalled
     Health,
     /// Plans an even distribution of replicas, leaders and bytes, or the draining of brokers; --execute applies the plan
     #[command(after_help = "Examples:
@@ -110,7 +106,7 @@ pub async fn run(command: Option<ClusterCommand>, session: &mut Session) -> Resu
     match command.unwrap_or_default() {
         ClusterCommand::Brokers => brokers(session).await?,
         ClusterCommand::Quorum => return quorum(session).await,
-        ClusterCommand::Health => return health(session).await,
+        ClusterCommand::Health => return health::of_partitions(session).await,
         ClusterCommand::Balance(args) => return balance::run(args, session).await,
         ClusterCommand::Cordon { broker } => cordon(broker, true, session).await?,
         ClusterCommand::Uncordon { broker } => cordon(broker, false, session).await?,
@@ -383,186 +379,6 @@ async fn quorum(session: &mut Session) -> Result<ExitCode> {
     ];
     session.out.rows(&columns, &rows, "no voters")?;
     Ok(code(leader.is_some()))
-}
-
-/// An unhealthy partition.
-#[derive(Serialize)]
-struct UnhealthyPartition<'a> {
-    topic: &'a str,
-    partition: i32,
-    trouble: &'static str,
-    leader: Option<i32>,
-    replicas: &'a [i32],
-    in_sync_replicas: &'a [i32],
-    min_isr: Option<usize>,
-    is_under_min_isr: bool,
-}
-
-impl<'a> UnhealthyPartition<'a> {
-    fn of(one: &'a Troubled<'_>) -> Option<UnhealthyPartition<'a>> {
-        let trouble = match one.trouble {
-            Trouble::NoLeader => "offline",
-            Trouble::UnderMinIsr | Trouble::UnderReplicated => "under-replicated",
-            Trouble::BeingMoved => return None,
-        };
-        Some(UnhealthyPartition {
-            topic: one.topic,
-            partition: one.partition.index,
-            trouble,
-            leader: one.partition.leader,
-            replicas: &one.replicas,
-            in_sync_replicas: &one.partition.in_sync_replicas,
-            min_isr: one.min_isr,
-            is_under_min_isr: one.trouble == Trouble::UnderMinIsr,
-        })
-    }
-}
-
-fn remark_on_unreachable(brokers: &[UnreachableBroker]) {
-    for UnreachableBroker { broker, address, reason } in brokers {
-        remark(&format!("broker {broker} cannot be reached at its advertised address {address}: {reason}"));
-    }
-    if !brokers.is_empty() {
-        remark(DOCTOR_HINT);
-    }
-}
-
-async fn health(session: &mut Session) -> Result<ExitCode> {
-    let Reach { unreachable, admin, .. } = Reach::of(&session.options, session.admin()).await?;
-    let topics = admin.list_topics().await?;
-    // Only `--timeout` limits it: without the list of moves, their new replicas would count as behind.
-    let troubled = health::troubled(&admin, &topics, Duration::MAX).await;
-    let rows: Vec<_> = troubled.iter().filter_map(UnhealthyPartition::of).collect();
-    let columns = [
-        Column::new("topic", "TOPIC"),
-        Column::new("partition", "PARTITION"),
-        Column::new("trouble", "TROUBLE")
-            .highlight(|trouble| if trouble == "offline" { Highlight::Bad } else { Highlight::Doubtful }),
-        Column::new("leader", "LEADER"),
-        Column::new("replicas", "REPLICAS"),
-        Column::new("in_sync_replicas", "IN SYNC"),
-        Column::new("min_isr", "MIN ISR"),
-    ];
-    let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
-    let but = if unreachable.is_empty() { "" } else { ", but not every broker can be reached" };
-    session.out.rows(&columns, &rows, &format!("all {partitions} partitions are healthy{but}"))?;
-    session.out.flush()?;
-    if !unreachable.is_empty() {
-        remark_on_unreachable(&unreachable);
-        warn_of_budgets(&health::nearly_full_budgets(&admin).await);
-        return Ok(code(false));
-    }
-    // The partitions are worth showing without: the user may not be authorized, or a broker may hang.
-    let (directories, budgets, problems, warnings, conditions) = tokio::join!(
-        briefly(PATIENCE, admin.describe_log_directories()),
-        health::nearly_full_budgets(&admin),
-        health::storage_problems(&admin),
-        health::storage_warnings(&admin),
-        brokers::conditions(&admin)
-    );
-    let offline = remark_on_offline(&directories.unwrap_or_default());
-    warn_of_budgets(&budgets);
-    warn_of_storage(&warnings);
-    conditions.iter().filter_map(brokers::degradation_text).for_each(|text| remark(&text));
-    health::problem_texts(&problems).iter().for_each(|text| remark(text));
-    Ok(code(rows.is_empty() && offline == 0 && problems.is_empty()))
-}
-
-fn warn_of_budgets(budgets: &[BudgetUsage]) {
-    for warning in health::budget_warnings(budgets) {
-        remark(&format!("warning: {warning}"));
-    }
-}
-
-fn warn_of_storage(warnings: &[StorageProblem]) {
-    health::problem_texts(warnings).iter().for_each(|text| remark(&format!("warning: {text}")));
-}
-
-/// Names the directories that are offline, and returns their number.
-pub fn remark_on_offline(directories: &[LogDirectory]) -> usize {
-    let offline: Vec<_> = health::offline_directories(directories).collect();
-    for LogDirectory { broker, path, .. } in &offline {
-        remark(&format!(
-            "broker {broker}: the log directory {path} is offline after a storage error: check its disk"
-        ));
-    }
-    offline.len()
-}
-
-/// `ottla health`.
-///
-/// # Errors
-/// Errors that keep the cluster from answering.
-pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
-    let Reach { cluster, unreachable, admin } = Reach::of(&session.options, session.admin()).await?;
-    let topics = admin.list_topics().await?;
-    let health = Health::of(&admin, &cluster, &topics, CONTROLLER_WAIT_MAX).await;
-    let (controller, offline) = (health.controller, health.count(Trouble::NoLeader));
-    let under_min_isr = health.count(Trouble::UnderMinIsr);
-    let under_replicated = under_min_isr + health.count(Trouble::UnderReplicated);
-    let is_healthy = health.is_healthy() && unreachable.is_empty();
-    let word = if is_healthy { "healthy" } else { "unhealthy" };
-    let brokers = cluster.brokers.len();
-    let budgets = health.nearly_full_budgets.iter().map(|BudgetUsage { broker, name, setting, used, limit, fullness, .. }| {
-        json!({"broker": broker, "budget": name, "setting": setting, "used": used, "limit": limit, "fullness": fullness})
-    });
-    let degraded = health.conditions.iter().filter_map(|it| {
-        let degradation = it.degradation.as_ref()?;
-        Some(json!({"broker": it.broker, "since_ms": degradation.since_ms, "reason": degradation.reason}))
-    });
-    let cordoned: Vec<i32> =
-        health.conditions.iter().filter(|it| it.is_cordoned).map(|it| it.broker).collect();
-    let as_json = |it: &StorageProblem| json!({"broker": it.broker, "kind": it.kind, "text": it.text});
-    let row = json!({
-        "is_healthy": is_healthy,
-        "brokers": brokers,
-        "controller": controller,
-        "topics": topics.len(),
-        "offline": offline,
-        "under_replicated": under_replicated,
-        "unreachable": unreachable,
-        "under_min_isr": under_min_isr,
-        "being_moved": health.count(Trouble::BeingMoved),
-        "offline_brokers": health.offline_brokers.iter().map(|broker| broker.id).collect::<Vec<_>>(),
-        "nearly_full_budgets": budgets.collect::<Vec<_>>(),
-        "storage_problems": health.storage_problems.iter().map(as_json).collect::<Vec<_>>(),
-        "storage_warnings": health.storage_warnings.iter().map(as_json).collect::<Vec<_>>(),
-        "standby": health.standby,
-        "degraded_brokers": degraded.collect::<Vec<_>>(),
-        "cordoned_brokers": cordoned,
-    });
-    let names: BTreeSet<&str> =
-        health.nearly_full_budgets.iter().map(|budget| budget.name.as_str()).collect();
-    let kinds: BTreeSet<&str> = health.storage_problems.iter().map(|it| it.kind.as_str()).collect();
-    let warned: BTreeSet<&str> = health.storage_warnings.iter().map(|it| it.kind.as_str()).collect();
-    let more: Vec<String> = unreachable
-        .iter()
-        .map(|one| format!(", broker {} unreachable at {}", one.broker, one.address))
-        .chain(health.conditions.iter().filter_map(brokers::degradation_text).map(|text| format!(", {text}")))
-        .chain(cordoned.iter().map(|id| format!(", broker {id} cordoned")))
-        .chain(names.iter().map(|name| format!(", budget {name} nearly full")))
-        .chain(kinds.iter().map(|kind| format!(", storage problem {kind}")))
-        .chain(warned.iter().map(|kind| format!(", storage warning {kind}")))
-        .chain(health.standby.iter().map(|standby| format!(", standby of {}", standby.summary())))
-        .collect();
-    session.out.done(
-        &row,
-        &format!(
-            "{word}: brokers {brokers}, controller {}, topics {}, partitions offline {offline}, under-replicated {under_replicated}{}",
-            name_of(controller),
-            topics.len(),
-            more.concat()
-        ),
-    )?;
-    session.out.flush()?;
-    remark_on_unreachable(&unreachable);
-    warn_of_budgets(&health.nearly_full_budgets);
-    warn_of_storage(&health.storage_warnings);
-    health::problem_texts(&health.storage_problems).iter().for_each(|text| remark(text));
-    for warning in health.standby.iter().flat_map(|standby| standby.warnings()) {
-        remark(&format!("warning: {warning}"));
-    }
-    Ok(code(is_healthy))
 }
 
 fn code(is_healthy: bool) -> ExitCode {

@@ -148,7 +148,7 @@ async fn against_cluster(command: Command, session: &mut Session) -> Result<Exit
         Command::Security(args) => security::run(args.command, session).await,
         Command::Bench(args) => bench::run(args.command, session).await,
         Command::Console(args) => console::run(args, session).await,
-        Command::Health => cluster::in_one_line(session).await,
+        Command::Health => cluster::health::in_one_line(session).await,
         Command::Doctor(_)
         | Command::Migrate(_)
         | Command::Schema(_)

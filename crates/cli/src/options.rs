@@ -176,7 +176,8 @@ pub enum Command {
     /// Shows in one line whether the cluster is healthy; exit code 0 if it is
     #[command(
         after_help = "A broker resource limit (budget) that is nearly exhausted is a warning, and does not change the exit \
-            code. Checking these limits and the quorum's leader requires the Describe permission on the cluster."
+            code. Checking these limits, storage, links between nodes, stalled writes and the quorum's leader requires \
+            the Describe permission on the cluster. Without it, the result is marked as incomplete."
     )]
     Health,
     /// Checks a connection step by step: DNS, port, TLS, authentication, advertised addresses, permissions, clock

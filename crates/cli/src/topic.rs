@@ -421,7 +421,7 @@ async fn eligible(admin: &Admin, topic: &str) -> Result<BTreeMap<i32, EligibleRe
 /// without.
 async fn sizes(admin: &Admin) -> (BTreeMap<TopicPartition, i64>, RemoteSizes) {
     let directories = admin.describe_log_directories().await.unwrap_or_default();
-    crate::cluster::remark_on_offline(&directories);
+    crate::cluster::health::remark_on_offline(&directories);
     let remote = tiers::remote_sizes(&directories);
     let mut sizes: BTreeMap<TopicPartition, i64> = BTreeMap::new();
     for (place, bytes) in directories.into_iter().flat_map(|directory| directory.replicas) {

@@ -331,6 +331,9 @@ fn partitions_under_min_isr_are_named_and_still_count_as_under_replicated() {
             .collect()
     };
     assert_eq!(fields(&["health"], ["is_healthy", "under_replicated", "under_min_isr"]), ["false 2 1"]);
+    assert!(
+        text(&run(&["health", "-b", &cluster], "").stdout).ends_with(", writes refused in 1 partition\n")
+    );
     assert_eq!(
         fields(&["cluster", "health"], ["trouble", "min_isr", "is_under_min_isr"]),
         [r#""under-replicated" 2 false"#, r#""under-replicated" 2 true"#]

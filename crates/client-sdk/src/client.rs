@@ -344,6 +344,20 @@ impl Client {
         client
     }
 
+    /// A client that sends every request to one address, over this client's connection to it.
+    pub(crate) fn pinned(&self, address: &str) -> Client {
+        let mut options = self.shared.options.clone().bootstrap(address);
+        options.only_address = Some(address.to_owned());
+        let (client, slot) = (options.unconnected(), self.connection_slot(address));
+        client.shared.connections.lock().expect("no panic under this lock").insert(address.to_owned(), slot);
+        client
+    }
+
+    fn connection_slot(&self, address: &str) -> ConnectionSlot {
+        let mut connections = self.shared.connections.lock().expect("no panic under this lock");
+        connections.entry(address.to_owned()).or_default().clone()
+    }
+
     pub(crate) fn call_max(&self) -> Duration {
         self.shared.options.call_max
     }
@@ -539,10 +553,7 @@ impl Client {
 
     /// The shared connection to an address.
     pub(crate) async fn connection_to(&self, address: &str) -> Result<Arc<Connection>, Error> {
-        let slot = {
-            let mut connections = self.shared.connections.lock().expect("no panic under this lock");
-            connections.entry(address.to_owned()).or_default().clone()
-        };
+        let slot = self.connection_slot(address);
         let mut slot = slot.lock().await;
         if let Some(connection) = slot.as_ref().filter(|connection| !connection.needs_replacement()) {
             return Ok(connection.clone());

@@ -10,7 +10,9 @@ use futures_util::future::BoxFuture;
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse, WantedNote};
 use ottla_protocol::wire::{Message, Str};
 
-pub use crate::admin::explain_broker::{explain_copies, explain_history};
+pub use crate::admin::explain_broker::{
+    BrokerHealth, explain_copies, explain_health, explain_history, pinned,
+};
 pub use crate::admin::findings::evidence::commit_patience_ms;
 pub use crate::admin::findings::wording::{command, counted, option};
 pub use crate::admin::peek::{Peeked, Peeker};

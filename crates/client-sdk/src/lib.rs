@@ -77,7 +77,7 @@ pub use admin::{
     ListedTransaction, LogDirectory, NewPartitions, NewTopic, OpenTransaction, PartitionExplanation, Quorum,
     QuorumNode, Quota, QuotaEntity, QuotaKey, QuotaName, Reassignment, RegistryResponse, RememberedError,
     RemoteStorage, Report, Resource, ShareOffset, StorageProblem, TierBucket, TierCheck, TierFlaw,
-    TierReport, TopicWriter, User,
+    TierReport, TopicWriter, UnreachableNode, User,
 };
 pub use client::{Client, ClientOptions};
 pub use committed::CommittedOffset;

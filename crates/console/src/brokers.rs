@@ -96,7 +96,7 @@ impl Brokers {
         let shown = self.conditions.iter().filter(|it| only.is_none_or(|id| id == it.broker));
         html! {
             @for text in shown.filter_map(brokers::degradation_text) {
-                (page::notice(Tone::Warn, html! { strong { "Slow broker" } ": " (text) "." }))
+                (page::notice(Tone::Warn, html! { strong { "Degraded broker" } ": " (text) "." }))
             }
         }
     }

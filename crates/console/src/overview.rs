@@ -12,7 +12,7 @@ use axum::routing::get;
 
 use maud::{Markup, html};
 use ottla_admin::brokers::loads;
-use ottla_admin::health::Health;
+use ottla_admin::health::{Health, Survey};
 use ottla_admin::history::{History, Kind, Query, Subject};
 use ottla_admin::lookups::{Leaders, Lookups, PATIENCE};
 use ottla_admin::times;
@@ -63,8 +63,12 @@ async fn show(visit: Visit) -> Result<Page, Failure> {
 
 async fn survey(visit: &Visit) -> Result<Markup, Error> {
     let admin = visit.admin();
-    let topics = admin.list_topics().await?;
-    let cluster = admin.describe_cluster().await?;
+    let mut topics = admin.list_topics().await?;
+    let survey = Survey::of(&admin, admin.describe_cluster().await?, None).await;
+    let (cluster, best_informed) = (survey.cluster.clone(), survey.best_informed.clone());
+    if let Some(admin) = &best_informed {
+        topics = admin.list_topics().await?;
+    }
     lock(&visit.session.cluster_id).clone_from(&cluster.id);
     let sampled = Sampled::of(&topics);
     let at_ms = times::now_ms();
@@ -73,7 +77,7 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
     let (ends, directories, health, history, stuck) = tokio::join!(
         lookups.offsets(&sampled.leaders, Position::End, Isolation::Uncommitted),
         brokers::directories(&admin),
-        Health::of(&admin, &cluster, &topics, PATIENCE),
+        Health::of(best_informed.as_ref().unwrap_or(&admin), survey, &topics, PATIENCE),
         curves::ask(visit, query, topics.len()),
         Stuck::ask(&admin),
     );
@@ -118,6 +122,7 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
 
     let complaints = health.complaints(known_directories, is_silent);
     let (tone, word) = match complaints.iter().map(|(is_grave, _)| *is_grave).max() {
+        None if !health.survey.incomplete.is_empty() => (Tone::Info, "Healthy (incomplete)"),
         None => (Tone::Ok, "Healthy"),
         Some(false) => (Tone::Warn, "Degraded"),
         Some(true) => (Tone::Bad, "Unhealthy"),
@@ -128,8 +133,8 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
     let size = loads.values().filter_map(|load| load.bytes).reduce(i64::saturating_add);
     let brokers = Brokers {
         online: cluster.brokers,
-        offline: health.offline_brokers,
-        conditions: health.conditions,
+        offline: health.survey.offline_brokers,
+        conditions: health.survey.conditions,
         controller,
         loads,
     };
@@ -142,6 +147,9 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
                 all => ul { @for (_, text) in all { li { (with_code(text)) } } },
             }
         }))
+        @if !health.survey.incomplete.is_empty() {
+            (page::notice(Tone::Info, html! { strong { "Incomplete check" } ": " (health.survey.incomplete.join("; ")) "." }))
+        }
         @if let Some(standby) = &health.standby {
             (page::notice(Tone::Info, html! { strong { "Standby" } ": " (standby.summary()) "." }))
         }

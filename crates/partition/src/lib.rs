@@ -43,6 +43,7 @@ mod state_lock;
 pub mod tiered;
 mod tombstones;
 pub mod transactions;
+pub mod uncommitted;
 mod unsynced;
 mod view;
 pub mod wait;

@@ -2,6 +2,7 @@
 
 mod format;
 pub mod instruments;
+mod links;
 mod process;
 mod space;
 
@@ -9,6 +10,7 @@ use std::fmt::Error;
 
 pub use format::Format;
 pub use instruments::{Counter, LatencyHistogram};
+pub use links::NodeLinks;
 use ottla_protocol::text::escaped;
 use ottla_transport::tls;
 use prometheus_client::collector::Collector;

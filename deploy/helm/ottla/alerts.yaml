@@ -45,6 +45,14 @@ groups:
           summary: "{{ $value }} partitions refuse acks=all for want of replicas in sync"
           description: "A partition has too few in-sync replicas. It refuses `acks=all`, and consumers see no new records."
           runbook: docs/repair/under-replicated.md
+      - alert: OttlaWritesStalled
+        expr: ottla_partitions_stalled > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "writes to {{ $value }} partitions of {{ $labels.instance }} are waiting to be committed"
+          description: "A partition accepts writes but commits nothing, because an in-sync replica does not receive or sync them."
+          runbook: docs/repair/broken-link.md#writes-wait-or-are-refused
       - alert: OttlaLogDirectoryOffline
         expr: ottla_log_dirs_offline > 0
         labels: {severity: critical}
@@ -97,6 +105,19 @@ groups:
             {{- with print "ottla_cluster_degraded_peer_latency_seconds" $of | query }}, {{ . | first | value | humanizeDuration }} on the others{{ end }}
           description: "The cluster routes around a slow broker, so its partitions have one in-sync replica less."
           runbook: docs/repair/slow-broker.md
+      - alert: OttlaLinkBroken
+        # Only while the peer is running: other alerts report a node that is down.
+        expr: >-
+          max by (namespace, node, peer, peer_role, address) (ottla_link_broken_seconds)
+          and on (namespace, peer) label_replace(ottla_node_info, "peer", "$1", "node", "(.*)")
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            node {{ $labels.node }} cannot reach {{ $labels.peer_role }} {{ $labels.peer }} at {{ $labels.address }}
+            (for {{ $value | humanizeDuration }})
+          description: "A node cannot reach another node that is running. Another failure may stop writes."
+          runbook: docs/repair/broken-link.md
       - alert: OttlaCoordinatorMissing
         expr: sum by (namespace) (ottla_quorum_has_leader) < max by (namespace) (ottla_quorum_voters)
         for: 2m

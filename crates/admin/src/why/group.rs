@@ -56,7 +56,8 @@ impl Surroundings {
             for waiting in partitions.iter().filter(|it| it.consumed.unread().is_some_and(|lag| lag > 0)) {
                 read.remove(waiting.consumed.place.topic.as_str());
             }
-            let examined = read.iter().take(EXAMINED_TOPICS_MAX).map(|name| Evidence::gather(client, name));
+            let examined =
+                read.iter().take(EXAMINED_TOPICS_MAX).map(|name| Evidence::gather(client, name, None));
             let (examined, writers) = tokio::join!(join_all(examined), topic::writers(&admin, &written));
             let examined: Vec<Evidence> = examined.into_iter().flatten().collect();
 

@@ -19,7 +19,7 @@ use self::size_limit::SizeLimit;
 use self::traffic::Traffic;
 use super::aborted::{self, Aborted};
 use super::{Finding, ago, is_near};
-use crate::health::{self, Trouble};
+use crate::health::{self, BlockedWrites, Survey, Trouble};
 use crate::lookups::{Leaders, Lookups, PATIENCE, briefly};
 use crate::refusals::{Related, Subject};
 use crate::times::now_ms;
@@ -48,7 +48,7 @@ impl TopicWhy {
     /// The lack of the right to describe the topic; errors that keep brokers from answering.
     pub fn ask<'a>(client: &'a Client, name: &'a str) -> BoxFuture<'a, Result<TopicWhy, Error>> {
         Box::pin(async move {
-            let mut evidence = Evidence::gather(client, name).await?;
+            let mut evidence = Evidence::gather(client, name, survey(&client.admin(), name).await).await?;
             if evidence.missing.is_none() {
                 let admin = client.admin();
                 (evidence.traffic, evidence.size_limit) =
@@ -65,6 +65,17 @@ impl TopicWhy {
             let summary = evidence.missing.clone().map_or_else(|| Ok(evidence.summary()), Err);
             Ok(TopicWhy { findings, errors, writers: evidence.writers, summary })
         })
+    }
+}
+
+/// `None` without the permission: asking anyway would add to the errors that brokers remember.
+async fn survey(admin: &Admin, topic: &str) -> Option<Survey> {
+    let cluster = admin.describe_cluster().await.ok()?;
+    let allowed = briefly(PATIENCE, admin.cluster_authorized_operations()).await?;
+    if allowed.contains(&Operation::Describe) {
+        Some(Survey::of(admin, cluster, Some(topic)).await)
+    } else {
+        None
     }
 }
 
@@ -99,8 +110,11 @@ pub(super) struct Evidence {
     closure: Option<copies::Closure>,
     /// Partitions that take no records, each with a line of evidence.
     troubled: Vec<(Trouble, String)>,
-    /// A line of evidence for each degraded broker with replicas, and whether writes still wait for it.
+    /// A line of evidence for each slow broker with replicas, and whether writes still wait for it.
     degraded: Vec<(String, bool)>,
+    /// Lines of evidence for broken links between brokers with replicas, and for the resulting degradations.
+    broken_links: Vec<String>,
+    blocked_writes: Vec<BlockedWrites>,
     /// Each with its coordinator's view, if one tells it.
     open: Vec<(OpenTransaction, Option<DescribedTransaction>)>,
     aborted: Option<Aborted>,
@@ -131,12 +145,18 @@ struct Near {
 }
 
 impl Evidence {
-    pub fn gather<'a>(client: &'a Client, name: &'a str) -> BoxFuture<'a, Result<Evidence, Error>> {
+    pub fn gather<'a>(
+        client: &'a Client,
+        name: &'a str,
+        survey: Option<Survey>,
+    ) -> BoxFuture<'a, Result<Evidence, Error>> {
         Box::pin(async move {
             let admin = client.admin();
             let mut evidence = Evidence { name: name.to_owned(), now_ms: now_ms(), ..Evidence::default() };
-            match admin.describe_topic(name).await {
-                Ok(topic) => evidence.gather_topic(client, topic).await,
+            let survey = survey.unwrap_or_default();
+            let informed = survey.best_informed.clone().unwrap_or_else(|| admin.clone());
+            match informed.describe_topic(name).await {
+                Ok(topic) => evidence.gather_topic(client, &informed, topic, survey).await,
                 Err(error)
                     if matches!(
                         error.code(),
@@ -152,23 +172,35 @@ impl Evidence {
         })
     }
 
-    async fn gather_topic(&mut self, client: &Client, topic: Topic) {
+    async fn gather_topic(&mut self, client: &Client, informed: &Admin, topic: Topic, survey: Survey) {
         let (admin, names, topics) = (client.admin(), [self.name.as_str()], [topic]);
-        let (logs, newest, writers, closed, troubled, conditions) = tokio::join!(
+        let (logs, newest, writers, closed, mut troubled, conditions) = tokio::join!(
             logs(&admin, &topics),
             offsets(&admin, &topics, Position::MaxTimestamp),
             writers(&admin, &names),
             copies::closed(&admin),
-            health::troubled(&admin, &topics, PATIENCE),
-            brokers::conditions(&admin),
+            health::troubled(informed, &topics, PATIENCE),
+            brokers::conditions(informed),
         );
+        survey.mark_refusing(&mut troubled);
+        let has_replica = |id| topics[0].partitions.iter().any(|it| it.replicas.contains(&id));
+        let links = survey
+            .broken_links
+            .iter()
+            .filter(|it| has_replica(it.node) && (it.peer_role == "coordinator" || has_replica(it.peer)));
+        self.broken_links = links.map(ToString::to_string).collect();
+        self.blocked_writes = survey.blocked_writes;
         self.note_degraded(&topics[0].partitions, &conditions);
         self.written_ms = written_ms(&self.name, &newest, writers.as_deref().unwrap_or_default());
         (self.logs, self.writers, self.closure) = (logs, writers, closed.get(&self.name).copied());
         self.partitions_count = topics[0].partitions.len();
         for one in troubled {
             let (index, in_sync) = (one.partition.index, &one.partition.in_sync_replicas);
-            let needed = one.min_isr.map(|count| format!(", and needs {count}")).unwrap_or_default();
+            let needed = one
+                .min_isr
+                .filter(|count| *count > in_sync.len())
+                .map(|count| format!(", and needs {count}"))
+                .unwrap_or_default();
             let line = format!(
                 "{}-{index} has replicas on brokers {:?}, in sync on {in_sync:?}{needed}",
                 one.topic, one.replicas
@@ -186,7 +218,12 @@ impl Evidence {
 
     fn note_degraded(&mut self, partitions: &[Partition], conditions: &[BrokerCondition]) {
         for condition in conditions {
-            if partitions.iter().any(|it| it.replicas.contains(&condition.broker)) {
+            if !partitions.iter().any(|it| it.replicas.contains(&condition.broker)) {
+                continue;
+            }
+            if condition.degradation.as_ref().is_some_and(|it| it.is_broken_link) {
+                self.broken_links.extend(brokers::degradation_text(condition));
+            } else {
                 let is_awaited = partitions.iter().any(|it| it.in_sync_replicas.contains(&condition.broker));
                 self.degraded.extend(brokers::degradation_text(condition).map(|line| (line, is_awaited)));
             }

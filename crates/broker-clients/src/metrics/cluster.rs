@@ -3,7 +3,7 @@
 use std::fmt::Error;
 
 use ottla_cluster::image::{Degradation, MetadataDelta, MetadataImage, PartitionImage, TopicImage};
-use ottla_process::metrics::{counter, gauge};
+use ottla_process::metrics::{NodeLinks, counter, gauge};
 use ottla_protocol::copies::{Problem, ProblemKind};
 use ottla_protocol::ids::BrokerId;
 use prometheus_client::encoding::DescriptorEncoder;
@@ -22,7 +22,7 @@ pub struct ClusterView {
     pub brokers_fenced: u64,
     /// Registered brokers that get no new replicas.
     pub brokers_cordoned: u64,
-    /// The brokers that are degraded for being slow.
+    /// The brokers that are degraded for being slow or having a broken link.
     pub degraded: Vec<(BrokerId, Degradation)>,
     /// Partitions of all topics.
     pub partitions: u64,
@@ -36,6 +36,10 @@ pub struct ClusterView {
     pub under_min_isr: u64,
     /// Led partitions whose ISR has exactly `min.insync.replicas` members: they refuse acks=all if another one is lost.
     pub at_min_isr: u64,
+    /// Led partitions whose records have been waiting for a commit for seconds. Not set by [`Self::of`].
+    pub stalled: u64,
+    /// The nodes that this broker cannot reach. Not set by [`Self::of`].
+    pub links: NodeLinks,
     /// Led partitions whose preferred leader is another broker.
     pub not_preferred: u64,
     /// Led partitions whose replicas are being changed.
@@ -85,7 +89,7 @@ impl ClusterView {
                 let isr = partition.isr.len();
                 view.led += 1;
                 view.under_replicated += u64::from(partition.is_under_replicated());
-                view.under_min_isr += u64::from(isr < min);
+                view.under_min_isr += u64::from(isr < min || !partition.eligible.is_empty());
                 view.at_min_isr += u64::from(isr == min && factor > min);
                 view.not_preferred += u64::from(partition.replicas.first() != Some(&me));
                 let moving = !partition.adding.is_empty() || !partition.removing.is_empty();
@@ -201,7 +205,11 @@ fn encode_view(e: &mut DescriptorEncoder, now: &ClusterView) -> Result<(), Error
             now.brokers_fenced,
         ),
         ("cluster_brokers_cordoned", "Registered brokers that are cordoned", now.brokers_cordoned),
-        ("cluster_brokers_degraded", "Brokers that are degraded for being slow", now.degraded.len() as u64),
+        (
+            "cluster_brokers_degraded",
+            "Brokers that are degraded for being slow or having a broken link",
+            now.degraded.len() as u64,
+        ),
         ("cluster_partitions", "Partitions of all topics", now.partitions),
         ("cluster_partitions_leaderless", "Partitions of all topics without a leader", now.leaderless),
         (
@@ -251,30 +259,40 @@ fn encode_view(e: &mut DescriptorEncoder, now: &ClusterView) -> Result<(), Error
             "Led partitions whose preferred leader is another broker",
             now.not_preferred,
         ),
+        (
+            "partitions_stalled",
+            "Led partitions that accept writes and have uncommitted records, but have committed nothing for five seconds",
+            now.stalled,
+        ),
         ("partitions_reassigning", "Led partitions whose replicas are being moved", now.reassigning),
     ] {
         gauge(e, name, help, value)?;
     }
+    now.links.encode(e)?;
     encode_degraded(e, &now.degraded)
 }
 
 fn encode_degraded(e: &mut DescriptorEncoder, degraded: &[(BrokerId, Degradation)]) -> Result<(), Error> {
-    let mut encode = |name: &str, help: &str, seconds: fn(&Degradation) -> f64| {
+    let mut encode = |name: &str, help: &str, seconds: fn(&Degradation) -> Option<f64>| {
         let mut family = e.encode_descriptor(name, help, None, MetricType::Gauge)?;
         degraded.iter().try_for_each(|(id, it)| {
-            let id = id.to_string();
+            let (id, Some(seconds)) = (id.to_string(), seconds(it)) else { return Ok(()) };
             family
-                .encode_family(&[("broker", id.as_str()), ("cause", it.slowness.kind.name())])?
-                .encode_gauge(&seconds(it))
+                .encode_family(&[("broker", id.as_str()), ("cause", it.cause.name())])?
+                .encode_gauge(&seconds)
         })
     };
     let help =
-        "When a slow broker was degraded, as Unix time, by `broker` and `cause` (`syncs` or `responses`)";
-    encode("cluster_degraded_since_seconds", help, |it| it.since_ms as f64 / 1e3)?;
+        "When a broker was degraded, as Unix time, by `broker` and `cause` (`syncs`, `responses` or `link`)";
+    encode("cluster_degraded_since_seconds", help, |it| Some(it.since_ms as f64 / 1e3))?;
     let help = "Median latency of a slow broker when it was degraded, by `broker` and `cause`";
-    encode("cluster_degraded_latency_seconds", help, |it| f64::from(it.slowness.latency_us) / 1e6)?;
+    encode("cluster_degraded_latency_seconds", help, |it| {
+        Some(f64::from(it.cause.slowness()?.latency_us) / 1e6)
+    })?;
     let help = "Highest median latency of its peers at that time, by `broker` and `cause`";
-    encode("cluster_degraded_peer_latency_seconds", help, |it| f64::from(it.slowness.peer_latency_us) / 1e6)
+    encode("cluster_degraded_peer_latency_seconds", help, |it| {
+        Some(f64::from(it.cause.slowness()?.peer_latency_us) / 1e6)
+    })
 }
 
 #[cfg(test)]

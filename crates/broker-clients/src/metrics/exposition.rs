@@ -290,7 +290,11 @@ fn log_sizes(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> 
 mod tests {
     use std::time::Duration;
 
+    use ottla_cluster::image::{Degradation, DegradationCause};
+    use ottla_cluster::links::{BrokenLink, LinkFault};
     use ottla_coordinator::QuorumStatus;
+    use ottla_process::metrics::NodeLinks;
+    use ottla_protocol::ids::BrokerId;
     use ottla_storage::directory::Strays;
 
     use super::*;
@@ -344,6 +348,33 @@ mod tests {
         assert!(leaderless().is_empty());
         metrics.set_cluster(ClusterView::default);
         assert_eq!(leaderless(), ["ottla_cluster_partitions_leaderless 0"]);
+    }
+
+    #[test]
+    fn a_broken_link_has_a_series_but_no_latency() {
+        let link = BrokenLink {
+            node_id: 1,
+            address: "n1:9092".into(),
+            fault: LinkFault::Timeout,
+            duration_ms: 12_500,
+        };
+        let cause = DegradationCause::CannotReach(BrokerId(1));
+        let view = ClusterView {
+            links: NodeLinks { node_id: 2, to_brokers: vec![link], to_coordinators: Vec::new() },
+            degraded: vec![(BrokerId(2), Degradation { since_ms: 1500, cause, recovery_ms: 0, isr_min: 2 })],
+            ..ClusterView::default()
+        };
+        let metrics = Arc::new(Metrics::new());
+        metrics.set_cluster(move || view.clone());
+        let text = text(&metrics);
+        for line in [
+            r#"ottla_node_info{node="2"} 1"#,
+            r#"ottla_link_broken_seconds{node="2",peer="1",peer_role="broker",address="n1:9092"} 12.5"#,
+            r#"ottla_cluster_degraded_since_seconds{broker="2",cause="link"} 1.5"#,
+        ] {
+            assert!(text.contains(line), "{line}");
+        }
+        assert!(lines_of(&text, "ottla_cluster_degraded_latency_seconds").is_empty());
     }
 
     #[test]

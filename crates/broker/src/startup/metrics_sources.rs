@@ -44,13 +44,21 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
     let share_states = Arc::downgrade(&state.share_states);
     shell.metrics.set_share_shards(move || share_states.upgrade().map(|all| all.view()).unwrap_or_default());
     let (images, config) = (state.partitions.images.clone(), state.config.clone());
+    let weak_state = Arc::downgrade(state);
     shell.metrics.set_cluster(move || {
         let image = images.borrow().clone();
         let min_isr = |topic: &TopicImage| {
             let config = effective::topic(&config, &image, &topic.name);
             usize::try_from(config.min_insync_replicas).unwrap_or(1)
         };
-        ClusterView::of(&image, BrokerId(config.node_id), ottla_broker_clients::clock::now_ms(), min_isr)
+        let mut view = ClusterView::of(&image, BrokerId(config.node_id), now_ms(), min_isr);
+        view.links.node_id = config.node_id;
+        if let Some(state) = weak_state.upgrade() {
+            view.stalled = state.partitions.stalled().len() as u64;
+            view.links.to_brokers = state.partitions.replication.broken_links();
+            view.links.to_coordinators = state.controller.broken_links();
+        }
+        view
     });
     let (images, me) = (state.partitions.images.clone(), BrokerId(state.config.node_id));
     shell.metrics.tiering.set_sizes(move || {

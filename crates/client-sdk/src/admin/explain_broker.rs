@@ -6,16 +6,16 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use ottla_protocol::copies::Problem;
 use ottla_protocol::generated::explain_broker::{
-    ExplainBrokerRequest, ExplainBrokerResponse, ExplainedError, ExplainedHistory, WantedErrors,
-    WantedHistory,
+    ExplainBrokerRequest, ExplainBrokerResponse, ExplainedAvailability, ExplainedBudget, ExplainedError,
+    ExplainedHistory, WantedErrors, WantedHistory,
 };
 use ottla_protocol::wire::Str;
 
 use super::Admin;
 use super::explain::not_empty;
-use crate::ErrorCode;
 use crate::client::Route;
 use crate::error::{Error, check};
+use crate::{Broker, ErrorCode};
 
 /// The responses by broker id, and the brokers that gave none.
 type BrokerResponses = (Vec<(i32, ExplainBrokerResponse)>, Vec<i32>);
@@ -205,6 +205,49 @@ pub fn explain_history(
     })
 }
 
+/// What one broker reports for a health check.
+#[derive(Debug, Default)]
+pub struct BrokerHealth {
+    /// As from [`Admin::list_budgets`].
+    pub budgets: Vec<BudgetUsage>,
+    /// As from [`Admin::list_storage_problems`].
+    pub problems: Vec<StorageProblem>,
+    /// As from [`Admin::list_storage_warnings`].
+    pub warnings: Vec<StorageProblem>,
+    /// `None` from a broker of an earlier release.
+    pub availability: Option<ExplainedAvailability>,
+}
+
+/// Administration that sends every request to one address, like that of a [`Probe`](crate::Probe).
+#[must_use]
+pub fn pinned(admin: &Admin, address: &str) -> Admin {
+    admin.client.pinned(address).admin()
+}
+
+/// Asks a broker once, even if it is fenced. With a `topic`, blocked writes to other topics are left out.
+pub async fn explain_health(
+    admin: &Admin,
+    broker: &Broker,
+    topic: Option<&str>,
+) -> Result<BrokerHealth, Error> {
+    let request = ExplainBrokerRequest {
+        include_budgets: true,
+        include_problems: true,
+        written_topics: topic.into_iter().map(Str::from).collect(),
+        ..Default::default()
+    };
+    let (client, id) = (admin.client.pinned(&broker.address()), broker.id);
+    let said: ExplainBrokerResponse =
+        client.call(Route::Broker(id), &request, EXPLAIN_BROKER_VERSIONS).await?;
+    judge(&said)?;
+    Ok(BrokerHealth {
+        budgets: said.budgets.iter().map(|it| BudgetUsage::from_wire(id, it)).collect(),
+        problems: said.problems.iter().map(|it| StorageProblem::new(id, &it.kind, &it.text)).collect(),
+        warnings: said.warnings.iter().map(|it| StorageProblem::new(id, &it.kind, &it.text)).collect(),
+        availability: said.availability,
+    })
+}
+
 /// The closed topics, and the problems that their mirrors report.
 pub async fn explain_copies(admin: &Admin) -> Result<(Vec<ClosedTopic>, Vec<Problem>), Error> {
     let request = ExplainBrokerRequest { include_closed_topics: true, ..Default::default() };
@@ -282,15 +325,7 @@ impl Admin {
     pub async fn list_budgets(&self) -> Result<Report<BudgetUsage>, Error> {
         let request = ExplainBrokerRequest { include_budgets: true, ..Default::default() };
         let entries = |broker, said: ExplainBrokerResponse| {
-            said.budgets.into_iter().map(move |said| BudgetUsage {
-                broker,
-                name: said.name.to_string(),
-                setting: not_empty(&said.setting),
-                used: said.used.try_into().unwrap_or(0),
-                limit: said.limit.try_into().unwrap_or(0),
-                fullness: said.fullness,
-                refuses: said.refuses,
-            })
+            said.budgets.into_iter().map(move |said| BudgetUsage::from_wire(broker, &said))
         };
         self.report(&request, entries).await
     }
@@ -420,6 +455,20 @@ impl Admin {
                 judge(&response).map(|()| Some(response))
             }
             () = late => Ok(None),
+        }
+    }
+}
+
+impl BudgetUsage {
+    fn from_wire(broker: i32, said: &ExplainedBudget) -> Self {
+        Self {
+            broker,
+            name: said.name.to_string(),
+            setting: not_empty(&said.setting),
+            used: said.used.try_into().unwrap_or(0),
+            limit: said.limit.try_into().unwrap_or(0),
+            fullness: said.fullness,
+            refuses: said.refuses,
         }
     }
 }

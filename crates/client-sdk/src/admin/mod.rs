@@ -34,7 +34,7 @@ pub use faults::{Fault, FaultAction, FaultEvent, FaultRule};
 pub use findings::{Cause, Finding};
 pub use groups::{DescribedGroup, GroupListing, GroupMember, GroupType};
 pub use nodes::{BrokerCondition, Degradation, Feature};
-pub use quorum::{Quorum, QuorumNode};
+pub use quorum::{Quorum, QuorumNode, UnreachableNode};
 pub use quotas::{Quota, QuotaEntity, QuotaKey, QuotaName};
 pub use registry::RegistryResponse;
 pub use replicas::{Election, EligibleReplicas, Reassignment};

@@ -47,18 +47,21 @@ pub struct BrokerCondition {
     pub broker: i32,
     /// Whether all of its log directories are cordoned (KIP-1066).
     pub is_cordoned: bool,
-    /// `None` unless the controller has degraded it for being much slower than the other brokers.
+    /// `None` unless the controller has degraded it for being much slower than the other brokers, or for a
+    /// broken link to one of them.
     pub degradation: Option<Degradation>,
 }
 
-/// When and why a slow broker was degraded.
+/// When and why a broker was degraded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Degradation {
     /// Milliseconds since the Unix epoch.
     pub since_ms: i64,
-    /// The measurements at that time, such as `syncs take 204 ms, 1.1 ms on the others`.
+    /// What was observed at that time, such as `syncs take 204 ms, 1.1 ms on the others`.
     pub reason: String,
+    /// Whether the cause is a broken link to another broker; otherwise the broker is slow.
+    pub is_broken_link: bool,
 }
 
 pub(super) fn refused(what: &str, code: i16, message: Option<&Str>) -> Result<(), Error> {
@@ -144,9 +147,11 @@ impl Admin {
         let conditions = brokers.map(|it| BrokerCondition {
             broker: it.broker_id,
             is_cordoned: it.is_cordoned,
-            degradation: it
-                .degraded_reason
-                .map(|reason| Degradation { since_ms: it.degraded_since_ms, reason: reason.to_string() }),
+            degradation: it.degraded_reason.map(|reason| Degradation {
+                since_ms: it.degraded_since_ms,
+                reason: reason.to_string(),
+                is_broken_link: it.degraded_by_link,
+            }),
         });
         Ok(conditions.filter(|it| it.is_cordoned || it.degradation.is_some()).collect())
     }

@@ -1,7 +1,7 @@
 //! The metadata quorum: who leads it, who votes, who follows.
 
 use ottla_protocol::generated::describe_quorum::{
-    DescribeQuorumRequest, DescribeQuorumResponse, RequestPartitionData, RequestTopicData,
+    BrokenQuorumLink, DescribeQuorumRequest, DescribeQuorumResponse, RequestPartitionData, RequestTopicData,
 };
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;
@@ -29,6 +29,42 @@ pub struct Quorum {
     pub voters: Vec<QuorumNode>,
     /// Those who only follow: nodes without a vote, and brokers.
     pub observers: Vec<QuorumNode>,
+    /// The nodes that the leader has been unable to reach for seconds. Only Ottla reports them.
+    pub unreachable: Vec<UnreachableNode>,
+}
+
+/// A node of the metadata quorum that is down, or to which the leader's link is broken.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UnreachableNode {
+    /// Its node id.
+    pub id: i32,
+    /// The `host:port` that the leader connects to.
+    pub address: String,
+    /// How the attempts fail, for people, such as `timeouts`.
+    pub fault: String,
+    /// How long all attempts have failed.
+    pub duration_ms: i64,
+}
+
+impl UnreachableNode {
+    fn from_wire(link: &BrokenQuorumLink) -> Self {
+        let fault = match link.fault {
+            1 => "timeouts",
+            2 => "connections refused",
+            3 => "connections closed",
+            4 => "unknown host or no route",
+            5 => "TLS or authentication failures",
+            6 => "stalled transfers",
+            _ => "failures",
+        };
+        Self {
+            id: link.node_id,
+            address: link.address.to_string(),
+            fault: fault.to_owned(),
+            duration_ms: link.duration_ms,
+        }
+    }
 }
 
 /// A node of the metadata quorum.
@@ -93,6 +129,7 @@ impl Admin {
             high_watermark: said.high_watermark,
             voters: said.current_voters.into_iter().map(node).collect(),
             observers: said.observers.into_iter().map(node).collect(),
+            unreachable: response.broken_links.iter().map(UnreachableNode::from_wire).collect(),
         })
     }
 }

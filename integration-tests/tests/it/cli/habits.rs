@@ -189,6 +189,22 @@ fn health_warns_of_a_budget_before_it_refuses_and_still_succeeds() {
 }
 
 #[test]
+fn health_is_incomplete_without_the_permission_to_describe_the_cluster() {
+    let broker = BrokerOptions::default()
+        .set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .set("allow.everyone.if.no.acl.found", true)
+        .start();
+    assert_eq!(fields(&broker, "health", "incomplete broken_links blocked_writes"), json!([[[], [], []]]));
+    said(&broker, &words("acl add alice --allow describe --cluster"));
+    for line in ["health", "cluster health"] {
+        let health = run(&broker, &words(line));
+        let (result, reason) = (text(&health.stdout), text(&health.stderr));
+        assert!(health.status.success() && result.contains("incomplete"), "{result}");
+        assert!(reason.contains("Describe permission on the cluster"), "{reason}");
+    }
+}
+
+#[test]
 fn health_warns_of_records_that_were_set_aside_and_still_succeeds() {
     let mut broker = Broker::start_default();
     assert_eq!(fields(&broker, "health", "storage_warnings"), json!([[[]]]));

@@ -23,6 +23,7 @@ impl Evidence {
             self.closed_by_copy(),
             self.no_leader(),
             self.too_few_replicas(),
+            self.writes_stalled(),
             self.producer_refused(errors),
             self.open_transaction(),
             self.only_aborted(),
@@ -38,6 +39,7 @@ impl Evidence {
             findings.extend(traffic.findings(self.partitions_count, self.offsets_count(), writers));
         }
         findings.extend(self.slow_broker());
+        findings.extend(self.broken_link());
         findings.extend(self.size_limit.as_ref().and_then(|limit| limit.finding(&self.name)));
         findings.sort_by_key(|finding| finding.is_hint);
         findings
@@ -102,13 +104,43 @@ impl Evidence {
     }
 
     fn too_few_replicas(&self) -> Option<Finding> {
-        let (lines, some) = self.troubled(Trouble::UnderMinIsr)?;
+        let (mut lines, some) = self.troubled(Trouble::UnderMinIsr)?;
+        lines.extend(self.refusals());
+        let remedy = if self.broken_links.is_empty() {
+            "Start the missing brokers, or lower `min.insync.replicas`."
+        } else {
+            "Repair the broken link, and start any missing brokers."
+        };
         Some(self.finding(
             "too-few-replicas",
             format!("Too few replicas are in sync in {some}: writes with acks=all are rejected, and other writes are not visible to consumers."),
             lines,
-            format!("Start the missing brokers, or lower `min.insync.replicas`. {BROKERS_REMEDY}"),
+            format!("{remedy} {BROKERS_REMEDY}"),
         ))
+    }
+
+    fn refusals(&self) -> impl Iterator<Item = String> {
+        self.blocked_writes.iter().filter(|it| it.is_refused).map(ToString::to_string)
+    }
+
+    fn writes_stalled(&self) -> Option<Finding> {
+        let lines: Vec<String> =
+            self.blocked_writes.iter().filter(|it| !it.is_refused).map(ToString::to_string).collect();
+        let text = format!("Writes to topic {} are waiting to be committed.", self.name);
+        let remedy = "Check the disks and the network of the brokers that they wait for. `ottla health` names broken links.";
+        (!lines.is_empty()).then(|| self.finding("writes-stalled", text, lines, remedy.to_owned()))
+    }
+
+    /// It is a hint while writes succeed.
+    fn broken_link(&self) -> Option<Finding> {
+        let finding = self.finding(
+            "broken-link",
+            format!("Topic {} has replicas on a broker with a broken link to another node.", self.name),
+            self.refusals().chain(self.broken_links.iter().cloned()).collect(),
+            "Check the firewall rules, routes and MTU between these nodes. A degraded broker returns automatically after the repair.".to_owned(),
+        );
+        (!self.broken_links.is_empty())
+            .then_some(Finding { is_hint: self.blocked_writes.is_empty(), ..finding })
     }
 
     fn slow_broker(&self) -> Option<Finding> {
@@ -294,6 +326,7 @@ mod tests {
 
     use super::super::Log;
     use super::*;
+    use crate::health::BlockedWrites;
     use crate::why::aborted::Aborted;
 
     /// Far ahead, so that errors are recent by any clock.
@@ -348,6 +381,18 @@ mod tests {
             evidence.note_degraded(std::slice::from_ref(&partition), std::slice::from_ref(&condition));
             check(&evidence, expected, "");
         }
+    }
+
+    #[test]
+    fn a_broken_link_is_not_slowness_and_is_a_hint_unless_writes_are_blocked() {
+        let (mut partition, mut condition) = (Partition::default(), BrokerCondition::default());
+        partition.replicas = vec![condition.broker];
+        condition.degradation.get_or_insert_default().is_broken_link = true;
+        let mut evidence = healthy();
+        evidence.note_degraded(&[partition], &[condition]);
+        check(&evidence, "broken-link?", "");
+        evidence.blocked_writes.push(BlockedWrites::default());
+        check(&evidence, "writes-stalled broken-link", "");
     }
 
     #[test]

@@ -9,7 +9,7 @@ use ottla_partition::replicate::Now;
 
 /// Milliseconds since the first call in this process.
 #[must_use]
-pub(crate) fn steady_ms() -> i64 {
+pub fn steady_ms() -> i64 {
     static START: OnceLock<Instant> = OnceLock::new();
     let since = START.get_or_init(Instant::now).elapsed();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)

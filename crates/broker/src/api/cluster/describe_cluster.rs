@@ -55,7 +55,8 @@ pub(crate) fn handle(
                 is_fenced: broker.fenced,
                 is_cordoned: image.is_cordoned(broker.id),
                 degraded_since_ms: image.degradation(broker.id).map_or(0, |it| it.since_ms),
-                degraded_reason: image.degradation(broker.id).map(|it| it.slowness.to_string().into()),
+                degraded_reason: image.degradation(broker.id).map(|it| it.cause.to_string().into()),
+                degraded_by_link: image.degradation(broker.id).is_some_and(|it| it.cause.is_link()),
                 ..Default::default()
             })
             .collect(),

@@ -1,6 +1,7 @@
 //! ExplainBroker, an API of Ottla's own: returns the errors, writers and history that this broker remembers, its budgets, closed topics, its bucket,
-//! and what is wrong with its storage.
+//! and what is wrong with its storage and its links.
 
+mod availability;
 mod history;
 
 use std::cmp::Reverse;
@@ -166,6 +167,7 @@ fn handle(
     if request.include_problems {
         response.problems = problems(&state.partitions, view);
         response.warnings = warnings(&state.partitions);
+        response.availability = Some(availability::explain(state, image, view, &request.written_topics));
     }
     if request.include_closed_topics {
         let closed = image.topics().filter(|topic| topic.is_closed() && view.sees_topic(&topic.name));

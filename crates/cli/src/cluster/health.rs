@@ -1,0 +1,259 @@
+//! `ottla health` and `ottla cluster health`.
+
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Result;
+use ottla_admin::brokers;
+use ottla_admin::health::{self, Health, Survey, Trouble, Troubled};
+use ottla_admin::lookups::{PATIENCE, briefly};
+use ottla_admin::reach::{Reach, UnreachableBroker};
+use ottla_client_sdk::internals::counted;
+use ottla_client_sdk::{BudgetUsage, LogDirectory, StorageProblem};
+use serde::Serialize;
+use serde_json::json;
+
+use super::{CONTROLLER_WAIT_MAX, code, name_of};
+use crate::failure::DOCTOR_HINT;
+use crate::output::{Column, Highlight, remark};
+use crate::session::Session;
+
+/// Maximum number of broken links in the line of `ottla health`. If there are more, the line only counts
+/// them, and standard error lists them.
+const LINKS_IN_LINE_MAX: usize = 2;
+
+/// An unhealthy partition.
+#[derive(Serialize)]
+struct UnhealthyPartition<'a> {
+    topic: &'a str,
+    partition: i32,
+    trouble: &'static str,
+    leader: Option<i32>,
+    replicas: &'a [i32],
+    in_sync_replicas: &'a [i32],
+    min_isr: Option<usize>,
+    is_under_min_isr: bool,
+}
+
+impl<'a> UnhealthyPartition<'a> {
+    fn of(one: &'a Troubled<'_>) -> Option<UnhealthyPartition<'a>> {
+        let trouble = match one.trouble {
+            Trouble::NoLeader => "offline",
+            Trouble::UnderMinIsr | Trouble::UnderReplicated => "under-replicated",
+            Trouble::BeingMoved => return None,
+        };
+        Some(UnhealthyPartition {
+            topic: one.topic,
+            partition: one.partition.index,
+            trouble,
+            leader: one.partition.leader,
+            replicas: &one.replicas,
+            in_sync_replicas: &one.partition.in_sync_replicas,
+            min_isr: one.min_isr,
+            is_under_min_isr: one.trouble == Trouble::UnderMinIsr,
+        })
+    }
+}
+
+fn remark_on_unreachable(brokers: &[UnreachableBroker]) {
+    for UnreachableBroker { broker, address, reason } in brokers {
+        remark(&format!("broker {broker} cannot be reached at its advertised address {address}: {reason}"));
+    }
+    if !brokers.is_empty() {
+        remark(DOCTOR_HINT);
+    }
+}
+
+/// `ottla cluster health`.
+pub(super) async fn of_partitions(session: &mut Session) -> Result<ExitCode> {
+    let Reach { mut survey, unreachable, admin } = Reach::of(&session.options, session.admin()).await?;
+    let topics = admin.list_topics().await?;
+    // Only `--timeout` limits it: without the list of moves, their new replicas would count as behind.
+    let mut troubled = health::troubled(&admin, &topics, Duration::MAX).await;
+    survey.mark_refusing(&mut troubled);
+    if !survey.broken_links.is_empty()
+        && let Some(quorum) = briefly(PATIENCE, admin.describe_quorum()).await
+    {
+        survey.add_quorum(&quorum);
+    }
+    let rows: Vec<_> = troubled.iter().filter_map(UnhealthyPartition::of).collect();
+    let columns = [
+        Column::new("topic", "TOPIC"),
+        Column::new("partition", "PARTITION"),
+        Column::new("trouble", "TROUBLE")
+            .highlight(|trouble| if trouble == "offline" { Highlight::Bad } else { Highlight::Doubtful }),
+        Column::new("leader", "LEADER"),
+        Column::new("replicas", "REPLICAS"),
+        Column::new("in_sync_replicas", "IN SYNC"),
+        Column::new("min_isr", "MIN ISR"),
+    ];
+    let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
+    let state = if !survey.blocked_writes.is_empty() {
+        "in sync, but writes are blocked"
+    } else if !unreachable.is_empty() {
+        "healthy, but not every broker can be reached"
+    } else if !survey.broken_links.is_empty() {
+        "in sync, but a link between nodes is broken"
+    } else if !survey.incomplete.is_empty() {
+        "healthy, but the check is incomplete"
+    } else {
+        "healthy"
+    };
+    session.out.rows(&columns, &rows, &format!("all {partitions} partitions are {state}"))?;
+    session.out.flush()?;
+    remark_on_unreachable(&unreachable);
+    survey.conditions.iter().filter_map(brokers::degradation_text).for_each(|text| remark(&text));
+    remark_on_survey(&survey, 0);
+    if !unreachable.is_empty() {
+        return Ok(code(false));
+    }
+    // The partitions are worth showing without: the user may not be authorized, or a broker may hang.
+    let directories = briefly(PATIENCE, session.admin().describe_log_directories()).await;
+    let offline = remark_on_offline(&directories.unwrap_or_default());
+    Ok(code(rows.is_empty() && offline == 0 && !survey.has_problems()))
+}
+
+/// Lists the broken links only if there are more than `links_in_line_max`.
+fn remark_on_survey(survey: &Survey, links_in_line_max: usize) {
+    if survey.broken_links.len() > links_in_line_max {
+        survey.broken_links.iter().for_each(|link| remark(&link.to_string()));
+    }
+    survey.blocked_writes.iter().for_each(|blocked| remark(&blocked.to_string()));
+    survey.unreachable_coordinators.iter().for_each(|link| remark(&format!("warning: {link}")));
+    let budgets = health::budget_warnings(&survey.nearly_full_budgets);
+    for warning in budgets.into_iter().chain(health::problem_texts(&survey.storage_warnings)) {
+        remark(&format!("warning: {warning}"));
+    }
+    health::problem_texts(&survey.storage_problems).iter().for_each(|text| remark(text));
+    survey.incomplete.iter().for_each(|reason| remark(&format!("incomplete: {reason}")));
+}
+
+/// The parts of the line of `ottla health` on blocked writes and broken links. Only Ottla reports refusals,
+/// so `under_min_isr` is the count according to the metadata.
+fn availability_summary(survey: &Survey, under_min_isr: usize) -> Vec<String> {
+    let blocked = |is_refused: bool| -> i64 {
+        survey
+            .blocked_writes
+            .iter()
+            .filter(|it| it.is_refused == is_refused)
+            .map(|it| it.partition_count)
+            .sum()
+    };
+    let mut parts = Vec::new();
+    for (count, state) in [(blocked(true).max(under_min_isr as i64), "refused"), (blocked(false), "stalled")]
+    {
+        if count > 0 {
+            parts.push(format!(", writes {state} in {}", counted(count, "partition")));
+        }
+    }
+    match survey.broken_links.len() {
+        ..=LINKS_IN_LINE_MAX => parts.extend(survey.broken_links.iter().map(|link| format!(", {link}"))),
+        count => parts.push(format!(", {count} broken links")),
+    }
+    parts.extend(
+        survey.unreachable_coordinators.iter().map(|link| format!(", coordinator {} unreachable", link.peer)),
+    );
+    parts
+}
+
+/// Names the directories that are offline, and returns their number.
+pub fn remark_on_offline(directories: &[LogDirectory]) -> usize {
+    let offline: Vec<_> = health::offline_directories(directories).collect();
+    for LogDirectory { broker, path, .. } in &offline {
+        remark(&format!(
+            "broker {broker}: the log directory {path} is offline after a storage error: check its disk"
+        ));
+    }
+    offline.len()
+}
+
+/// `ottla health`.
+///
+/// # Errors
+/// Errors that keep the cluster from answering.
+pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
+    let Reach { survey, unreachable, admin } = Reach::of(&session.options, session.admin()).await?;
+    let topics = admin.list_topics().await?;
+    let health = Health::of(&admin, survey, &topics, CONTROLLER_WAIT_MAX).await;
+    let survey = &health.survey;
+    let (controller, offline) = (health.controller, health.count(Trouble::NoLeader));
+    let under_min_isr = health.count(Trouble::UnderMinIsr);
+    let under_replicated = under_min_isr + health.count(Trouble::UnderReplicated);
+    let is_healthy = health.is_healthy() && unreachable.is_empty();
+    let word = match (is_healthy, survey.incomplete.is_empty()) {
+        (true, true) => "healthy",
+        (true, false) => "healthy (incomplete)",
+        (false, _) => "unhealthy",
+    };
+    let brokers = survey.cluster.brokers.len();
+    let budgets = survey.nearly_full_budgets.iter().map(|BudgetUsage { broker, name, setting, used, limit, fullness, .. }| {
+        json!({"broker": broker, "budget": name, "setting": setting, "used": used, "limit": limit, "fullness": fullness})
+    });
+    let degraded = survey.conditions.iter().filter_map(|it| {
+        let degradation = it.degradation.as_ref()?;
+        Some(json!({
+            "broker": it.broker,
+            "since_ms": degradation.since_ms,
+            "reason": degradation.reason,
+            "is_broken_link": degradation.is_broken_link,
+        }))
+    });
+    let cordoned: Vec<i32> =
+        survey.conditions.iter().filter(|it| it.is_cordoned).map(|it| it.broker).collect();
+    let as_json = |it: &StorageProblem| json!({"broker": it.broker, "kind": it.kind, "text": it.text});
+    let row = json!({
+        "is_healthy": is_healthy,
+        "brokers": brokers,
+        "controller": controller,
+        "topics": topics.len(),
+        "offline": offline,
+        "under_replicated": under_replicated,
+        "unreachable": unreachable,
+        "under_min_isr": under_min_isr,
+        "being_moved": health.count(Trouble::BeingMoved),
+        "offline_brokers": survey.offline_brokers.iter().map(|broker| broker.id).collect::<Vec<_>>(),
+        "nearly_full_budgets": budgets.collect::<Vec<_>>(),
+        "storage_problems": survey.storage_problems.iter().map(as_json).collect::<Vec<_>>(),
+        "storage_warnings": survey.storage_warnings.iter().map(as_json).collect::<Vec<_>>(),
+        "standby": health.standby,
+        "degraded_brokers": degraded.collect::<Vec<_>>(),
+        "cordoned_brokers": cordoned,
+        "broken_links": survey.broken_links,
+        "unreachable_coordinators": survey.unreachable_coordinators,
+        "blocked_writes": survey.blocked_writes,
+        "incomplete": survey.incomplete,
+    });
+    let names: BTreeSet<&str> =
+        survey.nearly_full_budgets.iter().map(|budget| budget.name.as_str()).collect();
+    let kinds: BTreeSet<&str> = survey.storage_problems.iter().map(|it| it.kind.as_str()).collect();
+    let warned: BTreeSet<&str> = survey.storage_warnings.iter().map(|it| it.kind.as_str()).collect();
+    let more: Vec<String> = unreachable
+        .iter()
+        .map(|one| format!(", broker {} unreachable at {}", one.broker, one.address))
+        .chain(survey.offline_brokers.iter().map(|broker| format!(", broker {} offline", broker.id)))
+        .chain(availability_summary(survey, under_min_isr))
+        .chain(survey.conditions.iter().filter_map(brokers::degradation_text).map(|text| format!(", {text}")))
+        .chain(cordoned.iter().map(|id| format!(", broker {id} cordoned")))
+        .chain(names.iter().map(|name| format!(", budget {name} nearly full")))
+        .chain(kinds.iter().map(|kind| format!(", storage problem {kind}")))
+        .chain(warned.iter().map(|kind| format!(", storage warning {kind}")))
+        .chain(health.standby.iter().map(|standby| format!(", standby of {}", standby.summary())))
+        .collect();
+    session.out.done(
+        &row,
+        &format!(
+            "{word}: brokers {brokers}, controller {}, topics {}, partitions offline {offline}, under-replicated {under_replicated}{}",
+            name_of(controller),
+            topics.len(),
+            more.concat()
+        ),
+    )?;
+    session.out.flush()?;
+    remark_on_unreachable(&unreachable);
+    remark_on_survey(survey, LINKS_IN_LINE_MAX);
+    for warning in health.standby.iter().flat_map(|standby| standby.warnings()) {
+        remark(&format!("warning: {warning}"));
+    }
+    Ok(code(is_healthy))
+}
