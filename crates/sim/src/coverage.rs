@@ -10,6 +10,8 @@ const NEEDED: &[&str] = &[
     "acknowledged",
     "appends behind a promotion",
     "assignments",
+    "brokers isolated",
+    "brokers replaced",
     "bucket outages",
     "clones",
     "closed logs that compaction has shrunk",
@@ -24,6 +26,8 @@ const NEEDED: &[&str] = &[
     "damage on two replicas",
     "damage repaired",
     "degradations",
+    "degradations for inbound links",
+    "degradations for outbound links",
     "duplicates",
     "elections",
     "epochs exhausted",
@@ -36,6 +40,7 @@ const NEEDED: &[&str] = &[
     "journal files retired",
     "journal groups",
     "kills",
+    "lasting faults",
     "live snapshots restored",
     "logs moved",
     "new owners",
@@ -73,8 +78,13 @@ const NEEDED: &[&str] = &[
 /// Any range of this many seeds also has the rare events.
 const RARE_SEEDS_MIN: u64 = 2000;
 
-const RARE: &[&str] =
-    &["damage on two replicas, compacted", "damage on two replicas, tiered", "elections after damage"];
+const RARE: &[&str] = &[
+    "damage on two replicas, compacted",
+    "damage on two replicas, tiered",
+    "elections after damage",
+    "several brokers degraded",
+    "unreachable sole leaders replaced",
+];
 
 /// The events that this number of seeds should have had, but that are not among those `seen`.
 #[must_use]

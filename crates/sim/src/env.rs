@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::bucket::Bucket;
+use crate::link_faults::NetworkFault;
 use crate::message::{Address, ControlRequest, Correlation, Message, Timer};
 use crate::queue::Queue;
 use crate::random::Random;
@@ -32,6 +33,8 @@ pub(crate) struct Event {
 pub(crate) struct Network {
     /// Pairs of sender and receiver between which nothing is delivered.
     pub cuts: BTreeSet<(Address, Address)>,
+    /// Faults that drop only some of the messages between two nodes.
+    pub faults: Vec<NetworkFault>,
     /// Maximum additional delay of a message, in microseconds.
     pub delay_us_max: u64,
     /// One in this many messages is lost, and one in as many is duplicated; 0 for none.
@@ -170,7 +173,9 @@ impl Env {
         let client = if from >= CLIENTS_FROM { from } else { to };
         let is_client = client >= CLIENTS_FROM;
         let stream = if is_client { *self.net.stream(client) } else { u64::MAX };
-        if self.net.cuts.contains(&(from, to)) {
+        if self.net.cuts.contains(&(from, to))
+            || self.net.faults.iter().any(|it| it.drops(from, to, &message))
+        {
             self.trace.count("cut off");
             return;
         }

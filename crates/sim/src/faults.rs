@@ -18,6 +18,7 @@ use crate::broker::{Cleanup, DIRECTORIES, RunConfig};
 use crate::bucket::{self, Outage};
 use crate::disk::Disk;
 use crate::env::Env;
+use crate::link_faults::NetworkFault;
 use crate::message::{Address, ControlRequest, Timer, Tp};
 use crate::quorum::COORDINATORS;
 use crate::world::World;
@@ -31,6 +32,7 @@ pub(crate) const FIRST_US: u64 = 3_000_000;
 #[derive(Clone, Debug)]
 pub(crate) enum TemporaryFault {
     Cut(Vec<(Address, Address)>),
+    Link(NetworkFault),
     Slow,
     Lossy,
     Disk(Address, &'static str),
@@ -67,6 +69,7 @@ const KINDS: &[(&str, u64)] = &[
     ("cut one way", 6),
     ("cut off", 5),
     ("isolate", 5),
+    ("broken link", 6),
     ("slow", 4),
     ("lossy", 4),
     ("full", 3),
@@ -253,7 +256,7 @@ impl World {
         }
     }
 
-    fn any_broker(&mut self) -> Address {
+    pub(crate) fn any_broker(&mut self) -> Address {
         let all: Vec<_> = self.brokers.keys().copied().collect();
         *self.env.random.pick(&all).expect("there are some")
     }
@@ -277,6 +280,12 @@ impl World {
                 self.env.paused.insert(victim, until_us);
             }
             "cut one way" | "cut off" | "isolate" => self.cut(kind, victim),
+            "broken link" => {
+                let fault = NetworkFault::draw(&mut self.env.random, victim, self.config.brokers);
+                self.env.trace.tell(|| format!("fault: {fault:?}"));
+                self.env.net.faults.push(fault.clone());
+                self.faults.add(&mut self.env, 15_000_000, TemporaryFault::Link(fault));
+            }
             "slow" => {
                 self.env.net.delay_us_max = self.env.random.between(5_000, 400_000);
                 self.faults.add(&mut self.env, 5_000_000, TemporaryFault::Slow);
@@ -651,6 +660,7 @@ impl World {
             TemporaryFault::Cut(pairs) => pairs.iter().for_each(|pair| {
                 self.env.net.cuts.remove(pair);
             }),
+            TemporaryFault::Link(fault) => self.env.net.faults.retain(|other| *other != fault),
             TemporaryFault::Slow => self.env.net.delay_us_max = 0,
             TemporaryFault::Lossy => self.env.net.loss_odds = 0,
             TemporaryFault::Disk(broker, below) => {

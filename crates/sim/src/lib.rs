@@ -1,7 +1,8 @@
 //! Simulates clusters of brokers. These run the real state machines, drivers and storage (`ottla_cluster`, `ottla_drivers`,
 //! `ottla_partition`, `ottla_storage`) on a simulated network, disk, bucket and clock. The seed determines everything: which faults occur and
 //! when, and how long everything takes. After every event the invariants are checked (`history`, one file each). At the
-//! end all faults are healed, and the cluster must serve.
+//! end all faults are healed, and the cluster must serve. A third of the seeds then add one network fault that
+//! is never repaired, and the healthy part of the cluster must keep committing (`liveness`).
 //!
 //! Two calls of the drivers are left to the broker's tests: `Driver::unload_if_isolated` and `Attempt::handle_caught_up`.
 //!
@@ -28,7 +29,9 @@ mod disk;
 mod env;
 mod faults;
 mod history;
+mod link_faults;
 mod live_snapshots;
+mod liveness;
 mod message;
 mod old_copies;
 mod operator;

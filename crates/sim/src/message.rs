@@ -64,6 +64,10 @@ pub(crate) enum Message {
     RepairRequest(Correlation, Tp, Offset),
     /// The batches; `None` after an error.
     RepairResponse(Correlation, Tp, Option<Box<ReplicaBatches>>),
+    /// Tests the link to another broker.
+    Probe { correlation: Correlation, is_large: bool },
+    /// The response to a probe, and whether the broker that sent the probe is fenced.
+    Probed { correlation: Correlation, is_fenced: bool },
     /// The leader does not know this connection.
     Reset(u64),
     /// A client's request to a broker. In matters of transactions, brokers are clients of each other.
@@ -92,7 +96,8 @@ pub(crate) enum ControlRequest {
 #[derive(Clone, Debug)]
 pub(crate) enum ControlAnswer {
     Register(BrokerRegistrationResponse),
-    Heartbeat(BrokerHeartbeatResponse),
+    /// With the index of the metadata that has the decision.
+    Heartbeat(i64, BrokerHeartbeatResponse),
     Alter(AlterPartitionResponse),
     Copies(AlterCopiesResponse),
     /// With the index of the metadata that has the decision.
@@ -109,6 +114,27 @@ pub(crate) struct MessageSequence {
 }
 
 impl Message {
+    /// Whether the receiver has opened the connection, rather than the sender.
+    pub(crate) fn is_response(&self) -> bool {
+        match self {
+            Self::Controlled(..)
+            | Self::Fed(..)
+            | Self::ReplicaFetched(..)
+            | Self::RepairResponse(..)
+            | Self::Probed { .. }
+            | Self::Reset(_)
+            | Self::Answer(..) => true,
+            Self::Control(..)
+            | Self::Closed { .. }
+            | Self::Feed(..)
+            | Self::ReplicaFetch(..)
+            | Self::Durable(..)
+            | Self::RepairRequest(..)
+            | Self::Probe { .. }
+            | Self::Ask(..) => false,
+        }
+    }
+
     /// The connection between brokers that the message belongs to.
     pub(crate) fn connection(&self) -> Option<u64> {
         match self {
@@ -254,6 +280,8 @@ pub(crate) enum Timer {
     FetchLate(Address, u64),
     /// Connect to a leader again.
     Connect(Address),
+    /// Probe the other brokers.
+    Probe,
     /// Begin work of a group commit.
     Flush(SyncJob),
     /// Its sync completes.

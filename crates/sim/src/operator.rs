@@ -91,18 +91,23 @@ impl World {
         }
     }
 
-    /// Requests an unclean election for each stranded partition that has a repaired replica. It waits until
-    /// the wiped broker is back, so that the controller could choose the empty replica by mistake. Called
-    /// after each decision, since a request may be lost.
+    /// Requests an unclean election for each stranded partition, whether or not its damaged replicas have been
+    /// repaired. It waits until the wiped broker is back, so that the controller could choose the empty replica
+    /// by mistake. Called after each decision, since a request may be lost.
     pub(crate) fn elect_stranded(&mut self) {
         for tp in self.history.stranded().collect::<Vec<_>>() {
             let image = self.quorum.image();
             let Some(topic) = image.topic_by_id(&tp.0) else { continue };
             let Some(partition) = topic.partition(tp.1).filter(|it| it.leader.0 < 0) else { continue };
             let serves = |id| image.serving_epoch(id).is_some();
-            let has_log =
-                |id| image.broker(id).is_some_and(|it| it.has_directory(partition.directory_on(id)));
-            if !serves(partition.isr[0]) || !partition.replicas.iter().any(|id| serves(*id) && has_log(*id)) {
+            let has_log = |id| {
+                partition.is_lost_on(id)
+                    || image.broker(id).is_some_and(|it| it.has_directory(partition.directory_on(id)))
+            };
+            let wiped = partition.isr[0];
+            if !serves(wiped)
+                || !partition.replicas.iter().any(|id| *id != wiped && serves(*id) && has_log(*id))
+            {
                 continue;
             }
             self.env.trace.tell(|| format!("operator: unclean election for {}-{}", topic.name, tp.1));

@@ -20,6 +20,8 @@ use crate::message::{Address, ControlAnswer, ControlRequest, Correlation, Entry,
 pub(crate) const COORDINATORS: [Address; 3] = [101, 102, 103];
 /// The cluster's id.
 pub(crate) const CLUSTER: &str = "simulated";
+/// `broker.session.timeout.ms`
+pub(crate) const SESSION_MS: i64 = 4000;
 /// How often the controller ticks.
 const TICK_US: u64 = 50_000;
 /// How long a deposed controller may fail to notice it.
@@ -91,6 +93,7 @@ impl Quorum {
         };
         let mut quorum = Self {
             settings: Settings {
+                broker_session_ms: SESSION_MS,
                 straggler_timing: crate::slow_nodes::TIMING,
                 ..Settings::new(CLUSTER.to_owned(), fixed)
             },
@@ -242,6 +245,8 @@ impl Quorum {
             | Message::Durable(..)
             | Message::RepairRequest(..)
             | Message::RepairResponse(..)
+            | Message::Probe { .. }
+            | Message::Probed { .. }
             | Message::Reset(_)
             | Message::Ask(..)
             | Message::Answer(..) => unreachable!("not for coordinators: {message:?}"),
@@ -419,7 +424,8 @@ fn decide_one(
                 let id = BrokerId(request.broker_id);
                 soft_state.handle_connected(id, request.broker_epoch, connection);
             }
-            (outcome.records, ControlAnswer::Heartbeat(outcome.response))
+            let index = context.index - i64::from(outcome.records.is_empty());
+            (outcome.records, ControlAnswer::Heartbeat(index, outcome.response))
         }
         ControlRequest::Alter(request) => {
             let outcome = controller.alter_partition(&request);

@@ -15,7 +15,7 @@ use crate::message::Address;
 use crate::random::Random;
 
 /// Short enough for degradations between other faults, and for the longest recovery to end within a run.
-pub(crate) const TIMING: StragglerTiming = StragglerTiming { slow_ms: 300, recovery_ms: 250 };
+pub(crate) const TIMING: StragglerTiming = StragglerTiming { slow_ms: 300, recovery_ms: 250, link_ms: 500 };
 const ROUND_TRIP_US: u64 = 700;
 
 /// Without episodes, brokers report no latencies.

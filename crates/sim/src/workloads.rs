@@ -31,6 +31,8 @@ pub(crate) struct Workloads {
     pub recreation: bool,
     /// Brokers are slow at times, and are degraded for it.
     pub slow_nodes: bool,
+    /// The run ends with a network fault that is never repaired.
+    pub lasting_fault: bool,
 }
 
 impl Workloads {
@@ -52,6 +54,7 @@ impl Workloads {
             reconfiguration: random.one_in(4),
             recreation: random.one_in(5),
             slow_nodes: seed % 13 == 10,
+            lasting_fault: seed.is_multiple_of(3),
         }
     }
 

@@ -26,8 +26,12 @@ use crate::small_map::SmallMap;
 use crate::workloads::Workloads;
 use crate::{accidents, bucket};
 
-/// How long a run lasts.
+/// How long a run lasts, without its lasting fault.
 pub(crate) const END_US: u64 = 60_000_000;
+/// After that, the replicas have this long to become equal.
+pub(crate) const QUIET_US: u64 = 3_000_000;
+/// `replica.lag.time.max.ms` in half of the runs.
+pub(crate) const LONG_LAG_MS: i64 = 10_000;
 /// All clients must be served within this time before the end.
 const SERVED_WITHIN_US: u64 = 4_000_000;
 /// Sender of messages that come from no node.
@@ -58,7 +62,7 @@ pub(crate) struct World {
     pub(crate) brokers: SmallMap<Address, Broker>,
     pub(crate) faults: Faults,
     pub(crate) changed_settings: ChangedSettings,
-    clients: BTreeMap<Address, Client>,
+    pub(crate) clients: BTreeMap<Address, Client>,
     /// The id of the recreated topic that has clients, which are the last two.
     recreated: Option<Uuid>,
     entries_seen: usize,
@@ -66,11 +70,17 @@ pub(crate) struct World {
     events: u64,
 }
 
-/// Runs one seed for 60 simulated seconds, or until an invariant is violated.
+/// Runs one seed for 60 simulated seconds and through its lasting fault, if any, or until an invariant is
+/// violated.
 #[must_use]
 pub fn run(seed: u64, verbose: bool) -> Report {
     let mut world = World::new(seed, verbose);
-    let done = std::panic::catch_unwind(AssertUnwindSafe(|| accidents::run(&mut world, seed, verbose)));
+    let done = std::panic::catch_unwind(AssertUnwindSafe(|| {
+        accidents::run(&mut world, seed, verbose);
+        if world.config.workloads.lasting_fault && world.history.violations.is_empty() {
+            world.run_with_lasting_fault();
+        }
+    }));
     if let Err(panic) = done {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
@@ -95,7 +105,8 @@ impl World {
             durability: if seed % 4 == 3 { Durability::Replicated } else { Durability::Durable },
             min_insync_replicas: if env.random.one_in(3) { 1 } else { 2 },
             brokers: if env.random.one_in(2) { 4 } else { 3 },
-            lag_ms_max: if env.random.one_in(2) { 3000 } else { 10_000 },
+            lag_ms_max: if env.random.one_in(2) { 3000 } else { LONG_LAG_MS },
+            silence_ms: if env.random.one_in(2) { 500 } else { 1500 },
             segment_bytes: 1 << env.random.between(12, 16),
             directories: if workloads.moves || env.random.one_in(6) { 2 } else { 1 },
             cleanup: match (workloads.deletion, env.random.one_in(2)) {
@@ -238,33 +249,34 @@ impl World {
     }
 
     fn create(&mut self, names: impl IntoIterator<Item = &'static str>) {
+        let topics = names.into_iter().map(|name| self.new_topic(name)).collect();
+        self.control(ControlRequest::Create(CreateTopicsRequest {
+            topics,
+            ..CreateTopicsRequest::default()
+        }));
+    }
+
+    pub(crate) fn new_topic(&self, name: &str) -> CreatableTopic {
         let RunConfig { allows_unclean, min_insync_replicas, durability, tier, .. } = self.config;
         let set = |name: &str, value: String| CreatableTopicConfig {
             name: name.into(),
             value: Some(value.as_str().into()),
             ..CreatableTopicConfig::default()
         };
-        let topic = |name: &str| {
-            let mut configs = vec![set("min.insync.replicas", min_insync_replicas.to_string())];
-            if name == crate::TOPIC {
-                let durability = if durability == Durability::Durable { "durable" } else { "replicated" };
-                configs.push(set("unclean.leader.election.enable", allows_unclean.to_string()));
-                configs.push(set("ottla.durability", durability.to_owned()));
-                configs.extend(tier.map(|_| set("remote.storage.enable", "true".to_owned())));
-            }
-            CreatableTopic {
-                name: name.into(),
-                num_partitions: if name == crate::TOPIC { crate::PARTITIONS } else { 1 },
-                replication_factor: 3,
-                configs,
-                ..CreatableTopic::default()
-            }
-        };
-        let topics = names.into_iter().map(topic).collect();
-        self.control(ControlRequest::Create(CreateTopicsRequest {
-            topics,
-            ..CreateTopicsRequest::default()
-        }));
+        let mut configs = vec![set("min.insync.replicas", min_insync_replicas.to_string())];
+        if name == crate::TOPIC {
+            let durability = if durability == Durability::Durable { "durable" } else { "replicated" };
+            configs.push(set("unclean.leader.election.enable", allows_unclean.to_string()));
+            configs.push(set("ottla.durability", durability.to_owned()));
+            configs.extend(tier.map(|_| set("remote.storage.enable", "true".to_owned())));
+        }
+        CreatableTopic {
+            name: name.into(),
+            num_partitions: if name == crate::TOPIC { crate::PARTITIONS } else { 1 },
+            replication_factor: 3,
+            configs,
+            ..CreatableTopic::default()
+        }
     }
 
     /// Replaces the clients of the recreated topic. They notice if it has records of its predecessor.
@@ -278,7 +290,7 @@ impl World {
         self.start_clients(next, vec![Box::new(producer), Box::new(Consumer::new((id, 0), false))]);
     }
 
-    fn start_clients(&mut self, first: Address, workloads: Vec<Box<dyn Workload>>) {
+    pub(crate) fn start_clients(&mut self, first: Address, workloads: Vec<Box<dyn Workload>>) {
         for (address, workload) in (first..).zip(workloads) {
             let client = Client::new(address, self.config.brokers, workload);
             client.start(&mut self.env);
@@ -369,7 +381,7 @@ impl World {
         self.clients.clear();
         let leader = |tp: Tp| self.replica(self.quorum.image().partition(tp.0, tp.1)?.leader, tp);
         let backlogs = self.history.backlogs(&self.env, leader);
-        let (end_us, until_us) = (self.env.now_us, self.env.now_us + 3_000_000);
+        let (end_us, until_us) = (self.env.now_us, self.env.now_us + QUIET_US);
         while let Some(event) = self.env.next(until_us) {
             self.handle(event);
             self.hear_decided();

@@ -5,7 +5,8 @@ use ottla_sim::{Report, missing_events, run};
 fn passed(seed: u64) -> Report {
     let report = run(seed, false);
     assert!(report.violations.is_empty(), "seed {seed}: {:#?}", report.violations);
-    assert_eq!(report.simulated_us, 60_000_000);
+    assert!(report.simulated_us >= 60_000_000);
+    assert_eq!(report.simulated_us > 60_000_000, report.seen.contains_key("lasting faults"));
     report
 }
 

@@ -10,6 +10,7 @@ use ottla_cluster::replica::DurableReport;
 use ottla_partition::sessions::leader::{Answer, FollowerSessions, ParkedFetch};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::fetch::{FetchRequest, FetchResponse};
+use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::Records;
 
 use super::Process;
@@ -88,6 +89,7 @@ impl Process {
         if !self.is_next(env, from, sequence) {
             return;
         }
+        self.detector.handle_contact(BrokerId(from.cast_signed()));
         let find = |topic_id, index| {
             self.image.topic_by_id(&topic_id).ok_or(ErrorCode::UnknownTopicId)?;
             self.partitions.get(&(topic_id, index)).cloned().ok_or(ErrorCode::NotLeaderOrFollower)

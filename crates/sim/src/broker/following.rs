@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use ottla_cluster::links::{LinkFault, Traffic};
 use ottla_cluster::replica::{DurableReport, Following};
 use ottla_partition::sessions::follower::{FetchLimits, FollowerSession, Notice};
 use ottla_partition::{Partition, PartitionKey};
@@ -92,9 +93,10 @@ impl Process {
         self.fetchers = fetchers;
     }
 
-    fn ask(&self, env: &mut Env, leader: Address, fetcher: &mut Fetcher) {
+    fn ask(&mut self, env: &mut Env, leader: Address, fetcher: &mut Fetcher) {
         let (me, epoch, now) = (self.id, self.epoch, self.times(env));
         if fetcher.session.is_empty() {
+            self.links.handle_fetching_ended(BrokerId(leader.cast_signed()));
             // A leader without followers here is told so, but its answer is not awaited.
             if let Some(mut connection) = fetcher.connection.take()
                 && fetcher.session.has_left()
@@ -154,11 +156,16 @@ impl Process {
     pub(super) fn fetch_reset(&mut self, env: &mut Env, leader: Address, id: u64) {
         let connection = self.fetchers.get(&leader).and_then(|fetcher| fetcher.connection.as_ref());
         if connection.is_some_and(|connection| connection.id == id) {
-            self.disconnect(env, leader);
+            self.fetch_failed(env, leader, LinkFault::Closed);
         }
     }
 
-    pub(super) fn disconnect(&mut self, env: &mut Env, leader: Address) {
+    pub(super) fn fetch_failed(&mut self, env: &mut Env, leader: Address, fault: LinkFault) {
+        self.links.handle_failure(BrokerId(leader.cast_signed()), Traffic::Fetch, fault, self.steady_ms(env));
+        self.disconnect(env, leader);
+    }
+
+    fn disconnect(&mut self, env: &mut Env, leader: Address) {
         let Some(fetcher) = self.fetchers.get_mut(&leader) else { return };
         fetcher.connection = None;
         fetcher.backs_off = true;
@@ -189,6 +196,11 @@ impl Process {
         let Some(connection) = connection else { return };
         let number = connection.pending.pop_front().filter(|_| connection.heard == sequence.number);
         connection.heard += 1;
+        let leader = BrokerId(from.cast_signed());
+        match number {
+            Some(_) => self.links.handle_success(leader, Traffic::Fetch),
+            None => self.links.handle_failure(leader, Traffic::Fetch, LinkFault::Closed, now.steady_ms),
+        }
         let (id, faults) = (self.id, &mut self.faults);
         let is_served = number.is_some_and(|number| {
             let mut notice = |notice: Notice<'_>| {

@@ -67,7 +67,10 @@ impl Process {
                     Ok(appended) if acks_all => {
                         return self.park(env, asker, tp, appended, Written::Batch(header.crc));
                     }
-                    Ok(appended) => ClientAnswer::Produced(header.crc, Ok(appended.base_offset)),
+                    Ok(appended) => {
+                        history.check_not_replaced(env, self.address(), tp, appended.epoch);
+                        ClientAnswer::Produced(header.crc, Ok(appended.base_offset))
+                    }
                     Err(error) => ClientAnswer::Produced(header.crc, Err(failure(&error))),
                 }
             }

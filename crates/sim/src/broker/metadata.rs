@@ -107,8 +107,14 @@ impl Process {
             want_shut_down: self.wants_to_stop,
             offline_log_dirs: offline.collect(),
             current_log_dirs: self.current_dirs.clone(),
+            unreached_brokers: self.links.report(self.steady_ms(env)),
+            is_feed_interrupted: self.feed_attempts > 1,
             ..env.slow_nodes.heartbeat(env.now_us, self.address(), &self.image)
         };
+        self.detector.handle_heartbeat_sent();
+        if self.detector.asks_peers() {
+            self.ask_peers(env);
+        }
         self.heartbeat = self.ask_controller(
             env,
             ControlRequest::Heartbeat(request, self.life),
@@ -143,7 +149,7 @@ impl Process {
                 self.epoch = response.broker_epoch;
                 self.heartbeat(env);
             }
-            (Some(PendingControl::Heartbeat), ControlAnswer::Heartbeat(response)) => {
+            (Some(PendingControl::Heartbeat), ControlAnswer::Heartbeat(index, response)) => {
                 if response.error_code != 0 {
                     // A request of an earlier process arrived late, and was taken for a new registration. This process
                     // has been replaced.
@@ -152,6 +158,8 @@ impl Process {
                     return;
                 }
                 self.is_fenced = response.is_fenced;
+                self.detector
+                    .handle_heartbeat_response(index, response.is_fenced && !response.should_shut_down);
                 self.may_stop |= response.should_shut_down && self.wants_to_stop;
             }
             (Some(PendingControl::Proposals(proposals)), ControlAnswer::Alter(response)) => {
@@ -173,6 +181,7 @@ impl Process {
 
     pub(super) fn ask_feed(&mut self, env: &mut Env) {
         self.feed = env.correlation();
+        self.feed_attempts += 1;
         let to = *env.random.pick(&COORDINATORS).expect("there are some");
         env.send(self.address(), to, Message::Feed(self.feed, self.image.index() + 1));
         self.wait(env, ANSWER_TIMEOUT_US, Timer::Feed(self.feed));
@@ -189,6 +198,7 @@ impl Process {
         if correlation != self.feed {
             return;
         }
+        self.feed_attempts = 0;
         let mut delta = MetadataDelta::default();
         let mut image = MetadataImage::clone(&self.image);
         for (index, entry) in (first..).zip(entries).filter(|(index, _)| *index > self.image.index()) {
@@ -198,12 +208,14 @@ impl Process {
             image.set_index(index);
         }
         let before = std::mem::replace(&mut self.image, Arc::new(image)).serving_brokers();
-        if self.image.serving_brokers().iter().any(|(id, epoch)| before.get(id) != Some(epoch)) {
+        let serving = self.image.serving_brokers();
+        if serving.iter().any(|(id, epoch)| before.get(id) != Some(epoch)) {
             // On an idle partition, nothing else tells that a replica may return to the ISR.
             let under_replicated =
                 self.partitions.iter().filter(|(_, partition)| partition.as_leader().is_under_replicated());
             self.ticking.extend(under_replicated.map(|(tp, _)| *tp));
         }
+        self.links.set_serving(serving);
         let was_active = self.is_active;
         self.is_active = self.epoch >= 0 && self.image.index() >= self.epoch;
         if self.is_active && !was_active {
@@ -214,6 +226,7 @@ impl Process {
         }
         if self.is_active {
             self.reconcile(env, history, &delta);
+            self.update_standing(env);
         }
         if self.is_active && !was_active {
             for partition in self.partitions.values().filter(|p| !self.directory_of(p).was_clean()) {

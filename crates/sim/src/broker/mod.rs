@@ -14,6 +14,7 @@ mod moving;
 mod owner;
 mod ownership;
 mod port;
+mod probing;
 mod reconciling;
 mod repairing;
 mod shard;
@@ -30,8 +31,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_cluster::image::MetadataImage;
+use ottla_cluster::links::{BrokerLinks, LinkFault};
 use ottla_cluster::machine;
-use ottla_cluster::replica::{Durability, Proposal};
+use ottla_cluster::replica::{Durability, Proposal, Standing, StandingDetector};
 use ottla_cluster::share::state::ShareStateShard;
 use ottla_cluster::transactions::TransactionShard;
 use ottla_drivers::outcomes::Outcomes;
@@ -55,7 +57,7 @@ use crate::faults::HEALED_US;
 use crate::history::History;
 use crate::message::{Address, ClientAnswer, Correlation, Message, Timer, Tp};
 use crate::old_copies::OldCopy;
-use crate::quorum::{CLUSTER, COORDINATORS};
+use crate::quorum::{CLUSTER, COORDINATORS, SESSION_MS};
 use crate::small_map::SmallMap;
 use crate::workloads::Workloads;
 
@@ -74,6 +76,7 @@ use moving::Move;
 use owner::{Owner, PartitionEvent};
 use ownership::OwnerChecks;
 use port::Reply;
+use probing::PendingProbe;
 use repairing::RunningRepair;
 use shard::{Asker, Coordinator, Host};
 pub(crate) use shard::{Hosted, replay};
@@ -114,6 +117,8 @@ pub(crate) struct RunConfig {
     pub min_insync_replicas: usize,
     pub brokers: u32,
     pub lag_ms_max: i64,
+    /// The interval and the timeout of probes, and how long a link has to fail before it is reported.
+    pub silence_ms: i64,
     pub segment_bytes: u64,
     /// Number of log directories, each on its own device.
     pub directories: usize,
@@ -177,7 +182,12 @@ pub(crate) struct Process {
     /// Whether the controller has registered another process of this broker.
     is_replaced: bool,
     controls: BTreeMap<Correlation, PendingControl>,
+    detector: StandingDetector,
+    /// The standing that the partitions have been given.
+    standing: Standing,
     feed: Correlation,
+    /// Requests for metadata since the last response. All but the latest have timed out.
+    feed_attempts: u32,
     /// The last heartbeat.
     heartbeat: Correlation,
     pub image: Arc<MetadataImage>,
@@ -185,6 +195,8 @@ pub(crate) struct Process {
     pub partitions: SmallMap<Tp, Arc<Partition>>,
     syncs: Syncs,
     fetchers: SmallMap<Address, Fetcher>,
+    links: BrokerLinks,
+    probes: BTreeMap<Correlation, PendingProbe>,
     produces: Vec<ParkedProduce>,
     /// Batches that arrived before their partition was created here, with the time. The partition is notified of them,
     /// so that later ones wait.
@@ -337,12 +349,17 @@ impl Broker {
             may_stop: false,
             is_replaced: false,
             controls: BTreeMap::new(),
+            detector: StandingDetector::new(self.id, SESSION_MS),
+            standing: Standing::Trusted,
             feed: 0,
+            feed_attempts: 0,
             heartbeat: 0,
             image: Arc::default(),
             leaders: None,
             partitions: SmallMap::default(),
             fetchers: SmallMap::default(),
+            links: BrokerLinks::new(self.config.silence_ms),
+            probes: BTreeMap::new(),
             produces: Vec::new(),
             early: Vec::new(),
             consumers: BTreeMap::new(),
@@ -417,16 +434,26 @@ impl Broker {
         if life != self.lives {
             return;
         }
-        match (&timer, &self.process) {
+        match (&timer, &mut self.process) {
             (Timer::Start, None) => self.start(env),
             // These are many, and change nothing that would have to be checked.
             (Timer::FetchLate(leader, number), Some(process)) if !process.awaits_fetch(*leader, *number) => {}
+            (Timer::Probe, Some(process)) => process.probe_all(env),
             _ => self.with_process(env, history, |process, env, history| process.timer(env, history, timer)),
         }
     }
 
     pub(crate) fn message(&mut self, env: &mut Env, history: &mut History, from: Address, message: Message) {
-        self.with_process(env, history, |process, env, history| process.message(env, history, from, message));
+        match (&message, &mut self.process) {
+            // Probes change nothing that would have to be checked.
+            (Message::Probe { correlation, .. }, Some(process)) => {
+                process.answer_probe(env, from, *correlation)
+            }
+            (Message::Probed { correlation, is_fenced }, Some(process)) => {
+                process.handle_probed(from, *correlation, *is_fenced)
+            }
+            _ => self.with_process(env, history, |it, env, history| it.message(env, history, from, message)),
+        }
     }
 
     fn with_process(
@@ -512,6 +539,7 @@ impl Process {
     fn begin(&mut self, env: &mut Env) {
         self.register(env);
         self.ask_feed(env);
+        self.probe_all(env);
         let offset_us = env.random.below(UPKEEP_US);
         self.wait(env, offset_us, Timer::Upkeep);
         let offset_us = env.random.below(CHECKPOINT_US);
@@ -523,7 +551,7 @@ impl Process {
             Timer::Register => self.register(env),
             Timer::Heartbeat(last) if last == self.heartbeat => self.heartbeat(env),
             Timer::Feed(correlation) if correlation == self.feed => self.ask_feed(env),
-            Timer::FetchLate(leader, _) => self.disconnect(env, leader),
+            Timer::FetchLate(leader, _) => self.fetch_failed(env, leader, LinkFault::Stalled),
             Timer::Connect(leader) => self.connect_again(env, leader),
             Timer::Flush(job) => self.begin_job(env, job),
             Timer::Flushed(job) => self.end_job(env, job),
@@ -535,6 +563,7 @@ impl Process {
             Timer::Resume(call) => self.resume(env, call, Reply::Paused),
             Timer::AlterLate(call) => self.alter_timed_out(env, call),
             Timer::Upkeep => {
+                self.update_standing(env);
                 self.grant_turns(env);
                 self.upkeep(env);
                 self.repair_all(env);
@@ -599,6 +628,8 @@ impl Process {
             | Message::Control(..)
             | Message::Closed { .. }
             | Message::Feed(..)
+            | Message::Probe { .. }
+            | Message::Probed { .. }
             | Message::Answer(..) => {}
         }
     }

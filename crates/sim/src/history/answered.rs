@@ -21,7 +21,7 @@ impl History {
                 altered.all(|partition| self.was_altered(topic.topic_id, partition))
             }),
             // Whether a broker is fenced may have changed since.
-            ControlAnswer::Heartbeat(_)
+            ControlAnswer::Heartbeat(..)
             | ControlAnswer::Copies(_)
             | ControlAnswer::Tiers(..)
             | ControlAnswer::Done => true,

@@ -26,6 +26,7 @@ mod owners;
 mod proposed;
 mod ranged;
 mod removed;
+mod replaced;
 mod replicas;
 mod resurrected;
 mod shared;
@@ -143,6 +144,8 @@ pub(crate) struct History {
     /// Where the committed batches ended when each of those began to lead.
     inherited: BTreeMap<(Tp, LeaderEpoch), Offset>,
     acknowledged: Vec<(Tp, LeaderEpoch, Offset, u32)>,
+    /// When each replaced leader first acknowledged a write. `None` before the lasting fault.
+    replaced_since_us: Option<BTreeMap<(Tp, LeaderEpoch), u64>>,
     cleanup: Cleanup,
     compacts: bool,
     /// Offset up to which any replica has been compacted.
@@ -192,6 +195,7 @@ impl History {
             leaders: BTreeMap::new(),
             inherited: BTreeMap::new(),
             acknowledged: Vec::new(),
+            replaced_since_us: None,
             cleanup: config.cleanup,
             compacts: config.compacts,
             cleaned: SmallMap::default(),

@@ -1,8 +1,8 @@
 //! Invariant: a stranded partition has no leader until an operator requests an unclean election.
 //!
-//! A partition is stranded if one replica loses its disk, and all others leave the ISR because of damage
-//! before the controller has noticed that. The empty replica is then the last member of the ISR. The others
-//! repair each other, but the controller cannot know that they are complete.
+//! A partition is stranded if one replica loses its disk, and all others leave the ISR before the controller has
+//! noticed that: at least one because of damage, and none as an eligible replica. The empty replica is then the
+//! last member of the ISR. The others repair each other, but the controller cannot know that they are complete.
 //!
 //! They are complete, because nothing was committed while the empty replica was in the ISR. So, unlike the
 //! elections in [`super::unclean`], this one must not lose any record, and all other invariants still apply.
@@ -26,8 +26,7 @@ pub(super) struct WipedMember {
 
 impl WipedMember {
     fn strands(&self, partition: &PartitionImage) -> bool {
-        partition.isr == [self.id]
-            && partition.replicas.iter().all(|id| *id == self.id || self.damaged.contains(id))
+        partition.isr == [self.id] && partition.eligible.is_empty() && !self.damaged.is_empty()
     }
 }
 

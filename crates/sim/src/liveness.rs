@@ -1,0 +1,162 @@
+//! Liveness under a lasting fault. When the cluster has recovered from the random faults, one network fault
+//! begins and is never repaired. All safety invariants still apply, and also these:
+//!
+//! * A partition with enough replicas in the healthy part of the cluster never goes longer than
+//!   [`WRITE_GAP_US_MAX`] without acknowledging a write with acks=all. If it has no producer, it ends up with an
+//!   ISR that could commit one.
+//! * A leader that was replaced stops acknowledging writes with acks=1 (`history::replaced`).
+//! * Once the controller routes around a blocked link, it continues to do so.
+
+use ottla_cluster::image::PartitionImage;
+use ottla_controller::NEXT_IN_SYNC;
+use ottla_protocol::generated::create_topics::{
+    CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest,
+};
+use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
+use ottla_protocol::ids::{BrokerId, ProducerId};
+
+use crate::client::{Producer, Workload};
+use crate::env::CLIENTS_FROM;
+use crate::link_faults::{Blocked, NetworkFault};
+use crate::message::{Address, ControlRequest, Tp};
+use crate::world::{LONG_LAG_MS, QUIET_US, World};
+
+/// Shorter than the lag limit of half of the runs, so that evicting followers for their lag is not enough.
+const WRITE_GAP_US_MAX: u64 = LONG_LAG_MS.unsigned_abs() * 1000 - 500_000;
+/// A topic with two replicas, at the two ends of a broken link. Neither can be kept out of the ISR.
+const PAIRED: &str = "paired";
+/// Time for that topic to be created.
+const CREATION_US: u64 = 1_000_000;
+/// The interval of the checks, and the longest pause of a producer.
+const STEP_US: u64 = 500_000;
+/// The addresses and producer ids of this phase are beyond those of all earlier clients.
+const PRODUCERS_FROM: Address = CLIENTS_FROM + 500;
+const PRODUCER_ID: ProducerId = ProducerId(1 << 40);
+
+impl World {
+    /// To be called after [`World::finish`].
+    pub(crate) fn run_with_lasting_fault(&mut self) {
+        self.env.now_us += QUIET_US;
+        let broker = self.any_broker();
+        let fault = NetworkFault::draw(&mut self.env.random, broker, self.config.brokers);
+        self.start_producers(crate::TOPIC);
+        self.create_paired_topic(&fault);
+        self.run_until(self.env.now_us + CREATION_US);
+        if !self.history.violations.is_empty() {
+            return;
+        }
+        self.start_producers(PAIRED);
+
+        self.env.trace.count("lasting faults");
+        self.env.trace.tell(|| format!("lasting fault: {fault:?}"));
+        self.env.net.faults.push(fault.clone());
+        self.history.watch_replaced_leaders();
+        if fault.blocked == Blocked::MetadataFeed {
+            // A stalled feed does no harm until the metadata changes.
+            let request = ElectLeadersRequest {
+                election_type: NEXT_IN_SYNC,
+                topic_partitions: None,
+                ..Default::default()
+            };
+            self.control(ControlRequest::Elect(request));
+        }
+        if let Err(what) = self.await_writes(&fault).and_then(|()| self.check_isrs(&fault)) {
+            self.history.violate(&self.env, format!("liveness: with {fault:?}, {what}"));
+        }
+    }
+
+    fn create_paired_topic(&mut self, fault: &NetworkFault) {
+        let mut broker_ids = vec![fault.broker.cast_signed(), fault.peers[0].cast_signed()];
+        if self.env.random.one_in(2) {
+            broker_ids.reverse();
+        }
+        let topics = vec![CreatableTopic {
+            num_partitions: -1,
+            replication_factor: -1,
+            assignments: vec![CreatableReplicaAssignment { broker_ids, ..Default::default() }],
+            ..self.new_topic(PAIRED)
+        }];
+        self.control(ControlRequest::Create(CreateTopicsRequest { topics, ..Default::default() }));
+    }
+
+    /// Starts two producers for each partition: the first with acks=all, the second with acks=1.
+    fn start_producers(&mut self, topic: &str) {
+        let topic = self.quorum.image().topic_by_name(topic).expect("the topic has been created");
+        let producers = topic.partitions().flat_map(|(number, _)| {
+            [Some(PRODUCER_ID), None].map(|id| {
+                Box::new(Producer::new((topic.id, number), id, STEP_US).with_keys()) as Box<dyn Workload>
+            })
+        });
+        let first = self.clients.last_key_value().map_or(PRODUCERS_FROM, |(last, _)| last + 1);
+        self.start_clients(first, producers.collect());
+    }
+
+    /// Runs for the longest allowed gap, and then until no partition that can commit is in a gap.
+    fn await_writes(&mut self, fault: &NetworkFault) -> Result<(), String> {
+        let (began_us, mut was_degraded) = (self.env.now_us, false);
+        // Small responses may hide the loss of large ones for longer than the simulation's short recovery time.
+        let is_always_reported =
+            matches!(fault.blocked, Blocked::Inbound | Blocked::Outbound | Blocked::Both);
+        while self.history.violations.is_empty() {
+            self.run_until(self.env.now_us + STEP_US);
+            let is_degraded = self.quorum.image().degraded_brokers().any(|(_, it)| it.cause.is_link());
+            if was_degraded && !is_degraded && is_always_reported {
+                return Err("the degraded broker was restored".to_owned());
+            }
+            was_degraded = is_degraded;
+            let with_acks_all = self.clients.values().step_by(2).map(|client| &client.workload);
+            let expected =
+                with_acks_all.filter(|it| self.has_healthy_replicas(fault, self.partition(it.tp())));
+            let oldest = expected.map(|it| (it.served_us().max(began_us), it.tp())).min();
+            match oldest {
+                Some((served_us, tp)) if self.env.now_us - served_us >= WRITE_GAP_US_MAX => {
+                    let served_s = served_us as f64 / 1e6;
+                    return Err(format!(
+                        "no write was acknowledged since {served_s:.3} s: {:?}",
+                        self.partition(tp)
+                    ));
+                }
+                _ if oldest.map_or(self.env.now_us, |it| it.0) >= began_us + WRITE_GAP_US_MAX => break,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Covers the partitions without producers, such as those of internal topics.
+    fn check_isrs(&self, fault: &NetworkFault) -> Result<(), String> {
+        // Only writes reveal the loss of large messages.
+        if fault.blocked == Blocked::LargeMessages || !self.history.violations.is_empty() {
+            return Ok(());
+        }
+        let can_commit = |it: &PartitionImage| {
+            it.isr.contains(&it.leader)
+                && it.isr.len() >= it.min_isr(self.config.min_insync_replicas)
+                && it.isr.iter().all(|id| can_replicate(fault, *id, it.leader))
+        };
+        let mut partitions = self.quorum.image().topics().flat_map(|topic| topic.partitions());
+        match partitions.find(|(_, it)| self.has_healthy_replicas(fault, it) && !can_commit(it)) {
+            Some((_, partition)) => Err(format!("a partition cannot commit: {partition:?}")),
+            None => Ok(()),
+        }
+    }
+
+    fn partition(&self, tp: Tp) -> &PartitionImage {
+        self.quorum.image().partition(tp.0, tp.1).expect("the topics of this phase are not deleted")
+    }
+
+    /// Whether some replica could lead with enough others in sync. Fencing may leave a single in-sync replica,
+    /// but routing around a link keeps two.
+    fn has_healthy_replicas(&self, fault: &NetworkFault, partition: &PartitionImage) -> bool {
+        let needed = if fault.blocks_metadata() { self.config.min_insync_replicas } else { 2 };
+        let replicas = || partition.replicas.iter().copied();
+        replicas().any(|leader| replicas().filter(|id| can_replicate(fault, *id, leader)).count() >= needed)
+    }
+}
+
+/// Whether a replica can stay in sync with a leader, which may be itself.
+fn can_replicate(fault: &NetworkFault, replica: BrokerId, leader: BrokerId) -> bool {
+    let (replica, leader) = (replica.0.cast_unsigned(), leader.0.cast_unsigned());
+    let is_fenced = fault.blocks_metadata() && [replica, leader].contains(&fault.broker);
+    !is_fenced && !fault.blocks_link(replica, leader)
+}
