@@ -131,7 +131,9 @@ impl BrokerLinks {
     /// succeeds: the controller may have moved the leaders away because of it.
     pub fn handle_fetching_ended(&mut self, id: BrokerId) {
         if let Some(outage) = self.outages.remove(&(id, Traffic::Fetch)) {
-            self.outages.entry((id, Traffic::Probe)).or_insert(outage);
+            let probes = self.outages.entry((id, Traffic::Probe)).or_insert(outage);
+            probes.since_ms = probes.since_ms.min(outage.since_ms);
+            probes.is_lasting |= outage.is_lasting;
         }
     }
 
@@ -195,6 +197,7 @@ mod tests {
     fn a_probe_ends_an_outage_of_fetches_only_after_fetching_has_ended() {
         let mut links = after_failed_fetches(LinkFault::Stalled, &[3000, 5000]);
         links.handle_success(PEER, Traffic::Probe);
+        links.handle_failure(PEER, Traffic::Probe, LinkFault::Stalled, 8000);
         links.handle_fetching_ended(PEER);
         assert_eq!(reported_ms(&links), Some(9000));
         links.handle_success(PEER, Traffic::Probe);

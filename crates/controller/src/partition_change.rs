@@ -256,8 +256,17 @@ impl<'a> PartitionChange<'a> {
     /// cancellation removes them.
     fn is_kept_out(&self, id: BrokerId) -> bool {
         let Some(degradation) = self.image.degradation(id) else { return false };
-        let counts = |id: BrokerId| {
-            self.image.degradation(id).is_none() && !self.adding.contains(&id) && self.may_lead(id)
+        // Of two brokers with broken links, the one whose link does not concern this partition can stand in.
+        let is_concerned = |id: BrokerId| match self.cause_of(id) {
+            Some(DegradationCause::UnreachableFrom(peer) | DegradationCause::CannotReach(peer)) => {
+                self.is_replica(peer)
+            }
+            Some(DegradationCause::Slow(_)) => true,
+            None => false,
+        };
+        let counts = |other: BrokerId| {
+            let is_fit = self.cause_of(other).is_none() || (is_concerned(id) && !is_concerned(other));
+            is_fit && !self.adding.contains(&other) && self.may_lead(other)
         };
         let others = self.isr.iter().filter(|id| counts(**id)).count();
         let isr_min = usize::try_from(degradation.isr_min).unwrap_or(0).max(DEGRADED_ISR_MIN);

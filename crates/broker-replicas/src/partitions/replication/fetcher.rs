@@ -26,9 +26,8 @@ const RENEW_PAUSE: Duration = Duration::from_secs(5);
 /// How long it may take to notify a leader that this broker no longer follows it.
 const LEAVE_MAX: Duration = Duration::from_secs(1);
 
-/// After repeated timeouts a leader may be silent for up to this many times as long, so that a very slow one is still
-/// followed.
-const SILENCE_FACTOR_MAX: u32 = 8;
+/// Limits a response that keeps arriving. It is generous, since a slow link would never finish otherwise.
+const RESPONSE_MAX: Duration = Duration::from_secs(600);
 
 /// State of a fetcher's task.
 pub(super) struct Fetcher {
@@ -39,7 +38,8 @@ pub(super) struct Fetcher {
     connection: Option<Connection>,
     /// Consecutive errors.
     failures: u32,
-    /// Connections that have timed out since the last response.
+    /// Connections that have timed out since the last response. Each allows the next a longer silence, up to
+    /// `replica.socket.timeout.ms`, so that a very slow leader is still followed.
     silences: u32,
 }
 
@@ -174,12 +174,11 @@ impl Fetcher {
     }
 
     async fn connect(&mut self) -> Result<(), FetcherError> {
-        let request_max = self.shared.config.request_max + self.shared.config.fetch_wait_max;
-        let way = self.shared.way_to(self.leader, "fetcher", request_max);
+        let way = self.shared.way_to(self.leader, "fetcher", RESPONSE_MAX);
         let (address, options) = way.ok_or(FetcherError::NoAddress)?;
-        let silence_max = Some(
-            self.shared.config.fetch_wait_max + SILENCE_MAX * self.silences.clamp(1, SILENCE_FACTOR_MAX),
-        );
+        let patience = SILENCE_MAX * self.silences.max(1);
+        let config = &self.shared.config;
+        let silence_max = Some(config.fetch_wait_max + patience.min(config.request_max));
         let client = Client::connect_with(address, ClientOptions { silence_max, ..options }).await?;
         self.shared.observer.outbox.note_found(self.leader);
         let renew_at = renewal(&client);

@@ -185,7 +185,7 @@ keys! {
     );
     pub const REPLICA_SOCKET_TIMEOUT_MS: Key<Duration> = KeyDef::new(
         "replica.socket.timeout.ms", Int, Some("30000"), ReadOnly, AtLeast(1),
-        Honoured("How long a follower waits for a response, in addition to replica.fetch.wait.max.ms, before the request counts as failed."),
+        Honoured("The longest time for which a follower keeps a connection on which nothing arrives, in addition to replica.fetch.wait.max.ms. It begins with two seconds, and waits longer after repeated timeouts."),
     );
     pub const REPLICATION_QUOTA_WINDOW_NUM: Key<i32> =
         KeyDef::new("replication.quota.window.num", Int, Some("11"), ReadOnly, Any, NO_WINDOWS);

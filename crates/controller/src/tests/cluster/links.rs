@@ -56,6 +56,13 @@ fn one_end_of_a_link_is_kept_until_another_broker_explains_more() {
 }
 
 #[test]
+fn of_two_degraded_replicas_the_one_whose_link_is_within_the_partition_leaves() {
+    let mut c = Cluster::with_links(5, &[5, 4, 3]);
+    assert_eq!(c.cut(3, &[(2, 4), (4, 2), (3, 5), (5, 3)]), [4, 5]);
+    c.check_partition(3, "isr 4,3 degraded 5");
+}
+
+#[test]
 fn of_two_replicas_both_stay_in_sync_and_the_one_that_can_be_reached_leads() {
     for (links, leader) in [(TO_FIRST, 2), (&[(1, 2), (1, 3)], 1)] {
         let mut c = Cluster::with_links(3, &[2, 1]);
