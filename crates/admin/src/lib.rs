@@ -10,6 +10,7 @@ pub mod balance;
 pub mod brokers;
 pub mod configs;
 pub mod copies;
+pub mod disks;
 pub mod error;
 pub mod filter;
 pub mod health;

@@ -3,6 +3,7 @@
 
 pub mod budgets;
 pub mod cluster;
+pub mod disks;
 pub mod docs;
 pub mod exposition;
 pub mod groups;
@@ -23,6 +24,7 @@ use ottla_coordinator::QuorumStatus;
 use ottla_process::audit::EventQueue;
 pub use ottla_process::metrics::{Counter, DirectorySpace, LatencyHistogram};
 use ottla_storage::directory::Strays;
+use ottla_storage::pacing::Usage;
 
 use crate::metrics::groups::GroupsView;
 use crate::metrics::transactions::{TransactionMetrics, TransactionsView};
@@ -101,7 +103,7 @@ pub struct LedPartition {
 }
 
 /// State of the logs at a scrape.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct LogsView {
     /// Each topic with a replica here.
     pub topics: Vec<LogSize>,
@@ -119,6 +121,8 @@ pub struct LogsView {
     pub log_dirs: Vec<DirectorySpace>,
     /// What was set aside in each online directory, with the directory's path.
     pub strays: Vec<(String, Strays)>,
+    /// What uses the disk of each online directory, with the directory's path.
+    pub disks: Vec<(String, Usage)>,
     /// Led partitions with committed records, at most `METRICS_SERIES_MAX`.
     pub led: Vec<LedPartition>,
     /// Most records that a follower lacks in any led partition, by broker.

@@ -1,6 +1,7 @@
 //! The list of brokers.
 
 mod detail;
+pub(crate) mod disk_activity;
 
 use std::collections::BTreeMap;
 

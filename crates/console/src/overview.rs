@@ -153,6 +153,7 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
         @if let Some(standby) = &health.standby {
             (page::notice(Tone::Info, html! { strong { "Standby" } ": " (standby.summary()) "." }))
         }
+        (brokers::disk_activity::notices(&health.survey.disks))
         (stuck.notice(visit))
         div.stats {
             (page::stat("Brokers online", &brokers.online.len().to_string()))

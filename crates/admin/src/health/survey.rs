@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::availability::{BlockedWrites, BrokenLink};
 use super::{Trouble, Troubled, nearly_full};
 use crate::brokers::{self, VOTER_SILENT_MS_MAX};
+use crate::disks::DiskActivity;
 use crate::lookups::{PATIENCE, briefly};
 
 /// How long to wait for a fenced broker, which is probably down.
@@ -41,6 +42,8 @@ pub struct Survey {
     /// The links from the quorum's leader to separate coordinators. They are warnings: those may just be down.
     pub unreachable_coordinators: Vec<BrokenLink>,
     pub blocked_writes: Vec<BlockedWrites>,
+    /// A saturated disk does not make the cluster unhealthy.
+    pub disks: Vec<DiskActivity>,
     /// Why problems may have been missed; empty if all checks were made.
     pub incomplete: Vec<String>,
 }
@@ -57,7 +60,7 @@ enum Answer {
 type Answers = BTreeMap<i32, Answer>;
 
 impl Survey {
-    /// `cluster` may be stale. With a `topic`, blocked writes to other topics are left out.
+    /// `cluster` may be stale. With a `topic`, only its blocked writes and disks are reported.
     pub fn of<'a>(admin: &'a Admin, cluster: ClusterInfo, topic: Option<&'a str>) -> BoxFuture<'a, Survey> {
         Box::pin(async move {
             let (mut survey, mut answers) = (Survey::of_metadata(admin, cluster).await, Answers::new());
@@ -156,6 +159,7 @@ impl Survey {
             budgets.extend(report.budgets);
             self.storage_problems.extend(report.problems);
             self.storage_warnings.extend(report.warnings);
+            self.disks.extend(report.disks.iter().map(|it| DiskActivity::of(id, it)));
             match report.availability {
                 Some(it) => {
                     self.blocked_writes.extend(it.blocked_writes.iter().map(|it| BlockedWrites::of(id, it)))

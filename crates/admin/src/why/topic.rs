@@ -2,6 +2,7 @@
 //! may remain unanswered, and then leads to fewer findings.
 
 mod rules;
+mod saturation;
 mod size_limit;
 mod traffic;
 
@@ -19,6 +20,7 @@ use self::size_limit::SizeLimit;
 use self::traffic::Traffic;
 use super::aborted::{self, Aborted};
 use super::{Finding, ago, is_near};
+use crate::disks::DiskActivity;
 use crate::health::{self, BlockedWrites, Survey, Trouble};
 use crate::lookups::{Leaders, Lookups, PATIENCE, briefly};
 use crate::refusals::{Related, Subject};
@@ -115,6 +117,8 @@ pub(super) struct Evidence {
     /// Lines of evidence for broken links between brokers with replicas, and for the resulting degradations.
     broken_links: Vec<String>,
     blocked_writes: Vec<BlockedWrites>,
+    /// The disks with replicas.
+    disks: Vec<DiskActivity>,
     /// Each with its coordinator's view, if one tells it.
     open: Vec<(OpenTransaction, Option<DescribedTransaction>)>,
     aborted: Option<Aborted>,
@@ -190,6 +194,7 @@ impl Evidence {
             .filter(|it| has_replica(it.node) && (it.peer_role == "coordinator" || has_replica(it.peer)));
         self.broken_links = links.map(ToString::to_string).collect();
         self.blocked_writes = survey.blocked_writes;
+        self.disks = survey.disks;
         self.note_degraded(&topics[0].partitions, &conditions);
         self.written_ms = written_ms(&self.name, &newest, writers.as_deref().unwrap_or_default());
         (self.logs, self.writers, self.closure) = (logs, writers, closed.get(&self.name).copied());

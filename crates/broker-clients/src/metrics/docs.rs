@@ -45,6 +45,8 @@ does, otherwise in Prometheus' classic text format. `deploy/monitoring` has [ale
 * These two and `ottla_group_members` have at most {METRICS_SERIES_MAX} series each; the rest is left out.
 * The counters `ottla_topic_*_total` begin with a topic's first traffic on a broker, and end when the topic is deleted. Beyond {METRICS_SERIES_MAX}
   topics, further ones are counted together with an empty `topic`.
+* `ottla_log_dir_io_*` and `ottla_log_dir_saturated` describe [a whole disk](../repair/saturated-disk.md). Log directories on the same
+  disk report the same values, so do not add them up.
 * Control characters in the label `group` are escaped, as in `\u001b`.
 {tables}"
     )

@@ -244,6 +244,7 @@ fn log_sizes(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> 
     gauge(e, "partitions_offline", help, now.partitions_offline)?;
     gauge(e, "log_dirs_offline", "Failed log directories", now.log_dirs_offline)?;
     log_dirs(e, &now.log_dirs)?;
+    super::disks::encode(e, &now.disks)?;
     gauge(
         e,
         "journal_bytes",
@@ -296,6 +297,7 @@ mod tests {
     use ottla_process::metrics::NodeLinks;
     use ottla_protocol::ids::BrokerId;
     use ottla_storage::directory::Strays;
+    use ottla_storage::pacing::{IoClass, Pacer};
 
     use super::*;
     use crate::metrics::groups::CommittedView;
@@ -388,7 +390,13 @@ mod tests {
         });
         metrics.appended(500, 3, Duration::from_micros(10));
         metrics.fdatasync.observe(Duration::from_secs(60));
-        metrics.set_logs(|| LogsView {
+        let mut usage = Pacer::unpaced().usage();
+        (usage.is_saturated, usage.urgent_bytes, usage.bound_bytes) = (true, 12, 13);
+        usage.busy = Duration::from_millis(1500);
+        let reads = &mut usage.classes[IoClass::Reads as usize];
+        (reads.bytes, reads.waited) = (14, Duration::from_millis(250));
+        metrics.set_logs(move || LogsView {
+            disks: vec![("/d".into(), usage.clone())],
             topics: vec![LogSize { topic: "a\"b".into(), partitions: 3, size_bytes: 99 }],
             partitions_offline: 2,
             log_dirs_offline: 1,
@@ -425,6 +433,12 @@ mod tests {
             "ottla_journal_bytes 70",
             "ottla_write_buffer_bytes 60",
             "ottla_journal_syncs_total 5",
+            "ottla_log_dir_saturated{path=\"/d\"} 1",
+            "ottla_log_dir_io_limit_bytes{path=\"/d\"} 13",
+            "ottla_log_dir_io_busy_seconds_total{path=\"/d\"} 1.5",
+            "ottla_log_dir_io_bytes_total{path=\"/d\",class=\"small_writes\"} 12",
+            "ottla_log_dir_io_bytes_total{path=\"/d\",class=\"reads\"} 14",
+            "ottla_log_dir_io_wait_seconds_total{path=\"/d\",class=\"reads\"} 0.25",
             "ottla_log_dir_usable_bytes{path=\"/d\"} 60",
             "ottla_log_dir_stray_bytes{path=\"/d\"} 30",
             "ottla_log_dir_stray_truncations{path=\"/d\"} 1",

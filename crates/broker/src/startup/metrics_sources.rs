@@ -111,8 +111,11 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
             view.journal_syncs += journal.sync_count();
             view.write_buffer_bytes += journal.buffered_bytes();
         }
-        let online = state.partitions.logs.online();
-        view.strays = online.map(|dir| (dir.path().display().to_string(), dir.strays())).collect();
+        for directory in state.partitions.logs.online() {
+            let path = directory.path().display().to_string();
+            view.strays.push((path.clone(), directory.strays()));
+            view.disks.push((path, directory.pacer().usage()));
+        }
         view
     });
 }

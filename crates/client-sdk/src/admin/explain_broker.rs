@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use ottla_protocol::copies::Problem;
 use ottla_protocol::generated::explain_broker::{
-    ExplainBrokerRequest, ExplainBrokerResponse, ExplainedAvailability, ExplainedBudget, ExplainedError,
-    ExplainedHistory, WantedErrors, WantedHistory,
+    ExplainBrokerRequest, ExplainBrokerResponse, ExplainedAvailability, ExplainedBudget, ExplainedDisk,
+    ExplainedError, ExplainedHistory, WantedErrors, WantedHistory,
 };
 use ottla_protocol::wire::Str;
 
@@ -216,6 +216,8 @@ pub struct BrokerHealth {
     pub warnings: Vec<StorageProblem>,
     /// `None` from a broker of an earlier release.
     pub availability: Option<ExplainedAvailability>,
+    /// Empty from a broker of an earlier release.
+    pub disks: Vec<ExplainedDisk>,
 }
 
 /// Administration that sends every request to one address, like that of a [`Probe`](crate::Probe).
@@ -224,7 +226,7 @@ pub fn pinned(admin: &Admin, address: &str) -> Admin {
     admin.client.pinned(address).admin()
 }
 
-/// Asks a broker once, even if it is fenced. With a `topic`, blocked writes to other topics are left out.
+/// Asks a broker once, even if it is fenced. With a `topic`, only its blocked writes and disks are reported.
 pub async fn explain_health(
     admin: &Admin,
     broker: &Broker,
@@ -245,6 +247,7 @@ pub async fn explain_health(
         problems: said.problems.iter().map(|it| StorageProblem::new(id, &it.kind, &it.text)).collect(),
         warnings: said.warnings.iter().map(|it| StorageProblem::new(id, &it.kind, &it.text)).collect(),
         availability: said.availability,
+        disks: said.disks,
     })
 }
 

@@ -6,7 +6,7 @@ use ottla_admin::brokers::Software;
 use ottla_admin::units::{bytes_text, count_text};
 use ottla_client_sdk::{Feature, LogDirectory};
 
-use super::Brokers;
+use super::{Brokers, disk_activity};
 use crate::format;
 use crate::page::{self, Failure, Page, Section, Tone};
 use crate::settings::{self, Owner};
@@ -19,11 +19,12 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let broker = brokers.all().find(|broker| broker.id == id);
     let broker = broker.ok_or_else(|| Failure::not_found(format!("Broker {id} does not exist.")))?;
     let (software, details) = if brokers.is_online(id) {
-        let (software, settings) = tokio::join!(
+        let (software, settings, activity) = tokio::join!(
             Software::of(&admin, &visit.session.options, broker),
-            settings::cards(&visit, Owner::Broker(id))
+            settings::cards(&visit, Owner::Broker(id)),
+            disk_activity::card(&admin, broker)
         );
-        let disks = directories.map(|directories| disks(&visit, id, &directories));
+        let disks = directories.map(|directories| html! { (disks(&visit, id, &directories)) (activity) });
         (software, html! { (disks.unwrap_or_else(|notice| notice)) h2.section { "Settings" } (settings) })
     } else {
         let text = "This broker is offline, so its version, disks and settings are unknown.";

@@ -253,6 +253,8 @@ pub struct ExplainBrokerResponse {
     pub copy_problems: Vec<ExplainedCopyProblem>,
     /// With IncludeProblems: what keeps the broker from replicating and committing. Null from earlier releases. (versions 0+, tag 7, nullable in 0+)
     pub availability: Option<ExplainedAvailability>,
+    /// With IncludeProblems: what has used the disks of the online log directories in the last few seconds. With WrittenTopics, only disks with replicas of those topics. Empty from earlier releases. (versions 0+, tag 8)
+    pub disks: Vec<ExplainedDisk>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -283,6 +285,7 @@ impl ExplainBrokerResponse {
                 5 => out.warnings = r.array(3, |r| ExplainedWarning::read(r, version)),
                 6 => out.copy_problems = r.array(18, |r| ExplainedCopyProblem::read(r, version)),
                 7 => out.availability = r.nullable_struct(|r| ExplainedAvailability::read(r, version)),
+                8 => out.disks = r.array(5, |r| ExplainedDisk::read(r, version)),
                 _ => return false,
             }
             true
@@ -344,6 +347,11 @@ impl ExplainBrokerResponse {
             if self.availability.is_some() {
                 w.tag(7, |w| {
                     w.nullable_struct(&self.availability, |w, x| x.write(w, version));
+                });
+            }
+            if !self.disks.is_empty() {
+                w.tag(8, |w| {
+                    w.array(&self.disks, |w, x| x.write(w, version));
                 });
             }
         });
@@ -1049,6 +1057,72 @@ impl ExplainedAvailability {
         w.i64(self.metadata_index);
         w.array(&self.broken_links, |w, x| x.write(w, version));
         w.array(&self.blocked_writes, |w, x| x.write(w, version));
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `ExplainBrokerResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct ExplainedIoClass {
+    /// As in the label `class` of the metrics. (versions 0+)
+    pub name: Str,
+    /// (versions 0+)
+    pub bytes_per_second: i64,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl ExplainedIoClass {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        let mut out = Self::default();
+        out.name = r.str();
+        out.bytes_per_second = r.i64();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.str(&self.name);
+        w.i64(self.bytes_per_second);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `ExplainBrokerResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct ExplainedDisk {
+    /// The log directories on this disk. (versions 0+)
+    pub paths: Vec<Str>,
+    /// Whether bulk I/O has been waiting for the disk most of the time. (versions 0+)
+    pub saturated: bool,
+    /// The share of the time with bulk I/O in flight. (versions 0+)
+    pub busy_percent: i8,
+    /// (versions 0+)
+    pub classes: Vec<ExplainedIoClass>,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl ExplainedDisk {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, version: i16) -> Self {
+        let mut out = Self::default();
+        out.paths = r.array(1, Reader::str);
+        out.saturated = r.bool();
+        out.busy_percent = r.i8();
+        out.classes = r.array(10, |r| ExplainedIoClass::read(r, version));
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, version: i16) {
+        w.array(&self.paths, Writer::str);
+        w.bool(self.saturated);
+        w.i8(self.busy_percent);
+        w.array(&self.classes, |w, x| x.write(w, version));
         w.unknown_tags(&self.unknown_tags);
     }
 }

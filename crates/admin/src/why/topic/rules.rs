@@ -3,7 +3,7 @@
 use ottla_client_sdk::internals::{command, option};
 use ottla_client_sdk::{ErrorCode, OpenTransaction};
 
-use super::{Evidence, Near, Traffic};
+use super::{Evidence, Near, Traffic, saturation};
 use crate::health::Trouble;
 use crate::refusals::{self, Related, Tie};
 use crate::why::{Finding, ago, differ_by_affix};
@@ -40,6 +40,7 @@ impl Evidence {
         }
         findings.extend(self.slow_broker());
         findings.extend(self.broken_link());
+        findings.extend(saturation::finding(&self.name, &self.disks));
         findings.extend(self.size_limit.as_ref().and_then(|limit| limit.finding(&self.name)));
         findings.sort_by_key(|finding| finding.is_hint);
         findings

@@ -130,7 +130,7 @@ impl Logs {
         lock(&self.places).of.get(&name_of(key)).copied()
     }
 
-    pub(in crate::disks) fn directory(&self, key: &PartitionKey) -> Option<&Arc<LogDirectory>> {
+    pub fn directory(&self, key: &PartitionKey) -> Option<&Arc<LogDirectory>> {
         Some(&self.directories[self.directory_of(key)?].directory)
     }
 

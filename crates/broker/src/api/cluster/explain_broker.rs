@@ -2,6 +2,7 @@
 //! and what is wrong with its storage and its links.
 
 mod availability;
+mod disks;
 mod history;
 
 use std::cmp::Reverse;
@@ -167,6 +168,7 @@ fn handle(
     if request.include_problems {
         response.problems = problems(&state.partitions, view);
         response.warnings = warnings(&state.partitions);
+        response.disks = disks::explain(&state.partitions, image, &request.written_topics);
         response.availability = Some(availability::explain(state, image, view, &request.written_topics));
     }
     if request.include_closed_topics {

@@ -13,6 +13,7 @@ mod copies;
 mod deletion;
 mod directories;
 pub mod directory_moves;
+mod disk_activity;
 mod disks;
 mod errors;
 mod extreme_values;

@@ -258,6 +258,26 @@ static EXPLAINED_AVAILABILITY: StructSchema = StructSchema {
     ],
 };
 
+static EXPLAINED_IO_CLASS: StructSchema = StructSchema {
+    name: "ExplainedIoClass",
+    fields: &[
+        FieldSchema::new("Name", Type::Str, 0, i16::MAX).about("As in the label `class` of the metrics."),
+        FieldSchema::new("BytesPerSecond", Type::Int64, 0, i16::MAX),
+    ],
+};
+
+static EXPLAINED_DISK: StructSchema = StructSchema {
+    name: "ExplainedDisk",
+    fields: &[
+        FieldSchema::new("Paths", Type::Str, 0, i16::MAX).array().about("The log directories on this disk."),
+        FieldSchema::new("Saturated", Type::Bool, 0, i16::MAX)
+            .about("Whether bulk I/O has been waiting for the disk most of the time."),
+        FieldSchema::new("BusyPercent", Type::Int8, 0, i16::MAX)
+            .about("The share of the time with bulk I/O in flight."),
+        FieldSchema::new("Classes", Type::Struct(&EXPLAINED_IO_CLASS), 0, i16::MAX).array(),
+    ],
+};
+
 pub(super) static EXPLAIN_BROKER_RESPONSE: Schema = Schema {
 name: "ExplainBrokerResponse",
 kind: Kind::Response,
@@ -285,6 +305,7 @@ FieldSchema::new("History", Type::Struct(&EXPLAINED_HISTORY), 0, i16::MAX).nulla
 FieldSchema::new("Warnings", Type::Struct(&EXPLAINED_WARNING), 0, i16::MAX).array().tag(5, 0, i16::MAX).about("With IncludeProblems: what an operator should know about the broker's storage, although it works."),
 FieldSchema::new("CopyProblems", Type::Struct(&EXPLAINED_COPY_PROBLEM), 0, i16::MAX).array().tag(6, 0, i16::MAX).about("With IncludeClosedTopics: where a standby differs from its source. The fields are those of AlterCopies."),
 FieldSchema::new("Availability", Type::Struct(&EXPLAINED_AVAILABILITY), 0, i16::MAX).nullable(0, i16::MAX).tag(7, 0, i16::MAX).default("null").about("With IncludeProblems: what keeps the broker from replicating and committing. Null from earlier releases."),
+FieldSchema::new("Disks", Type::Struct(&EXPLAINED_DISK), 0, i16::MAX).array().tag(8, 0, i16::MAX).about("With IncludeProblems: what has used the disks of the online log directories in the last few seconds. With WrittenTopics, only disks with replicas of those topics. Empty from earlier releases."),
 ],
 recode: recode::<crate::generated::explain_broker::ExplainBrokerResponse>,
 decode: decode::<crate::generated::explain_broker::ExplainBrokerResponse>,
