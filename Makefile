@@ -191,6 +191,11 @@ bench: tools ## measure the programs of `make dist` beside Kafka and the limits 
 		--config=profile.dev.package.ottla-{cluster,storage}.opt-level=0 \
 		-p ottla-integration-tests --features clients --bench figures -- $(ARGS)
 
+bench-cloud-disk: tools ## print only the rows of `make bench` on a modelled cloud volume, for OTTLA_BIN or the programs of `make run`; needs root
+	$(SETUP) java
+	cargo build --locked --workspace --example cloud_disk
+	programs=$${OTTLA_BIN:-$$(scripts/build/quick)}; OTTLA_BIN=$$programs $(BUILT)/examples/cloud_disk $(ARGS)
+
 setup: tools ## install what the tiers need besides Rust: kcat, Chromium, and clients for Python, Java and Go, promtool, SeaweedFS, Azurite and nextest in .venv
 	@integration-tests/setup
 

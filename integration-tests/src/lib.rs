@@ -4,6 +4,7 @@
 
 pub mod azurite;
 pub mod batch;
+pub mod bench;
 pub mod broker;
 pub mod cli;
 pub mod clients;

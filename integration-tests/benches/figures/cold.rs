@@ -4,12 +4,10 @@
 //! host of a virtual machine may still cache them. Meanwhile a producer writes up to 16 MB/s to another
 //! topic, in batches of 64 KiB.
 
-use std::fs::{self, File};
-use std::path::Path;
 use std::thread;
 
+use ottla_integration_tests::bench::page_cache::evict;
 use ottla_integration_tests::wire::Connection;
-use rustix::fs::{Advice, fadvise};
 
 use crate::report::{Better, Report};
 use crate::turns::{Pair, Side, sync_disk};
@@ -39,17 +37,6 @@ pub fn figures(options: &Options, report: &mut Report) {
     let [rate, p99] = pair.measure(0, |side, _| turn(side));
     report.beside_kafka("4 consumers reading from disk beside a producer, MB/s", &rate, Better::Higher);
     report.beside_kafka("a write while 4 consumers read from disk, p99, ms", &p99, Better::Lower);
-}
-
-/// Drops a topic of a log directory from the page cache. That works only for pages that are on disk.
-pub fn evict(directory: &Path, topic: &str) {
-    let entries = |path: &Path| fs::read_dir(path).expect("a directory").map(|it| it.expect("an entry"));
-    let partitions =
-        entries(directory).filter(|entry| entry.file_name().to_string_lossy().starts_with(topic));
-    for entry in partitions.flat_map(|partition| entries(&partition.path())) {
-        let file = File::open(entry.path()).expect("a file of a partition");
-        fadvise(file, 0, None, Advice::DontNeed).expect("a file on a disk");
-    }
 }
 
 /// The readers' MB/s, and the producer's 99th percentile in milliseconds.

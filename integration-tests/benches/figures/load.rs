@@ -1,9 +1,10 @@
 //! The records and the pace of the loads, and the load from librdkafka.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use ottla_integration_tests::batch::Batch;
+pub use ottla_integration_tests::bench::{RECORD_BYTES, VALUE, now_ms};
 use ottla_integration_tests::repeat_until;
 use ottla_integration_tests::wait::let_pass;
 use rdkafka::client::ClientContext;
@@ -15,16 +16,8 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext};
 use crate::turns::Side;
 
 pub const PATIENCE: Duration = Duration::from_secs(60);
-/// The same as in `Loads.java`.
-pub const RECORD_BYTES: usize = 1024;
-pub static VALUE: [u8; RECORD_BYTES] = [b'x'; RECORD_BYTES];
 /// Records between two looks at the clock.
 const STEP: usize = 1_000;
-
-pub fn now_ms() -> i64 {
-    let now = SystemTime::UNIX_EPOCH.elapsed().expect("a clock after 1970");
-    i64::try_from(now.as_millis()).expect("a time that fits")
-}
 
 /// A batch of one record.
 pub fn one_record() -> Vec<u8> {

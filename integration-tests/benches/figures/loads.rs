@@ -4,13 +4,11 @@
 use std::process::Command;
 use std::time::Duration;
 
+use ottla_integration_tests::bench::run_load;
 use ottla_integration_tests::clients;
 use ottla_integration_tests::program::Program;
 
 use crate::turns::Side;
-
-/// A load that hangs fails its part, and the run goes on.
-const PATIENCE: Duration = Duration::from_secs(150);
 
 /// Dropping it kills the process.
 pub struct Loads(Program);
@@ -38,11 +36,6 @@ impl Loads {
         topic: &str,
         length: Duration,
     ) -> [f64; FIGURES] {
-        let topic = side.topic(topic);
-        self.0.write_line(&format!("{} {topic} {} {load}", side.address, length.as_millis()));
-        let line =
-            self.0.lines.recv_timeout(length + PATIENCE).unwrap_or_else(|_| panic!("the load {load} failed"));
-        let figures: Vec<f64> = line.split_whitespace().filter_map(|word| word.parse().ok()).collect();
-        figures.try_into().unwrap_or_else(|_| panic!("the load {load} failed: {line}"))
+        run_load(&mut self.0, load, side.address, &side.topic(topic), length)
     }
 }

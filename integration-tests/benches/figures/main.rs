@@ -3,9 +3,9 @@
 //! `docs/reference/benchmark-method.md`, and each load in the comment of its module.
 #![allow(clippy::print_stdout, reason = "a command line tool")]
 
-mod batches;
 mod ceilings;
 mod chart;
+mod cloud_disk;
 mod cluster;
 mod cold;
 mod compression;
@@ -52,6 +52,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use ottla_integration_tests::bench::batches;
 use ottla_integration_tests::{BrokerOptions, clients, work_directory};
 
 use crate::kept::Kept;
@@ -63,7 +64,7 @@ type Part = (&'static str, usize, fn(&Options, &mut Report));
 /// It has a table of its own, which it also writes when it runs alone.
 const CLIENTS_PART: &str = "sdk";
 /// The parts that have rows in the page.
-const PAGE_PARTS: [Part; 31] = [
+const PAGE_PARTS: [Part; 32] = [
     ("produce", 1, produce::figures),
     ("sustained", 1, produce::sustained),
     ("partitions", 1, partitions::figures),
@@ -85,6 +86,7 @@ const PAGE_PARTS: [Part; 31] = [
     ("process", 0, process::figures),
     ("recovery", 0, recovery::figures),
     ("slow-disk", 0, slow_disk::figures),
+    ("cloud-disk", 0, cloud_disk::figures),
     ("shared", 0, shared::figures),
     ("history", 0, history::figures),
     ("standby", 0, standby::figures),

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use ottla_integration_tests::BrokerOptions;
 use ottla_integration_tests::batch::Batch;
+use ottla_integration_tests::bench::page_cache;
 use ottla_integration_tests::wait::let_pass;
 use ottla_integration_tests::wire::Connection;
 
@@ -16,7 +17,7 @@ use crate::load::{RECORD_BYTES, VALUE, now_ms};
 use crate::report::{Report, count};
 use crate::sample::Sample;
 use crate::turns::sync_disk;
-use crate::{Options, batches, cold, ms, scale};
+use crate::{Options, batches, ms, scale};
 
 const TOPIC: &str = "active";
 /// So many that none closes a segment.
@@ -51,7 +52,7 @@ fn measure(options: &Options, broker: BrokerOptions, sizes_mb: [u64; 2]) -> [Sam
             let_pass(3 * CHECKPOINT_INTERVAL);
             broker.kill();
             sync_disk();
-            cold::evict(broker.directory(), TOPIC);
+            page_cache::evict(broker.directory(), TOPIC);
             let began = Instant::now();
             broker.start();
             scale::round(&broker, &topics);

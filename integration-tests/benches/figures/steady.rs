@@ -79,7 +79,7 @@ fn turn(java: &mut Loads, side: &Side, topic: &str, length: Duration) -> [f64; 3
 }
 
 fn during(java: &mut Loads, side: &Side, topic: &str, work: impl FnOnce()) -> [f64; 3] {
-    let [] = java.run("steady-begin", side, topic, Duration::ZERO);
+    let [] = java.run("steady-begin 3000", side, topic, Duration::ZERO);
     work();
     java.run("steady-end", side, topic, Duration::ZERO)
 }

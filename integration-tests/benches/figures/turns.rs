@@ -4,10 +4,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 use std::{fs, mem, thread};
 
+use ottla_integration_tests::bench::page_cache;
 use ottla_integration_tests::kafka::Kafka;
 use ottla_integration_tests::unauthenticated::raise_descriptor_limit;
 use ottla_integration_tests::wire::Connection;
@@ -388,6 +388,5 @@ impl Drop for Pair<'_> {
 
 /// Writes out what earlier loads left in the page cache, so that the next one does not wait for it.
 pub fn sync_disk() {
-    let status = Command::new("sync").arg("-f").arg(work_directory()).status();
-    assert!(status.expect("sync is installed").success(), "the disk syncs");
+    page_cache::sync(&work_directory());
 }

@@ -16,7 +16,7 @@ import org.apache.kafka.common.TopicPartition;
 /**
  * The loads of the benchmark. Each line of the input is one measurement, `BOOTSTRAP TOPIC MILLISECONDS LOAD`, and gets one line with its
  * figures. LOAD is `flood`, `round`, `read`, `commits PRODUCERS`, `delay`, `fill RECORDS` or `queue MEMBERS RECORDS`, where
- * RECORDS are those of each partition. `steady-begin` starts a load that runs until `steady-end`, which has its figures.
+ * RECORDS are those of each partition. `steady-begin RATE` starts a load that runs until `steady-end`, which has its figures.
  */
 public final class Loads {
     private static final byte[] VALUE = new byte[1024];
@@ -84,7 +84,7 @@ public final class Loads {
                 case "fill" -> fill(Long.parseLong(words[4]), load);
                 case "queue" -> Double.toString(Queue.rate(Integer.parseInt(words[4]), Long.parseLong(words[5]), load));
                 case "steady-begin" -> {
-                    steady = new Steady(load);
+                    steady = new Steady(Long.parseLong(words[4]), load);
                     yield "";
                 }
                 case "steady-end" -> steady.end();

@@ -18,10 +18,7 @@ import org.apache.kafka.common.TopicPartition;
  * that a producer which is held up does not hide the wait.
  */
 final class Steady {
-    private static final long RATE = 3_000;
     private static final int RECORD_BYTES = 1024;
-    /** The first records wait for connections and a producer id, and do not count. */
-    private static final long SETTLING_RECORDS = RATE;
     private static final long PATIENCE_S = 120;
     private static final Executor OWN_THREAD = work -> {
         Thread thread = new Thread(work);
@@ -29,13 +26,16 @@ final class Steady {
         thread.start();
     };
 
+    /** Records per second. Those of the first second wait for connections and a producer id, and do not count. */
+    private final long rate;
     private final CompletableFuture<Void> settled = new CompletableFuture<>();
     private final CompletableFuture<Long> sent;
     private final CompletableFuture<long[]> times;
     private volatile boolean isEnding;
 
     /** Returns when the records begin to count. */
-    Steady(Loads.Load load) throws Exception {
+    Steady(long rate, Loads.Load load) throws Exception {
+        this.rate = rate;
         KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(load.settings());
         List<TopicPartition> partitions =
             consumer.partitionsFor(load.topic()).stream().map(one -> new TopicPartition(load.topic(), one.partition())).toList();
@@ -57,13 +57,13 @@ final class Steady {
     /** Returns how many records it has sent. */
     private long produce(Loads.Load load, int partitions) {
         Properties settings = load.settings();
-        // The default of 5 ms would be most of what is measured.
-        settings.put("linger.ms", "1");
+        // At a low rate, the default of 5 ms would be most of what is measured.
+        settings.put("linger.ms", rate < 10_000 ? "1" : "5");
         try (KafkaProducer<byte[], byte[]> producer = new KafkaProducer<>(settings)) {
             producer.partitionsFor(load.topic());
             long count = 0;
             for (long began = System.nanoTime(); !isEnding; count++) {
-                long due = began + TimeUnit.SECONDS.toNanos(count) / RATE;
+                long due = began + TimeUnit.SECONDS.toNanos(count) / rate;
                 while (System.nanoTime() - due < 0) {
                     LockSupport.parkNanos(due - System.nanoTime());
                 }
@@ -81,7 +81,7 @@ final class Steady {
             for (long seen = 0; seen < sent.getNow(Long.MAX_VALUE); ) {
                 for (ConsumerRecord<byte[], byte[]> record : consumer.poll(Duration.ofMillis(100))) {
                     ByteBuffer value = ByteBuffer.wrap(record.value());
-                    if (value.getLong() >= SETTLING_RECORDS) {
+                    if (value.getLong() >= rate) {
                         nanos.add(System.nanoTime() - value.getLong());
                         settled.complete(null);
                     }

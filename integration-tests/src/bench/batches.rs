@@ -6,19 +6,17 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use ottla_integration_tests::batch::Batch;
-use ottla_integration_tests::requests::{Topic, fetch_request, produce_request, records};
-use ottla_integration_tests::wait::let_pass;
-use ottla_integration_tests::wait_until;
-use ottla_integration_tests::wire::Connection;
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::fetch::FetchResponse;
 use ottla_protocol::generated::produce::{PartitionProduceData, ProduceResponse};
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Message as _;
 
-use crate::load::{VALUE, now_ms};
-use crate::ms;
+use super::{VALUE, now_ms};
+use crate::batch::Batch;
+use crate::requests::{Topic, fetch_request, produce_request, records};
+use crate::wait::{let_pass, wait_until};
+use crate::wire::Connection;
 
 const PATIENCE: Duration = Duration::from_secs(300);
 /// Of Produce and Fetch: the last that has the topic's name.
@@ -57,7 +55,13 @@ impl Flood<'_> {
     }
 
     /// Produces as fast as possible for this long. Returns the values' bytes, and the seconds until all were acknowledged.
-    pub fn run(&self, mut connection: Connection, length: Duration) -> [f64; 2] {
+    pub fn run(&self, connection: Connection, length: Duration) -> [f64; 2] {
+        self.run_up_to(f64::INFINITY, connection, length)
+    }
+
+    /// Like [`Flood::run`], at no more than this rate.
+    pub fn run_up_to(&self, bytes_per_s: f64, mut connection: Connection, length: Duration) -> [f64; 2] {
+        let bytes = |batches: usize| (batches * self.batch_records * self.value.len()) as f64;
         let bodies = self.bodies();
         // Waits for the leaders and their files.
         for body in &bodies {
@@ -69,9 +73,14 @@ impl Flood<'_> {
             if pending.len() == IN_FLIGHT {
                 batches += acknowledged(&mut connection, pending.pop_front().expect("some are pending"));
             }
+            if let Some(ahead) =
+                Duration::from_secs_f64(bytes(batches) / bytes_per_s).checked_sub(began.elapsed())
+            {
+                let_pass(ahead);
+            }
         }
         batches += pending.into_iter().map(|id| acknowledged(&mut connection, id)).sum::<usize>();
-        [(batches * self.batch_records * self.value.len()) as f64, began.elapsed().as_secs_f64()]
+        [bytes(batches), began.elapsed().as_secs_f64()]
     }
 }
 
@@ -128,7 +137,7 @@ pub fn paced(connection: &mut Connection, topic: &str, goes_on: impl Fn() -> boo
     while times.is_empty() || goes_on() {
         let sent = Instant::now();
         last = write(connection, &body);
-        times.push(ms(sent.elapsed()));
+        times.push(sent.elapsed().as_secs_f64() * 1e3);
         let_pass(PACE.saturating_sub(sent.elapsed()));
     }
     times.sort_by(f64::total_cmp);

@@ -1,0 +1,58 @@
+//! A file system on the model of a cloud's block storage in `benches/volume`. The limits are the baseline of
+//! AWS's gp3 volumes; the latency is an assumption.
+
+use std::io::{BufRead as _, BufReader};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use tempfile::TempDir;
+
+use crate::{clients, work_directory};
+
+pub const MIB_PER_S: u32 = 125;
+const IOPS: u32 = 3_000;
+const LATENCY_US: u32 = 1_000;
+/// Only the blocks that are written use memory.
+const SIZE_MIB: u32 = 12 << 10;
+
+/// Dropping it removes the volume.
+pub struct Volume {
+    script: Child,
+    home: TempDir,
+}
+
+impl Volume {
+    /// What this process lacks to mount a volume.
+    pub fn missing_requirement() -> Option<&'static str> {
+        if !rustix::process::geteuid().is_root() {
+            return Some("root");
+        }
+        ["/dev/fuse", "/dev/loop-control"].into_iter().find(|device| !Path::new(device).exists())
+    }
+
+    pub fn mount(read_ahead_kib: u32) -> Volume {
+        let home = TempDir::with_prefix_in("volume-", work_directory()).expect("a temporary directory");
+        let mut command = Command::new(clients::root().join("integration-tests/benches/volume/mount.sh"));
+        let numbers = [read_ahead_kib, SIZE_MIB, LATENCY_US, IOPS, MIB_PER_S];
+        command.arg(home.path()).args(numbers.map(|number| number.to_string()));
+        // In its own process group, the script survives Ctrl-C and removes the volume.
+        command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut volume = Volume { script: command.spawn().expect("the script starts"), home };
+        let line = BufReader::new(volume.script.stdout.take().expect("a pipe")).lines().next();
+        assert!(matches!(line, Some(Ok(line)) if line == "ready"), "the volume could not be mounted");
+        volume
+    }
+
+    /// The directory for a broker's data.
+    pub fn directory(&self) -> PathBuf {
+        self.home.path().join("mount/data")
+    }
+}
+
+impl Drop for Volume {
+    fn drop(&mut self) {
+        // Waiting closes the script's input. The script prints its own errors.
+        self.script.wait().ok();
+    }
+}
