@@ -1,6 +1,7 @@
 //! Metadata: lists brokers, and topics with their partitions and leaders. Creates topics on first use where that is allowed.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
 use ottla_broker_clients::limits::OBSERVED_REFUSALS_MAX;
 use ottla_broker_clients::security::authorized_operations;
@@ -26,6 +27,8 @@ use crate::api::topics::create_topics::auto_create;
 const TOPIC_IDS_SINCE: i16 = 10;
 /// First version that distinguishes a leader without the client's listener from a missing leader.
 const LISTENER_NOT_FOUND_SINCE: i16 = 6;
+/// How long a response without brokers and topics waits for a broker to serve.
+const FIRST_BROKER_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The requested topics that must be created first.
 fn wants_creation(state: &State, image: &MetadataImage, request: &MetadataRequest) -> Vec<Str> {
@@ -72,7 +75,11 @@ pub(crate) fn handle(
 ) -> HandlerResponse<MetadataResponse> {
     let missing = wants_creation(&context.state, image, &request);
     if missing.is_empty() {
-        return HandlerResponse::Now(describe(&context, image, &request, None));
+        let response = describe(&context, image, &request, None);
+        if response.brokers.is_empty() && response.topics.is_empty() {
+            return HandlerResponse::Later(Box::pin(await_first_broker(context, response)));
+        }
+        return HandlerResponse::Now(response);
     }
     // As in Kafka, a topic that could not be created is reported as unknown, whatever the controller's error: clients retry after that
     // code, while some fail after others.
@@ -80,6 +87,18 @@ pub(crate) fn handle(
         auto_create(&context, missing).await;
         describe(&context, &context.state.image(), &request, None)
     }))
+}
+
+/// Completes an empty response once a broker serves. librdkafka retries such a response only for a moment,
+/// which a cluster that starts on slow disks exceeds; its admin client then never finds the controller.
+async fn await_first_broker(context: Context, empty: MetadataResponse) -> MetadataResponse {
+    let (Context { state, connection, .. }, mut images) = (&context, context.state.controller.images());
+    let has_broker = images.wait_for(|image| image.brokers().any(|broker| !broker.fenced));
+    // After a timeout the response stays empty.
+    tokio::time::timeout(FIRST_BROKER_WAIT_MAX, has_broker).await.ok();
+    let brokers = state.endpoints(&state.image(), connection.listener());
+    let controller_id = state.told_controller(&brokers);
+    MetadataResponse { controller_id, brokers: brokers.into_iter().map(listed_broker).collect(), ..empty }
 }
 
 fn describe(
