@@ -18,6 +18,8 @@ import org.apache.kafka.common.TopicPartition;
  * that a producer which is held up does not hide the wait.
  */
 final class Steady {
+    /** At a higher rate, consecutive records share a partition. With a batch for each, the client would be the limit. */
+    private static final long BATCHES_PER_S_MAX = 3_000;
     private static final int RECORD_BYTES = 1024;
     private static final long PATIENCE_S = 120;
     private static final Executor OWN_THREAD = work -> {
@@ -61,14 +63,15 @@ final class Steady {
         settings.put("linger.ms", rate < 10_000 ? "1" : "5");
         try (KafkaProducer<byte[], byte[]> producer = new KafkaProducer<>(settings)) {
             producer.partitionsFor(load.topic());
+            long batchRecords = Math.max(1, rate / BATCHES_PER_S_MAX);
             long count = 0;
             for (long began = System.nanoTime(); !isEnding; count++) {
-                long due = began + TimeUnit.SECONDS.toNanos(count) / rate;
+                long due = began + TimeUnit.SECONDS.toNanos(count - count % batchRecords) / rate;
                 while (System.nanoTime() - due < 0) {
                     LockSupport.parkNanos(due - System.nanoTime());
                 }
                 byte[] value = ByteBuffer.allocate(RECORD_BYTES).putLong(count).putLong(due).array();
-                producer.send(new ProducerRecord<>(load.topic(), (int) (count % partitions), null, value));
+                producer.send(new ProducerRecord<>(load.topic(), (int) (count / batchRecords % partitions), null, value));
             }
             return count;
         }
