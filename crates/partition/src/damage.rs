@@ -8,7 +8,8 @@ use std::io;
 use ottla_cluster::planted::{Bug, planted};
 use ottla_cluster::replica::Following;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
-use ottla_storage::log::{DamagedRange, LogError, LogSlice};
+use ottla_storage::log::{DamagedRange, LogError, PacedSlice};
+use ottla_storage::pacing::IoClass;
 use ottla_storage::repair::{DamagedPart, SegmentView};
 
 use crate::context::PartitionContext;
@@ -113,9 +114,12 @@ impl Damage {
 }
 
 /// Verifies stored batches without the lock, and records the damage that it finds.
+#[derive(Clone, Copy)]
 pub struct BatchVerifier<'a> {
     pub(crate) context: &'a PartitionContext,
     pub(crate) state: StateLock<'a>,
+    /// `None` if reads do not wait for the pacer.
+    pub(crate) io_class: Option<IoClass>,
 }
 
 impl Inner {
@@ -243,6 +247,20 @@ impl PartitionContext {
 }
 
 impl BatchVerifier<'_> {
+    /// Makes reads that miss the page cache wait for the pacer. Not for a thread that serves connections.
+    #[must_use]
+    pub fn paced(self, class: IoClass) -> Self {
+        Self { io_class: Some(class), ..self }
+    }
+
+    /// Applies the verifier's pacing to a view of which about `expected_bytes` will be read.
+    pub(crate) fn pace(&self, view: SegmentView, expected_bytes: usize) -> SegmentView {
+        match self.io_class {
+            Some(class) => view.paced(class, expected_bytes),
+            None => view,
+        }
+    }
+
     /// Verifies batches of one segment, from the one that holds `from` on and about `bytes_max`, while others use the log. `None` at the
     /// end, or if the log is not open or has changed meanwhile.
     ///
@@ -261,6 +279,7 @@ impl BatchVerifier<'_> {
             Some((from, log.view(from).ok().flatten().filter(|_| from < log.end_offset())?))
         });
         let Some((from, view)) = found.flatten() else { return Ok(None) };
+        let view = self.pace(view, bytes_max);
         let Ok(scanned) = view.scan(from, bytes_max) else { return Ok(None) };
         let size_bytes = (scanned.bytes.end - scanned.bytes.start) as usize;
         match scanned.damage {
@@ -283,7 +302,7 @@ impl BatchVerifier<'_> {
             return true;
         }
         while Some(from) < view.end() {
-            match self.verify_batches(from, SEARCH_BYTES) {
+            match self.paced(IoClass::Reads).verify_batches(from, SEARCH_BYTES) {
                 Ok(Some(verified)) => from = verified.next,
                 Ok(None) => break,
                 Err(_) => return true,
@@ -333,7 +352,7 @@ impl BatchVerifier<'_> {
 }
 
 /// Reads the slice from byte `from` to the end, into the same positions of `bytes`.
-pub(crate) fn fill(slice: &LogSlice, bytes: &mut [u8], from: usize) -> io::Result<()> {
+pub(crate) fn fill(slice: &PacedSlice, bytes: &mut [u8], from: usize) -> io::Result<()> {
     let mut filled = from;
     while filled < bytes.len() {
         match slice.read_at(&mut bytes[filled..], filled)? {

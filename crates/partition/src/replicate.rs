@@ -21,6 +21,10 @@ use crate::tiered::LeaderTiers;
 use crate::tombstones::offset_for_followers;
 use crate::wait::{ReadyList, Waiter};
 
+/// Limit of the records in one response to a follower that are not in the page cache, in pieces of the pacer.
+/// The follower's in-sync partitions wait while these are read.
+const COLD_PIECES_MAX: u64 = 4;
+
 /// The current time by two clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Now {
@@ -51,6 +55,8 @@ pub struct FollowerRead {
     pub start_producers: Option<ProducerStates>,
     /// What this broker's throttle does with the batches.
     pub traffic: Traffic,
+    /// Set if the batches are not in the page cache: the limit for such batches in one response.
+    pub cold_bytes_max: Option<usize>,
 }
 
 /// Whether the owner calls [`LeaderSide::tick`], and whether it has to although no follower is known to lag.
@@ -270,7 +276,12 @@ impl LeaderSide<'_> {
         let slice =
             slice.map(|slice| (inner.readers.of_follower(fetch.id, fetch.offset, high_watermark), slice));
         drop(inner);
+        // Records that are not committed yet were written a moment ago, and need no probe.
+        let committed = slice.as_ref().filter(|_| fetch.offset < high_watermark);
+        let pacer = committed.and_then(|(_, slice)| slice.pacer_if_cold());
+        let cold_bytes_max = pacer.map(|pacer| (COLD_PIECES_MAX * pacer.piece_bytes()) as usize);
         let slice = slice
+            .map(|(scrutiny, slice)| (scrutiny, slice.limited_to(cold_bytes_max.unwrap_or(usize::MAX))))
             .map(|(scrutiny, slice)| self.state.verifier().scrutinize(scrutiny, fetch.offset, slice))
             .transpose()?;
         Ok(FollowerRead {
@@ -283,6 +294,7 @@ impl LeaderSide<'_> {
             removal_offset,
             start_producers,
             traffic,
+            cold_bytes_max,
         })
     }
 

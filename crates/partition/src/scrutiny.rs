@@ -25,7 +25,7 @@ const RECENT_MS: i64 = 600_000;
 const STUCK_MS: i64 = 1000;
 /// After this time, another offset is watched.
 const WATCHED_MS: i64 = 10_000;
-/// The headers of a slice up to this size are read without leaving the runtime's worker.
+/// The headers of a cached slice up to this size are read without leaving the runtime's worker.
 const SHORT_BYTES: usize = 64 << 10;
 
 /// How closely a read is checked.
@@ -121,10 +121,11 @@ impl BatchVerifier<'_> {
         from: Offset,
         slice: LogSlice,
     ) -> Result<LogSlice, PartitionError> {
+        let paced = self.paced(slice.io_class());
         if scrutiny.checksums {
             let was_known = self.context.published.has_damage();
             let verified =
-                self.context.while_others_continue(|| self.verify_batches(from, slice.len_bytes()));
+                self.context.while_others_continue(|| paced.verify_batches(from, slice.len_bytes()));
             // The consumer retries, by when the log is repaired or another replica leads. If neither happens, it gets the intact batches and
             // the corrupt one. A follower verifies batches itself.
             if let Err(corrupt) = verified
@@ -137,12 +138,12 @@ impl BatchVerifier<'_> {
         if !scrutiny.offsets && !self.context.published.has_damage() {
             return Ok(slice);
         }
-        let check = || self.first_unsound(from, slice.len_bytes(), scrutiny.is_for_follower);
-        match if slice.len_bytes() > SHORT_BYTES {
-            self.context.while_others_continue(check)
-        } else {
-            check()
-        } {
+        let check =
+            |verifier: &Self| verifier.first_unsound(from, slice.len_bytes(), scrutiny.is_for_follower);
+        let may_take_long = slice.len_bytes() > SHORT_BYTES || slice.pacer_if_cold().is_some();
+        let unsound =
+            if may_take_long { self.context.while_others_continue(|| check(&paced)) } else { check(self) };
+        match unsound {
             None => Ok(slice),
             Some((offset, 0)) => Err(PartitionError::Failed(format!(
                 "the batch at offset {offset} of {} is damaged",
@@ -161,6 +162,7 @@ impl BatchVerifier<'_> {
     ) -> Option<(Offset, usize)> {
         loop {
             let view = self.state.with_open_log(|log| log.view(from).ok().flatten()).flatten()?;
+            let view = self.pace(view, len_bytes);
             match view.check_headers(from, len_bytes, with_epochs) {
                 Headers::Sound => return None,
                 Headers::Later => from = view.end().filter(|end| *end > from)?,

@@ -177,6 +177,6 @@ impl<'a> StateLock<'a> {
     }
 
     pub(crate) fn verifier(&self) -> BatchVerifier<'a> {
-        BatchVerifier { context: self.context, state: *self }
+        BatchVerifier { context: self.context, state: *self, io_class: None }
     }
 }

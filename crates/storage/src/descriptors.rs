@@ -80,6 +80,8 @@ impl Ring {
 #[derive(Debug)]
 struct Slot {
     open: Open,
+    /// Whether the kernel reads ahead in the file.
+    has_read_ahead: bool,
     pins: AtomicU32,
     used: AtomicBool,
     /// Whether the ring has an entry for it; changed under the ring's lock only.
@@ -128,8 +130,18 @@ impl Descriptors {
     /// A slot for the file at `path`. Nothing is opened before the first [`DescriptorSlot::get`].
     #[must_use]
     pub fn slot(self: &Arc<Self>, path: PathBuf, open: Open) -> DescriptorSlot {
+        self.new_slot(path, open, true)
+    }
+
+    /// A slot for the records of a segment. The file is opened without the kernel's read-ahead.
+    pub(crate) fn segment_slot(self: &Arc<Self>, path: PathBuf) -> DescriptorSlot {
+        self.new_slot(path, Open::ReadWrite, false)
+    }
+
+    fn new_slot(self: &Arc<Self>, path: PathBuf, open: Open, has_read_ahead: bool) -> DescriptorSlot {
         let slot = Slot {
             open,
+            has_read_ahead,
             pins: AtomicU32::new(0),
             used: AtomicBool::new(false),
             in_ring: AtomicBool::new(false),
@@ -258,6 +270,14 @@ impl DescriptorSlot {
         self.get_as(Open::ReadWrite)
     }
 
+    /// The open file, or else a descriptor that the slot does not keep. For callers without the log's lock, for
+    /// whom the path may already name another file.
+    /// `None` if it cannot be opened, or was moved out of `dir`.
+    pub(crate) fn get_uncached(&self, dir: &Path) -> Option<Arc<dyn File>> {
+        let state = Some(lock(&self.slot.state)).filter(|state| state.path.starts_with(dir))?;
+        state.file.clone().or_else(|| self.cache.files.open(&state.path, Open::ReadWrite).ok())
+    }
+
     fn get_as(&self, open: Open) -> io::Result<Arc<dyn File>> {
         let (file, is_new) = self.cache.with_reclaim(|| self.open(open))?;
         if is_new {
@@ -274,6 +294,9 @@ impl DescriptorSlot {
             return Ok((Arc::clone(file), false));
         }
         let file = self.cache.files.open(&state.path, open)?;
+        if !self.slot.has_read_ahead {
+            file.disable_read_ahead();
+        }
         state.file = Some(Arc::clone(&file));
         Ok((file, true))
     }
@@ -402,6 +425,17 @@ mod tests {
         let first = slots[0].get().unwrap();
         assert!(Arc::ptr_eq(&first, &slots[0].get().unwrap()));
         assert_eq!(fixture.cache.open_count(), 1);
+    }
+
+    #[test]
+    fn read_ahead_is_disabled_whenever_a_segment_is_opened() {
+        let fixture = cache(1);
+        let (segment, others) =
+            (crate::segment::SegmentFile::new(&fixture.cache, "/d/0.log".into()), fixture.slots(1));
+        segment.make().unwrap();
+        others[0].get().unwrap();
+        segment.get().unwrap();
+        assert_eq!(fixture.files.read_ahead_disabled_count(), 2);
     }
 
     #[test]

@@ -19,6 +19,8 @@ use std::sync::Arc;
 
 use rustix::io::Errno;
 
+use crate::pacing::Pacer;
+
 /// Size of the pieces in which a file is copied.
 const COPY_BYTES: u64 = 1 << 20;
 
@@ -63,6 +65,25 @@ pub trait File: Send + Sync + Debug {
     /// Has the system allocate disk space for `range` before it is written, which makes writes there cheaper. The file's length
     /// does not change, even if the range ends behind it. This is a hint: if it cannot be followed, nothing happens.
     fn reserve(&self, _range: Range<u64>) {}
+    /// Begins to write the dirty pages of `range` to the device. See [`File::finish_write_back`].
+    fn start_write_back(&self, _range: Range<u64>) -> io::Result<()> {
+        Ok(())
+    }
+    /// Waits for the writes that have begun in `range`. This makes nothing durable, and does nothing where the
+    /// system lacks the call. An error is a failed sync: a later [`File::sync_data`] may not report it again.
+    fn finish_write_back(&self, _range: Range<u64>) -> io::Result<()> {
+        Ok(())
+    }
+    /// Has reads through this descriptor load only what they ask for. This is a hint.
+    fn disable_read_ahead(&self) {}
+    /// Undoes [`File::disable_read_ahead`].
+    fn enable_read_ahead(&self) {}
+    /// Begins to load `range` into the page cache. This is a hint, and the system may cut it to 128 KiB.
+    fn prefetch(&self, _range: Range<u64>) {}
+    /// The pacer of the file's device, if it has one.
+    fn pacer(&self) -> Option<Arc<Pacer>> {
+        None
+    }
     /// fdatasync: returns when the contents and the length are on disk.
     fn sync_data(&self) -> io::Result<()>;
     /// Cuts or extends (with zeros) to `size_bytes`.
@@ -105,6 +126,10 @@ pub trait Files: Send + Sync + Debug {
     /// caller then syncs its files one by one, which reports the error.
     fn is_on_other_file_system(&self, _dir: &Path) -> bool {
         false
+    }
+    /// The pacer of the device that holds `dir`.
+    fn pacer(&self, _dir: &Path) -> Arc<Pacer> {
+        Pacer::unpaced()
     }
     /// Whether a file or directory of that name exists.
     fn exists(&self, path: &Path) -> io::Result<bool>;

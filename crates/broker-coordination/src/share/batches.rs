@@ -7,14 +7,14 @@ use ottla_broker_replicas::disks::slow::blocking;
 use ottla_cluster::share::partition::{Delivery, LogBatch};
 use ottla_protocol::records::{BatchHeader, HEADER_BYTES};
 use ottla_storage::aborts::AbortedTransaction;
-use ottla_storage::log::LogSlice;
+use ottla_storage::log::{LogSlice, PacedSlice};
 
 /// One read yields the headers of many small batches.
 const READ_BYTES: usize = 4096;
 
 /// See the module. It ends at the first error.
 pub(super) struct BatchWalk<'a> {
-    slice: &'a LogSlice,
+    reader: PacedSlice,
     aborted: &'a [AbortedTransaction],
     buffer: Vec<u8>,
     buffer_position: usize,
@@ -24,8 +24,9 @@ pub(super) struct BatchWalk<'a> {
 }
 
 impl<'a> BatchWalk<'a> {
-    pub(super) fn new(slice: &'a LogSlice, aborted: &'a [AbortedTransaction]) -> Self {
-        Self { slice, aborted, buffer: Vec::new(), buffer_position: 0, ends: Vec::new(), error: None }
+    pub(super) fn new(slice: &LogSlice, aborted: &'a [AbortedTransaction]) -> Self {
+        let reader = slice.clone().paced();
+        Self { reader, aborted, buffer: Vec::new(), buffer_position: 0, ends: Vec::new(), error: None }
     }
 
     /// The part of the slice that holds these records; `None` if there are none.
@@ -58,11 +59,11 @@ impl<'a> BatchWalk<'a> {
     }
 
     fn header_at(&mut self, position: usize) -> io::Result<BatchHeader> {
-        let left = self.slice.len_bytes() - position;
+        let left = self.reader.slice().len_bytes() - position;
         if position + HEADER_BYTES > self.buffer_position + self.buffer.len() {
             self.buffer.resize(left.min(READ_BYTES), 0);
             self.buffer_position = position;
-            read_exact(self.slice, &mut self.buffer, position)?;
+            fill(&self.reader, &mut self.buffer, position)?;
         }
         let header =
             BatchHeader::parse(&self.buffer[position - self.buffer_position..]).map_err(io::Error::other)?;
@@ -82,7 +83,7 @@ impl Iterator for BatchWalk<'_> {
 
     fn next(&mut self) -> Option<LogBatch> {
         let position = self.ends.last().map_or(0, |(_, position)| *position);
-        if position >= self.slice.len_bytes() || self.error.is_some() {
+        if position >= self.reader.slice().len_bytes() || self.error.is_some() {
             return None;
         }
         let header = self.header_at(position).map_err(|error| self.error = Some(error)).ok()?;
@@ -95,6 +96,10 @@ impl Iterator for BatchWalk<'_> {
 
 /// Fills `buffer` from `position` of the slice. Other connections are served while it waits for the disk.
 pub fn read_exact(slice: &LogSlice, buffer: &mut [u8], position: usize) -> io::Result<()> {
+    fill(&slice.clone().paced(), buffer, position)
+}
+
+fn fill(slice: &PacedSlice, buffer: &mut [u8], position: usize) -> io::Result<()> {
     let mut filled = 0;
     while filled < buffer.len() {
         let (rest, at) = (&mut buffer[filled..], position + filled);

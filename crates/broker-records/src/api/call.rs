@@ -16,7 +16,7 @@ use ottla_process::audit::{Changes, ClientIdentity, PendingChange};
 use ottla_protocol::generated::{ApiKey, ErrorCode, RequestHeader, ResponseHeader};
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::{Message, ResponseError, Str, Subject, Writer};
-use ottla_storage::log::LogSlice;
+use ottla_storage::log::{LogSlice, PacedSlice};
 use ottla_transport::limits::RESPONSE_BYTES_MAX;
 use ottla_transport::server::{Answer, Body, ConnectionInfo, Reply, ReplyFrame, Splice};
 
@@ -167,7 +167,7 @@ impl Call {
         let places = encoded.splices.iter().filter(|splice| splice.size_bytes > 0);
         let splices = places
             .zip(slices)
-            .map(|(place, slice)| Splice { position: place.at, body: Arc::new(LogSliceBody(slice)) })
+            .map(|(place, slice)| Splice { position: place.at, body: Arc::new(LogSliceBody(slice.paced())) })
             .collect();
         Answer::Frame(ReplyFrame::spliced(encoded.head, splices))
     }
@@ -324,11 +324,11 @@ pub enum Delivery {
 }
 
 /// A slice of a log as the body of a reply.
-struct LogSliceBody(LogSlice);
+struct LogSliceBody(PacedSlice);
 
 impl Body for LogSliceBody {
     fn len_bytes(&self) -> u64 {
-        self.0.len_bytes() as u64
+        self.0.slice().len_bytes() as u64
     }
 
     fn read_at_nowait(&self, buf: &mut [u8], at: u64) -> std::io::Result<usize> {
@@ -340,6 +340,6 @@ impl Body for LogSliceBody {
     }
 
     fn source(&self) -> Option<(BorrowedFd<'_>, u64)> {
-        self.0.source()
+        self.0.slice().source()
     }
 }

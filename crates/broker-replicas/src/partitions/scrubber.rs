@@ -8,6 +8,7 @@ use ottla_broker_clients::clock::now_ms;
 use ottla_partition::Partition;
 use ottla_partition::damage::{CorruptBatch, VerifiedBatches};
 use ottla_protocol::ids::Offset;
+use ottla_storage::pacing::IoClass;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -82,7 +83,8 @@ fn logs(partitions: &Partitions) -> Vec<(Weak<Partition>, u64)> {
 /// Verifies the next batches. Returns `None` at the end of the log.
 async fn read_on(partition: &Weak<Partition>, from: Offset) -> Option<VerifiedBatches> {
     let partition = partition.upgrade()?;
-    match spawn_blocking(move || partition.verifier().verify_batches(from, READ_BYTES)).await.ok()? {
+    let verify = move || partition.verifier().paced(IoClass::Scrub).verify_batches(from, READ_BYTES);
+    match spawn_blocking(verify).await.ok()? {
         Ok(verified) => verified,
         // The partition has reported it, and its repair reads the rest of that segment.
         Err(CorruptBatch { segment_end: next, .. }) => {

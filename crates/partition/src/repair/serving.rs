@@ -1,6 +1,7 @@
 //! Reads intact batches for another replica that is being repaired.
 
 use ottla_protocol::ids::Offset;
+use ottla_storage::pacing::IoClass;
 use ottla_storage::repair::SegmentView;
 
 use super::{REPAIR_READ_BYTES, ReplicaBatches};
@@ -18,6 +19,7 @@ impl Partition {
         loop {
             let (view, mut response) = self.view_for_repair(next, now_ms)?;
             let Some(view) = view else { return Ok(response) };
+            let view = view.paced(IoClass::CatchUp, REPAIR_READ_BYTES);
             let scanned = view.scan(next, REPAIR_READ_BYTES)?;
             if let Some(part) = &scanned.damage {
                 self.verifier().note_damaged_part(&view, part);

@@ -84,6 +84,12 @@ struct SessionPartition {
     awaits_request: bool,
 }
 
+impl SessionPartition {
+    fn lacks_committed(&self) -> bool {
+        self.partition.as_ref().is_ok_and(|partition| self.fetch.offset < partition.high_watermark())
+    }
+}
+
 impl FollowerSessions {
     /// Handles a follower's request. `find` returns the partition of a topic id and index, or why it is not here.
     ///
@@ -255,9 +261,12 @@ impl SessionState {
     }
 
     /// Reads the held partitions whose turn it is and the queued ones, up to the size limit.
+    /// Once the response has its share of records from the disk, other partitions that are catching up are
+    /// left to the next one.
     fn read(&mut self, reading: &Reading<'_>) -> Answers {
         let mut answers = Answers::default();
         while answers.bytes < reading.bytes_max
+            && !answers.cold.is_full
             && let Some((number, turn_bytes)) = self.allowance.next()
         {
             // No partition is twice in an answer.
@@ -265,11 +274,21 @@ impl SessionState {
                 self.read_slot(number, Some(turn_bytes), reading, &mut answers);
             }
         }
+        // Throttled partitions have a share of their own, so that they cannot starve the others.
+        answers.cold = ColdRecords::default();
+        let mut deferred = Vec::new();
         while answers.bytes < reading.bytes_max
             && let Some(number) = self.partitions.pop_due()
         {
-            self.read_slot(number, None, reading, &mut answers);
+            if answers.cold.is_full
+                && self.partitions.get(number).is_some_and(|(_, slot)| slot.lacks_committed())
+            {
+                deferred.push(number);
+            } else {
+                self.read_slot(number, None, reading, &mut answers);
+            }
         }
+        deferred.into_iter().rev().for_each(|number| self.partitions.put_back(number));
         if !answers.is_urgent && self.allowance.has_next() && reading.bytes_max > 0 {
             // A partition was held just now, and the turn is not used up.
             reading.ready_list.wake();
@@ -388,6 +407,15 @@ struct Answers {
     bytes: usize,
     /// It contains something that must not wait.
     is_urgent: bool,
+    cold: ColdRecords,
+}
+
+/// The records of a response that were not in the page cache.
+#[derive(Default)]
+struct ColdRecords {
+    bytes: usize,
+    /// Whether another read of the size of the last one would exceed the limit.
+    is_full: bool,
 }
 
 impl Answers {
@@ -417,6 +445,10 @@ impl Answers {
         let (records, slice) = read.slice.map_or((Records::Spliced(0), None), LogSlice::into_records);
         self.bytes += records.size_bytes();
         self.slices.extend(slice);
+        if let Some(bytes_max) = read.cold_bytes_max {
+            self.cold.bytes += records.size_bytes();
+            self.cold.is_full = self.cold.bytes + records.size_bytes() > bytes_max;
+        }
         let start_producers = read.start_producers.map(|producers| producers.encode()).unwrap_or_default();
         self.bytes += start_producers.len();
         // A follower that has to truncate its log reports what it has on disk only once it knows that the rest matches: so its next

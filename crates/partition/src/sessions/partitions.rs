@@ -188,6 +188,12 @@ impl<K: Clone + Eq + Hash, V> SessionPartitions<K, V> {
         self.queue.pop_front().inspect(|number| self.slots[*number as usize].is_queued = false)
     }
 
+    /// Undoes [`SessionPartitions::pop_due`].
+    pub(super) fn put_back(&mut self, number: u32) {
+        self.slots[number as usize].is_queued = true;
+        self.queue.push_front(number);
+    }
+
     pub(super) fn is_queued(&self, number: u32) -> bool {
         self.slots[number as usize].is_queued
     }

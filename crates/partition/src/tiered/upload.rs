@@ -4,6 +4,7 @@ use bytes::Bytes;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::Batches;
 use ottla_storage::log::{CommittedRead, Log, LogError, first_markers};
+use ottla_storage::pacing::IoClass;
 use ottla_tier::{Aborted, Crossing, Ending};
 
 use crate::damage::fill;
@@ -37,7 +38,7 @@ impl TieredReplica<'_> {
                 continue;
             };
             let mut bytes = vec![0; slice.len_bytes()];
-            fill(&slice, &mut bytes, 0)
+            fill(&slice.paced_as(IoClass::Upload), &mut bytes, 0)
                 .map_err(|error| failed(LogError::read("cannot read a segment", error)))?;
             let (mut size_bytes, mut end, mut has_jump) = (0, from, false);
             for batch in Batches::new(&bytes).map_while(Result::ok) {

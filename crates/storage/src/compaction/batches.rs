@@ -2,17 +2,17 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{Batch, BatchError, BatchHeader, HEADER_BYTES};
 
-use crate::files::{File, read_into};
+use crate::files::read_into;
 use crate::log::SourceSegment;
+use crate::pacing::{IoClass, PacedFile};
 use crate::segment::SegmentError;
 
 pub(super) struct SegmentBatches {
-    file: Arc<dyn File>,
+    file: PacedFile,
     /// Where the next batch begins.
     position: u64,
     size_bytes: u64,
@@ -48,7 +48,7 @@ impl SegmentBatches {
     /// Reads `piece_bytes` at a time, more if a batch is larger.
     pub(super) fn new(source: &SourceSegment, piece_bytes: usize) -> io::Result<Self> {
         Ok(Self {
-            file: source.log.get()?,
+            file: PacedFile::new(source.log.get()?, IoClass::Compaction),
             position: 0,
             size_bytes: source.size_bytes,
             offsets: source.base_offset..source.next_offset,
@@ -93,7 +93,7 @@ impl SegmentBatches {
             let len = len.max(self.piece_bytes).min(left);
             self.buf_position = position;
             self.read_bytes += len as u64;
-            read_into(&*self.file, &mut self.buf, len, position)?;
+            read_into(&self.file, &mut self.buf, len, position)?;
         }
         Ok(&self.buf[(position - self.buf_position) as usize..])
     }

@@ -7,6 +7,7 @@ use ottla_protocol::ids::{Offset, ProducerId};
 use ottla_protocol::records::BatchHeader;
 
 use crate::log::SourceSegment;
+use crate::pacing::{IoClass, PacedFile};
 use crate::producers::EndMarker;
 use crate::segment::{HeaderReader, SegmentError};
 
@@ -44,8 +45,8 @@ impl Transactions {
         source: &SourceSegment,
         mut goes_on: impl FnMut(&BatchHeader) -> bool,
     ) -> Result<bool, SegmentError> {
-        let file = source.log.get()?;
-        let mut headers = HeaderReader::new(&*file, 0, source.size_bytes);
+        let file = PacedFile::new(source.log.get()?, IoClass::Compaction);
+        let mut headers = HeaderReader::new(&file, 0, source.size_bytes);
         while let Some((header, marker)) = headers.next_with_marker()? {
             if !goes_on(&header) {
                 return Ok(false);

@@ -7,15 +7,16 @@ use std::sync::Arc;
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::BatchHeader;
 
-use crate::files::{File, Files};
+use crate::files::{File as _, Files};
 use crate::log::{CLEANED_SUFFIX, CleaningPlan, SWAPPED_EXTENSIONS};
 use crate::names::segment_path;
+use crate::pacing::{IoClass, PacedFile};
 use crate::segment::Segment;
 
 pub(super) struct Writer {
     segment: Segment,
     /// Pinned until it is synced.
-    file: Arc<dyn File>,
+    file: PacedFile,
     files: Arc<dyn Files>,
     dir: PathBuf,
     index_interval_bytes: u64,
@@ -29,7 +30,7 @@ impl Writer {
     pub(super) fn new(plan: &CleaningPlan, base_offset: Offset, buf_bytes: usize) -> io::Result<Self> {
         let segment = Segment::provisional(&plan.descriptors, &plan.dir, base_offset, CLEANED_SUFFIX);
         segment.log.make()?;
-        let file = segment.log.pin()?;
+        let file = PacedFile::new(segment.log.pin()?, IoClass::Compaction);
         // An earlier cleaning may have left one.
         file.set_len(0)?;
         Ok(Self {

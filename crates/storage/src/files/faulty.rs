@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, IoSlice};
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -18,6 +18,7 @@ use super::contents::{Contents, joined};
 use super::crash::{self, Change, Stored, is_root, rename};
 pub use super::crash::{PAGE_BYTES, Survival};
 use super::{Entry, File, Files, Open, is_no_space};
+use crate::pacing::Pacer;
 
 /// The kinds of operations that change something or make it durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -42,6 +43,8 @@ pub enum Operation {
     SyncFileSystem,
     /// Data was read, or a directory listed. Only for [`Fault`]s: reads are not in the history.
     Read,
+    /// A range was written back. Only for [`Fault`]s: it makes nothing durable, and no sync repeats its error.
+    WriteBack,
 }
 
 /// An operation that is to fail.
@@ -95,6 +98,9 @@ struct State {
     locks: BTreeSet<PathBuf>,
     mounts: BTreeSet<PathBuf>,
     cold: bool,
+    /// Counts the calls of [`File::disable_read_ahead`].
+    read_ahead_disabled: usize,
+    pacer: Option<Arc<Pacer>>,
     reads: usize,
     available_bytes: Option<u64>,
     open_max: Option<usize>,
@@ -167,6 +173,17 @@ impl FaultyFiles {
     /// Sets whether [`File::read_at_nowait`] finds nothing in the cache.
     pub fn set_cold(&self, cold: bool) {
         self.lock().cold = cold;
+    }
+
+    /// In how many opened files read-ahead was disabled.
+    #[must_use]
+    pub fn read_ahead_disabled_count(&self) -> usize {
+        self.lock().read_ahead_disabled
+    }
+
+    /// Sets the pacer of all files and directories.
+    pub fn set_pacer(&self, pacer: Arc<Pacer>) {
+        self.lock().pacer = Some(pacer);
     }
 
     /// Sets what [`Files::available_bytes`] returns. This does not limit writes.
@@ -371,6 +388,14 @@ impl File for FaultyFile {
         self.read_at(buf, position)
     }
 
+    fn disable_read_ahead(&self) {
+        self.files.lock().read_ahead_disabled += 1;
+    }
+
+    fn pacer(&self) -> Option<Arc<Pacer>> {
+        self.files.lock().pacer.clone()
+    }
+
     fn write_all_at(&self, parts: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
         self.check_writable()?;
         let mut data = joined(parts);
@@ -389,6 +414,10 @@ impl File for FaultyFile {
             state.history.push(Change::Write { inode: self.inode, position, data });
         }
         fault.map_or(Ok(()), |(error, _)| Err(error))
+    }
+
+    fn finish_write_back(&self, _range: Range<u64>) -> io::Result<()> {
+        self.files.lock().check(Operation::WriteBack, &self.path)
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -419,6 +448,10 @@ impl File for FaultyFile {
 }
 
 impl Files for FaultyFiles {
+    fn pacer(&self, _: &Path) -> Arc<Pacer> {
+        self.lock().pacer.clone().unwrap_or_else(Pacer::unpaced)
+    }
+
     fn open(&self, path: &Path, open: Open) -> io::Result<Arc<dyn File>> {
         let mut state = self.lock();
         state.check_descriptors()?;

@@ -1,20 +1,24 @@
 //! The real file system. All reads and writes are positioned, so one descriptor serves any number of threads.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, IoSlice, IoSliceMut};
+use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::UNIX_EPOCH;
 
-use rustix::fs::{FallocateFlags, OFlags, fallocate, fcntl_getfl, fcntl_setfl};
+use ottla_resolver::{RangeSync, sync_file_range};
+use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate, fcntl_getfl, fcntl_setfl};
 use rustix::io::{Errno, ReadWriteFlags};
 
 use super::locks::FileLock;
 use super::{Entry, File, Files, Open};
+use crate::pacing::Pacer;
 
 /// Mode of a private file.
 const OWNER_ALONE: u32 = 0o600;
@@ -36,9 +40,23 @@ struct RealFile {
     file: fs::File,
     /// The file system supports RWF_NOWAIT; cleared when it first refuses that.
     nowait: AtomicBool,
+    pacer: OnceLock<Option<Arc<Pacer>>>,
 }
 
 impl RealFile {
+    fn sync_range(&self, range: Range<u64>, step: RangeSync) -> io::Result<()> {
+        match sync_file_range(self.file.as_fd(), range, step) {
+            // A sandbox may refuse the call. The sync that follows then writes everything.
+            Err(_) if !self.has_range_sync() => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Asks with a call that does nothing, since a failed write may have any error code.
+    fn has_range_sync(&self) -> bool {
+        sync_file_range(self.file.as_fd(), 0..1, RangeSync::Nothing).is_ok()
+    }
+
     /// Switches `O_DIRECT`. False if nothing has changed: some file systems refuse it.
     fn set_direct(&self, is_direct: bool) -> bool {
         fcntl_getfl(&self.file).is_ok_and(|flags| {
@@ -91,6 +109,32 @@ impl File for RealFile {
         let _hint = fallocate(&self.file, FallocateFlags::KEEP_SIZE, range.start, range.end - range.start);
     }
 
+    fn start_write_back(&self, range: Range<u64>) -> io::Result<()> {
+        self.sync_range(range, RangeSync::Start)
+    }
+
+    fn finish_write_back(&self, range: Range<u64>) -> io::Result<()> {
+        self.sync_range(range, RangeSync::Wait)
+    }
+
+    fn disable_read_ahead(&self) {
+        let _hint = fadvise(&self.file, 0, None, Advice::Random);
+    }
+
+    fn enable_read_ahead(&self) {
+        let _hint = fadvise(&self.file, 0, None, Advice::Normal);
+    }
+
+    fn prefetch(&self, range: Range<u64>) {
+        if let len @ Some(_) = NonZeroU64::new(range.end.saturating_sub(range.start)) {
+            let _hint = fadvise(&self.file, range.start, len, Advice::WillNeed);
+        }
+    }
+
+    fn pacer(&self) -> Option<Arc<Pacer>> {
+        self.pacer.get_or_init(|| self.file.metadata().ok().map(|it| pacer_of(it.dev()))).clone()
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()
     }
@@ -135,7 +179,7 @@ impl Files for RealFiles {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => options.open(path)?,
             opened => opened?,
         };
-        let file = RealFile { file, nowait: AtomicBool::new(true) };
+        let file = RealFile { file, nowait: AtomicBool::new(true), pacer: OnceLock::new() };
         if open == Open::Direct {
             file.set_direct(true);
         }
@@ -205,6 +249,11 @@ impl Files for RealFiles {
         }
     }
 
+    fn pacer(&self, dir: &Path) -> Arc<Pacer> {
+        let existing = dir.ancestors().find_map(|dir| fs::metadata(dir).ok());
+        existing.map_or_else(Pacer::measured, |it| pacer_of(it.dev()))
+    }
+
     fn exists(&self, path: &Path) -> io::Result<bool> {
         fs::exists(path)
     }
@@ -217,6 +266,29 @@ impl Files for RealFiles {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync + std::fmt::Debug>> {
         Ok(Box::new(FileLock::take(path)?))
     }
+}
+
+/// The one pacer of this process for a device.
+fn pacer_of(device: u64) -> Arc<Pacer> {
+    static PACERS: Mutex<BTreeMap<u64, Arc<Pacer>>> = Mutex::new(BTreeMap::new());
+    Arc::clone(
+        PACERS
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(device)
+            .or_insert_with(|| new_pacer(device)),
+    )
+}
+
+fn new_pacer(device: u64) -> Arc<Pacer> {
+    let pacer = Pacer::measured();
+    let dir = format!("/sys/dev/block/{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
+    // The setting of a disk partition is in its parent directory.
+    let read = |queue| fs::read_to_string(format!("{dir}/{queue}/read_ahead_kb")).ok()?.trim().parse().ok();
+    if let Some(window_kib) = ["queue", "../queue"].into_iter().find_map(read) {
+        pacer.set_read_ahead_kib(window_kib);
+    }
+    pacer
 }
 
 fn is_unsupported(error: &io::Error) -> bool {
@@ -281,6 +353,15 @@ mod tests {
         let mut buf = [9; 8];
         assert_eq!((file.size_bytes().unwrap(), file.read_at(&mut buf, 0).unwrap()), (4, 4));
         assert_eq!(&buf, b"abcd\x09\x09\x09\x09");
+    }
+
+    #[test]
+    fn a_file_is_written_back_in_ranges_and_shares_the_pacer_of_its_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = RealFiles.open(&dir.path().join("f"), Open::Create).unwrap();
+        file.write_all_at(&mut [IoSlice::new(b"ab")], 0).unwrap();
+        file.start_write_back(0..2).and_then(|()| file.finish_write_back(0..2)).unwrap();
+        assert!(Arc::ptr_eq(&file.pacer().unwrap(), &RealFiles.pacer(&dir.path().join("new"))));
     }
 
     #[test]

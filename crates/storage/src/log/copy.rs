@@ -9,9 +9,10 @@ use ottla_protocol::ids::Offset;
 
 use super::deleted::DELETED_SUFFIX;
 use super::{CLEANED_SUFFIX, Log, SIDE_EXTENSIONS};
-use crate::files::{Files, Open, copy_part};
+use crate::files::{File, Files, Open, copy_part};
 use crate::meta::{PARTITION_METADATA_FILE, PartitionMetadata};
 use crate::names::{COPY_MARK, DAMAGED_EXTENSION, segment_path};
+use crate::pacing::{IoClass, PacedFile};
 use crate::planted::{Bug, planted};
 use crate::segment::{Segment, SegmentFile};
 
@@ -48,6 +49,22 @@ struct SegmentCopy {
     has_side_files: bool,
     /// Why it could not be copied. That means nothing if it has changed since.
     error: Option<io::Error>,
+}
+
+/// Whether a step waits for the pacers of the two devices. The last round does not: it holds the log's lock.
+#[derive(Clone, Copy, Debug)]
+enum Pacing {
+    Paced,
+    Unpaced,
+}
+
+impl Pacing {
+    fn apply(self, file: Arc<dyn File>) -> Arc<dyn File> {
+        match self {
+            Self::Paced => Arc::new(PacedFile::new(file, IoClass::Move)),
+            Self::Unpaced => file,
+        }
+    }
 }
 
 /// How far a copy is, by the last plan.
@@ -104,19 +121,24 @@ impl LogCopy {
     }
 
     /// Copies up to `bytes_max` of a segment, or its side files. Returns how many bytes that were; `None` at the end of the round.
+    /// Waits for the pacer, so the caller must not hold the log's lock.
     pub fn step(&mut self, bytes_max: u64) -> io::Result<Option<u64>> {
+        self.step_with(bytes_max, Pacing::Paced)
+    }
+
+    fn step_with(&mut self, bytes_max: u64, pacing: Pacing) -> io::Result<Option<u64>> {
         let Some(next) = self.next else {
             self.remove_outdated()?;
             self.next = Some(0);
-            return if self.is_begun { Ok(Some(0)) } else { self.begin().map(Some) };
+            return if self.is_begun { Ok(Some(0)) } else { self.begin(pacing).map(Some) };
         };
         let Some(due) = self.segments[next..].iter().position(SegmentCopy::is_due) else { return Ok(None) };
         self.next = Some(next + due);
         let segment = &mut self.segments[next + due];
         let copied = if segment.is_whole() {
-            segment.copy_side_files(&*self.files, &self.source_dir, &self.dir)
+            segment.copy_side_files(&*self.files, &self.source_dir, &self.dir, pacing)
         } else {
-            segment.copy_records(&*self.files, &self.dir, bytes_max)
+            segment.copy_records(&*self.files, &self.dir, bytes_max, pacing)
         };
         Ok(Some(copied.unwrap_or_else(|error| {
             self.segments[next + due].error = Some(error);
@@ -145,7 +167,7 @@ impl LogCopy {
     /// Makes the copy equal to a log that does not change meanwhile, durably.
     pub(super) fn complete(&mut self, log: &Log) -> io::Result<()> {
         self.plan(log)?;
-        while self.step(u64::MAX)?.is_some() {}
+        while self.step_with(u64::MAX, Pacing::Unpaced)?.is_some() {}
         self.plan(log)?;
         let (wanted, copied) = (self.files.list(&self.source_dir)?, self.files.list(&self.dir)?);
         for entry in copied.iter().filter(|entry| !is_own(&entry.name) && !entry.name.ends_with(".log")) {
@@ -159,13 +181,14 @@ impl LogCopy {
             if !is_left_out.iter().any(|suffix| entry.name.ends_with(suffix))
                 && copied.binary_search(entry).is_err()
             {
-                copy_file(&*self.files, &self.source_dir.join(&entry.name), &self.dir.join(&entry.name))?;
+                let (from, to) = (self.source_dir.join(&entry.name), self.dir.join(&entry.name));
+                copy_file(&*self.files, &from, &to, Pacing::Unpaced)?;
             }
         }
         self.files.sync_dir(&self.dir)
     }
 
-    fn begin(&mut self) -> io::Result<u64> {
+    fn begin(&mut self, pacing: Pacing) -> io::Result<u64> {
         PartitionMetadata::sync(&*self.files, &self.dir)?;
         self.files.open(&self.dir.join(COPY_MARK), Open::Create)?;
         let entries = match self.files.list(&self.source_dir) {
@@ -174,7 +197,7 @@ impl LogCopy {
         };
         // They may be as large as a segment.
         let damaged = entries.iter().filter(|entry| entry.name.contains(DAMAGED_EXTENSION));
-        let copy = |name| copy_file(&*self.files, &self.source_dir.join(name), &self.dir.join(name));
+        let copy = |name| copy_file(&*self.files, &self.source_dir.join(name), &self.dir.join(name), pacing);
         let size_bytes = damaged.map(|entry| copy(&entry.name)).sum();
         self.is_begun = true;
         size_bytes
@@ -233,11 +256,17 @@ impl SegmentCopy {
         self.base_offset.plus(((self.next_offset.0 - self.base_offset.0) as f64 * share) as i64)
     }
 
-    fn copy_records(&mut self, files: &dyn Files, dir: &Path, bytes_max: u64) -> io::Result<u64> {
-        let source = self.source.upgrade().ok_or(io::ErrorKind::NotFound)?.get()?;
+    fn copy_records(
+        &mut self,
+        files: &dyn Files,
+        dir: &Path,
+        bytes_max: u64,
+        pacing: Pacing,
+    ) -> io::Result<u64> {
+        let source = pacing.apply(self.source.upgrade().ok_or(io::ErrorKind::NotFound)?.get()?);
         let from = self.copied_bytes.unwrap_or(0);
         let to = self.size_bytes.min(from.saturating_add(bytes_max));
-        let target = files.open(&segment_path(dir, self.base_offset, "log"), Open::Create)?;
+        let target = pacing.apply(files.open(&segment_path(dir, self.base_offset, "log"), Open::Create)?);
         copy_part(&*source, from..to, &*target, from)?;
         if !planted(Bug::MovedUnsynced) {
             target.sync_data()?;
@@ -246,9 +275,15 @@ impl SegmentCopy {
         Ok(to - from)
     }
 
-    fn copy_side_files(&mut self, files: &dyn Files, from: &Path, to: &Path) -> io::Result<u64> {
+    fn copy_side_files(
+        &mut self,
+        files: &dyn Files,
+        from: &Path,
+        to: &Path,
+        pacing: Pacing,
+    ) -> io::Result<u64> {
         let path = |dir, extension| segment_path(dir, self.base_offset, extension);
-        let copy = |extension| copy_file(files, &path(from, extension), &path(to, extension));
+        let copy = |extension| copy_file(files, &path(from, extension), &path(to, extension), pacing);
         let size_bytes = SIDE_EXTENSIONS.into_iter().map(copy).sum::<io::Result<u64>>()?;
         self.has_side_files = true;
         Ok(size_bytes)
@@ -261,17 +296,18 @@ fn is_own(name: &str) -> bool {
 }
 
 /// Copies a file, if it exists, and returns its size. The contents are durable, the name is not.
-fn copy_file(files: &dyn Files, from: &Path, to: &Path) -> io::Result<u64> {
+fn copy_file(files: &dyn Files, from: &Path, to: &Path, pacing: Pacing) -> io::Result<u64> {
     let source = match files.open(from, Open::Read) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
         opened => opened?,
     };
-    let (size_bytes, target) = (source.size_bytes()?, files.open(to, Open::Create)?);
+    let (size_bytes, target) = (source.size_bytes()?, pacing.apply(files.open(to, Open::Create)?));
     let was_empty = target.size_bytes()? == 0;
     if was_empty && size_bytes == 0 {
         return Ok(0);
     }
-    copy_part(&*source, 0..size_bytes, &*target, 0)?;
+    source.disable_read_ahead();
+    copy_part(&*pacing.apply(source), 0..size_bytes, &*target, 0)?;
     target.set_len(size_bytes)?;
     target.sync_data().map(|()| size_bytes)
 }

@@ -72,8 +72,8 @@ pub use deleted::Removal;
 pub use journaled::Acknowledged;
 pub use moving::MoveError;
 pub use read::{
-    LogSlice, ScanRange, SegmentReader, TimestampOffset, UntimedSegment, first_by_timestamp, first_records,
-    max_by_timestamp,
+    LogSlice, PacedSlice, ScanRange, SegmentReader, TimestampOffset, UntimedSegment, first_by_timestamp,
+    first_records, max_by_timestamp,
 };
 pub use removal_offset::RemovalOffset;
 pub use repair::LogRepair;

@@ -1,5 +1,7 @@
 //! Reading a log: where a slice begins and ends, and how records are found by timestamp.
 
+mod paced;
+
 use std::io;
 use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
@@ -19,6 +21,8 @@ use crate::names::segment_path;
 use crate::producers::EndMarker;
 use crate::segment::{BatchLocation, HeaderReader, Segment, SegmentError, timestamp_of};
 
+pub use paced::PacedSlice;
+
 /// Bytes of a slice that is copied from its file, mostly because other readers hold too many files. One batch may be larger.
 const COPY_BYTES_MAX: usize = 64 * 1024;
 /// Bytes of a slice that reaches into a write buffer. Only a buffer that a replay has left can have more.
@@ -33,7 +37,9 @@ pub struct LogSlice {
     position: u64,
     len_bytes: usize,
     has_more: bool,
-    begins_empty: bool,
+    /// Size of the first batch; 0 if there is none.
+    first_bytes: usize,
+    is_for_follower: bool,
     next_offset: Option<Offset>,
 }
 
@@ -41,8 +47,8 @@ impl LogSlice {
     /// Batches that are in memory.
     #[must_use]
     pub fn of_bytes(batches: Bytes, has_more: bool) -> Self {
-        let begins_empty = BatchHeader::parse(&batches).is_ok_and(|first| first.size_bytes() <= HEADER_BYTES);
-        Self { len_bytes: batches.len(), copy: Some(batches), has_more, begins_empty, ..Self::default() }
+        let first_bytes = BatchHeader::parse(&batches).map_or(0, |first| first.size_bytes());
+        Self { len_bytes: batches.len(), copy: Some(batches), has_more, first_bytes, ..Self::default() }
     }
 
     /// Bytes of the slice; 0 when there was nothing to give.
@@ -87,6 +93,13 @@ impl LogSlice {
         self.narrowed(0..len_bytes).with_more().with_next_offset(next_offset)
     }
 
+    /// The first `max_bytes` of the slice, or its first batch if that is larger. A later batch may be cut.
+    #[must_use]
+    pub fn limited_to(self, max_bytes: usize) -> Self {
+        let len_bytes = max_bytes.max(self.first_bytes);
+        if len_bytes < self.len_bytes { self.narrowed(0..len_bytes).with_more() } else { self }
+    }
+
     /// The slice of a reader that could have had more.
     pub(super) fn with_more(self) -> Self {
         Self { has_more: true, ..self }
@@ -97,7 +110,8 @@ impl LogSlice {
     /// kafkajs, and Sarama before 1.46. So consumers get these batches only if no records follow; followers always get them.
     #[must_use]
     pub fn begins_empty(&self) -> bool {
-        self.begins_empty
+        // A batch that is only a header has no records.
+        (1..=HEADER_BYTES).contains(&self.first_bytes)
     }
 
     /// The records field for a message, and the slice to be spliced in. Bytes that were copied already go into the message, and
@@ -119,18 +133,6 @@ impl LogSlice {
     /// `UnexpectedEof` if the log was truncated into the slice; the file system's errors.
     pub fn read_at(&self, buf: &mut [u8], at: usize) -> io::Result<usize> {
         self.read_with(buf, at, |file, buf, position| file.read_at(buf, position))
-    }
-
-    /// Like [`LogSlice::read_at`], but reads only what needs no disk access.
-    ///
-    /// # Errors
-    /// Also `WouldBlock`.
-    pub fn read_at_nowait(&self, buf: &mut [u8], at: usize) -> io::Result<usize> {
-        self.read_with(buf, at, |file, buf, position| match file.read_at_nowait(buf, position) {
-            // Linux 5.9 and 5.10 also return 0 for data that is not cached. A read that waits tells whether the file ends here.
-            Ok(0) => Err(io::ErrorKind::WouldBlock.into()),
-            read => read,
-        })
     }
 
     /// The operating system's file that holds the slice, and the position of its first byte there; `None` if there is none.
@@ -488,14 +490,13 @@ impl SegmentReader<'_> {
         let copy =
             file.is_none().then(|| segment.log.bytes(position..end)).transpose().map_err(unreadable)?;
         let has_more = end < readable_end || segment.next_offset < upper;
-        // A batch that is only a header has no records.
-        let begins_empty = first.size_bytes <= HEADER_BYTES as u64;
+        let (first_bytes, is_for_follower) = (first.size_bytes as usize, reader == Borrower::Follower);
         let next_offset = if end < readable_end {
             segment.offset_before(end).max(Some(first.next_offset()))
         } else {
             Some(upper.min(segment.next_offset))
         };
-        Ok(LogSlice { file, copy, position, len_bytes, has_more, begins_empty, next_offset })
+        Ok(LogSlice { file, copy, position, len_bytes, has_more, first_bytes, is_for_follower, next_offset })
     }
 
     /// The first record at or above [`Log::start_offset`] with at least this timestamp. Reads whole batches: owners whose lock

@@ -12,6 +12,7 @@ use super::{DamagedPart, SegmentView};
 use crate::files::{File, Open, copy_part, is_no_space, remove_if_there};
 use crate::log::{LogError, SWAPPED_EXTENSIONS};
 use crate::names::segment_path;
+use crate::pacing::{IoClass, PacedFile};
 use crate::segment::{BatchScanner, RELATIVE_MAX, Segment};
 
 /// Suffix of the files that are being written. Every release removes files that end with `.tmp` when it opens the log.
@@ -19,6 +20,7 @@ const REPAIRED_SUFFIX: &str = ".repaired.tmp";
 
 /// The copy of a segment, in which the damaged parts are replaced one after the other. No file is created before the first batches
 /// arrive, and dropping it removes what was not swapped in.
+/// Its reads and writes wait for the pacer, like those of a replica that catches up.
 #[derive(Debug)]
 pub struct SegmentRewrite {
     view: SegmentView,
@@ -45,6 +47,7 @@ impl SegmentRewrite {
     /// # Errors
     /// `Io` if no file descriptor is left.
     pub fn plan(view: SegmentView) -> Result<Option<Self>, LogError> {
+        let view = view.paced(IoClass::CatchUp, 0);
         let parts = view.damaged_parts()?;
         Ok(Self::of(view, parts, None))
     }
@@ -52,6 +55,7 @@ impl SegmentRewrite {
     /// Like [`SegmentRewrite::plan`], for a log that is not open. What is wrong above the recovery point may be an incomplete write that
     /// no other replica has. So only the first such part is replaced, and recovery judges the rest.
     pub(super) fn plan_closed(view: SegmentView, recovery_point: Offset) -> Result<Option<Self>, LogError> {
+        let view = view.paced(IoClass::CatchUp, 0);
         let mut parts = view.damaged_parts()?;
         parts.retain(|part| part.until.is_some() || part.from < recovery_point);
         parts.truncate(parts.partition_point(|part| part.from < recovery_point).max(1));
@@ -186,7 +190,7 @@ impl SegmentRewrite {
             None => {
                 let (descriptors, path) = (&self.view.descriptors, self.temporary_path("log"));
                 let file = descriptors.with_reclaim(|| descriptors.files().open(&path, Open::Create))?;
-                Arc::clone(self.file.insert(file))
+                Arc::clone(self.file.insert(Arc::new(PacedFile::new(file, IoClass::CatchUp))))
             }
         };
         copy_part(&self.view.file, self.copied_to..position, &*file, self.kept_bytes)?;

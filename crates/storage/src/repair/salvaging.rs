@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::files::{File, is_passing};
+use crate::pacing::{IoClass, PacedFile};
 
 /// The unit in which a file is given up.
 const BLOCK_BYTES: u64 = 4096;
@@ -30,6 +31,13 @@ impl SalvagingFile {
             opened => opened.map_err(|error| error.to_string()),
         };
         Ok(Self { file, size_bytes, first_error: Mutex::default() })
+    }
+
+    /// See [`PacedFile::reading_ahead`].
+    pub(super) fn paced(self, class: IoClass, ahead_bytes: u64) -> Self {
+        let paced =
+            |file| -> Arc<dyn File> { Arc::new(PacedFile::new(file, class).reading_ahead(ahead_bytes)) };
+        Self { file: self.file.map(paced), ..self }
     }
 
     /// The first read error so far, if it was in these bytes.

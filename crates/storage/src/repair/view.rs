@@ -18,6 +18,7 @@ use crate::epochs::LeaderEpochs;
 use crate::files::{Open, copy_part, read_exact_at};
 use crate::log::LogError;
 use crate::names::segment_path;
+use crate::pacing::IoClass;
 use crate::segment::{BatchScanner, HeaderReader, RELATIVE_MAX, Segment};
 
 /// One segment as it was when the view was made. It holds the file, and is read without the lock of the log's owner.
@@ -108,6 +109,13 @@ impl SegmentView {
         let file = SalvagingFile::new(segment.log.get(), segment.size_bytes)
             .map_err(|error| LogError::io("cannot open a segment", error))?;
         Ok(Self { descriptors: Arc::clone(descriptors), dir, segment, file, bounds })
+    }
+
+    /// Makes cache misses wait for the pacer, and read ahead by up to `expected_bytes`; further if reads are
+    /// sequential. The view must then not be read under the log's lock or on a thread that serves connections.
+    #[must_use]
+    pub fn paced(self, class: IoClass, expected_bytes: usize) -> Self {
+        Self { file: self.file.paced(class, expected_bytes as u64), ..self }
     }
 
     /// The segment's first offset.

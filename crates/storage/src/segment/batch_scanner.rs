@@ -6,6 +6,7 @@ use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, verify_crc};
 
 use crate::files::{File, read_into};
+use crate::pacing::ReadAhead;
 use crate::segment::{FILLER, RELATIVE_MAX};
 
 /// Size of one read; a larger batch is read whole.
@@ -26,11 +27,12 @@ pub(crate) struct BatchScanner<'a> {
     size_bytes: u64,
     buf: Vec<u8>,
     buf_position: u64,
+    read_ahead: ReadAhead,
 }
 
 impl<'a> BatchScanner<'a> {
     pub(crate) fn new(file: &'a dyn File, size_bytes: u64) -> Self {
-        Self { file, size_bytes, buf: Vec::new(), buf_position: 0 }
+        Self { file, size_bytes, buf: Vec::new(), buf_position: 0, read_ahead: ReadAhead::default() }
     }
 
     /// The bytes from `position` on, at least `len` of them; fewer only at the end of the file.
@@ -40,7 +42,9 @@ impl<'a> BatchScanner<'a> {
         let buf_end = self.buf_position + self.buf.len() as u64;
         if position < self.buf_position || position + len as u64 > buf_end {
             self.buf_position = position;
-            read_into(self.file, &mut self.buf, len.max(SCAN_BYTES.min(left)), position)?;
+            let len = len.max(SCAN_BYTES.min(left));
+            self.read_ahead.before_read(self.file, position..position + len as u64, self.size_bytes);
+            read_into(self.file, &mut self.buf, len, position)?;
         }
         Ok(&self.buf[(position - self.buf_position) as usize..])
     }

@@ -12,9 +12,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 
 use super::buffer::{BufferUsage, WriteBuffer};
+use super::dirty::DirtyPages;
 use crate::descriptors::{Borrower, DescriptorSlot, Descriptors, LentFile};
-use crate::files::{File, Open, read_exact_at};
+use crate::files::{File, read_exact_at};
 use crate::meta::PartitionMetadata;
+use crate::pacing::Pacer;
 
 #[derive(Debug)]
 pub(crate) struct SegmentFile {
@@ -23,15 +25,17 @@ pub(crate) struct SegmentFile {
     writing: Mutex<Option<PartitionMetadata>>,
     is_made: AtomicBool,
     buffer: Mutex<Option<Box<WriteBuffer>>>,
+    pub(crate) dirty: DirtyPages,
 }
 
 impl SegmentFile {
     pub(crate) fn new(descriptors: &Arc<Descriptors>, path: PathBuf) -> Arc<Self> {
         Arc::new(Self {
-            slot: descriptors.slot(path, Open::ReadWrite),
+            slot: descriptors.segment_slot(path),
             writing: Mutex::default(),
             is_made: AtomicBool::new(true),
             buffer: Mutex::default(),
+            dirty: DirtyPages::default(),
         })
     }
 
@@ -82,7 +86,12 @@ impl SegmentFile {
 
     /// Syncs what was written out.
     pub(crate) fn sync_data(&self) -> io::Result<()> {
-        self.slot.get()?.sync_data()
+        self.dirty.sync(|| self.slot.get()?.sync_data())
+    }
+
+    /// See [`DescriptorSlot::get_uncached`]. The file lacks what is [`SegmentFile::buffered`].
+    pub(crate) fn get_uncached(&self, dir: &Path) -> Option<Arc<dyn File>> {
+        self.slot.get_uncached(dir)
     }
 
     /// Leaves the log's directory, its `partition.metadata` and this file to [`SegmentFile::write_out`].
@@ -146,6 +155,8 @@ impl SegmentFile {
         };
         let mut parts: Vec<_> = chunks.iter().map(|chunk| IoSlice::new(&chunk.bytes)).collect();
         self.slot.get()?.write_all_at(&mut parts, chunks[0].position)?;
+        let last = &chunks[chunks.len() - 1];
+        self.dirty.add(chunks[0].position..last.position + last.bytes.len() as u64);
         lock(&self.buffer).take_if(|buffer| {
             buffer.remove_chunks(chunks.len());
             buffer.range.is_empty()
@@ -228,6 +239,24 @@ impl File for Overlay {
 
     fn read_at_nowait(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         self.read_with(buf, position, |file, buf| file.read_at_nowait(buf, position))
+    }
+
+    fn disable_read_ahead(&self) {
+        self.opened.iter().for_each(|file| file.disable_read_ahead());
+    }
+
+    fn enable_read_ahead(&self) {
+        self.opened.iter().for_each(|file| file.enable_read_ahead());
+    }
+
+    fn prefetch(&self, range: Range<u64>) {
+        if let Some(file) = &self.opened {
+            file.prefetch(range);
+        }
+    }
+
+    fn pacer(&self) -> Option<Arc<Pacer>> {
+        self.opened.as_ref()?.pacer()
     }
 
     fn write_all_at(&self, parts: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {

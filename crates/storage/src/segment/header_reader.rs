@@ -6,6 +6,7 @@ use ottla_protocol::records::{BatchError, BatchHeader, HEADER_BYTES};
 
 use super::SegmentError;
 use crate::files::{File, read_into};
+use crate::pacing::ReadAhead;
 use crate::producers::EndMarker;
 
 /// Size of one read when batches are small.
@@ -19,12 +20,21 @@ pub(crate) struct HeaderReader<'a> {
     end: u64,
     buf: Vec<u8>,
     buf_position: u64,
+    read_ahead: ReadAhead,
     pub(super) next_read_bytes: usize,
 }
 
 impl<'a> HeaderReader<'a> {
     pub(crate) fn new(file: &'a dyn File, position: u64, end: u64) -> Self {
-        Self { file, position, end, buf: Vec::new(), buf_position: 0, next_read_bytes: HEADER_BYTES }
+        Self {
+            file,
+            position,
+            end,
+            buf: Vec::new(),
+            buf_position: 0,
+            read_ahead: ReadAhead::default(),
+            next_read_bytes: HEADER_BYTES,
+        }
     }
 
     /// The next batch's header; `None` at the end.
@@ -90,6 +100,7 @@ impl<'a> HeaderReader<'a> {
         } else {
             let len = self.next_read_bytes.min(usize::try_from(left).unwrap_or(usize::MAX));
             self.buf_position = self.position;
+            self.read_ahead.before_read(self.file, self.position..self.position + len as u64, self.end);
             read_into(self.file, &mut self.buf, len, self.position)?;
             0
         };

@@ -415,10 +415,13 @@ fn slices_read_without_waiting_only_what_is_cached() {
     let one = append(&mut log, 1, 100);
     let slice = log.read(Offset(0), Offset(1), 1 << 20, true).unwrap();
     files.set_cold(true);
-    assert_eq!(slice.read_at_nowait(&mut [0; 10], 0).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+    assert_eq!(
+        slice.clone().paced().read_at_nowait(&mut [0; 10], 0).unwrap_err().kind(),
+        io::ErrorKind::WouldBlock
+    );
     files.set_cold(false);
     let mut buf = [0; 1000];
-    assert_eq!(slice.read_at_nowait(&mut buf, 5).unwrap(), slice.len_bytes() - 5);
+    assert_eq!(slice.clone().paced().read_at_nowait(&mut buf, 5).unwrap(), slice.len_bytes() - 5);
     assert_eq!(buf[..slice.len_bytes() - 5], one.bytes()[5..]);
     assert_eq!(slice.read_at(&mut buf, slice.len_bytes()).unwrap(), 0);
 }
@@ -432,6 +435,7 @@ fn only_a_read_that_waits_can_find_the_end_of_a_file() {
     append(&mut log, 1, 100);
     let slice = log.read(Offset(1), Offset(2), 1 << 20, true).unwrap();
     log.truncate_to(Offset(1), 0).unwrap();
+    let slice = slice.paced();
     assert_eq!(slice.read_at_nowait(&mut [0; 10], 0).unwrap_err().kind(), io::ErrorKind::WouldBlock);
     assert_eq!(slice.read_at(&mut [0; 10], 0).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
 }

@@ -1,6 +1,7 @@
 //! Two replicas of one partition, and between them only what a test hands over: what is copied, counted, cut and refused when.
 
 mod aside;
+mod cold;
 mod damage;
 mod deleted;
 pub(crate) mod node;

@@ -16,6 +16,7 @@ use crate::files::faulty::{FaultyFiles, Survival};
 use crate::log::{LogConfig, OpenFrom, ResumeThreshold};
 use crate::meta::PartitionMetadata;
 use crate::names::TopicPartition;
+use crate::pacing::{IoClass, Pacer};
 
 const TOPIC: Uuid = Uuid([7; 16]);
 const SEEDS: u64 = 60;
@@ -146,6 +147,34 @@ fn batches(log: &Log) -> Vec<Vec<u8>> {
         bytes
     };
     (log.start_offset().0..log.end_offset().0).map(read).collect()
+}
+
+#[test]
+fn compaction_and_moves_are_paced_except_under_the_lock() {
+    let paced_bytes = |is_cold| {
+        let (files, pacer) = (FaultyFiles::new(), Pacer::fixed(4096));
+        let (target, mut log) = (directory(&files), open(&files, "/a/t-0", OpenFrom::default()));
+        log.set_metadata(PartitionMetadata { topic_id: TOPIC });
+        let mut run = Run { files: files.clone(), log, epoch: 0, random: 0 };
+        let paced =
+            || [IoClass::Compaction, IoClass::Move].map(|it| pacer.usage().classes[it as usize].bytes);
+        (0..30).for_each(|_| run.append());
+        run.log.sync().unwrap();
+        files.set_pacer(pacer.clone());
+        files.set_cold(is_cold);
+        run.compact();
+        let mut copy = run.log.begin_copy(target.make_future(&name(), TOPIC).unwrap());
+        copy.plan(&run.log).unwrap();
+        while copy.step(200).unwrap().is_some() {}
+        let before = paced();
+        run.append();
+        run.log.move_to(&mut copy, &target, &name(), Offset(0)).unwrap();
+        assert_eq!(paced(), before);
+        before
+    };
+    for (written, written_and_read) in paced_bytes(false).into_iter().zip(paced_bytes(true)) {
+        assert!(0 < written && written < written_and_read);
+    }
 }
 
 #[test]

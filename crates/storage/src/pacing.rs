@@ -1,0 +1,251 @@
+//! Paces the bulk I/O of one device, so that small writes do not queue behind it.
+//!
+//! A network volume serves requests roughly in order, so an acknowledgement waits for everything in flight.
+//! *Urgent* writes, those of light writers and of the metadata log, go to the device at once. All other I/O is
+//! cut into pieces, each of which needs a [`Permit`]. `bound` decides how much may be in flight, and `policy`
+//! whose turn it is; neither has I/O or a clock. This module adds the clock and the waiting.
+//!
+//! Nobody may wait for a permit under a partition's lock. The pacer's own locks are leaves.
+
+mod bound;
+mod cost;
+mod file;
+mod kernel_read_ahead;
+mod policy;
+mod read_ahead;
+#[cfg(test)]
+mod tests;
+mod usage;
+mod write_back;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
+
+use cost::SyncCost;
+use kernel_read_ahead::KernelReadAhead;
+use policy::{Policy, Ticket};
+
+pub(crate) use file::{PacedFile, is_cached};
+pub(crate) use read_ahead::ReadAhead;
+pub use usage::{ClassUsage, IoClass, Usage};
+pub(crate) use write_back::take_piece;
+pub use write_back::{WriteBack, WriteBackTarget};
+
+/// How often a blocked thread checks whether the permits before it have expired.
+const RECHECK: Duration = Duration::from_millis(250);
+
+/// The pacer of one device.
+#[derive(Debug)]
+pub struct Pacer {
+    mode: Mode,
+    state: Mutex<State>,
+    /// The last result of [`SyncCost::note`].
+    sync_cost_bytes: AtomicU64,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Mode {
+    Measured { began: Instant },
+    Unpaced,
+    Fixed { piece_bytes: u64 },
+}
+
+#[derive(Debug, Default)]
+struct State {
+    policy: Policy,
+    cost: SyncCost,
+    kernel_read_ahead: Option<KernelReadAhead>,
+    waiters: BTreeMap<Ticket, Thread>,
+}
+
+/// A place in line for a permit. Dropping it gives the place up.
+#[derive(Debug)]
+#[must_use]
+pub struct Reservation(Option<Permit>);
+
+/// Allows one piece of I/O. It is dropped when the device has finished, since its age measures the latency.
+#[derive(Debug)]
+#[must_use]
+pub struct Permit {
+    pacer: Arc<Pacer>,
+    ticket: Ticket,
+    is_used: bool,
+}
+
+impl Pacer {
+    /// A pacer for a real device.
+    #[must_use]
+    pub fn measured() -> Arc<Self> {
+        Self::new(Mode::Measured { began: Instant::now() })
+    }
+
+    /// A pacer for files in memory. It only counts bytes, never waits and reads no clock.
+    #[must_use]
+    pub fn unpaced() -> Arc<Self> {
+        Self::new(Mode::Unpaced)
+    }
+
+    /// Like [`Pacer::unpaced`], but makes its users behave as on a saturated and contended device.
+    #[must_use]
+    pub fn fixed(piece_bytes: u64) -> Arc<Self> {
+        Self::new(Mode::Fixed { piece_bytes })
+    }
+
+    fn new(mode: Mode) -> Arc<Self> {
+        let policy =
+            if matches!(mode, Mode::Measured { .. }) { Policy::default() } else { Policy::unbounded() };
+        let state = Mutex::new(State { policy, ..State::default() });
+        Arc::new(Self { mode, state, sync_cost_bytes: AtomicU64::new(0) })
+    }
+
+    /// Gets in line for a piece of I/O.
+    pub fn reserve(self: &Arc<Self>, class: IoClass, size_bytes: u64) -> Reservation {
+        let ticket = self.update(|state| state.policy.enqueue(class, size_bytes));
+        Reservation(Some(Permit { pacer: Arc::clone(self), ticket, is_used: false }))
+    }
+
+    /// Blocks until a piece of I/O may begin. The caller must hold no other permit.
+    pub fn acquire(self: &Arc<Self>, class: IoClass, size_bytes: u64) -> Permit {
+        self.reserve(class, size_bytes).wait()
+    }
+
+    /// The size in which bulk work is to be cut.
+    #[must_use]
+    pub fn piece_bytes(&self) -> u64 {
+        match self.mode {
+            Mode::Measured { .. } => self.update(|state| state.policy.piece_bytes()),
+            Mode::Unpaced => bound::PIECE_BYTES_MAX,
+            Mode::Fixed { piece_bytes } => piece_bytes,
+        }
+    }
+
+    /// Whether there are urgent writes that large pieces would delay.
+    #[must_use]
+    pub fn is_contended(&self) -> bool {
+        self.ask(Policy::is_contended)
+    }
+
+    /// Whether the device has been the limit for most of the last second.
+    #[must_use]
+    pub fn is_saturated(&self) -> bool {
+        self.ask(Policy::is_saturated)
+    }
+
+    fn ask(&self, question: fn(&Policy) -> bool) -> bool {
+        match self.mode {
+            Mode::Measured { .. } => self.update(|state| question(&state.policy)),
+            Mode::Unpaced => false,
+            Mode::Fixed { .. } => true,
+        }
+    }
+
+    /// Notes an urgent write, which has needed no permit.
+    pub fn note_urgent(&self, size_bytes: u64, took: Duration) {
+        self.update(|state| state.policy.note_urgent(size_bytes, took));
+    }
+
+    /// Notes how long a sync of so many bytes has taken, of the journal or of one segment.
+    pub fn note_sync(&self, size_bytes: u64, took: Duration) {
+        self.sync_cost_bytes.store(self.lock().cost.note(size_bytes, took), Ordering::Relaxed);
+    }
+
+    /// How many bytes the device writes in the time of a sync.
+    #[must_use]
+    pub fn sync_cost_bytes(&self) -> u64 {
+        self.sync_cost_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The time of a sync without bytes; zero until one was measured.
+    pub(crate) fn sync_time(&self) -> Duration {
+        self.lock().cost.fixed()
+    }
+
+    /// Sets how full the journal is, from 0 to 1. The share of [`IoClass::WriteBack`] grows with it.
+    pub fn set_write_back_pressure(&self, pressure: f64) {
+        self.lock().policy.set_write_back_pressure(pressure);
+    }
+
+    /// Sets the device's `read_ahead_kb`. While it is unknown, the kernel does not read ahead in segments.
+    pub(crate) fn set_read_ahead_kib(&self, window_kib: u64) {
+        self.lock().kernel_read_ahead = KernelReadAhead::new(window_kib, Instant::now());
+    }
+
+    /// `None` if the kernel's read-ahead is never used on this device.
+    fn with_kernel_read_ahead<T>(&self, act: impl FnOnce(&mut KernelReadAhead, Instant) -> T) -> Option<T> {
+        self.lock().kernel_read_ahead.as_mut().map(|it| act(it, Instant::now()))
+    }
+
+    /// What uses the device.
+    #[must_use]
+    pub fn usage(&self) -> Usage {
+        self.update(|state| state.policy.usage())
+    }
+
+    /// Changes the state at the present time, and wakes those whose turn has come.
+    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.lock();
+        if let Mode::Measured { began } = self.mode {
+            state.policy.advance(began.elapsed());
+        }
+        let (result, mut woken) = (change(&mut state), Vec::new());
+        while let Some(ticket) = state.policy.admit_next() {
+            woken.extend(state.waiters.remove(&ticket));
+        }
+        drop(state);
+        woken.iter().for_each(Thread::unpark);
+        result
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Reservation {
+    /// The permit, if its turn has come. After that, the reservation must not be used again.
+    pub fn try_take(&mut self) -> Option<Permit> {
+        self.take_or_register(None)
+    }
+
+    /// Blocks until its turn has come.
+    pub fn wait(mut self) -> Permit {
+        let waiter = thread::current();
+        loop {
+            match self.take_or_register(Some(&waiter)) {
+                Some(permit) => return permit,
+                None => thread::park_timeout(RECHECK),
+            }
+        }
+    }
+
+    fn take_or_register(&mut self, waiter: Option<&Thread>) -> Option<Permit> {
+        let permit = self.0.as_mut().expect("a reservation has one permit");
+        permit.is_used = permit.pacer.update(|state| {
+            let may_begin = state.policy.begin(permit.ticket);
+            if let Some(waiter) = waiter.filter(|_| !may_begin) {
+                state.waiters.insert(permit.ticket, waiter.clone());
+            }
+            may_begin
+        });
+        self.0.take_if(|permit| permit.is_used)
+    }
+}
+
+impl Permit {
+    /// Returns a permit that has not used the device.
+    pub fn cancel(mut self) {
+        self.is_used = false;
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.pacer.update(|state| {
+            state.policy.end(self.ticket, self.is_used);
+            state.waiters.remove(&self.ticket)
+        });
+    }
+}
