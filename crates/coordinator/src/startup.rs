@@ -270,6 +270,7 @@ impl Startup {
             StateMachine { applied, published: published.clone(), snapshot_store, growth, limits };
         let cluster_id = hard_state.cluster_id.clone();
         let disk = Disk {
+            pacer: options.files.pacer(&options.dir),
             reserve: Reserve::new(options.files.clone(), &options.dir),
             files: options.files,
             dir,

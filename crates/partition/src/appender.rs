@@ -107,7 +107,7 @@ impl<'a> Appender<'a> {
             // The directory is new: the first sync also brings its topic id to disk.
             self.sync.want(SyncUrgency::Later);
         }
-        self.core.unsynced.add_bytes(header.size_bytes());
+        self.core.unsynced.add_bytes(header.size_bytes(), header.attributes.is_control());
         if acks == Acks::Leader {
             self.core.unsynced.note_acknowledged(header.next_offset());
         }
@@ -150,7 +150,7 @@ impl<'a> Appender<'a> {
                 // The directory is new: the first sync also brings its topic id to disk.
                 self.sync.want(SyncUrgency::Later);
             }
-            self.core.unsynced.add_bytes(size_bytes);
+            self.core.unsynced.add_bytes(size_bytes, false);
             self.core.waiters.release_ended(end);
             self.after_progress(true, now_ms);
         }

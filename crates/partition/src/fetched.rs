@@ -201,7 +201,7 @@ impl<'a> FetchHandler<'a> {
         let appended =
             self.context.writing(|| log.append_fetched(acknowledged, new, data.high_watermark, now_ms));
         appended.map_err(|error| self.copying_error(error, bytes))?;
-        self.core.unsynced.add_bytes(bytes);
+        self.core.unsynced.add_bytes(bytes, are_markers);
         let ends = std::iter::once(end).chain(new.iter().map(|batch| batch.header().next_offset()));
         if new.iter().zip(ends).any(|(batch, end)| batch.header().base_offset > end) {
             // Compaction may have removed the leader's last marker. It still waits until this replica has synced that far.

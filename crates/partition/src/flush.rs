@@ -4,15 +4,16 @@
 //! file system that notices it only at write-back has dropped the pages, and a second fdatasync would report success.
 
 mod gate;
+mod sync;
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
 
 use ottla_storage::flusher::{FlushState, Flushable};
-use ottla_storage::journal::Journal;
+use ottla_storage::journal::{Journal, JournalLimits, WriterClass};
 use ottla_storage::log::{LogError, SyncTicket};
+use ottla_storage::pacing::IoClass;
 
 use crate::append::is_disk_error;
 use crate::error::Fault;
@@ -29,9 +30,23 @@ pub struct Flush {
     members: Vec<FlushPermit>,
     /// One for each member.
     tickets: Vec<SyncTicket>,
-    /// The journal that is to take the tickets.
-    journal: Option<Arc<Journal>>,
-    watch: FlushWatch,
+    /// The bytes that have waited for it.
+    size_bytes: u64,
+    route: Route,
+    io_class: IoClass,
+    /// `None` while it may wait for the pacer.
+    watch: Option<FlushWatch>,
+}
+
+/// How a flush reaches the disk.
+#[derive(Debug)]
+pub(crate) enum Route {
+    /// Through this journal, as far as that takes the tickets.
+    Journal(Arc<Journal>, WriterClass),
+    /// By syncs of the segments, after a paced write-back if they have many bytes.
+    Segments,
+    /// By syncs of the segments, for a caller that must not wait for the pacer.
+    Unpaced,
 }
 
 impl Flush {
@@ -40,25 +55,24 @@ impl Flush {
     pub fn alone(partition: &Arc<Partition>) -> Option<Self> {
         let member = FlushPermit::try_take(partition)?;
         let watch = member.watch();
-        Some(Self::begin(vec![member], None, watch)).filter(|flush| !flush.is_empty())
+        Some(Self::begin(vec![member], Route::Segments, watch)).filter(|flush| !flush.is_empty())
     }
 
-    pub(crate) fn begin(
-        mut members: Vec<FlushPermit>,
-        journal: Option<Arc<Journal>>,
-        watch: FlushWatch,
-    ) -> Self {
+    pub(crate) fn begin(mut members: Vec<FlushPermit>, route: Route, watch: FlushWatch) -> Self {
         let (mut tickets, mut size_bytes) = (Vec::with_capacity(members.len()), 0);
+        let mut catch_up_bytes = 0;
         members.retain(|member| {
-            let Some((ticket, unsynced_bytes)) = take_ticket(member) else { return false };
+            let Some((ticket, unsynced_bytes, is_catching_up)) = take_ticket(member) else { return false };
             tickets.push(ticket);
             size_bytes += unsynced_bytes;
+            catch_up_bytes += if is_catching_up { unsynced_bytes } else { 0 };
             true
         });
         if !members.is_empty() {
             watch.note_bytes(size_bytes);
         }
-        Self { members, tickets, journal, watch }
+        let io_class = if catch_up_bytes > size_bytes / 2 { IoClass::CatchUp } else { IoClass::Writes };
+        Self { members, tickets, size_bytes, route, io_class, watch: Some(watch) }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -71,38 +85,10 @@ impl Flush {
         self.members.iter().any(|member| Arc::ptr_eq(member, partition))
     }
 
-    /// Brings the bytes to disk; blocks. Returns for how many partitions the journal has done that.
-    pub fn sync(&mut self) -> usize {
-        let started = Instant::now();
-        let journal = self.journal.as_deref();
-        let journaled = journal.map_or(0, |journal| SyncTicket::write_to_journal(&mut self.tickets, journal));
-        if journaled > 0 {
-            let size_bytes = self.tickets.iter().filter_map(SyncTicket::tail_bytes).sum();
-            self.members[0]
-                .context()
-                .observers
-                .disk()
-                .synced(started.elapsed(), journal.zip(Some(size_bytes)));
-        }
-        // The tickets hold the results.
-        for (member, ticket) in self.members.iter().zip(&mut self.tickets) {
-            if ticket.is_journaled() {
-                drop(ticket.sync());
-                continue;
-            }
-            if self.members.len() > 1 {
-                // Together they may take longer than a disk may hang.
-                self.watch = member.watch();
-            }
-            let started = Instant::now();
-            drop(ticket.sync());
-            member
-                .context()
-                .observers
-                .disk()
-                .synced(started.elapsed(), ticket.journal().zip(ticket.plain_bytes()));
-        }
-        journaled
+    /// Whether it is a group of several partitions that bypasses the journal.
+    #[must_use]
+    pub fn bypasses_journal(&self) -> bool {
+        matches!(self.route, Route::Segments) && self.members.len() > 1
     }
 
     /// Tells the partitions what is on disk now.
@@ -132,8 +118,9 @@ impl Flush {
     }
 }
 
-/// The ticket of a partition, with the bytes that have waited for it. `None` if there is nothing to sync.
-fn take_ticket(partition: &Partition) -> Option<(SyncTicket, u64)> {
+/// The ticket of a partition, the bytes that have waited for it, and whether it is a follower that catches up.
+/// `None` if there is nothing to sync.
+fn take_ticket(partition: &Partition) -> Option<(SyncTicket, u64, bool)> {
     let mut inner = partition.lock();
     let names_its_topic = inner.core.slot.log().filter(|log| log.wants_sync())?.names_its_topic();
     if let Some(why) = inner.core.slot.directory().and_then(|directory| directory.fenced()) {
@@ -155,7 +142,8 @@ fn take_ticket(partition: &Partition) -> Option<(SyncTicket, u64)> {
             return None;
         }
     }
-    Some((inner.core.slot.log()?.sync_begin(), inner.core.unsynced.take_bytes()))
+    let is_catching_up = inner.core.replica.following().is_some() && !inner.core.replica.has_all_committed();
+    Some((inner.core.slot.log()?.sync_begin(), inner.core.unsynced.take_bytes(), is_catching_up))
 }
 
 /// Writes the topic's id into the partition's directory. Without room or a file descriptor for it, the next flush does it.
@@ -178,8 +166,10 @@ impl Flushable for Partition {
         }
     }
 
+    /// An owner's large flushes count separately, so that they leave a thread to its small ones.
     fn owner(&self) -> u64 {
-        self.flushing().topic_owner.load(Ordering::Relaxed)
+        let is_large = self.unsynced_bytes() > JournalLimits::default().unpaced_bytes();
+        self.flushing().topic_owner.load(Ordering::Relaxed) ^ u64::from(is_large)
     }
 }
 
@@ -195,7 +185,7 @@ impl Partition {
     /// Syncs everything that has been appended so far, after the flush that is running; blocks.
     pub fn flush_now(&self) {
         let watch = FlushWatch::begin(self.flushing().partition());
-        let mut flush = Flush::begin(vec![self.flushing().lock()], None, watch);
+        let mut flush = Flush::begin(vec![self.flushing().lock()], Route::Unpaced, watch);
         flush.sync();
         flush.tell(false);
     }

@@ -1,7 +1,7 @@
 //! The guard of a partition's lock, and what can be read without it.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, LockResult, Mutex, MutexGuard, PoisonError, TryLockError};
 
 use ottla_protocol::ids::Offset;
@@ -18,6 +18,8 @@ use crate::view::View;
 #[derive(Default)]
 pub(crate) struct Published {
     has_failed: AtomicBool,
+    unsynced_bytes: AtomicU64,
+    outruns_disk: AtomicBool,
     /// Whether damage was found that is not repaired yet.
     has_damage: AtomicBool,
     is_closed_by_damage: AtomicBool,
@@ -56,6 +58,8 @@ impl Published {
         self.log_start.store(log_start.unwrap_or(0), Ordering::Relaxed);
         self.high_watermark.store(inner.core.replica.high_watermark().0, Ordering::Relaxed);
         self.is_open.store(log_start.is_some(), Ordering::Release);
+        self.unsynced_bytes.store(inner.core.unsynced.bytes(), Ordering::Relaxed);
+        self.outruns_disk.store(inner.core.outruns_disk(), Ordering::Relaxed);
         self.is_leader.store(inner.core.replica.leadership().is_some(), Ordering::Release);
     }
 
@@ -119,6 +123,18 @@ impl Partition {
     pub fn led_since_ms(&self) -> Option<i64> {
         let Published { is_leader, led_since_ms, .. } = &self.context().published;
         is_leader.load(Ordering::Acquire).then(|| led_since_ms.load(Ordering::Relaxed))
+    }
+
+    /// The bytes that were appended since the last sync began. Never blocks.
+    pub(crate) fn unsynced_bytes(&self) -> u64 {
+        self.context().published.unsynced_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Whether appends should pause until the next sync begins. Followers and producers with acks=1 do not wait
+    /// for syncs, and could otherwise dirty pages faster than they are written back. Never blocks.
+    #[must_use]
+    pub fn outruns_disk(&self) -> bool {
+        self.context().published.outruns_disk.load(Ordering::Relaxed) && !self.has_failed()
     }
 
     /// Whether the log has damage that is not repaired yet. Never blocks.
@@ -205,7 +221,7 @@ impl SyncRequest<'_> {
     ) {
         let Some(unsynced) = unsynced.filter(|unsynced| *unsynced > 0) else { return };
         core.unsynced.begin_waiting(now_ms);
-        self.flushing.set_tail_bytes(core.slot.log().and_then(|log| log.tail_bytes()));
+        self.flushing.note_append(&mut core.unsynced, core.slot.log().and_then(|log| log.tail_bytes()));
         let durable = core.replica.needs_disk();
         let is_much = core.unsynced.is_much();
         let is_crowded = core.slot.log().is_some_and(|log| log.is_crowded());

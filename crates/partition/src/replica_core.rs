@@ -23,6 +23,13 @@ pub(crate) struct ReplicaCore {
 }
 
 impl ReplicaCore {
+    /// See [`crate::Partition::outruns_disk`].
+    pub(crate) fn outruns_disk(&self) -> bool {
+        self.unsynced.is_much()
+            && self.replica.durability() == Durability::Durable
+            && self.slot.directory().is_some_and(|directory| directory.journal().avoids_bursts())
+    }
+
     /// Passes the log's end and durable offset to the replica machine, and releases waiters by the new high watermark. Returns the number
     /// of records that wait for a sync; `None` if the log is not open.
     pub(crate) fn progressed(&mut self) -> Option<i64> {

@@ -11,18 +11,37 @@ pub(crate) struct Unsynced {
     pub(crate) since_ms: Option<i64>,
     /// Bytes that were appended since the last sync began.
     bytes: u64,
+    /// Whether these bytes are more than transaction markers.
+    has_records: bool,
+    /// Bytes that were appended since the last call of [`Unsynced::take_new_bytes`].
+    new_bytes: u64,
     /// The offset after the last batch whose producer did not wait for its commit.
     acknowledged_end: Offset,
 }
 
 impl Unsynced {
-    pub(crate) fn add_bytes(&mut self, size_bytes: usize) {
+    pub(crate) fn add_bytes(&mut self, size_bytes: usize, are_markers: bool) {
         self.bytes += size_bytes as u64;
+        self.new_bytes += size_bytes as u64;
+        self.has_records |= !are_markers;
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub(crate) fn has_records(&self) -> bool {
+        self.has_records
+    }
+
+    pub(crate) fn take_new_bytes(&mut self) -> u64 {
+        std::mem::take(&mut self.new_bytes)
     }
 
     /// A sync begins, or none is needed any more. Returns the bytes that have waited for it.
     pub(crate) fn take_bytes(&mut self) -> u64 {
         self.stop_waiting();
+        self.has_records = false;
         std::mem::take(&mut self.bytes)
     }
 

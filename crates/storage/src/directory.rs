@@ -36,6 +36,7 @@ use crate::journal::{self, Journal};
 use crate::log::{Log, OpenFrom};
 use crate::meta::{META_PROPERTIES_FILE, MetaError, MetaProperties};
 use crate::names::{DirKind, METADATA_DIR, TopicPartition, dir_kind};
+use crate::pacing::Pacer;
 
 use checkpoints::Checkpoints;
 use replayed::replay_journal;
@@ -320,6 +321,12 @@ impl LogDirectory {
     #[must_use]
     pub fn journal(&self) -> &Arc<Journal> {
         &self.journal
+    }
+
+    /// The pacer of the directory's device.
+    #[must_use]
+    pub fn pacer(&self) -> &Arc<Pacer> {
+        self.journal.pacer()
     }
 
     /// The directory's identity.

@@ -10,22 +10,27 @@
 //!
 //! There are at most two files: the current one, and one that is being retired or waits for its next use. No threads, no clock.
 //!
-//! Locks: `retiring`, `writer`, `live`, in this order. The others are leaves.
+//! Locks: `retiring`, `next_writer`, `writer`, `live`, in this order. The others are leaves. Logs wait for them
+//! under their partitions' locks, so none is held during a wait for the pacer.
 //!
 //! # What goes through the journal
 //!
 //! Each byte in the journal is written twice, so the group commit (`ottla_partition::commit`) measures what a
 //! sync costs. Partitions that wait together share a sync if they have at most 64 KiB each on average, or up
 //! to 1 MiB on a disk whose syncs are slow. Otherwise each segment is synced by itself, and so is a batch
-//! above 256 KiB. Without room for the journal, each log is synced by itself.
+//! above 256 KiB. Without room for the journal, each log is synced by itself. A deep backlog on a disk that
+//! lacks bandwidth bypasses the journal, too. `routing` has these rules.
 //!
 //! # Files
 //!
 //! The segments of a file are synced after a minute, or when the file is full: at 32 MiB for each 250
-//! partitions in it, up to 128 MiB. While both files are full, writes wait for up to four seconds. From
-//! feature level 10 on, the files are reused, and written with `O_DIRECT` where the file system allows it; a
-//! partition that waits alone then uses them too, for up to 8 KiB. They are removed after a minute or two
-//! without writes, and by a clean stop.
+//! partitions in it, up to 128 MiB. They are written back in paced pieces first, with a priority that grows as
+//! the next file fills. While both files are full, heavy writers wait for up to four seconds; light writers
+//! may extend the current file by half.
+//!
+//! From feature level 10 on, the files are reused, and written with `O_DIRECT` where the file system allows it;
+//! a partition that waits alone then uses them too, for up to 8 KiB, or 64 KiB on a saturated disk. They are
+//! removed after a minute or two without writes, and by a clean stop.
 //!
 //! # Write buffers
 //!
@@ -51,7 +56,6 @@
 
 mod buffers;
 mod contents;
-mod cost;
 mod file;
 mod format;
 mod limits;
@@ -60,10 +64,12 @@ mod moved;
 mod replay;
 mod resume;
 mod retirement;
+mod routing;
 mod running;
 mod segments;
 #[cfg(test)]
 mod tests;
+mod write_back;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -71,16 +77,15 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
-use std::time::Duration;
 
 use ottla_protocol::ids::{Offset, Uuid};
 
 use crate::files::{File, Files, Open, is_out_of_files, is_passing};
+use crate::pacing::Pacer;
 use crate::planted::{Bug, planted};
 use crate::segment::SegmentFile;
 
 use buffers::WriteBuffers;
-use cost::SyncCost;
 use file::JournalFile;
 use format::{Frame, FramePosition};
 use marker::{Marker, SyncedFrames};
@@ -95,9 +100,8 @@ pub use moved::MovedPartitions;
 pub(crate) use replay::replay_at_start;
 pub use replay::{DROPPED_RECORDS_PHRASE, exists, replay};
 pub(crate) use resume::BufferedSegment;
-
-/// Making the journal's file costs about what it saves in so many syncs of lone logs.
-const LONE_SYNCS_MIN: u64 = 64;
+pub use routing::WriterClass;
+pub use write_back::{DiskWatch, WrittenBack};
 
 /// The unsynced end of a log's active segment, which a ticket offers to the journal.
 #[derive(Debug)]
@@ -120,6 +124,7 @@ pub(crate) struct Tail {
 #[derive(Debug)]
 pub struct Journal {
     files: Arc<dyn Files>,
+    pacer: Arc<Pacer>,
     dir: PathBuf,
     salt: [u8; 8],
     /// Set once it is enabled.
@@ -131,8 +136,10 @@ pub struct Journal {
     is_suspended: AtomicBool,
     /// Why nothing may be written in the log directory any more.
     fenced: OnceLock<String>,
-    /// Held while a file is retired, or idle buffers are written.
+    /// Held while buffers are written, and while a retired file is recycled or removed.
     retiring: Mutex<()>,
+    /// Held while a group waits for `writer`, so that a group with many frames cannot overtake it.
+    next_writer: Mutex<()>,
     /// Held while a frame is written and synced.
     writer: Mutex<Writer>,
     live: Mutex<Live>,
@@ -143,9 +150,6 @@ pub struct Journal {
     frame_memory: Mutex<Vec<Vec<u8>>>,
     /// Syncs of segments, until their failure is recorded. Only one of two syncs may be told of a write error.
     syncing: RunningSyncs,
-    cost: Mutex<SyncCost>,
-    /// The last result of [`SyncCost::note`].
-    measured_bytes: AtomicU64,
     lone_syncs: AtomicU64,
     published: Published,
     syncs: AtomicU64,
@@ -213,6 +217,7 @@ impl Journal {
     pub(crate) fn new(files: Arc<dyn Files>, dir: PathBuf, directory_id: Uuid) -> Self {
         Self {
             buffers: WriteBuffers::new(Arc::clone(&files), dir.clone()),
+            pacer: files.pacer(&dir),
             files,
             dir,
             salt: format::salt(directory_id),
@@ -222,13 +227,12 @@ impl Journal {
             is_suspended: AtomicBool::new(false),
             fenced: OnceLock::new(),
             retiring: Mutex::default(),
+            next_writer: Mutex::default(),
             writer: Mutex::default(),
             live: Mutex::default(),
             unopened: Mutex::default(),
             frame_memory: Mutex::default(),
             syncing: RunningSyncs::default(),
-            cost: Mutex::default(),
-            measured_bytes: AtomicU64::new(0),
             lone_syncs: AtomicU64::new(0),
             published: Published::default(),
             syncs: AtomicU64::new(0),
@@ -260,38 +264,16 @@ impl Journal {
         self.is_suspended.store(true, Ordering::SeqCst);
     }
 
-    pub(crate) fn limits(&self) -> JournalLimits {
-        self.limits.get().copied().unwrap_or_default()
-    }
-
-    /// Tells how long a sync of so many bytes has taken, of the journal or of one segment.
-    pub fn note_sync(&self, size_bytes: u64, took: Duration) {
-        self.measured_bytes.store(lock(&self.cost).note(size_bytes, took), Ordering::Relaxed);
-    }
-
-    /// The size of a tail whose second write costs as much as a sync of its own.
+    /// The pacer of the device.
     #[must_use]
-    pub fn break_even_bytes(&self) -> u64 {
-        self.limits().break_even_bytes(self.measured_bytes.load(Ordering::Relaxed))
+    pub fn pacer(&self) -> &Arc<Pacer> {
+        &self.pacer
     }
 
-    /// Whether a tail of this size may become an entry. One that is somewhat too long still stays with its group.
-    pub(crate) fn takes(&self, size_bytes: u64) -> bool {
-        self.limits.get().is_some()
-            && size_bytes <= 4 * self.break_even_bytes()
-            && !self.is_suspended.load(Ordering::SeqCst)
-    }
-
-    /// Decides whether a group of logs, whose tails have so many bytes together, is to be written to the journal or synced log by log.
-    pub fn chooses(&self, logs: usize, size_bytes: u64) -> bool {
-        let pays = if logs > 1 {
-            size_bytes <= logs as u64 * self.break_even_bytes()
-        } else {
-            self.format() == JournalFormat::Recycled
-                && size_bytes <= self.limits().lone_bytes()
-                && (self.has_files() || self.lone_syncs.fetch_add(1, Ordering::Relaxed) >= LONE_SYNCS_MIN)
-        };
-        pays && !self.is_full()
+    /// Its limits, which are the default ones until it is enabled.
+    #[must_use]
+    pub fn limits(&self) -> JournalLimits {
+        self.limits.get().copied().unwrap_or_default()
     }
 
     /// Whether an append of this size may stay in a buffer, if there is memory for it.
@@ -351,17 +333,6 @@ impl Journal {
         lock(&self.live).older.is_some()
     }
 
-    /// Whether both files are full, so that no group is chosen before [`Journal::retire`].
-    #[must_use]
-    pub fn is_full(&self) -> bool {
-        self.wants_retiring() && self.is_current_full()
-    }
-
-    fn is_current_full(&self) -> bool {
-        let full_bytes = self.limits().full_bytes(lock(&self.live).current.log_count());
-        self.published.current_bytes.load(Ordering::Relaxed) >= full_bytes
-    }
-
     pub(crate) fn fence(&self, why: &str) -> bool {
         self.fenced.set(why.to_owned()).is_ok()
     }
@@ -407,7 +378,9 @@ impl Journal {
         while !tails.is_empty() {
             tails.retain(|tail| tail.offer.strong_count() > 0);
             let mut frame = Frame::of_tails(memory, &mut tails);
+            let next_writer = lock(&self.next_writer);
             let mut writer = lock(&self.writer);
+            drop(next_writer);
             self.turn_if_due(&mut writer);
             if !tails.is_empty() && self.accept(&tails) {
                 let outcome = match self.append(&mut writer, &mut frame) {
@@ -420,6 +393,9 @@ impl Journal {
             memory = frame.into_memory();
         }
         lock(&self.frame_memory).push(memory);
+        if self.wants_retiring() {
+            self.pacer.set_write_back_pressure(self.current_fill());
+        }
     }
 
     /// Counts the tails' segments as such with entries, unless an offer is withdrawn. A log withdraws before it calls
@@ -433,7 +409,7 @@ impl Journal {
             assert!(!tail.bytes.is_empty(), "an entry has bytes");
             let is_first = tail.base_offset == Offset(0) && tail.bytes.start == 0;
             assert!(is_first || !tail.is_new, "replay makes a new log from its first byte on");
-            live.current.add(&tail.log, tail.base_offset, tail.is_new);
+            live.current.add_tail(tail);
         }
         true
     }
@@ -484,7 +460,10 @@ impl Journal {
     }
 
     fn turn_if_due(&self, writer: &mut Writer) {
-        if writer.current.as_ref().is_some_and(|file| file.format != self.format() || self.is_current_full())
+        if writer
+            .current
+            .as_ref()
+            .is_some_and(|file| file.format != self.format() || self.current_fill() >= 1.0)
         {
             self.turn(writer);
         }

@@ -16,6 +16,7 @@ pub mod log;
 pub mod mending;
 pub mod meta;
 pub mod names;
+pub mod pacing;
 pub mod planted;
 pub mod producers;
 pub mod repair;

@@ -17,6 +17,7 @@ use crate::names::segment_path;
 
 mod batch_scanner;
 mod buffer;
+mod dirty;
 mod file;
 mod header_reader;
 
@@ -613,7 +614,7 @@ impl Segment {
         let file = self.log.get()?;
         file.set_len(position)?;
         (self.reserved_bytes, self.filled_to) = (0, 0);
-        file.sync_data()?;
+        self.log.dirty.sync(|| file.sync_data())?;
         self.indexes.offsets.truncate(|entry| u64::from(entry.position) < position)?;
         self.tail.clear();
         self.max_timestamp = Arc::default();

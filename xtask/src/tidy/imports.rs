@@ -43,7 +43,7 @@ const TABLE: &[Row] = &[
     },
     Row {
         package: "ottla-storage",
-        imports: &["ottla-protocol"],
+        imports: &["ottla-protocol", "ottla-resolver"],
         never: &["tokio", "socket2"],
         words: &["async fn", "std::net::"],
     },

@@ -194,7 +194,7 @@ impl Logs {
 
     /// Notes a sync in the directory that has this journal.
     pub(super) fn note_sync(&self, journal: &Journal, size_bytes: u64, took: Duration) {
-        journal.note_sync(size_bytes, took);
+        journal.pacer().note_sync(size_bytes, took);
         if let Some(place) =
             self.directories.iter().find(|it| std::ptr::eq(&**it.directory.journal(), journal))
         {

@@ -5,6 +5,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, LockResult, Mutex, MutexGuard, TryLockError};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use ottla_partition::Partition;
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -12,6 +13,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::disks::logs::Logs;
 use crate::limits::SLOW_DISK_TURNS;
+
+/// How often an append checks whether its partition still outruns the disk.
+const BACKLOG_CHECK: Duration = Duration::from_millis(5);
+/// After so many checks it continues anyway: the disk may hang, and the client needs a response.
+const BACKLOG_CHECKS_MAX: usize = 200;
 
 /// Does work that waits for a disk. If this thread serves connections, another thread takes these over meanwhile.
 pub fn blocking<T>(work: impl FnOnce() -> T) -> T {
@@ -49,8 +55,14 @@ async fn take(turns: Option<Arc<Semaphore>>) -> Turn {
     Some(turns?.acquire_owned().await.expect("never closed"))
 }
 
-/// Waits for a turn to append to a partition on a slow disk.
+/// Waits for a turn to append to a partition on a slow disk, and while [`Partition::outruns_disk`].
 pub async fn write_turn(logs: &Logs, partition: &Partition) -> Turn {
+    for _ in 0..BACKLOG_CHECKS_MAX {
+        if !partition.outruns_disk() {
+            break;
+        }
+        tokio::time::sleep(BACKLOG_CHECK).await;
+    }
     take(logs.turns(partition.key()).map(|turns| turns.writes.clone())).await
 }
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use ottla_partition::Partition;
-use ottla_partition::commit::{GROUP_PARTITIONS_MAX, GroupCommit, LANES, Work};
+use ottla_partition::commit::{GROUP_PARTITIONS_MAX, GroupCommit, LANES, LIGHT_LANE, Work};
 use ottla_partition::observers::SyncObserver;
 use ottla_partition::partition::SyncUrgency;
 use ottla_partition::wait::FollowerWakeUps;
@@ -55,7 +55,7 @@ struct DirectorySyncs {
     shared: Flusher,
     lanes: [Arc<JournalJob>; LANES],
     write_back: Arc<JournalJob>,
-    /// How many group commits in a row have taken less than [`SLOW_WRITE`].
+    /// How many light groups in a row have taken less than [`SLOW_WRITE`].
     quick_groups: AtomicU32,
 }
 
@@ -169,7 +169,7 @@ impl SyncObserver for Syncs {
 }
 
 impl SyncBatch<'_> {
-    /// Ends the batch, and runs its group commit on this thread if none is running. Another thread serves the other connections
+    /// Ends the batch, and runs its light group on this thread if none is running. Another thread serves the other connections
     /// meanwhile, but the caller's own connection stands still. So this is done only if the log directory has been quick lately, and
     /// there is no other one that the connection's next requests could be for.
     pub fn sync_here(self) {
@@ -180,13 +180,13 @@ impl SyncBatch<'_> {
             return;
         }
         self.followers.take().wake();
-        let (mut free_lane, mut schedule) = (None, directory.scheduler(Urgency::Now));
+        let (mut is_due, mut schedule) = (false, directory.scheduler(Urgency::Now));
         directory.commit.request(&self.partitions.take(), &mut |work| match work {
-            Work::Group(lane) => free_lane = Some(lane),
-            Work::Alone(_) | Work::WriteBack => schedule(work),
+            Work::Group(LIGHT_LANE) => is_due = true,
+            Work::Group(_) | Work::Alone(_) | Work::WriteBack => schedule(work),
         });
-        if let Some(lane) = free_lane {
-            blocking(|| directory.shared.flush_here(&directory.lanes[lane]));
+        if is_due {
+            blocking(|| directory.shared.flush_here(&directory.lanes[LIGHT_LANE]));
         }
     }
 
@@ -239,10 +239,12 @@ impl Flushable for JournalJob {
             let Some(mut flush) = commit.begin_group(lane, schedule) else { return };
             let began = Instant::now();
             flush.sync();
-            let in_a_row = directory.quick_groups.load(Ordering::Relaxed).saturating_add(1);
-            directory
-                .quick_groups
-                .store(if began.elapsed() < SLOW_WRITE { in_a_row } else { 0 }, Ordering::Relaxed);
+            if lane == LIGHT_LANE {
+                let in_a_row = directory.quick_groups.load(Ordering::Relaxed).saturating_add(1);
+                directory
+                    .quick_groups
+                    .store(if began.elapsed() < SLOW_WRITE { in_a_row } else { 0 }, Ordering::Relaxed);
+            }
             commit.end_group(lane, flush, schedule);
         } else if let Err(error) = commit.write_back(schedule) {
             directory.logs.handle_failed_write_back(directory.place, &error);

@@ -19,6 +19,7 @@ use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::MetadataRecord;
 use ottla_storage::files::Files;
 use ottla_storage::log::LogError;
+use ottla_storage::pacing::Pacer;
 use tokio::sync::oneshot;
 
 use super::acknowledged::Acknowledged;
@@ -138,6 +139,8 @@ pub(crate) struct Disk {
     pub(crate) reserve: Reserve,
     pub(crate) clock: Clock,
     pub(crate) synced: SyncObserver,
+    /// The pacer of the device, which log directories may share.
+    pub(crate) pacer: Arc<Pacer>,
     pub(crate) view: Arc<Mutex<LogView>>,
     /// An entry that was written after the end of the log, but is not appended yet.
     pub(crate) staged: Option<LogEntry>,
@@ -403,6 +406,7 @@ impl Disk {
         retry_while_out_of_files(|| self.log.sync(), LogError::is_out_of_files)
             .map_err(|error| self.fence(&error))?;
         (self.synced)(began.elapsed());
+        self.pacer.note_urgent(entries.iter().map(size_bytes).sum::<usize>() as u64, began.elapsed());
         if entries.iter().any(|entry| matches!(entry.payload, EntryPayload::Membership(_))) {
             // This also stores the committed index. The address at which this node listens may be a setting in the metadata. After a
             // restart the node has to find it without the others, which connect to that address.

@@ -1,12 +1,14 @@
 //! Lets one flush at a time have a partition, and holds what its scheduling needs to know without the partition's lock.
 
 use std::ops::Deref;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 
 use ottla_storage::flusher::FlushState;
+use ottla_storage::journal::WriterClass;
 
 use crate::partition::{Partition, SyncUrgency};
+use crate::unsynced::Unsynced;
 
 #[derive(Default)]
 pub(crate) struct Flushing {
@@ -21,8 +23,11 @@ pub(crate) struct Flushing {
     pub(super) has_topic_id: AtomicBool,
     /// See [`Partition::note_for_flush`].
     pub(super) is_noted: AtomicBool,
-    /// Whether the partition is in the queue of a [`crate::commit::GroupCommit`].
-    is_queued: AtomicBool,
+    /// 0, or 1 plus the class with which the partition is in the queue of a [`crate::commit::GroupCommit`].
+    queued_as: AtomicU8,
+    /// Appended bytes that the group commit has not counted yet.
+    new_bytes: AtomicU64,
+    has_records: AtomicBool,
     /// 0 stands for `None`.
     tail_bytes: AtomicU64,
 }
@@ -64,9 +69,27 @@ impl Flushing {
         self.gate().is_taken
     }
 
-    /// Returns whether it was queued before.
-    pub(crate) fn set_queued(&self, is_queued: bool) -> bool {
-        self.is_queued.swap(is_queued, Ordering::AcqRel)
+    /// False if it is queued already.
+    pub(crate) fn try_queue(&self, class: WriterClass) -> bool {
+        self.queued_as.compare_exchange(0, 1 + class as u8, Ordering::AcqRel, Ordering::Acquire).is_ok()
+    }
+
+    pub(crate) fn leave_queue(&self) {
+        self.queued_as.store(0, Ordering::Release);
+    }
+
+    pub(crate) fn queued_as(&self) -> Option<WriterClass> {
+        let queued_as = self.queued_as.load(Ordering::Acquire);
+        [WriterClass::Light, WriterClass::Heavy].into_iter().find(|class| 1 + *class as u8 == queued_as)
+    }
+
+    pub(crate) fn take_new_bytes(&self) -> u64 {
+        self.new_bytes.swap(0, Ordering::Relaxed)
+    }
+
+    /// Whether the last append has left more than transaction markers unsynced. A hint.
+    pub(crate) fn has_records(&self) -> bool {
+        self.has_records.load(Ordering::Relaxed)
     }
 
     /// What the last append has left unsynced, if the journal can take it. A hint.
@@ -74,7 +97,9 @@ impl Flushing {
         Some(self.tail_bytes.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
     }
 
-    pub(crate) fn set_tail_bytes(&self, tail_bytes: Option<u64>) {
+    pub(crate) fn note_append(&self, unsynced: &mut Unsynced, tail_bytes: Option<u64>) {
+        self.new_bytes.fetch_add(unsynced.take_new_bytes(), Ordering::Relaxed);
+        self.has_records.store(unsynced.has_records(), Ordering::Relaxed);
         self.tail_bytes.store(tail_bytes.unwrap_or(0), Ordering::Relaxed);
     }
 }

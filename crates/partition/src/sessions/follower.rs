@@ -341,6 +341,11 @@ impl FollowerSession {
                 return;
             }
         };
+        if entry.partition.outruns_disk() {
+            entry.asked = None;
+            self.later.insert((now.steady_ms + self.limits.pause_ms(1), key));
+            return;
+        }
         // The leader may count it as in sync before the metadata here says so.
         if position.traffic == Traffic::Throttled
             && entry.leaders_high_watermark.is_some_and(|told| told <= position.offset)

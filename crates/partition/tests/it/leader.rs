@@ -27,6 +27,7 @@ use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::{self, FaultyFiles, Operation};
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage};
 use ottla_storage::names::TopicPartition;
+use ottla_storage::pacing::Permit;
 
 use crate::pair::node::change;
 
@@ -44,6 +45,8 @@ pub(crate) struct TestObserver {
     gates: Mutex<Option<(Sender<()>, Receiver<()>)>>,
     /// Why the partition's directory cannot be named, if it cannot.
     unnamed: Mutex<Option<LogError>>,
+    /// Dropped as soon as a flush is not watched.
+    pub(crate) permit: Mutex<Option<Permit>>,
 }
 
 impl OpenLog for TestObserver {
@@ -92,7 +95,11 @@ impl SyncObserver for TestObserver {
     }
 }
 
-impl DiskObserver for TestObserver {}
+impl DiskObserver for TestObserver {
+    fn flush_ends(&self, _: &PartitionKey) {
+        *self.permit.lock().unwrap() = None;
+    }
+}
 
 impl HealthObserver for TestObserver {
     fn failed(&self, _: &PartitionKey, fault: Fault, _: &str) {
@@ -129,7 +136,7 @@ pub(crate) fn settings(log: LogConfig, durability: Durability) -> Arc<TopicSetti
     Arc::new(TopicSettings { log, durability, flush_messages: i64::MAX, flush_ms: i64::MAX })
 }
 
-fn led_on(files: &FaultyFiles) -> (Arc<TestObserver>, Arc<Partition>) {
+pub(crate) fn led_on(files: &FaultyFiles) -> (Arc<TestObserver>, Arc<Partition>) {
     let identity = Identity { cluster_id: "c".into(), node_id: BrokerId(1), new_directory_id: Uuid([7; 16]) };
     let (directory, _) = LogDirectory::open(files.shared(), PathBuf::from("/data"), &identity).unwrap();
     let owner = Arc::new(TestObserver {
@@ -139,6 +146,7 @@ fn led_on(files: &FaultyFiles) -> (Arc<TestObserver>, Arc<Partition>) {
         flushes_under_lock: AtomicUsize::new(0),
         gates: Mutex::default(),
         unnamed: Mutex::default(),
+        permit: Mutex::default(),
     });
     let settings = settings(LogConfig::default(), Durability::Durable);
     let key = PartitionKey { topic: "t".into(), topic_id: Uuid([1; 16]), index: 0 };

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use ottla_partition::Partition;
-use ottla_partition::commit::{GroupCommit, Work};
+use ottla_partition::commit::{GroupCommit, LIGHT_LANE, Work};
 use ottla_partition::flush::Flush;
 use ottla_partition::observers::HealthObserver as _;
 use ottla_partition::partition::SyncUrgency;
 use ottla_storage::directory::LogDirectory;
 use ottla_storage::files::is_no_space;
 use ottla_storage::journal::{JournalFormat, JournalLimits};
+use ottla_storage::pacing::Pacer;
 
 use super::Process;
 use crate::env::Env;
@@ -24,6 +25,8 @@ pub(crate) struct JournalConfig {
     from_us: u64,
     recycled_from_us: u64,
     limits: JournalLimits,
+    /// Whether the disks behave as if they were saturated.
+    is_saturated: bool,
 }
 
 impl JournalConfig {
@@ -41,8 +44,14 @@ impl JournalConfig {
             few_segments: if env.random.one_in(3) { 1 } else { 32 },
             block_bytes: 512,
             buffer_bytes: 1 << env.random.between(11, 18),
+            backlog_bytes: 16 << (seed % 7),
         };
-        Some(Self { from_us, recycled_from_us, limits })
+        Some(Self { from_us, recycled_from_us, limits, is_saturated: seed % 3 == 1 })
+    }
+
+    /// Neither kind waits or reads a clock.
+    pub(super) fn pacer(self) -> Arc<Pacer> {
+        if self.is_saturated { Pacer::fixed(self.limits.backlog_bytes) } else { Pacer::unpaced() }
     }
 }
 
@@ -145,6 +154,9 @@ impl Process {
             }
         };
         let Some(mut flush) = flush else { return };
+        if matches!(job, SyncJob::Group(_, lane) if lane != LIGHT_LANE) {
+            env.trace.count(if flush.bypasses_journal() { "journal bypasses" } else { "heavy groups" });
+        }
         let is_synced = env.random.one_in(2);
         if is_synced {
             sync(env, &mut flush);

@@ -282,6 +282,9 @@ impl Broker {
     }
 
     fn open_directories(&self) -> Result<Vec<LogDirectory>, DirectoryError> {
+        if let Some(journal) = self.config.journal {
+            self.disk.files.set_pacer(journal.pacer());
+        }
         let open = |(number, path): (u8, &str)| {
             let mut id = self.next_directory;
             id[0] ^= number;

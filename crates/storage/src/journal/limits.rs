@@ -21,6 +21,8 @@ pub struct JournalLimits {
     pub block_bytes: u64,
     /// The memory of all write buffers.
     pub buffer_bytes: u64,
+    /// More unsynced bytes than this are a backlog, in which light and heavy writers are separated.
+    pub backlog_bytes: u64,
 }
 
 impl Default for JournalLimits {
@@ -31,11 +33,25 @@ impl Default for JournalLimits {
             few_segments: 32,
             block_bytes: DIRECT_BLOCK_BYTES as u64,
             buffer_bytes: 64 << 20,
+            backlog_bytes: 768 << 10,
         }
     }
 }
 
 impl JournalLimits {
+    /// The sync of one log does not wait for the pacer if it has at most this many bytes.
+    #[must_use]
+    pub fn unpaced_bytes(&self) -> u64 {
+        self.backlog_bytes / 6
+    }
+
+    /// Whether so many logs have gathered enough that one write for each costs less than writing all bytes
+    /// twice: by default 32 KiB on average, and 6 MiB to share the commit of the file system.
+    #[must_use]
+    pub fn is_deep_backlog(&self, logs: usize, size_bytes: u64) -> bool {
+        size_bytes >= 8 * self.backlog_bytes && size_bytes >= logs as u64 * self.backlog_bytes / 24
+    }
+
     /// The size at which a file with entries of so many logs is full.
     pub(super) fn full_bytes(&self, logs: usize) -> u64 {
         self.file_bytes.saturating_mul((logs / LOGS_PER_FILE_SIZE).clamp(1, FILE_SIZES_MAX) as u64)

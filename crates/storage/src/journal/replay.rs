@@ -185,7 +185,7 @@ fn sync(files: &dyn Files, dir: &Path, mut segments: Segments) -> io::Result<()>
         // Such logs get no entries, but may have been moved there since.
         segments.retain(|log| files.is_on_other_file_system(&dir.join(log)));
     }
-    segments.sync_each(files, dir)
+    segments.sync_each(files, dir, |sync| sync())
 }
 
 /// Earlier releases gave the partitions of one topic the names of the journal's files. The replay syncs the new names.

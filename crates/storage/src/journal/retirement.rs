@@ -8,9 +8,14 @@ use ottla_protocol::ids::Offset;
 
 use super::format::{self, Frame, FramePosition, JournalFormat};
 use super::segments::Segments;
-use super::{Journal, JournalFile, Live, Writer, lock, marker};
+use super::{Journal, JournalFile, JournalLimits, Live, Writer, lock, marker};
 use crate::files::{File, is_no_space, is_passing, remove_if_there};
+use crate::pacing::IoClass;
 use crate::planted::{Bug, planted};
+
+/// After a write-back, this many times more segments may be synced one by one, since most of these syncs find
+/// nothing to do. A sync of the file system would also write all indexes and unsynced tails in one burst.
+const WRITTEN_BACK_FACTOR: usize = 64;
 
 impl Journal {
     /// Writes the buffers of logs that have been idle since the last call, or all if the disk is nearly full; blocks.
@@ -29,7 +34,7 @@ impl Journal {
     /// # Errors
     /// There was no room or no file descriptor, and it can be called again; or the directory is fenced.
     pub fn retire(&self) -> io::Result<()> {
-        let _retiring = lock(&self.retiring);
+        let retiring = lock(&self.retiring);
         let mut writer = lock(&self.writer);
         if self.size_bytes() > 0 {
             self.turn(&mut writer);
@@ -38,12 +43,28 @@ impl Journal {
         let (generation, format) = (older.next.generation, older.format);
         drop(writer);
         let segments = lock(&self.live).older.clone().unwrap_or_default();
-        if !planted(Bug::JournalRecycledEarly) {
-            self.write_buffers(segments.last_of_each())?;
+        drop(retiring);
+        let JournalLimits { entry_bytes, few_segments, .. } = self.limits();
+        let bytes_min = if self.avoids_bursts() { 1 } else { entry_bytes };
+        let write_buffer = |(log, last)| {
+            let _retiring = lock(&self.retiring);
+            self.check_usable()?;
+            if !planted(Bug::JournalRecycledEarly) {
+                self.write_buffers([(log, last)].into_iter())?;
+            }
+            Ok(segments.dirty_files(log, bytes_min))
+        };
+        self.write_back(segments.last_of_each().map(write_buffer), IoClass::WriteBack, &|| Box::new(()))?;
+        let _retiring = lock(&self.retiring);
+        if lock(&self.writer).older.as_ref().is_none_or(|older| older.next.generation != generation) {
+            // The journal was drained meanwhile.
+            return Ok(());
         }
+        let are_cheap = self.avoids_bursts() && segments.new_log_count() <= few_segments;
         if !planted(Bug::JournalDroppedEarly) {
-            self.sync_segments(&segments)?;
+            self.sync_segments(&segments, few_segments * if are_cheap { WRITTEN_BACK_FACTOR } else { 1 })?;
         }
+        self.pacer.set_write_back_pressure(0.0);
         let released = lock(&self.writer).release(generation);
         self.sync_marker(released)?;
         // The generation is the number in the file's name, so a new name makes all frames stale at once, even on a full disk.
@@ -78,7 +99,7 @@ impl Journal {
         let Live { current: newer, older } = lock(&self.live).clone();
         for segments in older.iter().chain([&newer]) {
             self.write_buffers(segments.last_of_each())?;
-            self.sync_segments(segments)?;
+            self.sync_segments(segments, self.limits().few_segments)?;
         }
         // The older file goes first: a void entry must not go before the entries that it cancels.
         if writer.older.is_some() {
@@ -122,12 +143,13 @@ impl Journal {
     }
 
     /// Succeeds if what was written to these segments is on disk, and no other sync has been told of an error in their place.
-    fn sync_segments(&self, segments: &Segments) -> io::Result<()> {
+    /// More than `few` logs are synced with their file system.
+    fn sync_segments(&self, segments: &Segments, few: usize) -> io::Result<()> {
         self.check_usable()?;
         // Not watched: it may take long, and hides no error from the sync of a file.
-        let at_once = segments.sync_if_many(&*self.files, &self.dir, self.limits().few_segments);
+        let at_once = segments.sync_if_many(&*self.files, &self.dir, few);
         if !at_once.map_err(|error| self.fail("sync failed", &error))? {
-            self.watch(&self.dir, || segments.sync_each(&*self.files, &self.dir))?;
+            segments.sync_each(&*self.files, &self.dir, |sync| self.watch(&self.dir, sync))?;
         }
         self.syncing.wait_for_earlier();
         self.check_usable()
@@ -155,7 +177,7 @@ impl Journal {
                 segments.add(log, base_offset, is_new);
             }
         }
-        self.sync_segments(&segments)?;
+        self.sync_segments(&segments, self.limits().few_segments)?;
         let appended = self.append(&mut lock(&self.writer), &mut Frame::of_voids(&voided, below));
         match appended {
             Err(error) if is_no_space(&error) => return self.drain(),

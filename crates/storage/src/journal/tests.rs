@@ -12,6 +12,7 @@ use crate::names::TopicPartition;
 
 mod recycled;
 mod synced_frames;
+mod write_back;
 
 const FIRST: &str = "/data/.ottla-journal-0";
 
@@ -112,11 +113,13 @@ fn neither_entries_nor_an_outstanding_ticket_undo_a_truncation() {
 #[test]
 fn two_full_files_take_nothing_until_one_is_retired() {
     let (files, journal, mut log) = enabled(JournalLimits { file_bytes: 1, ..JournalLimits::default() });
-    assert!(write(&journal, &mut log) && journal.wants_retiring() && !journal.is_full());
-    assert!(write(&journal, &mut log) && journal.is_full());
-    assert!(!journal.chooses(2, 100));
+    assert!(write(&journal, &mut log) && journal.wants_retiring() && !journal.is_full(WriterClass::Heavy));
+    assert!(write(&journal, &mut log) && journal.is_full(WriterClass::Heavy));
+    assert!(!journal.chooses(WriterClass::Heavy, 2, 100));
     journal.retire().unwrap();
-    assert!(journal.chooses(2, 100) && write(&journal, &mut log) && write(&journal, &mut log));
+    assert!(
+        journal.chooses(WriterClass::Heavy, 2, 100) && write(&journal, &mut log) && write(&journal, &mut log)
+    );
     journal.drain().unwrap();
     assert!(journal.size_bytes() == 0 && !exists(&files.list(Path::new("/data")).unwrap()));
     assert_eq!(end_after_power_loss(&files), 4);

@@ -77,7 +77,10 @@ impl SegmentStore {
         parts[parts.len() - 1] =
             IoSlice::new(&FILLER_BLOCK[..self.filler_bytes(segment_bytes, position..end)]);
         match file.write_all_at(parts, position) {
-            Ok(()) => Ok(()),
+            Ok(()) => {
+                self.segments.back().expect("it was written to").log.dirty.add(position..end);
+                Ok(())
+            }
             Err(error) if is_no_space(&error) => self.cut_behind().and(Err(LogError::NoSpace)),
             Err(error) => Err(self.fence("write failed", &error)),
         }
@@ -145,7 +148,7 @@ impl SegmentStore {
         {
             let file =
                 active.log.get().map_err(|error| LogError::io("cannot open the active segment", error))?;
-            file.sync_data().map_err(|error| self.fence("sync failed", &error))?;
+            active.log.dirty.sync(|| file.sync_data()).map_err(|error| self.fence("sync failed", &error))?;
             self.durability.set_cut_unsynced(false);
         }
         Ok(())

@@ -15,8 +15,9 @@ use crate::descriptors::Descriptors;
 use crate::epochs::LeaderEpochs;
 use crate::files::{is_out_of_files, is_passing};
 use crate::index::Indexes;
-use crate::journal::{Journal, Tail};
+use crate::journal::{DiskWatch, Journal, Tail, WrittenBack};
 use crate::meta::PartitionMetadata;
+use crate::pacing::IoClass;
 use crate::planted::{Bug, planted};
 use crate::segment::SegmentFile;
 
@@ -51,6 +52,9 @@ impl SyncTicket {
     /// # Errors
     /// The file system's error. [`Log::sync_end`] fences the log then.
     pub fn sync(&mut self) -> io::Result<()> {
+        if let Some(Err(why)) = &self.done {
+            return Err(io::Error::other(why.clone()));
+        }
         match self.sync_all() {
             Ok(missed) => {
                 self.done = Some(Ok(missed));
@@ -73,7 +77,7 @@ impl SyncTicket {
         if let Some(outcome) = self.tail.as_ref().and_then(|tail| tail.outcome.clone()) {
             return outcome.map(|()| missed).map_err(io::Error::other);
         }
-        let write = |file| write_out(self.journal.as_ref(), file);
+        let write = |file| self.write_buffer(file);
         match self.without_directory.as_deref().map_or(Ok(()), write) {
             Err(error) if is_passing(&error) => {
                 return Ok(Missed { data: Some(error), epochs: true, names: true });
@@ -122,6 +126,54 @@ impl SyncTicket {
         Ok(missed)
     }
 
+    /// Writes the active segment's buffer, unless that has only later batches.
+    fn write_buffer(&self, file: &SegmentFile) -> io::Result<()> {
+        let is_later = file.is_made() && file.buffered().is_some_and(|it| it.start >= self.active_bytes);
+        if is_later { Ok(()) } else { write_out(self.journal.as_ref(), file) }
+    }
+
+    fn segments(&self) -> impl Iterator<Item = &Arc<SegmentFile>> {
+        self.unsynced.rolled.iter().filter_map(|rolled| rolled.data.as_ref()).chain(&self.unsynced.data)
+    }
+
+    /// About how many bytes a sync of its segments would write now.
+    #[must_use]
+    pub fn dirty_bytes(&self) -> u64 {
+        let buffered = self.unsynced.data.as_ref().and_then(|file| file.buffered());
+        let buffered_bytes = buffered.map_or(0, |buffered| self.active_bytes.saturating_sub(buffered.start));
+        buffered_bytes + self.segments().map(|file| file.dirty.size_bytes()).sum::<u64>()
+    }
+
+    /// Writes the segments of these tickets to the device in paced pieces; blocks, so the caller must hold no
+    /// lock. It runs [`SyncTicket::sync`] of each afterwards, which makes them durable, or reports a failure.
+    pub fn write_back(
+        tickets: &mut [Self],
+        journal: &Journal,
+        class: IoClass,
+        watch: DiskWatch<'_>,
+    ) -> WrittenBack {
+        let is_due = |ticket: &Self| ticket.belongs_to(journal) && !ticket.is_journaled();
+        let logs = tickets.iter().filter(|ticket| is_due(ticket)).map(|ticket| {
+            let _watched = watch();
+            match ticket.unsynced.data.as_deref().map_or(Ok(()), |file| ticket.write_buffer(file)) {
+                Err(error) if !is_passing(&error) => Err(error),
+                // After a passing error, the sync tries again.
+                Ok(()) | Err(_) => Ok(ticket.segments().cloned().collect()),
+            }
+        });
+        journal.write_back(logs, class, watch).unwrap_or_else(|error| {
+            for ticket in tickets.iter_mut().filter(|ticket| is_due(ticket)) {
+                ticket.done = Some(Err(error.to_string()));
+            }
+            WrittenBack::default()
+        })
+    }
+
+    /// A log may have been moved into another log directory while it waited for a journal.
+    fn belongs_to(&self, journal: &Journal) -> bool {
+        self.journal.as_deref().is_some_and(|own| std::ptr::eq(own, journal))
+    }
+
     /// Runs `sync`, which has to open a file first. True if no file descriptor was left for that: nothing is lost, and it can be
     /// retried.
     fn misses(&self, sync: impl Fn() -> io::Result<()>) -> io::Result<bool> {
@@ -134,10 +186,7 @@ impl SyncTicket {
     /// Makes the tails of these tickets durable, by one write and one sync of the journal; blocks. Returns how many it has taken. The
     /// caller runs [`SyncTicket::sync`] of each afterwards, which does what is left, and reports a failure.
     pub fn write_to_journal(tickets: &mut [Self], journal: &Journal) -> usize {
-        // A log may have been moved into another log directory while it waited for this journal.
-        let own = tickets
-            .iter_mut()
-            .filter(|ticket| ticket.journal().is_some_and(|own| std::ptr::eq(own, journal)));
+        let own = tickets.iter_mut().filter(|ticket| ticket.belongs_to(journal));
         journal.write(
             own.filter_map(|ticket| ticket.tail.as_mut().filter(|tail| tail.outcome.is_none())).collect(),
         );
@@ -146,8 +195,8 @@ impl SyncTicket {
 
     /// The journal of the log's directory.
     #[must_use]
-    pub fn journal(&self) -> Option<&Journal> {
-        self.journal.as_deref()
+    pub fn journal(&self) -> Option<&Arc<Journal>> {
+        self.journal.as_ref()
     }
 
     /// The bytes that an entry would have, if one can stand for this sync.
@@ -156,11 +205,11 @@ impl SyncTicket {
         self.tail.as_ref().map(|tail| tail.bytes.end - tail.bytes.start)
     }
 
-    /// The bytes of the active segment that it syncs, if it syncs nothing else: then its time shows what a sync costs.
+    /// Whether it syncs nothing but small batches of the active segment: then its time shows what a sync costs.
     #[must_use]
-    pub fn plain_bytes(&self) -> Option<u64> {
-        let from = self.unsynced.tail_from.filter(|_| self.unsynced.data.is_some())?;
-        (!self.unsynced.dir && self.epochs.is_none()).then(|| self.active_bytes - from)
+    pub fn is_plain(&self) -> bool {
+        let Unsynced { data, tail_from, dir, .. } = &self.unsynced;
+        data.is_some() && tail_from.is_some() && !dir && self.epochs.is_none()
     }
 
     /// Whether the journal has taken it, so that [`SyncTicket::sync`] does not wait for the disk.

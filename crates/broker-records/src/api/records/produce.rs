@@ -8,7 +8,7 @@
 //!    (`Log::append_as`): to the segment's write buffer if the batch is small and waits for a sync, otherwise
 //!    by one write. All readers see the buffer through `SegmentFile`. If the directory's appends were slow
 //!    lately (`WritePace`), the request first waits for a turn, and whoever writes or waits for the mutex
-//!    leaves the runtime's worker (`disks/slow.rs`).
+//!    leaves the runtime's worker (`disks/slow.rs`). It also waits while the partition outruns the disk.
 //! 3. At the end of the request, `SyncBatch` wakes the followers and hands all its partitions to the
 //!    directory's `partition::commit`. That has no threads: it decides by measured cost whether a group
 //!    shares a sync of `storage::journal`, and `disks/syncs.rs` or the simulation runs the `Flush`, which
@@ -317,13 +317,14 @@ impl ProduceProgress {
                         let covers = |(directory, began): (_, Instant)| {
                             began.elapsed() < SLOW_WRITE && directory == directory_of(partition)
                         };
+                        let is_slow = partition.is_on_slow_disk() || partition.outruns_disk();
                         let batch = match checked {
                             Some(batch) => {
                                 turn = Some((directory_of(partition), Instant::now()));
                                 Ok(batch)
                             }
                             None => match self.check(state, &mut mode, served, &data.records, now_ms)? {
-                                Ok(batch) if partition.is_on_slow_disk() && !turn.is_some_and(covers) => {
+                                Ok(batch) if is_slow && !turn.is_some_and(covers) => {
                                     self.checked = Some(batch);
                                     return Err(Obstacle::SlowDisk(partition.clone()));
                                 }

@@ -17,6 +17,7 @@ use ottla_storage::journal::{JournalFormat, JournalLimits};
 use ottla_storage::log::{Acknowledged, Log, LogConfig, LogError, OnDamage, SyncTicket};
 use ottla_storage::meta::{PARTITION_METADATA_FILE, PartitionMetadata};
 use ottla_storage::names::TopicPartition;
+use ottla_storage::pacing::{IoClass, Pacer};
 
 use crate::compaction_run::{DATA, Random, START_MS, clean, options};
 pub use expected::Expected;
@@ -110,6 +111,7 @@ impl Process {
     /// Starts on what a crash has left, and checks it. Where pages survive in any order (`may_have_holes`), whole batches may stand
     /// behind a hole that was never durable, as without a journal.
     pub fn start(files: &FaultyFiles, expected: &[Expected], may_have_holes: bool, seed: u64) -> Self {
+        files.set_pacer(if seed.is_multiple_of(3) { Pacer::fixed(256) } else { Pacer::unpaced() });
         // It would be most of every image.
         fail(files, Operation::Create, RESERVE_FILE, io::ErrorKind::StorageFull);
         let identity =
@@ -135,6 +137,7 @@ impl Process {
             buffer_bytes: 1_500,
             file_bytes: 1_000 << random.below(4),
             few_segments: if random.below(3) == 0 { 1 } else { 32 },
+            ..JournalLimits::default()
         };
         let mut favorites = RARE[seed as usize % RARE.len()].to_vec();
         if random.below(2) == 0 {
@@ -343,6 +346,10 @@ impl Process {
             }
             Stage::Begun => {
                 let taken = SyncTicket::write_to_journal(&mut self.tickets, self.directory.journal());
+                let journal = self.directory.journal();
+                if journal.avoids_bursts() {
+                    SyncTicket::write_back(&mut self.tickets, journal, IoClass::Writes, &|| Box::new(()));
+                }
                 self.count("journaled", taken);
                 self.count("direct", self.tickets.len() - taken);
                 self.count("groups", usize::from(taken > 1));

@@ -26,6 +26,10 @@ impl Default for SyncCost {
 }
 
 impl SyncCost {
+    pub(super) fn fixed(&self) -> Duration {
+        Duration::from_nanos(self.fixed_ns.unwrap_or(0.0) as u64)
+    }
+
     /// Takes a measurement. Returns how many bytes the disk writes in the time of a sync.
     pub(super) fn note(&mut self, size_bytes: u64, took: Duration) -> u64 {
         let (bytes, took_ns) = (size_bytes as f64, took.as_nanos() as f64);

@@ -1,0 +1,109 @@
+//! Decides how many bytes of bulk I/O may be in flight, from the measured latency.
+//!
+//! The target is the latency of the unloaded device plus [`DELAY`]. After each round of pieces, the bound
+//! shrinks in proportion if they took longer, and grows a little if they were faster although they used much of
+//! it. It grows slowly, since a volume that has been idle is much faster than its limit for a moment.
+
+use std::time::Duration;
+
+/// The delay that bulk I/O may add to an urgent write.
+const DELAY: Duration = Duration::from_millis(4);
+/// After this time without urgent writes, the bound and the target are [`OPEN_FACTOR`] times as large.
+const URGENT_REMEMBERED: Duration = Duration::from_secs(10);
+const OPEN_FACTOR: u32 = 8;
+const BYTES_MIN: u64 = 256 << 10;
+const BYTES_MAX: u64 = 64 << 20;
+/// Smaller pieces would use up the operations of a volume before its bandwidth.
+const PIECE_BYTES_MIN: u64 = 128 << 10;
+pub(super) const PIECE_BYTES_MAX: u64 = 8 << 20;
+/// The bound has room for about this many pieces, so that the device is not idle between two of them.
+const PIECES: u64 = 2;
+
+#[derive(Debug)]
+pub(super) struct Bound {
+    /// The bound while there are urgent writes.
+    bytes: u64,
+    /// The latency of an urgent write on the unloaded device.
+    base: Option<Duration>,
+    urgent_at: Option<Duration>,
+    round: Round,
+    /// Whether the pieces of the last round have queued in the device.
+    is_queueing: bool,
+}
+
+/// The measurements since the last decision.
+#[derive(Debug, Default)]
+struct Round {
+    busy: Duration,
+    pieces: u32,
+    latencies: Duration,
+    slowest_urgent: Option<Duration>,
+    peak_bytes: u64,
+}
+
+impl Default for Bound {
+    fn default() -> Self {
+        Self { bytes: 1 << 20, base: None, urgent_at: None, round: Round::default(), is_queueing: false }
+    }
+}
+
+impl Bound {
+    pub(super) fn bytes(&self, now: Duration) -> u64 {
+        self.bytes * u64::from(self.factor(now))
+    }
+
+    pub(super) fn piece_bytes(&self, now: Duration) -> u64 {
+        (self.bytes(now) / PIECES / PIECE_BYTES_MIN * PIECE_BYTES_MIN).min(PIECE_BYTES_MAX)
+    }
+
+    pub(super) fn is_contended(&self, now: Duration) -> bool {
+        self.factor(now) == 1 && self.piece_bytes(now) < PIECE_BYTES_MAX
+    }
+
+    pub(super) fn is_queueing(&self) -> bool {
+        self.is_queueing
+    }
+
+    fn factor(&self, now: Duration) -> u32 {
+        if self.urgent_at.is_some_and(|at| now < at + URGENT_REMEMBERED) { 1 } else { OPEN_FACTOR }
+    }
+
+    /// Notes an urgent write. Only one that `was_alone` on the device can raise the base latency; otherwise the
+    /// target would follow the delay that it causes.
+    pub(super) fn note_urgent(&mut self, took: Duration, was_alone: bool, now: Duration) {
+        let base = self.base.unwrap_or(DELAY).min(took);
+        self.base = Some(if was_alone { base + (took - base).min(base + DELAY) / 8 } else { base });
+        self.urgent_at = Some(now);
+        if !was_alone {
+            self.round.slowest_urgent = self.round.slowest_urgent.max(Some(took));
+        }
+    }
+
+    /// Notes that so many bytes have been in flight for this long.
+    pub(super) fn note_busy(&mut self, in_flight_bytes: u64, time: Duration) {
+        self.round.busy += time;
+        self.round.peak_bytes = self.round.peak_bytes.max(in_flight_bytes);
+    }
+
+    /// Notes that a piece has ended.
+    pub(super) fn note_piece(&mut self, took: Duration, now: Duration) {
+        self.round.pieces += 1;
+        self.round.latencies += took;
+        let (base, factor) = (self.base.unwrap_or_default(), self.factor(now));
+        if self.round.busy < 2 * (base + DELAY) {
+            return;
+        }
+        let Round { pieces, latencies, slowest_urgent, peak_bytes, .. } = std::mem::take(&mut self.round);
+        self.is_queueing = latencies / pieces >= base + DELAY / 2;
+        // A device with several queues may serve urgent writes quickly although pieces take long.
+        let latency = (latencies / pieces).min(slowest_urgent.unwrap_or(Duration::MAX));
+        let (target, peak_bytes) = ((base + DELAY) * factor, peak_bytes / u64::from(factor));
+        if latency > target {
+            // A single stall of the device or of this process halves the bound at most.
+            let ratio = target.div_duration_f64(latency).max(0.5);
+            self.bytes = ((self.bytes.min(2 * peak_bytes) as f64 * ratio) as u64).max(BYTES_MIN);
+        } else if 2 * PIECES * peak_bytes >= self.bytes {
+            self.bytes = (self.bytes + self.bytes / 8).min(BYTES_MAX);
+        }
+    }
+}

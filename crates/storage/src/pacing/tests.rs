@@ -1,0 +1,139 @@
+//! The policy against a modelled device, in simulated time.
+
+use std::collections::VecDeque;
+
+use super::*;
+
+const MS: Duration = Duration::from_millis(1);
+const MIB: f64 = 1_048_576.0;
+
+/// A device with one queue, a latency and a bandwidth. It keeps unused bandwidth for 100 ms.
+#[derive(Default)]
+struct Model {
+    latency: Duration,
+    mib_per_second: f64,
+    policy: Policy,
+    now: Duration,
+    paid_until: Duration,
+    /// When each request ends and when it began. Urgent writes have no ticket.
+    queue: VecDeque<(Duration, Duration, Option<Ticket>)>,
+    waiting: Vec<Ticket>,
+}
+
+impl Model {
+    fn new(latency: Duration, mib_per_second: f64) -> Self {
+        let mut model = Self { latency, mib_per_second, ..Self::default() };
+        model.run(1, &[], true);
+        model
+    }
+
+    fn submit(&mut self, ticket: Option<Ticket>) {
+        let seconds = ticket.map_or(4096, |it| it.size_bytes) as f64 / MIB / self.mib_per_second;
+        self.paid_until =
+            self.paid_until.max(self.now.saturating_sub(100 * MS)) + Duration::from_secs_f64(seconds);
+        self.queue.push_back((self.paid_until.max(self.now) + self.latency, self.now, ticket));
+    }
+
+    /// Runs classes that always have work. Returns the 99th percentile of the delay of urgent writes, and each
+    /// class's percentage of the bandwidth.
+    fn run(&mut self, seconds: u32, classes: &[IoClass], has_urgent: bool) -> (Duration, Vec<u32>) {
+        let (end, before, mut delays) =
+            (self.now + seconds * 1000 * MS, self.policy.usage(), vec![Duration::ZERO]);
+        while self.now < end {
+            if has_urgent && self.queue.iter().all(|it| it.2.is_some()) {
+                self.submit(None);
+            }
+            for class in classes {
+                if self.waiting.iter().all(|it| it.class != *class) {
+                    self.waiting.push(self.policy.enqueue(*class, self.policy.piece_bytes()));
+                }
+            }
+            if let Some(ticket) = self.policy.admit_next() {
+                self.waiting.retain(|it| *it != ticket);
+                self.submit(Some(ticket));
+                continue;
+            }
+            let (now, began, ticket) = self.queue.pop_front().unwrap();
+            self.now = now;
+            self.policy.advance(now);
+            if let Some(ticket) = ticket {
+                self.policy.end(ticket, true);
+            } else {
+                self.policy.note_urgent(4096, now - began);
+                delays.push(now - began - self.latency);
+            }
+        }
+        delays.sort_unstable();
+        let percent = |class: &IoClass| {
+            let bytes =
+                self.policy.usage().classes[*class as usize].bytes - before.classes[*class as usize].bytes;
+            (100.0 * bytes as f64 / MIB / self.mib_per_second / f64::from(seconds)) as u32
+        };
+        (delays[delays.len() * 99 / 100], classes.iter().map(percent).collect())
+    }
+}
+
+#[test]
+fn bulk_io_fills_slow_and_fast_devices_and_delays_urgent_writes_only_a_little() {
+    for (latency, mib_per_second) in [(MS, 125.0), (MS, 40.0), (10 * MS, 200.0), (MS / 10, 3000.0)] {
+        let mut model = Model::new(latency, mib_per_second);
+        let (delay, percents) = model.run(20, &[IoClass::Reads], true);
+        assert!(delay < 12 * MS && percents[0] >= 90, "{mib_per_second} MiB/s: {delay:?}, {percents:?}");
+        assert!(model.policy.usage().is_saturated);
+        model.run(2, &[], true);
+        assert!(!model.policy.usage().is_saturated && !model.policy.is_saturated());
+    }
+}
+
+#[test]
+fn the_bound_opens_without_urgent_writes_and_follows_a_volume_that_loses_its_burst_credits() {
+    let mut model = Model::new(MS, 1000.0);
+    model.run(12, &[IoClass::Writes], false);
+    assert!(!model.policy.is_contended() && model.policy.usage().bound_bytes > 16 << 20);
+    model.mib_per_second = 100.0;
+    let (delay, percents) = model.run(10, &[IoClass::Writes], true);
+    assert!(model.policy.is_contended() && delay < 12 * MS && percents[0] >= 90, "{delay:?}, {percents:?}");
+}
+
+#[test]
+fn no_class_starves_and_write_back_gains_as_the_journal_fills() {
+    let mut model = Model::new(MS, 125.0);
+    let (_, percents) = model.run(5, &IoClass::ALL, true);
+    assert!(percents.iter().all(|percent| (3..=16).contains(percent)), "{percents:?}");
+    for (pressure, expected) in [(0.0, 30..36), (1.0, 75..83)] {
+        model.policy.set_write_back_pressure(pressure);
+        let (_, percents) = model.run(5, &[IoClass::WriteBack, IoClass::Writes], true);
+        assert!(expected.contains(&percents[0]), "{percents:?}");
+    }
+}
+
+#[test]
+fn a_piece_that_never_ends_or_is_given_up_does_not_block_the_others() {
+    let mut policy = Policy::default();
+    let [stuck, given_up, last] = [(); 3].map(|()| policy.enqueue(IoClass::Move, 1 << 30));
+    assert_eq!([policy.admit_next(), policy.admit_next()], [Some(stuck), None]);
+    policy.end(given_up, false);
+    policy.advance(1000 * MS);
+    assert!(!policy.begin(last));
+    assert_eq!(policy.admit_next(), Some(last));
+}
+
+#[test]
+fn a_thread_gets_its_permit_after_the_one_before_and_only_used_permits_count() {
+    let pacer = Pacer::measured();
+    let (first, second) = (pacer.acquire(IoClass::Writes, 1 << 30), pacer.reserve(IoClass::Writes, 7));
+    let waiting = thread::spawn(|| drop(second.wait()));
+    first.cancel();
+    waiting.join().unwrap();
+    assert_eq!(pacer.usage().classes[0].bytes, 7);
+}
+
+#[test]
+fn write_back_forms_no_queue_while_the_journal_has_much_room() {
+    let mut policy = Policy::default();
+    policy.note_urgent(4096, MS);
+    let [first, second] = [(); 2].map(|()| policy.enqueue(IoClass::WriteBack, 128 << 10));
+    assert_eq!([policy.admit_next(), policy.admit_next()], [Some(first), None]);
+    policy.set_write_back_pressure(0.5);
+    assert_eq!(policy.admit_next(), Some(second));
+}
