@@ -95,6 +95,12 @@ impl ControllerClient {
         self.lifecycle.is_replaced()
     }
 
+    /// See [`Lifecycle::is_starting`].
+    #[must_use]
+    pub fn is_starting(&self) -> bool {
+        self.lifecycle.is_starting()
+    }
+
     /// See [`Lifecycle::is_isolated`].
     #[must_use]
     pub fn is_isolated(&self) -> bool {

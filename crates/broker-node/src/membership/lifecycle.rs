@@ -3,7 +3,7 @@
 //!
 //! Runs on the control runtime, so that a hanging disk does not stop the heartbeats.
 
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -72,6 +72,7 @@ pub struct Lifecycle {
     /// Guards nothing else.
     detector: Mutex<StandingDetector>,
     standing: watch::Sender<Standing>,
+    is_starting: AtomicBool,
 }
 
 /// The last heartbeat that was answered.
@@ -144,7 +145,14 @@ impl Lifecycle {
             current_dirs,
             detector,
             standing,
+            is_starting: AtomicBool::new(true),
         })
+    }
+
+    /// Whether the controller has yet to admit this process for the first time.
+    #[must_use]
+    pub fn is_starting(&self) -> bool {
+        self.is_starting.load(Ordering::Relaxed)
     }
 
     /// Has heartbeats report that these log directories have stored the present epoch.
@@ -225,6 +233,7 @@ impl Lifecycle {
         if state.wait_for(|state| *state == BrokerState::Serving).await.is_ok() {
             let serves = |image: &Arc<MetadataImage>| image.broker(self.id).is_some_and(|own| !own.fenced);
             image.wait_for(serves).await.ok();
+            self.is_starting.store(false, Ordering::Relaxed);
         }
     }
 

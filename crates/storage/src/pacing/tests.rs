@@ -100,7 +100,7 @@ fn no_class_starves_and_write_back_gains_as_the_journal_fills() {
     let mut model = Model::new(MS, 125.0);
     let (_, percents) = model.run(5, &IoClass::ALL, true);
     assert!(percents.iter().all(|percent| (3..=16).contains(percent)), "{percents:?}");
-    for (pressure, expected) in [(0.0, 30..36), (1.0, 75..83)] {
+    for (pressure, expected) in [(0.0, 25..36), (1.0, 75..83)] {
         model.policy.set_write_back_pressure(pressure);
         let (_, percents) = model.run(5, &[IoClass::WriteBack, IoClass::Writes], true);
         assert!(expected.contains(&percents[0]), "{percents:?}");

@@ -76,7 +76,8 @@ pub(crate) fn handle(
     let missing = wants_creation(&context.state, image, &request);
     if missing.is_empty() {
         let response = describe(&context, image, &request, None);
-        if response.brokers.is_empty() && response.topics.is_empty() {
+        if response.brokers.is_empty() && response.topics.is_empty() && context.state.controller.is_starting()
+        {
             return HandlerResponse::Later(Box::pin(await_first_broker(context, response)));
         }
         return HandlerResponse::Now(response);

@@ -135,10 +135,6 @@ async fn a_broker_that_is_heard_too_seldom_is_fenced() {
         response.brokers.is_empty()
     })
     .await;
-    let request = MetadataRequest::default();
-    let waiting = broker.client.call::<_, MetadataResponse>(&request, 12);
-    let early = tokio::time::timeout(std::time::Duration::from_millis(50), waiting).await;
-    assert!(early.is_err(), "an empty response waits for a broker to serve");
     // librdkafka never connects again after a response with topics but no brokers.
     let topics = Some(vec![MetadataRequestTopic { name: Some("t".into()), ..Default::default() }]);
     let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };

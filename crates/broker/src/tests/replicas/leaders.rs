@@ -1,10 +1,12 @@
 //! Clients that come to a broker which does not lead their partition: what it says of the one that does (KIP-951).
 
 use std::io::ErrorKind;
+use std::time::Duration;
 
 use ottla_broker_records::api::leaders::CurrentLeaders;
 use ottla_cluster::image::TopicImage;
 use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
+use ottla_protocol::generated::metadata::{MetadataRequest, MetadataResponse};
 use ottla_protocol::generated::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
@@ -141,5 +143,19 @@ async fn who_waits_for_a_commit_when_the_leadership_ends_is_told_who_leads_now()
     let epoch = cluster.metadata.partition("t").leader_epoch.0;
     assert_eq!(said, named(ErrorCode::NotLeaderOrFollower, new, epoch));
     new.files.heal();
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_metadata_of_a_starting_broker_waits_until_a_broker_serves() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[&1];
+    cluster.metadata.pass(10_000, &[]);
+    until("the fencing", || node.state.image().serving_brokers().is_empty()).await;
+    let (client, request) = (node.client().await, MetadataRequest::default());
+    let mut response = std::pin::pin!(client.call::<_, MetadataResponse>(&request, 12));
+    assert!(tokio::time::timeout(Duration::from_millis(50), &mut response).await.is_err());
+    cluster.metadata.pass(10, &[node]);
+    assert_eq!(response.await.unwrap().controller_id, 1);
     cluster.stop().await;
 }
