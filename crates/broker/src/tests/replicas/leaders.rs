@@ -150,8 +150,9 @@ async fn who_waits_for_a_commit_when_the_leadership_ends_is_told_who_leads_now()
 async fn empty_metadata_of_a_starting_broker_waits_until_a_broker_serves() {
     let cluster = Cluster::start(1).await;
     let node = &cluster.nodes[&1];
-    cluster.metadata.pass(10_000, &[]);
-    until("the fencing", || node.state.image().serving_brokers().is_empty()).await;
+    cluster.metadata.pass(20_000, &[]);
+    node.catch_up(&cluster.metadata).await;
+    assert!(node.state.image().serving_brokers().is_empty());
     let (client, request) = (node.client().await, MetadataRequest::default());
     let mut response = std::pin::pin!(client.call::<_, MetadataResponse>(&request, 12));
     assert!(tokio::time::timeout(Duration::from_millis(50), &mut response).await.is_err());
