@@ -83,7 +83,8 @@ impl Controller<'_> {
         let avoided: Vec<BrokerId> =
             self.image.brokers().map(|broker| broker.id).filter(is_avoided).collect();
         let concerns = |partition: &PartitionImage| {
-            partition.lacks_slow_replica() || avoided.iter().any(|id| partition.isr.contains(id))
+            partition.lacks_slow_replica()
+                || avoided.iter().any(|id| partition.isr.contains(id) || partition.eligible.contains(id))
         };
         self.change_partitions(concerns, |_| ())
     }

@@ -284,16 +284,21 @@ impl<'a> PartitionChange<'a> {
     /// is what fencing that leader would do.
     fn replace_unreachable_leader(&mut self) {
         let leader = self.partition.leader;
-        if self.isr != [leader]
-            || !matches!(self.cause_of(leader), Some(DegradationCause::UnreachableFrom(_)))
-        {
+        if self.isr != [leader] || !self.can_follow(leader) {
             return;
         }
-        let is_healthy = |id: &BrokerId| self.can_lead(*id) && self.cause_of(*id).is_none();
-        if let Some(successor) = self.eligible().into_iter().find(is_healthy) {
+        let is_unreachable = matches!(self.cause_of(leader), Some(DegradationCause::UnreachableFrom(_)));
+        let has_follower =
+            self.replicas.iter().any(|&(id, _)| id != leader && self.can_lead(id) && self.can_follow(id));
+        let is_better = |id: BrokerId| !has_follower || (is_unreachable && self.cause_of(id).is_none());
+        if let Some(successor) = self.eligible().into_iter().find(|id| self.can_lead(*id) && is_better(*id)) {
             self.isr = vec![successor];
-            self.slow.push(leader);
+            self.slow.extend(is_unreachable.then_some(leader));
         }
+    }
+
+    fn can_follow(&self, id: BrokerId) -> bool {
+        !matches!(self.cause_of(id), Some(DegradationCause::CannotReach(_)))
     }
 
     fn cause_of(&self, id: BrokerId) -> Option<DegradationCause> {
@@ -469,8 +474,8 @@ impl<'a> PartitionChange<'a> {
     fn elect(&self) -> ElectionResult {
         let clean = |leader| ElectionResult { leader, unclean: false };
         let replicas = || self.replicas.iter().map(|(id, _)| *id);
-        let can_follow = |id: BrokerId| !matches!(self.cause_of(id), Some(DegradationCause::CannotReach(_)));
-        let rank = |id: BrokerId| self.may_lead(id).then(|| (can_follow(id), leader_rank(self.image, id)));
+        let rank =
+            |id: BrokerId| self.may_lead(id).then(|| (self.can_follow(id), leader_rank(self.image, id)));
         let best = self.isr.iter().copied().filter_map(rank).min();
         let is_candidate = |id: BrokerId| best.is_some() && rank(id) == best;
         let stays = |id: BrokerId| (id != NO_LEADER && is_candidate(id)).then_some(id);

@@ -204,12 +204,12 @@ impl Stragglers {
 
         for (&BrokerImage { id, .. }, Degradation { cause, recovery_ms, .. }) in image.degraded_brokers() {
             let is_slow = !cause.is_link() && slowness(id, &STILL_SLOW).is_some();
-            // A link that its other end explains does not keep this broker degraded.
+            // A link does not keep this broker degraded once its other end is degraded for it.
             let is_cut_off = culprits.contains_key(&id)
                 || broken
                     .iter()
                     .filter_map(|link| link.peer_of(id))
-                    .any(|peer| !culprits.contains_key(&peer));
+                    .any(|peer| !culprits.contains_key(&peer) || image.degradation(peer).is_none());
             if !is_enabled && !cause.is_link() {
                 changes.push((id, None));
             } else if !is_slow && !is_cut_off {

@@ -63,6 +63,19 @@ fn of_two_degraded_replicas_the_one_whose_link_is_within_the_partition_leaves() 
 }
 
 #[test]
+fn an_eligible_replica_that_cannot_follow_leads_if_no_other_can_join_the_isr() {
+    for (replicas, leader, lists) in
+        [(&[2, 1][..], 1, "isr 1 eligible 2"), (&[2, 1, 3], 2, "isr 2 eligible 1,3")]
+    {
+        let mut c = Cluster::with_links(3, replicas);
+        c.script.alter(2, "a", &[("min.insync.replicas", 0, Some("2"))]);
+        c.isr("a", &[2]);
+        assert_eq!(c.cut(5, &[(1, 2), (1, 3)]), [1]);
+        c.check_partition(leader, lists);
+    }
+}
+
+#[test]
 fn of_two_replicas_both_stay_in_sync_and_the_one_that_can_be_reached_leads() {
     for (links, leader) in [(TO_FIRST, 2), (&[(1, 2), (1, 3)], 1)] {
         let mut c = Cluster::with_links(3, &[2, 1]);
