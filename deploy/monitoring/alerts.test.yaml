@@ -319,6 +319,16 @@ tests:
             exp_annotations:
               summary: "group g is 7.2k records behind in t, and falls back further"
 
+  - name: a group that commits every ten minutes does not fall behind while its traffic grows
+    interval: 1m
+    input_series:
+      - series: 'ottla_partition_high_watermark{instance="b1", topic="t", partition="0"}'
+        values: "2000+2000x29 62000+3000x29 152000+4000x29"
+      - series: 'ottla_group_committed_offset{instance="b1", group="flink", topic="t", partition="0"}'
+        values: "0x9 20000x9 40000x9 59000x9 89000x9 119000x9 148000x9 188000x9 228000x9"
+    alert_rule_test:
+      - {eval_time: 79m, alertname: OttlaGroupFallsBehind}
+
   - name: a group that nobody uses any more may fall behind, one that has members or commits without them may not
     interval: 1m
     input_series:
@@ -486,6 +496,19 @@ tests:
           - exp_labels: {severity: warning, node: "2", peer: "1", peer_role: broker, address: "n1:9092"}
             exp_annotations: {summary: "node 2 cannot reach broker 1 at n1:9092 (for 1m 12s)"}
       - {eval_time: 5m, alertname: OttlaLinkBroken}
+  - name: a wrong clock is reported once, but not the short pause after a start
+    interval: 1m
+    input_series:
+      - {series: 'ottla_clock_skew_seconds{instance="b1"}', values: "0 86400x3 0"}
+      - {series: 'ottla_clock_retention_paused{instance="b1"}', values: "0 1x3 0"}
+      - {series: 'ottla_clock_retention_paused{instance="b2"}', values: "0 0 0 1 0 0"}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: OttlaClockSuspect
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b1}
+            exp_annotations: {summary: "the system clock of b1 is wrong or unconfirmed"}
+      - {eval_time: 5m, alertname: OttlaClockSuspect}
   - name: stalled writes are reported unless a failover ends them
     interval: 15s
     input_series:

@@ -117,6 +117,14 @@ groups:
             (for {{ $value | humanizeDuration }})
           description: "A node cannot reach another node that is running. Another failure may stop writes."
           runbook: docs/repair/broken-link.md
+      - alert: OttlaClockSuspect
+        expr: ottla_clock_skew_seconds > 0 or ottla_clock_retention_paused > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "the system clock of {{ $labels.instance }} is wrong or unconfirmed"
+          description: "A broker's clock has jumped, differs from that of other brokers, or cannot be compared. Time-based retention may be paused."
+          runbook: docs/repair/wrong-clock.md
       - alert: OttlaCoordinatorMissing
         expr: sum by (namespace) (ottla_quorum_has_leader) < max by (namespace) (ottla_quorum_voters)
         for: 2m
@@ -160,16 +168,21 @@ groups:
           description: "More than 1% of a broker's syncs take over half a second, which delays `acks=all`."
           runbook: docs/repair/slow-broker.md#a-slow-disk
       - alert: OttlaGroupFallsBehind
+        # A group that commits rarely always has a lag, but no old unread records just after a commit.
         expr: >-
           sum by (namespace, group, topic) (ottla:group_lag_records) > 1000
           and sum by (namespace, group, topic) (delta(ottla:group_lag_records[30m])) > 0
+          and sum by (namespace, group, topic) (clamp_min(
+          max by (namespace, topic, partition) (ottla_partition_high_watermark offset 5m)
+          - on (namespace, topic, partition) group_right ()
+          max by (namespace, group, topic, partition) (ottla_group_committed_offset), 0)) > 1000
           and on (namespace, group) (sum by (namespace, group) (ottla_group_members) > 0
           or sum by (namespace, group) (changes(ottla_group_committed_offset[1h])) > 0)
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "group {{ $labels.group }} is {{ $value | humanize }} records behind in {{ $labels.topic }}, and falls back further"
-          description: "An active group's lag in a topic is above 1,000 records, and has grown in the last 30 minutes."
+          description: "An active group has over 1,000 unread records in a topic that are older than five minutes, and its lag has grown in the last 30 minutes."
           runbook: docs/develop/troubleshooting.md#the-lag-grows
       - alert: OttlaGroupsNotLoaded
         expr: ottla_group_shards_failed > 0

@@ -2,6 +2,7 @@
 //! decisions are returned as records and a response.
 
 pub mod acl;
+pub mod clock_guard;
 pub mod config;
 pub mod copy_action;
 pub mod error_text;

@@ -101,6 +101,8 @@ pub enum Bug {
     BrokenLinksIgnored,
     /// A leader that knows that it was replaced keeps accepting writes, and naming itself as leader.
     ReplacedLeaderServes,
+    /// A broker follows a jump of its wall clock until the next comparison with the other brokers.
+    ClockJumpTrusted,
 }
 
 #[cfg(feature = "planted-bugs")]

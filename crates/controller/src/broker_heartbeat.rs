@@ -77,6 +77,7 @@ impl Controller<'_> {
             is_caught_up: request.current_metadata_offset >= broker.epoch && !is_stale,
             is_fenced: matches!(next, ControlState::Fenced | ControlState::ShutdownNow),
             should_shut_down: next == ControlState::ShutdownNow,
+            peer_times_ms: soft_state.exchange_times(&self.image, id, request.time_ms, now_ms),
             ..BrokerHeartbeatResponse::default()
         };
         Outcome { records, response }

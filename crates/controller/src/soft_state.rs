@@ -2,6 +2,7 @@
 //! housekeeping is due. Nothing of it is stored: a new leader gives every broker a new session, except those that died with the
 //! previous leader.
 
+mod clocks;
 mod cut_off;
 mod stale_metadata;
 
@@ -49,6 +50,8 @@ struct BrokerSession {
     /// When the session was last extended without a heartbeat.
     extended_ms: Option<i64>,
     stall: Option<Stall>,
+    /// Its wall clock minus the controller's monotonic clock, at its last heartbeat.
+    clock_offset_ms: Option<i64>,
     /// After it was fenced for stale metadata, the entry that it has to read before it serves again.
     catch_up_index: Option<i64>,
     connections: BTreeSet<u64>,
@@ -65,6 +68,7 @@ impl BrokerSession {
             metadata_index: -1,
             extended_ms: None,
             stall: None,
+            clock_offset_ms: None,
             catch_up_index: None,
             connections: BTreeSet::new(),
             reset_ms: None,

@@ -131,6 +131,19 @@ impl Cleaner<'_> {
         options: &CleaningOptions,
         throttle: &mut ThrottleFn<'_>,
     ) -> Result<Option<Cleaned>, CleaningError> {
+        self.clean_guarded(options, true, throttle)
+    }
+
+    /// [`Self::clean`], which removes tombstones and transaction markers only if they `may_expire`.
+    ///
+    /// # Errors
+    /// As [`Self::clean`].
+    pub fn clean_guarded(
+        &self,
+        options: &CleaningOptions,
+        may_expire: bool,
+        throttle: &mut ThrottleFn<'_>,
+    ) -> Result<Option<Cleaned>, CleaningError> {
         let _running = lock(&self.gate.running);
         if self.gate.is_closed() {
             return Err(CleaningError::Stopped);
@@ -143,6 +156,10 @@ impl Cleaner<'_> {
         };
         let Some(mut plan) = plan else { return Ok(None) };
         self.state.lock().limit_removal(&mut plan);
+        if !may_expire {
+            plan.keep_tombstones_from(Offset(0));
+            plan.keep_markers();
+        }
         let mut throttle =
             |bytes| throttle(bytes) && !self.gate.is_closed() && !self.context.published.has_damage();
         let stamp = plan.stamp();

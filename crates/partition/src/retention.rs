@@ -27,6 +27,12 @@ impl Partition {
 impl Retention<'_> {
     /// Runs the log's housekeeping: retention, which is only the local one if the topic is tiered, and removal of files whose delay is over.
     pub fn maintain(&self, now_ms: i64) -> Result<Maintained, PartitionError> {
+        self.maintain_guarded(now_ms, true)
+    }
+
+    /// [`Self::maintain`], which applies `retention.ms` only if records `may_expire`. Local retention always
+    /// applies, since it removes only what is uploaded.
+    pub fn maintain_guarded(&self, now_ms: i64, may_expire: bool) -> Result<Maintained, PartitionError> {
         let mut inner = self.state.lock();
         if inner.core.slot.log().is_none() && !inner.core.slot.is_due(|| false) {
             return Ok(Maintained::default());
@@ -45,7 +51,8 @@ impl Retention<'_> {
         let apply_retention = |inner: &mut Inner| {
             let removed = match (inner.core.slot.log(), confirmed_end) {
                 (Some(log), Some(end)) => log.retention().apply_local_retention(now_ms, high_watermark, end),
-                (Some(log), None) => log.retention().apply_retention(now_ms, high_watermark),
+                (Some(log), None) if may_expire => log.retention().apply_retention(now_ms, high_watermark),
+                (Some(log), None) => log.retention().apply_size_retention(now_ms, high_watermark),
                 (None, _) => Ok(Vec::new()),
             };
             removed.map_err(|error| self.context.cut_error(&mut inner.core, &mut inner.damage, error))

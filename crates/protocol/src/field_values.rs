@@ -51,6 +51,10 @@ pub mod group_event {
     pub const STABLE: &str = "stable";
     pub const IDLE: &str = "idle";
     pub const ASSIGNED: &str = "assigned";
+    /// The group has expired with its last offsets. This event is also returned with GROUP_ID_NOT_FOUND.
+    pub const EXPIRED: &str = "expired";
+    /// Some offsets have expired, and the group still exists.
+    pub const OFFSETS_EXPIRED: &str = "offsets-expired";
 }
 
 /// The kinds of problems that ExplainBroker reports.
@@ -59,4 +63,5 @@ pub mod broker_problem {
     pub const DAMAGED_LOG: &str = "damaged-log";
     pub const BUCKET: &str = "bucket";
     pub const TIERED_RECORDS: &str = "tiered-records";
+    pub const CLOCK: &str = "clock";
 }

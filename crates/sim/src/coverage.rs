@@ -13,6 +13,7 @@ const NEEDED: &[&str] = &[
     "brokers isolated",
     "brokers replaced",
     "bucket outages",
+    "clocks outvoted",
     "clones",
     "closed logs that compaction has shrunk",
     "commits",

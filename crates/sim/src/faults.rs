@@ -701,10 +701,6 @@ impl World {
         self.env.paused.values_mut().for_each(|until| *until = now_us);
         for broker in self.brokers.values_mut() {
             broker.hangs_until_us = 0;
-            if self.config.tier.is_some() {
-                // Garbage waits for a clock that was set back, longer than a run lasts.
-                broker.wall_skew_ms = SKEW_MS_MAX;
-            }
             if broker.process.is_none() {
                 broker.start_after(&mut self.env, 100_000);
             }

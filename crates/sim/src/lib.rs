@@ -44,6 +44,7 @@ mod small_map;
 mod trace;
 mod workloads;
 mod world;
+mod wrong_clock;
 
 #[cfg(feature = "planted-bugs")]
 pub use bugs::{catch_all, plant};

@@ -24,6 +24,7 @@ use crate::quorum::{COORDINATORS, Quorum};
 use crate::slow_nodes::SlowNodes;
 use crate::small_map::SmallMap;
 use crate::workloads::Workloads;
+use crate::wrong_clock::WrongClock;
 use crate::{accidents, bucket};
 
 /// How long a run lasts, without its lasting fault.
@@ -118,11 +119,13 @@ impl World {
             allows_unclean: false,
             journal: JournalConfig::draw(&mut env, seed),
             tier: workloads.tiering.then(|| TierConfig::draw(&mut env)),
+            wrong_clock: None,
         };
         // Only a log start that the controller keeps survives an unclean election.
         let allows_unclean = (config.cleanup == Cleanup::Keep || workloads.tiering)
             && env.random.one_in(if workloads.tiering { 2 } else { 4 });
-        let config = RunConfig { allows_unclean, ..config };
+        let config =
+            RunConfig { allows_unclean, wrong_clock: WrongClock::draw(seed, config.brokers), ..config };
         env.trace.tell(|| format!("{config:?}"));
         if workloads.slow_nodes {
             env.slow_nodes = SlowNodes::draw(&mut env.random, config.brokers);

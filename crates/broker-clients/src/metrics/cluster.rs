@@ -40,6 +40,10 @@ pub struct ClusterView {
     pub stalled: u64,
     /// The nodes that this broker cannot reach. Not set by [`Self::of`].
     pub links: NodeLinks,
+    /// Whether the clock guard keeps records from expiring. Not set by [`Self::of`].
+    pub is_retention_paused: bool,
+    /// The error of the system clock, while that is reported as a problem. Not set by [`Self::of`].
+    pub clock_skew_seconds: u64,
     /// Led partitions whose preferred leader is another broker.
     pub not_preferred: u64,
     /// Led partitions whose replicas are being changed.
@@ -265,6 +269,16 @@ fn encode_view(e: &mut DescriptorEncoder, now: &ClusterView) -> Result<(), Error
             now.stalled,
         ),
         ("partitions_reassigning", "Led partitions whose replicas are being moved", now.reassigning),
+        (
+            "clock_retention_paused",
+            "1 while this broker deletes no records by time, because its system clock is wrong or unconfirmed",
+            u64::from(now.is_retention_paused),
+        ),
+        (
+            "clock_skew_seconds",
+            "How far the system clock is from that of other brokers, or has jumped; 0 up to five minutes",
+            now.clock_skew_seconds,
+        ),
     ] {
         gauge(e, name, help, value)?;
     }

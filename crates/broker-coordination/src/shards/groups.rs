@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use ottla_broker_clients::metrics::Metrics;
 use ottla_broker_clients::metrics::budgets::{Level, Limit};
-use ottla_broker_clients::metrics::groups::GroupsView;
+use ottla_broker_clients::metrics::groups::{GroupsScrape, GroupsView};
 use ottla_broker_clients::metrics::refusals::BudgetKind;
 use ottla_broker_clients::observations::history::History;
 use ottla_broker_node::config::groups::GroupsConfig;
@@ -87,6 +87,10 @@ impl Host for GroupHost {
         if let Event::Active(activity) = event {
             return self.history.tallies.group(partition, activity, client.map(key_of));
         }
+        if matches!(event, Event::Expired { .. }) {
+            // Not rate-limited: groups expire in bursts, and this line is the only lasting trace of one.
+            return tracing::info!("{event}");
+        }
         let Self { metrics, rebalance_lines, failure_lines, .. } = self;
         if matches!(event, Event::NoRoom { .. } | Event::Refused { .. }) {
             let client = client.map(key_of);
@@ -164,11 +168,11 @@ impl Groups {
     /// Counts the groups of all shards.
     #[must_use]
     pub fn view(&self) -> GroupsView {
-        let mut view = GroupsView::default();
+        let mut scrape = GroupsScrape::new(self.context.clock.now().wall_ms);
         for shard in self.all() {
-            shard.count(&mut view);
+            shard.count(&mut scrape);
         }
-        view
+        scrape.finish()
     }
 
     /// The number of groups in the shard that has most.
@@ -180,10 +184,13 @@ impl Groups {
     /// Deletes the offsets of groups that have had no members for `offsets.retention.minutes`, and groups that have nothing left.
     pub fn expire(&self) {
         let GroupHost { config, memory, .. } = &self.context.host;
+        let may_expire = self.logs.clock.read().may_expire_state();
         let is_short = memory.held_bytes() > config.bytes_max / GROUP_HISTORIES_SHARE;
         for shard in self.all() {
             shard.schedule(|machine| {
-                machine.expire_offsets();
+                if may_expire {
+                    machine.expire_offsets();
+                }
                 if is_short {
                     machine.forget_histories();
                 }
@@ -216,6 +223,28 @@ impl Groups {
             Ok(shard) => shard.ask(client, request),
             Err(code) => HandlerResponse::Now(Err(code)),
         }
+    }
+
+    /// [`Groups::ask`] for a JoinGroup. The group is notified if the response is dropped before it is ready,
+    /// which happens when the client's connection closes.
+    pub fn ask_to_join(
+        &self,
+        image: &MetadataImage,
+        group_id: &str,
+        client: &Client,
+        request: Request,
+    ) -> HandlerResponse<Result<Reply, ErrorCode>> {
+        let shard = match self.shard_of(image, group_id) {
+            Ok(shard) => shard,
+            Err(code) => return HandlerResponse::Now(Err(code)),
+        };
+        let response = shard.ask(client, request);
+        let waiting =
+            WaitingJoin { shard: Some(shard), group_id: group_id.into(), connection: client.connection };
+        response.map(move |reply| {
+            waiting.answered();
+            reply
+        })
     }
 
     /// [`Groups::ask`] by [`Shard::ask_to_store`].
@@ -276,6 +305,27 @@ impl Groups {
     }
 }
 
+/// Calls [`GroupShard::abandon_join`] if it is dropped before the JoinGroup is answered.
+struct WaitingJoin {
+    shard: Option<Arc<Shard<GroupHost>>>,
+    group_id: Str,
+    connection: u64,
+}
+
+impl WaitingJoin {
+    fn answered(mut self) {
+        self.shard = None;
+    }
+}
+
+impl Drop for WaitingJoin {
+    fn drop(&mut self) {
+        if let Some(shard) = &self.shard {
+            shard.schedule(|machine| machine.abandon_join(&self.group_id, self.connection));
+        }
+    }
+}
+
 impl Shard<GroupHost> {
     /// [`Shard::ask_verified`], [`answered_within`] `offsets.commit.timeout.ms`.
     pub fn ask_to_store(
@@ -300,14 +350,14 @@ impl Shard<GroupHost> {
         })
     }
 
-    fn count(&self, view: &mut GroupsView) {
-        if self.for_each_group(|group| view.add(group)).is_ok() {
+    fn count(&self, scrape: &mut GroupsScrape) {
+        if self.for_each_group(|group| scrape.add(group)).is_ok() {
             return;
         }
         // Clients are refused while other brokers seem to coordinate, whatever the stage here.
         match self.stage() {
-            Stage::Loading => view.shards_loading += 1,
-            Stage::Failed => view.shards_failed += 1,
+            Stage::Loading => scrape.view.shards_loading += 1,
+            Stage::Failed => scrape.view.shards_failed += 1,
             // Another broker counts them.
             Stage::Serving | Stage::Stopping | Stage::Resigned => {}
         }

@@ -5,7 +5,7 @@ use std::error::Error;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use ottla_broker_clients::clock::now_ms;
+use ottla_broker_clients::clock::{GuardedClock, now_ms};
 use ottla_broker_clients::limits::REFUSAL_LINES_MAX;
 use ottla_broker_clients::metrics::Metrics;
 use ottla_broker_clients::metrics::budgets::{Level, Limit};
@@ -35,6 +35,7 @@ use crate::handler_response::HandlerResponse;
 use crate::limits::{
     EARLY_EXPIRY_IDS_MAX, SUMMARIES_AT_ONCE_MAX, TRANSACTION_LINES_MAX, TRANSACTION_STORE_WAIT_MAX,
 };
+use crate::transactions::durations::UsualDurations;
 
 pub type Transactions = Shards<TransactionHost>;
 
@@ -43,6 +44,9 @@ pub struct TransactionHost {
     config: TransactionsConfig,
     metrics: Arc<Metrics>,
     memory: Arc<TransactionMemory>,
+    /// No other lock is taken while this one is held.
+    durations: Mutex<UsualDurations>,
+    clock: Arc<GuardedClock>,
     /// The machines limit its length: each has a bounded number of markers in flight.
     markers: mpsc::UnboundedSender<MarkerAttempt>,
     /// Limits log lines about timeouts.
@@ -57,7 +61,9 @@ impl Host for TransactionHost {
     const TOPIC: &'static str = TRANSACTIONS_TOPIC;
 
     fn machine(&self, epoch: LeaderEpoch) -> TransactionShard {
-        TransactionShard::new(self.config.machine.clone(), epoch.0).within(self.memory.clone())
+        TransactionShard::new(self.config.machine.clone(), epoch.0)
+            .within(self.memory.clone())
+            .with_known_time(self.clock.read().is_known)
     }
 
     fn tell(&self, _: &Arc<Partition>, event: &Event, _: Option<&Client>) {
@@ -69,8 +75,12 @@ impl Host for TransactionHost {
         match event {
             // Without a receiver the broker is stopping, and the next coordinator writes the markers.
             Event::WriteMarkers(attempt) => drop(self.markers.send(attempt.clone())),
-            Event::Ended { is_commit: true } => counted.committed.add(1),
-            Event::Ended { is_commit: false } => counted.aborted.add(1),
+            Event::Ended { transactional_id, is_commit: true, duration_ms } => {
+                counted.committed.add(1);
+                let mut durations = self.durations.lock().expect("no code panics while it holds the lock");
+                durations.note_commit(transactional_id, *duration_ms, Instant::now());
+            }
+            Event::Ended { is_commit: false, .. } => counted.aborted.add(1),
             Event::TimedOut { .. } => {
                 counted.timed_out.add(1);
                 if let Some(held_back) = open(&self.timeout_lines) {
@@ -144,12 +154,24 @@ impl Transactions {
             config,
             metrics,
             memory,
+            clock: logs.clock.clone(),
+            durations: Mutex::default(),
             markers,
             timeout_lines: gate(),
             overdue_lines: gate(),
             expiry_lines: Mutex::new(LogGate::new(REFUSAL_LINES_MAX)),
         };
         (Self::of(host, Compression::None, load_buffer_bytes, logs), attempts)
+    }
+
+    /// How long the transactions of this id's producer usually take; `None` if it has committed none here.
+    pub fn usual_duration_ms(&self, transactional_id: &str) -> Option<i32> {
+        self.context
+            .host
+            .durations
+            .lock()
+            .expect("no code panics while it holds the lock")
+            .get_ms(transactional_id)
     }
 
     /// Counts the ids and transactions of all shards.

@@ -93,8 +93,10 @@ pub struct HeartbeatContext {
     pub image: watch::Receiver<Arc<MetadataImage>>,
     /// Returns the ids of the offline log directories.
     pub offline_dirs: Box<dyn Fn() -> Vec<Uuid> + Send + Sync>,
-    /// Returns a heartbeat in which only the latencies and the cordoned log directories are filled in.
+    /// Returns a heartbeat in which only the time, the latencies and the cordoned log directories are filled in.
     pub condition: Box<dyn Fn() -> BrokerHeartbeatRequest + Send + Sync>,
+    /// Called with the present wall clocks of the other brokers.
+    pub on_peer_times: Box<dyn Fn(Vec<i64>) + Send + Sync>,
     /// Called with each new epoch of the broker.
     pub on_registered: Box<dyn Fn(i64) + Send + Sync>,
     /// Called when the controller's view of the broker changes.
@@ -364,6 +366,10 @@ impl Lifecycle {
         };
         match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => {
+                // The times are outdated if this process was suspended while the response waited.
+                if sent.elapsed() <= context.session {
+                    (context.on_peer_times)(response.peer_times_ms.clone());
+                }
                 self.detector()
                     .handle_heartbeat_response(index, response.is_fenced && !response.should_shut_down);
                 self.handle_response(context, &response, target);

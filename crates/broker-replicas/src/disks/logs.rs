@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use ottla_broker_clients::clock::GuardedClock;
 use ottla_broker_clients::metrics::DirectorySpace;
 use ottla_cluster::latency::LatencyWindow;
 use ottla_partition::PartitionKey;
@@ -67,6 +68,8 @@ pub struct Logs {
     pub damage: Notify,
     /// Changes whenever a log has been repaired.
     pub repairs: watch::Sender<()>,
+    /// Decides whether the records and the state in these logs may expire.
+    pub clock: Arc<GuardedClock>,
     /// When a lack of file descriptors for logs was last logged. Guards nothing else.
     out_of_files: Mutex<Option<Instant>>,
     /// The origin of the times in `sync_times`.
@@ -166,6 +169,7 @@ impl Logs {
             mended: Mutex::default(),
             damage: Notify::new(),
             repairs: watch::Sender::new(()),
+            clock: Arc::default(),
             out_of_files: Mutex::default(),
             started: Instant::now(),
         })

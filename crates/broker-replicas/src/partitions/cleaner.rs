@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use ottla_broker_clients::clock::now_ms;
 use ottla_broker_node::config::effective::{CleanerConfig, DynamicConfig};
+use ottla_cluster::clock_guard::GuardedTime;
 use ottla_cluster::image::MetadataImage;
 use ottla_partition::{Partition, PartitionKey};
 use ottla_storage::compaction::{CleaningError, CleaningOptions, KeyHash};
@@ -114,18 +115,24 @@ impl Cleaner {
         config: &CleanerConfig,
         stop: &CancellationToken,
     ) -> ControlFlow<()> {
-        let Some(partition) = self.dirtiest(partitions, config) else { return ControlFlow::Break(()) };
+        let time = partitions.logs.clock.read();
+        if !time.is_known {
+            // A cleaning stores the times at which tombstones expire.
+            return ControlFlow::Break(());
+        }
+        let may_expire = time.may_expire_records();
+        let Some(partition) = self.dirtiest(partitions, config, time) else { return ControlFlow::Break(()) };
         let options = CleaningOptions {
             dedupe_buffer_bytes: config.dedupe_buffer_bytes,
             load_factor: config.load_factor,
             io_buffer_bytes: config.io_buffer_bytes,
             hash: self.hash.clone(),
-            now_ms: now_ms(),
+            now_ms: time.now_ms,
         };
         let started = Instant::now();
         let mut throttle = Throttle { bytes_per_second: config.bytes_per_second, started, bytes: 0 };
         let mut pace = |bytes| throttle.spend(bytes, &partition, partitions, stop);
-        let cleaned = partition.cleaner().clean(&options, &mut pace);
+        let cleaned = partition.cleaner().clean_guarded(&options, may_expire, &mut pace);
         let metrics = &partitions.metrics.cleaner;
         match cleaned {
             Ok(Some(cleaned)) => {
@@ -158,12 +165,20 @@ impl Cleaner {
     }
 
     /// The log with the highest dirty ratio among those that are due. Logs in `served` come last.
-    fn dirtiest(&mut self, partitions: &Partitions, config: &CleanerConfig) -> Option<Arc<Partition>> {
+    fn dirtiest(
+        &mut self,
+        partitions: &Partitions,
+        config: &CleanerConfig,
+        time: GuardedTime,
+    ) -> Option<Arc<Partition>> {
         let backoff = config.backoff.max(BACKOFF_MIN);
         let mut best: Option<((bool, f64), Arc<Partition>)> = None;
         let (mut still_uncleanable, mut without_room, mut short) = (BTreeMap::new(), 0, BTreeSet::new());
         let mut damaged = 0;
         for topic in partitions.topics.compacted.all() {
+            if topic.settings.log.min_compaction_lag_ms > 0 && !time.may_expire_records() {
+                continue;
+            }
             for (_, partition) in topic.partitions() {
                 // As in Kafka. Each cleaning would make the copy begin again.
                 if partitions.logs.move_of(partition.key()).is_some_and(|it| it.progress.size_bytes > 0) {
@@ -179,7 +194,7 @@ impl Cleaner {
                     still_uncleanable.extend(known);
                     continue;
                 }
-                match partition.cleaner().log_to_clean(now_ms()) {
+                match partition.cleaner().log_to_clean(time.now_ms) {
                     Ok(Some(dirty)) if dirty.is_due() => {
                         let shortage = self.shortage_for(partition, &partitions.logs);
                         without_room += u64::from(known.is_none() && shortage.is_some());

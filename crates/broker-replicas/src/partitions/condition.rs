@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use ottla_broker_clients::clock::now_ms;
+use ottla_broker_clients::clock::system_ms;
 use ottla_broker_node::config::effective;
 use ottla_cluster::config::keys::broker::{MIN_INSYNC_REPLICAS, OTTLA_SLOW_BROKER_DETECTION_ENABLE};
 use ottla_cluster::features::{BROKEN_LINKS_LEVEL, BROKER_CONDITIONS_LEVEL, OTTLA_FEATURE};
@@ -57,7 +57,7 @@ impl ConditionMonitor {
         let (Partitions { config, logs, replication, .. }, image) =
             (&*self.partitions, self.partitions.image());
         if image.feature(OTTLA_FEATURE) < BROKER_CONDITIONS_LEVEL {
-            return BrokerHeartbeatRequest::default();
+            return BrokerHeartbeatRequest { time_ms: system_ms(), ..BrokerHeartbeatRequest::default() };
         }
         let round_trip = |(id, window): (&BrokerId, &ResponseWindow)| {
             let median_us = window.median_us(self.started.elapsed())?;
@@ -70,7 +70,7 @@ impl ConditionMonitor {
             sync_us: logs.slowest_sync_us().unwrap_or(0),
             round_trips,
             unreached_brokers,
-            time_ms: now_ms(),
+            time_ms: system_ms(),
             min_insync_replicas: MIN_INSYNC_REPLICAS.value_in(&config.fixed).unwrap_or(0),
             ..BrokerHeartbeatRequest::default()
         }

@@ -109,7 +109,8 @@ pub fn retain(partitions: &Partitions) {
                 continue;
             }
             let before = partition.published_bounds();
-            match partition.retention().maintain(now_ms()) {
+            let time = partitions.logs.clock.read();
+            match partition.retention().maintain_guarded(time.now_ms, time.may_expire_records()) {
                 Ok(done) => {
                     start_moved |= done.start_moved;
                     if done.start_moved {
@@ -176,9 +177,13 @@ fn advance_resume_points(partitions: &Partitions) {
 pub fn expire_producers(partitions: &Partitions) {
     let expiration = DynamicConfig::resolve(&partitions.config, &partitions.image()).producer_id_expiration;
     let silent_ms = i64::try_from(expiration.as_millis()).unwrap_or(i64::MAX);
+    let time = partitions.logs.clock.read();
+    if !time.may_expire_producers(silent_ms) {
+        return;
+    }
     for topic in partitions.topics.all() {
         for (_, partition) in topic.partitions() {
-            partition.retention().expire_producers(now_ms(), silent_ms);
+            partition.retention().expire_producers(time.now_ms, silent_ms);
         }
     }
 }

@@ -100,7 +100,7 @@ pub(crate) struct Broker {
 
 impl Broker {
     #[cfg(test)]
-    pub(crate) fn state(&self) -> &State {
+    pub(crate) fn state(&self) -> &Arc<State> {
         &self.state
     }
 
@@ -141,6 +141,7 @@ impl Broker {
             &bound.clients,
         )?;
         let Partitions { logs, topics, replication, .. } = &*state.partitions;
+        logs.clock.start(image.brokers().filter(|broker| broker.id != me).count());
         let assignments = DirectoryAssignments::new(me, logs.clone(), topics.clone());
 
         let condition = ConditionMonitor::new(state.partitions.clone());
@@ -349,12 +350,14 @@ fn heartbeat_context(
     let (config, partitions) = (&state.config, state.partitions.clone());
     let (logs, replication, health) =
         (partitions.logs.clone(), partitions.replication.clone(), shell.health.clone());
+    let clock = logs.clock.clone();
     HeartbeatContext {
         handle: handle.clone(),
         registration,
         image: state.controller.images(),
         offline_dirs: Box::new(move || logs.offline_ids()),
         condition: Box::new(move || condition.heartbeat()),
+        on_peer_times: Box::new(move |times_ms| clock.compare(&times_ms)),
         on_registered: Box::new(move |epoch| replication.set_broker_epoch(epoch)),
         on_membership: Box::new(move |membership| health.set_membership(membership)),
         has_stale_leaders: Box::new(move || standing::has_stale_leaders(&partitions.topics)),

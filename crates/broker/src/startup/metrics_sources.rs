@@ -6,6 +6,7 @@ use ottla_broker_clients::clock::now_ms;
 use ottla_broker_clients::limits::METRICS_SERIES_MAX;
 use ottla_broker_clients::metrics::budgets::{Level, Limit};
 use ottla_broker_clients::metrics::cluster::replicas_behind;
+use ottla_broker_clients::metrics::selection::Selection;
 use ottla_broker_clients::metrics::{
     ClusterView, DirectorySpace, LedPartition, LogSize, LogsView, NetworkView,
 };
@@ -18,7 +19,7 @@ use ottla_cluster::image::TopicImage;
 use ottla_cluster::limits::{QUOTAS_BYTES_MAX, SETTINGS_BYTES_MAX};
 use ottla_coordinator::CoordinatorHandle;
 use ottla_partition::PartitionKey;
-use ottla_protocol::ids::{BrokerId, Offset};
+use ottla_protocol::ids::BrokerId;
 use ottla_transport::server::{Occupancy, Scarce, Server};
 
 /// Makes the process's health and metrics read the server, the groups, the transactions, the metadata, the logs and the coordinator.
@@ -39,6 +40,8 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
     shell.metrics.set_groups(move || groups.upgrade().map(|groups| groups.view()).unwrap_or_default());
     let history = Arc::downgrade(&state.partitions.history);
     shell.metrics.set_traffic(move || history.upgrade().map(|it| it.totals()).unwrap_or_default());
+    let history = Arc::downgrade(&state.partitions.history);
+    shell.metrics.set_history_evictions(move || history.upgrade().map_or(0, |it| it.evicted_count()));
     let transactions = Arc::downgrade(&state.transactions);
     shell.metrics.set_transactions(move || transactions.upgrade().map(|all| all.view()).unwrap_or_default());
     let share_states = Arc::downgrade(&state.share_states);
@@ -57,6 +60,9 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
             view.stalled = state.partitions.stalled().len() as u64;
             view.links.to_brokers = state.partitions.replication.broken_links();
             view.links.to_coordinators = state.controller.broken_links();
+            let time = state.partitions.logs.clock.read();
+            view.is_retention_paused = !time.may_expire_records();
+            view.clock_skew_seconds = time.problem.map_or(0, |it| it.ahead_ms().unsigned_abs() / 1000);
         }
         view
     });
@@ -71,6 +77,8 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
     shell.metrics.set_logs(move || {
         let mut view = LogsView::default();
         let Some(state) = state.upgrade() else { return view };
+        let (active, mut led) =
+            (state.partitions.history.active_partitions(), Selection::new(METRICS_SERIES_MAX));
         let now_ms = now_ms();
         for topic in state.partitions.topics.all() {
             let mut size = LogSize { topic: topic.name.to_string(), partitions: 0, size_bytes: 0 };
@@ -92,11 +100,17 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
                     } else {
                         state.partitions.logs.noted_high_watermark(partition.key())
                     };
-                    note_led(&mut view, partition.key(), (end, lags));
+                    note_follower_lags(&mut view, lags);
+                    if end.0 > 0 {
+                        let PartitionKey { topic, topic_id, index } = partition.key().clone();
+                        let rank = (active.contains(&(topic_id, index)), open.is_some());
+                        led.offer(rank, 1, [LedPartition { topic, index, high_watermark: end.0 }]);
+                    }
                 }
             }
             view.topics.push(size);
         }
+        (view.led, view.led_omitted) = led.finish();
         view.topics.sort_by(|a, b| a.topic.cmp(&b.topic));
         for directory in state.partitions.logs.directories() {
             view.log_dirs_offline += u64::from(directory.failed);
@@ -189,12 +203,9 @@ fn uploaded_bytes(topic: &TopicImage, leader: BrokerId) -> u64 {
     led.filter_map(|(index, _)| Some(topic.tier(index)?.uploaded?.bytes)).sum()
 }
 
-fn note_led(view: &mut LogsView, key: &PartitionKey, (end, lags): (Offset, Vec<(BrokerId, u64)>)) {
+fn note_follower_lags(view: &mut LogsView, lags: Vec<(BrokerId, u64)>) {
     for (follower, records) in lags {
         let most = view.follower_lag.entry(follower.0).or_default();
         *most = records.max(*most);
-    }
-    if end.0 > 0 && view.led.len() < METRICS_SERIES_MAX {
-        view.led.push(LedPartition { topic: key.topic.clone(), index: key.index, high_watermark: end.0 });
     }
 }

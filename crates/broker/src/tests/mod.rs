@@ -11,3 +11,4 @@ mod sweep;
 mod tiering;
 pub mod tiering_support;
 mod transactions;
+mod unconfirmed_clock;

@@ -39,6 +39,7 @@ pub struct TransactionShard {
     /// Counts writes and attempts.
     number: u64,
     account: Account,
+    is_time_known: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,7 +67,15 @@ impl TransactionShard {
             writes: BTreeMap::new(),
             number: 0,
             account: Account::new(TransactionMemory::new(usize::MAX)),
+            is_time_known: true,
         }
+    }
+
+    /// Tells a new shard whether the wall clock can be relied on. If not, the timeouts and expiries of the ids
+    /// that it loads start over.
+    #[must_use]
+    pub fn with_known_time(self, is_time_known: bool) -> Self {
+        Self { is_time_known, ..self }
     }
 
     /// Has a new shard share this memory with others. New ids and partitions beyond it are answered COORDINATOR_NOT_AVAILABLE, and clients
@@ -283,6 +292,8 @@ impl Machine for TransactionShard {
         let idle = std::mem::take(&mut self.idle).into_transactions();
         let idle = idle.map(|(id, stored)| Entry::new(&id, Some(stored)));
         for mut entry in std::mem::take(&mut self.entries).into_values().chain(idle) {
+            // No stored timestamp is earlier than 0, so no time counts as elapsed.
+            let now = if self.is_time_known { now } else { Now { wall_ms: 0, ..now } };
             entry.resume(&mut self.context(now, &mut actions));
             self.account.change(&entry.owner, Usage::default(), entry.usage());
             self.insert(entry);

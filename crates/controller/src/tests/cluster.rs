@@ -259,6 +259,7 @@ impl Cluster {
 
 mod alter_partition;
 mod broker_life;
+mod clocks;
 mod conditions;
 mod elections;
 mod eligible;

@@ -37,7 +37,8 @@ impl<H: Host> Running<'_, H> {
                     || view.must_restart
                     || view.wants_release.is_some()
                     || due::is_manifest_outdated(view)
-                    || (due::expires(view, settings, now_ms) && due::oldest_object(view).is_some())
+                    || (due::expires(view, settings, self.host.expiry_ms())
+                        && due::oldest_object(view).is_some())
                     || self.upkeep.sweeps.needs_listing(view, now_ms) =>
             {
                 if let Err(flaw) = unless_failed(self.manifest().await)?

@@ -32,15 +32,21 @@ pub struct Look {
 }
 
 impl Upkeep {
-    /// May read the disk.
+    /// May read the disk. For `expiry_ms`, see [`super::Host::expiry_ms`].
     ///
     /// # Errors
     /// The log failed or cannot be opened.
-    pub fn look(&self, job: &Job, permit: Permit, now_ms: i64) -> Result<Look, PartitionError> {
+    pub fn look(
+        &self,
+        job: &Job,
+        permit: Permit,
+        now_ms: i64,
+        expiry_ms: Option<i64>,
+    ) -> Result<Look, PartitionError> {
         let Some(view) = view(job, now_ms)? else { return Ok(Look::default()) };
         let due = due_segments(&view, &job.settings, now_ms);
         let uploads = permit.may_write && upload_end(&view, &job.settings, now_ms).is_some();
-        let expires = expires(&view, &job.settings, now_ms);
+        let expires = expires(&view, &job.settings, expiry_ms);
         let needs_permit = view.wants_release.is_some()
             || awaits_claim(&view, permit)
             || self.has_unexplained_gap(&view)
@@ -50,7 +56,7 @@ impl Upkeep {
             || (view.wants_confirmation && view.tier.uploaded.is_some())
             || (permit.may_write && needs_permit)
             || (expires && oldest_object(&view).is_some())
-            || (may_sweep(&view, permit) && self.sweeps.is_due(&view, now_ms));
+            || (may_sweep(&view, permit) && self.sweeps.is_due(&view, &job.settings, now_ms));
         let is_held = |next: &LocalSegment| view.stable_end < next.end && next.end <= view.high_watermark;
         Ok(Look {
             is_due: needs_bucket || expires,
@@ -137,16 +143,16 @@ pub(super) fn oldest_object(view: &TierView) -> Option<Extent> {
 }
 
 /// Whether retention takes the oldest extent.
-pub(super) fn expires(view: &TierView, settings: &TierSettings, now_ms: i64) -> bool {
+pub(super) fn expires(view: &TierView, settings: &TierSettings, expiry_ms: Option<i64>) -> bool {
     let oldest = oldest_object(view).or_else(|| removable_segments(view).next());
     let applies = view.led.is_some() && !view.must_restart && !view.is_closed_for_copy;
-    applies && oldest.is_some_and(|oldest| expiry(view, settings, now_ms).takes(oldest))
+    applies && oldest.is_some_and(|oldest| expiry(view, settings, expiry_ms).takes(oldest))
 }
 
-pub(super) fn expiry(view: &TierView, settings: &TierSettings, now_ms: i64) -> Expiry {
+pub(super) fn expiry(view: &TierView, settings: &TierSettings, expiry_ms: Option<i64>) -> Expiry {
     let local_bytes: u64 = view.pending.iter().map(|segment| segment.bytes).sum();
     let bytes = view.tier.uploaded.map_or(0, |uploaded| uploaded.bytes) + local_bytes;
-    Expiry::new(settings, view.tier.log_start, bytes, now_ms)
+    Expiry::new(settings, view.tier.log_start, bytes, expiry_ms.unwrap_or(i64::MIN))
 }
 
 /// The segments behind the last object that retention may take.

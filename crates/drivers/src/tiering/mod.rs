@@ -50,6 +50,9 @@ pub trait Host: Send + Sync {
     /// The wall clock.
     fn now_ms(&self) -> i64;
 
+    /// The time by which records expire; `None` while the clock guard does not let them.
+    fn expiry_ms(&self) -> Option<i64>;
+
     /// A random number, so that no two writes have one name.
     fn nonce(&self) -> i64;
 

@@ -131,7 +131,7 @@ impl<H: Host> Running<'_, H> {
         let generation = self.view.tier.generation;
         let maintained = self.on_partition(move |partition, now_ms| {
             partition.tiering().release_uploaded(generation, end);
-            partition.retention().maintain(now_ms)
+            partition.retention().maintain_guarded(now_ms, false)
         });
         self.done.has_moved_start |= maintained.await?.start_moved;
         self.done.has_more |= end < due;
@@ -173,11 +173,11 @@ impl<H: Host> Running<'_, H> {
     }
 
     async fn expire(&mut self, epoch: LeaderEpoch) -> Result<(), UpkeepError> {
-        let (settings, now_ms) = (&self.job.settings, self.host.now_ms());
-        if !due::expires(&self.view, settings, now_ms) {
+        let (settings, expiry_ms) = (&self.job.settings, self.host.expiry_ms());
+        if !due::expires(&self.view, settings, expiry_ms) {
             return Ok(());
         }
-        let (mut expiry, mut takes_all) = (due::expiry(&self.view, settings, now_ms), true);
+        let (mut expiry, mut takes_all) = (due::expiry(&self.view, settings, expiry_ms), true);
         if due::oldest_object(&self.view).is_some() {
             let manifest = self.manifest().await?;
             for (index, part) in manifest.parts().iter().enumerate() {

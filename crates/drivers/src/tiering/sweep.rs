@@ -43,9 +43,22 @@ impl Sweeps {
             && self.committed_in.is_none()
     }
 
-    pub(super) fn is_due(&self, view: &TierView, now_ms: i64) -> bool {
+    pub(super) fn is_due(&self, view: &TierView, settings: &TierSettings, now_ms: i64) -> bool {
         let has_expired = self.garbage.front().is_some_and(|(due_ms, _)| *due_ms <= now_ms);
-        has_expired || self.needs_listing(view, now_ms) || self.swept_revision(view).is_some()
+        let mut deadlines = self.garbage.iter().map(|it| it.0).chain(self.litter.map(|it| it.due_ms));
+        let is_clock_set_back = deadlines.any(|ms| ms > now_ms.saturating_add(settings.file_delete_delay_ms));
+        has_expired
+            || is_clock_set_back
+            || self.needs_listing(view, now_ms)
+            || self.swept_revision(view).is_some()
+    }
+
+    /// Restarts the delays that began while the clock was ahead, since they could last for years.
+    fn limit_delays(&mut self, settings: &TierSettings, now_ms: i64) {
+        let litter = self.litter.as_mut().map(|it| &mut it.due_ms);
+        for due_ms in self.garbage.iter_mut().map(|it| &mut it.0).chain(litter) {
+            *due_ms = now_ms.saturating_add(settings.file_delete_delay_ms).min(*due_ms);
+        }
     }
 
     pub(super) fn needs_listing(&self, view: &TierView, now_ms: i64) -> bool {
@@ -107,6 +120,7 @@ impl<H: Host> Running<'_, H> {
             return Ok(());
         }
         let (store, now_ms) = (self.host.store(), self.host.now_ms());
+        self.upkeep.sweeps.limit_delays(&self.job.settings, now_ms);
         // Known garbage goes also if a page is lost, without which no more can be found.
         let needs_listing = self.upkeep.sweeps.needs_listing(&self.view, now_ms);
         let listed = if needs_listing { self.find_garbage(now_ms).await } else { Ok(()) };

@@ -107,6 +107,10 @@ impl Host for Leader {
         NOW
     }
 
+    fn expiry_ms(&self) -> Option<i64> {
+        Some(NOW)
+    }
+
     fn nonce(&self) -> i64 {
         let mut nonce = self.nonce.lock().unwrap();
         *nonce += 1;

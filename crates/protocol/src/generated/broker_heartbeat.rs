@@ -274,6 +274,8 @@ pub struct BrokerHeartbeatResponse {
     pub is_fenced: bool,
     /// (versions 0+)
     pub should_shut_down: bool,
+    /// Ottla only, if the request has `TimeMs`: what the wall clock of each other registered broker shows now. Where that is unknown, -1 for a fenced broker and 0 for any other. (versions 1+, tag 10000)
+    pub peer_times_ms: Vec<i64>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -286,6 +288,7 @@ impl Default for BrokerHeartbeatResponse {
             is_caught_up: false,
             is_fenced: true,
             should_shut_down: false,
+            peer_times_ms: Vec::new(),
             unknown_tags: Tags::default(),
         }
     }
@@ -293,7 +296,7 @@ impl Default for BrokerHeartbeatResponse {
 
 impl BrokerHeartbeatResponse {
     /// Decodes the struct in `version`. The reader keeps the first error.
-    pub fn read(r: &mut Reader, _version: i16) -> Self {
+    pub fn read(r: &mut Reader, version: i16) -> Self {
         r.set_flexible(true);
         let mut out = Self::default();
         out.throttle_time_ms = r.i32();
@@ -301,19 +304,32 @@ impl BrokerHeartbeatResponse {
         out.is_caught_up = r.bool();
         out.is_fenced = r.bool();
         out.should_shut_down = r.bool();
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                10000 if version >= 1 => out.peer_times_ms = r.array(8, Reader::i64),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
     /// Encodes the struct in `version`. The writer keeps the first error.
-    pub fn write(&self, w: &mut Writer, _version: i16) {
+    pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(true);
         w.throttle_time_ms(self.throttle_time_ms);
         w.i16(self.error_code);
         w.bool(self.is_caught_up);
         w.bool(self.is_fenced);
         w.bool(self.should_shut_down);
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if version >= 1 && !self.peer_times_ms.is_empty() {
+                w.tag(10000, |w| {
+                    w.array(&self.peer_times_ms, |w, x| w.i64(*x));
+                });
+            }
+        });
     }
 
     /// Calls `f` with each error code, including 0.

@@ -678,7 +678,7 @@ impl ClosedTopic {
 /// Part of `ExplainBrokerResponse`.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ExplainedProblem {
-    /// `disk-full`, `bucket` or `tiered-records`. (versions 0+)
+    /// `disk-full`, `damaged-log`, `bucket`, `tiered-records` or `clock`. (versions 0+)
     pub kind: Str,
     /// (versions 0+)
     pub text: Str,
@@ -834,7 +834,7 @@ impl ExplainedHistory {
 /// Part of `ExplainBrokerResponse`.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ExplainedWarning {
-    /// `records-set-aside`. (versions 0+)
+    /// `records-set-aside` or `clock`. (versions 0+)
     pub kind: Str,
     /// (versions 0+)
     pub text: Str,

@@ -81,7 +81,7 @@ impl Process {
         let now_ms = self.wall_ms(env);
         for (tp, partition) in self.partitions.iter().filter(|(_, p)| self.directory_of(p).fenced().is_none())
         {
-            match partition.retention().maintain(now_ms) {
+            match partition.retention().maintain_guarded(now_ms, self.clock.time.may_expire_records()) {
                 Ok(done) if done.removed_segments > 0 => env.trace.count("retentions"),
                 Ok(_) => {}
                 Err(error) => {
@@ -89,7 +89,7 @@ impl Process {
                 }
             }
             history.check_deleted_keys(env, self.address(), *tp, partition);
-            if !env.stalled_cleaners.contains(&self.address()) {
+            if self.clock.time.is_known && !env.stalled_cleaners.contains(&self.address()) {
                 self.compact(env, history, *tp, partition);
             }
         }
@@ -106,7 +106,8 @@ impl Process {
         let dirty = partition.cleaner().log_to_clean(options.now_ms).ok().flatten();
         let Some(dirty) = dirty.filter(|dirty| dirty.cleanable.dirty_bytes > 0) else { return };
         let is_closed = partition.with_open_log(|log| log.config().copy.is_closed()) == Some(true);
-        match partition.cleaner().clean(&options, &mut |_| true) {
+        match partition.cleaner().clean_guarded(&options, self.clock.time.may_expire_records(), &mut |_| true)
+        {
             Ok(Some(cleaned)) if is_closed && cleaned.stats.kept_bytes < cleaned.stats.replaced_bytes => {
                 env.trace.count("closed logs that compaction has shrunk");
             }

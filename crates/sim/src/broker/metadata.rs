@@ -109,6 +109,7 @@ impl Process {
             current_log_dirs: self.current_dirs.clone(),
             unreached_brokers: self.links.report(self.steady_ms(env)),
             is_feed_interrupted: self.feed_attempts > 1,
+            time_ms: self.clock.system.wall_ms,
             ..env.slow_nodes.heartbeat(env.now_us, self.address(), &self.image)
         };
         self.detector.handle_heartbeat_sent();
@@ -157,6 +158,7 @@ impl Process {
                     self.is_replaced = true;
                     return;
                 }
+                self.compare_clocks(env, history, &response.peer_times_ms);
                 self.is_fenced = response.is_fenced;
                 self.detector
                     .handle_heartbeat_response(index, response.is_fenced && !response.should_shut_down);

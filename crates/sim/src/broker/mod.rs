@@ -1,6 +1,7 @@
 //! A broker: a disk that persists, and a process that is started and stopped. The process runs `ottla_partition`, `ottla_drivers` and
 //! the machines of `ottla_cluster` like the real one, with the simulator's queue instead of threads and sockets.
 
+mod clock;
 mod consumers;
 mod deleting;
 mod followers;
@@ -60,7 +61,9 @@ use crate::old_copies::OldCopy;
 use crate::quorum::{CLUSTER, COORDINATORS, SESSION_MS};
 use crate::small_map::SmallMap;
 use crate::workloads::Workloads;
+use crate::wrong_clock::WrongClock;
 
+use clock::Clock;
 use consumers::ConsumerSession;
 pub(crate) use deleting::DELETED_SHARE;
 use deleting::ParkedDelete;
@@ -96,7 +99,7 @@ const CHECKPOINT_US: u64 = 4_000_000;
 /// Time after which an operator repairs an offline partition.
 const OPERATOR_US: u64 = 2_000_000;
 /// Wall-clock time at the beginning, in milliseconds since 1970.
-const WALL_MS: i64 = 1_700_000_000_000;
+pub(crate) const WALL_MS: i64 = 1_700_000_000_000;
 
 /// How old records of the topic under test are deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,6 +132,7 @@ pub(crate) struct RunConfig {
     pub allows_unclean: bool,
     pub journal: Option<JournalConfig>,
     pub tier: Option<TierConfig>,
+    pub wrong_clock: Option<WrongClock>,
 }
 
 /// A broker with its disk.
@@ -233,7 +237,7 @@ pub(crate) struct Process {
     placed: SmallMap<Tp, u64>,
     /// Since when a partition has been offline although its directory is healthy.
     offline_since_us: Option<u64>,
-    wall_skew_ms: i64,
+    clock: Clock,
     hangs_until_us: u64,
 }
 
@@ -387,7 +391,7 @@ impl Broker {
             mended: Vec::new(),
             repairs: BTreeMap::new(),
             scrubbed_us: env.now_us.min(HEALED_US - 1),
-            wall_skew_ms: self.wall_skew_ms,
+            clock: Clock::start(self.system_clocks(env), self.config.brokers),
             hangs_until_us: 0,
         };
         process.begin(env);
@@ -465,8 +469,9 @@ impl Broker {
         history: &mut History,
         act: impl FnOnce(&mut Process, &mut Env, &mut History),
     ) {
+        let clocks = self.system_clocks(env);
         let Some(process) = &mut self.process else { return };
-        process.wall_skew_ms = self.wall_skew_ms;
+        process.clock.advance(clocks);
         process.hangs_until_us = self.hangs_until_us;
         act(process, env, history);
         process.settle(env, history);
@@ -513,10 +518,6 @@ impl Process {
         u32::try_from(self.id.0).expect("ids are positive")
     }
 
-    fn wall_ms(&self, env: &Env) -> i64 {
-        WALL_MS + env.now_ms() + self.wall_skew_ms
-    }
-
     /// A monotonic clock, which starts at an arbitrary time.
     fn steady_ms(&self, env: &Env) -> i64 {
         env.now_ms() + 1_000_000 * i64::from(self.id.0)
@@ -527,8 +528,12 @@ impl Process {
     }
 
     fn shards(&mut self, env: &Env) -> (Host<'_>, &mut Shards) {
-        let now = machine::Now { mono_ms: self.steady_ms(env), wall_ms: self.wall_ms(env) };
-        (Host { id: self.id, address: self.address(), now, image: &self.image }, &mut self.shards)
+        let now = machine::Now { mono_ms: self.steady_ms(env), wall_ms: self.clock.time.latest_ms };
+        let is_time_known = self.clock.time.is_known;
+        (
+            Host { id: self.id, address: self.address(), now, is_time_known, image: &self.image },
+            &mut self.shards,
+        )
     }
 
     fn has_lost_all(&self) -> bool {

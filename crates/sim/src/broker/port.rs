@@ -39,6 +39,7 @@ pub(super) struct Exchange {
     pub call: Option<Call>,
     pub reply: Option<Reply>,
     pub now_ms: i64,
+    pub expiry_ms: Option<i64>,
     pub steady_ms: i64,
     pub image: Arc<MetadataImage>,
     /// That of the process, while the future is being polled.
@@ -54,6 +55,7 @@ impl Port {
             call: None,
             reply: None,
             now_ms: 0,
+            expiry_ms: None,
             steady_ms: 0,
             image,
             verdict: Verdict::default(),
@@ -135,6 +137,10 @@ impl Host for Port {
 
     fn now_ms(&self) -> i64 {
         self.exchange().now_ms
+    }
+
+    fn expiry_ms(&self) -> Option<i64> {
+        self.exchange().expiry_ms
     }
 
     fn nonce(&self) -> i64 {

@@ -69,7 +69,7 @@ impl Host for Applying<'_> {
                 Cleanup::Retention(bytes) if is_under_test => bytes,
                 Cleanup::Keep | Cleanup::Retention(_) | Cleanup::DeleteRecords => -1,
             },
-            retention_ms: -1,
+            retention_ms: crate::wrong_clock::retention_ms(config.wrong_clock.filter(|_| is_under_test)),
             local_retention_bytes: tier.map_or(-1, |tier| tier.local_retention_bytes),
             local_retention_ms: if tier.is_some_and(|tier| tier.expires_locally) { 1000 } else { -1 },
             file_delete_delay_ms: 1000,

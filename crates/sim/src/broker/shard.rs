@@ -37,6 +37,9 @@ pub(crate) trait Hosted: Machine<Event: Display> + Sized {
 
     /// The machine before the first record, for a shard that began in this epoch.
     fn initial(epoch: LeaderEpoch) -> Self;
+    fn knowing_time(self, _is_known: bool) -> Self {
+        self
+    }
     fn see(&mut self, _image: &Arc<MetadataImage>) {}
     fn answer(env: &mut Env, reply: Self::Reply) -> ClientAnswer;
 }
@@ -47,6 +50,7 @@ pub(super) struct Host<'a> {
     pub id: BrokerId,
     pub address: Address,
     pub now: Now,
+    pub is_time_known: bool,
     pub image: &'a Arc<MetadataImage>,
 }
 
@@ -224,7 +228,7 @@ impl<M: Hosted> Shard<M> {
         if settled.as_ref().is_err_and(|error| !self.driver.wants_preview(error)) {
             return settled;
         }
-        let mut empty = M::initial(self.outbox.epoch);
+        let mut empty = M::initial(self.outbox.epoch).knowing_time(host.is_time_known);
         empty.see(host.image);
         let loaded = load::load(&self.partition, empty, LOAD_BUFFER_BYTES, || host.now, || false)?;
         if settled.is_err() {

@@ -45,6 +45,7 @@ impl Process {
     fn poll(&mut self, env: &mut Env, mut task: Task) {
         let mut exchange = task.port.exchange();
         (exchange.now_ms, exchange.steady_ms) = (self.wall_ms(env), self.steady_ms(env));
+        exchange.expiry_ms = self.clock.time.record_expiry_ms();
         (exchange.image, exchange.verdict) = (self.image.clone(), std::mem::take(&mut self.checks.verdict));
         drop(exchange);
         let polled = task.future.as_mut().poll(&mut Context::from_waker(Waker::noop()));

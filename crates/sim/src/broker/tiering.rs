@@ -79,7 +79,7 @@ impl Process {
     /// Called when a replica of a tiered topic is made.
     pub(super) fn begin_tiering(&mut self, tp: Tp, partition: &Arc<Partition>, tier: &PartitionTier) {
         let settings = TierSettings {
-            retention_ms: -1,
+            retention_ms: crate::wrong_clock::retention_ms(self.config.wrong_clock),
             retention_bytes: if let Cleanup::Retention(bytes) = self.config.cleanup { bytes } else { -1 },
             copy_lag_ms: 0,
             copy_lag_bytes: 0,
@@ -105,12 +105,13 @@ impl Process {
 
     pub(super) fn begin_rounds(&mut self, env: &mut Env) {
         let (now_ms, mut due) = (self.wall_ms(env), Vec::new());
+        let expiry_ms = self.clock.time.record_expiry_ms();
         let permit = self.checks.verdict.permit(self.steady_ms(env));
         for rounds in self.rounds.values_mut().filter(|rounds| rounds.next_us <= env.now_us) {
             let Some(upkeep) = &rounds.upkeep else { continue };
             rounds.next_us = env.now_us + INTERVAL_US;
             // A log that fails reports that itself.
-            if upkeep.look(&rounds.job, permit, now_ms).is_ok_and(|look| look.is_due) {
+            if upkeep.look(&rounds.job, permit, now_ms, expiry_ms).is_ok_and(|look| look.is_due) {
                 due.extend(rounds.upkeep.take().map(|upkeep| (rounds.job.clone(), upkeep)));
             }
         }

@@ -25,6 +25,10 @@ impl Hosted for TransactionShard {
     const LOADS: &'static str = "transaction loads";
     const COMPARE: Option<Comparison<Self>> = Some(History::compare_coordinators);
 
+    fn knowing_time(self, is_known: bool) -> Self {
+        self.with_known_time(is_known)
+    }
+
     fn initial(epoch: LeaderEpoch) -> Self {
         let key = TransactionLogKey { transactional_id: TRANSACTIONAL_IDS[0].into() };
         let value = TransactionLogValue {

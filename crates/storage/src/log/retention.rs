@@ -85,10 +85,8 @@ impl LogRetention<'_> {
         now_ms: i64,
         high_watermark: Offset,
     ) -> Result<Vec<RemovedSegment>, LogError> {
-        let mut removed = self.remove_below_start(now_ms)?;
-        if self.config.delete_enabled && !self.copy_mark().is_being_filled() {
-            let excess = self.store.segments.excess_count(self.config.retention_bytes, high_watermark);
-            removed.extend(self.remove_oldest(excess, now_ms)?);
+        let mut removed = self.apply_size_retention(now_ms, high_watermark)?;
+        if self.has_retention() {
             let expired =
                 self.reader().expired_count(self.config.retention_ms, now_ms, high_watermark, |it| {
                     self.reader().aged_from_ms(it)
@@ -96,6 +94,27 @@ impl LogRetention<'_> {
             removed.extend(self.remove_oldest(expired, now_ms)?);
         }
         Ok(removed)
+    }
+
+    /// [`LogRetention::apply_retention`] without `retention.ms`.
+    ///
+    /// # Errors
+    /// `Io`, `Failed`.
+    pub fn apply_size_retention(
+        &mut self,
+        now_ms: i64,
+        high_watermark: Offset,
+    ) -> Result<Vec<RemovedSegment>, LogError> {
+        let mut removed = self.remove_below_start(now_ms)?;
+        if self.has_retention() {
+            let excess = self.store.segments.excess_count(self.config.retention_bytes, high_watermark);
+            removed.extend(self.remove_oldest(excess, now_ms)?);
+        }
+        Ok(removed)
+    }
+
+    fn has_retention(&self) -> bool {
+        self.config.delete_enabled && !self.copy_mark().is_being_filled()
     }
 
     /// [`LogRetention::apply_retention`] by `local.retention.ms` and `local.retention.bytes`, which remove nothing at or above `uploaded`. If

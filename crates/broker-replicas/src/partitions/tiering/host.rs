@@ -75,6 +75,10 @@ impl Host for BrokerHost {
         now_ms()
     }
 
+    fn expiry_ms(&self) -> Option<i64> {
+        self.partitions.logs.clock.read().record_expiry_ms()
+    }
+
     fn nonce(&self) -> i64 {
         (random::number() >> 1).cast_signed()
     }

@@ -127,9 +127,18 @@ impl Slot {
     }
 
     /// What is to do, and what besides uploads.
-    fn look(&self, job: &Job, permit: Permit) -> Result<(Look, Look), PartitionError> {
-        let all = self.upkeep.look(job, permit, now_ms())?;
-        let rest = if all.uploads { self.upkeep.look(&without_uploads(job), permit, now_ms())? } else { all };
+    fn look(
+        &self,
+        job: &Job,
+        permit: Permit,
+        expiry_ms: Option<i64>,
+    ) -> Result<(Look, Look), PartitionError> {
+        let all = self.upkeep.look(job, permit, now_ms(), expiry_ms)?;
+        let rest = if all.uploads {
+            self.upkeep.look(&without_uploads(job), permit, now_ms(), expiry_ms)?
+        } else {
+            all
+        };
         Ok((all, rest))
     }
 }
@@ -274,7 +283,8 @@ impl Scheduler {
     /// Brings a replica's metrics up to date, and has it wait for the rounds that are due, if it `may_wait`.
     fn look(&mut self, key: Key, may_wait: bool) {
         let Some((job, mut slot)) = self.take_slot(key) else { return };
-        let looked = slot.look(&job, self.host.remote.store.permit());
+        let expiry_ms = self.host.partitions.logs.clock.read().record_expiry_ms();
+        let looked = slot.look(&job, self.host.remote.store.permit(), expiry_ms);
         let (all, rest) = looked.as_ref().copied().unwrap_or_default();
         if let Err(error) = looked {
             // A replica that is offline has reported that itself.
@@ -363,6 +373,7 @@ impl Scheduler {
 
     fn note_success(&mut self, slot: &mut Slot, partition: &Arc<Partition>, lane: Lane, round: &Round) {
         if round.has_moved_start {
+            tracing::info!(partition = %partition.key(), "the start of a tiered log has advanced");
             self.has_start_moved = true;
             maintenance::tell_start(&self.host.partitions, partition);
         }

@@ -28,6 +28,7 @@ use ottla_protocol::generated::explain_broker::{
     ExplainedProblem, ExplainedWarning, ExplainedWriter, WantedErrors,
 };
 use ottla_protocol::generated::{ApiKey, ErrorCode};
+use ottla_protocol::text::counted;
 use ottla_protocol::wire::{Str, Writer};
 use ottla_transport::server::Reply;
 
@@ -109,13 +110,15 @@ fn problems(partitions: &Partitions, view: &View) -> Vec<ExplainedProblem> {
     if let Some(remote) = &partitions.remote {
         let conflicting = partitions.metrics.tiering.backlog().conflicting;
         let conflict = (conflicting > 0).then(|| {
-            format!("the uploads of {conflicting} partitions have met files of another copy of this cluster, and have stopped: see `ottla tier claim`")
+            format!("the uploads of {conflicting} have met files of another copy of this cluster, and have stopped: see `ottla tier claim`", conflicting = counted(conflicting, "partition"))
         });
         problems.extend(remote.ownership_problem().or(conflict).map(|text| (broker_problem::BUCKET, text)));
         problems.extend(remote.unreadable.problem().map(|text| (broker_problem::TIERED_RECORDS, text)));
     } else if has_tiered_replicas(partitions) {
         problems.push((broker_problem::BUCKET, NO_BUCKET.to_owned()));
     }
+    let clock = partitions.logs.clock.read().problem.filter(|it| it.is_certain());
+    problems.extend(clock.map(|it| (broker_problem::CLOCK, it.to_string())));
     let explained = |(kind, text): (_, String)| ExplainedProblem {
         kind: Str::from_static(kind),
         text: text.into(),
@@ -127,9 +130,15 @@ fn problems(partitions: &Partitions, view: &View) -> Vec<ExplainedProblem> {
 /// These are separate from the problems, each of which makes `ottla health` of any release fail.
 fn warnings(partitions: &Partitions) -> Vec<ExplainedWarning> {
     let texts = partitions.logs.online().filter_map(|directory| directory.truncation_warning());
-    let kind = Str::from_static("records-set-aside");
+    let clock = partitions.logs.clock.read().problem.filter(|it| !it.is_certain());
     texts
-        .map(|text| ExplainedWarning { kind: kind.clone(), text: text.into(), ..Default::default() })
+        .map(|text| ("records-set-aside", text))
+        .chain(clock.map(|it| (broker_problem::CLOCK, it.to_string())))
+        .map(|(kind, text)| ExplainedWarning {
+            kind: Str::from_static(kind),
+            text: text.into(),
+            ..Default::default()
+        })
         .collect()
 }
 

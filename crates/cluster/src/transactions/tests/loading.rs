@@ -1,6 +1,16 @@
 //! What the next coordinator makes of each state.
 
-use super::check;
+use super::*;
+
+#[test]
+fn an_id_does_not_expire_by_an_unconfirmed_clock() {
+    let log = [initialized("a", Producer { id: ProducerId(7), epoch: 0 })];
+    let now = Now { mono_ms: 0, wall_ms: WALL_MS + 2 * CONFIG.id_expiration_ms };
+    for (is_known, left_ms) in [(true, 0), (false, CONFIG.id_expiration_ms)] {
+        let shard = replayed(TransactionShard::new(CONFIG, 0).with_known_time(is_known), &log, now);
+        assert_eq!(shard.next_deadline_ms(), Some(left_ms));
+    }
+}
 
 #[test]
 fn a_prepared_transaction_gets_all_of_its_markers_again() {

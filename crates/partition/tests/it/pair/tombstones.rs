@@ -76,6 +76,10 @@ fn roll(node: &Node) {
 
 /// What the broker's cleaner does on one visit.
 fn compact(node: &Node) {
+    compact_guarded(node, true);
+}
+
+fn compact_guarded(node: &Node, may_expire: bool) {
     roll(node);
     let (hash, now_ms) = (KeyHash::random(), NOW);
     let options = CleaningOptions {
@@ -86,7 +90,7 @@ fn compact(node: &Node) {
         now_ms,
     };
     node.partition.cleaner().log_to_clean(NOW).unwrap();
-    node.partition.cleaner().clean(&options, &mut |_| true).unwrap();
+    node.partition.cleaner().clean_guarded(&options, may_expire, &mut |_| true).unwrap();
 }
 
 /// Three rounds of a write, replication to `fetching`, and compaction of the leader and `compacting`.
@@ -344,5 +348,19 @@ fn a_repair_takes_no_deleted_value_from_an_outdated_replica() {
         assert!(!leader.repair(&[&old]), "restarts: {restarts}");
         assert!(leader.repair(&[&current, &old]));
         assert_eq!(deleted_key(&leader), None);
+    }
+}
+
+#[test]
+fn a_tombstone_stays_while_expiry_is_paused() {
+    let leader = node(1);
+    lead(&leader, 0, &[]);
+    write(&leader, "deleted", None);
+    for (may_expire, expected) in [(false, Some(false)), (true, None)] {
+        for _ in 0..4 {
+            write(&leader, "live", Some("v"));
+            compact_guarded(&leader, may_expire);
+        }
+        assert_eq!(deleted_key(&leader), expected);
     }
 }

@@ -47,20 +47,20 @@ decode: decode::<crate::generated::broker_heartbeat::BrokerHeartbeatRequest>,
 };
 
 pub(super) static BROKER_HEARTBEAT_RESPONSE: Schema = Schema {
-    name: "BrokerHeartbeatResponse",
-    kind: Kind::Response,
-    key: Some(63),
-    versions: Versions { min: 0, max: 2 },
-    flexible_since: Some(0),
-    description: "Heartbeat of a broker to the controller, which fences brokers without heartbeats.",
-    fields: &[
-        FieldSchema::new("ThrottleTimeMs", Type::Int32, 0, i16::MAX)
-            .about("How long the client has to pause because of a quota, in milliseconds."),
-        FieldSchema::new("ErrorCode", Type::Int16, 0, i16::MAX).about("Error code; 0 on success."),
-        FieldSchema::new("IsCaughtUp", Type::Bool, 0, i16::MAX).default("false"),
-        FieldSchema::new("IsFenced", Type::Bool, 0, i16::MAX).default("true"),
-        FieldSchema::new("ShouldShutDown", Type::Bool, 0, i16::MAX),
-    ],
-    recode: recode::<crate::generated::broker_heartbeat::BrokerHeartbeatResponse>,
-    decode: decode::<crate::generated::broker_heartbeat::BrokerHeartbeatResponse>,
+name: "BrokerHeartbeatResponse",
+kind: Kind::Response,
+key: Some(63),
+versions: Versions { min: 0, max: 2 },
+flexible_since: Some(0),
+description: "Heartbeat of a broker to the controller, which fences brokers without heartbeats.",
+fields: &[
+FieldSchema::new("ThrottleTimeMs", Type::Int32, 0, i16::MAX).about("How long the client has to pause because of a quota, in milliseconds."),
+FieldSchema::new("ErrorCode", Type::Int16, 0, i16::MAX).about("Error code; 0 on success."),
+FieldSchema::new("IsCaughtUp", Type::Bool, 0, i16::MAX).default("false"),
+FieldSchema::new("IsFenced", Type::Bool, 0, i16::MAX).default("true"),
+FieldSchema::new("ShouldShutDown", Type::Bool, 0, i16::MAX),
+FieldSchema::new("PeerTimesMs", Type::Int64, 1, i16::MAX).array().tag(10000, 1, i16::MAX).ignorable().about("Ottla only, if the request has `TimeMs`: what the wall clock of each other registered broker shows now. Where that is unknown, -1 for a fenced broker and 0 for any other."),
+],
+recode: recode::<crate::generated::broker_heartbeat::BrokerHeartbeatResponse>,
+decode: decode::<crate::generated::broker_heartbeat::BrokerHeartbeatResponse>,
 };

@@ -147,7 +147,8 @@ static CLOSED_TOPIC: StructSchema = StructSchema {
 static EXPLAINED_PROBLEM: StructSchema = StructSchema {
     name: "ExplainedProblem",
     fields: &[
-        FieldSchema::new("Kind", Type::Str, 0, i16::MAX).about("`disk-full`, `bucket` or `tiered-records`."),
+        FieldSchema::new("Kind", Type::Str, 0, i16::MAX)
+            .about("`disk-full`, `damaged-log`, `bucket`, `tiered-records` or `clock`."),
         FieldSchema::new("Text", Type::Str, 0, i16::MAX),
     ],
 };
@@ -189,7 +190,7 @@ FieldSchema::new("Series", Type::Struct(&EXPLAINED_SERIES), 0, i16::MAX).array()
 static EXPLAINED_WARNING: StructSchema = StructSchema {
     name: "ExplainedWarning",
     fields: &[
-        FieldSchema::new("Kind", Type::Str, 0, i16::MAX).about("`records-set-aside`."),
+        FieldSchema::new("Kind", Type::Str, 0, i16::MAX).about("`records-set-aside` or `clock`."),
         FieldSchema::new("Text", Type::Str, 0, i16::MAX),
     ],
 };
