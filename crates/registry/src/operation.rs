@@ -171,7 +171,7 @@ impl Operation {
         );
         let parses =
             matches!(self.route, Route::LookUp(..) | Route::Test(..)) || self.query.format().is_some();
-        is_list || parses || self.writes()
+        is_list || self.query.flag("includeSubjects") || parses || self.writes()
     }
 
     pub fn freshness(&self) -> Freshness {
@@ -179,7 +179,9 @@ impl Operation {
             Route::Root | Route::Types | Route::ClusterId | Route::ServerVersion | Route::Associations => {
                 Freshness::Any
             }
-            Route::Schema(..) if self.query.flag("fetchMaxId") => Freshness::Latest,
+            Route::Schema(..) if self.query.flag("fetchMaxId") || self.query.flag("includeSubjects") => {
+                Freshness::Latest
+            }
             Route::Schema(..) | Route::SchemaText(..) | Route::Guid(_) => Freshness::AfterMiss,
             _ => Freshness::Latest,
         }

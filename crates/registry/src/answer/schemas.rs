@@ -29,7 +29,10 @@ impl<'a> Answering<'a> {
     pub(super) fn schema(&self, id: i32, subject: &Subject) -> Read {
         let version = self.by_id(id, subject)?;
         let highest = || self.registry.highest_id(version.subject().context());
-        Ok(Response::of(&View { max_id: self.query.flag("fetchMaxId").then(highest), ..self.view(version)? }))
+        let max_id = self.query.flag("fetchMaxId").then(highest);
+        let subjects =
+            self.query.flag("includeSubjects").then(|| self.subjects_with(id, subject)).transpose()?;
+        Ok(Response::of(&View { max_id, subjects, ..self.view(version)? }))
     }
 
     pub(super) fn schema_text(&self, id: i32, subject: &Subject) -> Read {
@@ -37,9 +40,7 @@ impl<'a> Answering<'a> {
     }
 
     pub(super) fn schema_subjects(&self, id: i32, subject: &Subject) -> Read {
-        let subjects: BTreeSet<_> =
-            self.places(id, subject)?.into_iter().map(|place| &place.subject).collect();
-        Ok(Response::of(&self.query.page(subjects)))
+        Ok(Response::of(&self.query.page(self.subjects_with(id, subject)?)))
     }
 
     pub(super) fn schema_versions(&self, id: i32, subject: &Subject) -> Read {
@@ -71,6 +72,10 @@ impl<'a> Answering<'a> {
         let context = own.map_or(subject.context(), |version| version.subject().context());
         let is_meant = own.is_some() || subject.is_context() || subject.has_namesakes();
         self.first_readable(own.into_iter().chain(registry.with_id(context, id).take_while(|_| is_meant)), id)
+    }
+
+    fn subjects_with(&self, id: i32, subject: &Subject) -> Result<BTreeSet<&'a Subject>, Refusal> {
+        Ok(self.places(id, subject)?.into_iter().map(|place| &place.subject).collect())
     }
 
     fn places(&self, id: i32, subject: &Subject) -> Result<Vec<&'a Place>, Refusal> {

@@ -1,6 +1,7 @@
 //! A version as answers show it.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use ottla_schema::wire::Guid;
 use serde::Serialize;
@@ -25,6 +26,9 @@ pub(super) struct View<'a> {
     pub(super) deleted: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) max_id: Option<i32>,
+    /// An extension of Karapace's registry, which its REST proxy requires.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) subjects: Option<BTreeSet<&'a Subject>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) aliases: Option<&'a Vec<Subject>>,
 }
@@ -38,6 +42,7 @@ impl<'a> View<'a> {
             source: Cow::Borrowed(version.source()),
             deleted: Some(version.is_deleted),
             max_id: None,
+            subjects: None,
             aliases: None,
         }
     }

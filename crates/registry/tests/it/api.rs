@@ -31,6 +31,7 @@ fn an_operation_tells_the_host_what_it_needs() {
         ("HEAD", "/schemas/ids/1/?subject=a", (false, false, Freshness::AfterMiss)),
         ("GET", "/schemas/ids/1?format=serialized", (false, true, Freshness::AfterMiss)),
         ("GET", "/schemas/ids/1?fetchMaxId=True", (false, false, Freshness::Latest)),
+        ("GET", "/schemas/ids/1?includeSubjects=True", (false, true, Freshness::Latest)),
         ("GET", "/schemas/ids/1/subjects", (false, true, Freshness::Latest)),
         ("GET", "/subjects/a/versions/LATEST", (false, false, Freshness::Latest)),
         ("POST", "/subjects/a", (false, true, Freshness::Latest)),

@@ -74,6 +74,8 @@ fn lists_show_only_what_is_readable() {
     assert_eq!(get("/schemas?subjectPrefix=:*:").as_array().unwrap().len(), 2);
     assert_eq!(get("/contexts"), json!(["."]));
     assert_eq!(get("/schemas/ids/1/subjects"), json!(["orders-value"]));
+    assert_eq!(get("/schemas/ids/1?includeSubjects=True")["subjects"], json!(["orders-value"]));
+    assert_eq!(get("/schemas/ids/1").get("subjects"), None);
     assert_eq!(get("/schemas/ids/1?subject=payroll-key")["subject"], "orders-value");
     assert_eq!(get(&format!("{shared}/ids")), json!([{"context": ".", "id": 1}]));
     assert_eq!([get("/schemas/ids/2"), get(&secret), get("/contexts/hr/schemas/ids/1")], [40301; 3]);
