@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::BoxFuture;
 use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{Admin, Error, TopicPartition};
+use ottla_protocol::text::counted;
 use serde::Serialize;
 
 use crate::brokers;
@@ -111,7 +112,8 @@ impl Survey {
         if let Some(place) = leaderless.first() {
             let count = leaderless.len();
             notes.push(format!(
-                "{count} partitions cannot move, since they have no leader to copy from, for example {place}"
+                "{count} cannot move, since there is no leader to copy from, for example {place}",
+                count = counted(count, "partition")
             ));
         }
         if registered.values().any(|it| it.rack.is_some()) && registered.values().any(|it| it.rack.is_none())
@@ -132,9 +134,13 @@ impl Survey {
         let plan = planner::plan(&self.brokers, &self.partitions).map_err(|TooFewBrokers(index)| {
             let (place, replicas) = (&self.places[index].0, self.partitions[index].replicas.len());
             let left = self.brokers.iter().filter(|broker| broker.role == Role::Online).count();
-            PlanError::Invalid(format!("{place} has {replicas} replicas, but only {left} online brokers would remain: add a broker, or lower the \
+            PlanError::Invalid(format!(
+                "{place} has {replicas}, but only {left} would remain: add a broker, or lower the \
                  number with `ottla topic move {} --to BROKERS --replicas COUNT`",
-                place.topic))
+                place.topic,
+                replicas = counted(replicas, "replica"),
+                left = counted(left, "online broker")
+            ))
         })?;
         let is_draining = self.brokers.iter().any(|broker| broker.role == Role::Draining);
         let mut notes = std::mem::take(&mut self.notes);
@@ -193,7 +199,8 @@ impl Survey {
         if is_draining {
             let count = plan.lose_racks;
             let note = format!(
-                "{count} partitions will span fewer racks, since one of their racks has no brokers left"
+                "{count} will span fewer racks, since a rack has no brokers left",
+                count = counted(count, "partition")
             );
             return (count > 0).then_some(note).into_iter().collect();
         }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use ottla_client_sdk::internals::CollectMap as _;
+use ottla_client_sdk::internals::{CollectMap as _, is_own_changelog};
 use ottla_client_sdk::{Admin, DescribedGroup, Error, GroupListing, GroupMember, GroupType, TopicPartition};
 
 pub use self::readable::Readable;
@@ -164,9 +164,11 @@ pub fn committed<'a>(admin: &'a Admin, group: &'a DescribedGroup) -> BoxFuture<'
     })
 }
 
-/// The partitions of a group: those assigned to its members, and those with a committed offset.
+/// The partitions of a group: those assigned to its members, and those with a committed offset. An
+/// application is never behind in its own changelog, so being assigned that does not count.
 fn places(group: &DescribedGroup, committed: &Committed) -> BTreeSet<TopicPartition> {
-    committed.keys().chain(group.members.iter().flat_map(|member| &member.partitions)).cloned().collect()
+    let assigned = group.members.iter().flat_map(|member| &member.partitions);
+    committed.keys().chain(assigned.filter(|it| !is_own_changelog(&group.id, &it.topic))).cloned().collect()
 }
 
 /// The partitions of a group, in order.
@@ -305,6 +307,16 @@ mod tests {
 
     fn lag(partitions: &[(Option<i64>, Option<[i64; 2]>)]) -> String {
         Lag::in_records(&consumed(partitions)).text(|lag| lag.to_string())
+    }
+
+    #[test]
+    fn a_group_has_no_lag_in_its_own_changelog() {
+        let [own, foreign] =
+            ["app-counts-changelog", "shop-counts-changelog"].map(|topic| TopicPartition::new(topic, 0));
+        let (mut group, mut member) = (DescribedGroup::default(), GroupMember::default());
+        member.partitions = vec![own, foreign.clone()];
+        (group.id, group.members) = ("app".to_owned(), vec![member]);
+        assert_eq!(places(&group, &Committed::new()), BTreeSet::from([foreign]));
     }
 
     #[test]

@@ -7,6 +7,7 @@ use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{
     Admin, DescribedGroup, Error, FoundOffset, GroupType, Isolation, Position, TopicPartition,
 };
+use ottla_protocol::text::counted;
 
 use crate::error::PlanError;
 use crate::lag::{self, Committed};
@@ -148,7 +149,7 @@ fn decide(
         [] => {}
         [only] => remarks.push(only.clone()),
         [first, others @ ..] => {
-            remarks.push(format!("{first}; the same applies to {} more partitions", others.len()))
+            remarks.push(format!("{first}; the same applies to {}", counted(others.len(), "more partition")))
         }
     }
     Ok(Plan { partitions, remarks })
@@ -203,7 +204,7 @@ mod tests {
             (
                 Target::To(OffsetSpec::Offset(99)),
                 20,
-                "t-0 has no offset 99, so the nearest offset, 20, is used; the same applies to 1 more partitions",
+                "t-0 has no offset 99, so the nearest offset, 20, is used; the same applies to 1 more partition",
             ),
         ] {
             let plan = planned(target, 20).unwrap();

@@ -24,6 +24,7 @@ use ottla_client_sdk::{
     Admin, Consumer, ConsumerRecord, Error, FoundOffset, Isolation, Position, StartAt, Str, Topic,
     TopicPartition,
 };
+use ottla_protocol::text::counted;
 use tokio::time::Instant;
 
 use crate::arguments::{self, Partitions};
@@ -410,7 +411,7 @@ fn remark_on_open_transactions(
     let Some((place, end)) = held.next() else { return };
     let others = match held.count() {
         0 => String::new(),
-        count => format!(", and in {count} more partitions"),
+        count => format!(", and in {count}", count = counted(count, "more partition")),
     };
     remark(&format!(
         "ottla: reading ends before an open transaction in {place} at offset {}{others}: see `ottla transaction list --topic {}`",

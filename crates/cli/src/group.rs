@@ -270,8 +270,10 @@ async fn describe(id: &str, with_time: bool, session: &mut Session) -> Result<()
         })
         .collect();
     if session.out.is_json() {
-        let idle = group.members.iter().filter(|member| member.partitions.is_empty());
-        rows.extend(idle.map(|member| PartitionRow::of(&group, Some(member))));
+        // The partitions that remain in `readers` have no row.
+        let unlisted =
+            group.members.iter().filter(|member| member.partitions.iter().all(|it| readers.contains_key(it)));
+        rows.extend(unlisted.map(|member| PartitionRow::of(&group, Some(member))));
         if rows.is_empty() {
             rows.push(PartitionRow::of(&group, None));
         }

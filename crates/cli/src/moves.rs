@@ -10,6 +10,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use ottla_admin::moves::{self, Event, Move, Options, Report, Throttle};
 use ottla_admin::units::{bytes_text, duration_text};
 use ottla_client_sdk::Admin;
+use ottla_protocol::text::counted_as;
 
 use crate::failure::UNHEALTHY;
 use crate::output::{Column, OfKind, OutputWriter, remark};
@@ -94,7 +95,7 @@ pub fn observe(bar: Option<&ProgressBar>, event: Event) {
         (Event::Progress(report), Some(bar)) => return draw(bar, &report),
         (Event::Done(report), Some(bar)) => {
             bar.finish_and_clear();
-            format!("{} partitions have moved", report.partitions)
+            format!("{} moved", counted_as(report.partitions, "partition has", "partitions have"))
         }
     };
     match bar {

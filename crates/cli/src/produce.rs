@@ -21,6 +21,7 @@ use ottla_admin::record_json::ParsedRecord;
 use ottla_admin::times;
 use ottla_admin::units;
 use ottla_client_sdk::{Acks, Compression, Delivery, Error, ErrorCode, Receipt, Record};
+use ottla_protocol::text::counted_as;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
@@ -257,7 +258,10 @@ pub async fn run(mut args: ProduceArgs, session: &mut Session) -> Result<ExitCod
         Err(error) => return Err(name_right(error, session).await),
     }
     if !is_complete {
-        return Ok(interrupted(&format!("{} records are not acknowledged", deliveries.unknown)));
+        return Ok(interrupted(&format!(
+            "{} not acknowledged",
+            counted_as(deliveries.unknown, "record is", "records are")
+        )));
     }
     Ok(if deliveries.failed() > 0 { ExitCode::from(UNHEALTHY) } else { ExitCode::SUCCESS })
 }
@@ -480,7 +484,8 @@ impl Deliveries {
                 let count = self.pending.len();
                 if count > 0 {
                     remark(&format!(
-                        "{count} records are not acknowledged yet; press Ctrl-C to stop waiting"
+                        "{count} not acknowledged yet; press Ctrl-C to stop waiting",
+                        count = counted_as(count, "record is", "records are")
                     ));
                 }
                 self.wait_for_acks(0, verbose, session).await;

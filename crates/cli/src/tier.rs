@@ -8,6 +8,7 @@ use futures_util::{StreamExt as _, stream};
 use ottla_admin::health;
 use ottla_client_sdk::{Admin, TierBucket, TierCheck, TierReport, TopicPartition};
 use ottla_protocol::field_values::broker_problem;
+use ottla_protocol::text::{counted, counted_as};
 use serde_json::json;
 
 use crate::failure::{Denied, NotFound, UNHEALTHY, shell_word};
@@ -110,9 +111,9 @@ async fn verify(bucket: &TierBucket, selection: &Selection, session: &mut Sessio
     say(
         session,
         &format!(
-            "checked {} objects of {} partitions in {}: {verdict}",
-            found.objects,
-            partitions.len(),
+            "checked {} of {} in {}: {verdict}",
+            counted(found.objects, "object"),
+            counted(partitions.len(), "partition"),
             bucket.location
         ),
     )?;
@@ -142,7 +143,7 @@ async fn repair(
         return Ok(!found.has_lasting_flaw);
     }
     demand_consent(
-        &format!("Repair {} partitions in {}?", found.repairable.len(), bucket.location),
+        &format!("Repair {} in {}?", counted(found.repairable.len(), "partition"), bucket.location),
         is_agreed,
     )?;
     let repaired = pass(&found.repairable, selection.check(), true, session).await?;
@@ -157,17 +158,17 @@ async fn claim(bucket: &TierBucket, broker: i32, is_agreed: bool, session: &mut 
     say(
         session,
         &format!(
-            "After a claim, the {} tiered partitions continue from this cluster's state, and its retention applies in \
+            "After a claim, the {} from this cluster's state, and its retention applies in \
              {location}. Any other copy of this cluster stops uploading there.",
-            partitions.len()
+            counted_as(partitions.len(), "tiered partition continues", "tiered partitions continue")
         ),
     )?;
     if bucket.retired_topics > 0 {
         say(
             session,
             &format!(
-                "{} topics that this cluster has deleted, or no longer tiers, will be removed from the bucket, with the files of other copies.",
-                bucket.retired_topics
+                "{} that this cluster has deleted, or no longer tiers, will be removed from the bucket, with the files of other copies.",
+                counted(bucket.retired_topics, "topic")
             ),
         )?;
     }

@@ -21,6 +21,7 @@ use ottla_client_sdk::{
     Admin, ConfigChange, EligibleReplicas, Error, ErrorCode, Isolation, NewPartitions, NewTopic, Position,
     Resource, Topic, TopicPartition,
 };
+use ottla_protocol::text::counted;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -225,7 +226,10 @@ async fn create(args: CreateArgs, session: &mut Session) -> Result<()> {
             Ok(()) if args.dry_run => "could be created",
             Ok(()) => "created",
             Err(error) if args.if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
-                "is there"
+                // Scripts rely on the value in JSON.
+                let row = json!({"topic": name, "result": "is there"});
+                session.out.done(&row, &format!("topic {name}: already exists"))?;
+                continue;
             }
             Err(error) => {
                 failures.add(error)?;
@@ -614,7 +618,9 @@ async fn purge(args: PurgeArgs, session: &mut Session) -> Result<()> {
         let offset = spec.offset(found.offset, beginning).clamp(beginning, end);
         let now = admin.delete_records(at, offset).await?;
         let row = json!({"topic": args.topic, "partition": at.partition, "deleted": now - beginning, "beginning": now});
-        session.out.done(&row, &format!("{at}: {} records deleted, begins at {now}", now - beginning))?;
+        session
+            .out
+            .done(&row, &format!("{at}: {} deleted, begins at {now}", counted(now - beginning, "record")))?;
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use ottla_admin::times::now_ms;
 use ottla_admin::units;
 use ottla_client_sdk::{Admin, DescribedTransaction, OpenTransaction, TopicPartition};
-use ottla_protocol::text::is_unprintable;
+use ottla_protocol::text::{counted, is_unprintable};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -327,7 +327,11 @@ async fn hanging(names: &[String], session: &mut Session) -> Result<ExitCode> {
         Column::new("producer_epoch", "EPOCH"),
         Column::new("last_timestamp_ms", "LAST RECORD").time(),
     ];
-    session.out.rows(&columns, &rows, &format!("no hanging transactions in {} partitions", places.len()))?;
+    session.out.rows(
+        &columns,
+        &rows,
+        &format!("no hanging transactions in {}", counted(places.len(), "partition")),
+    )?;
     if !rows.is_empty() {
         session.out.line(
             "`ottla transaction abort --topic TOPIC --partition PARTITION --start-offset OFFSET` aborts one",
@@ -335,7 +339,10 @@ async fn hanging(names: &[String], session: &mut Session) -> Result<ExitCode> {
         session.out.line(ABORT_WARNING)?;
     }
     if offline > 0 {
-        remark(&format!("ottla: {offline} partitions have no leader, and were not searched"));
+        remark(&format!(
+            "ottla: {offline} without a leader could not be searched",
+            offline = counted(offline, "partition")
+        ));
     }
     Ok(if rows.is_empty() && offline == 0 { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use ottla_protocol::CHANGED_NOTHING;
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::phrases::{FROM_INTERNAL_TOPIC, IS_NOT_A};
+use ottla_protocol::text::counted;
 use ottla_transport::client::{ClientError, TOKEN_USER};
 
 use crate::coordinator::Key;
@@ -121,7 +122,7 @@ pub enum Error {
         message: Option<String>,
     },
     /// The topic has no partition with this index.
-    #[error("{topic}-{partition}: the topic has {count} partitions: choose one from 0 to {last}", last = count - 1)]
+    #[error("{topic}-{partition}: the topic has {partitions}: choose one from 0 to {last}", partitions = counted(count, "partition"), last = count - 1)]
     NoSuchPartition {
         /// The topic's name.
         topic: String,

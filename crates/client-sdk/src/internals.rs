@@ -13,7 +13,8 @@ use ottla_protocol::wire::{Message, Str};
 pub use crate::admin::explain_broker::{
     BrokerHealth, explain_copies, explain_health, explain_history, pinned,
 };
-pub use crate::admin::findings::evidence::commit_patience_ms;
+pub use crate::admin::findings::evidence::{commit_patience_ms, is_own_changelog};
+pub use crate::admin::findings::overdue::Overdue;
 pub use crate::admin::findings::wording::{command, counted, option};
 pub use crate::admin::peek::{Peeked, Peeker};
 use crate::connection::Connection;

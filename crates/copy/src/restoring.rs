@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use ottla_client_sdk::internals::CollectMap as _;
 use ottla_protocol::records::{BatchHeader, Batches};
+use ottla_protocol::text::counted;
 use ottla_tier::Aborted;
 
 use crate::backup::{setting_ms, time};
@@ -249,8 +250,8 @@ fn emptied_note(
     Some(Note::new(
         format!("topic {}", topic.name),
         format!(
-            "--until leaves {count} of its {} partitions empty ({named}{more}): their records in the {kind} begin at {}",
-            topic.partitions,
+            "--until leaves {count} of its {} empty ({named}{more}): their records in the {kind} begin at {}",
+            counted(topic.partitions, "partition"),
             time(earliest_ms)
         ),
         format!("if that is not intended, delete the topic, and restore it up to a later time{otherwise}"),

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use jiff::Timestamp;
 use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::text::{counted, counted_as};
 
 use crate::batch::{Batch, Batches, Header, Record};
 use crate::contents::{delivery_state, transaction_state};
@@ -283,12 +284,13 @@ fn batch_title(batch: &Batch) -> String {
     let header = &batch.header;
     let Header { base_offset, records_count, producer_id, .. } = header;
     let mut title = format!(
-        "Batch at {}: offsets {base_offset}..={}, {records_count} records, {} bytes, {}, epoch {}",
+        "Batch at {}: offsets {base_offset}..={}, {records_count}, {} bytes, {}, epoch {}",
         batch.span.start,
         header.last_offset(),
         batch.span.len(),
         header.codec(),
         header.partition_leader_epoch,
+        records_count = counted(records_count, "record")
     );
     if *producer_id >= 0 {
         title += &format!(
@@ -347,7 +349,7 @@ fn value_text(node: &Node) -> String {
             let Message { name, version, .. } = message.as_ref();
             format!(" = {name} v{version}")
         }
-        Value::Batches(batches) => format!(", {} batches", batches.list.len()),
+        Value::Batches(batches) => format!(", {}", counted_as(batches.list.len(), "batch", "batches")),
         Value::Masked(size) => format!(" = {}", masked(*size)),
     }
 }

@@ -1,11 +1,12 @@
-//! Events of a shard for the program's log: one line per rebalance.
+//! Events of a shard for the program's log: one line per rebalance or expiry.
 
 use std::fmt;
 
+use ottla_protocol::text::{counted, counted_as};
 use ottla_protocol::wire::Str;
 
-use super::Activity;
 use super::explain::shown;
+use super::{Activity, Expiry};
 
 /// An event for operators. Its text is lowercase, has no trailing dot, and shortens long names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +56,8 @@ pub enum Event {
         /// The reasons.
         reasons: String,
     },
+    /// Committed offsets were removed because of their age.
+    Expired { group_id: Str, expiry: Expiry },
     /// An assignment could not be stored; the members join again.
     NotStored {
         /// The group.
@@ -100,20 +103,27 @@ impl fmt::Display for Event {
             Self::Active(activity) => write!(f, "group {:?} is active", shown(&activity.group_id)),
             Self::Rebalanced { group_id, generation, members, protocol, moved, idle, reasons } => write!(
                 f,
-                "group {} is stable at generation {generation} with {members} members by {}: {moved} partitions moved, \
-                 {idle} members without partitions, because {reasons}",
+                "group {} is stable at generation {generation} with {members} by {}: {moved} moved, \
+                 {idle} without partitions, because {reasons}",
                 shown(group_id),
-                shown(protocol)
+                shown(protocol),
+                members = counted(members, "member"),
+                idle = counted(idle, "member"),
+                moved = counted(moved, "partition")
             ),
             Self::Assigned { group_id, group_type, epoch, members, moved, idle, reasons } => write!(
                 f,
-                "{group_type} group {} has a new assignment at epoch {epoch} for {members} members: {moved} partitions move, \
-                 {idle} members without partitions, because {reasons}",
-                shown(group_id)
+                "{group_type} group {} has a new assignment at epoch {epoch} for {members}: {moved}, \
+                 {idle} without partitions, because {reasons}",
+                shown(group_id),
+                members = counted(members, "member"),
+                idle = counted(idle, "member"),
+                moved = counted_as(moved, "partition moves", "partitions move")
             ),
             Self::Emptied { group_id, generation, reasons } => {
                 write!(f, "group {} is empty at generation {generation}, because {reasons}", shown(group_id))
             }
+            Self::Expired { group_id, expiry } => write!(f, "group {:?}: {expiry}", shown(group_id)),
             Self::NoRoom { group_id, bytes } => write!(
                 f,
                 "group {} keeps its old assignment: the new one needs {bytes} more bytes, and the memory for groups is full",

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use ottla_protocol::field_values::group_event;
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::phrases::{MEMBER, REPLACED};
-use ottla_protocol::text::printable;
+use ottla_protocol::text::{counted, counted_as, printable};
 use ottla_protocol::wire::Str;
 
 use super::classic::ClassicGroup;
@@ -24,8 +24,8 @@ use super::{DeletedTopics, Event, StoreError};
 
 /// The reason for the owners of a group that was loaded.
 const LOADED: &str = "the coordinator loaded the stored assignment";
-/// The generation of a partition that has an offset, but no known owner.
-const NO_GENERATION: i32 = -1;
+/// The generation of a partition that has an offset, but no known owner, and of an expiry.
+pub(super) const NO_GENERATION: i32 = -1;
 
 /// The recent history of a group's rebalances.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +48,7 @@ pub struct GroupEvent {
     /// The group's generation when it happened.
     pub generation: i32,
     /// One of a few words: `joined`, `left`, `timed-out`, `removed`, `replaced`, `changed`, `rebalancing`, `stable`, `idle`,
-    /// `empty`, `not-stored`, `loaded`, `assigned`, `converted`.
+    /// `empty`, `not-stored`, `loaded`, `assigned`, `converted`, `expired`, `offsets-expired`.
     pub kind: &'static str,
     /// The member concerned; empty when the event concerns the whole group.
     pub member_id: Str,
@@ -60,7 +60,7 @@ pub struct GroupEvent {
 
 impl GroupEvent {
     fn held_bytes(&self) -> usize {
-        EVENT_BYTES + self.client_id.len() + self.text.len()
+        EVENT_BYTES + self.member_id.len() + self.client_id.len() + self.text.len()
     }
 }
 
@@ -216,7 +216,8 @@ pub(super) struct History {
     /// The reasons for the next generation.
     reasons: Vec<String>,
     reasons_more: usize,
-    ownerships: BTreeMap<OffsetKey, Ownership>,
+    /// Boxed, because half of each node stays empty when keys are inserted in order.
+    ownerships: BTreeMap<OffsetKey, Box<Ownership>>,
     events_bytes: usize,
     ownerships_bytes: usize,
 }
@@ -227,13 +228,14 @@ impl History {
         self.events_bytes + self.ownerships_bytes
     }
 
-    fn push(&mut self, event: GroupEvent) {
+    pub fn push(&mut self, event: GroupEvent) {
         if self.events.len() == EVENTS_PER_GROUP_MAX
             && let Some(oldest) = self.events.pop_front()
         {
             self.events_bytes -= oldest.held_bytes();
         }
         self.events_bytes += event.held_bytes();
+        self.events.reserve_exact(1);
         self.events.push_back(event);
     }
 
@@ -265,7 +267,7 @@ impl History {
             cx.now.wall_ms,
             generation,
             group_event::LOADED,
-            format!("loaded with {members} members"),
+            format!("loaded with {members}", members = counted(members, "member")),
         ));
     }
 
@@ -369,8 +371,10 @@ impl History {
             let Some(ownership) = self.ownerships.get_mut(&key) else {
                 if self.ownerships.len() < PARTITIONS_EXPLAINED_MAX {
                     let because = because.clone();
-                    self.ownerships
-                        .insert(key, Ownership { member: Some(owner), before: None, generation, because });
+                    self.ownerships.insert(
+                        key,
+                        Box::new(Ownership { member: Some(owner), before: None, generation, because }),
+                    );
                 }
                 continue;
             };
@@ -435,7 +439,13 @@ impl Ownership {
     }
 }
 
-fn about_group(timestamp_ms: i64, generation: i32, kind: &'static str, text: String) -> GroupEvent {
+pub(super) fn about_group(
+    timestamp_ms: i64,
+    generation: i32,
+    kind: &'static str,
+    text: String,
+) -> GroupEvent {
+    let text = text.into_boxed_str().into_string();
     GroupEvent { timestamp_ms, generation, kind, member_id: Str::default(), client_id: Str::default(), text }
 }
 
@@ -459,7 +469,6 @@ impl ClassicGroup {
         let (generation, members, wall_ms) = (self.generation, self.members.len(), cx.now.wall_ms);
         let protocol = self.protocol.clone().unwrap_or_default();
         let by = shown(&protocol);
-        let counted = |count: usize, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
         let text = format!(
             "{}, assignor {by}, {} moved, because {reasons}",
             counted(members, "member"),
@@ -468,7 +477,10 @@ impl ClassicGroup {
         history.push(about_group(wall_ms, generation, group_event::STABLE, text));
         if idle > 0 {
             let text = format!(
-                "{idle} of {members} members have no partition: {partitions} partitions for {members} members"
+                "{idle} no partition: {partitions} for {members}",
+                idle = counted_as(idle, "member has", "members have"),
+                partitions = counted(partitions, "partition"),
+                members = counted(members, "member")
             );
             history.push(about_group(wall_ms, generation, group_event::IDLE, text));
         }
@@ -549,10 +561,15 @@ impl<T: GroupType> ModernGroup<T> {
         }
         let reasons = history.take_reasons();
         let moved = history.targeted(self.target_owners(cx.image), epoch, &Str::from(&reasons));
-        let text = format!("{members} members, {moved} partitions move, because {reasons}");
+        let text = format!(
+            "{members}, {moved}, because {reasons}",
+            members = counted(members, "member"),
+            moved = counted_as(moved, "partition moves", "partitions move")
+        );
         history.push(about_group(cx.now.wall_ms, epoch, group_event::ASSIGNED, text));
         if idle > 0 {
-            let text = format!("{idle} of {members} members have nothing assigned");
+            let text =
+                format!("nothing is assigned to {idle} of {members}", members = counted(members, "member"));
             history.push(about_group(cx.now.wall_ms, epoch, group_event::IDLE, text));
         }
         let (group_id, group_type) = (self.id.clone(), T::NAME);

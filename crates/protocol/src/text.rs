@@ -1,6 +1,19 @@
 //! Text from people: files in whatever encoding an editor or a shell has saved them, and names that others have chosen.
+//! Also counts in messages for people.
 
 use std::borrow::Cow;
+use std::fmt::Display;
+
+/// A count with a regular noun: `1 unread record`, `2 unread records`.
+pub fn counted(count: impl Display, noun: &str) -> String {
+    counted_as(count, noun, &format!("{noun}s"))
+}
+
+/// A count with the words that agree with it: `1 batch is`, `2 batches are`.
+pub fn counted_as(count: impl Display, singular: &str, plural: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {}", if count == "1" { singular } else { plural })
+}
 
 /// How a file encodes its text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

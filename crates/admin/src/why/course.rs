@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use ottla_client_sdk::internals::{SingleFetcher, commit_patience_ms};
+use ottla_client_sdk::internals::{SingleFetcher, commit_patience_ms, is_own_changelog};
 use ottla_client_sdk::{
     Admin, Client, DescribedGroup, GroupType, Isolation, Position, Resource, TopicPartition,
 };
@@ -45,6 +45,8 @@ pub(super) struct Course {
     has_members: bool,
     /// How long a healthy reader of its kind may go without a commit.
     patience_ms: i64,
+    /// See [`commit_interval_ms`].
+    commit_interval_ms: i64,
     pub now_ms: i64,
     /// Since when the brokers know the group.
     pub since_ms: i64,
@@ -244,7 +246,8 @@ impl Course {
     ) -> Course {
         let subject = Subject::Group(group.id.clone());
         let since_ms = of_group.known_since_ms(&subject);
-        let tracks = consumed.iter().filter_map(|it| {
+        let inputs = consumed.iter().filter(|it| !is_own_changelog(&group.id, &it.place.topic));
+        let tracks = inputs.filter_map(|it| {
             let own = Subject::GroupPartition(group.id.clone(), it.place.clone());
             let log = Subject::Partition(it.place.clone());
             Some(Track {
@@ -277,6 +280,7 @@ impl Course {
             reads_topics: matches!(group.protocol_type.as_str(), "" | "consumer" | "share" | "streams"),
             has_members: !group.members.is_empty(),
             patience_ms: commit_patience_ms(&group.id, Some(group)),
+            commit_interval_ms: commit_interval_ms(&tracks),
             now_ms: of_group.now_ms(),
             since_ms: tracks.iter().map(|it| it.since_ms).fold(since_ms, i64::max),
             is_complete: [of_group, of_topics]
@@ -365,7 +369,7 @@ impl Course {
 
     /// How long records may wait in a partition: as long as for all groups of its kind, or twice as long as they usually do.
     pub fn patience_ms(&self, track: &Track) -> i64 {
-        self.patience_ms.max(2 * track.usual_wait_ms())
+        self.patience_ms.max(2 * track.usual_wait_ms().max(self.commit_interval_ms))
     }
 
     /// The partitions that stand still for so long that it is a finding, the longest verified standstill first.
@@ -375,6 +379,14 @@ impl Course {
             it.advanced_ms().is_some_and(|ms| self.now_ms - ms < LASTING_MS) && it.delay_ms() >= BACKLOG_MS
         };
         let busy: BTreeSet<_> = self.tracks.iter().filter(is_busy).map(|it| &it.member_id).collect();
+        // A working application may never commit in one of its topics, such as one with state or settings.
+        let committed_topics: BTreeSet<_> =
+            self.tracks.iter().filter(|it| it.offset.is_some()).map(|it| &it.place.topic).collect();
+        let advanced_ms = self.tracks.iter().filter_map(Track::advanced_ms).max();
+        let is_side_input = |track: &Track, wait: &Wait| {
+            !committed_topics.contains(&track.place.topic)
+                && advanced_ms.is_some_and(|ms| self.now_ms - ms < wait.ms && self.restarts(ms).is_none())
+        };
         let standing = self.tracks.iter().filter_map(|track| {
             let wait = self.wait(track).filter(|wait| wait.count > 0 && !track.is_overtaken())?;
             let limit_ms = match (wait.restarts, wait.recommits) {
@@ -383,7 +395,7 @@ impl Course {
                 (0, _) => FAILING_MS.max(self.patience_ms(track)),
                 _ => FAILING_MS,
             };
-            (wait.ms >= limit_ms).then_some((track, wait))
+            (wait.ms >= limit_ms && !is_side_input(track, &wait)).then_some((track, wait))
         });
         let mut standing: Vec<_> = standing.collect();
         standing.sort_by_key(|(track, wait)| (track.is_unverified(), -wait.ms));
@@ -459,6 +471,22 @@ impl Course {
     }
 }
 
+/// The usual time between two commits of a group, which also applies to partitions that rarely get a record.
+/// It counts only as far as records have waited, since many clients do not commit while they are idle.
+fn commit_interval_ms(tracks: &[Track]) -> i64 {
+    let commits = tracks.iter().flat_map(|it| it.commits.counted(0)).map(|it| (it.begin_ms, it.end_ms));
+    let commits = Vec::from_iter(commits.collect::<BTreeSet<_>>());
+    let gap_ms = recent_median(commits.windows(2).map(|pair| pair[1].0 - pair[0].1).collect());
+    gap_ms.min(tracks.iter().map(Track::usual_wait_ms).max().unwrap_or(0))
+}
+
+/// The median of the last five values; 0 if there are none.
+fn recent_median(mut values: Vec<i64>) -> i64 {
+    let mut recent = values.split_off(values.len().saturating_sub(5));
+    recent.sort_unstable();
+    recent.get(recent.len().saturating_sub(1) / 2).copied().unwrap_or(0)
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Skip {
     at_ms: i64,
@@ -515,10 +543,7 @@ impl Track {
             // Of a long interval it is unknown when in it the commit came.
             (step.begin_ms - std::mem::replace(&mut moved_ms, step.end_ms).max(arrived_ms)).max(0)
         });
-        let mut waits: Vec<i64> = waits.collect();
-        let mut waits = waits.split_off(waits.len().saturating_sub(5));
-        waits.sort_unstable();
-        waits.get(waits.len().saturating_sub(1) / 2).copied().unwrap_or(0)
+        recent_median(waits.collect())
     }
 
     /// How long the first record that it left unread had waited when the offset last advanced.

@@ -14,6 +14,8 @@ use crate::history::{History, Kind, Measure, Query, Subject};
 use crate::lag::{self, ConsumedPartition, ListedGroup};
 use crate::lookups::{Lookups, PATIENCE};
 
+/// The cause of the finding that says where a group is stuck.
+pub const STANDS_STILL: &str = "stands-still";
 /// The most groups whose offsets are looked up only for a survey.
 const LOOKED_UP_MAX: usize = 1000;
 /// The most batches of groups whose history is fetched. One takes some megabytes.
@@ -104,8 +106,8 @@ async fn survey(
             statuses.insert(group.id.clone(), Status::Normal);
         }
     }
-    // If not all can be judged, those that have not advanced matter most.
-    active.sort_by_key(|(has_advanced, _)| *has_advanced);
+    // If not all can be judged, groups with members matter most, and among them those that have not advanced.
+    active.sort_by_key(|(has_advanced, group)| (group.state.as_deref() == Some("Empty"), *has_advanced));
     let active: Vec<_> = active.into_iter().map(|(_, group)| group).collect();
     let mut lookups = Lookups::partial(admin, PATIENCE);
     let listed = match listed {

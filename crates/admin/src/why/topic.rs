@@ -119,8 +119,9 @@ pub(super) struct Evidence {
     blocked_writes: Vec<BlockedWrites>,
     /// The disks with replicas.
     disks: Vec<DiskActivity>,
-    /// Each with its coordinator's view, if one tells it.
-    open: Vec<(OpenTransaction, Option<DescribedTransaction>)>,
+    open: Vec<OpenTransaction>,
+    /// The open transactions that coordinators know, in any topic.
+    transactions: Vec<DescribedTransaction>,
     aborted: Option<Aborted>,
     /// The settings that delete records, as `key=value`; only if none are left.
     retention: Vec<String>,
@@ -252,10 +253,7 @@ impl Evidence {
                 briefly(PATIENCE, admin.open_transactions(&held)),
                 briefly(PATIENCE, admin.list_transactions(&["Ongoing", "PrepareCommit", "PrepareAbort"])),
             );
-            for one in open.into_iter().flatten() {
-                let own = described.iter().flatten().find(|it| Some(&it.id) == one.transactional_id.as_ref());
-                self.open.push((one, own.cloned()));
-            }
+            (self.open, self.transactions) = (open.unwrap_or_default(), described.unwrap_or_default());
         }
         if filled.is_empty() {
             return;

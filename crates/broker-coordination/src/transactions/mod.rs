@@ -20,5 +20,6 @@
 //!    (`storage::aborts`).
 
 pub mod codes;
+pub(crate) mod durations;
 pub mod markers;
 pub mod verification;

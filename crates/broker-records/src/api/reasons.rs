@@ -14,6 +14,7 @@ use ottla_process::audit::ClientIdentity;
 use ottla_protocol::generated::create_topics::CreatableTopicResult;
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::phrases::{DENIED, FROM_INTERNAL_TOPIC};
+use ottla_protocol::text::counted;
 use ottla_protocol::wire::{ResponseError, Subject};
 use ottla_transport::server::ConnectionInfo;
 
@@ -217,7 +218,7 @@ fn explain(call: &Call, code: ErrorCode, subject: &Subject<'_>) -> Option<String
         }
         ErrorCode::UnknownTopicOrPartition if !subject.topic.is_empty() => {
             match state.image().topic_by_name(subject.topic).map(|topic| topic.partitions.len()) {
-                Some(count) => format!("the topic has {count} partitions"),
+                Some(count) => format!("the topic has {count}", count = counted(count, "partition")),
                 None if state.config.auto_create_topics_enable => "the topic does not exist".into(),
                 None => "the topic does not exist, and auto.create.topics.enable is false".into(),
             }

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use ottla_broker_clients::shell::Shell;
 use ottla_process::shutdown::Reason;
+use ottla_protocol::text::counted_as;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -175,7 +176,8 @@ fn tell(partitions: &Partitions, shell: &Shell) -> bool {
     let topics = partitions.topics.all();
     let failed = topics.iter().flat_map(|topic| topic.partitions()).filter(|(_, p)| p.has_failed()).count();
     if failed > 0 {
-        faults.push(format!("{failed} partitions are offline"));
+        faults
+            .push(format!("{failed} offline", failed = counted_as(failed, "partition is", "partitions are")));
     }
     shell.health.set_faults(&faults);
     !faults.is_empty()

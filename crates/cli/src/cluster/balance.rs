@@ -10,6 +10,7 @@ use ottla_admin::moves::plan_file::PlanFile;
 use ottla_admin::moves::{Move, PARALLEL, Throttle, in_progress, parse_throttle};
 use ottla_admin::units::bytes_text;
 use ottla_client_sdk::{Admin, TopicPartition};
+use ottla_protocol::text::{counted, counted_as};
 use serde_json::json;
 
 use crate::arguments::Partitions;
@@ -57,8 +58,9 @@ pub async fn run(args: BalanceArgs, session: &mut Session) -> Result<ExitCode> {
     let ongoing = in_progress(&admin).await?.len();
     if ongoing > 0 {
         bail!(
-            "{ongoing} partitions are being moved, so a plan would be out of date: wait with `ottla topic move --wait`, or \
-             cancel with `ottla topic move --cancel`"
+            "{ongoing} being moved, so a plan would be out of date: wait with `ottla topic move --wait`, or \
+             cancel with `ottla topic move --cancel`",
+            ongoing = counted_as(ongoing, "partition is", "partitions are")
         );
     }
     let proposal = propose(&admin, &drained).await?;
@@ -87,8 +89,8 @@ async fn execute(
         // These moves may take hours, or be stuck.
         cordon(admin, std::mem::take(&mut to_cordon)).await?;
         remark(&format!(
-            "waiting for {} moves in progress; `ottla topic move --cancel` cancels them",
-            ongoing.len()
+            "waiting for {} in progress; `ottla topic move --cancel` cancels them",
+            counted(ongoing.len(), "move")
         ));
         // They may be somebody else's, which the default must not slow down.
         let options = moves::options(args.throttle.unwrap_or(Throttle(None)), args.parallel);
@@ -115,7 +117,10 @@ async fn execute(
     }
     let left = left_to_drain(admin, drained, &moved).await?;
     if left > 0 {
-        remark(&format!("ottla: {left} partitions still have replicas to drain: run this again"));
+        remark(&format!(
+            "ottla: {left} replicas to drain: run this again",
+            left = counted_as(left, "partition still has", "partitions still have")
+        ));
         return Ok(ExitCode::from(UNHEALTHY));
     }
     Ok(code)
@@ -157,10 +162,18 @@ fn show(proposal: &Proposal, out: &mut OutputWriter) -> std::io::Result<()> {
         (proposal.moves.len(), proposal.elections.len(), proposal.copies, proposal.bytes);
     let mut sentence = match moves {
         0 => "nothing moves".to_owned(),
-        _ => format!("{moves} partitions change; {copies} replicas with {} are copied", bytes_text(bytes)),
+        _ => format!(
+            "{moves}; {copies} with {} will be copied",
+            bytes_text(bytes),
+            moves = counted_as(moves, "partition changes", "partitions change"),
+            copies = counted(copies, "replica")
+        ),
     };
     if elections > 0 {
-        sentence += &format!("; {elections} partitions only return to their preferred leader");
+        sentence += &format!(
+            "; {elections} will only return to the preferred leader",
+            elections = counted(elections, "partition")
+        );
     }
     let row =
         json!({"kind": "summary", "moves": moves, "copies": copies, "bytes": bytes, "elections": elections});

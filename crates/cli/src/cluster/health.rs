@@ -100,7 +100,11 @@ pub(super) async fn of_partitions(session: &mut Session) -> Result<ExitCode> {
     } else {
         "healthy"
     };
-    session.out.rows(&columns, &rows, &format!("all {partitions} partitions are {state}"))?;
+    let summary = match partitions {
+        1 => format!("the only partition is {state}"),
+        _ => format!("all {partitions} partitions are {state}"),
+    };
+    session.out.rows(&columns, &rows, &summary)?;
     session.out.flush()?;
     remark_on_unreachable(&unreachable);
     survey.conditions.iter().filter_map(brokers::degradation_text).for_each(|text| remark(&text));

@@ -8,6 +8,7 @@ use ottla_admin::filter::{Condition, Filter};
 use ottla_admin::schemas::{Decoded, Decoder, Part, RegistryError};
 use ottla_admin::units::count_text;
 use ottla_client_sdk::ConsumerRecord;
+use ottla_protocol::text::counted;
 
 use crate::output::remark;
 use crate::session::Session;
@@ -96,10 +97,11 @@ impl Search {
         let [searched, matched, skipped] = [self.searched, self.matched, self.skipped].map(count_text);
         if self.skipped > 0 {
             remark(&format!(
-                "ottla: the result is incomplete: {skipped} of {searched} records could not be decoded"
+                "ottla: the result is incomplete: {skipped} of {searched} could not be decoded",
+                searched = counted(searched, "record")
             ));
         } else if std::io::stderr().is_terminal() {
-            remark(&format!("{matched} of {searched} records matched"));
+            remark(&format!("{matched} of {searched} matched", searched = counted(searched, "record")));
         }
         self.skipped > 0
     }

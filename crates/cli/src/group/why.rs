@@ -6,9 +6,10 @@ use ottla_admin::lookups::Lookups;
 use ottla_admin::times::time_text;
 use ottla_admin::why::group::{self, Surroundings};
 use ottla_admin::why::progress::{COMMITS_APART_MAX, Outlook, Progress, Why, state_meaning};
-use ottla_admin::why::stuck::{Status, StatusFields};
+use ottla_admin::why::stuck::{STANDS_STILL, Status, StatusFields};
 use ottla_client_sdk::{Admin, DescribedGroup, GroupEvent, GroupExplanation, GroupType};
 use ottla_protocol::phrases::{MEMBER, REPLACED};
+use ottla_protocol::text::counted;
 use serde::Serialize;
 
 use crate::output::{Column, Highlight, remark};
@@ -108,7 +109,7 @@ pub async fn run(id: &str, session: &mut Session) -> Result<()> {
     show(&why, session)?;
     // The tables may have pushed the finding off the screen.
     session.out.line("")?;
-    if let Some(Status::Stuck(reason)) = status.filter(|_| first.is_some_and(|it| it.record.is_none())) {
+    if let Some(Status::Stuck(reason)) = status.filter(|_| first.is_some_and(|it| it.cause != STANDS_STILL)) {
         session.out.paragraph("", &format!("The group is stuck {reason}."))?;
     }
     Ok(session.out.paragraph("", &first.map_or_else(|| summary(&why, &around), findings::headline))?)
@@ -121,7 +122,11 @@ fn summary(why: &Why, around: &Surroundings) -> String {
         verdicts.filter(|(it, _)| matches!(it, Progress::Waiting | Progress::Stuck)).collect();
     match halted.first() {
         Some((_, reason)) => {
-            format!("No progress in {} of {} partitions: {reason}.", halted.len(), why.partitions.len())
+            format!(
+                "No progress in {} of {}: {reason}.",
+                halted.len(),
+                counted(why.partitions.len(), "partition")
+            )
         }
         None if around.errors.entries.is_empty() => {
             why.doubt().map_or("No problems found.".to_owned(), |doubt| format!("No findings yet: {doubt}."))

@@ -53,6 +53,10 @@ pub struct DescribedTransaction {
     pub timeout: Duration,
     /// When the transaction began, in milliseconds since 1970 by the coordinator's clock; `None` unless it is open.
     pub start_timestamp_ms: Option<i64>,
+    /// The duration of the longest transaction that its producer has recently committed. Ids that differ only
+    /// in trailing numbers count as one producer. `None` with Kafka, if no transaction is open, or if the
+    /// coordinator has not seen a commit yet.
+    pub usual_duration: Option<Duration>,
     /// The partitions in which it has not ended, without those of topics that this client may not describe.
     pub partitions: Vec<TopicPartition>,
 }
@@ -76,6 +80,7 @@ impl DescribedTransaction {
             producer_epoch: said.producer_epoch,
             timeout: Duration::from_millis(u64::try_from(said.transaction_timeout_ms).unwrap_or(0)),
             start_timestamp_ms: None,
+            usual_duration: u64::try_from(said.usual_duration_ms).ok().map(Duration::from_millis),
             partitions: partitions.collect(),
         };
         described.partitions.sort();

@@ -378,7 +378,9 @@ impl Entry {
         if matches!(cause, Cause::EarlyExpiry) {
             cx.tell(Event::ExpiredEarly { transactional_id: self.id.clone(), owner: self.owner.clone() });
         }
-        let Some(&Transaction { ref owner, state, timeout_ms, .. }) = self.stored.as_ref() else { return };
+        let Some(&Transaction { ref owner, state, timeout_ms, start_ms, .. }) = self.stored.as_ref() else {
+            return;
+        };
         self.owner = owner.clone();
         // More partitions do not move the timeout.
         if (before, state) != (Some(State::Ongoing), State::Ongoing) {
@@ -392,7 +394,12 @@ impl Entry {
             Cause::Fence(_) | Cause::Completion | Cause::Expiry | Cause::EarlyExpiry => {}
         }
         if state.is_prepared() {
-            cx.tell(Event::Ended { is_commit: state == State::PrepareCommit });
+            let open_ms = cx.now.wall_ms.saturating_sub(start_ms).max(0);
+            cx.tell(Event::Ended {
+                transactional_id: self.id.clone(),
+                is_commit: state == State::PrepareCommit,
+                duration_ms: i32::try_from(open_ms).unwrap_or(i32::MAX).min(timeout_ms),
+            });
         }
     }
 

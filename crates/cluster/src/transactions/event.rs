@@ -14,7 +14,10 @@ pub enum Event {
     WriteMarkers(MarkerAttempt),
     /// The decision about an open transaction is stored, whether its producer, a successor or its timeout ended it.
     Ended {
+        transactional_id: Str,
         is_commit: bool,
+        /// How long it was open, at most its timeout.
+        duration_ms: i32,
     },
     /// The coordinator has aborted a transaction that was open for too long. [`Event::Ended`] is told, too.
     TimedOut {
@@ -54,8 +57,8 @@ impl fmt::Display for Event {
                 shown(transactional_id),
                 partitions.values().map(|indexes| indexes.len()).sum::<usize>()
             ),
-            Self::Ended { is_commit: true } => f.write_str("a transaction is committed"),
-            Self::Ended { is_commit: false } => f.write_str("a transaction is aborted"),
+            Self::Ended { is_commit: true, .. } => f.write_str("a transaction is committed"),
+            Self::Ended { is_commit: false, .. } => f.write_str("a transaction is aborted"),
             Self::TimedOut { transactional_id, timeout_ms } => write!(
                 f,
                 "the transaction of {:?} is aborted, because it was open for more than its timeout of {timeout_ms} ms",

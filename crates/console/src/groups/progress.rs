@@ -7,6 +7,7 @@ use ottla_admin::why::group::Surroundings;
 use ottla_admin::why::progress::{Progress, WatchedPartition, Why};
 use ottla_admin::why::stuck::Status;
 use ottla_client_sdk::GroupEvent;
+use ottla_client_sdk::internals::counted;
 
 use crate::format;
 use crate::page::{self, Tone};
@@ -42,7 +43,8 @@ fn verdict(why: &Why, findings: &[Finding], around: &Surroundings) -> Markup {
     } else if let Some(reason) = status.as_ref().and_then(Status::stuck_reason) {
         (Tone::Warn, "Stuck".to_owned(), reason)
     } else if let Some(reason) = halted().next() {
-        let title = format!("No progress in {} of {} partitions", halted().count(), verdicts.len());
+        let title =
+            format!("No progress in {} of {}", halted().count(), counted(verdicts.len(), "partition"));
         (Tone::Warn, title, reason.as_str())
     } else if has_errors {
         (

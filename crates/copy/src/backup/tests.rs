@@ -412,7 +412,7 @@ async fn a_restore_says_which_partitions_its_time_leaves_empty() {
     };
     assert_eq!(
         notes(1).await,
-        "topic late: --until leaves 1 of its 1 partitions empty (0): their records in the backup begin at 1970-01-01T00:00:00.002Z\n"
+        "topic late: --until leaves 1 of its 1 partition empty (0): their records in the backup begin at 1970-01-01T00:00:00.002Z\n"
     );
     assert_eq!((notes(0).await.lines().count(), notes(2).await.lines().count()), (2, 0));
 }

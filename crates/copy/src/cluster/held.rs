@@ -1,6 +1,7 @@
 //! Decides what a topic that the target has already means for a copy.
 
 use ottla_protocol::generated::alter_copies::DescribedCopy;
+use ottla_protocol::text::counted;
 
 use super::copies::{cuts_of, is_opened};
 use super::opening::Opening;
@@ -32,7 +33,7 @@ pub(super) fn held(topic: &Topic, copy: &DescribedCopy, mut bounds: Vec<Bounds>)
     }
     if bounds.len() > count {
         // Keys would go to other partitions than their earlier records.
-        return Err(format!("topic {name} has {} partitions instead of {count}", bounds.len()));
+        return Err(format!("topic {name} has {} instead of {count}", counted(bounds.len(), "partition")));
     }
     bounds.resize(count, Bounds::default());
     if copy.note.is_empty() {

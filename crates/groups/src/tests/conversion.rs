@@ -185,7 +185,7 @@ fn a_classic_member_that_does_not_join_in_time_is_removed_and_the_history_says_s
         #4 sync [t-0,t-1]
         > tell
         > beat g id=b topics=t
-        tell consumer group g has a new assignment at epoch 3 for 2 members: 1 partitions move, 0 members without partitions, because the group changed to the consumer protocol; member b joined
+        tell consumer group g has a new assignment at epoch 3 for 2 members: 1 partition moves, 0 members without partitions, because the group changed to the consumer protocol; member b joined
         #5 beat epoch=3 []
         > heartbeat g id=a gen=2
         #6 heartbeat REBALANCE_IN_PROGRESS
@@ -194,7 +194,7 @@ fn a_classic_member_that_does_not_join_in_time_is_removed_and_the_history_says_s
         #7 heartbeat REBALANCE_IN_PROGRESS
         > at 8000
         > beat g id=b epoch=3
-        tell consumer group g has a new assignment at epoch 4 for 1 members: 1 partitions move, 0 members without partitions, because member a did not finish rebalancing in time
+        tell consumer group g has a new assignment at epoch 4 for 1 member: 1 partition moves, 0 members without partitions, because member a did not finish rebalancing in time
         #8 beat epoch=4 [t-0,t-1]
         > restart
         > beat g id=b epoch=-1
@@ -202,7 +202,7 @@ fn a_classic_member_that_does_not_join_in_time_is_removed_and_the_history_says_s
         #9 beat epoch=-1
         > explain g
         Empty 5
-        4 loaded: loaded with 1 members
+        4 loaded: loaded with 1 member
         5 left: member b left without a reason
         5 empty: no members, because member b left without a reason
         partition t-0 was taken from b at generation 5 because member b left without a reason

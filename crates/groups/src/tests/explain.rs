@@ -14,7 +14,7 @@ fn partitions_that_move_say_why() {
         > sync g id=a gen=1 give=a:t-0,t-1
         store g gen=1 range leader=a a[t-0,t-1]
         #2 sync [t-0,t-1]
-        tell group g is stable at generation 1 with 1 members by range: 0 partitions moved, 0 members without partitions, because member a joined
+        tell group g is stable at generation 1 with 1 member by range: 0 partitions moved, 0 members without partitions, because member a joined
         > join g as=b v=9 reason=scaling
         #3 join MEMBER_ID_REQUIRED id=b
         > join g id=b reason=scaling
@@ -24,7 +24,7 @@ fn partitions_that_move_say_why() {
         > sync g id=a gen=2 give=a:t-0;b:t-1
         store g gen=2 range leader=a a[t-0] b[t-1]
         #6 sync [t-0]
-        tell group g is stable at generation 2 with 2 members by range: 1 partitions moved, 0 members without partitions, because member b joined (scaling)
+        tell group g is stable at generation 2 with 2 members by range: 1 partition moved, 0 members without partitions, because member b joined (scaling)
         > sync g id=b gen=2
         #7 sync [t-1]
         > leave g who=b(closing)
@@ -34,7 +34,7 @@ fn partitions_that_move_say_why() {
         > sync g id=a gen=3 give=a:t-0,t-1
         store g gen=3 range leader=a a[t-0,t-1]
         #10 sync [t-0,t-1]
-        tell group g is stable at generation 3 with 1 members by range: 1 partitions moved, 0 members without partitions, because member b left (closing)
+        tell group g is stable at generation 3 with 1 member by range: 1 partition moved, 0 members without partitions, because member b left (closing)
         > explain g
         Stable 3
         0 joined: member a joined
@@ -104,14 +104,14 @@ fn more_members_than_partitions() {
         > sync g id=a gen=1 give=a:t-0;b:t-1;c:
         store g gen=1 range leader=a a[t-0] b[t-1] c[]
         #4 sync [t-0]
-        tell group g is stable at generation 1 with 3 members by range: 0 partitions moved, 1 members without partitions, because member a joined; member b joined; member c joined
+        tell group g is stable at generation 1 with 3 members by range: 0 partitions moved, 1 member without partitions, because member a joined; member b joined; member c joined
         > explain g
         Stable 1
         0 joined: member a joined
         0 joined: member b joined
         0 joined: member c joined
         1 stable: 3 members, assignor range, 0 partitions moved, because member a joined; member b joined; member c joined
-        1 idle: 1 of 3 members have no partition: 2 partitions for 3 members
+        1 idle: 1 member has no partition: 2 partitions for 3 members
         partition t-0 went to a at generation 1 because member a joined; member b joined; member c joined
         partition t-1 went to b at generation 1 because member a joined; member b joined; member c joined
         ",
@@ -144,7 +144,7 @@ fn a_cooperative_move_takes_two_generations() {
         1 stable: 1 member, assignor range, 0 partitions moved, because member a joined
         1 joined: member b joined
         2 stable: 2 members, assignor range, 0 partitions moved, because member b joined
-        2 idle: 1 of 2 members have no partition: 1 partitions for 2 members
+        2 idle: 1 member has no partition: 1 partition for 2 members
         partition t-0 went to a at generation 1 because member a joined
         partition t-1 was taken from a at generation 2 because member b joined
         > join g id=a
@@ -160,7 +160,7 @@ fn a_cooperative_move_takes_two_generations() {
         1 stable: 1 member, assignor range, 0 partitions moved, because member a joined
         1 joined: member b joined
         2 stable: 2 members, assignor range, 0 partitions moved, because member b joined
-        2 idle: 1 of 2 members have no partition: 1 partitions for 2 members
+        2 idle: 1 member has no partition: 1 partition for 2 members
         2 rebalancing: member a asked to rebalance (the leader asks for it)
         3 stable: 2 members, assignor range, 1 partition moved, because member a asked to rebalance (the leader asks for it)
         partition t-0 went to a at generation 1 because member a joined
@@ -218,7 +218,7 @@ fn who_goes_silent_is_named() {
         0 joined: member b joined
         0 joined: member c joined
         1 stable: 3 members, assignor range, 0 partitions moved, because member a joined; member b joined; member c joined
-        1 idle: 3 of 3 members have no partition: 0 partitions for 3 members
+        1 idle: 3 members have no partition: 0 partitions for 3 members
         1 timed-out: member a timed out
         1 changed: member b changed its subscription
         1 timed-out: member c timed out
@@ -237,7 +237,7 @@ fn an_empty_group_says_who_had_what() {
         > sync g id=a gen=1 give=a:t-0
         store g gen=1 range leader=a a[t-0]
         #2 sync [t-0]
-        tell group g is stable at generation 1 with 1 members by range: 0 partitions moved, 0 members without partitions, because member a joined
+        tell group g is stable at generation 1 with 1 member by range: 0 partitions moved, 0 members without partitions, because member a joined
         > leave g who=a
         #3 leave NONE a:NONE
         store g gen=2
@@ -284,26 +284,26 @@ fn a_partition_that_comes_back_has_not_moved() {
         > sync g id=a gen=1 give=a:t-0
         store g gen=1 range leader=a a[t-0]
         #2 sync [t-0]
-        tell group g is stable at generation 1 with 1 members by range: 0 partitions moved, 0 members without partitions, because member a joined
+        tell group g is stable at generation 1 with 1 member by range: 0 partitions moved, 0 members without partitions, because member a joined
         > join g id=a
         #3 join gen=2 range id=a leader=a a(t)
         > sync g id=a gen=2
         store g gen=2 range leader=a a[]
         #4 sync []
-        tell group g is stable at generation 2 with 1 members by range: 0 partitions moved, 1 members without partitions, because member a asked to rebalance (the leader asks for it)
+        tell group g is stable at generation 2 with 1 member by range: 0 partitions moved, 1 member without partitions, because member a asked to rebalance (the leader asks for it)
         > join g id=a
         #5 join gen=3 range id=a leader=a a(t)
         > sync g id=a gen=3 give=a:t-0
         store g gen=3 range leader=a a[t-0]
         #6 sync [t-0]
-        tell group g is stable at generation 3 with 1 members by range: 0 partitions moved, 0 members without partitions, because member a asked to rebalance (the leader asks for it)
+        tell group g is stable at generation 3 with 1 member by range: 0 partitions moved, 0 members without partitions, because member a asked to rebalance (the leader asks for it)
         > explain g
         Stable 3
         0 joined: member a joined
         1 stable: 1 member, assignor range, 0 partitions moved, because member a joined
         1 rebalancing: member a asked to rebalance (the leader asks for it)
         2 stable: 1 member, assignor range, 0 partitions moved, because member a asked to rebalance (the leader asks for it)
-        2 idle: 1 of 1 members have no partition: 0 partitions for 1 members
+        2 idle: 1 member has no partition: 0 partitions for 1 member
         2 rebalancing: member a asked to rebalance (the leader asks for it)
         3 stable: 1 member, assignor range, 0 partitions moved, because member a asked to rebalance (the leader asks for it)
         partition t-0 came back to a at generation 3 because member a asked to rebalance (the leader asks for it)

@@ -160,7 +160,7 @@ impl TopicData {
 }
 
 /// Part of `DescribeTransactionsResponse`.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct TransactionState {
     /// Error code; 0 on success. (versions 0+)
     pub error_code: i16,
@@ -178,8 +178,27 @@ pub struct TransactionState {
     pub producer_epoch: i16,
     /// (versions 0+)
     pub topics: Vec<TopicData>,
+    /// Ottla only, while a transaction is open: duration of the longest transaction that its producer has recently committed; -1 if it is unknown. (versions 0+, tag 10000)
+    pub usual_duration_ms: i32,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
+}
+
+impl Default for TransactionState {
+    fn default() -> Self {
+        Self {
+            error_code: 0,
+            transactional_id: Str::default(),
+            transaction_state: Str::default(),
+            transaction_timeout_ms: 0,
+            transaction_start_time_ms: 0,
+            producer_id: 0,
+            producer_epoch: 0,
+            topics: Vec::new(),
+            usual_duration_ms: -1,
+            unknown_tags: Tags::default(),
+        }
+    }
 }
 
 impl TransactionState {
@@ -194,7 +213,14 @@ impl TransactionState {
         out.producer_id = r.i64();
         out.producer_epoch = r.i16();
         out.topics = r.array(3, |r| TopicData::read(r, version));
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                10000 => out.usual_duration_ms = r.i32(),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -208,7 +234,13 @@ impl TransactionState {
         w.i64(self.producer_id);
         w.i16(self.producer_epoch);
         w.array(&self.topics, |w, x| x.write(w, version));
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if self.usual_duration_ms != -1 {
+                w.tag(10000, |w| {
+                    w.i32(self.usual_duration_ms);
+                });
+            }
+        });
     }
 
     /// Calls `f` with each error code, including 0.

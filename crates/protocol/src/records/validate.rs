@@ -406,7 +406,10 @@ impl RecordFaults {
         } else {
             (ValidateErrorKind::InvalidRecord, "invalid")
         };
-        let message = format!("{} records are {what}, the first is {index}: {text}", self.count);
+        let message = match self.count {
+            1 => format!("record {index} of the batch is {what}: {text}"),
+            count => format!("{count} records are {what}, the first is {index}: {text}"),
+        };
         Err(ValidateError { kind, message, records: self.records })
     }
 }

@@ -6,7 +6,7 @@ use ottla_client_sdk::internals::{command, counted, option};
 use super::{BACKLOG_MS, Course, FAILING_MS, REPEATS_MIN, Track, Trend, Wait};
 use crate::units::{compact_text, count_text};
 use crate::why::shapes::{LASTING_MS, lopsided};
-use crate::why::stuck::Status;
+use crate::why::stuck::{STANDS_STILL, Status};
 use crate::why::{Finding, span};
 
 /// One jump is a finding for this long, if it is over this many offsets. A rebalance may repeat a few records.
@@ -76,6 +76,13 @@ impl Course {
         }
         if !standing.is_empty() || self.keeps_its_rhythm() {
             findings.retain(|it| it.cause != Cause::NobodyReads.name());
+        }
+        // A new member of a group that commits rarely has not missed a commit yet.
+        if self.commit_interval_ms > self.patience_ms
+            && self.keeps_its_rhythm()
+            && self.standstills().is_empty()
+        {
+            findings.retain(|it| it.cause != Cause::NotCommitting.name());
         }
         findings.extend(found);
         findings.sort_by_key(|finding| finding.is_hint);
@@ -169,10 +176,12 @@ impl Course {
             }
             (_, 1..) => "The consumer is running, but keeps retrying a record or has paused the partition.",
             _ => {
-                "The consumer is blocked or busy with a record, has paused the partition, or does not commit."
+                "The consumer is blocked or busy with a record, has paused the partition, or commits rarely or never."
             }
         };
-        let commands = match (track.offset, track.start.last()) {
+        // Without a commit or a restart, nothing suggests that the first record is the cause.
+        let start = track.start.last().filter(|_| wait.restarts > 0);
+        let commands = match (track.offset, start) {
             (Some(offset), _) => format!(
                 " The record at offset {} may be the cause. It can also be a later one if the application commits in batches, or the previous one with auto commit.{}",
                 track.first_unread.unwrap_or(offset),
@@ -185,12 +194,9 @@ impl Course {
             (None, None) => String::new(),
         };
         let text = format!("The group is stuck {}.", track.standing(wait));
-        let finding = Finding::new("stands-still", text, lines, format!("{guess}{commands}"));
-        let record = track
-            .first_unread
-            .or(track.offset)
-            .or(track.start.last())
-            .map(|offset| (track.place.clone(), offset));
+        let finding = Finding::new(STANDS_STILL, text, lines, format!("{guess}{commands}"));
+        let record =
+            track.offset.or(start).map(|offset| (track.place.clone(), track.first_unread.unwrap_or(offset)));
         Some(Finding {
             record,
             is_hint: wait.restarts + wait.recommits == 0 && wait.ms < BUSY_MS_MAX,

@@ -357,3 +357,43 @@ fn a_group_with_an_old_backlog_is_undecided_just_after_a_failover() {
     }
     assert!(!Scene::of(20).partition(STEADY, AT_5).course(None).is_undecided());
 }
+
+#[test]
+fn a_topic_without_commits_is_stuck_only_if_the_group_is() {
+    let course = |topic: &str, input: At| {
+        let mut scene = Scene::of(400).partition(input, input);
+        let place = TopicPartition::new(topic, 0);
+        for (measure, at) in
+            [(Measure::LogStart, (|_| 0) as At), (Measure::LogEnd, STEADY), (Measure::RecordsIn, STEADY)]
+        {
+            draw(&mut scene.history, &Subject::Partition(place.clone()), measure, at);
+        }
+        let end = Some(STEADY(400));
+        scene.consumed.push(ConsumedPartition {
+            place,
+            committed: None,
+            end,
+            log_end: end,
+            ..scene.consumed[0].clone()
+        });
+        scene.course(None)
+    };
+    assert_eq!(course("u", STEADY).status(), Status::Normal);
+    assert_eq!(course("my group-counts-changelog", AT_5).status(), Status::Normal);
+    let mut found = Vec::new();
+    course("u", AT_5).revise(&mut found);
+    assert!(found[0].text.contains("stuck without a committed offset in u-0"), "{found:?}");
+    assert!(found[0].record.is_none() && !found[0].remedy.contains("skip"), "{found:?}");
+}
+
+#[test]
+fn a_long_commit_interval_applies_to_all_partitions_and_members() {
+    let scene = |seconds, busy: At, committed: At| {
+        Scene::of(seconds).partition(busy, committed).partition(|s| if s < 910 { 5 } else { 6 }, |_| 5)
+    };
+    let rarely: At = |s| s / 300 * 3000;
+    check(&scene(1190, STEADY, rarely).course(None), vec![finding(Cause::NotCommitting)], &[], &[]);
+    scene(1600, STEADY, rarely).check(&["stands-still"], &["offset 5 of t-1"]);
+    // This group commits at once, but rarely gets records.
+    scene(1190, rarely, rarely).check(&["stands-still"], &["offset 5 of t-1"]);
+}

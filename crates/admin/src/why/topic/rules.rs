@@ -1,15 +1,14 @@
 //! The findings on a topic. A healthy one has none, so a rule that lacks evidence says nothing.
 
-use ottla_client_sdk::internals::{command, option};
+use ottla_client_sdk::internals::{Overdue, command, option};
 use ottla_client_sdk::{ErrorCode, OpenTransaction};
+use ottla_protocol::text::{counted, counted_as};
 
 use super::{Evidence, Near, Traffic, saturation};
 use crate::health::Trouble;
 use crate::refusals::{self, Related, Tie};
 use crate::why::{Finding, ago, differ_by_affix};
 
-/// Transactions of healthy programs are open all the time, each for a moment.
-const TRANSACTION_MS_MIN: i64 = 2_000;
 /// Words in the names of topics that stay empty while all is well.
 const FAILURE_WORDS: [&str; 6] = ["dlq", "dlt", "dead", "retry", "error", "errors"];
 const BROKERS_REMEDY: &str =
@@ -88,8 +87,12 @@ impl Evidence {
     fn troubled(&self, trouble: Trouble) -> Option<(Vec<String>, String)> {
         let lines: Vec<String> =
             self.troubled.iter().filter(|(own, _)| *own == trouble).map(|(_, line)| line.clone()).collect();
-        let some =
-            format!("{} of the {} partitions of topic {}", lines.len(), self.partitions_count, self.name);
+        let some = format!(
+            "{} of {} of topic {}",
+            lines.len(),
+            counted(self.partitions_count, "partition"),
+            self.name
+        );
         (!lines.is_empty()).then_some((lines, some))
     }
 
@@ -198,33 +201,45 @@ impl Evidence {
     }
 
     fn open_transaction(&self) -> Option<Finding> {
-        let lines = self.open.iter().filter_map(|(open, described)| {
-            let (who, since, ms) = match described {
-                Some(it) => (format!("transaction {}", it.id), "began", it.start_timestamp_ms?),
-                None => {
-                    (format!("producer {}", open.producer.id), "last wrote", open.producer.last_timestamp_ms?)
-                }
-            };
-            let line = format!(
-                "{who}, which {since} {}, holds {} at offset {}",
-                ago(ms),
-                open.place,
-                open.start_offset
-            );
-            (self.now_ms.saturating_sub(ms) >= TRANSACTION_MS_MIN).then_some(line)
-        });
-        let lines = Some(lines.collect::<Vec<_>>()).filter(|lines| !lines.is_empty())?;
+        let (mut lines, mut is_hint) = (Vec::new(), true);
+        for (line, overdue) in self.open.iter().filter_map(|open| self.overdue(open)) {
+            is_hint &= overdue.is_hint;
+            lines.push(line + &overdue.evidence.map(|it| format!("; {it}")).unwrap_or_default());
+        }
+        if lines.is_empty() {
+            return None;
+        }
         let count = self.logs.values().map(|log| log.end - log.stable).fold(0, i64::saturating_add);
-        Some(self.finding(
+        let finding = self.finding(
             "open-transaction",
-            format!("An open transaction hides {count} records of topic {} from read_committed consumers.", self.name),
+            format!("An open transaction hides {count} of topic {} from read_committed consumers.", self.name, count = counted(count, "record")),
             lines,
             format!(
                 "Wait for the producer to commit, or find the transaction with `ottla transaction list --open {}` and abort it. {}",
                 option("topic", &self.name),
                 OpenTransaction::ABORT_WARNING
             ),
-        ))
+        );
+        Some(Finding { is_hint, ..finding })
+    }
+
+    /// A line of evidence and the verdict, if the transaction is overdue.
+    fn overdue(&self, open: &OpenTransaction) -> Option<(String, Overdue)> {
+        let described = match &open.transactional_id {
+            // If it is missing, it began or ended between the two requests.
+            Some(id) => Some(self.transactions.iter().find(|it| it.id == *id)?),
+            None => None,
+        };
+        let overdue = Overdue::judge(open.producer.id, described, &self.open, self.now_ms)?;
+        let who = match described {
+            Some(it) => format!("transaction {}, which began {}", it.id, ago(it.start_timestamp_ms?)),
+            None => format!(
+                "producer {}, which last wrote {}",
+                open.producer.id,
+                ago(open.producer.last_timestamp_ms?)
+            ),
+        };
+        Some((format!("{who}, holds {} at offset {}", open.place, open.start_offset), overdue))
     }
 
     /// After committed records it is a hint: a healthy program aborts now and then.
@@ -232,8 +247,13 @@ impl Evidence {
         let aborted = self.aborted?;
         let mut lines = vec![match aborted.committed_ms {
             Some(ms) => {
-                format!("{} records were aborted since the last committed one, {}", aborted.count, ago(ms))
+                format!(
+                    "{} aborted since the last committed one, {}",
+                    counted_as(aborted.count, "record was", "records were"),
+                    ago(ms)
+                )
             }
+            None if aborted.count == 1 => "the last record was aborted".to_owned(),
             None => format!("at least the last {} records were all aborted", aborted.count),
         }];
         lines.extend(self.writers.iter().flatten().filter_map(|writer| {
@@ -259,7 +279,8 @@ impl Evidence {
             self.retention.clone(),
             "If the topic was not purged, increase `retention.ms`. Retention uses record timestamps, so records expire immediately if their timestamps are old, or in seconds instead of milliseconds.".to_owned(),
         );
-        self.is_emptied().then(|| finding.hint())
+        // Kafka Streams deletes the records of a repartition topic as soon as it has processed them.
+        (self.is_emptied() && !self.name.ends_with("-repartition")).then(|| finding.hint())
     }
 
     fn is_unused(&self) -> bool {
@@ -407,6 +428,12 @@ mod tests {
         (empty.closure, empty.partitions_count) = (None, 2);
         check(&empty, "", "");
         check(&topic(Log { start: 5, stable: 5, end: 5 }, None), "records-deleted?", "records-deleted?");
+    }
+
+    #[test]
+    fn a_purged_repartition_topic_is_healthy() {
+        let purged = topic(Log { start: 5, stable: 5, end: 5 }, Some(1_000));
+        check(&Evidence { name: "app-counts-repartition".to_owned(), ..purged }, "", "");
     }
 
     #[test]

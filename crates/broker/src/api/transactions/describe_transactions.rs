@@ -33,12 +33,13 @@ fn describe(state: &State, id: &str) -> Result<TransactionState, ErrorCode> {
         return Err(ErrorCode::InvalidRequest);
     }
     let shard = state.transactions.shard_of(&state.image(), id)?;
+    let usual_duration_ms = state.transactions.usual_duration_ms(id);
     shard
-        .read(|machine| machine.describe(id).as_ref().map(described))?
+        .read(|machine| machine.describe(id).map(|view| described(&view, usual_duration_ms)))?
         .ok_or(ErrorCode::TransactionalIdNotFound)
 }
 
-fn described(view: &TransactionView<'_>) -> TransactionState {
+fn described(view: &TransactionView<'_>, usual_duration_ms: Option<i32>) -> TransactionState {
     let topics = view.partitions.iter().map(|(topic, indexes)| TopicData {
         topic: topic.clone(),
         partitions: indexes.iter().copied().collect(),
@@ -52,6 +53,7 @@ fn described(view: &TransactionView<'_>) -> TransactionState {
         producer_id: view.producer.id.0,
         producer_epoch: view.producer.epoch,
         topics: topics.collect(),
+        usual_duration_ms: usual_duration_ms.filter(|_| view.state.is_open()).unwrap_or(-1),
         ..Default::default()
     }
 }

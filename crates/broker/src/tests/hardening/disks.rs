@@ -303,7 +303,7 @@ async fn a_damaged_log_is_offline_and_the_others_go_on() {
         assert_eq!(broker.produce("bad", batch(1), -1).await.0, code(KafkaStorageError));
         assert_eq!(broker.partition_metadata("bad", 0).await.leader_id, -1);
         assert_eq!(broker.produce("good", batch(1), -1).await.0, NONE);
-        until("health says so", || async { broker.health().contains("1 partitions are offline") }).await;
+        until("health says so", || async { broker.health().contains("1 partition is offline") }).await;
         broker.stop().await;
         assert!(
             !exists(&crashed, &format!("/data/{CLEAN_SHUTDOWN_FILE}")),
@@ -312,7 +312,7 @@ async fn a_damaged_log_is_offline_and_the_others_go_on() {
     }
     let broker = TestBroker::start(&crashed).await;
     assert_eq!(broker.fetch("bad", 0).await.error_code, code(KafkaStorageError));
-    until("health says so", || async { broker.health().contains("1 partitions are offline") }).await;
+    until("health says so", || async { broker.health().contains("1 partition is offline") }).await;
     assert_eq!(broker.delete("bad").await, NONE);
     until("health says that nothing is offline any more", || async { broker.health() == "ready" }).await;
     broker.stop().await;
@@ -333,7 +333,7 @@ async fn a_partition_whose_directory_is_lost_does_not_begin_anew_by_itself() {
         for round in 0..2 {
             let broker = TestBroker::start_with(&files, settings).await;
             assert_ne!(broker.produce("t", batch(1), -1).await.0, NONE, "{round}");
-            until("health says so", || async { broker.health().contains("1 partitions are offline") }).await;
+            until("health says so", || async { broker.health().contains("1 partition is offline") }).await;
             broker.stop().await;
             assert!(!exists(&files, &format!("{lay}/{CLEAN_SHUTDOWN_FILE}")), "{round}");
         }

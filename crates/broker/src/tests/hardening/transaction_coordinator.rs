@@ -174,6 +174,26 @@ fn metric(broker: &TestBroker, name: &str) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn numbered_ids_share_their_usual_duration() {
+    let broker = started(&FaultyFiles::new(), &[]).await;
+    let client = &broker.client;
+    let first = begin(client, "sink-0-9", TIMEOUT_MS).await;
+    let described = describe(client, "sink-0-9").await;
+    assert_eq!(described.usual_duration_ms, -1);
+    let age_ms = || ottla_broker_clients::clock::now_ms() - described.transaction_start_time_ms;
+    until("the clock advances", || async { age_ms() > 0 }).await;
+    let least_ms = age_ms();
+    assert_eq!(commit(client, first, 2).await.0, OK);
+    until_state(client, "sink-0-9", "CompleteCommit").await;
+    for (id, expected) in [("sink-1-10", least_ms..=age_ms()), ("other-0-9", -1..=-1)] {
+        begin(client, id, TIMEOUT_MS).await;
+        let usual_ms = i64::from(describe(client, id).await.usual_duration_ms);
+        assert!(expected.contains(&usual_ms), "{id}: {usual_ms}");
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_id_lives_where_kafka_puts_it() {
     let files = FaultyFiles::new();
     let broker = prepared(TestBroker::start(&files).await).await;

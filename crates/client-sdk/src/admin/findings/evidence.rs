@@ -9,6 +9,7 @@ use ottla_protocol::field_values::group_event;
 use ottla_protocol::generated::explain_clients::{ExplainedConnection, ExplainedPosition};
 use ottla_protocol::wire::Str;
 
+use super::overdue::Overdue;
 use crate::admin::{
     DescribedGroup, DescribedTransaction, GroupEvent, GroupMember, GroupType, OpenTransaction,
 };
@@ -29,7 +30,10 @@ pub(super) struct Evidence {
     pub is_hidden: bool,
     /// The partition that stores the group, if it has no leader.
     pub leaderless_coordinator: Option<Partition>,
+    /// The events about members and rebalances.
     pub events: Vec<GroupEvent>,
+    /// The expiry of an earlier group with this id.
+    pub expiry: Option<GroupEvent>,
     /// The topics that the members read. In a group without members, those that they have read.
     pub topics: BTreeMap<Str, Topic>,
     /// Topics that members subscribe to, and that do not exist.
@@ -104,6 +108,22 @@ impl Evidence {
         commit_patience_ms(&self.id, self.group.as_ref())
     }
 
+    pub fn set_events(&mut self, mut events: Vec<GroupEvent>) {
+        self.expiry = events.iter().rfind(|event| event.kind == group_event::EXPIRED).cloned();
+        events.retain(|it| !matches!(it.kind.as_str(), group_event::EXPIRED | group_event::OFFSETS_EXPIRED));
+        self.events = events;
+    }
+
+    pub fn overdue(&self, producer_id: i64, described: Option<&DescribedTransaction>) -> Option<Overdue> {
+        let open = self.open_transactions.as_deref().unwrap_or_default();
+        Overdue::judge(producer_id, described, open, self.now_ms)
+    }
+
+    /// Whether the group is expected to read this partition and to commit offsets for it.
+    pub fn is_input(&self, place: &TopicPartition) -> bool {
+        !is_own_changelog(&self.id, &place.topic)
+    }
+
     pub fn age_ms(&self, timestamp_ms: i64) -> i64 {
         self.now_ms.saturating_sub(timestamp_ms)
     }
@@ -163,6 +183,15 @@ pub fn commit_patience_ms(id: &str, group: Option<&DescribedGroup>) -> i64 {
     } else {
         12_000
     }
+}
+
+/// Whether a topic holds the state of the group's own application. Quix Streams (`changelog__GROUP--STORE`)
+/// and Faust (`GROUP-TABLE-changelog`) subscribe to such topics, but read them only to restore their state.
+#[must_use]
+pub fn is_own_changelog(group_id: &str, topic: &str) -> bool {
+    let quix_store = topic.strip_prefix("changelog__").and_then(|it| it.strip_prefix(group_id));
+    let faust_table = topic.strip_suffix("-changelog").and_then(|it| it.strip_prefix(group_id));
+    quix_store.is_some_and(|it| it.starts_with("--")) || faust_table.is_some_and(|it| it.starts_with('-'))
 }
 
 pub(super) fn readers_of<'a, 'b>(readers: &'b Readers<'a>, place: &'a TopicPartition) -> &'b [Reader<'a>] {

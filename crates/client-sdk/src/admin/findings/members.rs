@@ -59,7 +59,8 @@ fn nobody_reads(evidence: &Evidence) -> Option<Finding> {
     if evidence.group.is_none() || !evidence.members().is_empty() || !evidence.has_offsets {
         return None;
     }
-    let logs = || evidence.logs.values();
+    let inputs = || evidence.logs.iter().filter(|(place, _)| evidence.is_input(place));
+    let logs = || inputs().map(|(_, log)| log);
     let commit_ms = logs().filter_map(|log| log.commit_ms).max();
     let has_commits = !evidence.is_share() && logs().any(|log| log.committed.is_some());
     let event_ms = evidence.events.last().filter(|_| !has_commits).map(|event| event.timestamp_ms);
@@ -73,7 +74,7 @@ fn nobody_reads(evidence: &Evidence) -> Option<Finding> {
         ),
         None => return None,
     };
-    let waiting = evidence.logs.iter().filter(|(_, log)| log.waiting() > 0);
+    let waiting = inputs().filter(|(_, log)| log.waiting() > 0);
     let mut lines = vec![silence];
     lines.extend(
         waiting.map(|(place, log)| format!("{} in {place}", counted(log.waiting(), "unread record"))),
@@ -84,13 +85,16 @@ fn nobody_reads(evidence: &Evidence) -> Option<Finding> {
             && Some(event.timestamp_ms) > commit_ms
             && evidence.age_ms(event.timestamp_ms) <= REBALANCES_MS
     };
+    let delete = command("group delete", &evidence.id, "");
+    let start = format!("Start its consumers, or delete the group if it is not needed: {delete}.");
     let remedy = match evidence.events.iter().filter(is_attempt).count() {
+        // A share group has no commits, and only its members can read for it.
+        _ if evidence.is_share() => start,
         attempts @ 2.. => format!(
             "Members have joined {attempts} times and left without committing. Check the consumers' logs."
         ),
         _ => format!(
-            "Start its consumers, or delete the group if it is not needed: {}. An application that does not join the group may still be reading. Flink, for example, commits only at checkpoints.",
-            command("group delete", &evidence.id, "")
+            "{start} An application that does not join the group may still be reading. Flink, for example, commits only at checkpoints."
         ),
     };
     let text = format!("The group has no active members and a lag of {count}.");
@@ -208,7 +212,7 @@ fn not_fetching(evidence: &Evidence, member: &GroupMember, stable_ms: i64) -> Op
         .into_iter()
         .filter(|age| *age >= 0)
         .fold(stable_ms.min(connected_ms).min(evidence.complete_ms), i64::min);
-    let waiting = member.partitions.iter().filter_map(|place| {
+    let waiting = member.partitions.iter().filter(|place| evidence.is_input(place)).filter_map(|place| {
         let lag = evidence.logs.get(place)?.waiting();
         (lag > 0).then(|| format!("{} in {place}", counted(lag, "unread record")))
     });
@@ -232,7 +236,7 @@ fn not_committing<'a>(
     readers: &Readers<'a>,
 ) -> Option<Finding> {
     let (mut lines, mut reading_ms) = (Vec::new(), 0);
-    for place in member.partitions.iter().filter(|_| !evidence.is_share()) {
+    for place in member.partitions.iter().filter(|place| !evidence.is_share() && evidence.is_input(place)) {
         let Some(log) = evidence.logs.get(place) else { continue };
         let own = readers_of(readers, place)
             .iter()

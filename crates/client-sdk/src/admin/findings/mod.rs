@@ -3,8 +3,10 @@
 //! A healthy group has no findings, so a rule that lacks evidence says nothing.
 
 pub(crate) mod evidence;
+mod expiry;
 mod gather;
 mod members;
+pub(crate) mod overdue;
 mod partitions;
 mod refusals;
 #[cfg(test)]
@@ -53,6 +55,8 @@ pub enum Cause {
     NobodyReads,
     /// A client has looked for the group and does not join it, or its members subscribe to no topic.
     NoSubscription,
+    /// The group was unused for `offsets.retention.minutes`, and was deleted with its committed offsets.
+    OffsetsExpired,
 }
 
 impl Cause {
@@ -74,6 +78,7 @@ impl Cause {
             Cause::MoreMembersThanPartitions => "more-members-than-partitions",
             Cause::NobodyReads => "nobody-reads",
             Cause::NoSubscription => "no-subscription",
+            Cause::OffsetsExpired => "offsets-expired",
         }
     }
 }
@@ -119,7 +124,7 @@ impl Finding {
     }
 
     fn hint_if(self, is_hint: bool) -> Finding {
-        Finding { is_hint, ..self }
+        Finding { is_hint: self.is_hint || is_hint, ..self }
     }
 }
 
@@ -141,7 +146,15 @@ fn judge(evidence: &Evidence) -> Vec<Finding> {
     findings.extend(partitions::find(evidence));
     let of_members = members::find(evidence, &findings);
     findings.extend(of_members);
+    findings.extend(expiry::find(evidence));
     findings.sort_by_key(|finding| (finding.cause, finding.is_hint));
+    for of_cause in findings.chunk_by_mut(|a, b| a.cause == b.cause) {
+        if let Some([last, omitted @ ..]) = of_cause.get_mut(FINDINGS_PER_CAUSE_MAX - 1..)
+            && !omitted.is_empty()
+        {
+            last.evidence.push(format!("findings of this cause that are not shown: {}", omitted.len()));
+        }
+    }
     let by_cause = findings.chunk_by(|a, b| a.cause == b.cause);
     by_cause.flat_map(|some| some.iter().take(FINDINGS_PER_CAUSE_MAX)).cloned().collect()
 }

@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::evidence::{
-    Evidence, Log, RECENT_MS, Reader, Readers, TRANSACTION_MS_MIN, is_open, is_within, readers_of,
-};
+use super::evidence::{Evidence, Log, RECENT_MS, Reader, Readers, is_open, is_within, readers_of};
 use super::gather::OFFSETS_TOPIC;
-use super::wording::{command, option, quoted, seen, span};
+use super::wording::{command, counted, option, quoted, seen, span};
 use super::{Cause, Finding};
 use crate::admin::{DescribedTransaction, OpenTransaction};
 use crate::metadata::Partition;
@@ -53,7 +51,8 @@ fn no_leader(evidence: &Evidence) -> Vec<Finding> {
         if !leaderless.is_empty() {
             let (count, all) = (leaderless.len(), topic.partitions.len());
             let text = format!(
-                "Topic {name} has no leader for {count} of its {all} partitions, so consumers cannot read them."
+                "Topic {name} has no leader for {count} of its {all}, so consumers cannot read them.",
+                all = counted(all, "partition")
             );
             findings.push(finding(name, text, leaderless));
         }
@@ -109,10 +108,10 @@ fn out_of_range<'a>(evidence: &Evidence, logs: &Logs<'a>, readers: &Readers<'a>)
 
 /// A group that has got a record of the topic since it started works as intended.
 fn started_at_end<'a>(evidence: &Evidence, logs: &Logs<'a>, readers: &Readers<'a>) -> Option<Finding> {
-    let topic = &logs.first().filter(|_| evidence.has_offsets)?.0.topic;
+    let topic = &logs.first().filter(|(place, _)| evidence.has_offsets && evidence.is_input(place))?.0.topic;
     let mut lines = Vec::new();
     for &(place, log) in logs.iter().filter(|(_, log)| log.start < log.end) {
-        let records = format!("the end of {place}, after {} older records", log.end - log.start);
+        let records = format!("the end of {place}, after {}", counted(log.end - log.start, "older record"));
         // Java's consumer commits its position even if it has read nothing.
         let is_untouched = |committed: i64| committed == log.end && evidence.first_joined_ms().is_some();
         if !log.committed.is_none_or(is_untouched) {
@@ -187,7 +186,6 @@ fn waiting(
 fn open_transactions<'a>(evidence: &'a Evidence, readers: &Readers<'a>) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut known: BTreeMap<&str, (&DescribedTransaction, Vec<String>, bool)> = BTreeMap::new();
-    let is_old = |timestamp_ms: i64| evidence.age_ms(timestamp_ms) >= TRANSACTION_MS_MIN;
     for (place, log) in evidence.logs.iter().filter(|(_, log)| log.stable < log.end) {
         let Some((line, is_certain)) = waiting(evidence, place, log, readers_of(readers, place)) else {
             continue;
@@ -204,7 +202,7 @@ fn open_transactions<'a>(evidence: &'a Evidence, readers: &Readers<'a>) -> Vec<F
             .iter()
             .filter(|it| it.partitions.contains(place) && has_records(it.producer_id))
             .collect();
-        for &transaction in here.iter().filter(|it| it.start_timestamp_ms.is_some_and(is_old)) {
+        for &transaction in &here {
             let entry = known.entry(transaction.id.as_str()).or_insert((transaction, Vec::new(), false));
             entry.1.push(line.clone());
             entry.2 |= is_certain;
@@ -216,13 +214,14 @@ fn open_transactions<'a>(evidence: &'a Evidence, readers: &Readers<'a>) -> Vec<F
                 .hint_if(!is_certain)
         };
         for one in open.iter().flatten().filter(|it| it.transactional_id.is_none()) {
-            let Some(written_ms) = one.producer.last_timestamp_ms.filter(|ms| is_old(*ms)) else { continue };
+            let Some(written_ms) = one.producer.last_timestamp_ms else { continue };
+            let Some(overdue) = evidence.overdue(one.producer.id, None) else { continue };
             let (producer, ago, start) =
                 (one.producer.id, span(evidence.age_ms(written_ms)), one.start_offset);
             findings.push(unnamed(
                 format!("A transaction of producer {producer}, which last wrote {ago} ago, is blocking the group. It is a hanging transaction, or you lack the Describe permission on its transactional id."),
                 format!("If `ottla transaction hanging` lists it for an administrator, abort it with `ottla transaction abort {topic} --partition {index} --start-offset {start}`. {ABORT_WARNING}"),
-            ));
+            ).hint_if(overdue.is_hint));
         }
         if open.is_none() && here.is_empty() && log.aged.is_some_and(|aged| aged > log.stable) {
             findings.push(unnamed(
@@ -231,9 +230,9 @@ fn open_transactions<'a>(evidence: &'a Evidence, readers: &Readers<'a>) -> Vec<F
             ));
         }
     }
-    findings.extend(known.into_values().map(|(transaction, lines, is_certain)| {
+    findings.extend(known.into_values().filter_map(|(transaction, lines, is_certain)| {
         held_by(evidence, transaction, "Consumers cannot read past its first record.", lines)
-            .hint_if(!is_certain)
+            .map(|finding| finding.hint_if(!is_certain))
     }));
     findings
 }
@@ -246,7 +245,8 @@ fn withheld_offsets<'a>(evidence: &'a Evidence, readers: &Readers<'a>) -> Vec<Fi
             .any(|(connection, position)| is_open(connection) && position.offset >= 0)
     };
     let mut assigned = evidence.members().iter().flat_map(|member| &member.partitions);
-    if evidence.committing_transactions.is_empty() || assigned.all(is_read) {
+    if evidence.committing_transactions.is_empty() || assigned.all(|it| is_read(it) || !evidence.is_input(it))
+    {
         return Vec::new();
     }
     let finding = |transaction| {
@@ -257,17 +257,20 @@ fn withheld_offsets<'a>(evidence: &'a Evidence, readers: &Readers<'a>) -> Vec<Fi
             "It contains offset commits, so new members cannot fetch their starting offsets.",
             vec![line],
         )
-        .hint_if(evidence.complete_ms == 0 || evidence.committing_transactions.len() > 1)
+        .map(|it| it.hint_if(evidence.complete_ms == 0 || evidence.committing_transactions.len() > 1))
     };
-    evidence.committing_transactions.iter().map(finding).collect()
+    evidence.committing_transactions.iter().filter_map(finding).collect()
 }
 
+/// `None` unless the transaction is overdue.
 fn held_by(
     evidence: &Evidence,
     transaction: &DescribedTransaction,
     effect: &str,
     lines: Vec<String>,
-) -> Finding {
+) -> Option<Finding> {
+    let overdue = evidence.overdue(transaction.producer_id, Some(transaction))?;
+    let lines = overdue.evidence.into_iter().chain(lines).collect();
     let id = &transaction.id;
     let age = span(evidence.age_ms(transaction.start_timestamp_ms.unwrap_or(evidence.now_ms)));
     let remedy = if transaction.state == "Ongoing" {
@@ -281,5 +284,5 @@ fn held_by(
     };
     let text =
         format!("Transaction {} has been open for {age} and is blocking the group. {effect}", quoted(id));
-    Finding::new(Cause::OpenTransaction, text, lines, remedy)
+    Some(Finding::new(Cause::OpenTransaction, text, lines, remedy).hint_if(overdue.is_hint))
 }

@@ -1,5 +1,7 @@
 //! The rules, each with a healthy group that is changed in one way.
 
+use std::time::Duration;
+
 use ottla_protocol::generated::explain_clients::{ExplainedConnection, ExplainedPosition, ExplainedRefusal};
 use ottla_protocol::wire::Str;
 
@@ -8,7 +10,9 @@ use super::gather::home_of;
 use super::judge;
 use super::wording::{allow_read, command, quoted};
 use crate::ErrorCode;
-use crate::admin::{DescribedGroup, DescribedTransaction, GroupEvent, GroupMember, GroupType};
+use crate::admin::{
+    ActiveProducer, DescribedGroup, DescribedTransaction, GroupEvent, GroupMember, GroupType, OpenTransaction,
+};
 use crate::metadata::{Partition, Topic};
 use crate::offsets::TopicPartition;
 
@@ -228,6 +232,64 @@ fn a_transaction_counts_if_it_is_old_and_a_reader_waits_for_it() {
 }
 
 #[test]
+fn a_transaction_is_judged_by_its_producer() {
+    for (usual_s, age_s, idle_s, has_marker, expected) in [
+        (Some(5), 14, 14, true, ""),
+        (Some(5), 15, 0, true, "open-transaction"),
+        (Some(300), 400, 400, false, ""),
+        (None, 3, 3, false, "open-transaction"),
+        (None, 100, 1, false, "open-transaction?"),
+        (None, 59, 9000, true, "open-transaction?"),
+        (None, 60, 60, true, "open-transaction"),
+    ] {
+        let mut evidence = healthy();
+        log(&mut evidence).end = 15;
+        evidence.transactions.push(DescribedTransaction {
+            start_timestamp_ms: Some(NOW_MS - age_s * 1000),
+            usual_duration: usual_s.map(Duration::from_secs),
+            partitions: vec![place()],
+            ..Default::default()
+        });
+        let producer = ActiveProducer {
+            last_timestamp_ms: Some(NOW_MS - idle_s * 1000),
+            coordinator_epoch: has_marker.then_some(0),
+            ..Default::default()
+        };
+        let transactional_id = Some(String::new());
+        evidence.open_transactions =
+            Some(vec![OpenTransaction { place: place(), start_offset: 10, producer, transactional_id }]);
+        check(&evidence, expected);
+    }
+}
+
+#[test]
+fn a_group_need_not_commit_in_its_own_changelog() {
+    for (topic, expected) in [
+        ("changelog__g--orders--default", ""),
+        ("g-counts-changelog", ""),
+        ("changelog__g2--orders--default", "not-committing?"),
+        ("g-changelog", "not-committing?"),
+    ] {
+        let (mut evidence, place) = (healthy(), TopicPartition::new(topic, 0));
+        let uncommitted = Log { committed: None, commit_ms: None, ..*log(&mut evidence) };
+        evidence.logs.insert(place.clone(), uncommitted);
+        group(&mut evidence).members[0].partitions = vec![place];
+        position(&mut evidence).topic = topic.into();
+        check(&evidence, expected);
+    }
+}
+
+#[test]
+fn a_share_group_gets_no_advice_about_commits() {
+    let mut evidence = healthy();
+    group(&mut evidence).members.clear();
+    (log(&mut evidence).end, log(&mut evidence).stable) = (15, 15);
+    assert!(check(&evidence, "nobody-reads?").contains("Flink"));
+    group(&mut evidence).group_type = GroupType::Share;
+    assert!(check(&evidence, "nobody-reads?").ends_with("`ottla group delete g`."));
+}
+
+#[test]
 fn silence_counts_if_records_wait_and_all_brokers_confirm_it() {
     let mut evidence = healthy();
     position(&mut evidence).age_ms = 20_000;
@@ -358,4 +420,31 @@ fn a_group_is_stored_where_java_puts_it() {
 fn a_diagnosis_can_run_on_any_thread() {
     fn is_send(_future: impl Send) {}
     is_send(crate::Client::options("127.0.0.1:1").unconnected().admin().diagnose_group("g"));
+}
+
+#[test]
+fn an_expiry_is_reported_until_a_day_after_the_group_returns() {
+    const DAY_MS: i64 = 86_400_000;
+    for (kind, joined_ms, expected) in [
+        ("expired", DAY_MS, "offsets-expired?"),
+        ("expired", DAY_MS + 1, ""),
+        ("offsets-expired", DAY_MS, ""),
+    ] {
+        let mut evidence = healthy();
+        evidence.set_events(vec![event(kind, -1, 3 * DAY_MS), event("joined", 0, joined_ms)]);
+        check(&evidence, expected);
+        assert_eq!(evidence.first_joined_ms(), Some(NOW_MS - joined_ms));
+    }
+    let mut missing = Evidence { now_ms: NOW_MS, ..Evidence::default() };
+    missing.set_events(vec![event("expired", -1, 3 * DAY_MS)]);
+    assert!(check(&missing, "offsets-expired?").contains("expired 3 days ago"));
+}
+
+#[test]
+fn omitted_findings_are_counted() {
+    let mut evidence = healthy();
+    for name in (0..23).map(|number| Str::from(&format!("t{number}"))) {
+        evidence.topics.insert(name, Topic { partitions: vec![Partition::default()], ..Topic::default() });
+    }
+    assert!(check(&evidence, &["no-leader"; 20].join(" ")).contains("not shown: 3"));
 }

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use ottla_protocol::generated::explain_clients::ExplainedConnection;
+pub use ottla_protocol::text::counted;
 use ottla_protocol::text::is_unprintable;
 
 use crate::admin::GroupMember;
@@ -16,12 +17,6 @@ pub(super) fn span(ms: i64) -> String {
         7_200..172_800 => format!("{} h", seconds / 3_600),
         _ => format!("{} days", seconds / 86_400),
     }
-}
-
-/// `1 unread record`, `2 unread records`
-#[must_use]
-pub fn counted(count: i64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 pub(super) fn member(member: &GroupMember) -> String {

@@ -180,7 +180,9 @@ impl<'a> Run<'a> {
                     });
                     self.attempts.push(attempt);
                 }
-                Action::Tell(Event::Ended { is_commit }) => self.reached.commits += usize::from(is_commit),
+                Action::Tell(Event::Ended { is_commit, .. }) => {
+                    self.reached.commits += usize::from(is_commit)
+                }
                 Action::Tell(Event::TimedOut { .. }) => self.reached.timeouts += 1,
                 Action::Tell(Event::MarkersOverdue { .. }) => {}
                 Action::Tell(Event::NoRoom { .. } | Event::ExpiredEarly { .. }) => panic!("{action:?}"),

@@ -24,19 +24,18 @@ static TOPIC_DATA: StructSchema = StructSchema {
 };
 
 static TRANSACTION_STATE: StructSchema = StructSchema {
-    name: "TransactionState",
-    fields: &[
-        FieldSchema::new("ErrorCode", Type::Int16, 0, i16::MAX).about("Error code; 0 on success."),
-        FieldSchema::new("TransactionalId", Type::Str, 0, i16::MAX).is("transactionalId"),
-        FieldSchema::new("TransactionState", Type::Str, 0, i16::MAX),
-        FieldSchema::new("TransactionTimeoutMs", Type::Int32, 0, i16::MAX)
-            .about("Time after which an open transaction is aborted, in milliseconds."),
-        FieldSchema::new("TransactionStartTimeMs", Type::Int64, 0, i16::MAX),
-        FieldSchema::new("ProducerId", Type::Int64, 0, i16::MAX).is("producerId"),
-        FieldSchema::new("ProducerEpoch", Type::Int16, 0, i16::MAX)
-            .about("Epoch of the producer id; producers with a lower epoch are fenced."),
-        FieldSchema::new("Topics", Type::Struct(&TOPIC_DATA), 0, i16::MAX).array(),
-    ],
+name: "TransactionState",
+fields: &[
+FieldSchema::new("ErrorCode", Type::Int16, 0, i16::MAX).about("Error code; 0 on success."),
+FieldSchema::new("TransactionalId", Type::Str, 0, i16::MAX).is("transactionalId"),
+FieldSchema::new("TransactionState", Type::Str, 0, i16::MAX),
+FieldSchema::new("TransactionTimeoutMs", Type::Int32, 0, i16::MAX).about("Time after which an open transaction is aborted, in milliseconds."),
+FieldSchema::new("TransactionStartTimeMs", Type::Int64, 0, i16::MAX),
+FieldSchema::new("ProducerId", Type::Int64, 0, i16::MAX).is("producerId"),
+FieldSchema::new("ProducerEpoch", Type::Int16, 0, i16::MAX).about("Epoch of the producer id; producers with a lower epoch are fenced."),
+FieldSchema::new("Topics", Type::Struct(&TOPIC_DATA), 0, i16::MAX).array(),
+FieldSchema::new("UsualDurationMs", Type::Int32, 0, i16::MAX).tag(10000, 0, i16::MAX).default("-1").ignorable().about("Ottla only, while a transaction is open: duration of the longest transaction that its producer has recently committed; -1 if it is unknown."),
+],
 };
 
 pub(super) static DESCRIBE_TRANSACTIONS_RESPONSE: Schema = Schema {
