@@ -147,7 +147,7 @@ test-deployment: programs ## power cuts, clusters of containers, Kubernetes, Tes
 	$(TIMED) "examples with the image" 2 scripts/examples/run junit compose
 	$(TIMED) "Testcontainers for Go, Python and Node" 3 scripts/examples/run go python node
 
-test-ecosystem: tools ## Flink, Spark, Debezium, Sarama and kafkajs, while a broker is killed; ARGS=flink for one
+test-ecosystem: tools ## Flink, Spark, Debezium, Quix Streams, Sarama and kafkajs, while a broker is killed; ARGS=flink for one
 	$(TIMED) "ecosystem" 20 integration-tests/ecosystem/run $(ARGS)
 
 ##@ Single checks and measurements

@@ -91,5 +91,6 @@ def debezium(trial: Trial, cluster: Cluster) -> str:
         database.send(STATEMENTS[operation(step)].format(key=key, step=step))
 
     flow = Flow(cluster, write, output, steps=SNAPSHOT_STEPS)
+    flow.diagnose()
     flow.kill_each_broker()
     return flow.finish()

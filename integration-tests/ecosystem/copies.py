@@ -27,7 +27,7 @@ def finish_with_commits(flow: Flow) -> str:
 
 def counted(value: bytes) -> tuple[int, int]:
     key, step, count = map(int, value.split())
-    assert count == step, f"Flink has counted {count} records of key {key} before step {step}"
+    assert count == step, f"the application has counted {count} records of key {key} before step {step}"
     return key, step
 
 
@@ -35,6 +35,7 @@ def flink(trial: Trial, cluster: Cluster) -> str:
     flow, checkpoints = from_input(cluster, Output(cluster, "counted", counted)), trial.home / "checkpoints"
     job = ["Count", cluster.bootstrap, checkpoints.as_uri()]
     trial.start_java("flink", *job)
+    flow.diagnose()
     flow.kill_each_broker()
     flow.advance("before Flink is killed")
     trial.kill("flink")
@@ -50,8 +51,17 @@ def spark(trial: Trial, cluster: Cluster) -> str:
     flow = from_input(cluster, Output(cluster, "copied", may_repeat=True))
     opens = [f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in ("java.nio", "sun.nio.ch")]
     trial.start_java("spark", *opens, "Copy", cluster.bootstrap, trial.home / "checkpoints")
+    flow.diagnose()
     flow.kill_each_broker()
     return flow.finish()
+
+
+def quix(trial: Trial, cluster: Cluster) -> str:
+    flow = from_input(cluster, Output(cluster, "counted", counted))
+    trial.start("quix", trial.installed / "bin/python", trial.installed / "count.py", cluster.bootstrap)
+    flow.diagnose()
+    flow.kill_each_broker()
+    return finish_with_commits(flow)
 
 
 def client(trial: Trial, cluster: Cluster, *command: object) -> str:

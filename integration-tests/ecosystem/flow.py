@@ -1,18 +1,24 @@
 """Feeds a system the steps 0, 1, 2 and so on of every key, and checks that just these arrive in its topics."""
 
+import random
 import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 from confluent_kafka import KafkaError, TopicPartition
 
 from cluster import BROKERS, PARTITIONS, Cluster
+from diagnosis import expect_no_problems
 from trial import WAIT_S
 
 KEYS = 60
 PAUSE_S = 0.002
 STEPS_PER_PHASE = 30
 STEPS_MAX = 50_000
+# Longer than the 90 s after which a group counts as stuck or as falling behind.
+DIAGNOSIS_S = 105
+COMMIT_INTERVAL_S_MAX = 5
 
 
 def plain(value: bytes) -> tuple[int, int]:
@@ -97,6 +103,16 @@ class Flow:
     def advance(self, when: str) -> None:
         """Waits for records of every key that are not written yet."""
         self.wait_for(self.steps + STEPS_PER_PHASE, when)
+
+    def diagnose(self) -> None:
+        """Must come before any fault, since faults cause real problems."""
+        self.advance("after the start")
+        deadline = time.monotonic() + DIAGNOSIS_S
+        while time.monotonic() < deadline:
+            self.advance("before a diagnosis")
+            # Records arrive just after a commit, but a diagnosis must hold at any age of a transaction.
+            time.sleep(random.uniform(0, COMMIT_INTERVAL_S_MAX))
+            expect_no_problems(self.cluster)
 
     def kill_each_broker(self) -> None:
         """This also hits the coordinators of all groups and transactions."""

@@ -18,6 +18,7 @@ TRIALS: dict[str, Callable[[Trial, Cluster], str]] = {
     "flink": copies.flink,
     "spark": copies.spark,
     "debezium": changes.debezium,
+    "quix": copies.quix,
     "sarama": copies.sarama,
     "kafkajs": copies.kafkajs,
 }

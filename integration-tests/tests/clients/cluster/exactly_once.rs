@@ -9,17 +9,19 @@ use std::time::Duration;
 use ottla_client_sdk::partition_of_key;
 use ottla_integration_tests::program::Program;
 use ottla_integration_tests::wire::Connection;
-use ottla_integration_tests::{Cluster, Node, clients, groups, repeat_until, wait_until};
+use ottla_integration_tests::{Cluster, Node, cli, clients, groups, repeat_until, wait_until};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaResult;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{Message, Offset, TopicPartitionList};
+use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::rd::{TIMEOUT, config_at};
 
 const INPUT: &str = "input";
 const OUTPUTS: [&str; 3] = ["by-streams", "by-connect", "by-librdkafka"];
+const CHANGELOG: &str = "counting-last-changelog";
 const PARTITIONS: i32 = 3;
 const WAIT_MAX: Duration = Duration::from_secs(120);
 /// A copy loop that gives no sign of life for this long is replaced.
@@ -195,6 +197,25 @@ fn kill_each_broker(cluster: &mut Cluster, reader: &mut Reader) {
     }
 }
 
+/// Healthy applications must not be reported as a problem. On a busy machine they can really stall for a
+/// while, so each command is repeated until it reports none.
+fn expect_no_problems(cluster: &Cluster, groups: &[&str], topics: &[&str]) {
+    let of_groups = groups.iter().map(|&group| vec!["group", "why", group]);
+    let of_topics = topics.iter().map(|&topic| vec!["topic", "why", topic]);
+    for arguments in of_groups.chain(of_topics).chain([vec!["health"]]) {
+        wait_until(WAIT_MAX, &format!("ottla {arguments:?} to report no problem"), || {
+            let output = cli::run(cluster, &[&arguments[..], &["--output", "json"]].concat());
+            let report = cli::text(&output.stdout);
+            let mut rows = report.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+            if output.status.success() && !rows.any(|row| row["hint"] == false || row["is_stuck"] == true) {
+                return Some(());
+            }
+            eprintln!("ottla {arguments:?}: {report}{}", cli::text(&output.stderr));
+            None
+        });
+    }
+}
+
 /// An instance of Kafka Streams without local state.
 fn counting(bootstrap: &str, setting: &str) -> (Program, TempDir) {
     let state = tempfile::tempdir_in(ottla_integration_tests::work_directory()).expect("a directory");
@@ -215,6 +236,8 @@ fn every_record_counts_once_whichever_broker_is_killed() {
         scope.spawn(|| feed(&bootstrap, &is_over));
         scope.spawn(|| supervise_copying(&bootstrap, &is_over));
         let mut reader = Reader::start(&bootstrap, &OUTPUTS);
+        reader.wait_for_progress();
+        expect_no_problems(&cluster, &["counting", "numbers"], &[INPUT, CHANGELOG, OUTPUTS[0], OUTPUTS[1]]);
         kill_each_broker(&mut cluster, &mut reader);
         // Connect's tasks and Streams' store have to go on from what their transactions have stored.
         connect.write_line("");
@@ -256,6 +279,7 @@ fn with_the_streams_protocol_a_standby_task_takes_over_and_every_record_counts_o
         };
         reader.wait_for_progress();
         await_line("standby");
+        expect_no_problems(&cluster, &["counting"], &[CHANGELOG]);
         reader.wait_for_progress();
         survivor.lines.try_iter().for_each(drop);
         drop(killed);
