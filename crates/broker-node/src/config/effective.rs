@@ -60,7 +60,7 @@ impl DynamicConfig {
             recovery_threads_per_dir: layers.get(broker::NUM_RECOVERY_THREADS_PER_DATA_DIR),
             cleaner: CleanerConfig {
                 backoff: layers.get(broker::LOG_CLEANER_BACKOFF_MS),
-                dedupe_buffer_bytes: layers.get(broker::LOG_CLEANER_DEDUPE_BUFFER_SIZE),
+                dedupe_buffer_bytes: config.cleaner_table_bytes_max(layers),
                 load_factor: layers.get(broker::LOG_CLEANER_IO_BUFFER_LOAD_FACTOR),
                 io_buffer_bytes: layers.get(broker::LOG_CLEANER_IO_BUFFER_SIZE).min(CLEANER_BUFFER_BYTES_MAX),
                 bytes_per_second: layers.get(broker::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND),
@@ -271,6 +271,17 @@ mod tests {
         assert_eq!(limits(&[(Resource::Brokers, key, "20"), (OWN, key, "30")]).total_max, Some(30));
         let rate = "listener.name.plaintext.max.connection.creation.rate";
         assert_eq!(limits(&[(OWN, rate, "5")]).creation_rate_max, Some(5));
+    }
+
+    #[test]
+    fn the_cleaners_table_fits_the_memory_limit_unless_its_size_is_set() {
+        let table_mib = |config: BrokerConfig, image: MetadataImage| {
+            DynamicConfig::resolve(&config.fitted_to(256 << 20), &image).cleaner.dedupe_buffer_bytes >> 20
+        };
+        let (key, bytes) = ("log.cleaner.dedupe.buffer.size", "134217728");
+        assert_eq!(table_mib(config(&[]), image(&[])), 16);
+        assert_eq!(table_mib(config(&[&format!("{key}={bytes}")]), image(&[])), 128);
+        assert_eq!(table_mib(config(&[]), image(&[(Resource::Brokers, key, bytes)])), 128);
     }
 
     fn shown(entries: &[ConfigEntry], name: &str) -> String {

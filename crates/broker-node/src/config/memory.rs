@@ -3,6 +3,7 @@
 //! A budget only refuses growth, so that stored state loads whatever its size. Nothing shrinks that would forget what matters, such as
 //! idempotent producers, or that bounds a single request or response.
 
+use ottla_cluster::config::Layers;
 use ottla_cluster::config::keys::broker;
 
 use super::{BrokerConfig, QUEUED_REQUEST_BYTES_DEFAULT, Reader};
@@ -17,11 +18,11 @@ impl BrokerConfig {
     #[must_use]
     pub fn fitted_to(&self, limit_bytes: u64) -> Self {
         let r = Reader::new(&self.settings).expect("this was made of them");
-        let fits = |config: &Self| config.budgets_bytes(&r) <= limit_bytes / 100 * BUDGETS_MEMORY_PERCENT;
+        let fits = |config: &Self| config.budgets_bytes() <= limit_bytes / 100 * BUDGETS_MEMORY_PERCENT;
         let largest = (BUDGETS_PERCENT_MIN..=100).rev().map(|percent| self.shrunk_to(&r, percent)).find(fits);
         let fitted = largest.unwrap_or_else(|| self.shrunk_to(&r, BUDGETS_PERCENT_MIN));
-        let budgets_bytes = fitted.budgets_bytes(&r);
-        if budgets_bytes < self.budgets_bytes(&r) {
+        let budgets_bytes = fitted.budgets_bytes();
+        if budgets_bytes < self.budgets_bytes() {
             tracing::info!(
                 limit_bytes,
                 budgets_bytes,
@@ -59,6 +60,14 @@ impl BrokerConfig {
         self.budget(SHARE_STATE_BYTES_MAX).max(self.groups.bytes_max)
     }
 
+    /// The limit of the log cleaner's table. Unlike the other budgets, it can be set at run time.
+    pub(super) fn cleaner_table_bytes_max(&self, layers: &Layers<'_>) -> u64 {
+        let key = broker::LOG_CLEANER_DEDUPE_BUFFER_SIZE;
+        let is_set =
+            [layers.broker, layers.cluster, layers.fixed].iter().any(|set| set.contains_key(key.name));
+        if is_set { layers.get(key) } else { layers.get(key) * self.budgets_percent as u64 / 100 }
+    }
+
     fn shrunk_to(&self, r: &Reader<'_>, percent: usize) -> Self {
         let mut config = Self { budgets_percent: percent, ..self.clone() };
         for (key, bytes) in [
@@ -79,7 +88,7 @@ impl BrokerConfig {
     }
 
     /// What clients can make the broker hold, if they fill all large budgets at once.
-    fn budgets_bytes(&self, r: &Reader<'_>) -> u64 {
+    fn budgets_bytes(&self) -> u64 {
         let tiered =
             self.tiering.place().map(|_| self.by_memory(TIERED_RANGES_BYTES_MAX + TIERED_FILES_BYTES_MAX));
         let budgets = [
@@ -98,7 +107,7 @@ impl BrokerConfig {
         // Requests may take half as much again, and brokers with a listener of their own have the same amount.
         let halves = if self.listeners.len() > 1 { 6 } else { 3 };
         let requests = (self.queued_max_request_bytes / 2).saturating_mul(halves);
-        let cleaner = r.get(broker::LOG_CLEANER_DEDUPE_BUFFER_SIZE);
+        let cleaner = self.cleaner_table_bytes_max(&Layers { fixed: &self.fixed, ..Layers::default() });
         budgets.into_iter().map(|bytes| bytes as u64).chain([cleaner]).fold(requests, u64::saturating_add)
     }
 }
@@ -127,14 +136,14 @@ mod tests {
     #[test]
     fn default_budgets_shrink_to_the_limit_but_not_below_their_floors() {
         assert_eq!(fitted("", u64::MAX >> 21), [1024, 1024, 512, 256, 256, 128]);
-        assert_eq!(fitted("", 4096), [778, 778, 389, 194, 194, 97]);
-        assert_eq!(fitted("ottla.registry.listener=127.0.0.1:0", 4096), [686, 686, 343, 171, 171, 85]);
+        assert_eq!(fitted("", 4096), [788, 788, 394, 197, 197, 98]);
+        assert_eq!(fitted("ottla.registry.listener=127.0.0.1:0", 4096), [696, 696, 348, 174, 174, 87]);
         assert_eq!(fitted("queued.max.request.bytes=-1", 64), [133, 133, 66, 33, 100, 16]);
     }
 
     #[test]
     fn budgets_that_are_set_stay_and_leave_less_for_the_others() {
-        assert_eq!(fitted("ottla.groups.bytes.max=1073741824", 4096), [1024, 1024, 250, 125, 125, 62]);
+        assert_eq!(fitted("ottla.groups.bytes.max=1073741824", 4096), [1024, 1024, 271, 135, 135, 67]);
         assert_eq!(fitted("queued.max.request.bytes=536870912", 64), [133, 512, 66, 33, 512, 256]);
         assert_eq!(fitted("ottla.groups.bytes.max=9223372036854775807", 4096)[2], 66);
     }

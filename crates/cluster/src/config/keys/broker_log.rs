@@ -45,7 +45,7 @@ keys! {
     );
     pub const LOG_CLEANER_DEDUPE_BUFFER_SIZE: Key<u64> = KeyDef::new(
         "log.cleaner.dedupe.buffer.size", Long, Some("134217728"), ClusterWide, AtLeast(1),
-        Honoured("Memory for the log cleaner's table of keys, in bytes. A log with more keys than fit is compacted in several passes."),
+        Honoured("Maximum memory for the log cleaner's table of keys, in bytes. The table grows with the keys. A log with more keys than fit is compacted in several passes. If unset, the maximum shrinks to fit the memory limit of the broker's cgroup."),
     );
     pub const LOG_CLEANER_DELETE_RETENTION_MS: Key<i64> = KeyDef::new(
         "log.cleaner.delete.retention.ms", Long, Some("86400000"), ClusterWide, AtLeast(0),
