@@ -9,6 +9,7 @@ pub mod exposition;
 pub mod groups;
 pub mod refusals;
 pub mod registry;
+pub mod selection;
 pub mod share;
 pub mod throttles;
 pub mod tiered_reads;
@@ -125,6 +126,8 @@ pub struct LogsView {
     pub disks: Vec<(String, Usage)>,
     /// Led partitions with committed records, at most `METRICS_SERIES_MAX`.
     pub led: Vec<LedPartition>,
+    /// Number of such partitions beyond that limit.
+    pub led_omitted: u64,
     /// Most records that a follower lacks in any led partition, by broker.
     pub follower_lag: BTreeMap<i32, u64>,
     /// Age of the oldest open transaction in any led partition.
@@ -213,6 +216,7 @@ pub struct Metrics {
     cluster: View<Option<ClusterView>>,
     logs: View<LogsView>,
     traffic: View<Vec<TopicTraffic>>,
+    history_evictions: View<u64>,
     groups: View<GroupsView>,
     transactions_view: View<TransactionsView>,
     audit_queue: View<Option<Arc<EventQueue>>>,
@@ -263,6 +267,7 @@ impl Metrics {
             cluster: Mutex::new(None),
             logs: Mutex::new(None),
             traffic: Mutex::new(None),
+            history_evictions: Mutex::new(None),
             groups: Mutex::new(None),
             transactions_view: Mutex::new(None),
             share_shards: Mutex::new(None),
@@ -330,6 +335,11 @@ impl Metrics {
     /// Sets the source of quorum metrics, if this process is a node of the metadata quorum.
     pub fn set_quorum(&self, view: impl Fn() -> Option<QuorumStatus> + Send + Sync + 'static) {
         *self.quorum.lock().expect("no panic while it is held") = Some(Arc::new(view));
+    }
+
+    /// Sets the source of the number of series that the history has evicted.
+    pub fn set_history_evictions(&self, view: impl Fn() -> u64 + Send + Sync + 'static) {
+        *self.history_evictions.lock().expect("no panic while it is held") = Some(Arc::new(view));
     }
 
     /// Sets the source of the traffic by topic.

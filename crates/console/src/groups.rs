@@ -13,7 +13,7 @@ use maud::{Markup, html};
 use ottla_admin::lag::{self, ConsumedPartition, Lag};
 use ottla_admin::lookups::{Lookups, PATIENCE};
 use ottla_admin::units::count_text;
-use ottla_client_sdk::GroupType;
+use ottla_client_sdk::{GroupListing, GroupType};
 
 pub(crate) use self::stuck::Stuck;
 use crate::format;
@@ -37,7 +37,7 @@ pub(crate) fn routes() -> Router {
 async fn list(visit: Visit) -> Result<Page, Failure> {
     let admin = visit.admin();
     let (groups, stuck) = tokio::join!(admin.list_groups(), Stuck::ask(&admin));
-    let groups = groups?;
+    let groups = live_first(groups?);
     let table = Table::new(&visit, ["Group", "State", "Type", "Topics", "#Members", "#Lag"])
         .minor(&["Type", "Topics", "#Members"]);
     let mut listing =
@@ -91,6 +91,14 @@ async fn list(visit: Visit) -> Result<Page, Failure> {
     Ok(Page::new(Section::Groups, "Groups", body))
 }
 
+/// Moves empty groups to the end if there are too many groups to look up all of them.
+pub(crate) fn live_first(mut groups: Vec<GroupListing>) -> Vec<GroupListing> {
+    if groups.len() > LOOKED_UP_MAX {
+        groups.sort_by_key(|group| group.state.as_deref() == Some("Empty"));
+    }
+    groups
+}
+
 async fn delete(visit: Visit) -> Result<Response, Failure> {
     let name = visit.form.required("name")?;
     visit.admin().delete_group(name).await?;
@@ -127,5 +135,19 @@ fn topic_links(visit: &Visit, partitions: &[ConsumedPartition]) -> Markup {
     html! {
         @for (index, name) in names.iter().take(LINKS_MAX).enumerate() { @if index > 0 { ", " } (visit.topic_link(name)) }
         @if names.len() > LINKS_MAX { span.muted { " and " (names.len() - LINKS_MAX) " more" } }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn empty_groups_do_not_displace_live_ones() {
+        let mut groups = vec![GroupListing::default(); LOOKED_UP_MAX + 1];
+        for (index, group) in groups.iter_mut().enumerate() {
+            group.state = Some(if index < LOOKED_UP_MAX { "Empty" } else { "Stable" }.to_owned());
+        }
+        assert_eq!(live_first(groups)[0].state.as_deref(), Some("Stable"));
     }
 }

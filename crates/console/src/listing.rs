@@ -71,7 +71,7 @@ impl<'a, T, const N: usize> Listing<'a, T, N> {
             div.stack #found data-filtered {
                 @if let Some(most) = self.sorted_max {
                     (page::notice(Tone::Warn, html! {
-                        "Only the first " (count_text(most as i64)) " " (what) " are sorted by this column. Search to narrow the list."
+                        "Only the first " (count_text(most as i64)) " of " (count_text(self.found.len() as i64)) " " (what) " are sorted by this column. Search to narrow the list."
                     }))
                 }
                 (page::card("", content))

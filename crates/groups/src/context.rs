@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use ottla_cluster::image::MetadataImage;
 use ottla_protocol::wire::Str;
 
+use super::expiries::ExpiredGroups;
 use super::offsets::{OffsetKey, Offsets};
 use super::pending_stores::{PendingStores, Write};
 use super::timers::{Timer, Timers};
@@ -23,6 +24,7 @@ pub(super) struct Context<'a> {
     pub timers: &'a mut Timers,
     pub stores: &'a mut PendingStores,
     pub transactions: &'a mut Transactions,
+    pub expired: &'a mut ExpiredGroups,
     pub actions: &'a mut Vec<Action>,
     /// `None` unless the shard is watched.
     pub activity: Option<Activity>,

@@ -443,9 +443,9 @@ pub(super) fn about_group(
     timestamp_ms: i64,
     generation: i32,
     kind: &'static str,
-    text: String,
+    mut text: String,
 ) -> GroupEvent {
-    let text = text.into_boxed_str().into_string();
+    text.shrink_to_fit();
     GroupEvent { timestamp_ms, generation, kind, member_id: Str::default(), client_id: Str::default(), text }
 }
 

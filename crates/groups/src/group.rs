@@ -22,7 +22,7 @@ pub(super) struct Group {
 #[derive(Debug, Default)]
 pub(super) struct Core {
     pub id: Str,
-    /// Wall clock of a classic group's last change of state, or of when a modern one was loaded or became empty; `None` if unknown.
+    /// Wall clock of a classic group's last change of state, or of when a modern one became empty; `None` if unknown.
     pub state_since_ms: Option<i64>,
     /// Number of this group's writes in flight.
     pub stores_count: usize,

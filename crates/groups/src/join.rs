@@ -35,7 +35,11 @@ pub(super) struct Join<'a> {
 
 impl Join<'_> {
     pub fn joining(&self) -> PendingJoin {
-        PendingJoin { request_id: self.request_id, version: self.version }
+        PendingJoin {
+            request_id: self.request_id,
+            version: self.version,
+            connection: Some(self.client.connection),
+        }
     }
 
     /// Version 0 has one timeout for both purposes.

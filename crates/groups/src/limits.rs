@@ -1,4 +1,5 @@
-//! Limits for what clients can make a shard store.
+//! Limits for what clients can make a shard store. `tests::memory` compares the approximate sizes with what
+//! is allocated.
 
 /// Groups in one shard (one partition of `__consumer_offsets`). Requests that would create more are answered COORDINATOR_NOT_AVAILABLE.
 pub const GROUPS_MAX: usize = 100_000;
@@ -16,6 +17,8 @@ pub const REMOVALS_PER_STORE_MAX: usize = 1000;
 pub const EVENTS_PER_GROUP_MAX: usize = 64;
 /// How long a group without members keeps its events and owners even if memory is short.
 pub const HISTORY_KEPT_MS: i64 = 60 * 60 * 1000;
+/// Expired groups that a shard remembers for explanations, in 40 bytes each.
+pub const EXPIRED_GROUPS_MAX: usize = 1024;
 /// Partitions of a group whose owners are remembered.
 pub const PARTITIONS_EXPLAINED_MAX: usize = 4096;
 /// Memory for decoding a consumer's metadata or assignment: enough for half a million partitions. What needs more counts as undecodable.
@@ -32,11 +35,13 @@ pub const TOPIC_BYTES: usize = 1200;
 /// Approximate size of an open transaction without its offsets: its set has room for several.
 pub const TRANSACTION_BYTES: usize = 1200;
 /// Approximate size of a group without its names, members, offsets and history.
-pub const GROUP_BYTES: usize = 1000;
+pub const GROUP_BYTES: usize = 1500;
 /// Approximate size of a member without its names, protocols and assignment.
 pub const MEMBER_BYTES: usize = 1000;
+/// The same in a modern group, where each member has sets of its own for its subscription and assignment.
+pub const MODERN_MEMBER_BYTES: usize = 1500;
 /// Approximate size of the members' maps in a group: they have room for several members, even if there is one.
-pub const FIRST_MEMBER_BYTES: usize = 4000;
+pub const FIRST_MEMBER_BYTES: usize = 6000;
 /// Approximate size of a protocol that a member offers, without its name and metadata.
 pub const PROTOCOL_BYTES: usize = 200;
 /// Bytes that all members of one group may take: each rebalance iterates over them, their leader gets all of their metadata, and the

@@ -18,6 +18,8 @@ use super::{Client, RequestId};
 pub(super) struct PendingJoin {
     pub request_id: RequestId,
     pub version: i16,
+    /// The connection that waits for the response; `None` once it has closed.
+    pub connection: Option<u64>,
 }
 
 /// A protocol that a member offers, copied from its request.
@@ -260,6 +262,10 @@ impl Members {
         if member.joining.is_some() {
             self.count_joined(member.instance_id.is_some());
         }
+        if self.is_empty() {
+            // Empty maps keep their last nodes.
+            *self = Self { next_order: self.next_order, ..Self::default() };
+        }
         Some(member)
     }
 
@@ -313,6 +319,12 @@ impl Members {
             self.count_joining(is_static);
         }
         old
+    }
+
+    pub fn abandon_join(&mut self, connection: u64) {
+        for joining in self.by_id.values_mut().filter_map(|member| member.joining.as_mut()) {
+            joining.connection.take_if(|own| *own == connection);
+        }
     }
 
     pub fn take_joining(&mut self, id: &str) -> Option<PendingJoin> {

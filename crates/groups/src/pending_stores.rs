@@ -11,7 +11,7 @@ use super::consumer::Owners;
 use super::context::Assignments;
 use super::members::Member;
 use super::offsets::{CommittedOffset, OffsetKey};
-use super::{Client, RequestId, StoreId};
+use super::{Client, Expiry, RequestId, StoreId};
 
 /// What to do when a write is committed or has failed.
 #[derive(Debug)]
@@ -67,7 +67,9 @@ pub(super) enum Removal {
     /// An OffsetDelete.
     Offsets { request_id: RequestId, response: OffsetDeleteResponse },
     /// The removal of the group itself, requested by a client or not.
-    Group { request_id: Option<RequestId> },
+    Group { request_id: Option<RequestId>, expiry: Option<Expiry> },
+    /// The expiry of some of the group's offsets.
+    Expired(Expiry),
 }
 
 /// Writes in flight, by id.

@@ -15,10 +15,23 @@ use super::group::Group;
 use super::kind::match_kind;
 use super::modern::check_fetch;
 use super::offsets::nothing_fetched;
-use super::{GroupExplanation, GroupShard};
+use super::{GroupEvent, GroupExplanation, GroupShard};
 
 /// From this version on DescribeGroups distinguishes a group that does not exist from a dead one.
 const DESCRIBE_NOT_FOUND_SINCE: i16 = 6;
+/// How long a commit shows that a group without members is in use. The lag alert uses the same time.
+const COMMITTING_MS: i64 = 3_600_000;
+
+/// How likely it is that a group is still in use, in ascending order. Groups that are in use compare as equal,
+/// so that a truncated list has the same ones each time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Liveness {
+    /// The time of its last commit or member.
+    IdleSince(Option<i64>),
+    /// A client that is not a member has committed recently, as Flink does.
+    Committing,
+    HasMembers,
+}
 
 /// A summary of a group.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +60,21 @@ impl<'a> GroupSummary<'a> {
     #[must_use]
     pub fn members_count(self) -> usize {
         self.0.kind.members_count()
+    }
+
+    /// Iterates over the offsets of a group without members.
+    #[must_use]
+    pub fn liveness(self, wall_ms: i64) -> Liveness {
+        if self.members_count() > 0 {
+            return Liveness::HasMembers;
+        }
+        let core = &self.0.core;
+        let commit_ms = core.offsets.iter().map(|(_, _, offset)| offset.commit_timestamp_ms).max();
+        if commit_ms > core.state_since_ms.max(Some(wall_ms - COMMITTING_MS)) {
+            Liveness::Committing
+        } else {
+            Liveness::IdleSince(commit_ms.max(core.state_since_ms))
+        }
     }
 
     /// How many offsets are committed.
@@ -162,6 +190,12 @@ impl GroupShard {
     #[must_use]
     pub fn explain(&self, group_id: &str) -> Option<GroupExplanation> {
         self.groups.get(group_id).map(Group::explain)
+    }
+
+    /// The expiry of a group with this id, if the shard remembers one.
+    #[must_use]
+    pub fn explain_expiry(&self, group_id: &str) -> Option<GroupEvent> {
+        self.expired.event(group_id)
     }
 
     /// How many groups there are.

@@ -133,6 +133,10 @@ impl ClassicGroup {
         self.subscribed = self.computed_subscription();
         self.was_empty = false;
         self.pending_sync.clear();
+        if self.pending.is_empty() {
+            // Frees the last node of the map.
+            self.pending.clear();
+        }
         self.set_state(cx, core, State::Empty);
         let record = group_metadata(self, core, None);
         self.store(cx, core, record, Write::Empty);
@@ -141,13 +145,15 @@ impl ClassicGroup {
     }
 
     /// Ensures that the leader is a member that has joined. Returns false when there is none.
+    /// A disconnected member is the last choice: the group would wait a whole session for its assignment.
     fn elect_joined_leader(&mut self) -> bool {
-        let is_here = |id: &Str| self.members.get(id).is_some_and(|member| member.joining.is_some());
-        if !self.leader.as_ref().is_some_and(is_here) {
-            let next = self.members.in_order().find(|member| member.joining.is_some());
-            let Some(next) = next.map(|member| member.id.clone()) else { return false };
-            self.leader = Some(next);
-        }
+        let present = self.leader.as_ref().and_then(|id| self.members.get(id));
+        let candidates = present.into_iter().chain(self.members.in_order());
+        let joined = candidates.filter_map(|member| Some((&member.id, member.joining?)));
+        let Some((id, _)) = joined.min_by_key(|(_, joining)| joining.connection.is_none()) else {
+            return false;
+        };
+        self.leader = Some(id.clone());
         true
     }
 

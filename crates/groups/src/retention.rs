@@ -11,12 +11,12 @@ use super::classic::State;
 use super::context::Context;
 use super::explain::History;
 use super::group::{Core, Group};
-use super::kind::Kind;
+use super::kind::{Kind, match_kind};
 use super::limits::REMOVALS_PER_STORE_MAX;
 use super::offsets::{CommittedOffset, OffsetKey};
 use super::pending_stores::{Removal, Write};
 use super::record::{group_tombstone, offset_tombstone};
-use super::{DeletedTopics, Reply, RequestId, StoreError};
+use super::{DeletedTopics, Event, Expiry, Reply, RequestId, StoreError};
 
 /// The time from which an offset's age is measured.
 #[derive(Clone, Copy)]
@@ -33,14 +33,32 @@ impl Group {
         if self.kind.is_dead() || !self.kind.has_offsets() {
             return;
         }
+        self.start_missing_retention(cx.now.wall_ms);
         let expired = self.expired_offsets(cx);
         let all = expired.len() == self.core.offsets.len() && !self.core.offsets.has_pending();
         let has_pending = self.kind.classic().is_some_and(|classic| !classic.pending.is_empty());
         let in_use = !self.kind.can_change() || has_pending || self.core.stores_count > 0;
-        if all && !in_use {
-            self.delete(cx, expired, None);
-        } else if !expired.is_empty() {
-            self.core.store_removals(cx, expired, Removal::Part);
+        let ends_group = all && !in_use;
+        let offsets = expired.iter().filter_map(|(topic, index)| self.core.offsets.get(topic, *index));
+        let expiry = offsets.map(|offset| offset.commit_timestamp_ms).max().map(|last_commit_ms| Expiry {
+            timestamp_ms: cx.now.wall_ms,
+            offsets_count: expired.len(),
+            last_commit_ms,
+            ends_group,
+        });
+        if ends_group {
+            self.delete(cx, expired, Removal::Group { request_id: None, expiry });
+        } else if let Some(expiry) = expiry {
+            self.core.store_removals(cx, expired, Removal::Expired(expiry));
+        }
+    }
+
+    /// Earlier releases did not store when a modern group became empty. The retention of such a group starts
+    /// now, and is stored. This is not done while loading, when the clock may not be confirmed yet.
+    fn start_missing_retention(&mut self, wall_ms: i64) {
+        if self.core.state_since_ms.is_none() && self.kind.members_count() == 0 {
+            match_kind!(&mut self.kind, _ => return, modern => modern.clear_target(wall_ms));
+            self.core.state_since_ms = Some(wall_ms);
         }
     }
 
@@ -49,8 +67,8 @@ impl Group {
         let since = match self.kind.classic() {
             None if self.kind.members_count() == 0 => empty,
             None => AgeSince::Commit,
-            // A client stores offsets here without being a member.
-            Some(classic) if classic.protocol_type.is_none() => AgeSince::Commit,
+            // A client stores offsets here without being a member, or the group has just been a modern one.
+            Some(classic) if classic.protocol_type.is_none() => empty,
             Some(classic) => match classic.state {
                 State::Empty => empty,
                 State::Stable if classic.is_consumer() && classic.subscribed.is_some() => AgeSince::Commit,
@@ -126,20 +144,21 @@ impl Group {
             // Its state is deleted first, and a member has come and gone since.
             Kind::Share(group) if group.own.has_state() => ErrorCode::CoordinatorLoadInProgress,
             Kind::Classic(_) | Kind::Consumer(_) | Kind::Share(_) | Kind::Streams(_) => {
-                return self.delete(cx, self.core.offsets.keys(), Some(request_id));
+                let then = Removal::Group { request_id: Some(request_id), expiry: None };
+                return self.delete(cx, self.core.offsets.keys(), then);
             }
         };
         cx.reply(request_id, Reply::DeleteGroup(code));
     }
 
     /// Deletes the group. It is dead from here on: while the tombstones are written, clients get errors that make them retry.
-    fn delete(&mut self, cx: &mut Context<'_>, keys: Vec<OffsetKey>, request_id: Option<RequestId>) {
+    fn delete(&mut self, cx: &mut Context<'_>, keys: Vec<OffsetKey>, then: Removal) {
         self.end_modern(cx);
         if let Kind::Classic(classic) = &mut self.kind {
             classic.clear_pending(cx);
             classic.state = State::Dead;
         }
-        self.core.store_removals(cx, keys, Removal::Group { request_id });
+        self.core.store_removals(cx, keys, then);
     }
 
     /// Tombstones are in the log, or could not be stored.
@@ -157,19 +176,26 @@ impl Group {
             }
         }
         match then {
-            Removal::Part => {}
+            Removal::Expired(expiry) if outcome.is_ok() => self.core.report_expiry(cx, expiry),
+            Removal::Part | Removal::Expired(_) => {}
             Removal::Offsets { request_id, mut response } => {
                 if let Err(error) = outcome {
                     response = offsets_not_deleted(error.code());
                 }
                 cx.reply(request_id, Reply::DeleteOffsets(response));
             }
-            Removal::Group { request_id } => {
+            Removal::Group { request_id, expiry } => {
                 // The group continues as a new one. It may still have offsets whose tombstones failed.
                 let code = match outcome {
                     Ok(()) => {
                         self.reset_classic();
                         self.core.history = History::default();
+                        if let Some(expiry) = expiry {
+                            cx.expired.insert(&self.core.id, expiry);
+                            self.core.report_expiry(cx, expiry);
+                        } else if request_id.is_some() {
+                            cx.expired.remove(&self.core.id);
+                        }
                         if let Some(activity) = &mut cx.activity {
                             activity.is_deleted = true;
                         }
@@ -198,6 +224,11 @@ impl Core {
         if !keys.is_empty() {
             self.store_removals(cx, keys, Removal::Part);
         }
+    }
+
+    fn report_expiry(&mut self, cx: &mut Context<'_>, expiry: Expiry) {
+        self.history.push(expiry.event());
+        cx.log(Event::Expired { group_id: self.id.clone(), expiry });
     }
 
     /// Splits tombstones into several writes if one would be too large; the last one completes the request.

@@ -11,6 +11,7 @@ use ottla_protocol::wire::Str;
 
 use super::cleanup::Cleanup;
 use super::context::Context;
+use super::expiries::ExpiredGroups;
 use super::group::Group;
 use super::heartbeat::heartbeat_reply;
 use super::join::{Join, check, join_error};
@@ -50,6 +51,7 @@ pub struct GroupShard {
     timers: Timers,
     /// Tasks that have to be done in all groups.
     pub(super) cleanup: Cleanup,
+    pub(super) expired: ExpiredGroups,
     /// [`Self::tick`] has work left and pauses until this time of the monotonic clock, so that requests are handled in between.
     paused_until_ms: i64,
     /// [`Self::tick_or_defer`] has deferred what was due.
@@ -77,6 +79,7 @@ impl GroupShard {
             groups: BTreeMap::new(),
             timers: Timers::default(),
             cleanup: Cleanup::default(),
+            expired: ExpiredGroups::default(),
             paused_until_ms: 0,
             is_deferred: false,
             stores: PendingStores::default(),
@@ -144,6 +147,13 @@ impl GroupShard {
             self.create_group(group_id);
         }
         self.with_group(now, group_id, out, |group, cx| group.join(cx, join));
+    }
+
+    /// A connection has closed while its JoinGroup was waiting. The member stays until its session expires.
+    pub fn abandon_join(&mut self, group_id: &str, connection: u64) {
+        if let Some(Kind::Classic(classic)) = self.groups.get_mut(group_id).map(|group| &mut group.kind) {
+            classic.members.abandon_join(connection);
+        }
     }
 
     /// Outside of transactions a group may have the empty id here, as in Kafka.
@@ -219,9 +229,12 @@ impl GroupShard {
     }
 
     pub(super) fn create_group(&mut self, group_id: &Str) {
-        let group = Group::new(group_id);
+        let mut group = Group::new(group_id);
+        if let Some(event) = self.expired.event(group_id) {
+            group.core.history.push(event);
+        }
         self.held_bytes += group.held_bytes();
-        self.groups.insert(group_id.detached(), group);
+        self.groups.insert(group.core.id.clone(), group);
     }
 
     pub(super) fn with_group(
@@ -243,6 +256,7 @@ impl GroupShard {
             timers,
             stores,
             transactions,
+            expired: &mut self.expired,
             actions,
             activity: self.is_watched.then(Activity::default),
             joins: Cell::new(0),
@@ -482,10 +496,13 @@ impl Machine for GroupShard {
                 Write::Remove { then: Removal::Offsets { request_id, .. }, .. } => {
                     reply(request_id, Reply::DeleteOffsets(offsets_not_deleted(code)));
                 }
-                Write::Remove { then: Removal::Group { request_id: Some(request_id) }, .. } => {
+                Write::Remove { then: Removal::Group { request_id: Some(request_id), .. }, .. } => {
                     reply(request_id, Reply::DeleteGroup(code));
                 }
-                Write::Remove { then: Removal::Part | Removal::Group { request_id: None }, .. } => {}
+                Write::Remove {
+                    then: Removal::Part | Removal::Expired(_) | Removal::Group { request_id: None, .. },
+                    ..
+                } => {}
             }
         }
         for (request_id, _) in self.stores.drain_markers() {

@@ -452,11 +452,26 @@ impl ProducerStates {
 
     /// Forgets producers that have not written here for `expiration_ms` (`producer.id.expiration.ms`) and have no open transaction.
     /// Returns how many.
-    pub fn expire(&mut self, now_ms: i64, expiration_ms: i64) -> usize {
+    ///
+    /// Snapshots do not store the time of a write, so all producers count as having written when the log was
+    /// opened or truncated. To make expiry survive that, a producer also expires if both its last timestamp and
+    /// `written_by_ms` of its last offset are old enough. That function returns an upper bound for the time at
+    /// which an offset was written.
+    pub fn expire(
+        &mut self,
+        now_ms: i64,
+        expiration_ms: i64,
+        mut written_by_ms: impl FnMut(Offset) -> i64,
+    ) -> usize {
         let before = self.producers.len();
+        let is_old = |ms: i64| now_ms.saturating_sub(ms) >= expiration_ms;
         self.producers.retain(|_, entry| {
-            entry.transaction_first_offset != NO_OFFSET
-                || now_ms.saturating_sub(entry.used_ms) < expiration_ms
+            let may_retry = now_ms.saturating_sub(entry.used_ms) < ACTIVE_MS;
+            let is_expired = is_old(entry.used_ms)
+                || (!may_retry
+                    && is_old(entry.last_timestamp)
+                    && is_old(written_by_ms(Offset(entry.last_offset()))));
+            entry.transaction_first_offset != NO_OFFSET || !is_expired
         });
         let expired = before - self.producers.len();
         if expired > 0 {

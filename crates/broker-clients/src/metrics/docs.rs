@@ -42,9 +42,10 @@ does, otherwise in Prometheus' classic text format. `deploy/monitoring` has [ale
 * Metrics of led partitions (those that a broker leads) and of groups differ between brokers: use their `sum`.
 * A group's lag is `ottla_partition_high_watermark` minus `ottla_group_committed_offset`, which different brokers may report. `alerts.yaml`
   computes it as `ottla:group_lag_records`.
-* These two and `ottla_group_members` have at most {METRICS_SERIES_MAX} series each; the rest is left out.
+* These two and `ottla_group_members` have at most {METRICS_SERIES_MAX} series each. Groups with members come first, then those with
+  recent commits. Partitions with traffic in the last hour come before idle ones. `ottla_omitted_*_series` count the rest.
 * The counters `ottla_topic_*_total` begin with a topic's first traffic on a broker, and end when the topic is deleted. Beyond {METRICS_SERIES_MAX}
-  topics, further ones are counted together with an empty `topic`.
+  topics, those without traffic in the last hour are dropped, and further ones are counted together with an empty `topic`.
 * `ottla_log_dir_io_*` and `ottla_log_dir_saturated` describe [a whole disk](../repair/saturated-disk.md). Log directories on the same
   disk report the same values, so do not add them up.
 * Control characters in the label `group` are escaped, as in `\u001b`.

@@ -46,6 +46,8 @@ impl Collector for BrokerCollector {
         self.0.refusals.encode(e)?;
         let help = "Errors that `ottla errors` does not show, since too many different ones came";
         counter(e, "errors_forgotten", help, self.0.errors_forgotten.get())?;
+        let help = "Series that were evicted from the history because `ottla.history.bytes.max` was reached";
+        counter(e, "history_evicted_series", help, look(&self.0.history_evictions))?;
         let help = "Times that a rule of `ottla fault` has hit a request to this broker";
         counter(e, "fault_hits", help, self.0.fault_hits.get())?;
         logs(e, &self.0)?;
@@ -215,6 +217,8 @@ fn groups(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> {
             family.encode_family(&labels)?.encode_gauge(&committed.offset)?;
         }
     }
+    omitted(e, "group_members", now.members_omitted)?;
+    omitted(e, "group_committed_offset", now.committed_omitted)?;
     counter(e, "group_rebalances", "Completed rebalances", metrics.group_rebalances.get())?;
     gauge(
         e,
@@ -234,6 +238,11 @@ fn groups(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> {
         "Time to load one partition of `__consumer_offsets`",
         &metrics.group_load,
     )
+}
+
+fn omitted(e: &mut DescriptorEncoder, metric: &str, count: u64) -> Result<(), Error> {
+    let help = format!("Series of `ottla_{metric}` that are omitted because there are too many");
+    gauge(e, &format!("omitted_{metric}_series"), &help, count)
 }
 
 fn log_sizes(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> {
@@ -278,6 +287,7 @@ fn log_sizes(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> 
         let labels = ([("topic", &*partition.topic)], [("partition", partition.index)]);
         family.encode_family(&labels)?.encode_gauge(&partition.high_watermark)?;
     }
+    omitted(e, "partition_high_watermark", now.led_omitted)?;
     let help = "Age of the oldest open transaction in any led partition";
     gauge(e, "partition_transaction_oldest_open_seconds", help, now.oldest_transaction_ms / 1000)?;
     let help = "Records of led partitions that open transactions hide from `read_committed` consumers";
@@ -406,12 +416,15 @@ mod tests {
             log_dirs: vec![DirectorySpace { path: "/d".into(), total_bytes: 100, usable_bytes: 60 }],
             strays: vec![("/d".into(), Strays { partitions: 2, size_bytes: 30, truncated: 1 })],
             led: vec![LedPartition { topic: "t".into(), index: 7, high_watermark: 50 }],
+            led_omitted: 21,
             follower_lag: [(2, 8)].into(),
             oldest_transaction_ms: 7500,
             unstable_records: 4,
         });
         metrics.set_groups(|| GroupsView {
             by_type: [(("share", "Stable"), 3)].into(),
+            members_omitted: 22,
+            committed_omitted: 23,
             members: vec![("g".into(), 2)],
             committed: vec![CommittedView { group: "g".into(), topic: "t".into(), index: 7, offset: 40 }],
             ..GroupsView::default()
@@ -454,6 +467,9 @@ mod tests {
             "ottla_group_members{group=\"g\"} 2",
             "ottla_groups_by_type{type=\"share\",state=\"Stable\"} 3",
             "ottla_partition_transaction_oldest_open_seconds 7",
+            "ottla_omitted_partition_high_watermark_series 21",
+            "ottla_omitted_group_members_series 22",
+            "ottla_omitted_group_committed_offset_series 23",
             "ottla_unstable_records 4",
             "ottla_isr_shrinks_total 1",
             "ottla_quorum_has_leader 0",

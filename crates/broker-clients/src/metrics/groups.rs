@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use ottla_groups::GroupSummary;
+use ottla_groups::{GroupSummary, Liveness};
 use ottla_protocol::wire::Str;
 
+use super::selection::Selection;
 use crate::limits::METRICS_SERIES_MAX;
 
 /// One committed offset.
@@ -29,30 +30,54 @@ pub struct GroupsView {
     pub by_type: BTreeMap<(&'static str, &'static str), u64>,
     /// Members by group, for at most `METRICS_SERIES_MAX` groups.
     pub members: Vec<(String, u64)>,
+    pub members_omitted: u64,
     /// Number of committed offsets, one for each group and partition.
     pub offsets: u64,
     /// At most `METRICS_SERIES_MAX` of these offsets.
     pub committed: Vec<CommittedView>,
+    pub committed_omitted: u64,
     /// Shards that are being loaded.
     pub shards_loading: u64,
     /// Shards that could not be loaded.
     pub shards_failed: u64,
 }
 
-impl GroupsView {
-    pub fn add(&mut self, group: GroupSummary<'_>) {
-        *self.groups.entry(group.state().to_owned()).or_default() += 1;
-        *self.by_type.entry((group.group_type(), group.state())).or_default() += 1;
-        if self.members.len() < METRICS_SERIES_MAX {
-            self.members.push((group.id().to_string(), group.members_count() as u64));
+/// Builds a [`GroupsView`], in which abandoned groups do not displace those that are in use.
+pub struct GroupsScrape {
+    pub view: GroupsView,
+    now_ms: i64,
+    members: Selection<Liveness, (String, u64)>,
+    committed: Selection<Liveness, CommittedView>,
+}
+
+impl GroupsScrape {
+    pub fn new(now_ms: i64) -> Self {
+        Self {
+            view: GroupsView::default(),
+            now_ms,
+            members: Selection::new(METRICS_SERIES_MAX),
+            committed: Selection::new(METRICS_SERIES_MAX),
         }
-        self.offsets += group.offsets_count() as u64;
-        let room = METRICS_SERIES_MAX.saturating_sub(self.committed.len());
-        self.committed.extend(group.committed().take(room).map(|(topic, index, offset)| CommittedView {
+    }
+
+    pub fn add(&mut self, group: GroupSummary<'_>) {
+        *self.view.groups.entry(group.state().to_owned()).or_default() += 1;
+        *self.view.by_type.entry((group.group_type(), group.state())).or_default() += 1;
+        self.view.offsets += group.offsets_count() as u64;
+        let liveness = group.liveness(self.now_ms);
+        self.members.offer(liveness, 1, [(group.id().to_string(), group.members_count() as u64)]);
+        let committed = group.committed().map(|(topic, index, offset)| CommittedView {
             group: group.id().clone(),
             topic: topic.clone(),
             index,
             offset,
-        }));
+        });
+        self.committed.offer(liveness, group.offsets_count(), committed);
+    }
+
+    pub fn finish(self) -> GroupsView {
+        let (members, members_omitted) = self.members.finish();
+        let (committed, committed_omitted) = self.committed.finish();
+        GroupsView { members, members_omitted, committed, committed_omitted, ..self.view }
     }
 }

@@ -237,6 +237,10 @@ impl Connection {
         self.fetched.is_some() || !self.groups.is_empty() || !self.refusals.is_empty()
     }
 
+    pub(super) fn is_open(&self) -> bool {
+        self.closed.is_none()
+    }
+
     pub(super) fn is_over_unnoticed(&self) -> bool {
         self.closed.is_none() && self.info.is_over()
     }

@@ -113,16 +113,15 @@ impl Observations {
         now.saturating_duration_since(*self.complete_since()).min(OBSERVATION_AGE_MAX)
     }
 
-    /// The connections that have named the group, and those of `clients`: the newest first.
+    /// The connections that have named the group, and those of `clients`: open ones first, then the newest.
     pub fn find(&self, group_id: &str, clients: &[WantedClient]) -> Vec<u64> {
         let clients: HashSet<(&str, &str)> =
             clients.iter().map(|client| (&*client.client_id, &*client.client_host)).collect();
         let all = self.connections.iter();
         let found = all.filter(|it| it.named_group(group_id).is_some() || clients.contains(&it.client()));
-        let mut ids: Vec<u64> = found.map(|it| *it.key()).collect();
+        let mut ids: Vec<_> = found.map(|it| (it.is_open(), *it.key())).collect();
         ids.sort_unstable();
-        ids.reverse();
-        ids
+        ids.into_iter().rev().map(|(_, id)| id).collect()
     }
 
     /// What is known of a connection, without regard to rights, and whether something found no room.

@@ -69,6 +69,8 @@ fn a_client_that_fills_its_room_leaves_some_for_others_and_gets_it_back_by_expir
     deny(&observations, 1, "t");
     assert_eq!([1, 2].map(|id| known(&observations, id)), [Some((1, false)), Some((0, false))]);
     assert_eq!(observations.find("g", &[]), [2, 1], "open connections keep their groups");
+    observations.closed(2);
+    assert_eq!(observations.find("g", &[]), [1, 2], "open connections come first");
 }
 
 #[test]

@@ -31,10 +31,10 @@ pub struct GroupExplanation {
 pub struct GroupEvent {
     /// Milliseconds since 1970, by the coordinator's clock.
     pub timestamp_ms: i64,
-    /// The generation in which it happened.
+    /// The generation in which it happened; -1 for an expiry.
     pub generation: i32,
     /// The kind of event, as a word for programs such as `joined`, `left`, `timed-out`, `rebalancing`, `stable`,
-    /// `assigned`, `converted`.
+    /// `assigned`, `converted`, `expired`.
     pub kind: String,
     /// The member that it concerns; `None` for the group as a whole.
     pub member_id: Option<String>,
@@ -70,11 +70,23 @@ impl Admin {
     /// [`Error::Group`] with `GroupIdNotFound` when the group does not exist; [`Error::Unsupported`] for all brokers
     /// except Ottla's.
     pub async fn explain_group(&self, group: &str) -> Result<GroupExplanation, Error> {
+        self.explain_group_despite(group, ErrorCode::None).await
+    }
+
+    /// Also accepts a response with the `tolerated` error. A group that is not found may have an `expired` event.
+    pub(super) async fn explain_group_despite(
+        &self,
+        group: &str,
+        tolerated: ErrorCode,
+    ) -> Result<GroupExplanation, Error> {
         let request =
             ExplainGroupsRequest { group_ids: vec![Str::from(group)], ..ExplainGroupsRequest::default() };
         let judge = |response: &ExplainGroupsResponse| {
             let said = response.groups.first();
             let said = said.ok_or_else(|| Error::group(group, ErrorCode::UnknownServerError))?;
+            if said.error_code == tolerated.code() {
+                return Ok(());
+            }
             check(said.error_code, |code| Error::group(group, code))
         };
         let response =

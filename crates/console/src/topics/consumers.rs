@@ -9,7 +9,7 @@ use ottla_admin::units::count_text;
 use ottla_client_sdk::GroupListing;
 
 use super::{Tab, frame};
-use crate::groups::{LOOKED_UP_MAX, Stuck, lag_cell, type_name};
+use crate::groups::{LOOKED_UP_MAX, Stuck, lag_cell, live_first, type_name};
 use crate::listing::{self, Listing};
 use crate::page::{self, Failure, Page, Tone};
 use crate::table::{Key, Table};
@@ -34,9 +34,9 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let (admin, name) = (visit.admin(), visit.query.required("name")?);
     let topic = admin.describe_topic(name).await?;
     let (all, stuck) = tokio::join!(admin.list_groups(), Stuck::ask(&admin));
-    let all = all?;
+    let all = live_first(all?);
     let mut groups: Vec<_> = all.iter().filter(|group| listing::is_found(&visit, &group.id)).collect();
-    let is_cut = groups.len() > LOOKED_UP_MAX;
+    let found_count = groups.len();
     groups.truncate(LOOKED_UP_MAX);
     let mut lookups = Lookups::partial(&admin, PATIENCE);
     let mut listed = lag::of_groups_in(&mut lookups, &groups, |place| place.topic == topic.name).await?;
@@ -84,8 +84,8 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let body = html! {
         (listing.render("consumers", hint, rows))
         div.stack #gaps data-filtered {
-            @if is_cut {
-                (page::notice(Tone::Warn, html! { "Only the first " (count_text(LOOKED_UP_MAX as i64)) " groups were checked. Search by name to find others." }))
+            @if found_count > LOOKED_UP_MAX {
+                (page::notice(Tone::Warn, html! { "Only the first " (count_text(LOOKED_UP_MAX as i64)) " of " (count_text(found_count as i64)) " groups were checked, beginning with those that have members. Search by name to find others." }))
             }
             @for (what, why) in &lookups.gaps { (page::notice(Tone::Warn, html! { "Some " (what) " are missing: " (why) })) }
             (stuck.gap())

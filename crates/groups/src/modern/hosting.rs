@@ -147,8 +147,7 @@ impl Group {
 impl<T: GroupType> ModernGroup<T> {
     /// The group has been loaded: its members get whole timeouts.
     pub fn begin(&mut self, cx: &mut Context<'_>, core: &mut Core) {
-        // Its records do not say when it became empty.
-        core.state_since_ms = Some(cx.now.wall_ms);
+        core.state_since_ms = self.empty_since_ms();
         self.own.loaded(cx);
         self.update_settings(cx);
         self.assigned_count = self.members.values().map(|member| member.target.len()).sum();

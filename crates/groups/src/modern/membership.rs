@@ -10,7 +10,7 @@ use super::{Change, Current, Departure, GroupType, Member, ModernGroup, Profile,
 use crate::Client;
 use crate::context::Context;
 use crate::explain::shown;
-use crate::limits::{ID_BYTES_MAX, MEMBER_BYTES, MODERN_MEMBERS_BYTES_MAX, SUBSCRIPTION_BYTES_MAX};
+use crate::limits::{ID_BYTES_MAX, MODERN_MEMBER_BYTES, MODERN_MEMBERS_BYTES_MAX, SUBSCRIPTION_BYTES_MAX};
 use crate::timers::Timer;
 
 pub(crate) const JOIN_EPOCH: i32 = 0;
@@ -83,7 +83,7 @@ impl<T: GroupType> ModernGroup<T> {
         let bytes = changed_profile(sender, beat).map_or(0, |profile| profile.held_bytes());
         let growth = match sender {
             Some(member) => bytes.saturating_sub(member.profile_bytes),
-            None => MEMBER_BYTES + beat.member_id.len() + bytes,
+            None => MODERN_MEMBER_BYTES + beat.member_id.len() + bytes,
         };
         if growth > 0 && self.members_bytes + growth > MODERN_MEMBERS_BYTES_MAX {
             let text = format!("The members of the group take more than {MODERN_MEMBERS_BYTES_MAX} bytes.");
@@ -95,6 +95,10 @@ impl<T: GroupType> ModernGroup<T> {
     /// Adds or updates the member of a heartbeat that was checked, and restarts its session.
     pub fn admit(&mut self, cx: &mut Context<'_>, beat: &Heartbeat<'_, T>) {
         let id = beat.member_id;
+        if self.members.is_empty() {
+            // As in a new group, the first member does not wait for the assignment interval.
+            self.target_timestamp_ms = 0;
+        }
         if let Some(old) = self.sender(id, beat.instance_id)
             && (old.id != *id || old.current.epoch == STATIC_LEAVE_EPOCH)
         {
@@ -136,7 +140,7 @@ impl<T: GroupType> ModernGroup<T> {
             self.changes.push(Change::Removed(member.id, departure));
             self.bump_epoch();
             if self.members.is_empty() {
-                self.clear_target();
+                self.clear_target(cx.now.wall_ms);
             }
         }
     }

@@ -76,9 +76,16 @@ impl<T: GroupType> ModernGroup<T> {
         self.changes.push(Change::Assigned);
     }
 
-    /// The last member has gone, so no heartbeat will compute the empty target. As in a new group, the next one need not wait.
-    pub(super) fn clear_target(&mut self) {
-        (self.target_epoch, self.target_timestamp_ms, self.assigned_count) = (self.epoch, 0, 0);
+    /// When the last member left; `None` if there are members, or if the records lack the time.
+    pub fn empty_since_ms(&self) -> Option<i64> {
+        let is_cleared = self.members.is_empty() && self.target_epoch == self.epoch;
+        Some(self.target_timestamp_ms).filter(|ms| is_cleared && *ms > 0)
+    }
+
+    /// The last member has gone, so no heartbeat will compute the empty target. Its timestamp tells the next
+    /// coordinator since when the group has been empty.
+    pub fn clear_target(&mut self, wall_ms: i64) {
+        (self.target_epoch, self.target_timestamp_ms, self.assigned_count) = (self.epoch, wall_ms, 0);
         self.dirty.insert(Key::TargetEpoch);
     }
 

@@ -575,7 +575,7 @@ fn an_assignment_is_repeated_until_the_member_reports_it_also_by_a_new_coordinat
 }
 
 #[test]
-fn the_offsets_of_an_empty_group_last_the_retention_from_its_loading() {
+fn the_retention_of_an_empty_group_survives_restarts() {
     check_joined(
         "
         > set retention=1000
@@ -584,6 +584,8 @@ fn the_offsets_of_an_empty_group_last_the_retention_from_its_loading() {
         > at 2000
         > beat g id=a epoch=-1
         #3 beat epoch=-1
+        > at 2500
+        > compact
         > restart
         > at 2999
         > expire

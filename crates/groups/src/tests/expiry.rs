@@ -1,6 +1,8 @@
 //! Removal of offsets and groups: by age, with their topic, and on request.
 
-use super::check;
+use super::{Script, WALL_MS, check};
+use crate::Liveness;
+use crate::limits::EXPIRED_GROUPS_MAX;
 
 #[test]
 fn offsets_of_clients_without_a_group_go_by_their_age() {
@@ -329,4 +331,69 @@ fn a_deletion_that_fails_leaves_the_group() {
         t-0:1
         ",
     );
+}
+
+/// Runs events that are separated by semicolons, and returns their output.
+fn run(script: &mut Script, events: &str) -> Vec<String> {
+    events.split("; ").flat_map(|event| script.run(event)).collect()
+}
+
+#[test]
+fn retention_starts_once_if_the_log_lacks_the_time() {
+    // The member leaves at wall time 0, which is what earlier releases stored.
+    let mut script = Script { mono_ms: -WALL_MS, ..Script::default() };
+    run(&mut script, "set retention=1000; topic t; beat g id=a topics=t; commit g id=a gen=2 of=t-0:5");
+    run(&mut script, "beat g id=a epoch=-1; at 0; restart; expire; at 999; restart; expire");
+    assert_eq!(script.run("fetch g"), ["t-0:5"]);
+    run(&mut script, "at 1000; expire");
+    assert_eq!(script.shard.groups_count(), 0);
+}
+
+#[test]
+fn an_unfinished_classic_join_does_not_shorten_the_retention() {
+    let mut script = Script::default();
+    run(&mut script, "set retention=1000; topic t; beat g id=a topics=t; commit g id=a gen=2 of=t-0:5");
+    run(&mut script, "at 2000; beat g id=a epoch=-1; join g as=b; expire");
+    assert_eq!(script.run("fetch g"), ["t-0:5"]);
+}
+
+#[test]
+fn expiries_are_logged_and_explained() {
+    const TEXT: &str = "1 committed offset expired after 2 min without a commit";
+    let mut script = Script::default();
+    run(&mut script, "set retention=120000; tell; commit g of=t-0:1; at 60000; commit g of=t-1:1");
+    assert_eq!(run(&mut script, "at 120000; hold; expire; fail not-available"), ["store g t-0 gone"]);
+    script.holds = false;
+    assert_eq!(script.run("expire")[1], format!("tell group \"g\": {TEXT}"));
+    assert_eq!(script.run("explain g")[1], format!("-1 offsets-expired: {TEXT}"));
+    assert_eq!(script.shard.explain_expiry("g"), None);
+
+    let text = format!("{TEXT}, and the group was deleted");
+    assert_eq!(run(&mut script, "at 180000; expire")[2], format!("tell group \"g\": {text}"));
+    assert_eq!(script.shard.explain_expiry("g").unwrap().text, text);
+    script.run("commit g of=t-0:9");
+    assert_eq!(script.run("explain g")[1], format!("-1 expired: {text}"));
+    script.run("delete g");
+    assert_eq!(script.shard.explain_expiry("g"), None);
+}
+
+#[test]
+fn only_the_latest_expired_groups_are_remembered() {
+    let mut script = Script::default();
+    script.run("set retention=0");
+    for number in 0..=EXPIRED_GROUPS_MAX {
+        run(&mut script, &format!("commit g{number} of=t-0:1; expire"));
+    }
+    assert_eq!(["g0", "g1"].map(|id| script.shard.explain_expiry(id).is_some()), [false, true]);
+}
+
+#[test]
+fn groups_in_use_rank_above_abandoned_ones() {
+    let mut script = Script::default();
+    run(&mut script, "topic t; commit old of=t-0:1; at 3600000; commit flink of=t-0:1; at 3600001");
+    run(&mut script, "beat left id=a topics=t; commit left id=a gen=2 of=t-0:5; beat left id=a epoch=-1");
+    script.run("beat live id=a topics=t");
+    let liveness = |id| script.shard.summary(id).unwrap().liveness(script.now().wall_ms);
+    let ranks: [Liveness; 4] = ["old", "left", "flink", "live"].map(liveness);
+    assert!(ranks.is_sorted_by(|a, b| a < b), "{ranks:?}");
 }

@@ -12,6 +12,7 @@ mod joining;
 mod leaving;
 mod loading;
 mod log;
+mod memory;
 mod notation;
 mod offsets;
 mod random;
@@ -102,7 +103,7 @@ impl Script {
             Some(request) => {
                 self.last_request_id += 1;
                 let (id, host) = (arguments.str("client"), "/1.2.3.4".into());
-                let client = Client { id, host, ..Client::default() };
+                let client = Client { id, host, connection: self.last_request_id, ..Client::default() };
                 let actions =
                     self.shard.handle(self.now(), RequestId(self.last_request_id), &client, request);
                 self.take(actions, &mut out);
@@ -132,6 +133,7 @@ impl Script {
                 topics::set_copy(&mut image, words.subject, words.str("state"));
                 self.shard.set_image(image);
             }
+            "disconnect" => self.shard.abandon_join(words.subject, words.number("request", 0)),
             "hold" => self.holds = true,
             "tell" => self.tells = true,
             "at" => self.advance(words.subject.parse().expect("milliseconds"), out),

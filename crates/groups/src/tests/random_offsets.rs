@@ -81,7 +81,14 @@ fn live_loaded_and_compacted_offsets_are_those_of_the_log() {
             for (name, shard) in [("live", &script.shard), ("loaded", &loaded), ("compacted", &compacted)] {
                 assert_eq!(state_of_shard(shard), expected, "seed {seed}, step {step}: {name}");
                 if script.in_flight.is_empty() {
-                    assert_eq!(shard.held_bytes(), loaded.held_bytes(), "seed {seed}, step {step}: {name}");
+                    // The events about expiries are not in the log.
+                    let events: usize =
+                        shard.groups.values().map(|group| group.core.history.held_bytes()).sum();
+                    assert_eq!(
+                        shard.held_bytes() - events,
+                        loaded.held_bytes(),
+                        "seed {seed}, step {step}: {name}"
+                    );
                 }
             }
             states.insert(expected);

@@ -374,3 +374,17 @@ fn a_pending_member_is_waited_for() {
         ",
     );
 }
+
+#[test]
+fn a_disconnected_member_leads_only_if_no_other_can() {
+    for (closed, leader) in [(&[2][..], "leader=a"), (&[1], "leader=b"), (&[1, 2], "leader=a")] {
+        let mut script = super::Script::default();
+        script.run("join g as=a v=3");
+        script.run("join g as=b v=3");
+        for request in closed {
+            script.run(&format!("disconnect g request={request}"));
+        }
+        let replies = script.run("at 6000");
+        assert_eq!(replies.iter().filter(|reply| reply.contains(leader)).count(), 2, "{replies:?}");
+    }
+}

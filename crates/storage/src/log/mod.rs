@@ -40,6 +40,7 @@ mod sync;
 mod tiered;
 mod trim;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset};
@@ -241,7 +242,16 @@ impl Log {
 
     /// Forgets producers that have not written for `expiration_ms`; see [`ProducerStates::expire`].
     pub fn expire_producers(&mut self, now_ms: i64, expiration_ms: i64) -> usize {
-        self.producers.expire(now_ms, expiration_ms)
+        let (segments, mut modified) = (&self.store.segments, BTreeMap::new());
+        // Batches of the active segment may still be in a write buffer, so its file's time proves nothing.
+        let settled_count = segments.len().saturating_sub(usize::from(segments.begun_ms().is_some()));
+        self.producers.expire(now_ms, expiration_ms, |offset| {
+            *modified.entry(segments.index_of(offset)).or_insert_with_key(|&index| {
+                let segment = segments.get(index).filter(|_| index < settled_count);
+                // A file that cannot be examined only delays the expiry.
+                segment.and_then(|segment| retention::file_ms(segment).ok()).unwrap_or(i64::MAX)
+            })
+        })
     }
 
     /// Forgets producers while there are more than `count_max`; see [`ProducerStates::bound`].

@@ -144,7 +144,7 @@ fn a_transaction_is_open_until_its_marker() {
     assert_eq!(states.first_open_offset(), Some(Offset(5)));
     assert_eq!(said(&states, &batch(0, 15, 1)), "producer 7 wrote outside of its open transaction");
     assert_eq!(said(&states, &transactional(batch(0, 15, 1))), "fresh");
-    assert_eq!(states.expire(i64::MAX, 1), 0, "not while it is open");
+    assert_eq!(states.expire(i64::MAX, 1, |_| NOW), 0, "not while it is open");
     let end = EndMarker { coordinator_epoch: 9, is_abort: true };
     let completed = states.replay_end_marker(&at(15, marker(0)), end, NOW).expect("it was open");
     let expected = CompletedTransaction {
@@ -198,10 +198,10 @@ fn idle_producers_expire_by_our_clock() {
     states.replay(&at(0, batch(0, 0, 1)), NOW);
     let other = BatchHeader { producer_id: ProducerId(8), ..batch(0, 0, 1) };
     states.replay(&at(1, other), NOW + 10);
-    assert_eq!(states.expire(NOW + 99, 100), 0);
-    assert_eq!(states.expire(NOW + 100, 100), 1);
+    assert_eq!(states.expire(NOW + 99, 100, |_| NOW), 0);
+    assert_eq!(states.expire(NOW + 100, 100, |_| NOW), 1);
     assert_eq!(states.iter().map(|producer| producer.producer_id.0).collect::<Vec<_>>(), [8]);
-    assert_eq!(states.expire(NOW + 110, 100), 1);
+    assert_eq!(states.expire(NOW + 110, 100, |_| NOW), 1);
     assert!(states.is_empty());
 }
 

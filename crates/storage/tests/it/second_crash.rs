@@ -232,3 +232,31 @@ fn producers_that_were_forgotten_do_not_come_back_as_they_once_were() {
     assert_eq!((log.start_offset(), log.end_offset()), (Offset(204), Offset(206)));
     assert!(!log.producers().knows(ProducerId(5)), "its next batch has the sequence 6");
 }
+
+#[test]
+fn producer_expiry_survives_a_restart() {
+    const HOUR_MS: i64 = 3_600_000;
+    let (files, at) = (new_files(), |hours: i64| now_ms() + hours * HOUR_MS);
+    let mut log = open(&files, Offset(0));
+    // All records have timestamps of hour 0. Producer 2 wrote them in hour 10.
+    for (id, modified_ms) in [(1, at(-5)), (2, at(10))] {
+        let path = dir().join(format!("{:020}.log", log.end_offset().0));
+        append(&mut log, Some((id, 0)));
+        log.roll().unwrap();
+        files.set_modified_ms(&path, modified_ms).unwrap();
+    }
+    log.close().unwrap();
+    let descriptors = Descriptors::new(files.shared(), 4);
+    let mut log =
+        Log::open(&descriptors, dir(), LogConfig::default(), OpenFrom::default(), at(20)).unwrap().0;
+    // The active segment's file does not show a buffered write.
+    let recent = batch(log.end_offset(), 0, 2, 500, Some((3, 0)));
+    log.append(&recent.header, &recent.payload, at(20)).unwrap();
+    files.set_modified_ms(&dir().join(format!("{:020}.log", 4)), at(0)).unwrap();
+    assert_eq!(log.expire_producers(at(20), HOUR_MS), 0, "clients may retry after the restart");
+    for (hour, expected) in [(23, &[1, 2, 3][..]), (25, &[2, 3]), (33, &[2, 3]), (34, &[3]), (44, &[])] {
+        log.expire_producers(at(hour), 24 * HOUR_MS);
+        let known: Vec<i64> = log.producers().iter().map(|producer| producer.producer_id.0).collect();
+        assert_eq!(known, expected, "hour {hour}");
+    }
+}

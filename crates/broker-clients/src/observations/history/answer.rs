@@ -39,7 +39,9 @@ impl Store {
         let idle = present.keys().filter(|key| !self.series.contains_key(key)).map(|key| (key, None));
         let all = active.map(|(key, series)| (key, Some(series))).chain(idle);
         let mut all: Vec<_> = all.filter(|(key, _)| is_wanted(key.kind())).collect();
-        all.sort_by_key(|(_, series)| Reverse(series.map(|series| series.activity)));
+        all.sort_by_cached_key(|(key, series)| {
+            (self.is_abandoned(key), Reverse(series.map(|it| it.activity)))
+        });
         let mut kinds = (0..i8::BITS - 1).filter_map(|bit| Kind::from_code(1 << bit));
         let mut history = ExplainedHistory {
             times_ms: times_ms.iter().map(|ms| ms + self.skew_ms).collect(),

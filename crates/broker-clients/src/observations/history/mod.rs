@@ -13,7 +13,7 @@ mod tallies;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -106,6 +106,18 @@ impl History {
         all
     }
 
+    /// The partitions that were used in the last hour, by topic id and index.
+    pub fn active_partitions(&self) -> HashSet<(Uuid, i32)> {
+        let partition =
+            |key: &Key| if let Key::Partition(id, index) = key { Some((*id, *index)) } else { None };
+        self.lock().store.series.keys().filter_map(partition).collect()
+    }
+
+    /// How many series were evicted for lack of memory since the start.
+    pub fn evicted_count(&self) -> u64 {
+        self.lock().store.evicted_count
+    }
+
     /// Also returns the time.
     fn sweep(&self) -> (MutexGuard<'_, Inner>, i64) {
         let mut inner = self.lock();
@@ -143,6 +155,10 @@ impl History {
                 Change { owner: owner(&key.topic_id), ..change },
             );
         });
+        if totals.len() >= METRICS_SERIES_MAX {
+            // Idle topics make room for those that are in use.
+            totals.retain(|id, _| id.is_zero() || store.series.contains_key(&Key::Topic(*id)));
+        }
         for (id, traffic) in topics {
             store.add(Key::Topic(id), Change { owner: owner(&id), ..traffic.change() });
             let has_room = totals.len() < METRICS_SERIES_MAX || totals.contains_key(&id);

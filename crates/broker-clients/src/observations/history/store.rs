@@ -15,6 +15,8 @@ use crate::observations::recent::Sender;
 
 /// A level that is not known.
 pub(super) const UNKNOWN: i64 = -1;
+/// A group without members counts as abandoned after this time without a join or a commit.
+const ABANDONED_MS: i64 = 5 * COARSE_MS;
 /// With the unused part of the tree's nodes.
 const SERIES_BYTES: usize = size_of::<(Key, Series)>() * 3 / 2;
 
@@ -144,6 +146,7 @@ pub(super) struct Store {
     /// What the wall clock is ahead.
     pub skew_ms: i64,
     pub used_bytes: usize,
+    pub evicted_count: u64,
     bytes_max: usize,
     /// When something was last forgotten early.
     lost_ms: HashMap<Kind, i64>,
@@ -157,6 +160,7 @@ impl Store {
             running_ms: floor(now_ms, FINE_MS),
             skew_ms: 0,
             used_bytes: 0,
+            evicted_count: 0,
             bytes_max,
             lost_ms: HashMap::new(),
         }
@@ -260,12 +264,26 @@ impl Store {
         }
     }
 
-    /// Forgets the least active series of those owners that hold most. So whoever invents names displaces only their own.
+    /// Whether the series belongs to a group that is no longer in use.
+    pub(super) fn is_abandoned(&self, key: &Key) -> bool {
+        let Key::Group(id, _) = key else { return false };
+        self.series.get(&Key::Group(id.clone(), None)).is_some_and(|group| {
+            matches!(group.levels, Some([0, _])) && self.running_ms - group.curves.last_ms > ABANDONED_MS
+        })
+    }
+
+    /// Forgets abandoned groups, and then the least active series of those owners that hold most. So a client
+    /// that invents names does not displace the live series of others.
     fn make_room(&mut self, now_ms: i64) {
         let mut ranked: Vec<_> = self.series.iter().map(|(key, series)| (0, key, series)).collect();
         ranked.sort_by_key(|(_, _, series)| Reverse((series.activity, series.curves.last_ms)));
         let mut held: HashMap<_, usize> = HashMap::new();
         for (rank, key, series) in &mut ranked {
+            if self.is_abandoned(key) {
+                // A group's own series is evicted last, since it shows that the others are abandoned.
+                *rank = usize::MAX - usize::from(key.kind() == Kind::Group);
+                continue;
+            }
             let is_of_topic = matches!(key, Key::Topic(_) | Key::Partition(..));
             let bytes = held.entry((series.owner, is_of_topic, matches!(key, Key::Client(_)))).or_default();
             *bytes += size_bytes(key, series);
@@ -279,6 +297,7 @@ impl Store {
             self.used_bytes -= size_bytes(key, series);
             forgotten.push(key.clone());
         }
+        self.evicted_count += forgotten.len() as u64;
         for key in forgotten {
             self.series.remove(&key);
             self.lose(key.kind(), now_ms);

@@ -145,3 +145,32 @@ fn time_goes_on_whichever_way_the_wall_clock_jumps() {
         before_ms = now_ms;
     }
 }
+
+#[test]
+fn abandoned_groups_are_listed_last_and_evicted_first() {
+    let mut store = Store::new(32 << 10, START_MS);
+    for (id, members, commits, owner) in [("abandoned", 0, 1000, 1), ("live", 1, 1, 2)] {
+        let mut change = counted(Measure::Commits, commits, owner);
+        change.move_level(1, members);
+        store.add(group(id), change);
+    }
+    pass(&mut store, 10 * COARSE_MS);
+    assert_eq!(names(&ask(&store, 10 * COARSE_MS, (AGE_MS_MAX, 0), 2)), ["live", "abandoned"]);
+    (0..1000).for_each(|number| store.add(group(&number.to_string()), counted(Measure::Commits, 2, 3)));
+    pass(&mut store, 11 * COARSE_MS);
+    assert_eq!(["live", "abandoned"].map(|id| store.series.contains_key(&group(id))), [true, false]);
+    assert_eq!(store.evicted_count + store.series.len() as u64, 1002);
+}
+
+#[test]
+fn idle_topics_make_room_in_full_totals() {
+    let history = History::new(1 << 20, watch::channel(Arc::default()).1, &Budgets::default());
+    let id = |number: usize| Uuid((number as u128).to_be_bytes());
+    let mut store = Store::new(1 << 20, START_MS);
+    store.add(Key::Topic(id(1)), counted(Measure::RecordsIn, 1, 0));
+    for (count, kept) in [(2, 2), (METRICS_SERIES_MAX, 1)] {
+        let mut totals = (1..=count).map(|number| (id(number), Traffic::default())).collect();
+        history.sweep_partitions(&mut store, &mut totals);
+        assert_eq!((totals.len(), totals.contains_key(&id(1))), (kept, true));
+    }
+}

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_broker_clients::admission::response_budget::ResponseBudget;
 use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_broker_records::api::state::State;
-use ottla_groups::{Client, GroupExplanation};
+use ottla_groups::{Client, GroupEvent, GroupExplanation, GroupShard};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::explain_groups::{
     ExplainGroupsRequest, ExplainGroupsResponse, ExplainedEvent, ExplainedGroup, ExplainedPartition,
@@ -33,18 +33,22 @@ pub(crate) fn handle(
 
 fn explain(state: &State, group_id: Str) -> ExplainedGroup {
     let shard = state.groups.shard_of(&state.image(), &group_id);
-    match shard.and_then(|shard| shard.read(|machine| machine.explain(&group_id))) {
-        Ok(Some(explanation)) => explained(group_id, explanation),
-        Ok(None) => {
+    let look = |machine: &GroupShard| {
+        machine.explain(&group_id).ok_or_else(|| machine.explain_expiry(&group_id).map(Box::new))
+    };
+    match shard.and_then(|shard| shard.read(look)) {
+        Ok(Ok(explanation)) => explained(group_id, explanation),
+        Ok(Err(expiry)) => {
             let text = Str::from_static("the group does not exist");
-            failed(group_id, ErrorCode::GroupIdNotFound, Some(text))
+            let events = expiry.into_iter().map(|event| explained_event(*event)).collect();
+            ExplainedGroup { events, ..failed(group_id, ErrorCode::GroupIdNotFound, Some(text)) }
         }
         Err(code) => failed(group_id, code, None),
     }
 }
 
-fn explained(group_id: Str, explanation: GroupExplanation) -> ExplainedGroup {
-    let events = explanation.events.into_iter().map(|event| ExplainedEvent {
+fn explained_event(event: GroupEvent) -> ExplainedEvent {
+    ExplainedEvent {
         timestamp_ms: event.timestamp_ms,
         generation_id: event.generation,
         kind: event.kind.into(),
@@ -52,7 +56,11 @@ fn explained(group_id: Str, explanation: GroupExplanation) -> ExplainedGroup {
         client_id: event.client_id,
         text: event.text.into(),
         ..Default::default()
-    });
+    }
+}
+
+fn explained(group_id: Str, explanation: GroupExplanation) -> ExplainedGroup {
+    let events = explanation.events.into_iter().map(explained_event);
     let partitions = explanation.partitions.into_iter().map(|movement| ExplainedPartition {
         reason: movement.reason().into(),
         topic: movement.topic,

@@ -35,7 +35,7 @@ pub(crate) fn handle(
     let new_member_id = new_member_id(client, &request);
     let request = Request::join(request, version, new_member_id);
     let answered =
-        state.groups.ask(&state.image(), &group_id, client, request).map(move |reply| match reply {
+        state.groups.ask_to_join(&state.image(), &group_id, client, request).map(move |reply| match reply {
             Ok(Reply::Join(response)) => response,
             Ok(other) => unexpected_reply("JoinGroup", &other),
             Err(code) => failed(code, member_id, version),

@@ -7,6 +7,7 @@ use ottla_protocol::generated::ErrorCode::{
 use ottla_protocol::generated::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse, DescribeConfigsResult,
 };
+use ottla_protocol::generated::explain_groups::{ExplainGroupsRequest, ExplainGroupsResponse};
 use ottla_protocol::generated::join_group::JoinGroupResponse;
 use ottla_protocol::generated::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
@@ -209,11 +210,33 @@ async fn expired_offsets_are_looked_for_at_the_interval() {
     assert_eq!(broker.commit_for("h", "t", 1).await, NONE);
     until("what was kept for 1 ms is gone", || async { broker.committed("h", "t").await == -1 }).await;
     assert_eq!(broker.committed("g", "t").await, 1, "kept for offsets.retention.minutes");
+    let request = ExplainGroupsRequest { group_ids: vec!["h".into()], ..Default::default() };
+    let explained: ExplainGroupsResponse = broker.client.call(&request, 1).await.unwrap();
+    assert_eq!(explained.groups[0].events[0].kind, "expired");
     broker.stop().await;
     let broker = started(&[]).await;
     assert_eq!(broker.create("t", 1, &[]).await, NONE);
     assert_eq!(broker.commit_for("h", "t", 1).await, NONE);
     assert_eq!(broker.committed("h", "t").await, 1, "nobody has looked");
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_abandons_its_join_is_replaced() {
+    let broker = started(&["group.initial.rebalance.delay.ms=0"]).await;
+    let ids =
+        [new_member(&broker, "g").await, new_member(&broker, "g").await, new_member(&broker, "g").await];
+    let send = |member: usize| {
+        let client = ottla_groups::Client { connection: member as u64, ..Default::default() };
+        let (state, request) = (broker.broker.state(), join("g", &ids[member], 60_000));
+        crate::api::groups::join_group::handle(state, &client, request, 9)
+    };
+    assert_eq!(send(0).ready().await.leader, ids[0]);
+    let second = send(1);
+    // The rebalance still waits for the third member.
+    drop(send(0));
+    assert_eq!(send(2).ready().await.leader, ids[1]);
+    assert_eq!(second.ready().await.members.len(), 3);
     broker.stop().await;
 }
 

@@ -60,6 +60,9 @@ impl Admin {
                 self.gather_topics(&mut evidence, &progress).await;
                 self.gather_logs(&mut evidence, &progress).await;
                 self.gather_transactions(&mut evidence, home.map(|home| home.index)).await;
+            } else if !evidence.is_hidden {
+                let explanation = optional(self.explain_group_despite(id, ErrorCode::GroupIdNotFound)).await;
+                evidence.set_events(explanation.unwrap_or_default().events);
             }
             let unknown = ErrorCode::UnknownTopicOrPartition.code();
             let misses_topic =
@@ -147,7 +150,7 @@ impl Admin {
         for partition in explanation.partitions {
             progress.entry(partition.place).or_default().commit_ms = partition.commit_timestamp_ms;
         }
-        evidence.events = explanation.events;
+        evidence.set_events(explanation.events);
         progress
     }
 
