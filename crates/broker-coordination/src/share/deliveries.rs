@@ -38,6 +38,8 @@ pub struct Deliveries {
     pub(super) leader_epoch: LeaderEpoch,
     services: Arc<Services>,
     /// Held while the log is read, so that members do not read the same records only to find them taken.
+    reading: Mutex<()>,
+    /// Taken after `reading`. Never held while the log is read, since a read may wait for the pacer.
     inner: Mutex<Inner>,
 }
 
@@ -81,6 +83,15 @@ pub struct Acquired {
     pub slice: LogSlice,
 }
 
+/// Batches of the log, from the first record that can be delivered.
+struct NextBatches<'a> {
+    /// It was locked after the read, and `from` is still that record.
+    inner: MutexGuard<'a, Inner>,
+    from: i64,
+    slice: LogSlice,
+    read: Read,
+}
+
 impl Deliveries {
     /// Memory with a few spans, and a place in the cache.
     pub(super) const EMPTY_BYTES: usize = 2048;
@@ -103,7 +114,14 @@ impl Deliveries {
             waiters: Vec::new(),
             storing: storing::Progress::new(),
         };
-        Arc::new(Self { key, partition, leader_epoch, services, inner: Mutex::new(inner) })
+        Arc::new(Self {
+            key,
+            partition,
+            leader_epoch,
+            services,
+            reading: Mutex::default(),
+            inner: Mutex::new(inner),
+        })
     }
 
     /// Whether new records have to wait for memory.
@@ -117,12 +135,20 @@ impl Deliveries {
     /// Those of reading the log, or the stored state.
     pub fn acquire(self: &Arc<Self>, wanted: Wanted<'_>) -> Result<Option<Acquired>, ErrorCode> {
         let Wanted { member, settings, records_max, is_strict, waiter, .. } = wanted;
-        let mut inner = self.lock();
-        let Some((from, slice, read)) = self.read_next(&mut inner, wanted)? else { return Ok(None) };
+        let _reading = self.lock_reading();
+        let Some(NextBatches { inner, from, slice, read }) = self.read_next(wanted)? else { return Ok(None) };
         let demand = Demand { member: &member.id, records_max, is_strict, may_grow: inner.may_grow };
+        // A trial on a copy of the state reads just the headers that are needed, without the lock.
+        let mut trial = inner.machine.clone().expect("it has told where to read");
+        drop(inner);
+        let (mut walk, mut batches) = (BatchWalk::new(&slice, &read.aborted), Vec::new());
+        let recorded = walk.by_ref().inspect(|batch| batches.push(batch.clone()));
+        trial.acquire(demand, from, recorded, settings, self.services.now_ms());
+
+        let Some(mut inner) = self.lock_if_next(from, wanted)? else { return Ok(None) };
+        let demand = Demand { may_grow: inner.may_grow, ..demand };
         let machine = inner.machine.as_mut().expect("it has told where to read");
-        let mut walk = BatchWalk::new(&slice, &read.aborted);
-        let deliveries = machine.acquire(demand, from, &mut walk, settings, self.services.now_ms());
+        let deliveries = machine.acquire(demand, from, batches, settings, self.services.now_ms());
         self.settle(&mut inner);
         drop(inner);
         match walk.bytes_of(&deliveries) {
@@ -148,8 +174,10 @@ impl Deliveries {
     /// # Errors
     /// As [`Deliveries::acquire`].
     pub fn available_bytes(self: &Arc<Self>, wanted: Wanted<'_>) -> Result<usize, ErrorCode> {
-        let mut inner = self.lock();
-        let Some((from, slice, read)) = self.read_next(&mut inner, wanted)? else { return Ok(0) };
+        let _reading = self.lock_reading();
+        let Some(NextBatches { mut inner, from, slice, read }) = self.read_next(wanted)? else {
+            return Ok(0);
+        };
         inner.add_waiter(wanted.waiter);
         self.reader(wanted.settings).watch(wanted.pass, Offset(from), read.high_watermark, wanted.waiter);
         Ok(if read.has_more { usize::MAX } else { slice.len_bytes() })
@@ -174,13 +202,13 @@ impl Deliveries {
         LogReader { partition, source, is_read_committed: settings.is_read_committed }
     }
 
-    /// Reads from the first record that can be delivered. If there is none, the waiter is registered.
-    fn read_next(
+    /// The first record that can be delivered. If there is none, the waiter is registered.
+    fn next_offset(
         self: &Arc<Self>,
         inner: &mut Inner,
         wanted: Wanted<'_>,
-    ) -> Result<Option<(i64, LogSlice, Read)>, ErrorCode> {
-        let Wanted { pass, member, settings, limits, waiter, .. } = wanted;
+    ) -> Result<Option<i64>, ErrorCode> {
+        let Wanted { member, settings, waiter, .. } = wanted;
         if inner.is_retired {
             waiter.wake();
             return Ok(None);
@@ -191,12 +219,36 @@ impl Deliveries {
         }
         let is_ready = self.is_ready(inner).inspect_err(|_| inner.add_waiter(waiter))?;
         let machine = inner.machine.as_ref().filter(|_| is_ready && !member.is_gone());
-        let Some(from) = machine.and_then(|machine| machine.next_offset(settings, inner.may_grow)) else {
+        let next = machine.and_then(|machine| machine.next_offset(settings, inner.may_grow));
+        if next.is_none() {
             inner.add_waiter(waiter);
-            return Ok(None);
-        };
+        }
+        Ok(next)
+    }
+
+    /// Takes the lock after a read. If `from` is no longer the first record that can be delivered, this returns
+    /// `None` and wakes the fetch, which then tries again.
+    fn lock_if_next(
+        self: &Arc<Self>,
+        from: i64,
+        wanted: Wanted<'_>,
+    ) -> Result<Option<MutexGuard<'_, Inner>>, ErrorCode> {
+        let mut inner = self.lock();
+        if self.next_offset(&mut inner, wanted)? == Some(from) {
+            return Ok(Some(inner));
+        }
+        wanted.waiter.wake();
+        Ok(None)
+    }
+
+    /// Reads from the first record that can be delivered. If there is none, the waiter is registered.
+    fn read_next(self: &Arc<Self>, wanted: Wanted<'_>) -> Result<Option<NextBatches<'_>>, ErrorCode> {
+        let Wanted { pass, settings, limits, waiter, .. } = wanted;
+        let Some(from) = self.next_offset(&mut self.lock(), wanted)? else { return Ok(None) };
         let reader = self.reader(settings);
-        let high_watermark = match reader.read(pass, Offset(from), limits) {
+        let result = reader.read(pass, Offset(from), limits);
+        let Some(mut inner) = self.lock_if_next(from, wanted)? else { return Ok(None) };
+        let high_watermark = match result {
             Ok((_, Some(awaited))) => {
                 inner.add_waiter(waiter);
                 reader.watch_awaited(pass, &awaited, waiter);
@@ -204,14 +256,15 @@ impl Deliveries {
                 return Ok(None);
             }
             Ok((mut read, None)) => match read.slice.take() {
-                Some(slice) => return Ok(Some((from, slice, read))),
+                Some(slice) => return Ok(Some(NextBatches { inner, from, slice, read })),
                 None => read.high_watermark,
             },
             Err(PartitionError::OffsetOutOfRange { asked, start, .. }) if asked < start => {
                 inner.machine.iter_mut().for_each(|machine| machine.skip_to(start.0));
-                self.settle(inner);
+                self.settle(&mut inner);
+                drop(inner);
                 // The next offset is in the log now, unless its start moves again.
-                return self.read_next(inner, wanted);
+                return self.read_next(wanted);
             }
             // The group's offset was set beyond the end of the log.
             Err(PartitionError::OffsetOutOfRange { end, .. }) => end,
@@ -291,6 +344,10 @@ impl Deliveries {
             }
         }
         self.store(inner);
+    }
+
+    fn lock_reading(&self) -> MutexGuard<'_, ()> {
+        lock_held_in_reads(&self.reading).expect("no code panics while it reads for a share partition")
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {

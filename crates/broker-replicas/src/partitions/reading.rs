@@ -2,8 +2,9 @@
 //! records lie, and what a reader has to wait for.
 //!
 //! A request reads its partitions in passes. It waits for a pass ([`Partitions::begin_reads`]), reads each partition without waiting
-//! ([`LogReader::read`]), and ends the pass. So no partition delays another one, and a caller may hold a lock while it reads. If it got
-//! too little, it leaves a waiter ([`LogReader::watch`]), and makes another pass when that is woken.
+//! ([`LogReader::read`]), and ends the pass. So no partition delays another one. If it got too little, it
+//! leaves a waiter ([`LogReader::watch`]), and makes another pass when that is woken. A read of old records may
+//! block on the disk and its pacer, so the caller must not hold a lock that writers need.
 //!
 //! Records below the local start come from the bucket (`tiering::reads`). While they are not in memory, a read gives none, and an
 //! [`Awaited`] to leave the waiter with. Whatever the bucket does, that is all that a read shows of it.

@@ -122,7 +122,7 @@ pub struct Counts {
 }
 
 /// See the module.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct SharePartition {
     state_epoch: i32,
     /// All records below are done with.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_storage::files::{Entry, File, Files, Open};
+use ottla_storage::pacing::Pacer;
 
 /// What waits at the gate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +19,8 @@ pub enum Gate {
     Read,
     /// A read of more than [`HEADERS_BYTES_MAX`]: of records.
     ReadRecords,
+    /// The lookup of a file's pacer, which precedes a paced read.
+    Pacer,
     Remove,
 }
 
@@ -106,6 +109,11 @@ impl File for GatedFile {
         self.file.read_at_nowait(buf, position)
     }
 
+    fn pacer(&self) -> Option<Arc<Pacer>> {
+        self.pass(Gate::Pacer);
+        self.file.pacer()
+    }
+
     fn write_all_at(&self, parts: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
         self.pass(Gate::Write);
         self.file.write_all_at(parts, position)
@@ -167,6 +175,10 @@ impl Files for GatedFiles {
     fn sync_file_system(&self, dir: &Path) -> io::Result<()> {
         self.closed.pass(Gate::Sync, dir);
         self.files.sync_file_system(dir)
+    }
+
+    fn pacer(&self, dir: &Path) -> Arc<Pacer> {
+        self.files.pacer(dir)
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {

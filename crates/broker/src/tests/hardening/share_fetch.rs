@@ -1,5 +1,6 @@
 //! Share consumers at one broker: locks, sessions, restarts, transactions, dead letters and rights.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_broker_clients::clock::now_ms;
@@ -16,8 +17,9 @@ use ottla_protocol::records::Compression;
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
 use ottla_transport::client::Client;
 
+use crate::tests::hardening::gates::{Gate, GatedFiles};
 use crate::tests::hardening::rights::{self, allow, disallow, log_in};
-use crate::tests::hardening::support::{NONE, TestBroker, batch, batch_of, until};
+use crate::tests::hardening::support::{DEADLINE, NONE, TestBroker, batch, batch_of, until};
 use crate::tests::hardening::transaction_traffic::init;
 use crate::tests::share::{
     ACCEPT, GROUP, REJECT, RELEASE, RENEW, ShareConsumer, acquired, initialize, shown,
@@ -394,4 +396,37 @@ async fn acquired_ranges_end_with_the_batch_that_fills_the_batch_size() {
         assert_eq!(acquired(&consumer.send(&request).await.unwrap()), expected);
     }
     queue.broker.stop().await;
+}
+
+/// The headers of recent records are first read by the share partition, and those of old ones by the partition.
+#[tokio::test(flavor = "multi_thread")]
+async fn records_are_acknowledged_while_another_member_waits_for_the_pacer() {
+    for are_old in [false, true] {
+        let files = FaultyFiles::new();
+        let gated = GatedFiles::new(files.clone());
+        let start = || TestBroker::start_on(&files, Arc::new(gated.clone()), &SETTINGS);
+        let mut queue = Queue::on(start().await, 0, &[]).await;
+        for _ in 0..2 {
+            // Too large for a write buffer.
+            queue.produce(batch_of(&[(now_ms(), &"v".repeat(100_000))], Compression::None)).await;
+        }
+        if are_old {
+            queue.broker.stop().await;
+            queue.broker = start().await;
+        }
+        let (mut first, mut second) = (queue.consumer("first").await, queue.consumer("second").await);
+        assert_eq!(first.fetch(1).await, [(0..1, 1)]);
+        files.set_cold(true);
+        gated.close(Gate::Pacer, "jobs-0/");
+        let release = async {
+            until("the paced read", || async { gated.is_reached() }).await;
+            let released = tokio::time::timeout(DEADLINE, first.acknowledge(0..1, &[RELEASE])).await;
+            gated.open();
+            released
+        };
+        let (released, fetched) = tokio::join!(release, second.fetch(10));
+        assert_eq!(released, Ok(ErrorCode::None));
+        assert_eq!(fetched, [(0..1, 2), (1..2, 1)], "the fetch starts again at the released record");
+        queue.broker.stop().await;
+    }
 }
