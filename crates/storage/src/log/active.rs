@@ -9,7 +9,7 @@ use ottla_protocol::records::BatchHeader;
 use rustix::io::Errno;
 
 use super::LogError;
-use super::journaled::Acknowledged;
+use super::journaled::{Acknowledged, watched};
 use super::store::SegmentStore;
 use crate::aborts::AbortIndex;
 use crate::files::{File, is_no_space};
@@ -148,7 +148,9 @@ impl SegmentStore {
         {
             let file =
                 active.log.get().map_err(|error| LogError::io("cannot open the active segment", error))?;
-            active.log.dirty.sync(|| file.sync_data()).map_err(|error| self.fence("sync failed", &error))?;
+            // The journal may still have entries of this segment from before the restart.
+            watched(self.journaled.journal(), &self.dir, || active.log.dirty.sync(|| file.sync_data()))
+                .map_err(|error| self.fence("sync failed", &error))?;
             self.durability.set_cut_unsynced(false);
         }
         Ok(())

@@ -64,3 +64,19 @@ fn a_failed_write_back_is_a_failed_sync() {
         assert_eq!(log.durable_offset(), Offset(10), "{by}");
     }
 }
+
+/// A retirement syncs through a new descriptor, which would not report that error again.
+#[test]
+fn a_failure_of_the_sync_that_recovery_has_deferred_fences_the_journal() {
+    let files = FaultyFiles::new();
+    let directory = open(&files).unwrap();
+    directory.journal().enable(JournalLimits::default(), JournalFormat::Recycled);
+    files.create_dir_all(Path::new("/data/t-0")).unwrap();
+    files.open(Path::new("/data/t-0/00000000000000000000.log"), Open::Create).unwrap();
+    let mut log = open_log(&directory);
+    append(&mut log);
+    let (operation, error) = (Operation::Sync, io::ErrorKind::Other);
+    files.fail(Fault { operation, path_suffix: ".log".into(), after: 0, error, written_bytes: 0 });
+    assert!(matches!(log.roll(), Err(LogError::Failed(_))));
+    assert!(directory.journal().fenced().is_some());
+}
