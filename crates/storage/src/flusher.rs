@@ -26,6 +26,7 @@ pub trait Flushable: Send + Sync {
     /// The item's state in the flusher; always the same instance.
     fn flush_state(&self) -> &FlushState;
     /// A number that identifies the item's owner. Owners take turns, so that none waits for everything that another one has queued.
+    /// It may change while the item is queued.
     fn owner(&self) -> u64 {
         0
     }
@@ -238,19 +239,23 @@ impl Queues {
         while self.soon.front().is_some_and(|(due, _)| self.stopping || *due <= now) {
             self.gathered.push_back(self.soon.pop_front()?.1);
         }
-        let gathered = self.next_of(&self.gathered);
-        let is_passed_over = gathered.is_some() && self.urgent_in_a_row >= URGENT_IN_A_ROW_MAX;
-        let (item, queued) = if let Some(at) = self.next_of(&self.now).filter(|_| !is_passed_over) {
-            self.urgent_in_a_row += 1;
-            (self.now.remove(at), IN_NOW)
-        } else {
-            let at = gathered?;
-            self.urgent_in_a_row = 0;
-            (self.gathered.remove(at), IN_SOON)
-        };
-        let owner = item.owner();
-        self.running.push(owner);
-        Some(Task { item, queued, owner })
+        loop {
+            let gathered = self.next_of(&self.gathered);
+            let is_passed_over = gathered.is_some() && self.urgent_in_a_row >= URGENT_IN_A_ROW_MAX;
+            let (item, queued) = match self.next_of(&self.now).filter(|_| !is_passed_over) {
+                Some(at) => (self.now.remove(at), IN_NOW),
+                None => (self.gathered.remove(gathered?), IN_SOON),
+            };
+            let owner = item.owner();
+            if self.may_run(owner) {
+                self.urgent_in_a_row = if queued == IN_NOW { self.urgent_in_a_row + 1 } else { 0 };
+                self.running.push(owner);
+                return Some(Task { item, queued, owner });
+            }
+            // Its owner has changed while it was queued.
+            let queue = if queued == IN_NOW { &mut self.now } else { &mut self.gathered };
+            queue.push_back(item);
+        }
     }
 
     /// Whether another thread is needed, to flush something or to wait for the next due time.

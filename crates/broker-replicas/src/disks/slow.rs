@@ -108,7 +108,13 @@ impl ReadTurn {
 
 #[cfg(test)]
 mod tests {
+    use ottla_partition::append::Acks;
+    use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
+    use ottla_storage::files::faulty::FaultyFiles;
+    use ottla_storage::pacing::Pacer;
+
     use super::*;
+    use crate::disks::logs::fixtures::{self, DIRECTORY};
 
     #[test]
     fn waiting_for_a_lock_leaves_the_worker_to_other_tasks() {
@@ -120,5 +126,33 @@ mod tests {
             drop(lock_held_in_reads(&wanted));
         });
         assert_eq!(ran.recv_timeout(std::time::Duration::from_secs(20)), Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn appends_pause_on_a_contended_disk_until_the_next_sync_or_the_time_limit() {
+        let mut builder = Builder::new(Compression::None);
+        builder.append(0, None, Some(&vec![1; 1 << 20]), &[]).unwrap();
+        let batch = builder.finish().unwrap();
+        let (header, payload) = (BatchHeader::parse(&batch).unwrap(), &batch[HEADER_BYTES..]);
+        for (pacer, checks_max) in [(Pacer::fixed(1 << 20), BACKLOG_CHECKS_MAX), (Pacer::unpaced(), 0)] {
+            let files = FaultyFiles::new();
+            files.set_pacer(pacer);
+            let logs = fixtures::logs(&files, &[DIRECTORY], &[]);
+            let observer = fixtures::observer(logs.clone());
+            // Only the test syncs.
+            observer.syncs.stop();
+            let partition = fixtures::led_alone(&logs, &observer, 0);
+            let checks = async || {
+                let began = tokio::time::Instant::now();
+                drop(write_turn(&logs, &partition).await);
+                (began.elapsed().as_millis() / BACKLOG_CHECK.as_millis()) as usize
+            };
+            for _ in 0..16 {
+                assert_eq!(checks().await, 0);
+                partition.append_as_leader(&header, payload, Acks::Leader, 0).unwrap();
+            }
+            assert_eq!(checks().await, checks_max);
+            assert_eq!(tokio::join!(checks(), async { partition.flush_now() }).0, checks_max.min(1));
+        }
     }
 }

@@ -262,13 +262,10 @@ impl Flushable for JournalJob {
 
 #[cfg(test)]
 mod tests {
-    use ottla_cluster::replica::{Durability, Leadership};
     use ottla_partition::append::Acks;
-    use ottla_partition::{PartitionKey, TopicSettings};
-    use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
+    use ottla_protocol::ids::{LeaderEpoch, Offset};
     use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
     use ottla_storage::files::faulty::FaultyFiles;
-    use ottla_storage::log::LogConfig;
 
     use super::*;
     use crate::disks::logs::fixtures::{self, DIRECTORY};
@@ -276,27 +273,15 @@ mod tests {
     #[test]
     fn the_small_writes_of_a_batch_reach_followers_and_share_one_flush_at_its_end() {
         let logs = fixtures::logs(&FaultyFiles::new(), &[DIRECTORY], &[]);
-        let (observer, me) = (fixtures::observer(logs.clone()), BrokerId(1));
+        let observer = fixtures::observer(logs.clone());
         observer.syncs.enable_journals(JournalFormat::Recycled, 1 << 20);
-        let (log, durability) = (LogConfig::default(), Durability::Durable);
-        let settings =
-            Arc::new(TopicSettings { log, durability, flush_messages: i64::MAX, flush_ms: i64::MAX });
         let mut builder = Builder::new(Compression::None);
         builder.append(0, None, Some(b"v"), &[]).unwrap();
         let bytes = builder.finish().unwrap();
         let (header, payload) = (BatchHeader::parse(&bytes).unwrap(), &bytes[HEADER_BYTES..]);
         let (batch, follower) = (observer.syncs.batch(), Arc::default());
         let partitions = [0, 1].map(|index| {
-            let key = PartitionKey { topic: "t".into(), topic_id: Uuid([7; 16]), index };
-            let partition = Partition::new(key, me, settings.clone(), logs.clone(), observer.clone());
-            let alone = Leadership {
-                replicas: vec![me],
-                isr: vec![me],
-                min_insync_replicas: 1,
-                ..Default::default()
-            };
-            fixtures::lead(&partition, Leadership { epoch: LeaderEpoch(0), ..alone });
-            partition.open_now(0).unwrap();
+            let partition = fixtures::led_alone(&logs, &observer, index);
             partition.as_leader().watch_bounds(
                 (Offset(0), Offset(0)),
                 LeaderEpoch(0),

@@ -587,6 +587,7 @@ mod tests {
 
     use super::*;
     use crate::coordinator::{CoordinatorOptions, CoordinatorTask};
+    use crate::raft::{EntryRecords, entry_id};
     use crate::startup::Role;
 
     /// The disk of a node that has founded a cluster.
@@ -637,5 +638,18 @@ mod tests {
         let state = HardState::read(&disk.files, &disk.dir).unwrap().unwrap();
         assert_eq!((state.term, state.vote_granted), (vote.leader_id.term, Some(false)));
         assert!(disk.vote(vote).is_err());
+    }
+
+    #[test]
+    fn an_append_is_an_urgent_write_for_the_pacer_of_the_device() {
+        let (files, pacer) = (FaultyFiles::new(), Pacer::unpaced());
+        files.set_pacer(pacer.clone());
+        let mut disk = disk(&files);
+        let term = disk.view().vote.unwrap().leader_id.term;
+        let index = disk.view().last.map_or(0, |last| to_i64(last.index) + 1);
+        let payload = EntryPayload::Normal(EntryRecords { records: vec![vec![0; 100].into()] });
+        disk.append(vec![Entry { log_id: entry_id(term, index), payload }]).unwrap();
+        assert_eq!(pacer.usage().urgent_bytes, 100);
+        assert!(pacer.usage().classes.iter().all(|class| class.bytes == 0), "it needs no permit");
     }
 }

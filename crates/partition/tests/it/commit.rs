@@ -13,6 +13,7 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, Uuid};
 use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
 use ottla_storage::checkpoint::read_whole;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation, Survival};
+use ottla_storage::flusher::Flushable as _;
 use ottla_storage::journal::{Journal, JournalFormat, JournalLimits};
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, OpenFrom};
 use ottla_storage::meta::PartitionMetadata;
@@ -240,4 +241,16 @@ fn a_flush_is_not_watched_for_a_hang_while_it_waits_for_the_pacer() {
         let writes = it.journal.pacer().usage().classes[IoClass::Writes as usize];
         assert!(writes.bytes > 0 && writes.waited.is_zero(), "{writes:?}");
     }
+}
+
+#[test]
+fn large_flushes_take_other_turns_at_the_flusher_than_small_ones() {
+    let mut it = Directory::new(1 << 20);
+    it.request(0..2, JournalLimits::default().unpaced_bytes() as usize);
+    it.request(2..3, 10);
+    let [large, also_large, small] = [0, 1, 2].map(|index| it.partitions[index].owner());
+    assert_eq!(large, also_large);
+    assert_ne!(large, small);
+    it.partitions[0].flush();
+    assert_eq!(it.partitions[0].owner(), small);
 }

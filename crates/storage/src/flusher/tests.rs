@@ -10,7 +10,7 @@ const NEVER: Duration = Duration::from_secs(3600);
 /// Signals when a flush begins, and waits for permission to end it.
 struct GatedItem {
     state: FlushState,
-    owner: u64,
+    owner: AtomicU64,
     began: Sender<()>,
     leave: Mutex<Receiver<()>>,
 }
@@ -24,7 +24,7 @@ impl Flushable for GatedItem {
         &self.state
     }
     fn owner(&self) -> u64 {
-        self.owner
+        self.owner.load(Ordering::Relaxed)
     }
 }
 
@@ -35,7 +35,7 @@ fn gated() -> (Arc<GatedItem>, Receiver<()>, Sender<()>) {
 fn gated_of(owner: u64) -> (Arc<GatedItem>, Receiver<()>, Sender<()>) {
     let (began, begins) = mpsc::channel();
     let (leaves, leave) = mpsc::channel();
-    let leave = Mutex::new(leave);
+    let (owner, leave) = (AtomicU64::new(owner), Mutex::new(leave));
     (Arc::new(GatedItem { state: FlushState::default(), owner, began, leave }), begins, leaves)
 }
 
@@ -429,4 +429,17 @@ fn a_request_during_a_flush_on_the_calling_thread_gets_one_more_flush() {
     });
     flusher.flush_here(&item);
     assert_eq!(flusher.flush_count(), 2, "a stopped flusher flushes nothing");
+}
+
+#[test]
+fn an_item_whose_owner_changes_in_the_queue_waits_for_a_turn_of_the_new_owner() {
+    let mut queues = Queues { each_max: 1, running: vec![2], ..Queues::default() };
+    let (changing, other) = (gated_of(1).0, gated_of(1).0);
+    queues.now.push_back(changing.clone());
+    queues.now.push_back(other);
+    changing.owner.store(2, Ordering::Relaxed);
+    assert_eq!(queues.take().map(|task| task.owner), Some(1));
+    assert!(queues.take().is_none());
+    queues.running.clear();
+    assert_eq!(queues.take().map(|task| task.owner), Some(2));
 }

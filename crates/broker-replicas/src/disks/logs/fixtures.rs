@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use ottla_broker_clients::metrics::Metrics;
-use ottla_cluster::replica::Leadership;
-use ottla_partition::Partition;
+use ottla_cluster::replica::{Durability, Leadership};
 use ottla_partition::spec::{ReplicaSpec, Role};
-use ottla_protocol::ids::{BrokerId, Uuid};
+use ottla_partition::{Partition, PartitionKey, TopicSettings};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::{Identity, LogDirectory};
 use ottla_storage::files::faulty::FaultyFiles;
+use ottla_storage::log::LogConfig;
 use ottla_storage::names::TopicPartition;
 
 use super::Logs;
@@ -36,4 +37,18 @@ pub fn observer(logs: Arc<Logs>) -> Arc<LogObserver> {
 /// Makes a partition lead, whatever the metadata says.
 pub fn lead(partition: &Arc<Partition>, leadership: Leadership) {
     partition.apply(ReplicaSpec { role: Role::Leader(leadership), ..partition.spec() }, 0);
+}
+
+/// An open partition of a durable topic, whose only replica is on broker 1.
+pub fn led_alone(logs: &Arc<Logs>, observer: &Arc<LogObserver>, index: i32) -> Arc<Partition> {
+    let me = BrokerId(1);
+    let (log, durability) = (LogConfig::default(), Durability::Durable);
+    let settings = Arc::new(TopicSettings { log, durability, flush_messages: i64::MAX, flush_ms: i64::MAX });
+    let key = PartitionKey { topic: "t".into(), topic_id: Uuid([7; 16]), index };
+    let partition = Partition::new(key, me, settings, logs.clone(), observer.clone());
+    let alone =
+        Leadership { replicas: vec![me], isr: vec![me], min_insync_replicas: 1, ..Default::default() };
+    lead(&partition, Leadership { epoch: LeaderEpoch(0), ..alone });
+    partition.open_now(0).expect("the log is new");
+    partition
 }

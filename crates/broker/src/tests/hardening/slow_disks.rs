@@ -5,6 +5,7 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use ottla_broker_clients::clock::now_ms;
 use ottla_broker_replicas::limits::SLOW_DISK_TURNS;
 use ottla_broker_replicas::partitions::replication::connection::{decoded, encoded};
 use ottla_protocol::generated::ApiKey;
@@ -12,15 +13,17 @@ use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchRespon
 use ottla_protocol::generated::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
+use ottla_protocol::records::Compression;
 use ottla_protocol::wire::Records;
 use ottla_storage::directory::SLOW_WRITE;
 use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::FaultyFiles;
+use ottla_storage::pacing::Pacer;
 use ottla_transport::client::Client;
 
 use crate::tests::copies::{bounds_of, plain};
 use crate::tests::hardening::gates::{Gate, GatedFiles};
-use crate::tests::hardening::support::{DEADLINE, NONE, TestBroker, batch, list_offsets, until};
+use crate::tests::hardening::support::{DEADLINE, NONE, TestBroker, batch, batch_of, list_offsets, until};
 
 /// Enough for the turns, and for the broker's own work.
 const BLOCKING_THREADS: usize = 2 * SLOW_DISK_TURNS + 16;
@@ -186,4 +189,31 @@ async fn an_orderly_stop_fails_when_a_sync_hangs() {
     let stopped = broker.broker.stop_unless_hung(&tokio::runtime::Handle::current()).await;
     gated.open();
     assert!(stopped.unwrap_err().to_string().contains("slow-0 has not finished"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_that_outruns_the_disk_pauses() {
+    let files = FaultyFiles::new();
+    files.set_pacer(Pacer::fixed(1 << 20));
+    let gated = GatedFiles::new(files.clone());
+    let settings = ["log.dirs=/data", "metadata.log.dir=/meta"];
+    let broker = TestBroker::start_on(&files, Arc::new(gated.clone()), &settings).await;
+    assert_eq!(broker.create("slow", 1, &[]).await, NONE);
+    for offset in 0..5 {
+        assert_eq!(broker.produce("slow", batch(1), -1).await, (NONE, offset));
+    }
+    gated.close(Gate::Sync, "/data/");
+    let writer = Client::connect(broker.broker.addresses()[0]).await.unwrap();
+    let _syncing = writer.send(ApiKey::Produce, VERSION, &produce_request(1)).await.unwrap();
+    until("the sync", || async { gated.is_reached() }).await;
+    let large = batch_of(&[(now_ms(), &"v".repeat(128 << 10))], Compression::None);
+    for offset in 6..134 {
+        assert_eq!(broker.produce("slow", large.clone(), 1).await, (NONE, offset));
+    }
+    let mut paused = Box::pin(broker.produce("slow", batch(1), 1));
+    let early = tokio::time::timeout(Duration::from_millis(100), &mut paused).await;
+    gated.open();
+    assert!(early.is_err(), "it was appended behind 16 MiB of unsynced records");
+    assert_eq!(paused.await, (NONE, 134));
+    broker.stop().await;
 }
