@@ -18,6 +18,11 @@ pub fn rss_bytes(pid: u32) -> u64 {
     status_bytes(pid, "VmRSS:").expect("the process lives")
 }
 
+/// The resident memory without the program's code and other mapped files, in bytes.
+pub fn anonymous_bytes(pid: u32) -> u64 {
+    status_bytes(pid, "RssAnon:").expect("the process lives")
+}
+
 /// The largest resident memory so far, in bytes.
 pub fn rss_peak_bytes(pid: u32) -> u64 {
     rss_peak_bytes_if_alive(pid).expect("the process lives")

@@ -1,9 +1,11 @@
 //! The calls into the C library that have no safe wrapper. This is the only crate with unsafe code.
 
+mod allocator;
 mod nss;
 #[cfg(target_os = "linux")]
 mod range_sync;
 
+pub use allocator::release_freed_memory;
 pub use nss::avoid_nss_modules;
 #[cfg(target_os = "linux")]
 pub use range_sync::{RangeSync, sync_file_range};

@@ -1,6 +1,7 @@
 //! Real broker processes with our own client, our command and raw requests. These tests need nothing but Rust; `tests/clients` has the others.
 
 mod benchmark_ranges;
+mod churn;
 mod cli;
 mod cluster;
 mod connections;

@@ -1,0 +1,26 @@
+//! One test, so that nothing else allocates meanwhile.
+
+#![cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
+
+use std::hint::black_box;
+use std::time::{Duration, Instant};
+
+fn anonymous_kib() -> usize {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
+    line.trim().trim_end_matches(" kB").parse().unwrap()
+}
+
+#[test]
+fn free_memory_is_released_within_an_arena_and_at_its_end() {
+    ottla_resolver::release_freed_memory();
+    let before = anonymous_kib();
+    // The test has a thread of its own, so these are not in the main arena.
+    let [first, _kept, last] = black_box([12 << 20, 1 << 20, 12 << 20].map(|bytes| vec![1_u8; bytes]));
+    drop((first, last));
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while anonymous_kib() > before + (8 << 10) {
+        assert!(Instant::now() < deadline, "{} KiB are resident, {before} KiB at first", anonymous_kib());
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
