@@ -62,18 +62,21 @@ impl CommittedOffset {
 /// Offsets by topic, and by `K` within it.
 #[derive(Debug, Default)]
 struct OffsetTable<K> {
-    topics: BTreeMap<Str, BTreeMap<K, CommittedOffset>>,
+    /// The offsets are boxed, because half of each node stays empty when keys are inserted in order.
+    topics: BTreeMap<Str, BTreeMap<K, Box<CommittedOffset>>>,
     count: usize,
     held_bytes: usize,
 }
 
 impl<K: Ord + Copy> OffsetTable<K> {
     fn get(&self, topic: &str, key: K) -> Option<&CommittedOffset> {
-        self.topics.get(topic)?.get(&key)
+        self.topics.get(topic)?.get(&key).map(Box::as_ref)
     }
 
     fn iter(&self) -> impl Iterator<Item = (&Str, K, &CommittedOffset)> {
-        self.topics.iter().flat_map(|(topic, all)| all.iter().map(move |(key, offset)| (topic, *key, offset)))
+        self.topics
+            .iter()
+            .flat_map(|(topic, all)| all.iter().map(move |(key, offset)| (topic, *key, &**offset)))
     }
 
     fn insert(&mut self, topic: Str, key: K, offset: CommittedOffset) {
@@ -82,9 +85,12 @@ impl<K: Ord + Copy> OffsetTable<K> {
         if of_topic.is_empty() {
             self.held_bytes += TOPIC_BYTES;
         }
-        match of_topic.insert(key, offset) {
-            Some(old) => self.held_bytes -= old.held_bytes(),
-            None => self.count += 1,
+        if let Some(old) = of_topic.get_mut(&key) {
+            self.held_bytes -= old.held_bytes();
+            **old = offset;
+        } else {
+            of_topic.insert(key, Box::new(offset));
+            self.count += 1;
         }
     }
 
@@ -101,7 +107,7 @@ impl<K: Ord + Copy> OffsetTable<K> {
             // An empty map keeps its last node.
             self.topics = BTreeMap::new();
         }
-        Some(old)
+        Some(*old)
     }
 }
 
@@ -236,7 +242,7 @@ impl Offsets {
         let mut stored = Vec::new();
         for (topic, partitions) in &self.committed.topics {
             if is_deleted(deleted, topic, Uuid::ZERO) {
-                stored.extend(partitions.iter().map(|(partition, offset)| (topic, *partition, offset)));
+                stored.extend(partitions.iter().map(|(partition, offset)| (topic, *partition, &**offset)));
             }
         }
         stored.extend(self.iter_pending());
@@ -272,6 +278,10 @@ impl Offsets {
         writing.copied_count -= usize::from(offset.is_copied);
         if writing.count == 0 {
             self.writing.remove(key);
+        }
+        if self.writing.is_empty() {
+            // An empty map keeps its last node.
+            self.writing = BTreeMap::new();
         }
     }
 }

@@ -69,7 +69,7 @@ fn committed(value: &OffsetCommitValue, order: u64) -> CommittedOffset {
         offset: value.offset,
         leader_epoch: unmarked(value.leader_epoch),
         is_copied: value.leader_epoch == LeaderEpoch::COPIED.0,
-        metadata: value.metadata.clone(),
+        metadata: value.metadata.detached(),
         commit_timestamp_ms: value.commit_timestamp,
         expire_timestamp_ms: (value.expire_timestamp >= 0).then_some(value.expire_timestamp),
         topic_id: value.topic_id,

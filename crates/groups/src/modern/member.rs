@@ -7,7 +7,7 @@ use ottla_protocol::wire::Str;
 
 use super::{GroupType, Key, ModernGroup, Refusal};
 use crate::explain::shown;
-use crate::limits::{HELD_ITEM_BYTES, MEMBER_BYTES, TARGET_ITEM_BYTES};
+use crate::limits::{HELD_ITEM_BYTES, MODERN_MEMBER_BYTES, TARGET_ITEM_BYTES};
 
 #[derive(Debug)]
 pub(crate) struct Member<T: GroupType> {
@@ -99,7 +99,7 @@ impl<T: GroupType> Member<T> {
         let held = self.current.assigned.len() + self.current.revoking.len();
         // Room for its target is taken at once, since nothing is refused to a member that moves towards it.
         let items = held.max(self.target.len()) * HELD_ITEM_BYTES + self.target.len() * TARGET_ITEM_BYTES;
-        MEMBER_BYTES + self.id.len() + self.profile_bytes + items
+        MODERN_MEMBER_BYTES + self.id.len() + self.profile_bytes + items
     }
 }
 
@@ -153,6 +153,10 @@ impl<T: GroupType> ModernGroup<T> {
         self.forget_instance(&member.id, &member.profile);
         self.release(&member.id, &member.current);
         self.own.member_changed(&member.id, Some(&member.profile.subscription), None);
+        if self.members.is_empty() {
+            // Empty maps keep their last nodes.
+            (self.members, self.instances, self.holders) = Default::default();
+        }
         self.dirty.extend(Key::of_member(&member.id));
         self.revision += 1;
         self.refreshed = None;

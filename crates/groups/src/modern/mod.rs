@@ -291,7 +291,7 @@ impl<T: GroupType> ModernGroup<T> {
 
     pub fn held_bytes(&self) -> usize {
         GROUP_BYTES
-            + FIRST_MEMBER_BYTES
+            + if self.members.is_empty() { 0 } else { FIRST_MEMBER_BYTES }
             + self.members_bytes
             + self.own.held_bytes()
             + self.own.remote_bytes(&self.id)

@@ -271,8 +271,8 @@ fn with_full_memory_transactions_end_and_known_partitions_are_committed() {
         store g t-0:1 by 7
         #1 commit t-0:NONE
         > held
-        3703
-        > set bytes=3800
+        4203
+        > set bytes=4300
         > commit g producer=8 of=t-0:1
         #2 commit t-0:COORDINATOR_NOT_AVAILABLE
         > set bytes=0
@@ -280,7 +280,7 @@ fn with_full_memory_transactions_end_and_known_partitions_are_committed() {
         store commit of 7
         #3 end NONE
         > held
-        2351
+        2851
         > commit g producer=7 of=t-1:2
         #4 commit t-1:COORDINATOR_NOT_AVAILABLE
         > commit g producer=7 of=t-0:2
