@@ -18,7 +18,7 @@ use ottla_protocol::generated::find_coordinator::{FindCoordinatorRequest, FindCo
 use ottla_protocol::generated::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use ottla_protocol::generated::offset_commit::{OffsetCommitRequestPartition, OffsetCommitResponse};
 use ottla_protocol::wire::Str;
-use ottla_test_support::tier::by_tier;
+use ottla_test_support::by_tier;
 
 const PARTITIONS: i32 = 32;
 /// With the metadata of their offsets, the groups of one round take 24 MiB.
