@@ -60,7 +60,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Cluster(cluster::Bug::ChecksumsIgnored), 30),
             (Cluster(cluster::Bug::DamageKept), 30),
             (Cluster(cluster::Bug::RepairDiscardsFirst), 39),
-            (Cluster(cluster::Bug::ClockJumpTrusted), 0),
+            (Cluster(cluster::Bug::ClockJumpTrusted), 10),
             (Cluster(cluster::Bug::CancelDropsEligible), 11),
         ],
     ),
