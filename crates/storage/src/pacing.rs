@@ -72,7 +72,8 @@ pub struct Reservation(Option<Permit>);
 pub struct Permit {
     pacer: Arc<Pacer>,
     ticket: Ticket,
-    is_used: bool,
+    /// What the device has transferred; `None` if it was not used.
+    used_bytes: Option<u64>,
 }
 
 impl Pacer {
@@ -104,7 +105,7 @@ impl Pacer {
     /// Gets in line for a piece of I/O.
     pub fn reserve(self: &Arc<Self>, class: IoClass, size_bytes: u64) -> Reservation {
         let ticket = self.update(|state| state.policy.enqueue(class, size_bytes));
-        Reservation(Some(Permit { pacer: Arc::clone(self), ticket, is_used: false }))
+        Reservation(Some(Permit { pacer: Arc::clone(self), ticket, used_bytes: None }))
     }
 
     /// Blocks until a piece of I/O may begin. The caller must hold no other permit.
@@ -147,6 +148,15 @@ impl Pacer {
         self.update(|state| state.policy.note_urgent(size_bytes, took));
     }
 
+    /// Runs the sync that follows a paced write-back, and counts its time and the `size_bytes` that have become
+    /// dirty since. It needs no permit, because more would become dirty while it waited.
+    pub fn count_sync<T>(&self, class: IoClass, size_bytes: u64, sync: impl FnOnce() -> T) -> T {
+        self.update(|state| state.policy.begin_sync());
+        let result = sync();
+        self.update(|state| state.policy.end_sync(class, size_bytes));
+        result
+    }
+
     /// Notes how long a sync of so many bytes has taken, of the journal or of one segment.
     pub fn note_sync(&self, size_bytes: u64, took: Duration) {
         self.sync_cost_bytes.store(self.lock().cost.note(size_bytes, took), Ordering::Relaxed);
@@ -158,9 +168,9 @@ impl Pacer {
         self.sync_cost_bytes.load(Ordering::Relaxed)
     }
 
-    /// The time of a sync without bytes; zero until one was measured.
-    pub(crate) fn sync_time(&self) -> Duration {
-        self.lock().cost.fixed()
+    /// Whether the number of syncs matters more than their size.
+    pub(crate) fn has_slow_syncs(&self) -> bool {
+        self.lock().cost.is_slow()
     }
 
     /// Sets how full the journal is, from 0 to 1. The share of [`IoClass::WriteBack`] grows with it.
@@ -223,28 +233,33 @@ impl Reservation {
 
     fn take_or_register(&mut self, waiter: Option<&Thread>) -> Option<Permit> {
         let permit = self.0.as_mut().expect("a reservation has one permit");
-        permit.is_used = permit.pacer.update(|state| {
+        permit.used_bytes = permit.pacer.update(|state| {
             let may_begin = state.policy.begin(permit.ticket);
             if let Some(waiter) = waiter.filter(|_| !may_begin) {
                 state.waiters.insert(permit.ticket, waiter.clone());
             }
-            may_begin
+            may_begin.then_some(permit.ticket.size_bytes)
         });
-        self.0.take_if(|permit| permit.is_used)
+        self.0.take_if(|permit| permit.used_bytes.is_some())
     }
 }
 
 impl Permit {
     /// Returns a permit that has not used the device.
-    pub fn cancel(mut self) {
-        self.is_used = false;
+    pub fn cancel(self) {
+        self.end_with(0);
+    }
+
+    /// Returns a permit of which only `used_bytes` have needed the device.
+    fn end_with(mut self, used_bytes: u64) {
+        self.used_bytes = (used_bytes > 0).then_some(used_bytes);
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
         self.pacer.update(|state| {
-            state.policy.end(self.ticket, self.is_used);
+            state.policy.end(self.ticket, self.used_bytes);
             state.waiters.remove(&self.ticket)
         });
     }

@@ -29,7 +29,12 @@ impl Flush {
                 self.restart_watch(index, dirty_bytes);
             }
             let (ticket, started) = (&mut self.tickets[index], Instant::now());
-            drop(ticket.sync());
+            match ticket.journal().filter(|_| is_paced).cloned() {
+                Some(journal) => {
+                    drop(journal.pacer().count_sync(self.io_class, dirty_bytes, || ticket.sync()))
+                }
+                None => drop(ticket.sync()),
+            }
             // The first sync completes the write-back.
             let (earlier_bytes, earlier) = written_back.take().unwrap_or_default();
             let (size_bytes, took) = (earlier_bytes + dirty_bytes, earlier + started.elapsed());

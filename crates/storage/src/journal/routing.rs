@@ -1,14 +1,11 @@
 //! Decides how tails reach the disk, from the journal's limits and the pacer's measurements.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use super::{Journal, JournalFormat, lock};
 
 /// Making the journal's file costs about what it saves in so many syncs of lone logs.
 const LONE_SYNCS_MIN: u64 = 64;
-/// If even a sync without bytes takes this long, the number of syncs matters more than their size.
-const SLOW_SYNC: Duration = Duration::from_millis(15);
 /// The largest pieces of a device with little bandwidth, which is up to about 400 MiB/s.
 const SLOW_PIECE_BYTES_MAX: u64 = 1 << 20;
 
@@ -73,7 +70,7 @@ impl Journal {
     /// The size of the frames of a paced group. A light writer may have to wait for one of them.
     #[must_use]
     pub fn paced_frame_bytes(&self) -> u64 {
-        if self.has_slow_syncs() { u64::MAX } else { 2 * self.pacer.piece_bytes() }
+        if self.pacer.has_slow_syncs() { u64::MAX } else { 2 * self.pacer.piece_bytes() }
     }
 
     /// Whether a burst of a few megabytes would delay light writers enough to justify extra work.
@@ -81,17 +78,13 @@ impl Journal {
     pub fn avoids_bursts(&self) -> bool {
         self.pacer.is_contended()
             && self.pacer.piece_bytes() <= SLOW_PIECE_BYTES_MAX
-            && !self.has_slow_syncs()
+            && !self.pacer.has_slow_syncs()
     }
 
     /// Whether the device is limited by bytes rather than by syncs, so that a deep backlog should bypass the
     /// journal.
     #[must_use]
     pub fn lacks_bandwidth(&self) -> bool {
-        self.avoids_bursts() || self.pacer.is_saturated() && !self.has_slow_syncs()
-    }
-
-    fn has_slow_syncs(&self) -> bool {
-        self.pacer.sync_time() >= SLOW_SYNC
+        self.avoids_bursts() || self.pacer.is_saturated() && !self.pacer.has_slow_syncs()
     }
 }

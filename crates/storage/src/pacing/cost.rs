@@ -11,22 +11,33 @@ const FAST_BYTE_NS: f64 = 0.25;
 const MEASURED_BYTES_MIN: u64 = 128 << 10;
 /// The weight of a measurement in an average.
 const WEIGHT: f64 = 0.125;
+/// If even a sync without bytes takes this long, the number of syncs matters more than their size.
+const SLOW_SYNC: Duration = Duration::from_millis(15);
+/// After a fast sync, later ones must exceed [`SLOW_SYNC`] by this much in total before the disk counts as slow.
+/// Until then they may only have waited for other I/O, which larger frames would make worse.
+const SLOW_EXCESS_MIN: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct SyncCost {
     /// The time of a sync without bytes. It falls at once and rises slowly, since a slow sync has mostly waited for others.
     fixed_ns: Option<f64>,
     byte_ns: f64,
+    /// What is left of [`SLOW_EXCESS_MIN`].
+    tolerance: Duration,
 }
 
 impl Default for SyncCost {
     fn default() -> Self {
-        Self { fixed_ns: None, byte_ns: SLOW_BYTE_NS }
+        Self { fixed_ns: None, byte_ns: SLOW_BYTE_NS, tolerance: Duration::ZERO }
     }
 }
 
 impl SyncCost {
-    pub(super) fn fixed(&self) -> Duration {
+    pub(super) fn is_slow(&self) -> bool {
+        self.fixed() >= SLOW_SYNC && self.tolerance.is_zero()
+    }
+
+    fn fixed(&self) -> Duration {
         Duration::from_nanos(self.fixed_ns.unwrap_or(0.0) as u64)
     }
 
@@ -36,6 +47,9 @@ impl SyncCost {
         let at_least = (took_ns - bytes * SLOW_BYTE_NS).max(0.0);
         let before = self.fixed_ns.unwrap_or(at_least);
         let fixed_ns = *self.fixed_ns.insert((before + (at_least - before).max(0.0) * WEIGHT).min(took_ns));
+        let excess = self.fixed().saturating_sub(SLOW_SYNC);
+        self.tolerance =
+            if took < SLOW_SYNC { SLOW_EXCESS_MIN } else { self.tolerance.saturating_sub(excess) };
         if size_bytes >= MEASURED_BYTES_MIN {
             self.byte_ns += ((took_ns - fixed_ns) / bytes - self.byte_ns) * WEIGHT;
         }
@@ -51,6 +65,19 @@ mod tests {
         let mut cost = SyncCost::default();
         let took = |size_bytes| Duration::from_nanos(fixed_us * 1000 + size_bytes * byte_ns);
         sizes.iter().cycle().take(200).fold(0, |_, size_bytes| cost.note(*size_bytes, took(*size_bytes)))
+    }
+
+    #[test]
+    fn syncs_that_wait_for_other_io_do_not_make_the_disk_slow() {
+        let mut cost = SyncCost::default();
+        for (syncs, took_ms, is_slow) in
+            [(1, 200, true), (1, 3, false), (50, 40, false), (1, 600, false), (1, 9, false), (20, 200, true)]
+        {
+            for _ in 0..syncs {
+                cost.note(1000, Duration::from_millis(took_ms));
+            }
+            assert_eq!(cost.is_slow(), is_slow, "{syncs} syncs of {took_ms} ms");
+        }
     }
 
     #[test]

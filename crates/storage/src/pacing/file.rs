@@ -76,18 +76,8 @@ impl PacedFile {
             return Ok(position);
         }
         let permit = pacer.acquire(self.class, end - start);
-        prefetch(&*self.file, start..end);
-        let mut has_waited = false;
-        // Two pages of each block are awaited, because an earlier probe may have loaded one of them.
-        for at in (start..end).rev().step_by(BLOCK_BYTES as usize / 2) {
-            if !is_cached(&*self.file, at) {
-                has_waited = true;
-                // The read that needs these bytes reports the error.
-                if self.file.read_at(&mut [0], at).is_err() {
-                    break;
-                }
-            }
-        }
+        let missed_bytes = self.load_blocks(start..end);
+        let has_waited = missed_bytes > 0;
         let loaded_bytes = if has_waited { end - start } else { 0 };
         let is_measured = pacer.with_kernel_read_ahead(|it, now| it.note_read(loaded_bytes, now)).is_some();
         // A device with capacity to spare reads on while the caller uses these bytes. Nobody waits for that
@@ -98,11 +88,31 @@ impl PacedFile {
                 end..piece_end.min(end + AHEAD_FACTOR * block_start(wanted_bytes + BLOCK_BYTES / 2)),
             );
         }
-        if !has_waited {
-            permit.cancel();
-        }
+        permit.end_with(missed_bytes);
         self.state().cold_from = has_waited.then_some(end);
         Ok(end)
+    }
+
+    /// Waits until `range` is in the page cache. Returns the size of the blocks that were not cached before.
+    fn load_blocks(&self, range: Range<u64>) -> u64 {
+        let (mut awaited, mut missed_bytes) = (Vec::new(), 0);
+        for start in range.clone().step_by(BLOCK_BYTES as usize) {
+            let end = range.end.min(start + BLOCK_BYTES);
+            self.file.prefetch(start..end);
+            // Two pages are tried, because an earlier probe may have loaded one of them.
+            let probes = [end - 1, start.midpoint(end - 1)];
+            if let Some(at) = probes.into_iter().find(|at| !is_cached(&*self.file, *at)) {
+                awaited.push(at);
+                missed_bytes += end - start;
+            }
+        }
+        for at in awaited.into_iter().rev() {
+            // The read that needs these bytes reports the error.
+            if self.file.read_at(&mut [0], at).is_err() {
+                break;
+            }
+        }
+        missed_bytes
     }
 
     /// Writes the dirty bytes back if there are at least `bytes_min`.

@@ -44,6 +44,8 @@ pub(super) struct Policy {
     /// The last time at which a piece was in flight.
     busy_at: Duration,
     write_back_pressure: f64,
+    /// The number of running syncs that follow a write-back.
+    syncs: usize,
 }
 
 /// The pieces of one class that wait.
@@ -65,7 +67,8 @@ impl Policy {
     pub(super) fn advance(&mut self, now: Duration) {
         let (time, is_busy) = (now.saturating_sub(self.now), !self.in_flight.is_empty());
         self.now += time;
-        self.meter.pass(time, is_busy, is_busy && (self.bound.is_queueing() || self.next_class().is_some()));
+        let has_queue = is_busy && (self.bound.is_queueing() || self.next_class().is_some());
+        self.meter.pass(time, is_busy || self.syncs > 0, has_queue);
         if is_busy {
             self.busy_at = now;
             self.bound.note_busy(self.in_flight_bytes, time);
@@ -130,14 +133,25 @@ impl Policy {
     }
 
     /// A piece has ended, or was given up without using the device.
-    pub(super) fn end(&mut self, ticket: Ticket, was_used: bool) {
+    pub(super) fn end(&mut self, ticket: Ticket, used_bytes: Option<u64>) {
         self.classes[ticket.class as usize].waiting.remove(&ticket);
         let began = self.in_flight.remove(&ticket);
         self.in_flight_bytes -= began.map_or(0, |_| ticket.cost());
-        if was_used {
-            self.meter.note_piece(ticket.class, ticket.size_bytes);
-            self.bound.note_piece(began.map_or(IN_FLIGHT_MAX, |began| self.now - began), self.now);
+        if let Some(used_bytes) = used_bytes {
+            let took = began.map_or(IN_FLIGHT_MAX, |began| self.now - began);
+            self.meter.note_bytes(ticket.class, used_bytes);
+            self.meter.note_piece(ticket.class, took);
+            self.bound.note_piece(took, self.now);
         }
+    }
+
+    pub(super) fn begin_sync(&mut self) {
+        self.syncs += 1;
+    }
+
+    pub(super) fn end_sync(&mut self, class: IoClass, size_bytes: u64) {
+        self.syncs -= 1;
+        self.meter.note_bytes(class, size_bytes);
     }
 
     pub(super) fn note_urgent(&mut self, size_bytes: u64, took: Duration) {

@@ -57,7 +57,7 @@ impl Model {
             self.now = now;
             self.policy.advance(now);
             if let Some(ticket) = ticket {
-                self.policy.end(ticket, true);
+                self.policy.end(ticket, Some(ticket.size_bytes));
             } else {
                 self.policy.note_urgent(4096, now - began);
                 delays.push(now - began - self.latency);
@@ -112,7 +112,7 @@ fn a_piece_that_never_ends_or_is_given_up_does_not_block_the_others() {
     let mut policy = Policy::default();
     let [stuck, given_up, last] = [(); 3].map(|()| policy.enqueue(IoClass::Move, 1 << 30));
     assert_eq!([policy.admit_next(), policy.admit_next()], [Some(stuck), None]);
-    policy.end(given_up, false);
+    policy.end(given_up, None);
     policy.advance(1000 * MS);
     assert!(!policy.begin(last));
     assert_eq!(policy.admit_next(), Some(last));
@@ -136,4 +136,38 @@ fn write_back_forms_no_queue_while_the_journal_has_much_room() {
     assert_eq!([policy.admit_next(), policy.admit_next()], [Some(first), None]);
     policy.set_write_back_pressure(0.5);
     assert_eq!(policy.admit_next(), Some(second));
+}
+
+#[test]
+fn a_single_writer_or_task_saturates_a_device_if_it_mostly_waits_for_it() {
+    for (class, piece_ms, sync_ms, pause_ms, is_saturated) in [
+        (IoClass::Writes, 10, 10, 1, true),
+        (IoClass::Writes, 10, 10, 20, false),
+        (IoClass::Writes, 1, 1, 0, false),
+        (IoClass::Move, 5, 0, 4, true),
+        (IoClass::Move, 5, 0, 10, false),
+    ] {
+        let (mut policy, mut now) = (Policy::default(), Duration::ZERO);
+        while now < 10_000 * MS {
+            let ticket = policy.enqueue(class, 1000);
+            assert_eq!(policy.admit_next(), Some(ticket));
+            policy.advance(now + piece_ms * MS);
+            policy.end(ticket, Some(1000));
+            policy.begin_sync();
+            policy.advance(now + (piece_ms + sync_ms) * MS);
+            policy.end_sync(class, 0);
+            now += (piece_ms + sync_ms + pause_ms) * MS;
+            policy.advance(now);
+        }
+        assert_eq!(policy.usage().is_saturated, is_saturated, "{class:?}, pauses of {pause_ms} ms");
+    }
+}
+
+#[test]
+fn the_sync_after_a_write_back_is_counted_but_does_not_wait() {
+    let pacer = Pacer::measured();
+    let _permit = pacer.acquire(IoClass::Reads, 1 << 30);
+    pacer.count_sync(IoClass::Writes, 7, || ());
+    let writes = pacer.usage().classes[IoClass::Writes as usize];
+    assert_eq!((writes.bytes, writes.waited), (7, Duration::ZERO));
 }

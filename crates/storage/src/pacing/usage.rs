@@ -8,6 +8,9 @@ const RECENT: Duration = Duration::from_secs(3);
 const MOMENT: Duration = Duration::from_millis(400);
 /// A device is saturated if it is the limit for this share of the time.
 const SATURATED_SHARE: f64 = 0.7;
+/// A busy device is reported as the limit for this long after it had a queue. With a single writer or task, the
+/// queue drains at every sync, and a volume then serves the next requests from the bandwidth that it has saved.
+const QUEUE_REMEMBERED: Duration = Duration::from_millis(250);
 const CLASSES: usize = IoClass::ALL.len();
 
 /// The kinds of bulk I/O, which share the device.
@@ -101,6 +104,10 @@ pub(super) struct Meter {
     busy_share: f64,
     limit_share: f64,
     momentary_limit_share: f64,
+    /// What is left of [`QUEUE_REMEMBERED`].
+    queue_remembered: Duration,
+    /// How much of the next idle time counts as busy for `limit_share`; see [`Meter::note_piece`].
+    pause: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -118,21 +125,37 @@ impl Bytes {
 
 impl Meter {
     /// Time has passed, in which the device was in this state.
-    pub(super) fn pass(&mut self, time: Duration, was_busy: bool, was_limit: bool) {
+    pub(super) fn pass(&mut self, time: Duration, was_busy: bool, had_queue: bool) {
+        if had_queue {
+            self.queue_remembered = time + QUEUE_REMEMBERED;
+        }
+        let limit_time = if was_busy { time } else { time.min(self.pause) }.min(self.queue_remembered);
+        self.queue_remembered = self.queue_remembered.saturating_sub(time);
+        self.pause = self.pause.saturating_sub(time);
         let [recent, moment] = [RECENT, MOMENT].map(|period| (-time.div_duration_f64(period)).exp());
         let average = |share: f64, kept: f64, was: bool| share * kept + f64::from(was) * (1.0 - kept);
         self.classes.iter_mut().chain([&mut self.urgent]).for_each(|bytes| bytes.per_second *= recent);
         self.busy += time * u32::from(was_busy);
         self.busy_share = average(self.busy_share, recent, was_busy);
-        self.limit_share = average(self.limit_share, recent, was_limit);
-        self.momentary_limit_share = average(self.momentary_limit_share, moment, was_limit);
+        for (part, was_limit) in [(limit_time, true), (time - limit_time, false)] {
+            self.limit_share = average(self.limit_share, (-part.div_duration_f64(RECENT)).exp(), was_limit);
+        }
+        self.momentary_limit_share = average(self.momentary_limit_share, moment, had_queue);
     }
 
     pub(super) fn note_wait(&mut self, class: IoClass, time: Duration) {
         self.waited[class as usize] += time;
     }
 
-    pub(super) fn note_piece(&mut self, class: IoClass, size_bytes: u64) {
+    /// Compaction and moves process each piece before they request the next, so they never keep a device busy.
+    /// Counting a part of these pauses makes it saturated if they wait for it about half of the time.
+    pub(super) fn note_piece(&mut self, class: IoClass, took: Duration) {
+        if matches!(class, IoClass::Compaction | IoClass::Move) {
+            self.pause = took / 2;
+        }
+    }
+
+    pub(super) fn note_bytes(&mut self, class: IoClass, size_bytes: u64) {
         self.classes[class as usize].add(size_bytes);
     }
 

@@ -173,6 +173,14 @@ fn cached_ranges_are_not_charged() {
 }
 
 #[test]
+fn a_cached_block_within_a_piece_is_not_charged() {
+    let file = ModelFile::new(MIB, 1000);
+    file.cache().pages.extend(pages(3 * BLOCK_BYTES..4 * BLOCK_BYTES));
+    read_all(&file);
+    assert_eq!(file.paced_bytes(), file.end() - BLOCK_BYTES);
+}
+
+#[test]
 fn only_an_unsaturated_device_reads_ahead_without_a_permit() {
     for (pacer, ahead_bytes) in [(Pacer::unpaced(), 2 * BLOCK_BYTES), (Pacer::fixed(MIB), 0)] {
         let file = Arc::new(ModelFile { contents: vec![0; MIB as usize], pacer, cache: Mutex::default() });
