@@ -20,14 +20,17 @@ use ottla_protocol::generated::offset_commit::{OffsetCommitRequestPartition, Off
 use ottla_protocol::wire::Str;
 use ottla_test_support::by_tier;
 
+const TOPICS: usize = 24;
 const PARTITIONS: i32 = 32;
 /// With the metadata of their offsets, the groups of one round take 24 MiB.
 const GROUPS: usize = 200;
 const METADATA_BYTES: usize = 4000;
 /// Memory for caches, the stacks of threads, and pages that are partly in use.
-const MEMORY_TOLERANCE_BYTES: u64 = 12 << 20;
-/// The journal and the internal topics create some files late. Each round creates many more than this.
-const FILES_TOLERANCE: usize = 10;
+const MEMORY_TOLERANCE_BYTES: u64 = 16 << 20;
+/// The journal, the checkpoints and the indexes of internal topics are created late. The tolerances do not
+/// grow with the rounds, so that one leak per topic or connection exceeds them.
+const FILES_TOLERANCE: usize = 45;
+const DESCRIPTORS_TOLERANCE: usize = 18;
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
@@ -50,7 +53,7 @@ impl Usage {
     fn exceeds(&self, baseline: &Self) -> [bool; 3] {
         [
             self.memory_bytes > baseline.memory_bytes + MEMORY_TOLERANCE_BYTES,
-            self.descriptors > baseline.descriptors + FILES_TOLERANCE,
+            self.descriptors > baseline.descriptors + DESCRIPTORS_TOLERANCE,
             self.files > baseline.files + FILES_TOLERANCE,
         ]
     }
@@ -106,7 +109,7 @@ fn commit_all(connection: &mut Connection, group: &str, topic: &str) {
 /// Creates state under new names, and deletes it. Returns the usage in between.
 fn run_round(broker: &Broker, round: i64) -> Usage {
     let mut admin = Connection::open(broker.address());
-    let topic_names: Vec<Str> = (0..8).map(|number| format!("topic-{round}-{number}").into()).collect();
+    let topic_names: Vec<Str> = (0..TOPICS).map(|number| format!("topic-{round}-{number}").into()).collect();
     for name in &topic_names {
         let topic = admin.create_topic(name, PARTITIONS, &[]);
         floods::producers(&mut admin, &topic, round * 100..(round + 1) * 100);

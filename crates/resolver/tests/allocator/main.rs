@@ -2,8 +2,9 @@
 
 #![cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
 
+mod support;
+
 use std::hint::black_box;
-use std::time::{Duration, Instant};
 
 fn anonymous_kib() -> usize {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
@@ -18,9 +19,5 @@ fn free_memory_is_released_within_an_arena_and_at_its_end() {
     // The test has a thread of its own, so these are not in the main arena.
     let [first, _kept, last] = black_box([12 << 20, 1 << 20, 12 << 20].map(|bytes| vec![1_u8; bytes]));
     drop((first, last));
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while anonymous_kib() > before + (8 << 10) {
-        assert!(Instant::now() < deadline, "{} KiB are resident, {before} KiB at first", anonymous_kib());
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    support::wait_until("both buffers to be released", || anonymous_kib() <= before + (8 << 10));
 }
