@@ -520,3 +520,20 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: b1}
             exp_annotations: {summary: "writes to 4 partitions of b1 are waiting to be committed"}
+  - name: lost audit events are reported for an hour, also those of a crash
+    interval: 1m
+    input_series:
+      - {series: 'ottla_audit_lost_events_total{instance="b1"}', values: "0 0 7x70"}
+      - {series: 'ottla_audit_lost_events_total{instance="b2"}', values: "1x72"}
+      - {series: 'ottla_audit_lost_events_total{instance="b3"}', values: "0x72"}
+      - {series: 'process_start_time_seconds{instance="b2"}', values: "0x72"}
+      - {series: 'process_start_time_seconds{instance="b3"}', values: "0x72"}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: OttlaAuditEventsLost
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b1}
+            exp_annotations: {summary: "b1 reports that events are missing from the audit topic"}
+          - exp_labels: {severity: warning, instance: b2}
+            exp_annotations: {summary: "b2 reports that events are missing from the audit topic"}
+      - {eval_time: 70m, alertname: OttlaAuditEventsLost}

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_client_sdk::internals::{CollectMap as _, explain_copies};
 use ottla_client_sdk::{Admin, ClosedTopic};
 use ottla_protocol::copies::{Problem, ProblemKind};
+use ottla_protocol::text::counted;
 use serde::{Serialize, Serializer};
 use serde_json::json;
 
-use crate::lookups::{PATIENCE, briefly};
+use crate::lookups::{PATIENCE, briefly, checked};
 use crate::times::now_ms;
 use crate::units::duration_text;
 
@@ -89,21 +90,30 @@ pub struct Standby {
     pub is_stale: bool,
     pub may_lack_tombstones: Vec<String>,
     pub sealed: Vec<String>,
+    /// The topics in which groups wait for their committed offsets.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pending_offsets: Vec<String>,
     /// Ordered by topic.
     #[serde(serialize_with = "serialize_problems")]
     pub problems: Vec<Problem>,
+    /// The differences that an operator has accepted.
+    #[serde(serialize_with = "serialize_problems")]
+    pub accepted: Vec<Problem>,
     /// False if the cluster's `ottla.version` is too low to store them.
     pub are_problems_known: bool,
 }
 
 impl Standby {
-    /// `None` without closed topics, and if the cluster does not tell in time.
-    pub async fn read(admin: &Admin) -> Option<Standby> {
-        let (topics, problems) = briefly(PATIENCE, explain_copies(admin)).await?;
-        let standby = Standby::of(&topics, &problems, now_ms())?;
+    /// `None` without closed topics.
+    ///
+    /// # Errors
+    /// Why it is not known whether the cluster is a standby.
+    pub async fn read(admin: &Admin) -> Result<Option<Standby>, String> {
+        let (topics, problems) = checked("mirrored topics", PATIENCE, explain_copies(admin)).await?;
+        let Some(standby) = Standby::of(&topics, &problems, now_ms()) else { return Ok(None) };
         let features = briefly(PATIENCE, admin.describe_features()).await.unwrap_or_default();
         let level = features.iter().find(|it| it.name == "ottla.version").and_then(|it| it.finalized);
-        Some(Standby { are_problems_known: level >= Some(PROBLEMS_LEVEL), ..standby })
+        Ok(Some(Standby { are_problems_known: level >= Some(PROBLEMS_LEVEL), ..standby }))
     }
 
     fn of(topics: &[ClosedTopic], problems: &[Problem], now_ms: i64) -> Option<Standby> {
@@ -116,6 +126,10 @@ impl Standby {
         let followed = || topics.iter().filter(|topic| !deleted.contains(&topic.name));
         let oldest = followed().filter_map(|topic| Some((topic.round_time_ms?, &topic.name))).min();
         let age_ms = oldest.map(|(time_ms, _)| now_ms.saturating_sub(time_ms).max(0));
+        // Mirrors of different topics report the same problems of the cluster.
+        let mut ids = BTreeSet::new();
+        let distinct = problems.iter().filter(|it| it.id().is_none_or(|id| ids.insert(id)));
+        let (accepted, problems) = distinct.cloned().partition(|it| it.kind == ProblemKind::Accepted);
         (!topics.is_empty()).then(|| Standby {
             topics: topics.len(),
             incomplete: followed().filter(|topic| topic.round_time_ms.is_none()).count(),
@@ -124,7 +138,9 @@ impl Standby {
             is_stale: age_ms > Some(STALE_MS),
             may_lack_tombstones: names(|topic| topic.may_lack_tombstones),
             sealed: names(|topic| topic.is_sealed),
-            problems: problems.to_vec(),
+            pending_offsets: names(|topic| topic.has_pending_groups),
+            problems,
+            accepted,
             are_problems_known: true,
         })
     }
@@ -141,6 +157,9 @@ impl Standby {
         if !self.problems.is_empty() {
             let count = self.problems.len();
             text += &format!(", {count} problem{}", if count == 1 { "" } else { "s" });
+        }
+        if !self.accepted.is_empty() {
+            text += &format!(", {}", counted(self.accepted.len(), "accepted difference"));
         }
         if !self.are_problems_known {
             text += &format!(", problems unknown (they require ottla.version {PROBLEMS_LEVEL})");
@@ -164,6 +183,14 @@ impl Standby {
                 some_names(&self.may_lack_tombstones)
             ));
         }
+        if !self.pending_offsets.is_empty() {
+            warnings.push(format!(
+                "groups wait for their committed offsets in {} until a restore or a migration finishes: if it has \
+                 stopped, run it again; to abandon it, delete the topics, or open them as they are with \
+                 `ottla migrate --promote --topic TOPIC`",
+                some_names(&self.pending_offsets)
+            ));
+        }
         if !self.sealed.is_empty() {
             warnings.push(format!(
                 "a failback has made {} read-only: if it has stopped, repeat `ottla migrate` with `--failback`",
@@ -179,11 +206,11 @@ fn problem_warnings(problems: &[Problem]) -> Vec<String> {
     let mut by_kind: BTreeMap<ProblemKind, Vec<&Problem>> = BTreeMap::new();
     problems.iter().for_each(|problem| by_kind.entry(problem.kind).or_default().push(problem));
     let mut warnings = Vec::new();
-    for (kind, mut problems) in by_kind {
-        problems.dedup_by_key(|problem| problem.subject());
+    for mut problems in by_kind.into_values() {
+        problems.dedup_by_key(|problem| (problem.subject(), problem.id()));
         let (first, rest) = problems.split_at(problems.len().min(NAMES_MAX));
         warnings.extend(
-            first.iter().map(|it| format!("{}: {}: {}", it.subject(), it.description(), kind.remedy())),
+            first.iter().map(|it| format!("{}: {}: {}", it.subject(), it.description(), it.remedy())),
         );
         if !rest.is_empty() {
             let names = some_names(&rest.iter().map(|it| it.subject()).collect::<Vec<_>>());
@@ -200,9 +227,10 @@ fn serialize_problems<S: Serializer>(problems: &[Problem], serializer: S) -> Res
 }
 
 pub fn problem_json(it: &Problem) -> serde_json::Value {
+    let group = it.group.as_ref().filter(|_| !it.is_of_cluster());
     json!({
-        "topic": it.topic, "kind": it.kind.name(), "partition": it.partition, "group": it.group, "detail": it.detail,
-        "since_ms": it.since_ms, "holds_offsets": it.holds_offsets, "remedy": it.kind.remedy(),
+        "topic": it.topic, "kind": it.kind.name(), "partition": it.partition, "group": group, "detail": it.detail,
+        "since_ms": it.since_ms, "holds_offsets": it.holds_offsets, "remedy": it.remedy(), "subject": it.subject(), "id": it.id(),
     })
 }
 

@@ -1,5 +1,6 @@
 //! What `migrate`, `backup` and `restore` share: the selection, the connections, and how a run ends. `ottla_copy` does the work.
 
+mod accept;
 mod archive;
 pub mod backup;
 mod failback;

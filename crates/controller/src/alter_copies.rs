@@ -5,7 +5,9 @@ mod upkeep;
 
 use bytes::Bytes;
 use ottla_cluster::copy_action::CopyAction;
-use ottla_cluster::features::{COPY_STATUS_LEVEL, OTTLA_FEATURE, STANDBY_LEVEL, check_copies_level};
+use ottla_cluster::features::{
+    COPY_STATUS_LEVEL, OTTLA_FEATURE, PENDING_GROUPS_LEVEL, STANDBY_LEVEL, check_copies_level,
+};
 use ottla_cluster::image::{
     CopyRound, CopyStage, MetadataRecord, Resource, TopicCopy, TopicImage, copy_bytes,
 };
@@ -88,6 +90,10 @@ impl Controller<'_> {
             let mut new = changed(topic, &old, action, wanted, has_status)?;
             if action == CopyAction::Open && !self.has_standby_level() {
                 new.note = Bytes::new();
+            }
+            if action == CopyAction::Claim && self.image.feature(OTTLA_FEATURE) >= PENDING_GROUPS_LEVEL {
+                new.pending_groups.clone_from(&wanted.pending_groups);
+                new.pending_groups.sort_unstable();
             }
             let topic_id = match action {
                 CopyAction::Replace => self.replace_topic(wanted, &mut changes, context)?,
@@ -242,6 +248,10 @@ fn changed(
         (Sealed, Reclaim | Replace, true) => restarted(topic, old, wanted),
         (Copying, Replace, true) if may_replace_copies => restarted(topic, old, wanted),
         (Copying, Reclaim, true) if old.is_failback && old.origin == *wanted.origin => Ok(old.clone()),
+        // A second standby continues its copy from the standby that was promoted.
+        (Copying, Reclaim, true) if wanted.holder != 0 && wanted.holder == topic.copy_status.holder => {
+            restarted(topic, old, wanted)
+        }
         (Released | Copying | Opened, Reclaim | Replace, _) => {
             Err((ErrorCode::ProducerFenced, format!("The topic {name} is not sealed.")))
         }
@@ -284,6 +294,7 @@ fn described(topic: &TopicImage, copy: TopicCopy) -> DescribedCopy {
         end_offsets: copy.end_offsets,
         sealed: copy.stage == CopyStage::Sealed,
         is_failback: copy.is_failback,
+        has_pending_groups: !copy.pending_groups.is_empty(),
         round_time_ms: round.time_ms.unwrap_or(-1),
         round_offsets: round.end_offsets.to_vec(),
         may_lack_tombstones: round.may_lack_tombstones,
@@ -322,7 +333,12 @@ fn noted(name: &str, old: &TopicCopy, note: &Bytes) -> Result<TopicCopy, Refusal
 
 fn opened(topic: &TopicImage, old: &TopicCopy, end_offsets: &[i64]) -> Result<TopicCopy, Refusal> {
     check_ends(topic, end_offsets, topic.partitions.len())?;
-    Ok(TopicCopy { stage: CopyStage::Opened, end_offsets: end_offsets.to_vec(), ..old.clone() })
+    Ok(TopicCopy {
+        stage: CopyStage::Opened,
+        end_offsets: end_offsets.to_vec(),
+        pending_groups: Vec::new(),
+        ..old.clone()
+    })
 }
 
 fn check_ends(topic: &TopicImage, end_offsets: &[i64], count_min: usize) -> Result<(), Refusal> {

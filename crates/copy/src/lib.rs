@@ -8,7 +8,8 @@
 //!    AlterCopies: the metadata then closes them to writes and retention, and fences earlier runs. What the sink holds is the only record of progress.
 //! 2. Each round reads positions, then bounds, and transfers what is missing. AppendBatches leads to `Partition::append_copied`, which stamps the
 //!    leader epoch and appends as a follower does, gaps included; replication is the usual one. Positions are stored with
-//!    CommitCopiedOffsets, and give way to those of clients.
+//!    CommitCopiedOffsets, and give way to those of clients. Until a run that ends has opened a topic, its groups
+//!    wait for them (`cluster::pending`).
 //! 3. `copy::cut` chooses the end: all below some offsets, and beyond them only the rest of each transaction that crosses them. Such a tail has
 //!    gaps, so the sink stores the cut before it is written.
 //! 4. Opening puts the ends into the metadata as marks, and raises the leader epochs, so that every follower knows a mark before it passes it.
@@ -18,10 +19,17 @@
 //!
 //! `engine::mirror` repeats steps 1 and 2 for each topic on its own, and stores its rounds and problems in the target's metadata.
 //! `cluster::promotion` takes the place of steps 3 and 4 when the source is lost, and `cluster::failback` that of step 1 on an old primary.
+//!
+//! # Differences
+//!
+//! Whatever a run cannot list or copy, and whatever `cluster::review` finds to differ, is a [`Note`] with a
+//! `kind`. Every run prints it. A mirror also stores it as a problem, which `ottla health`, the alert and a
+//! promotion show until the cause is removed or an operator accepts it (`decisions`).
 
 mod backup;
 mod cluster;
 mod cut;
+mod decisions;
 mod ends;
 mod engine;
 mod error;
@@ -43,6 +51,7 @@ pub use ottla_registry::{TOPIC as SCHEMAS_TOPIC, Unserved};
 pub use crate::backup::fuzzing;
 use crate::backup::{BackupSink, BackupSource};
 pub use crate::backup::{Condition, Listed, Place, list, verify};
+pub use crate::cluster::accepting::{ACCEPT_NONE, accept};
 pub use crate::cluster::failback::{
     Archive, Failback, Replacement, ReturnedTopic, Safekeeping, SavedRecord, fail_back,
 };
@@ -90,8 +99,14 @@ pub fn migrate<'a>(
                 let standby = ClusterSink::for_mirror(target, selection, following).await?;
                 engine::mirror::check_start(&ClusterSource::for_mirror(source, selection), &standby).await?;
             }
-            let (source, sink) =
-                (ClusterSource::new(source, selection), ClusterSink::for_migration(target, selection));
+            let mut sink = ClusterSink::for_migration(target, selection);
+            if !options.is_dry_run {
+                sink.notice_loss(source, selection).await?;
+            }
+            let source = ClusterSource::new(source, selection);
+            if mode != Mode::Follow {
+                sink.expect_offsets(&source).await?;
+            }
             sink.with_heartbeats(Box::pin(engine::run(&source, &sink, mode, options, observer))).await?
         };
         summary.notes.extend(notes);
@@ -159,7 +174,8 @@ async fn restore_from(
     {
         cluster::require_settings(target, topic, &restore.settings).await?;
     }
-    let (sink, mut notes) = (ClusterSink::new(target), Vec::new());
+    let (mut sink, mut notes) = (ClusterSink::for_restore(target, restore), Vec::new());
+    sink.expect_offsets(source).await?;
     if let Some(schemas) = schemas {
         // Their ids are taken before the long part begins, but not by a restore that is refused.
         if matches!(schemas.handling, Handling::Merged(_)) {

@@ -7,6 +7,7 @@ use ottla_client_sdk::{Acl, Quota};
 use ottla_protocol::records::BatchHeader;
 use serde::{Deserialize, Serialize};
 
+use crate::decisions::Origins;
 use crate::report::{Missing, Note};
 
 pub(crate) const TIERING: &str = "remote.storage.enable";
@@ -32,7 +33,8 @@ pub(crate) struct Catalog {
     pub hidden: Vec<String>,
 }
 
-/// What a standby remembers of a running source, whatever is selected. What was not read is `None`, and not taken for empty.
+/// What a target is compared with, and what a standby remembers of its source.
+/// What was not read is `None`, and not taken for empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Standing {
     /// The fingerprints of all its ACLs.
@@ -41,6 +43,29 @@ pub(crate) struct Standing {
     pub users: Option<Vec<String>>,
     /// Whether the catalog's quotas were read.
     pub has_quotas: bool,
+    /// `None` if ACLs are excluded.
+    pub security: Option<Security>,
+    /// Only a running cluster has these.
+    pub origins: Option<Origins>,
+    /// The keys and values that are set on each selected group.
+    pub group_settings: BTreeMap<String, Vec<(String, String)>>,
+}
+
+/// How a cluster authorizes its clients. Backups store it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Security {
+    pub has_authorizer: bool,
+    /// `None` if they could not be read.
+    pub settings: Option<AccessSettings>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AccessSettings {
+    /// Whether any broker has `allow.everyone.if.no.acl.found`.
+    pub allows_everyone: bool,
+    /// The distinct groups claims of the brokers. An empty string stands for a broker without one.
+    pub groups_claims: BTreeSet<String>,
+    pub super_users: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,6 +154,18 @@ pub(crate) struct Round {
     pub time_ms: i64,
     /// A transaction with a marker below these ends is whole in the sink.
     pub ends: ByPartition<i64>,
+    /// As they were before the round began.
+    pub source_rounds: SourceRounds,
+}
+
+/// For each topic that is itself a copy on the source: the time of its last complete round there, if any.
+pub(crate) type SourceRounds = BTreeMap<String, Option<i64>>;
+
+impl Round {
+    /// The time until which a topic has all records of the primary. `None` if the source's copy is incomplete.
+    pub(crate) fn complete_ms(&self, topic: &str) -> Option<i64> {
+        self.source_rounds.get(topic).map_or(Some(self.time_ms), |it| it.map(|ms| ms.min(self.time_ms)))
+    }
 }
 
 /// A time in which one process has led a partition, so that its log cannot have lost records. The epoch alone does not tell: a cluster that is

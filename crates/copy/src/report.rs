@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use ottla_protocol::copies::Problem;
+use ottla_protocol::copies::{Problem, ProblemKind};
 use serde::{Deserialize, Serialize};
 
 /// Something that was not copied as it is, or that the user has to know.
@@ -17,11 +17,25 @@ pub struct Note {
     /// The key of the topic setting that the target has rejected, if that is the problem.
     #[serde(skip)]
     pub rejected_setting: Option<String>,
+    /// Set if a mirror reports it as a problem of the standby. The texts must then stay the same while the
+    /// cause does, since an operator's acceptance refers to them.
+    #[serde(skip)]
+    pub kind: Option<ProblemKind>,
 }
 
 impl Note {
     pub(crate) fn of_problem(problem: &Problem) -> Self {
         Self::new(problem.subject(), problem.description(), problem.kind.remedy())
+    }
+
+    /// Marks something that a failover needs, and that could not be listed, copied or compared.
+    pub(crate) fn unmirrored(self) -> Self {
+        Self { kind: Some(ProblemKind::Unmirrored), ..self }
+    }
+
+    /// Marks a difference in which clients the two clusters admit.
+    pub(crate) fn of_access(self) -> Self {
+        Self { kind: Some(ProblemKind::Access), ..self }
     }
 
     pub(crate) fn new(
@@ -34,6 +48,7 @@ impl Note {
             problem: problem.into(),
             advice: advice.into(),
             rejected_setting: None,
+            kind: None,
         }
     }
 }

@@ -11,6 +11,18 @@ pub const MIRRORED: &str = "is a mirrored copy";
 pub const PROBLEMS_PER_TOPIC_MAX: usize = 500;
 /// The longest text in a problem.
 pub const PROBLEM_TEXT_BYTES_MAX: usize = 400;
+/// The subject of the problem that reports a source's data loss. It is stored, and must not change.
+pub const LOSS_SUBJECT: &str = "data loss on the source";
+/// The id of that problem.
+pub const LOSS_ID: &str = "source-loss";
+const ACCEPT: &str = "if this is deliberate, run `ottla migrate --accept ID`";
+
+/// Stands for a group in the metadata of a copy, which may list many groups for each topic. If two ids collide,
+/// a group waits for the end of a copy without need.
+#[must_use]
+pub fn group_hash(group_id: &str) -> i32 {
+    crc_fast::crc32_iscsi(group_id.as_bytes()).cast_signed()
+}
 
 /// What kind of difference a [`Problem`] is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,12 +49,20 @@ pub enum ProblemKind {
     Group,
     /// Its mirror has stopped sending heartbeats.
     Unattended,
+    /// The mirror cannot list, copy or compare something that a failover needs, other than records.
+    Unmirrored,
+    /// The standby admits other clients than its source.
+    Access,
+    /// The source may have lost all its data.
+    Lost,
+    /// An operator has accepted this difference.
+    Accepted,
     /// A kind of a later release.
     Other,
 }
 
 /// Each kind of problem, with its name on the wire and its remedy.
-pub const KINDS: [(ProblemKind, &str, &str); 12] = [
+pub const KINDS: [(ProblemKind, &str, &str); 16] = [
     (ProblemKind::Offline, "offline", "check `ottla health` on both clusters; the mirror keeps retrying"),
     (ProblemKind::Lagging, "lagging", "check the mirror's lag, and `ottla transaction list` on the source"),
     (ProblemKind::Diverged, "diverged", "replace the copy with `ottla migrate --from SOURCE --resync TOPIC`"),
@@ -74,6 +94,14 @@ pub const KINDS: [(ProblemKind, &str, &str); 12] = [
         "unattended",
         "start `ottla migrate --follow`; if the source is lost, run `ottla migrate --promote`",
     ),
+    (ProblemKind::Unmirrored, "unmirrored", ACCEPT),
+    (ProblemKind::Access, "access", ACCEPT),
+    (
+        ProblemKind::Lost,
+        "lost",
+        "fail over with `ottla migrate --promote`, or confirm the deletions with `ottla migrate --accept source-loss`",
+    ),
+    (ProblemKind::Accepted, "accepted", "`ottla migrate --accept none` withdraws all acceptances"),
     (ProblemKind::Other, "other", "the mirror's earlier notes have the details"),
 ];
 
@@ -90,6 +118,12 @@ impl ProblemKind {
         KINDS[self as usize].2
     }
 
+    /// Whether it counts towards the alert `OttlaStandbyProblems`.
+    #[must_use]
+    pub fn raises_alert(self) -> bool {
+        !matches!(self, Self::Group | Self::Deleted | Self::Accepted)
+    }
+
     fn named(name: &str) -> Self {
         KINDS.iter().find(|row| row.1 == name).map_or(Self::Other, |row| row.0)
     }
@@ -98,13 +132,13 @@ impl ProblemKind {
 /// One difference between a standby and its source.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Problem {
-    /// The topic's name on both clusters.
+    /// The topic's name on both clusters. Empty for a problem of the whole cluster.
     pub topic: String,
     /// What kind of difference it is.
     pub kind: ProblemKind,
     /// `None` if it concerns the whole topic.
     pub partition: Option<i32>,
-    /// The group whose offsets differ.
+    /// The group whose offsets differ, or the subject of a problem of the whole cluster.
     pub group: Option<String>,
     /// A sentence that can follow [`Problem::subject`] and a colon.
     pub detail: String,
@@ -122,6 +156,39 @@ impl Problem {
         Self { topic, kind, partition: None, group: None, detail, since_ms, holds_offsets: false }
     }
 
+    /// A problem of the whole cluster, with a subject such as `user alice`.
+    #[must_use]
+    pub fn of_cluster(subject: &str, kind: ProblemKind, detail: &str, since_ms: i64) -> Self {
+        Self::new("", kind, detail, since_ms).of_group(subject)
+    }
+
+    /// Whether it concerns the whole cluster instead of the records of one topic.
+    #[must_use]
+    pub fn is_of_cluster(&self) -> bool {
+        self.topic.is_empty()
+    }
+
+    /// The id by which an operator accepts a problem of the whole cluster. It changes with the detail.
+    #[must_use]
+    pub fn id(&self) -> Option<String> {
+        let subject = self.group.as_ref().filter(|_| self.is_of_cluster())?;
+        if subject == LOSS_SUBJECT {
+            return Some(LOSS_ID.to_owned());
+        }
+        let text = format!("{subject}\0{}", self.detail);
+        Some(format!("{:08x}", crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, text.as_bytes())))
+    }
+
+    /// What an operator can do about it. Below `ottla.version` 12, only the id identifies the newer kinds.
+    #[must_use]
+    pub fn remedy(&self) -> String {
+        match self.id().filter(|_| self.kind != ProblemKind::Accepted).as_deref() {
+            Some(LOSS_ID) => ProblemKind::Lost.remedy().to_owned(),
+            Some(id) => ACCEPT.replace("ID", id),
+            None => self.kind.remedy().to_owned(),
+        }
+    }
+
     /// The same problem for one group.
     #[must_use]
     pub fn of_group(self, group: &str) -> Self {
@@ -131,7 +198,11 @@ impl Problem {
     /// `topic orders` or `group billing`.
     #[must_use]
     pub fn subject(&self) -> String {
-        self.group.as_ref().map_or_else(|| format!("topic {}", self.topic), |group| format!("group {group}"))
+        match &self.group {
+            Some(subject) if self.is_of_cluster() => subject.clone(),
+            Some(group) => format!("group {group}"),
+            None => format!("topic {}", self.topic),
+        }
     }
 
     /// The detail, and its effect on groups.

@@ -293,7 +293,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} topics of the standby differ from their source or are not being mirrored"
-          description: "A topic of this standby differs from its source, or is not being mirrored."
+          description: "This standby's topics or access control differ from its source, something is not being mirrored, or the source has lost its data."
           runbook: docs/repair/standby.md#a-topic-has-a-problem
       - alert: OttlaStandbyMayLackTombstones
         expr: max by (namespace) (ottla_cluster_standby_topics_lacking_tombstones) > 0
@@ -316,6 +316,16 @@ groups:
           summary: "the certificate in {{ $labels.keystore }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "A certificate expires in less than two weeks. Lower this threshold for short-lived certificates."
           runbook: docs/secure/tls.md#renew-a-certificate
+      - alert: OttlaAuditEventsLost
+        # A loss in a crash is counted before the first scrape of the new process, where increase() can miss it.
+        expr: >-
+          increase(ottla_audit_lost_events_total[1h]) > 0
+          or (ottla_audit_lost_events_total > 0 and time() - process_start_time_seconds < 3600)
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reports that events are missing from the audit topic"
+          description: "Audit events were lost in the last hour, because a node's queue was full or a broker crashed. Save the nodes' logs, which still have them."
+          runbook: docs/secure/audit.md#gaps-in-the-trail
       - alert: OttlaConnectionsRefused
         # Not the number of open descriptors: logs and clients have limits of their own, which together never reach it.
         expr: increase(ottla_connections_refused_total[10m]) > 0

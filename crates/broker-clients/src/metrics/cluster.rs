@@ -109,7 +109,7 @@ impl ClusterView {
     /// `problems` are ordered by topic.
     fn count_problems(&mut self, mut problems: Vec<Problem>) {
         self.differing_groups = problems.iter().filter(|it| it.kind == ProblemKind::Group).count() as u64;
-        problems.retain(|it| !matches!(it.kind, ProblemKind::Group | ProblemKind::Deleted));
+        problems.retain(|it| it.kind.raises_alert());
         self.problem_topics = problems.chunk_by(|a, b| a.topic == b.topic).count() as u64;
     }
 
@@ -233,7 +233,7 @@ fn encode_view(e: &mut DescriptorEncoder, now: &ClusterView) -> Result<(), Error
         ),
         (
             "cluster_standby_topics_with_problems",
-            "Topics that differ from their source or are not being mirrored, except those that the source has deleted",
+            "Topics that differ from their source or are not being mirrored, except those that the source has deleted; problems of the whole standby count as one topic",
             now.problem_topics,
         ),
         (

@@ -111,6 +111,7 @@ pub fn note_of_earlier_runs(directory: &Path) -> Option<Note> {
         problem: format!("earlier runs have saved records in {}", names.join(", ")),
         advice: "check whether they have to be written back with `ottla produce --json`".to_owned(),
         rejected_setting: None,
+        kind: None,
     })
 }
 

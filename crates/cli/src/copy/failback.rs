@@ -108,6 +108,7 @@ fn show(failback: &Failback, is_planned: bool, out: &mut OutputWriter) -> Result
         problem: format!("they are incomplete until the copy has caught up; their former records are in a backup at {location}"),
         advice: "keep it until then; if the new primary is lost first, use `ottla restore` with that directory".to_owned(),
         rejected_setting: None,
+        kind: None,
     }));
     drop(Reporter::with_notes(out, &notes));
     Ok(())

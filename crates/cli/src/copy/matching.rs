@@ -82,7 +82,13 @@ pub fn check(args: &CopyArgs, names: &Names, ending: Ending) -> Result<Vec<Note>
                 Some(name) => format!("it does not match {kind} {name}"),
                 None => continue,
             };
-            notes.push(Note { subject: format!("{option} {text}"), problem, advice, rejected_setting: None });
+            notes.push(Note {
+                subject: format!("{option} {text}"),
+                problem,
+                advice,
+                rejected_setting: None,
+                kind: None,
+            });
         }
     }
     let selection = args.options(None, false)?.selection.topics;
@@ -95,6 +101,7 @@ pub fn check(args: &CopyArgs, names: &Names, ending: Ending) -> Result<Vec<Note>
             problem: problem.to_owned(),
             advice: advice.to_owned(),
             rejected_setting: None,
+            kind: None,
         });
     }
     Ok(notes)

@@ -12,7 +12,7 @@ use ottla_copy::{Error, Following, Mode};
 
 use super::matching::{self, Ending, Names};
 use super::reporter::Reporter;
-use super::{CopyArgs, WaitArgs, connect, failback, failed, promote, resync, until_stopped};
+use super::{CopyArgs, WaitArgs, accept, connect, failback, failed, promote, resync, until_stopped};
 use crate::failure::OfSource;
 use crate::login::{self, Login};
 use crate::options::GlobalArgs;
@@ -30,6 +30,7 @@ use crate::settings::{Environment, Settings};
   ottla migrate --from kafka:9092 -b ottla:9092 --follow     keep copying while clients are switched
   ottla migrate --from kafka:9092 -b ottla:9092 --finish     compare both sides, and open the topics
   ottla migrate --from kafka:9092 -b ottla:9092 --resync t   replace the diverged copy of topic t
+  ottla migrate --accept 5d1c07e2 -b standby:9092            accept a difference that `ottla health` reports
   ottla migrate --promote -b standby:9092                    open the topics although the source is lost
   ottla migrate --from standby:9092 -b old:9092 --failback saved --follow
                                                              make the old primary the standby
@@ -57,8 +58,16 @@ pub struct MigrateArgs {
         "from", "from_profile", "from_command_config", "ending", "failback", "sync_acls", "quick", "group", "no_groups", "no_acls", "rate", "wait",
     ])]
     promote: bool,
-    /// With --follow or --finish: turns the old primary into a standby of the source. Records that only the old primary has are first
-    /// saved in this directory
+    /// Accepts a deliberate difference between a standby and its source, by the id that `ottla health` shows;
+    /// may be repeated. `all` accepts all current differences, `none` withdraws all acceptances, and
+    /// `source-loss` confirms that the source's topics were deleted on purpose
+    #[arg(long, value_name = "ID", group = "source", conflicts_with_all = [
+        "from", "from_profile", "from_command_config", "ending", "promote", "failback", "no_backup", "sync_acls", "prune", "resync",
+        "save_to", "quick", "topic", "exclude_topic", "group", "no_groups", "no_acls", "no_quotas", "rate", "wait",
+    ])]
+    accept: Vec<String>,
+    /// With --follow or --finish: turns the old primary, or another standby of it, into a standby of the
+    /// source. Records that only the target has are first saved in this directory
     #[arg(long, value_name = "DIR", requires = "ending")]
     failback: Option<PathBuf>,
     /// With --failback: replaces diverged topics without a backup of them in DIR, so that only the source has their history until it is copied
@@ -100,6 +109,9 @@ pub async fn run(
     settings: &Settings,
     out: &mut OutputWriter,
 ) -> Result<ExitCode> {
+    if !args.accept.is_empty() {
+        return accept::run(&connect(settings).await?, &args.accept, args.copy.dry_run, out).await;
+    }
     if args.promote {
         return promote::run(&connect(settings).await?, &args.copy, args.yes, out).await;
     }
@@ -184,9 +196,10 @@ pub async fn run(
         Some(Ok(summary)) => reporter.summarize(&summary, options.is_dry_run, outcome),
         Some(Err(error)) => {
             if args.failback.is_some() {
-                remark(
-                    "ottla: the old primary's topics are now read-only copies; run the same command to resume",
-                );
+                // A refusal has its own advice, and repeating the command alone would not help.
+                let advice =
+                    if matches!(error, Error::Refused(_)) { "" } else { "; run the same command to resume" };
+                remark(&format!("ottla: the old primary's topics are now read-only copies{advice}"));
             }
             ended_by(error)
         }

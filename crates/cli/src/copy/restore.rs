@@ -131,6 +131,7 @@ fn note_unaltered(summary: &mut Summary) {
             problem: problem.to_owned(),
             advice: advice.to_owned(),
             rejected_setting: None,
+            kind: None,
         });
     }
 }

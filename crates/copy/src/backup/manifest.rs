@@ -10,7 +10,7 @@ use ottla_client_sdk::{Quota, QuotaEntity, QuotaKey, QuotaName};
 use serde::{Deserialize, Serialize};
 
 use super::chunk::{Chunk, checksum};
-use crate::model::{Cut, Partition, Position, Topic};
+use crate::model::{Cut, Partition, Position, Security, Topic};
 use crate::report::Note;
 
 pub(super) const VERSION: u32 = 1;
@@ -27,6 +27,11 @@ pub(super) struct Manifest {
     pub positions: Vec<Position>,
     pub acls: Vec<StoredAcl>,
     pub quotas: Vec<StoredQuota>,
+    /// A restore compares its target with this and with the SCRAM users. Older backups have neither.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub security: Option<Security>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub users: Option<Vec<String>>,
     /// What could not be read from the cluster.
     pub notes: Vec<Note>,
 }

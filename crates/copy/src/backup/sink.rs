@@ -290,6 +290,8 @@ impl Sink for BackupSink<'_> {
             acls: catalog.acls.iter().map(StoredAcl::new).collect(),
             quotas: catalog.quotas.iter().map(StoredQuota::new).collect(),
             cluster_id: catalog.cluster_id,
+            security: catalog.standing.security,
+            users: catalog.standing.users,
             notes: catalog.notes,
         };
         for (partition, log) in manifest.topics.iter().flat_map(StoredTopic::each_log) {

@@ -15,10 +15,13 @@ use super::manifest::{Manifest, StoredAcl, StoredQuota, StoredTopic};
 use super::place::Place;
 use super::sink::within;
 use super::verify::read_all;
+use crate::cluster::acl_fingerprint;
 use crate::cluster::schemas::{self, Handling, StoredSchemas};
 use crate::ends::Source;
 use crate::error::Error;
-use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Topic, by_partition};
+use crate::model::{
+    Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Security, Topic, by_partition,
+};
 use crate::options::{Mode, Restore, Selection};
 use crate::report::{Note, Observer};
 use crate::restoring::{SourceKind, Survey, new_names};
@@ -244,6 +247,13 @@ fn catalog_without_topics(manifest: &Manifest, selection: &Selection, is_whole: 
         has_damage: manifest.topics.iter().flat_map(|stored| &stored.logs).any(|log| log.was_offline),
         ..Catalog::default()
     };
+    catalog.standing.users.clone_from(&manifest.users);
+    if !selection.skips_acls {
+        let has_acls = !catalog.acls.is_empty();
+        let implied = has_acls.then_some(Security { has_authorizer: true, settings: None });
+        catalog.standing.security = manifest.security.clone().or(implied);
+        catalog.standing.acls = has_acls.then(|| catalog.acls.iter().map(acl_fingerprint).collect());
+    }
     let has_some = !catalog.acls.is_empty() || !catalog.quotas.is_empty();
     if has_some && !is_whole {
         catalog.acls.clear();

@@ -31,14 +31,14 @@ pub(super) async fn add_acls(client: &Client, wanted: &[Acl]) -> Result<Vec<Note
         // The error names only the first one.
         for acl in acls {
             let refused = refusal(admin.create_acls(std::slice::from_ref(acl)).await)?;
-            notes.extend(refused.map(|why| acl_note(acl, &why)));
+            notes.extend(refused.map(|why| acl_note(acl, &why).unmirrored()));
         }
     }
     Ok(notes)
 }
 
 /// Stands for an entry in the list of those that a source has had. It is stored, and must not change.
-pub(super) fn fingerprint(acl: &Acl) -> u64 {
+pub(crate) fn fingerprint(acl: &Acl) -> u64 {
     let Acl { resource_type, pattern_type, resource, principal, host, operation, permission, .. } = acl;
     let text = format!(
         "{resource_type}\0{pattern_type}\0{resource}\0{principal}\0{host}\0{operation}\0{permission}"
@@ -119,11 +119,14 @@ impl<'a> Missing<'a> {
         if !quotas.is_empty() {
             match admin.list_quotas(&QuotaEntity::default()).await {
                 Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
-                    missing.notes.push(Note::new(
-                        "quotas",
-                        "they are not copied: the target's user lacks AlterConfigs on the cluster",
-                        "grant that permission and run the command again, or use `ottla quota set`",
-                    ));
+                    missing.notes.push(
+                        Note::new(
+                            "quotas",
+                            "they are not copied: the target's user lacks AlterConfigs on the cluster",
+                            "grant that permission and run the command again, or use `ottla quota set`",
+                        )
+                        .unmirrored(),
+                    );
                 }
                 present => missing.find_quotas(quotas, &present.map_err(Error::Target)?),
             }
@@ -134,13 +137,7 @@ impl<'a> Missing<'a> {
     /// `present` is sorted, and `None` without an authorizer.
     fn find_acls(&mut self, wanted: &[Acl], present: Option<&[Acl]>) {
         let Some(present) = present else {
-            return self.notes.push(Note::new(
-                "access control",
-                "THE TARGET HAS NO AUTHORIZER: every client may read, write and delete everything there, and the source's ACLs \
-                 are not copied",
-                "set authorizer.class.name and super.users on the target, and run the command again before clients write \
-                 there; or use --no-acls",
-            ));
+            return self.notes.push(note_of_no_authorizer());
         };
         for acl in wanted.iter().filter(|acl| present.binary_search(acl).is_err()) {
             match Hosts::parse(&acl.host) {
@@ -161,18 +158,31 @@ impl<'a> Missing<'a> {
             match present.get(&(&quota.entity, quota.key)) {
                 None => self.quotas.push(quota),
                 Some(value) if *value == quota.value => {}
-                Some(value) => self.notes.push(Note::new(
-                    format!("quota of {}", quota.entity),
-                    format!(
-                        "the target keeps its {}={value}, the source has {}",
-                        quota.key.name(),
-                        quota.value
-                    ),
-                    "change it with `ottla quota set`, if the source's value is correct",
-                )),
+                Some(value) => self.notes.push(
+                    Note::new(
+                        format!("quota of {}", quota.entity),
+                        format!(
+                            "the target keeps its {}={value}, the source has {}",
+                            quota.key.name(),
+                            quota.value
+                        ),
+                        "change it with `ottla quota set`, if the source's value is correct",
+                    )
+                    .unmirrored(),
+                ),
             }
         }
     }
+}
+
+pub(super) fn note_of_no_authorizer() -> Note {
+    Note::new(
+        "access control",
+        "THE TARGET HAS NO AUTHORIZER: every client may read, write and delete everything there, and the source's ACLs \
+         are not copied",
+        "set authorizer.class.name and super.users on the target, and run the command again before clients write \
+         there; or use --no-acls",
+    ).of_access()
 }
 
 fn acl_note(acl: &Acl, why: &str) -> Note {

@@ -1,14 +1,22 @@
 //! Reads what a cluster has besides records and positions, and notes what cannot be copied.
 
-use futures_util::{StreamExt, TryStreamExt, stream};
-use ottla_client_sdk::{
-    self as sdk, Acl, AclFilter, Admin, Client, ClusterInfo, ConfigEntry, ErrorCode, Operation, Permission,
-    QuotaEntity, Resource, ResourceType,
-};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
-use super::{access, settings};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{StreamExt, stream};
+use ottla_client_sdk::internals::CollectMap as _;
+use ottla_client_sdk::{
+    self as sdk, Acl, AclFilter, Admin, Client, ConfigEntry, ErrorCode, Operation, Permission, QuotaEntity,
+    Resource, ResourceType,
+};
+use tokio::time::timeout;
+
+use super::review::security::settings_of;
+use super::{access, settings, upstream};
+use crate::decisions::Origins;
 use crate::error::Error;
-use crate::model::{Catalog, Topic};
+use crate::model::{Catalog, Security, Standing, Topic};
 use crate::options::Selection;
 use crate::report::Note;
 
@@ -31,6 +39,8 @@ const TOKEN_KEYS: [&str; 2] = ["delegation.token.secret.key", "delegation.token.
 pub(super) const REQUESTS_MAX: usize = 16;
 /// An error names at most this many topics.
 const NAMES_MAX: usize = 10;
+/// How long to wait for the settings of another broker once one has responded.
+const BROKER_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Fails if a selected topic is visible but cannot be read: a copy without it, or without its retention, would lose records. A mirror
 /// `is_lenient`, since it reports such topics one by one.
@@ -68,6 +78,12 @@ pub(super) async fn read(client: &Client, selection: &Selection, is_lenient: boo
             .await
             .map_err(Error::Source)?;
     }
+    if acls.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::ClusterAuthorizationFailed)) {
+        let problem = "some may be missing, since the source lists only those that its user may describe";
+        catalog.notes.push(Note::new("groups", problem, "grant Describe on the cluster").unmirrored());
+    }
+    catalog.standing.security =
+        (!selection.skips_acls).then_some(Security { has_authorizer, settings: None });
     if has_authorizer && !selection.skips_acls {
         let advice =
             "the user needs Describe on the cluster; or use --no-acls, and create them with `ottla acl add`";
@@ -91,8 +107,8 @@ pub(super) async fn read(client: &Client, selection: &Selection, is_lenient: boo
     catalog.standing.users = users.as_ref().ok().cloned();
     let left_behind = [
         ("SCRAM users", "Describe", users.map(|names| names.iter().map(|name| note_of_user(name)).collect())),
-        ("group settings", "DescribeConfigs", group_settings(&admin, selection).await),
-        ("broker settings", "DescribeConfigs", broker_settings(&admin, &cluster).await),
+        ("group settings", "DescribeConfigs", group_settings(&admin, selection, &mut catalog.standing).await),
+        ("broker settings", "DescribeConfigs", broker_settings(&admin, &mut catalog.standing).await),
     ];
     for (subject, right, notes) in left_behind {
         let advice =
@@ -100,7 +116,15 @@ pub(super) async fn read(client: &Client, selection: &Selection, is_lenient: boo
         let notes = or_note(notes, subject, &advice, &mut catalog.notes)?;
         catalog.notes.extend(notes);
     }
+    upstream::extend(&mut catalog, client, selection).await?;
+    // This comes last, so that it reveals a data loss that has affected any of the responses above.
+    let topics = admin.list_topics().await.map_err(Error::Source)?;
+    catalog.standing.origins = Some(origins(&catalog.cluster_id, &topics));
     Ok(catalog)
+}
+
+pub(super) fn origins(cluster_id: &str, topics: &[sdk::Topic]) -> Origins {
+    topics.iter().map(|topic| (topic.name.to_string(), origin(cluster_id, topic))).collect_map()
 }
 
 /// The selected topics that the user may describe.
@@ -136,21 +160,38 @@ pub(super) async fn describe(
 ) -> Result<Vec<Result<Option<Topic>, sdk::Error>>, Error> {
     let names: Vec<&str> = listed.iter().map(|topic| topic.name.as_str()).collect();
     let described = settings::describe(client, &names).await.map_err(Error::Source)?;
+    let adding = adding_replicas(client, listed).await;
     let topics = listed.iter().zip(described).map(|(topic, settings)| {
         Ok(settings?.map(|settings| Topic {
             name: topic.name.to_string(),
             origin: origin(cluster_id, topic),
             partitions: topic.partitions_count(),
-            replication_factor: replication_factor(topic),
+            replication_factor: replication_factor(topic, &adding),
             settings,
         }))
     });
     Ok(topics.collect())
 }
 
-/// Partitions that are being moved have more replicas for a while.
-fn replication_factor(topic: &sdk::Topic) -> i16 {
-    let least = topic.partitions.iter().map(|partition| partition.replicas.len()).min();
+/// The replicas that reassignments are adding, as far as the source reports them in time. They only matter for
+/// a topic of which no partition is fully in sync.
+async fn adding_replicas(client: &Client, topics: &[sdk::Topic]) -> BTreeMap<sdk::TopicPartition, Vec<i32>> {
+    const ANSWER_MAX: Duration = Duration::from_secs(1);
+    let may_be_moving = |it: &sdk::Partition| it.in_sync_replicas.len() < it.replicas.len();
+    if !topics.iter().any(|topic| topic.partitions.iter().all(may_be_moving)) {
+        return BTreeMap::new();
+    }
+    let moves = tokio::time::timeout(ANSWER_MAX, client.admin().list_reassignments()).await;
+    moves.into_iter().flatten().flatten().map(|it| (it.place, it.adding)).collect()
+}
+
+/// Partitions that are being moved have more replicas for a while, which a copy would keep for good.
+fn replication_factor(topic: &sdk::Topic, adding: &BTreeMap<sdk::TopicPartition, Vec<i32>>) -> i16 {
+    let counts = topic.partitions.iter().map(|partition| {
+        let adding = adding.get(&sdk::TopicPartition::new(&topic.name, partition.index));
+        partition.replicas.iter().filter(|id| adding.is_none_or(|adding| !adding.contains(id))).count()
+    });
+    let least = counts.min();
     i16::try_from(least.unwrap_or(1).max(1)).unwrap_or(i16::MAX)
 }
 
@@ -201,7 +242,7 @@ async fn hidden_topics(
             "topics",
             "the source's user is not authorized to describe all topics, and those that are hidden are not copied",
             "grant Describe on all topics, or grant it on the cluster to list the hidden topics",
-        )]);
+        ).unmirrored()]);
     }
     let replicas = directories.iter().flat_map(|directory| &directory.replicas);
     let mut names: Vec<&str> = replicas.map(|(place, _)| place.topic.as_str()).collect();
@@ -247,7 +288,9 @@ fn or_note<T>(
             None => return Err(Error::Source(error)),
         },
     };
-    notes.push(Note::new(subject, format!("they cannot be read from the source ({why})"), advice));
+    notes.push(
+        Note::new(subject, format!("they cannot be read from the source ({why})"), advice).unmirrored(),
+    );
     Ok(Vec::new())
 }
 
@@ -259,44 +302,82 @@ fn note_of_user(name: &str) -> Note {
     )
 }
 
-async fn group_settings(admin: &Admin, selection: &Selection) -> Result<Vec<Note>, sdk::Error> {
+async fn group_settings(
+    admin: &Admin,
+    selection: &Selection,
+    standing: &mut Standing,
+) -> Result<Vec<Note>, sdk::Error> {
     let mut groups = match admin.list_config_resources().await {
         // Groups have settings since Kafka 4.0, and they can be listed since 4.1.
         Err(sdk::Error::Unsupported { .. }) => Vec::new(),
         resources => resources?,
     };
     groups.retain(|resource| matches!(resource, Resource::Group(id) if selection.has_group(id)));
-    let notes = stream::iter(&groups).map(async |group| {
-        let advice = "set them on the target with `ottla config set group GROUP KEY=VALUE`";
-        match admin.describe_configs(group).await {
+    let asked = stream::iter(&groups).map(|group| admin.describe_configs(group));
+    let answers: Vec<_> = asked.buffered(REQUESTS_MAX).collect().await;
+    let advice = "set them on the target with `ottla config set group GROUP KEY=VALUE`";
+    let mut notes = Vec::new();
+    for (group, answer) in groups.iter().zip(answers) {
+        let entries = match answer {
             Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => {
                 let problem = "its settings are not copied, and the user lacks DescribeConfigs to list them";
-                Ok(Some(Note::new(group.to_string(), problem, advice)))
+                notes.push(Note::new(group.to_string(), problem, advice).unmirrored());
+                continue;
             }
-            entries => entries.map(|entries| own_settings(group, &entries, advice)),
+            entries => entries?,
+        };
+        if let (Resource::Group(id), Some(note)) = (group, own_settings(group, &entries, advice)) {
+            notes.push(note);
+            let own =
+                entries.into_iter().filter(|it| it.is_set_here).filter_map(|it| Some((it.key, it.value?)));
+            standing.group_settings.insert(id.clone(), own.collect());
         }
-    });
-    let notes: Vec<Option<Note>> = notes.buffered(REQUESTS_MAX).try_collect().await?;
-    Ok(notes.into_iter().flatten().collect())
+    }
+    Ok(notes)
 }
 
-async fn broker_settings(admin: &Admin, cluster: &ClusterInfo) -> Result<Vec<Note>, sdk::Error> {
+/// The settings of the brokers that respond. A broker that has just failed must not hold up a recovery.
+pub(super) async fn describe_brokers(admin: &Admin) -> Result<Vec<(Resource, Vec<ConfigEntry>)>, sdk::Error> {
+    let describe = async |id| {
+        let broker = Resource::Broker(id);
+        let entries = admin.describe_configs(&broker).await?;
+        Ok::<_, sdk::Error>((broker, entries))
+    };
+    let cluster = admin.describe_cluster().await?;
+    let mut asked: FuturesUnordered<_> = cluster.brokers.iter().map(|broker| describe(broker.id)).collect();
+    let mut answers = Vec::from_iter(asked.next().await);
+    while let Ok(Some(answer)) = timeout(BROKER_WAIT_MAX, asked.next()).await {
+        answers.push(answer);
+    }
+    if answers.iter().any(Result::is_ok) {
+        answers.retain(Result::is_ok);
+    }
+    answers.into_iter().collect()
+}
+
+async fn broker_settings(admin: &Admin, standing: &mut Standing) -> Result<Vec<Note>, sdk::Error> {
     let advice = "set those that you need on the target with `ottla config set broker all KEY=VALUE`; topics keep their \
         retention and cleanup without that";
     let (mut notes, mut has_tokens) = (Vec::new(), false);
-    let brokers = cluster.brokers.iter().map(|broker| Resource::Broker(broker.id));
-    for resource in [Resource::Brokers].into_iter().chain(brokers) {
-        let entries = admin.describe_configs(&resource).await?;
+    let defaults = (Resource::Brokers, admin.describe_configs(&Resource::Brokers).await?);
+    let brokers = describe_brokers(admin).await?;
+    if let Some(security) = &mut standing.security {
+        security.settings = Some(settings_of(&brokers));
+    }
+    for (resource, entries) in [defaults].into_iter().chain(brokers) {
         has_tokens |=
             entries.iter().any(|entry| TOKEN_KEYS.contains(&entry.key.as_str()) && !entry.is_default);
         notes.extend(own_settings(&resource, &entries, advice));
     }
     if has_tokens {
-        notes.push(Note::new(
-            "delegation tokens",
-            "the source issues them, and Ottla does not support them",
-            "switch these clients to SCRAM (`ottla user create NAME`) or OAUTHBEARER",
-        ));
+        notes.push(
+            Note::new(
+                "delegation tokens",
+                "the source issues them, and Ottla does not support them",
+                "switch these clients to SCRAM (`ottla user create NAME`) or OAUTHBEARER",
+            )
+            .unmirrored(),
+        );
     }
     Ok(notes)
 }

@@ -62,7 +62,7 @@ pub(super) fn refusal(mut reasons: Vec<String>) -> Error {
     }
     Error::Refused(format!(
         "on the target, {}: exclude the topic, delete it there, or restore it under another name; if the target is an old \
-         primary, use `ottla migrate --failback DIR`",
+         primary or a second standby, use `ottla migrate --failback DIR`",
         reasons.join("; ")
     ))
 }

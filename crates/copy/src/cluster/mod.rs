@@ -1,19 +1,23 @@
 //! A cluster as either end of a copy, and as a standby that is promoted or an old primary that fails back.
 
+pub(crate) mod accepting;
 mod access;
 mod append;
 mod brokers;
 mod catalog;
 mod copies;
+mod durability;
 pub(crate) mod failback;
 mod fetch;
 #[cfg(test)]
 mod fixtures;
 mod held;
 mod opening;
+mod pending;
 mod positions;
 pub(crate) mod promotion;
 pub(crate) mod resync;
+mod review;
 pub(crate) mod schemas;
 mod settings;
 mod sink;
@@ -22,7 +26,9 @@ mod source;
 mod standing;
 mod target;
 pub(crate) mod unserved;
+mod upstream;
 
+pub(crate) use access::fingerprint as acl_fingerprint;
 pub(crate) use catalog::may_have_transactions;
 pub(crate) use settings::require as require_settings;
 pub(crate) use sink::ClusterSink;

@@ -67,7 +67,7 @@ impl PositionReader {
                     format!("group {}", group.id),
                     format!("its committed offsets cannot be read: {error}"),
                     "fix the cause and copy again before the topics are opened, or set them with `ottla group reset`",
-                )),
+                ).unmirrored()),
                 Err(error) => return Err(Error::Source(error)),
             }
         }
@@ -116,6 +116,7 @@ async fn without_coordinator(client: &Client) -> Option<Note> {
             format!("some may be missing, since partitions of {OFFSETS_TOPIC} have no leader on the source"),
             "start the brokers that are down before the copy ends",
         )
+        .unmirrored()
     })
 }
 
@@ -135,7 +136,7 @@ fn is_copied(copied: &Copied<'_>, topic: &str, partition: i32) -> bool {
 }
 
 /// With `require_stable`, fails with `UnstableOffsetCommit` at once.
-async fn committed_positions(
+pub(super) async fn committed_positions(
     client: &Client,
     group: &str,
     copied: &Copied<'_>,

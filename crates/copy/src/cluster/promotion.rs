@@ -29,9 +29,9 @@ use super::brokers::Log;
 use super::copies::{Action, cuts_of, is_opened};
 use super::opening::{Fork, Opening};
 use super::target::{Described, SETTLING_MAX, Target};
-use super::{access, fetch, schemas, standing};
+use super::{access, durability, fetch, schemas, standing};
 use crate::error::Error;
-use crate::model::{Bounds, Run, now_ms};
+use crate::model::{Bounds, Run, Topic, now_ms};
 use crate::options::Selection;
 use crate::outcomes::{Begun, Outcomes};
 use crate::report::Note;
@@ -117,7 +117,7 @@ pub fn promote<'a>(
         let mut all = target.describe(|_| true).await?;
         let mut problems: Vec<Problem> =
             all.iter().flat_map(|it| &it.copy.problems).map(Problem::from).collect();
-        problems.retain(|problem| selection.has_topic(&problem.topic));
+        problems.retain(|problem| problem.is_of_cluster() || selection.has_topic(&problem.topic));
         all.retain(|it| selection.has_topic(&it.name));
         let (sealed, all): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.copy.sealed);
         let was_done = sealed.is_empty() && !all.iter().any(|it| it.copy.closed);
@@ -141,6 +141,8 @@ pub fn promote<'a>(
             }
         }
         promotion.quotas = quotas.len();
+        let replicas =
+            standing::replicas(&target, topics.iter().filter_map(Described::source).collect()).await?;
         promotion.released = sealed.iter().map(|it| it.name.clone()).collect();
 
         let acts = !is_dry_run && !was_done;
@@ -175,6 +177,12 @@ pub fn promote<'a>(
             });
             target.alter(Action::Release, wanted.collect()).await?;
         }
+        let originals = promotion.topics.iter().map(|it| Topic {
+            name: it.name.clone(),
+            replication_factor: replicas.get(&it.name).copied().unwrap_or(1),
+            ..Topic::default()
+        });
+        promotion.notes.extend(durability::verify(client, &Vec::from_iter(originals)).await);
         Ok(promotion)
     })
 }
@@ -249,6 +257,10 @@ fn describe_problems(promotion: &mut Promotion, topics: &[Described]) {
     for problem in &promotion.problems {
         let has_copy = topics.binary_search_by(|it| it.name.cmp(&problem.topic)).is_ok();
         let advice = match problem.kind {
+            ProblemKind::Accepted => "an operator has accepted this difference",
+            _ if problem.is_of_cluster() => {
+                "the promotion does not change this: check it before clients switch"
+            }
             ProblemKind::Conflict | ProblemKind::Uncopied if !has_copy => {
                 promotion.left.push((problem.topic.clone(), problem.detail.clone()));
                 continue;

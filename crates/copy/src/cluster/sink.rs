@@ -1,9 +1,10 @@
 //! An Ottla as the target of a copy.
 
+mod permissions;
 mod standby;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use futures_util::future::LocalBoxFuture;
@@ -14,27 +15,37 @@ use tokio::sync::mpsc;
 
 use super::brokers::{KnownTopic, Log};
 use super::copies::{self, Action, is_opened};
+use super::durability::{self, ReplicaWatch};
 use super::held::{has_other_records, held, refusal};
 use super::opening::{Fork, Opening};
+use super::pending::PendingOffsets;
 use super::positions::PositionWriter;
+use super::review::AclPolicy;
 use super::target::{Claim, Target};
-use super::{access, fetch, settings, source, standing};
-use crate::ends::{Held, Promoted, Sink};
+use super::{access, fetch, settings, source};
+use crate::ends::{Held, Promoted, Sink, Source};
 use crate::engine::tombstones;
 use crate::error::Error;
 use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Round, Run, Topic, now_ms};
-use crate::options::Selection;
+use crate::options::{Restore, Selection};
 use crate::report::Note;
+
+/// New topics are claimed in batches of this size, which leaves consumers little time to start on them.
+const CREATED_AT_ONCE: usize = 50;
 
 pub(crate) struct ClusterSink {
     target: Target,
     is_migration: bool,
-    syncs_acls: bool,
+    acl_policy: AclPolicy,
     /// The ids of all topics, as they were last listed.
     ids: RefCell<BTreeMap<String, Uuid>>,
     /// The times of their last complete rounds, as they were last described.
     rounds_ms: RefCell<BTreeMap<String, i64>>,
     positions: PositionWriter,
+    pending: PendingOffsets,
+    replicas: ReplicaWatch,
+    /// The topics that `prepare` has last aligned.
+    aligned: RefCell<Vec<Topic>>,
     /// Those of the last catalog. They are set with the last positions, since a default one would throttle the copy itself.
     quotas: RefCell<Vec<Quota>>,
 }
@@ -48,21 +59,37 @@ struct Found<'a> {
 
 impl ClusterSink {
     /// For a restore, which may go to the cluster that the backup was made of.
-    pub(crate) fn new(client: &Client) -> Self {
+    pub(crate) fn for_restore(client: &Client, restore: &Restore) -> Self {
+        let mut sink = Self::new(client);
+        sink.target.is_min_insync_chosen =
+            restore.settings.iter().any(|(key, _)| key == settings::MIN_INSYNC);
+        sink
+    }
+
+    fn new(client: &Client) -> Self {
         Self {
             target: Target::new(client),
             is_migration: false,
-            syncs_acls: false,
+            acl_policy: AclPolicy::Add,
             ids: RefCell::default(),
             rounds_ms: RefCell::default(),
             positions: PositionWriter::default(),
+            pending: PendingOffsets::default(),
+            replicas: ReplicaWatch::default(),
+            aligned: RefCell::default(),
             quotas: RefCell::default(),
         }
     }
 
     /// For a source that is a cluster, and must be another one.
     pub(crate) fn for_migration(client: &Client, selection: &Selection) -> Self {
-        Self { is_migration: true, syncs_acls: selection.syncs_acls, ..Self::new(client) }
+        Self { is_migration: true, acl_policy: AclPolicy::of(selection), ..Self::new(client) }
+    }
+
+    /// Makes the source's groups wait for their offsets in the topics that this run claims.
+    pub(crate) async fn expect_offsets(&mut self, source: &dyn Source) -> Result<(), Error> {
+        self.pending = PendingOffsets::read(source).await?;
+        Ok(())
     }
 
     pub(crate) async fn with_heartbeats<T>(&self, work: LocalBoxFuture<'_, T>) -> T {
@@ -135,18 +162,23 @@ impl ClusterSink {
         }
         let wanted = unclaimed.iter().map(|found| {
             let origin = found.topic.origin.as_str().into();
-            (found.there.name, WantedCopy { topic_id: found.there.id, origin, ..WantedCopy::default() })
+            let pending_groups = self.pending.group_hashes(found.there.name, &found.copy);
+            (
+                found.there.name,
+                WantedCopy { topic_id: found.there.id, origin, pending_groups, ..WantedCopy::default() },
+            )
         });
         let claimed = self.target.alter(Action::Claim, wanted.collect()).await?;
-        let mut closed_now = Vec::new();
+        let (mut closed_now, mut earlier) = (Vec::new(), Vec::new());
         for (found, copy) in unclaimed.into_iter().zip(claimed) {
             // With a higher epoch, another run may have copied into it since it was looked at.
             if !found.copy.closed && copy.copy_epoch == found.copy.copy_epoch + 1 {
                 closed_now.push(found.there.name);
             }
             self.target.hold(&found.topic.name, &copy);
-            found.copy = copy;
+            earlier.push((found.there.name, std::mem::replace(&mut found.copy, copy)));
         }
+        self.pending.after_claim(self.client(), &earlier).await;
         Ok(closed_now)
     }
 
@@ -172,42 +204,10 @@ impl ClusterSink {
         judge(catalog, found, bounds.collect())
     }
 
-    /// Stores what the catalog has besides topics.
-    async fn store_access(&self, catalog: &Catalog) -> Result<Vec<Note>, Error> {
-        let mut notes = Vec::from_iter(settings::check_schemas(self.client(), &catalog.topics).await?);
-        notes.extend(self.copy_acls(catalog).await?);
-        if self.is_migration && self.target.has_standby_level().await? {
-            notes.extend(standing::keep(&self.target, catalog).await?);
-        }
-        Ok(notes)
-    }
-
     async fn release(&self, names: &[&str]) -> Result<(), Error> {
         let claim = |name: &str| self.target.claims.borrow_mut().remove(name);
         let wanted = names.iter().filter_map(|name| Some((*name, claim(name)?.wanted()))).collect();
         self.target.alter(Action::Release, wanted).await.map(|_copies| ())
-    }
-
-    /// Adds the catalog's ACLs, and on request removes those that the source has had. Their list is stored first, so that an interruption
-    /// leaves none unlisted.
-    async fn copy_acls(&self, catalog: &Catalog) -> Result<Vec<Note>, Error> {
-        let (source, is_listed) =
-            (&catalog.cluster_id, self.is_migration && self.target.has_standby_level().await?);
-        let Some(present) = catalog.standing.acls.as_ref().filter(|_| is_listed) else {
-            self.check_claims().await?;
-            return access::add_acls(self.client(), &catalog.acls).await;
-        };
-        let mut listed = standing::acls(&self.target, source).await?;
-        listed.extend(catalog.acls.iter().map(access::fingerprint));
-        let mut notes = Vec::from_iter(standing::keep_acls(&self.target, source, &listed).await?);
-        self.check_claims().await?;
-        notes.extend(access::add_acls(self.client(), &catalog.acls).await?);
-        let removed: BTreeSet<u64> = listed.difference(present).copied().collect();
-        if self.syncs_acls && !removed.is_empty() {
-            access::remove_acls(self.client(), &removed).await?;
-            notes.extend(standing::keep_acls(&self.target, source, &(&listed - &removed)).await?);
-        }
-        Ok(notes)
     }
 
     /// No claim fences topics' creation, settings and ACLs. So this comes just before them, in case a promotion has begun.
@@ -243,11 +243,16 @@ impl Sink for ClusterSink {
         self.target.require_alter().await?;
         let held = self.examine(catalog, &found).await?;
         let mut notes = settings::check(self.client(), &unfinished(catalog, &held)).await?;
-        notes.extend(settings::check_schemas(self.client(), &catalog.topics).await?);
+        notes.extend(durability::check(self.client(), &unfinished(catalog, &held)).await?);
+        let new = missing(catalog, &found).into_iter().map(|it| (it.name.as_str(), DescribedCopy::default()));
+        let copies: Vec<_> = found.iter().map(|it| (it.there.name, it.copy.clone())).chain(new).collect();
+        notes.extend(self.pending.check(&self.target, &copies).await?);
+        notes.extend(settings::check_schemas(self.client(), &catalog.topics).await?.map(Note::unmirrored));
         notes.extend(access::check(self.client(), catalog).await?);
+        notes.extend(self.review(catalog, self.acl_policy).await?.notes);
         let doubtful = found.iter().filter(|found| found.copy.closed && found.copy.may_lack_tombstones);
         notes.extend(doubtful.map(|found| tombstones::missed(&found.topic.name)));
-        if self.syncs_acls {
+        if self.acl_policy == AclPolicy::AddAndRemove {
             self.target.require_standby_level("--sync-acls").await?;
         }
         Ok((held, notes))
@@ -258,16 +263,23 @@ impl Sink for ClusterSink {
         self.examine(catalog, &found).await?;
         self.check_claims().await?;
         let missing = missing(catalog, &found);
-        if !missing.is_empty() {
-            settings::create(self.client(), &missing).await?;
-            found = self.survey_all(catalog).await?;
+        for batch in missing.chunks(CREATED_AT_ONCE) {
+            settings::create(self.client(), batch).await?;
+            let part = Catalog { topics: batch.iter().copied().cloned().collect(), ..Catalog::default() };
+            let mut created = self.survey_all(&part).await?;
             // A client may have been faster, and have created one otherwise.
-            self.examine(catalog, &found).await?;
+            self.examine(&part, &created).await?;
+            self.close(&part, &mut created).await?;
+        }
+        if !missing.is_empty() {
+            found = self.survey_all(catalog).await?;
         }
         let held = self.close(catalog, &mut found).await?;
 
         let mut notes = settings::align(&self.target, &unfinished(catalog, &held)).await?;
-        notes.extend(self.store_access(catalog).await?);
+        self.aligned.replace(unfinished(catalog, &held).into_iter().cloned().collect());
+        notes.extend(self.pending.notes.take());
+        notes.extend(self.store_access(catalog, &self.review(catalog, self.acl_policy).await?).await?);
         self.quotas.borrow_mut().clone_from(&catalog.quotas);
         Ok((held, notes))
     }
@@ -318,7 +330,7 @@ impl Sink for ClusterSink {
             let wanted = self.target.claim_of(name)?.wanted();
             Some((
                 name.as_str(),
-                WantedCopy { round_time_ms: round.time_ms, end_offsets: ends.clone(), ..wanted },
+                WantedCopy { round_time_ms: round.complete_ms(name)?, end_offsets: ends.clone(), ..wanted },
             ))
         });
         match self.target.alter(Action::Round, wanted.collect()).await {
@@ -358,6 +370,8 @@ impl Sink for ClusterSink {
             positions.iter().filter_map(|it| Some((it, self.target.claim_of(&it.topic)?.is_failback)));
         let mut notes = self.positions.store(self.client(), claimed, is_last).await?;
         if is_last {
+            notes.extend(durability::verify(self.client(), &self.aligned.take()).await);
+            notes.extend(self.pending.verify(self.client(), positions).await);
             let quotas = self.quotas.borrow().clone();
             notes.extend(access::add_quotas(self.client(), &quotas).await?);
         }

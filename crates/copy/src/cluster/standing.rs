@@ -1,7 +1,8 @@
 //! What a standby keeps of its source besides topics, in shared notes that are named after the source's cluster id: the quotas that a
-//! promotion applies, the users that `ottla doctor` looks for, and which of its ACLs are the source's.
+//! promotion applies, the users that `ottla doctor` looks for, which of its ACLs are the source's, and the
+//! operator's decisions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ottla_client_sdk::{Error as ClientError, ErrorCode, Quota};
@@ -10,6 +11,7 @@ use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, WantedNote};
 use super::copies::{self, Action};
 use super::target::Target;
 use crate::backup::StoredQuota;
+use crate::decisions::Decisions;
 use crate::error::Error;
 use crate::model::Catalog;
 use crate::report::Note;
@@ -18,10 +20,17 @@ use crate::report::Note;
 const QUOTAS: &str = "quotas";
 /// A JSON array of names.
 const USERS: &str = "users";
+/// A JSON array of topic names with their replication factors, for the copies that have fewer replicas.
+const REPLICAS: &str = "replicas";
 /// Fingerprints of eight bytes, big-endian.
 const ACLS: &str = "acls";
+/// A JSON array of problem ids.
+const ACCEPTED: &str = "accepted";
+/// Fingerprints of topics. A copy writes the first note and an operator the second, so they cannot race.
+const LOST: &str = "lost";
+const CONFIRMED: &str = "confirmed";
 
-/// Stores the catalog's quotas and users.
+/// Stores the catalog's quotas, users and replication factors.
 pub(super) async fn keep(target: &Target, catalog: &Catalog) -> Result<Vec<Note>, Error> {
     let mut notes = Vec::new();
     if catalog.standing.has_quotas {
@@ -31,7 +40,22 @@ pub(super) async fn keep(target: &Target, catalog: &Catalog) -> Result<Vec<Note>
     if let Some(users) = &catalog.standing.users {
         notes.extend(write(target, &catalog.cluster_id, USERS, json(users)).await?);
     }
+    let lacking = super::durability::lacking(target.client(), &catalog.topics).await?;
+    notes.extend(write(target, &catalog.cluster_id, REPLICAS, json(&lacking)).await?);
     Ok(notes)
+}
+
+/// The replication factors of the sources' topics whose copies had fewer replicas when they were last compared.
+pub(super) async fn replicas(
+    target: &Target,
+    sources: BTreeSet<&str>,
+) -> Result<BTreeMap<String, i16>, Error> {
+    let mut all = BTreeMap::new();
+    for source in sources {
+        let note = read(target, source, REPLICAS).await?;
+        all.extend(serde_json::from_slice::<Vec<(String, i16)>>(&note).unwrap_or_default());
+    }
+    Ok(all)
 }
 
 pub(super) async fn quotas(target: &Target, source: &str) -> Result<Vec<Quota>, Error> {
@@ -50,7 +74,7 @@ pub(super) async fn quotas(target: &Target, source: &str) -> Result<Vec<Quota>, 
 
 /// The fingerprints of the ACLs that the source has been seen to have, and that were not removed here.
 pub(super) async fn acls(target: &Target, source: &str) -> Result<BTreeSet<u64>, Error> {
-    Ok(read(target, source, ACLS).await?.as_chunks().0.iter().copied().map(u64::from_be_bytes).collect())
+    Ok(decode(&read(target, source, ACLS).await?))
 }
 
 pub(super) async fn keep_acls(
@@ -58,7 +82,40 @@ pub(super) async fn keep_acls(
     source: &str,
     acls: &BTreeSet<u64>,
 ) -> Result<Option<Note>, Error> {
-    write(target, source, ACLS, acls.iter().flat_map(|acl| acl.to_be_bytes()).collect()).await
+    write(target, source, ACLS, encode(acls)).await
+}
+
+pub(super) async fn decisions(target: &Target, source: &str) -> Result<Decisions, Error> {
+    let [accepted, lost, confirmed] = read_all(target, source, [ACCEPTED, LOST, CONFIRMED]).await?;
+    // A missing or unreadable list accepts nothing.
+    let accepted = serde_json::from_slice(&accepted).unwrap_or_default();
+    Ok(Decisions { accepted, lost: decode(&lost), confirmed: decode(&confirmed) })
+}
+
+/// Stores what the operator has accepted and confirmed.
+pub(super) async fn keep_decisions(
+    target: &Target,
+    source: &str,
+    decisions: &Decisions,
+) -> Result<(), Error> {
+    require(write(target, source, ACCEPTED, json(&Vec::from_iter(&decisions.accepted))).await?)?;
+    require(write(target, source, CONFIRMED, encode(&decisions.confirmed)).await?)
+}
+
+pub(super) async fn keep_loss(target: &Target, source: &str, lost: &BTreeSet<u64>) -> Result<(), Error> {
+    require(write(target, source, LOST, encode(lost)).await?)
+}
+
+fn require(refusal: Option<Note>) -> Result<(), Error> {
+    refusal.map_or(Ok(()), |note| Err(Error::Refused(format!("the standby's differences: {}", note.problem))))
+}
+
+fn encode(fingerprints: &BTreeSet<u64>) -> Bytes {
+    fingerprints.iter().flat_map(|it| it.to_be_bytes()).collect()
+}
+
+fn decode(note: &[u8]) -> BTreeSet<u64> {
+    note.as_chunks().0.iter().copied().map(u64::from_be_bytes).collect()
 }
 
 /// Nothing for no items, which removes the note.
@@ -75,10 +132,19 @@ fn named(source: &str, what: &str) -> WantedNote {
 }
 
 async fn read(target: &Target, source: &str, what: &str) -> Result<Bytes, Error> {
-    let shared_notes = vec![named(source, what)];
+    read_all(target, source, [what]).await.map(|[note]| note)
+}
+
+async fn read_all<const N: usize>(
+    target: &Target,
+    source: &str,
+    names: [&str; N],
+) -> Result<[Bytes; N], Error> {
+    let shared_notes = names.map(|what| named(source, what)).into();
     let request = AlterCopiesRequest { action: Action::Describe as i8, shared_notes, ..Default::default() };
     let response = copies::ask(target.client(), &request).await.map_err(Error::Target)?;
-    Ok(response.shared_notes.into_iter().next().map(|note| note.value).unwrap_or_default())
+    let mut values = response.shared_notes.into_iter().map(|note| note.value);
+    Ok(names.map(|_| values.next().unwrap_or_default()))
 }
 
 /// Returns a note if the target has no room for it.
@@ -94,11 +160,14 @@ async fn write(target: &Target, source: &str, what: &str, value: Bytes) -> Resul
             code: ErrorCode::InvalidRequest | ErrorCode::PolicyViolation | ErrorCode::MessageTooLarge,
             message,
             ..
-        }) => Ok(Some(Note::new(
-            format!("the source's {what}"),
-            format!("the target cannot keep a list of them: {}", message.unwrap_or_default()),
-            "synchronize them manually",
-        ))),
+        }) => Ok(Some(
+            Note::new(
+                format!("the source's {what}"),
+                format!("the target cannot keep a list of them: {}", message.unwrap_or_default()),
+                "synchronize them manually",
+            )
+            .unmirrored(),
+        )),
         Err(error) => Err(Error::Target(error)),
     }
 }

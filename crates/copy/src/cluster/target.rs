@@ -16,6 +16,7 @@ use super::append::Appender;
 use super::brokers::{Brokers, KnownTopic, Log, Side};
 use super::catalog::BROKERS_TOPICS;
 use super::copies::{self, Action, is_opened};
+use crate::decisions::CopiedTopic;
 use crate::error::Error;
 use crate::model::{Bounds, now_ms};
 
@@ -25,6 +26,8 @@ pub(super) const SETTLING_MAX: usize = 16;
 const STANDBY_LEVEL: i16 = 10;
 /// The one from which it keeps holders and problems, and lets a run replace and delete its copies.
 pub(super) const STATUS_LEVEL: i16 = 11;
+/// The one from which it knows problems of the whole cluster, and lets a copy change its source.
+pub(super) const DIFFERENCES_LEVEL: i16 = 12;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Target {
@@ -32,6 +35,8 @@ pub(super) struct Target {
     pub claims: RefCell<BTreeMap<String, Claim>>,
     /// Identifies this run. It is negative, except for a mirror, and further from 0 for a later run.
     pub holder: i64,
+    /// Whether the user has given `min.insync.replicas`, which may then be lower than the target's.
+    pub is_min_insync_chosen: bool,
     /// The cluster's `ottla.version` when it was last asked. It never goes down.
     level: Cell<i16>,
 }
@@ -67,6 +72,13 @@ impl Described {
         KnownTopic { name: &self.name, id: self.copy.topic_id, partitions: self.partitions }
     }
 
+    /// `None` unless it was copied from the cluster with this id.
+    pub(super) fn copied_from(&self, source: &str) -> Option<CopiedTopic<'_>> {
+        let is_expected = self.copy.closed && !self.copy.sealed;
+        let copied = CopiedTopic { name: &self.name, origin: &self.copy.origin, is_expected };
+        (self.source() == Some(source)).then_some(copied)
+    }
+
     /// The id of the cluster that it was copied from.
     pub(super) fn source(&self) -> Option<&str> {
         self.copy.origin.rsplit_once('/').map(|(cluster_id, _)| cluster_id)
@@ -81,6 +93,7 @@ impl Target {
             brokers,
             claims: RefCell::default(),
             holder: -((now_ms().max(1) << 16) | random),
+            is_min_insync_chosen: false,
             level: Cell::new(0),
         }
     }

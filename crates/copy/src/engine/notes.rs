@@ -20,7 +20,9 @@ impl<'a> Notes<'a> {
 
     pub(crate) fn tell(&self, notes: impl IntoIterator<Item = Note>) {
         let mut told = self.told.borrow_mut();
-        for mut note in notes {
+        for note in notes {
+            // The same text may come with and without a kind.
+            let mut note = Note { kind: None, ..note };
             if told.len() >= NOTES_MAX && !told.contains(&note) {
                 let problem = format!("only the first {NOTES_MAX} are shown");
                 note =

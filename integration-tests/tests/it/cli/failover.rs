@@ -2,6 +2,7 @@
 
 mod safety;
 
+mod differences;
 mod mirror;
 
 use std::path::Path;

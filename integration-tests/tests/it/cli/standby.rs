@@ -56,7 +56,7 @@ fn health_tells_the_age_of_a_copy_and_warns_without_failing() {
     assert!(stale["age_ms"].take().as_i64() > young["age_ms"].as_i64());
     let expected = json!({
         "topics": 3, "incomplete": 1, "age_ms": null, "oldest_topic": "b", "is_stale": true, "may_lack_tombstones": ["b"], "sealed": ["c"],
-        "problems": [], "are_problems_known": true,
+        "problems": [], "accepted": [], "are_problems_known": true,
     });
     assert_eq!(stale, expected);
     let health = run(&broker, &["health"]);

@@ -1,5 +1,9 @@
 //! Random changes and faults on a primary and its standby. After each step, every topic is equal on both sides or named by `ottla health`,
-//! and those that the step has not harmed are equal. `OTTLA_SEED` repeats the steps of one seed.
+//! and those that the step has not harmed are equal. The same holds for ACLs and users, and a running
+//! consumer group skips no record. `OTTLA_SEED` repeats the steps of one seed.
+
+mod access;
+mod consumers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +17,7 @@ use ottla_test_support::by_tier;
 use serde_json::Value;
 use tempfile::TempDir;
 
+use self::consumers::Consumers;
 use super::restored::copy;
 
 const PRIMARY: usize = 0;
@@ -28,6 +33,9 @@ enum Step {
     Reconfigure(usize),
     TakeOffline(usize),
     LoseTail(usize),
+    ChangeAcls(usize),
+    ChangeUsers(usize),
+    WipePrimary,
     KillMirror,
     FailOverAndBack,
 }
@@ -35,6 +43,7 @@ enum Step {
 struct World {
     /// First, so that it ends before the clusters.
     mirror: Option<Mirror>,
+    consumers: Consumers,
     sides: [Cluster; 2],
     rng: Rng,
     saved: TempDir,
@@ -53,13 +62,36 @@ fn is_online(topic: &Topic) -> bool {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let settings = [("offsets.topic.num.partitions", "1"), ("transaction.state.log.num.partitions", "1")];
-        let sides = [(); 2].map(|()| Cluster::combined(&settings));
+        let sides = ["MkU3OEVBNTcwNTJENDM2Qg", "c3RhbmRieS1jbHVzdGVyMg"].map(|id| {
+            Cluster::combined(&[
+                ("ottla.cluster.id", id),
+                ("offsets.topic.num.partitions", "1"),
+                ("transaction.state.log.num.partitions", "1"),
+                ("group.initial.rebalance.delay.ms", "0"),
+                ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+                ("super.users", "User:ANONYMOUS"),
+            ])
+        });
         let saved = tempfile::tempdir_in(work_directory()).expect("a directory");
-        let mut world =
-            Self { mirror: None, sides, rng: Rng(seed), saved, harmed: BTreeSet::new(), written: 0 };
+        let mut world = Self {
+            mirror: None,
+            consumers: Consumers::default(),
+            sides,
+            rng: Rng(seed),
+            saved,
+            harmed: BTreeSet::new(),
+            written: 0,
+        };
         world.ottla(PRIMARY, "topic create steady --partitions 2 --replicas 3");
         NAMES.iter().for_each(|name| world.create(PRIMARY, name));
+        // The group gets an offset in both partitions.
+        said_with(
+            &world.address(PRIMARY),
+            &words("produce steady --json"),
+            br#"{"partition": 1, "value": "0"}"#,
+        );
+        world.grant_access();
+        world.consumers.start(&world.sides[PRIMARY]);
         world.start_mirror(&[]);
         world
     }
@@ -76,7 +108,11 @@ impl World {
 
     fn start_mirror(&mut self, options: &[&str]) {
         self.mirror = None;
-        self.mirror = Some(Mirror::start(&self.sides[PRIMARY], &self.sides[STANDBY], options));
+        self.mirror = Some(Mirror::start(
+            &self.sides[PRIMARY],
+            &self.sides[STANDBY],
+            &[options, &["--sync-acls"]].concat(),
+        ));
     }
 
     fn topics(&self, side: usize) -> BTreeMap<String, Topic> {
@@ -149,6 +185,8 @@ impl World {
                 is_equal.then_some(())
             });
         }
+        self.check_access();
+        self.check_consumers();
         let mirror = self.mirror.as_mut().expect("it was started");
         assert_eq!(mirror.0.try_wait().expect("a child"), None, "the mirror has ended");
     }
@@ -210,6 +248,9 @@ impl World {
                 self.start_node(side, node);
             }
             Step::LoseTail(side) => self.lose_tail(side, name),
+            Step::ChangeAcls(side) => self.change_acls(side),
+            Step::ChangeUsers(side) => self.change_users(side),
+            Step::WipePrimary => self.wipe_primary(),
             Step::KillMirror => self.start_mirror(&[]),
             Step::FailOverAndBack => self.fail_over_and_back(name),
         }
@@ -254,12 +295,14 @@ impl World {
         self.start_node(STANDBY, node);
         self.ottla(STANDBY, "migrate --promote --yes");
         self.sides.swap(PRIMARY, STANDBY);
+        self.consumers.start(&self.sides[PRIMARY]);
         let directory = self.saved.path().join("failback");
         self.start_mirror(&["--failback", directory.to_str().expect("text"), "--yes"]);
     }
 
     /// Does what `ottla health` advises, after which all topics have to become equal, and no problem may be left.
     fn repair(&mut self) {
+        self.repair_access();
         for name in std::mem::take(&mut self.harmed) {
             let Some(copy) =
                 rows(&self.address(STANDBY), &["topic", "list"]).into_iter().find(|it| it["topic"] == name)
@@ -273,6 +316,7 @@ impl World {
             }
         }
         self.check();
+        self.await_equal_offsets();
         wait_until(TIMEOUT, "a complete copy without problems", || {
             let health = standby_health(&self.address(STANDBY));
             (health["incomplete"] == 0 && health["problems"].as_array()?.is_empty()).then_some(())
@@ -302,11 +346,19 @@ fn every_topic_is_equal_or_named_after_each_step() {
     let seeds = chosen.map_or(0..by_tier(2, 10), |seed: u64| seed..seed + 1);
     for seed in seeds {
         let mut world = World::new(seed);
-        let sided =
-            [Step::Delete, Step::Recreate, Step::Grow, Step::Reconfigure, Step::TakeOffline, Step::LoseTail];
+        let sided = [
+            Step::Delete,
+            Step::Recreate,
+            Step::Grow,
+            Step::Reconfigure,
+            Step::TakeOffline,
+            Step::LoseTail,
+            Step::ChangeAcls,
+            Step::ChangeUsers,
+        ];
         let mut sides = Rng(seed / 2);
         let mut steps = Vec::from(sided.map(|step| step(sides.below(2) ^ (seed % 2) as usize)));
-        steps.extend([Step::KillMirror, Step::FailOverAndBack]);
+        steps.extend([Step::KillMirror, Step::WipePrimary, Step::FailOverAndBack]);
         world.check();
         while !steps.is_empty() {
             let (step, name) =

@@ -193,11 +193,17 @@ fn handle(
             round_time_ms: topic.current_round().and_then(|round| round.time_ms).unwrap_or(-1),
             may_lack_tombstones: topic.current_round().is_some_and(|round| round.may_lack_tombstones),
             sealed: topic.is_sealed(),
+            has_pending_groups: match &request.pending_group_id {
+                Some(id) => topic.copy_awaited_by(id).is_some() && view.may_describe(ResourceType::Group, id),
+                None => topic.copy.as_ref().is_some_and(|copy| !copy.pending_groups.is_empty()),
+            },
             ..Default::default()
         });
         response.closed_topics = closed.collect();
         let mut problems = image.copy_problems(now_ms());
-        problems.retain(|it| view.sees_topic(&it.topic) && (it.group.is_none() || !own_only));
+        problems.retain(|it| {
+            (it.is_of_cluster() || view.sees_topic(&it.topic)) && (it.group.is_none() || !own_only)
+        });
         response.copy_problems = problems.iter().map(Into::into).collect();
     }
     response

@@ -6,6 +6,9 @@
 //! 3. `safekeeping` saves the committed offsets, and backs up the topics that will be replaced.
 //! 4. A topic that ends at its fork is reclaimed, and keeps its records.
 //! 5. Of any other, `saving` hands over what the new primary lacks. Once that is durable, the controller replaces the topic.
+//!
+//! A second standby of the old primary takes the same steps. Its copies are claimed instead of sealed, and
+//! their open transactions stay open, since the new primary has the markers.
 
 pub(super) mod conflicts;
 mod relations;
@@ -29,8 +32,9 @@ pub use self::saving::{Archive, SavedRecord};
 use super::brokers::{Brokers, KnownTopic, Side};
 use super::copies::Action;
 use super::opening::{Fork, Opening};
-use super::target::{SETTLING_MAX, Target};
-use super::{settings, standing};
+use super::review::{AclPolicy, review};
+use super::target::{DIFFERENCES_LEVEL, SETTLING_MAX, Target};
+use super::{catalog, durability, settings, standing};
 use crate::engine::tombstones::deletions_remain_since_ms;
 use crate::error::Error;
 use crate::model::{Bounds, Topic};
@@ -111,22 +115,36 @@ pub fn fail_back<'a>(
             true => BTreeSet::new(),
             false => standing::acls(&Target::new(new), &old_id).await.map_err(Error::of_source)?,
         };
+        let siblings = pairs.iter().filter(|pair| pair.is_sibling);
+        for former in siblings.filter_map(|pair| pair.old.source()).collect::<BTreeSet<_>>() {
+            target
+                .require_level(DIFFERENCES_LEVEL, "following another standby without deleting the copies")
+                .await?;
+            acls.extend(standing::acls(&target, former).await?);
+        }
         let bounds = if safekeeping.is_some() {
-            target.take(Action::Seal, pairs.iter_mut().map(|pair| &mut pair.old).collect()).await?;
-            let known: Vec<_> = pairs.iter().map(|pair| pair.old.known()).collect();
-            end_transactions(&target, &known, grace, &mut failback.notes).await?
+            close(&target, &mut pairs, grace, &mut failback.notes).await?
         } else {
             target.brokers.bounds(&pairs.iter().map(|pair| pair.old.known()).collect::<Vec<_>>()).await?
         };
         let steps = plan(&source, &target, &pairs, bounds).await?;
         failback.topics = steps.iter().map(Step::summary).collect();
         failback.notes.extend(steps.iter().filter_map(Step::note_of_early_fork));
-        let Some(mut safekeeping) = safekeeping else { return Ok(failback) };
+        let Some(mut safekeeping) = safekeeping else {
+            // Otherwise the migration that follows reports these.
+            let catalog = catalog::read(new, selection, true).await?;
+            failback.notes.extend(review(&target, &catalog, AclPolicy::of(selection), acls).await?.notes);
+            failback.notes.extend(catalog.notes.into_iter().filter(|note| note.kind.is_some()));
+            failback.notes.extend(check_durability(&source, old, &pairs).await?);
+            return Ok(failback);
+        };
 
         failback.backup = safekeeping.back_up(old, &steps).await?;
         failback.notes.extend(safekeeping.save_offsets(old, &steps).await?);
         acls.extend(standing::acls(&target, &new_id).await?);
         failback.notes.extend(standing::keep_acls(&target, &new_id, &acls).await?);
+        // If the new primary once lost its data, it has been filled again and promoted since.
+        standing::keep_loss(&target, &new_id, &BTreeSet::new()).await?;
         reclaim(&target, &steps).await?;
         for (step, returned) in
             steps.iter().zip(&mut failback.topics).filter(|(step, _)| step.replacement.is_some())
@@ -149,13 +167,38 @@ pub fn fail_back<'a>(
     })
 }
 
-/// Returns the bounds of the sealed topics once no transaction is open in them. One that is committed meanwhile is saved like any other.
+/// The notes on replicas that the migration after the failback would give.
+async fn check_durability(source: &Brokers, old: &Client, pairs: &[Pair]) -> Result<Vec<Note>, Error> {
+    let names: BTreeSet<&str> = pairs.iter().map(|pair| pair.new.name.as_str()).collect();
+    let mut listed = source.list().await?;
+    listed.retain(|topic| names.contains(topic.name.as_str()));
+    let described = catalog::describe(&source.client, "", &listed).await?;
+    durability::check(old, &Vec::from_iter(described.iter().flatten().flatten())).await
+}
+
+/// Stops all writes to the old topics, and returns their bounds.
+async fn close(
+    target: &Target,
+    pairs: &mut [Pair],
+    grace: Duration,
+    notes: &mut Vec<Note>,
+) -> Result<Vec<Vec<Bounds>>, Error> {
+    for (action, is_sibling) in [(Action::Seal, false), (Action::Claim, true)] {
+        let chosen = pairs.iter_mut().filter(|pair| pair.is_sibling == is_sibling);
+        target.take(action, chosen.map(|pair| &mut pair.old).collect()).await?;
+    }
+    let sealed: Vec<_> = pairs.iter().filter(|pair| !pair.is_sibling).map(|pair| pair.old.known()).collect();
+    end_transactions(target, &sealed, grace, notes).await?;
+    target.settle_topics(&pairs.iter().map(|pair| pair.old.known()).collect::<Vec<_>>()).await
+}
+
+/// Waits until no transaction is open in the sealed topics. One that is committed meanwhile is saved like any other.
 async fn end_transactions(
     target: &Target,
     topics: &[KnownTopic<'_>],
     grace: Duration,
     notes: &mut Vec<Note>,
-) -> Result<Vec<Vec<Bounds>>, Error> {
+) -> Result<(), Error> {
     let (admin, began) = (target.client().admin(), Instant::now());
     let mut aborted = BTreeSet::new();
     loop {
@@ -165,7 +208,7 @@ async fn end_transactions(
             logs.filter(|(_, bounds)| bounds.stable < bounds.end).map(|(log, _)| log).collect();
         let Some(first) = open.first() else {
             notes.extend(note_of_aborted(&aborted));
-            return Ok(bounds);
+            return Ok(());
         };
         if began.elapsed() >= grace.saturating_add(target.brokers.limits.call_max) {
             return Err(Error::Refused(format!(
@@ -234,7 +277,8 @@ async fn plan<'a>(
             let sides =
                 [(&target.brokers, log, bounds), (source, pair.new.known().log(log.index), new_bounds)];
             let fork =
-                saving::true_fork(sides, fork, pair.complete_ms().is_some(), topic.is_compacted()).await?;
+                saving::true_fork(sides, fork, Opening::of(&pair.new.copy).is_some(), topic.is_compacted())
+                    .await?;
             Ok::<_, Error>(match conflicts::first_conflict(sides, fork.cut.end).await? {
                 Some(offset) => Fork { aborted: fork.aborted, ..Fork::at(offset) },
                 None => fork,
@@ -242,10 +286,9 @@ async fn plan<'a>(
         });
         let forks: Vec<Fork> = stream::iter(logs).buffered(SETTLING_MAX).try_collect().await?;
         let has_diverged = pair.old.partitions > pair.new.partitions
-            || bounds
-                .iter()
-                .zip(&forks)
-                .any(|(bounds, fork)| bounds.end > fork.cut.end || bounds.stable < bounds.end);
+            || bounds.iter().zip(&forks).any(|(bounds, fork)| {
+                bounds.end > fork.cut.end || bounds.stable < bounds.end && !pair.is_sibling
+            });
         let is_behind =
             new_bounds.iter().zip(&bounds).any(|(new, old)| old.start < old.end && old.end < new.end);
         let is_old = |safe_ms| pair.complete_ms().is_none_or(|complete_ms| complete_ms < safe_ms);
@@ -320,13 +363,17 @@ async fn reclaim(target: &Target, steps: &[Step<'_>]) -> Result<(), Error> {
     let kept = || steps.iter().filter(|step| step.replacement.is_none());
     let wanted = kept().map(|step @ Step { pair, .. }| {
         let (origin, end_offsets) = (pair.new_origin.as_str().into(), step.ends());
-        Ok((pair.old.name.as_str(), WantedCopy { origin, end_offsets, ..target.wanted(&pair.old.name)? }))
+        Ok((
+            pair.old.name.as_str(),
+            WantedCopy { origin, end_offsets, holder: target.holder, ..target.wanted(&pair.old.name)? },
+        ))
     });
     let reclaimed = target.alter(Action::Reclaim, wanted.collect::<Result<_, Error>>()?).await?;
     kept().zip(reclaimed).for_each(|(step, copy)| target.hold(&step.pair.old.name, &copy));
     let mut rounds: BTreeMap<i64, Vec<_>> = BTreeMap::new();
     for step @ Step { pair, .. } in kept() {
-        let Some(round_time_ms) = pair.complete_ms() else { continue };
+        // The copy on a second standby keeps its last round.
+        let Some(round_time_ms) = pair.complete_ms().filter(|_| !pair.is_sibling) else { continue };
         let wanted = WantedCopy { round_time_ms, end_offsets: step.ends(), ..target.wanted(&pair.old.name)? };
         rounds.entry(round_time_ms).or_default().push((pair.old.name.as_str(), wanted));
     }

@@ -17,13 +17,18 @@ pub(super) struct Pair {
     pub new: Described,
     /// What a copy of the new topic has as its origin.
     pub new_origin: String,
-    /// Whether the new topic began as a copy of the old one.
+    /// Whether the new topic began as a copy of the old one, or of the same source.
     pub is_forked: bool,
+    /// Whether the old topic is a read-only copy on a second standby.
+    pub is_sibling: bool,
 }
 
 impl Pair {
     /// Until this time, the new topic had nothing that the old one lacks.
     pub(super) fn complete_ms(&self) -> Option<i64> {
+        if self.is_sibling {
+            return Some(self.old.copy.round_time_ms).filter(|ms| *ms >= 0);
+        }
         Opening::of(&self.new.copy).map(|opening| opening.time_ms)
     }
 }
@@ -46,6 +51,8 @@ enum Relation {
     Copy,
     /// The new topic is, or a failback has sealed it.
     NotPromoted,
+    /// The old topic is still a copy of the former primary, whose place the new topic has taken.
+    Sibling,
     Unrelated,
 }
 
@@ -59,8 +66,12 @@ fn relation((old_id, old): (&str, &Described), (new_id, new): (&str, &Described)
         let ends: i128 = topic.copy.end_offsets.iter().copied().map(i128::from).sum();
         (ends, Opening::of(&topic.copy).map(|opening| opening.time_ms))
     };
+    let is_following = old.copy.closed && !old.copy.sealed && old.copy.note.is_empty();
     match (new.copy.origin == origin(old_id, old), old.copy.origin == origin(new_id, new)) {
         _ if new.copy.closed => Relation::NotPromoted,
+        (is_copy_of_old, false) if is_following && (is_copy_of_old || new.copy.origin == old.copy.origin) => {
+            Relation::Sibling
+        }
         _ if old.copy.closed && !old.copy.sealed => Relation::Copy,
         (true, true) if age(new) > age(old) => Relation::Forked,
         (_, true) => Relation::Returned,
@@ -103,7 +114,12 @@ impl Relations {
                 let is_promoted =
                     old.source() == Some(&new_id) && Opening::of(&old.copy).is_some_and(|it| it.is_promotion);
                 note(
-                    "the new primary has no such topic, so it stays as it is, and clients can still write to it",
+                    match old.copy.closed {
+                        true => "the new primary has no such topic, so it stays a read-only copy",
+                        false => {
+                            "the new primary has no such topic, so it stays as it is, and clients can still write to it"
+                        }
+                    },
                     match is_promoted {
                         true => {
                             "delete it here: since it was promoted once, the mirror copies no new topic, ACL or quota until then"
@@ -120,15 +136,17 @@ impl Relations {
                     "it is still read-only on the new primary, so it is skipped",
                     "promote it on the new primary to include it in the failback",
                 ),
-                relation @ (Relation::Forked | Relation::Unrelated) => pairs.push(Pair {
+                relation @ (Relation::Forked | Relation::Sibling | Relation::Unrelated) => pairs.push(Pair {
                     old: old.clone(),
                     new: new.clone(),
                     new_origin: origin(&new_id, new),
-                    is_forked: relation == Relation::Forked,
+                    is_forked: relation != Relation::Unrelated,
+                    is_sibling: relation == Relation::Sibling,
                 }),
             }
         }
-        let has_taken_over = new_topics.iter().any(|it| is_opened(&it.copy) && it.source() == Some(&old_id));
+        let has_taken_over = pairs.iter().any(|pair| pair.is_sibling)
+            || new_topics.iter().any(|it| is_opened(&it.copy) && it.source() == Some(&old_id));
         if !has_taken_over && (!pairs.is_empty() || !left_out.is_empty()) {
             return Err(Error::Refused(
                 "no topic on the --from cluster was promoted from a copy of this cluster, so nothing was changed: --from must \

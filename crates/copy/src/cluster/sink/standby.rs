@@ -1,5 +1,7 @@
 //! An Ottla as the target of a mirror.
 
+use std::collections::BTreeSet;
+
 use async_trait::async_trait;
 use ottla_client_sdk::internals::{self, CollectMap as _};
 use ottla_client_sdk::{Client, Uuid};
@@ -12,8 +14,10 @@ use crate::cluster::copies::{Action, is_opened};
 use crate::cluster::held::held;
 use crate::cluster::opening::Opening;
 use crate::cluster::positions::PositionReader;
-use crate::cluster::target::{Claim, Described, STATUS_LEVEL};
-use crate::cluster::{access, settings};
+use crate::cluster::review::AclPolicy;
+use crate::cluster::target::{Claim, DIFFERENCES_LEVEL, Described, STATUS_LEVEL};
+use crate::cluster::{access, settings, standing};
+use crate::decisions::Decisions;
 use crate::ends::Sink as _;
 use crate::engine::mirror::ends::{Copies, Sight, Stage, Standby, Stored, Watched};
 use crate::error::Error;
@@ -154,7 +158,9 @@ impl Standby for ClusterSink {
     }
 
     async fn drifted(&self, topics: &[&Topic]) -> Result<(Vec<String>, Vec<Note>), Error> {
-        settings::drifted(self.client(), topics).await
+        let (drifted, notes) = settings::drifted(self.client(), topics).await?;
+        let (growing, shortfalls) = self.replicas.poll(self.client(), topics).await?;
+        Ok(([drifted, growing].concat(), [notes, shortfalls].concat()))
     }
 
     async fn align(&self, topic: &Topic) -> Result<Vec<Note>, Error> {
@@ -198,8 +204,33 @@ impl Standby for ClusterSink {
         self.target.alter(Action::Report, wanted.collect()).await.map(|_none| Vec::new())
     }
 
-    async fn copy_access(&self, catalog: &Catalog) -> Result<Vec<Note>, Error> {
-        Ok([access::check(self.client(), catalog).await?, self.store_access(catalog).await?].concat())
+    async fn knows_cluster_problems(&self) -> Result<bool, Error> {
+        self.target.has_level(DIFFERENCES_LEVEL).await
+    }
+
+    async fn decisions(&self, source: &str) -> Result<Decisions, Error> {
+        standing::decisions(&self.target, source).await
+    }
+
+    async fn keep_loss(&self, source: &str, lost: &BTreeSet<u64>) -> Result<(), Error> {
+        // Below that level, a mirror deletes nothing.
+        if self.target.has_standby_level().await? {
+            standing::keep_loss(&self.target, source, lost).await?;
+        }
+        Ok(())
+    }
+
+    async fn copy_access(&self, catalog: &Catalog, is_promoted: bool) -> Result<Option<Vec<Note>>, Error> {
+        let mut notes = access::check(self.client(), catalog).await?;
+        let review =
+            self.review(catalog, if is_promoted { AclPolicy::Keep } else { self.acl_policy }).await?;
+        if is_promoted {
+            notes.extend(self.compare_stored_quotas(catalog).await?);
+        } else {
+            notes.extend(self.store_access(catalog, &review).await?);
+        }
+        notes.extend(review.notes);
+        Ok((!review.suspects_loss).then_some(notes))
     }
 
     async fn committed(&self, topics: &[Topic], selection: &Selection) -> Result<Vec<Position>, Error> {

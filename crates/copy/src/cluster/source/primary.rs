@@ -11,9 +11,10 @@ use tokio::time::Instant;
 
 use super::{ClusterSource, known};
 use crate::cluster::catalog::{self, REQUESTS_MAX};
+use crate::cluster::upstream;
 use crate::engine::mirror::ends::{Listing, Primary, Sight, Watched};
 use crate::error::Error;
-use crate::model::{Partition, Topic};
+use crate::model::{Partition, SourceRounds, Topic};
 use crate::options::Selection;
 
 /// How often the settings of all topics are read.
@@ -80,14 +81,19 @@ impl Primary for ClusterSource<'_> {
         catalog::is_selected(topic, self.selection)
     }
 
+    async fn rounds(&self) -> Result<SourceRounds, Error> {
+        upstream::rounds(&self.brokers.client, self.selection).await
+    }
+
     async fn list(&self, expected: &[String]) -> Result<Listing, Error> {
         let mut known = self.described.take();
         if known.since.is_none_or(|since| since.elapsed() >= SETTINGS_INTERVAL) {
             known = Described { since: Some(Instant::now()), ..Described::default() };
         }
         let mut listed = self.brokers.list().await?;
-        listed.retain(|topic| !topic.is_internal && self.selects(&topic.name));
         let cluster_id = internals::cached_cluster_id(&self.brokers.client).unwrap_or_default();
+        let origins = catalog::origins(&cluster_id, &listed);
+        listed.retain(|topic| !topic.is_internal && self.selects(&topic.name));
         let has_changed = |topic: &&sdk::Topic| match known.listed.get(topic.name.as_str()) {
             Some(Ok(old)) => {
                 old.partitions != topic.partitions_count()
@@ -129,6 +135,6 @@ impl Primary for ClusterSource<'_> {
         topics
             .extend(known.unlisted.iter().filter_map(|(name, why)| Some((name.clone(), Err(why.clone()?)))));
         self.described.replace(known);
-        Ok(Listing { cluster_id, topics })
+        Ok(Listing { cluster_id, topics, origins })
     }
 }

@@ -1,4 +1,4 @@
-//! Changes the standby's topics, each on its own, and keeps its ACLs up to date.
+//! Changes the standby's topics, each on its own.
 
 use std::convert::Infallible;
 use std::rc::Rc;
@@ -10,7 +10,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::lane::Side;
-use super::{Mirror, OUTAGE_PAUSE};
+use super::{Mirror, OUTAGE_PAUSE, access};
 use crate::error::Error;
 use crate::model::Topic;
 use crate::report::Note;
@@ -19,7 +19,6 @@ const CHORES_AT_ONCE: usize = 16;
 const CHORE_MAX: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 const SETTINGS_INTERVAL: Duration = Duration::from_secs(9);
-const ACCESS_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) enum Chore {
     Adopt(Rc<Topic>),
@@ -38,8 +37,15 @@ async fn attend(mirror: &Mirror<'_>, chore: Chore) {
         Chore::Align(topic) => (&topic.name, ProblemKind::Settings),
         Chore::Prune(name) => (name, ProblemKind::Deleted),
     };
+    if matches!(chore, Chore::Adopt(_)) {
+        access::await_acls(mirror, name).await;
+    }
     let failure = match timeout(CHORE_MAX, perform(mirror, &chore)).await {
         Ok(Ok(notes)) => {
+            if let Some(track) = mirror.tracks.borrow_mut().get_mut(name) {
+                let rejected = notes.iter().filter(|note| note.rejected_setting.is_some());
+                track.rejected_settings = rejected.cloned().map(Note::unmirrored).collect();
+            }
             mirror.link.notes.tell(notes);
             None
         }
@@ -63,7 +69,7 @@ async fn perform(mirror: &Mirror<'_>, chore: &Chore) -> Result<Vec<Note>, Error>
         _ if mirror.is_waiting.get() => Ok(Vec::new()),
         Chore::Adopt(topic) if !mirror.is_promoted.get() => mirror.standby.adopt(topic).await,
         Chore::Align(topic) => mirror.standby.align(topic).await,
-        Chore::Prune(name) if is_gone(name) => {
+        Chore::Prune(name) if is_gone(name) && !mirror.has_unconfirmed_loss() => {
             mirror.standby.discard(name).await?;
             let problem = "its copy was pruned, since the source has deleted it";
             Ok(vec![Note::new(format!("topic {name}"), problem, "nothing to do")])
@@ -109,23 +115,4 @@ async fn weigh(mirror: &Mirror<'_>) {
             lane.log.weigh(&sight.bounds, *size);
         }
     }
-}
-
-pub(super) async fn keep_access(mirror: &Mirror<'_>) -> Infallible {
-    loop {
-        sleep(ACCESS_INTERVAL).await;
-        mirror.tolerate("ACLs and quotas", copy_access(mirror).await).await;
-    }
-}
-
-pub(super) async fn copy_access(mirror: &Mirror<'_>) -> Result<(), Error> {
-    let catalog = mirror.primary.catalog().await?;
-    mirror.link.notes.tell(catalog.notes.iter().cloned());
-    mirror.hidden.borrow_mut().clone_from(&catalog.hidden);
-    if !mirror.is_promoted.get() && !mirror.is_waiting.get() {
-        mirror.link.notes.tell(mirror.standby.copy_access(&catalog).await?);
-        let mut summary = mirror.summary.borrow_mut();
-        (summary.acls, summary.quotas) = (catalog.acls.len(), catalog.quotas.len());
-    }
-    Ok(())
 }

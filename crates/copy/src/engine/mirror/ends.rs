@@ -1,15 +1,16 @@
 //! What a mirror needs of its two ends beyond a copy that ends. Calls about one topic or partition fail soon, and the mirror retries them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use async_trait::async_trait;
 use ottla_client_sdk::Uuid;
 use ottla_protocol::copies::Problem;
 
+use crate::decisions::{Decisions, Origins};
 use crate::ends::{Sink, Source};
 use crate::error::Error;
-use crate::model::{Bounds, Catalog, Partition, Position, Tenure, Topic};
+use crate::model::{Bounds, Catalog, Partition, Position, SourceRounds, Tenure, Topic};
 use crate::options::Selection;
 use crate::report::Note;
 
@@ -25,6 +26,7 @@ pub(crate) struct Sight {
 pub(crate) struct Listing {
     pub cluster_id: String,
     pub topics: BTreeMap<String, Result<Rc<Topic>, String>>,
+    pub origins: Origins,
 }
 
 /// A topic of the standby.
@@ -76,6 +78,9 @@ pub(crate) trait Watched {
 pub(crate) trait Primary: Source + Watched {
     fn selects(&self, topic: &str) -> bool;
 
+    /// Empty unless the source is itself a standby.
+    async fn rounds(&self) -> Result<SourceRounds, Error>;
+
     /// A topic in `expected` is only missing if the source says that it does not exist, and not if it is merely hidden.
     async fn list(&self, expected: &[String]) -> Result<Listing, Error>;
 }
@@ -111,8 +116,17 @@ pub(crate) trait Standby: Sink + Watched {
     /// Replaces the problems that are stored with these copies.
     async fn report(&self, problems: &[(&str, Vec<Problem>)]) -> Result<Vec<Note>, Error>;
 
-    /// Copies the ACLs, and remembers quotas and users.
-    async fn copy_access(&self, catalog: &Catalog) -> Result<Vec<Note>, Error>;
+    /// Whether all its nodes know the kinds of problems that concern the whole cluster.
+    async fn knows_cluster_problems(&self) -> Result<bool, Error>;
+
+    async fn decisions(&self, source: &str) -> Result<Decisions, Error>;
+
+    /// Stores [`Decisions::lost`].
+    async fn keep_loss(&self, source: &str, lost: &BTreeSet<u64>) -> Result<(), Error>;
+
+    /// Copies the ACLs and remembers quotas and users, or only compares them after a promotion. Returns the
+    /// remaining differences, or `None` if the source may have lost its data.
+    async fn copy_access(&self, catalog: &Catalog, is_promoted: bool) -> Result<Option<Vec<Note>>, Error>;
 
     /// The offsets that the selected groups have here.
     async fn committed(&self, topics: &[Topic], selection: &Selection) -> Result<Vec<Position>, Error>;

@@ -9,10 +9,12 @@ use ottla_protocol::copies::{Problem, ProblemKind};
 use tokio::time::Instant;
 
 use super::Mirror;
+use super::differences::{self, Check};
 use super::lane::Lane;
 use crate::engine::ledger::count_groups;
 use crate::error::Error;
 use crate::model::{ByPartition, Position, Topic, now_ms};
+use crate::report::Note;
 
 /// Offsets that have not changed are committed again, so that they do not expire.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
@@ -63,12 +65,18 @@ impl Groups {
             self.renewed = Instant::now();
         }
         let (mut differing, mut surplus) = self.compare(mirror).await?;
+        let mut refusals = Vec::new();
         if !differing.is_empty() {
             // This repairs offsets that were deleted on the standby.
-            store(mirror, &differing).await?;
+            refusals = store(mirror, &differing).await?;
             (differing, surplus) = self.compare(mirror).await?;
         }
         self.compared = Instant::now();
+        differences::record(
+            mirror,
+            Check::StoreOffsets,
+            refusals.into_iter().map(Note::unmirrored).collect(),
+        );
         let mut problems = BTreeMap::new();
         for (positions, what) in [
             (differing, "differs from the source's, and the mirror cannot replace it"),
@@ -109,9 +117,11 @@ impl Groups {
     }
 }
 
-async fn store(mirror: &Mirror<'_>, positions: &[Position]) -> Result<(), Error> {
-    if !positions.is_empty() {
-        mirror.link.notes.tell(mirror.standby.commit(positions, false).await?);
+async fn store(mirror: &Mirror<'_>, positions: &[Position]) -> Result<Vec<Note>, Error> {
+    if positions.is_empty() {
+        return Ok(Vec::new());
     }
-    Ok(())
+    let notes = mirror.standby.commit(positions, false).await?;
+    mirror.link.notes.tell(notes.iter().cloned());
+    Ok(notes)
 }

@@ -3,15 +3,19 @@
 //! It consists of loops that share their state in one task. None of them waits for a topic on behalf of another, except for `rounds`.
 //!
 //! * `topics` compares the topics of both sides, gives each its `state`, and stores the `problems`. It leaves alone what `rivals` hold.
-//! * `chores` creates, aligns and prunes copies, and copies the ACLs.
+//! * `chores` creates, aligns and prunes copies, unless `loss` suspects that the source has lost its data.
+//! * `access` copies the ACLs. What it and the other loops cannot copy becomes one of the `differences`.
 //! * `watching` asks each leader on both sides for the bounds of its partitions, each of which has a `lane`.
 //! * `records` verifies the `seam` of a lane, and copies what is missing.
 //! * `rounds` stores the groups' offsets when all records before them have arrived, and `groups` compares them.
 
+mod access;
 mod chores;
+mod differences;
 pub(crate) mod ends;
 mod groups;
 mod lane;
+mod loss;
 mod problems;
 mod records;
 mod rivals;
@@ -31,6 +35,7 @@ use ottla_protocol::copies::Problem;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 
+use self::differences::Differences;
 use self::ends::{Copies, Listing, Primary, Stage, Standby};
 use self::lane::{Lane, Side};
 use self::state::{State, Track};
@@ -46,6 +51,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const OUTAGE_PAUSE: Duration = Duration::from_secs(1);
 /// How long the start waits for a step that a single broker can hold up.
 const START_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// Work that fails with retriable errors for this long is reported as a problem.
+const FAILURE_GRACE: Duration = Duration::from_secs(30);
 
 /// Orders events of one run, also those at the same instant.
 type Tick = u64;
@@ -76,6 +84,10 @@ struct Mirror<'a> {
     differing_groups: RefCell<Vec<Problem>>,
     /// Selected topics that the source's user may not describe.
     hidden: RefCell<Vec<String>>,
+    differences: RefCell<Differences>,
+    /// When the last finished attempt to copy the ACLs began.
+    access_copied: watch::Sender<Tick>,
+    access_due: Notify,
     summary: RefCell<Summary>,
     /// Makes the loops that poll do so at once.
     hurry: watch::Sender<()>,
@@ -107,6 +119,9 @@ pub(crate) async fn run(
         is_promoted: Cell::new(false),
         differing_groups: RefCell::default(),
         hidden: RefCell::default(),
+        differences: RefCell::default(),
+        access_copied: watch::Sender::new(0),
+        access_due: Notify::new(),
         summary: RefCell::default(),
         hurry: watch::Sender::new(()),
         topics_changed: Notify::new(),
@@ -121,7 +136,7 @@ pub(crate) async fn run(
         error = topics::keep_listing(&mirror) => return Err(error),
         () = chores::work(&mirror, queued) => unreachable!("the sender outlives it"),
         never = chores::watch_settings(&mirror) => match never {},
-        never = chores::keep_access(&mirror) => match never {},
+        never = access::keep_copying(&mirror) => match never {},
         never = watching::watch(&mirror, Side::Source) => match never {},
         never = watching::watch(&mirror, Side::Standby) => match never {},
         never = records::keep_copying(&mirror) => match never {},
@@ -150,8 +165,8 @@ impl Mirror<'_> {
                 Catalog { cluster_id: listed.listing.cluster_id.clone(), topics, ..Catalog::default() };
             drop(timeout(START_WAIT_MAX, Ledger::new(Mode::Follow, true).admit(&self.link, catalog)).await);
         }
-        // Before any record becomes readable. After a timeout, `keep_access` makes up for it.
-        match timeout(START_WAIT_MAX, chores::copy_access(self)).await {
+        // Before any record becomes readable. After a timeout, `access::keep_copying` makes up for it.
+        match timeout(START_WAIT_MAX, access::copy(self)).await {
             Ok(Err(error)) => self.ride_out(error).await,
             Ok(Ok(())) | Err(_) => Ok(()),
         }
@@ -160,6 +175,10 @@ impl Mirror<'_> {
     fn tick(&self) -> Tick {
         self.clock.update(|now| now + 1);
         self.clock.get()
+    }
+
+    fn has_unconfirmed_loss(&self) -> bool {
+        self.differences.borrow().decisions.has_unconfirmed_loss()
     }
 
     fn listed(&self) -> Rc<Listed> {
@@ -197,11 +216,14 @@ impl Mirror<'_> {
 
     /// For work whose failure must not stop the records.
     async fn tolerate(&self, subject: &str, result: Result<(), Error>) {
-        if let Err(error) = result
-            && let Err(error) = self.ride_out(error).await
-        {
-            let advice = "remove the cause; the mirror keeps retrying, and copies records meanwhile";
-            self.link.notes.tell([Note::new(subject, error.with_cause(), advice)]);
+        let Err(error) = result else { return self.differences.borrow_mut().recover(subject) };
+        let advice = "remove the cause; the mirror keeps retrying, and copies records meanwhile";
+        let note = Note::new(subject, error.with_cause(), advice);
+        if self.ride_out(error).await.is_ok() {
+            self.differences.borrow_mut().fail(note, FAILURE_GRACE);
+        } else {
+            self.differences.borrow_mut().fail(note.clone(), Duration::ZERO);
+            self.link.notes.tell([note]);
             sleep(OUTAGE_PAUSE).await;
         }
     }

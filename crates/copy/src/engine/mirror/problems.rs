@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use ottla_client_sdk::internals::CollectMap as _;
 use ottla_protocol::copies::{PROBLEMS_PER_TOPIC_MAX, Problem, ProblemKind};
 
-use super::Mirror;
 use super::ends::{Copies, Listing};
 use super::state::{METADATA_LAG_MAX, State, Track};
+use super::{Mirror, differences};
 use crate::error::Error;
 use crate::model::now_ms;
 use crate::report::Note;
@@ -15,14 +15,15 @@ use crate::report::Note;
 pub(super) async fn report(mirror: &Mirror<'_>, listing: &Listing, copies: &Copies) -> Result<(), Error> {
     let ours = || copies.iter().filter(|(_, copy)| copy.is_ours);
     let stored = ours().flat_map(|(_, copy)| &copy.problems);
+    let of_cluster = differences::list(mirror, stored.clone());
     let since = stored.map(|it| ((it.topic.clone(), it.kind, it.group.clone()), it.since_ms)).collect_map();
     let mut by_copy: BTreeMap<&str, Vec<Problem>> =
         ours().map(|(name, _)| (name.as_str(), Vec::new())).collect_map();
     let mut homeless = Vec::new();
-    for mut problem in list(mirror, listing) {
+    for mut problem in list(mirror, listing).into_iter().chain(of_cluster) {
         let known = since.get(&(problem.topic.clone(), problem.kind, problem.group.clone()));
         // An outage gets one note, although its first partition changes as the others return.
-        let is_told = problem.kind == ProblemKind::Offline && known.is_some();
+        let is_told = problem.is_of_cluster() || problem.kind == ProblemKind::Offline && known.is_some();
         mirror.link.notes.tell((!is_told).then(|| Note::of_problem(&problem)));
         // The others have their own times.
         if problem.partition.is_none()

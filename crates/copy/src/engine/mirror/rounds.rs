@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::differences::{self, Check};
 use super::groups::Groups;
 use super::lane::{Lane, Side};
 use super::records::lag;
@@ -65,11 +66,14 @@ struct Rounds<'a> {
 impl Rounds<'_> {
     async fn complete_one(&mut self) -> Result<(), Error> {
         let (mirror, began) = (self.mirror, Instant::now());
+        let source_rounds = mirror.primary.rounds().await?;
         let (mut members, time_ms) = (members(mirror), now_ms());
         let topics: Vec<Topic> = members.iter().map(|(topic, _)| topic.clone()).collect();
         let (mut positions, notes) =
             if topics.is_empty() { Default::default() } else { mirror.primary.positions(&topics).await? };
-        mirror.link.notes.tell(notes);
+        if !topics.is_empty() {
+            differences::record(mirror, Check::ReadOffsets, notes);
+        }
         // A source with many groups is not kept busy with questions.
         let rested = Instant::now() + began.elapsed().min(REST_MAX);
         if !self.await_records(members.len()).await? {
@@ -102,7 +106,7 @@ impl Rounds<'_> {
             && self.kept.as_ref().is_none_or(is_due)
             && all().all(|(lane, _)| !lane.is_stopped.get())
         {
-            let round = Round { time_ms, ends };
+            let round = Round { time_ms, ends, source_rounds };
             mirror.link.notes.tell(mirror.standby.keep_round(&round).await?);
             self.kept = Some((round, Instant::now()));
         }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::Tick;
 use super::lane::{Findings, Lane};
 use crate::model::Topic;
-use crate::report::TopicSummary;
+use crate::report::{Note, TopicSummary};
 
 /// For this long, a topic or a partition may only be unknown to the broker that was asked.
 pub(super) const METADATA_LAG_MAX: Duration = Duration::from_secs(2);
@@ -114,6 +114,8 @@ pub(super) struct Track {
     /// Since when the copy has more partitions than the source.
     pub wider_since: Option<Instant>,
     pub has_drifted: bool,
+    /// The settings that the standby refused when the copy was last aligned.
+    pub rejected_settings: Vec<Note>,
     /// Why a round has been waiting for it.
     pub lagging: Option<&'static str>,
     /// Why its last chore has failed.
@@ -140,6 +142,7 @@ impl Track {
             gone_ms: None,
             wider_since: None,
             has_drifted: false,
+            rejected_settings: Vec::new(),
             lagging: None,
             failure: None,
             retry_at: Instant::now(),
@@ -154,6 +157,7 @@ impl Track {
         self.keep_lanes(0);
         (self.state, self.since, self.retry_at) = (state, Instant::now(), Instant::now());
         (self.failure, self.lagging, self.wider_since) = (None, None, None);
+        self.rejected_settings.clear();
     }
 
     /// Stops the lanes after the first `count`.

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 use super::chores::Chore;
 use super::ends::{Copies, Listing, Stage, Stored};
 use super::lane::{Findings, Lane};
+use super::loss::LossDetector;
 use super::rivals::Rivals;
 use super::state::{METADATA_LAG_MAX, OnSource, OnStandby, State, Track};
 use super::{Listed, Mirror, POLL_INTERVAL, Tick, pause, problems, rest_after};
@@ -61,6 +62,7 @@ pub(super) async fn reconcile(mirror: &Mirror<'_>, chores: &UnboundedSender<Chor
         mirror,
         chores,
         rivals: Rivals::default(),
+        loss: LossDetector::default(),
         last_seen_ms: BTreeMap::new(),
         takes_over: mirror.following.takes_over,
     };
@@ -107,6 +109,7 @@ struct Reconciler<'a> {
     mirror: &'a Mirror<'a>,
     chores: &'a UnboundedSender<Chore>,
     rivals: Rivals,
+    loss: LossDetector,
     /// For inherited copies without a complete round: when their previous holder last reported on them.
     last_seen_ms: BTreeMap<Uuid, i64>,
     /// Whether it claims the copies even from a run that is alive.
@@ -128,7 +131,7 @@ impl Reconciler<'_> {
             note_uncovered(mirror);
             return Ok(());
         }
-        if listed.answered.elapsed() < LISTING_AGE_MAX {
+        if self.loss.check(mirror, &listed, &copies).await? && listed.answered.elapsed() < LISTING_AGE_MAX {
             self.assign_chores(&listed, &copies, asked);
         }
         let found = mirror.tick();
@@ -160,6 +163,7 @@ impl Reconciler<'_> {
         let must_wait = !self.takes_over && copies.iter().any(has_priority);
         if mirror.is_waiting.replace(must_wait) != must_wait {
             mirror.link.notes.tell_again(note_of_waiting(must_wait));
+            mirror.access_due.notify_one();
         }
         if must_wait {
             mirror.standby.resign();
@@ -259,9 +263,6 @@ impl Reconciler<'_> {
 
     fn assign_chores(&self, listed: &Listed, copies: &Copies, asked: Tick) {
         let mut tracks = self.mirror.tracks.borrow_mut();
-        // A source that was rebuilt empty under its old cluster id must not take the standby with it.
-        let has_lost_all = tracks.values().filter(|track| track.state.is_gone()).count() > 1
-            && !tracks.values().any(|track| track.state == State::Mirrored);
         let is_expired = |track: &Track| {
             let age =
                 |gone_ms: i64| Duration::from_millis(now_ms().saturating_sub(gone_ms).max(0).unsigned_abs());
@@ -282,9 +283,8 @@ impl Reconciler<'_> {
                     Chore::Align(topic)
                 }
                 _ if !is_expired(track) => continue,
-                _ if has_lost_all => {
-                    let why =
-                        "the source has none of the mirrored topics any more, and may have lost its data";
+                _ if self.mirror.has_unconfirmed_loss() => {
+                    let why = "the source may have lost its data";
                     track.failure = Some((ProblemKind::Deleted, why.to_owned()));
                     continue;
                 }

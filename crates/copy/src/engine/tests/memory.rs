@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use super::logs::{MemoryLog, header};
 use super::support::simulate;
+use crate::decisions::Decisions;
 use crate::ends::{Held, Sink, Source};
 use crate::error::Error;
 use crate::model::{
@@ -143,6 +144,11 @@ pub(crate) struct Stored {
     pub is_promoted: bool,
     pub missed_tombstones: BTreeSet<String>,
     pub problems: BTreeMap<String, Vec<Problem>>,
+    pub decisions: Decisions,
+    /// What the comparison of access control finds.
+    pub differences: Vec<Note>,
+    pub is_access_down: bool,
+    pub is_previous_release: bool,
 }
 
 pub(crate) struct MemorySink<'a, const IS_CONTINUED: bool = false> {

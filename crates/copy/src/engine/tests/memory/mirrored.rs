@@ -1,5 +1,6 @@
 //! The ends in memory as those of a mirror.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use async_trait::async_trait;
@@ -7,10 +8,11 @@ use ottla_client_sdk::Uuid;
 use ottla_protocol::copies::Problem;
 
 use super::{MemoryLog, MemorySink, MemorySource, outage, position};
+use crate::decisions::Decisions;
 use crate::ends::{Sink, Source};
 use crate::engine::mirror::ends::{Copies, Listing, Primary, Sight, Stage, Standby, Stored, Watched};
 use crate::error::Error;
-use crate::model::{Bounds, Catalog, Partition, Position, Tenure, Topic};
+use crate::model::{Bounds, Catalog, Partition, Position, SourceRounds, Tenure, Topic};
 use crate::options::Selection;
 use crate::report::Note;
 
@@ -37,12 +39,17 @@ impl Primary for MemorySource<'_> {
         true
     }
 
+    async fn rounds(&self) -> Result<SourceRounds, Error> {
+        Ok(SourceRounds::new())
+    }
+
     async fn list(&self, _: &[String]) -> Result<Listing, Error> {
         if self.is_down.get() {
             return Err(Error::Source(outage()));
         }
         let topics = self.catalog().await?.topics.into_iter().map(|it| (it.name.clone(), Ok(Rc::new(it))));
-        Ok(Listing { topics: topics.collect(), ..Listing::default() })
+        let origins = self.logs.borrow().keys().map(|name| (name.clone(), name.clone())).collect();
+        Ok(Listing { topics: topics.collect(), origins, ..Listing::default() })
     }
 }
 
@@ -128,8 +135,23 @@ impl<const IS_CONTINUED: bool> Standby for MemorySink<'_, IS_CONTINUED> {
         self.change(|stored| stored.problems.extend(problems)).map(|()| Vec::new())
     }
 
-    async fn copy_access(&self, _: &Catalog) -> Result<Vec<Note>, Error> {
-        self.step().map(|()| Vec::new())
+    async fn knows_cluster_problems(&self) -> Result<bool, Error> {
+        Ok(!self.stored.borrow().is_previous_release)
+    }
+
+    async fn decisions(&self, _: &str) -> Result<Decisions, Error> {
+        Ok(self.stored.borrow().decisions.clone())
+    }
+
+    async fn keep_loss(&self, _: &str, lost: &BTreeSet<u64>) -> Result<(), Error> {
+        self.change(|stored| stored.decisions.lost.clone_from(lost))
+    }
+
+    async fn copy_access(&self, _: &Catalog, _: bool) -> Result<Option<Vec<Note>>, Error> {
+        if self.stored.borrow().is_access_down {
+            return Err(Error::Target(outage()));
+        }
+        self.step().map(|()| Some(self.stored.borrow().differences.clone()))
     }
 
     async fn committed(&self, _: &[Topic], _: &Selection) -> Result<Vec<Position>, Error> {

@@ -1,6 +1,7 @@
 //! What a mirror reports of one topic, and that the others go on.
 
 use super::*;
+use crate::report::Note;
 
 fn problems(stored: &RefCell<Stored>) -> Vec<String> {
     let stored = stored.borrow();
@@ -198,4 +199,66 @@ async fn a_dry_run_reports_a_diverged_topic_and_plans_the_others() {
     let planned = crate::engine::run(&source, &sink(&stored), Mode::Follow, &dry, &heard).await.unwrap();
     assert!(planned.topics.iter().map(|topic| &topic.name).eq(["0", "b"]));
     assert!(planned.notes.iter().any(|note| note.subject == "topic a"), "{planned:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loss_is_reported_until_it_is_confirmed() {
+    let source = source(&[("a", &[log(&[])])]);
+    let stored = followed(&source).await;
+    follow(&source, &sink(&stored), &Heard::default(), async {
+        let logs = source.logs.take();
+        simulate(SECOND).await;
+        source.logs.replace(logs);
+        simulate(5 * SECOND).await;
+        assert_eq!(problems(&stored), [""; 0], "a broker's metadata may lag briefly");
+        source.logs.replace([("b".to_owned(), vec![log(&[])])].into());
+        simulate(5 * SECOND).await;
+    })
+    .await;
+    follow(&source, &sink(&stored), &Heard::default(), async {
+        simulate(5 * SECOND).await;
+        assert!(continue_other_topic(&source, &stored).await);
+        assert_eq!(problems(&stored), ["a deleted", " lost"]);
+        let lost = stored.borrow().decisions.lost.clone();
+        stored.borrow_mut().decisions.confirmed = lost;
+        simulate(5 * SECOND).await;
+        assert_eq!(problems(&stored), ["a deleted"]);
+        for _ in 0..2 {
+            let logs = source.logs.take();
+            simulate(5 * SECOND).await;
+            assert_eq!(problems(&stored), ["a deleted", " lost", "b deleted"]);
+            source.logs.replace(logs);
+            let lost = stored.borrow().decisions.lost.clone();
+            stored.borrow_mut().decisions.confirmed = lost;
+            simulate(5 * SECOND).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_difference_outlasts_restarts_and_failed_checks() {
+    for is_previous_release in [false, true] {
+        let source = source(&[("a", &[log(&[])])]);
+        let differences = vec![Note::new("user bob", "differs", "").of_access()];
+        let stored = RefCell::new(Stored { differences, is_previous_release, ..Stored::default() });
+        let open = [if is_previous_release { " other" } else { " access" }];
+        follow(&source, &sink(&stored), &Heard::default(), simulate(2 * SECOND)).await;
+        let id = stored.borrow().problems["a"][0].id().unwrap();
+        stored.borrow_mut().is_access_down = true;
+        follow(&source, &sink(&stored), &Heard::default(), async {
+            simulate(20 * SECOND).await;
+            assert_eq!(problems(&stored), open);
+            simulate(30 * SECOND).await;
+            assert_eq!(problems(&stored).len(), 2, "the failing check is a problem too");
+            stored.borrow_mut().is_access_down = false;
+            stored.borrow_mut().decisions.accepted.insert(id);
+            simulate(15 * SECOND).await;
+            assert_eq!(problems(&stored), Vec::from_iter((!is_previous_release).then_some(" accepted")));
+            stored.borrow_mut().differences[0].problem = "differs in another way".to_owned();
+            simulate(15 * SECOND).await;
+            assert_eq!(problems(&stored), open);
+        })
+        .await;
+    }
 }

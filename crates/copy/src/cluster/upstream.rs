@@ -1,0 +1,78 @@
+//! Handles a source that is itself a standby. A copy inherits its age, its problems and its stored quotas.
+
+use std::collections::BTreeSet;
+
+use ottla_client_sdk::internals::{CollectMap as _, explain_copies};
+use ottla_client_sdk::{self as sdk, Client, ClosedTopic};
+use ottla_protocol::copies::{Problem, ProblemKind};
+
+use super::standing;
+use super::target::Target;
+use crate::error::Error;
+use crate::model::{Catalog, SourceRounds};
+use crate::options::Selection;
+use crate::report::Note;
+
+const SUBJECT: &str = "the source";
+
+/// The selected topics that are being copied into the source, and the problems that concern them.
+async fn read(
+    client: &Client,
+    selection: &Selection,
+) -> Result<(Vec<ClosedTopic>, Vec<Problem>), sdk::Error> {
+    let (mut topics, mut problems) = match explain_copies(&client.admin()).await {
+        Err(sdk::Error::Unsupported { .. }) => Default::default(),
+        answer => answer?,
+    };
+    // The copy of a deleted topic does not get outdated.
+    let deleted: BTreeSet<&String> =
+        problems.iter().filter(|it| it.kind == ProblemKind::Deleted).map(|it| &it.topic).collect();
+    topics.retain(|it| !it.is_sealed && selection.has_topic(&it.name) && !deleted.contains(&it.name));
+    problems.retain(|it| it.kind.raises_alert() && (it.is_of_cluster() || selection.has_topic(&it.topic)));
+    Ok((topics, problems))
+}
+
+pub(super) async fn rounds(client: &Client, selection: &Selection) -> Result<SourceRounds, Error> {
+    match read(client, selection).await {
+        Ok((topics, _)) => Ok(topics.into_iter().map(|it| (it.name, it.round_time_ms)).collect_map()),
+        Err(error) if error.is_retriable() => Err(Error::Source(error)),
+        // `extend` reports this, and offsets are still copied.
+        Err(_) => Ok(SourceRounds::new()),
+    }
+}
+
+/// Adds the source's problems to its catalog, and the quotas that its promotion would apply.
+pub(super) async fn extend(
+    catalog: &mut Catalog,
+    client: &Client,
+    selection: &Selection,
+) -> Result<(), Error> {
+    let note = |problem: &str| Note::new(SUBJECT, problem, "check `ottla health` on the source");
+    let (topics, problems) = match read(client, selection).await {
+        Ok(answer) => answer,
+        Err(error) if error.is_retriable() => return Err(Error::Source(error)),
+        Err(error) => {
+            catalog
+                .notes
+                .push(note(&format!("it does not report whether it is a standby: {error}")).unmirrored());
+            return Ok(());
+        }
+    };
+    let mut kinds: BTreeSet<&str> = problems.iter().map(|it| it.kind.name()).collect();
+    kinds.extend(topics.iter().any(|it| it.may_lack_tombstones).then_some("missing tombstones"));
+    if !kinds.is_empty() {
+        let kinds = Vec::from_iter(kinds).join(", ");
+        catalog.notes.push(note(&format!("it is itself a standby, and has problems ({kinds})")).unmirrored());
+    } else if !topics.is_empty() {
+        catalog.notes.push(note("it is itself a standby, so it may lack the latest records of its primary"));
+    }
+    let primaries: BTreeSet<&str> =
+        topics.iter().filter_map(|it| Some(it.origin.as_ref()?.rsplit_once('/')?.0)).collect();
+    for primary in primaries.into_iter().filter(|_| catalog.standing.has_quotas) {
+        let mut quotas = standing::quotas(&Target::new(client), primary).await.map_err(Error::of_source)?;
+        let own: BTreeSet<_> = catalog.quotas.iter().map(|it| (&it.entity, it.key)).collect();
+        quotas.retain(|it| !own.contains(&(&it.entity, it.key)));
+        catalog.quotas.extend(quotas);
+    }
+    Ok(())
+}
