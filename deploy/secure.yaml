@@ -15,6 +15,8 @@ x-environment:
   broker: &broker
     KAFKA_LISTENER_NAME_INTERNAL_SSL_CLIENT_AUTH: required
     KAFKA_SASL_ENABLED_MECHANISMS: SCRAM-SHA-512
+    # The connections of a deleted user end within an hour.
+    KAFKA_CONNECTIONS_MAX_REAUTH_MS: "3600000"
     KAFKA_AUTHORIZER_CLASS_NAME: org.apache.kafka.metadata.authorizer.StandardAuthorizer
     KAFKA_SUPER_USERS: User:CN=ottla-node;User:admin
     KAFKA_OTTLA_FIRST_USERS: SCRAM-SHA-512=[name=admin,password=${OTTLA_ADMIN_PASSWORD:?set it to the password of admin}]

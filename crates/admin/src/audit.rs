@@ -3,20 +3,19 @@
 //! The topic is only roughly in order of time, because brokers queue events while it is unavailable. A lookup by timestamp therefore
 //! tells where a time range begins, but not where it ends: late events, and reports of lost ones, can be anywhere after that.
 
+mod coverage;
 mod event;
 mod selection;
 
 use std::ops::Range;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use ottla_client_sdk::internals::SingleFetcher;
-use ottla_client_sdk::{
-    Admin, Client, Error, ErrorCode, Isolation, Operation, Position, Resource, TopicPartition,
-};
+use ottla_client_sdk::{Admin, Client, Error, ErrorCode, Isolation, Operation, Position, TopicPartition};
 use serde::Serialize;
 use tokio::task::coop::consume_budget;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 pub use self::event::{Event, KINDS};
 pub use self::selection::Query;
@@ -32,8 +31,6 @@ const WINDOW_OFFSETS_MAX: usize = 4096;
 const FETCH_BYTES_MAX: usize = 512 << 10;
 /// How long fetches may return nothing, as they do under a quota.
 const STALL_MAX: Duration = Duration::from_secs(60);
-/// How long a search waits for the events that brokers have not written yet.
-const QUEUE_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// The result of a search.
 pub struct Trail {
@@ -71,13 +68,12 @@ pub fn search<'a>(
             partition: TopicPartition::new(TOPIC, 0),
             selection: Selection::new(query),
         };
-        let allowed = briefly(PATIENCE, admin.cluster_authorized_operations()).await;
-        let may_describe = allowed.as_ref().is_some_and(|it| it.contains(&Operation::Describe));
-        let delayed = if may_describe { delayed_brokers(&admin).await } else { Vec::new() };
+        // This comes first, because it waits for the events that brokers have not written yet.
+        let of_brokers = coverage::gaps(&admin).await;
         let log = reader.offset(Position::Beginning).await?..reader.offset(Position::End).await?;
-        let scan = timeout(time_max.unwrap_or(Duration::MAX), reader.scan(log, query));
-        let (scanned, disabled) = tokio::join!(scan, disabled_brokers(&admin, allowed));
+        let scanned = timeout(time_max.unwrap_or(Duration::MAX), reader.scan(log, query)).await;
         let mut trail = reader.selection.finish();
+        trail.gaps.extend(of_brokers);
         let mut add = |cause, text| trail.gaps.push(Gap { cause, text });
         match scanned {
             Ok(scanned) => scanned?,
@@ -87,19 +83,6 @@ pub fn search<'a>(
                     "the search reached its time limit; `ottla audit` has no such limit".to_owned(),
                 );
             }
-        }
-        if !delayed.is_empty() {
-            add(
-                "delayed",
-                format!("the latest events of {} are still waiting to be written", delayed.join(", ")),
-            );
-        }
-        if !disabled.is_empty() {
-            let brokers = disabled.join(", ");
-            add(
-                "disabled",
-                format!("new events of {brokers} are not recorded, because {SETTING} is not true there"),
-            );
         }
         if !topic.is_internal || is_unprotected(&admin).await {
             add(
@@ -132,38 +115,6 @@ fn shows_settings(allowed: Option<Vec<Operation>>) -> bool {
 async fn is_unprotected(admin: &Admin) -> bool {
     shows_settings(briefly(PATIENCE, admin.topic_authorized_operations(TOPIC)).await)
         && setting(admin, TOPIC, PROTECTION).await.is_some_and(|it| !it.eq_ignore_ascii_case("true"))
-}
-
-/// Waits briefly until the queue of each online broker has been empty once, and returns the brokers whose queue has not.
-async fn delayed_brokers(admin: &Admin) -> Vec<String> {
-    let with_events = || async {
-        let budgets = briefly(2 * PATIENCE, admin.list_budgets()).await?.entries;
-        let waiting = budgets.iter().filter(|it| it.name == "audit_queue" && it.used > 0);
-        Some(waiting.map(|it| format!("broker {}", it.broker)).collect::<Vec<_>>())
-    };
-    let mut delayed = with_events().await.unwrap_or_default();
-    let deadline = Instant::now() + QUEUE_WAIT_MAX;
-    while !delayed.is_empty() && Instant::now() < deadline {
-        sleep(QUEUE_WAIT_MAX / 30).await;
-        let Some(still) = with_events().await else { break };
-        delayed.retain(|broker| still.contains(broker));
-    }
-    delayed
-}
-
-/// The online brokers that are known not to write to the topic. Finding them requires Describe and DescribeConfigs on the cluster.
-async fn disabled_brokers(admin: &Admin, allowed: Option<Vec<Operation>>) -> Vec<String> {
-    if !shows_settings(allowed) {
-        return Vec::new();
-    }
-    let brokers = briefly(PATIENCE, admin.describe_cluster()).await.map(|it| it.brokers).unwrap_or_default();
-    let lookups = brokers.iter().map(|broker| async move {
-        let settings = briefly(PATIENCE, admin.describe_configs(&Resource::Broker(broker.id))).await?;
-        let value = settings.into_iter().find(|entry| entry.key == SETTING).and_then(|entry| entry.value);
-        let is_enabled = value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
-        (!is_enabled).then(|| format!("broker {}", broker.id))
-    });
-    join_all(lookups).await.into_iter().flatten().collect()
 }
 
 struct Reader<'a> {

@@ -10,7 +10,7 @@ use ottla_client_sdk::{
 };
 use tokio::time::timeout;
 
-use crate::lookups::{PATIENCE, briefly};
+use crate::lookups::{PATIENCE, briefly, checked};
 use crate::times::time_text;
 
 /// Voters contact the leader several times a second. One that has been silent for this long does not follow it.
@@ -76,6 +76,23 @@ pub fn offline<'a>(admin: &'a Admin, cluster: &'a ClusterInfo) -> BoxFuture<'a, 
         fenced.retain(|broker| cluster.brokers.iter().all(|online| online.id != broker.id));
         Ok(fenced)
     })
+}
+
+/// A sentence for each broker that a check has left out because it is offline.
+pub async fn offline_gaps(admin: &Admin) -> Vec<String> {
+    match checked("the list of offline brokers", PATIENCE, admin.list_fenced_brokers()).await {
+        Ok(fenced) => fenced.iter().map(offline_gap).collect(),
+        Err(gap) => vec![gap],
+    }
+}
+
+pub fn offline_gap(broker: &Broker) -> String {
+    format!("broker {} could not be checked: it is offline", broker.id)
+}
+
+/// A sentence for each online broker that is missing from a report.
+pub fn silent_gaps(silent: &[i32]) -> Vec<String> {
+    silent.iter().map(|id| format!("broker {id} could not be checked: it did not respond")).collect()
 }
 
 /// Adds the fenced brokers, which a report has not asked, to those that have not responded to it.

@@ -16,7 +16,7 @@ pub use self::availability::{BlockedPartition, BlockedWrites, BrokenLink};
 pub use self::survey::Survey;
 use crate::brokers;
 use crate::copies::Standby;
-use crate::lookups::{PATIENCE, briefly};
+use crate::lookups::{PATIENCE, briefly, checked};
 use crate::units::count_text;
 
 /// The most topics whose `min.insync.replicas` is looked up: those with the fewest replicas in sync.
@@ -134,12 +134,15 @@ pub fn offline_directories(directories: &[LogDirectory]) -> impl Iterator<Item =
     directories.iter().filter(|directory| directory.error.is_some())
 }
 
-/// What the brokers know to be wrong with their disks and their bucket. None of the brokers that do not tell, or not soon.
-pub async fn storage_problems(admin: &Admin) -> Vec<StorageProblem> {
-    briefly(2 * PATIENCE, admin.list_storage_problems())
-        .await
-        .map(|report| report.entries)
-        .unwrap_or_default()
+/// What the brokers know to be wrong with their disks and their bucket, and why there may be more.
+pub async fn storage_problems(admin: &Admin) -> (Vec<StorageProblem>, Vec<String>) {
+    let asked = async {
+        admin.list_storage_problems().await.map(|it| (it.entries, brokers::silent_gaps(&it.silent_brokers)))
+    };
+    let found = checked("the brokers' storage", 2 * PATIENCE, asked).await;
+    let (problems, mut gaps) = found.unwrap_or_else(|gap| (Vec::new(), vec![gap]));
+    gaps.extend(brokers::offline_gaps(admin).await);
+    (problems, gaps)
 }
 
 /// One text for each problem, however many brokers have it.
@@ -213,6 +216,7 @@ impl<'a> Health<'a> {
                 }
                 Ok(Err(_)) | Err(_) => {}
             }
+            let standby = survey.or_incomplete(standby);
             survey.mark_refusing(&mut troubled);
             let controller = quorum.ok().and_then(|it| brokers::controller_by(&it, &survey.cluster));
             Health { controller, survey, troubled, standby }

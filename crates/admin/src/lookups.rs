@@ -9,6 +9,8 @@ use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{Admin, Error, ErrorCode, FoundOffset, Isolation, Position, Topic, TopicPartition};
 use tokio::time::timeout;
 
+use crate::error::without_advice;
+
 /// How long to wait for an answer that is not essential.
 pub const PATIENCE: Duration = Duration::from_secs(3);
 /// Up to this number, topics are described one by one. For more, one list of all topics costs less.
@@ -19,6 +21,25 @@ const PARTITIONS_PER_LOOKUP_MAX: usize = 1000;
 /// `None` if it fails or takes longer: older brokers do not tell everything, not every user may ask, and a broker may hang.
 pub async fn briefly<T>(patience: Duration, lookup: impl Future<Output = Result<T, Error>>) -> Option<T> {
     timeout(patience, lookup).await.ok()?.ok()
+}
+
+/// Like [`briefly`], for a check that has to report what it could not find out. A cluster without the API
+/// has nothing to check, and yields the default.
+///
+/// # Errors
+/// A sentence that says why `subject` could not be checked.
+pub async fn checked<T: Default>(
+    subject: &str,
+    patience: Duration,
+    lookup: impl Future<Output = Result<T, Error>>,
+) -> Result<T, String> {
+    let why = match timeout(patience, lookup).await {
+        Ok(Ok(found)) => return Ok(found),
+        Ok(Err(Error::Unsupported { .. })) => return Ok(T::default()),
+        Ok(Err(error)) => without_advice(&error),
+        Err(_late) => format!("no response within {patience:?}"),
+    };
+    Err(format!("{subject} could not be checked: {why}"))
 }
 
 /// Partitions by the broker that leads them, so that one that does not answer hides only its own.

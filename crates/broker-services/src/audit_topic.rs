@@ -79,7 +79,7 @@ impl AuditTopic {
             queue.restore(&lines);
         }
         self.peers.spawn(self.clone().write_own_events(queue.clone()));
-        self.peers.spawn(self.clone().collect_events(coordinators));
+        self.peers.spawn(self.clone().collect_events(coordinators, queue.clone()));
     }
 
     /// Waits briefly until all events are written, including those that were only counted so far.
@@ -141,7 +141,7 @@ impl AuditTopic {
     }
 
     /// Asks one coordinator at a time, since two addresses may belong to the same one.
-    async fn collect_events(self: Arc<Self>, coordinators: CoordinatorHandle) {
+    async fn collect_events(self: Arc<Self>, coordinators: CoordinatorHandle, queue: Arc<EventQueue>) {
         let mut sources = Vec::new();
         loop {
             sleep(POLL_PAUSE).await;
@@ -156,17 +156,18 @@ impl AuditTopic {
                 sources.clear();
             }
             for source in &mut sources {
-                self.collect_from(source).await;
+                self.collect_from(source, &queue).await;
             }
         }
     }
 
-    async fn collect_from(&self, source: &mut AuditSource) {
+    async fn collect_from(&self, source: &mut AuditSource, queue: &EventQueue) {
         let (deadline, mut records) = (Instant::now() + WRITE_DELAY_MAX, source.oldest().await);
         while let Some(last) = records.last() {
             if let Err(error) = self.write(&records).await {
                 return tracing::debug!(%error, "the audit events of a coordinator stay in its queue");
             }
+            queue.count_losses_in(&records);
             source.acknowledge(&last.id);
             records = source.oldest().await;
             if Instant::now() >= deadline {

@@ -25,7 +25,7 @@ Examples:
   ottla audit --principal Group:ops --since 7d --all --output json"
 )]
 pub struct AuditArgs {
-    /// Only events of this user (alice or User:alice), or of the members of a group (Group:ops)
+    /// Only events of this user (alice, User:alice or a name before mapping), or of the members of a group (Group:ops)
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     principal: Option<String>,
     /// Only events about this resource: a name, TYPE:NAME such as User:bob, or TYPE: for all of a type; * ends a prefix
@@ -129,6 +129,7 @@ fn summary(event: &Event) -> String {
     let parts = [
         (!resources.is_empty()).then(|| resources.join(", ")),
         event.details.clone(),
+        event.unmapped_name.as_ref().map(|name| format!("unmapped name {name:?}")),
         event.count.map(|count| format!("count {count}")),
         event.client_id.as_ref().map(|id| format!("client {id:?}")),
         event.node.map(|id| format!("node {id}")),

@@ -16,6 +16,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Args;
 use futures_util::future::join_all;
+use ottla_admin::brokers::offline_gaps;
 use ottla_client_sdk::{ClientOptions, ClusterInfo};
 
 use self::check::{Check, Status, Step};
@@ -69,6 +70,8 @@ pub async fn run(args: DoctorArgs, settings: &Settings, out: &mut OutputWriter) 
 
     let mut checks = Vec::new();
     if let Some(first) = reached.first() {
+        let offline = offline_gaps(&first.probe.admin()).await;
+        checks.extend(offline.into_iter().map(|gap| Step::Advertised.at(&first.address).skipped(gap)));
         if let Some(topic) = &args.topic {
             checks.push(rights::of_topic(&options, first, topic, args.group.is_some()).await);
         }

@@ -188,6 +188,9 @@ pub fn show_related(errors: &Related, out: &mut OutputWriter) -> Result<()> {
         table(&rows, "", out)?;
     }
     errors.gaps.iter().try_for_each(|gap| out.paragraph("", gap))?;
+    if out.is_json() {
+        errors.gaps.iter().for_each(|gap| remark(&format!("incomplete: {gap}")));
+    }
     if !rows.is_empty() || !errors.gaps.is_empty() {
         out.line("")?;
     }

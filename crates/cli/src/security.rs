@@ -1,15 +1,18 @@
 //! `ottla security`: finds what a cluster leaves open.
 
 pub mod findings;
+mod unchecked;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use futures_util::future::join_all;
+use ottla_admin::error::{is_unreachable, without_advice};
 use ottla_client_sdk::{AclFilter, Admin, Error, ErrorCode, Resource};
 
 use crate::failure::UNHEALTHY;
-use crate::output::{Column, Highlight};
+use crate::output::{Column, Highlight, remark};
 use crate::session::Session;
 use findings::{Finding, Severity};
 
@@ -36,21 +39,34 @@ pub async fn run(command: SecurityCommand, session: &mut Session) -> Result<Exit
     let SecurityCommand::Check = command;
     let admin = session.admin();
     let mut found: Vec<Finding> = Vec::new();
-    let mut of_brokers = Vec::new();
-    for broker in admin.describe_cluster().await?.brokers {
-        let settings = settings_of(broker.id, &admin).await?;
-        found.extend(findings::of_broker(broker.id, &settings));
-        of_brokers.push(settings);
+    let online = admin.describe_cluster().await?.brokers;
+    let answers = join_all(online.iter().map(|broker| settings_of(broker.id, &admin))).await;
+    let (mut of_brokers, mut gaps, mut failure) = (Vec::new(), Vec::new(), None);
+    for (broker, answer) in online.iter().zip(answers) {
+        match answer {
+            Ok(settings) => {
+                found.extend(findings::of_broker(broker.id, &settings));
+                found.extend(findings::of_reauthentication(broker.id, &settings));
+                of_brokers.push(settings);
+            }
+            Err(error) if is_unreachable(&error) || matches!(error, Error::TimedOut { .. }) => {
+                gaps.push(unchecked::broker(broker.id, &without_advice(&error)));
+                failure.get_or_insert(error);
+            }
+            Err(error) => return Err(error.into()),
+        }
     }
+    gaps.extend(unchecked::nodes(&admin, &online).await);
     found.extend(findings::of_group_claims(&of_brokers));
     let may_have_groups = of_brokers.iter().any(findings::may_have_groups);
     match admin.list_acls(&AclFilter::all()).await {
         Ok(acls) => found.extend(findings::of_acls(&acls, may_have_groups)),
+        Err(Error::Unsupported { .. }) => gaps.push(unchecked::acls()),
         // That there is no access control has already been reported, for each broker.
-        Err(Error::Unsupported { .. }) => {}
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {}
-        Err(error) => return Err(error.into()),
+        Err(error) => return Err(failure.unwrap_or(error).into()),
     }
+    found.extend_from_slice(&gaps);
     found.sort();
     // All brokers report the same coordinators.
     found.dedup();
@@ -69,6 +85,14 @@ pub async fn run(command: SecurityCommand, session: &mut Session) -> Result<Exit
         &found,
         "no security problems were found in the settings that are visible to this user",
     )?;
+    session.out.flush()?;
+    if !gaps.is_empty() {
+        let places: Vec<&str> = gaps.iter().map(|gap| gap.place.as_str()).collect();
+        remark(&format!("incomplete: {} could not be checked", places.join("; ")));
+    }
+    if let Some(error) = failure {
+        return Err(error.into());
+    }
     let is_closed = found.iter().all(|finding| finding.severity == Severity::Note);
     Ok(if is_closed { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
 }

@@ -28,10 +28,11 @@ function failureOf(page) {
 /**
  * Fetches HTML of the console. It is parsed into an inert document, in which nothing runs or loads.
  * @param {string} address
+ * @param {"visitor" | "timer"} cause Only the visitor's requests keep the session alive.
  * @returns {Promise<Document>}
  */
-async function load(address) {
-  const response = await fetch(address, { headers: { "X-Requested-With": "fetch" } }).catch(() => {
+async function load(address, cause = "visitor") {
+  const response = await fetch(address, { headers: { "X-Requested-With": cause } }).catch(() => {
     throw new Error("The console is not responding.");
   });
   if (response.redirected) throw new Error("The session has expired. Reload the page.");
@@ -64,7 +65,7 @@ async function refresh(seconds) {
     let problem = "";
     try {
       const address = location.href;
-      const loaded = await load(address);
+      const loaded = await load(address, "timer");
       // The visitor has changed the search meanwhile.
       if (address !== location.href) continue;
       for (const old of document.querySelectorAll("[data-live][id]")) {
@@ -105,7 +106,7 @@ async function tail(list) {
   for (; ; await pause(TAIL_PAUSE_MS)) {
     if (isPaused || document.hidden) continue;
     try {
-      const answer = (await load(address)).querySelector("template");
+      const answer = (await load(address, "timer")).querySelector("template");
       // After a pause the same records are fetched again.
       if (isPaused || !answer) continue;
       address = answer.dataset["next"] ?? address;

@@ -13,7 +13,7 @@ async function exportRecords(address, status) {
   status.textContent = "Exporting…";
   status.removeAttribute("hidden");
   try {
-    const response = await fetch(address, { headers: { "X-Requested-With": "fetch" } }).catch(() => {
+    const response = await fetch(address, { headers: { "X-Requested-With": "visitor" } }).catch(() => {
       throw new Error("The console is not responding.");
     });
     if (response.redirected) throw new Error("The session has expired. Reload the page.");

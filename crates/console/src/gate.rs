@@ -12,7 +12,8 @@ use axum::body::{Body, to_bytes};
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
-use ottla_admin::schemas::{Decoder, Registry};
+use ottla_admin::schemas::Registry;
+use ottla_client_sdk::Error;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower_service::Service as _;
@@ -20,7 +21,7 @@ use tower_service::Service as _;
 use crate::guard::{self, Policy, Rejection, Route};
 use crate::layout::{self, Frame};
 use crate::page::{Failure, Page};
-use crate::sessions::{Session, Sessions, is_same_secret, lock};
+use crate::sessions::{AUTHENTICATION_AGE_MAX, Connected, Session, Sessions, is_same_secret, lock};
 use crate::visit::{Fields, Visit};
 use crate::{Admission, Console, legible, login, refusal};
 
@@ -131,7 +132,9 @@ impl Gate {
         }
         let query = Fields::parse(head.uri.query().unwrap_or_default().as_bytes());
 
-        let known = cookies(&head.headers, route).find_map(|id| self.sessions.find(id));
+        // The script marks those of its requests that the visitor has caused.
+        let is_activity = head.headers.get("x-requested-with").is_none_or(|cause| cause == "visitor");
+        let known = cookies(&head.headers, route).find_map(|id| self.sessions.find(id, is_activity));
         let session = match (admission, known) {
             (Admission::Token(token), known) if !changes && query.get("token").is_some() => {
                 if !is_same_secret(token, query.text("token")) {
@@ -159,7 +162,7 @@ impl Gate {
                 }
                 let form = read_form(body, LOGIN_BYTES_MAX).await?;
                 let _turn = self.logins.acquire().await.expect("it is never closed");
-                return match login.log_in(client.clone(), &form).await {
+                return match login.log_in(&self.console, &form).await {
                     Ok(session) => {
                         self.begin(session, route, path, progress);
                         go_to("/")
@@ -183,14 +186,23 @@ impl Gate {
             return Err(Rejection::not_private(peer).into());
         }
         if logs_out {
-            self.sessions.remove(&session);
-            progress.cookie = Some(cookie(route, path, "") + "; Max-Age=0");
+            self.end(&session, route, path, progress);
             return go_to("/");
         }
 
-        let client = session.client().await?;
-        let registry = Registry::new(&client, self.console.registry.as_ref());
-        let decoder = session.decoder.get_or_init(|| Arc::new(Decoder::new(registry.clone()))).clone();
+        // Every change authenticates again: otherwise a deleted user would have time to recreate the account.
+        let age_max = if changes { Duration::ZERO } else { AUTHENTICATION_AGE_MAX };
+        let remote = self.console.registry.as_ref();
+        let Connected { client, decoder, .. } = match session.connect(remote, age_max).await {
+            Err(Error::Login { .. } | Error::Token { .. })
+                if matches!(admission, Admission::Login { .. }) =>
+            {
+                self.end(&session, route, path, progress);
+                return if changes { Err(login::session_ended()) } else { go_to("/login") };
+            }
+            connected => connected?,
+        };
+        let registry = Registry::new(&client, remote);
         let visit = Visit {
             client,
             registry,
@@ -230,6 +242,11 @@ impl Gate {
     fn begin(&self, session: Session, route: Route, path: &str, progress: &mut Progress) -> Arc<Session> {
         progress.cookie = Some(cookie(route, path, &session.id));
         self.sessions.add(session)
+    }
+
+    fn end(&self, session: &Arc<Session>, route: Route, path: &str, progress: &mut Progress) {
+        self.sessions.remove(session);
+        *progress = Progress { session: None, cookie: Some(cookie(route, path, "") + "; Max-Age=0") };
     }
 }
 

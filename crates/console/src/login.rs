@@ -2,10 +2,11 @@
 
 use axum::http::StatusCode;
 use maud::html;
-use ottla_client_sdk::{ClientOptions, OAuthLogin, SaslLogin, SaslMechanism};
+use ottla_client_sdk::{OAuthLogin, SaslLogin, SaslMechanism};
 
+use crate::Console;
 use crate::page::{self, Failure, Page};
-use crate::sessions::Session;
+use crate::sessions::{AUTHENTICATION_AGE_MAX, Session};
 use crate::visit::Fields;
 
 pub(crate) struct Form<'a> {
@@ -50,7 +51,8 @@ impl Form<'_> {
     }
 
     /// A session that has connected with what was entered.
-    pub(crate) async fn log_in(&self, options: ClientOptions, form: &Fields) -> Result<Session, Failure> {
+    pub(crate) async fn log_in(&self, console: &Console, form: &Fields) -> Result<Session, Failure> {
+        let options = console.client.clone();
         let session = match form.get("bearer").filter(|_| self.takes_bearer) {
             Some(token) => Session::new(options.oauth(OAuthLogin::token(token.trim())), None),
             None => {
@@ -65,7 +67,7 @@ impl Form<'_> {
                 Session::new(options.login(login), Some(user.to_owned()))
             }
         };
-        session.client().await?;
+        session.connect(console.registry.as_ref(), AUTHENTICATION_AGE_MAX).await?;
         Ok(session)
     }
 }
@@ -73,4 +75,9 @@ impl Form<'_> {
 pub(crate) fn needs_token() -> Failure {
     let text = "Open the full URL printed by \"ottla console\", including its token.";
     Failure::new(StatusCode::UNAUTHORIZED, "Token required", text)
+}
+
+pub(crate) fn session_ended() -> Failure {
+    let text = "The cluster no longer accepts your credentials, and nothing was changed. Log in again.";
+    Failure::new(StatusCode::UNAUTHORIZED, "Session ended", text)
 }

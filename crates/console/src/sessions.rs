@@ -1,21 +1,23 @@
 //! Visitors' sessions: each has a client of its own, and is known to the browser by a cookie.
 
 use std::any::Any;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ottla_admin::lookups::{PATIENCE, briefly};
-use ottla_admin::schemas::Decoder;
-use ottla_client_sdk::{Client, ClientOptions, Error};
+use ottla_admin::schemas::{Decoder, Registry, Remote};
+use ottla_client_sdk::{Broker, Client, ClientOptions, Error};
 use subtle::ConstantTimeEq as _;
-use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 pub(crate) const SESSIONS_MAX: usize = 64;
 pub(crate) const IDLE_MAX: Duration = Duration::from_secs(30 * 60);
+/// How long a client with credentials is given to new requests. Brokers check credentials only when a
+/// connection is opened, so it takes a new client to notice a deleted user or a changed password.
+pub(crate) const AUTHENTICATION_AGE_MAX: Duration = Duration::from_secs(30);
 /// How long an expired session may keep its connections and its password.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -50,41 +52,53 @@ pub(crate) struct Session {
     pub memory: Mutex<Vec<Box<dyn Any + Send>>>,
     /// As the cluster has last told it.
     pub cluster_id: Mutex<Option<String>>,
-    pub decoder: OnceLock<Arc<Decoder>>,
     pub options: ClientOptions,
-    client: OnceCell<Client>,
+    /// Held while the session connects.
+    connected: tokio::sync::Mutex<Option<Connected>>,
+    /// The addresses at which a new client finds the cluster if the bootstrap brokers are down.
+    known_brokers: Mutex<Vec<String>>,
+}
+
+/// A session's client, and the decoder that shares its connections.
+#[derive(Clone)]
+pub(crate) struct Connected {
+    pub client: Client,
+    pub decoder: Arc<Decoder>,
+    since: Instant,
 }
 
 impl Session {
     pub(crate) fn new(options: ClientOptions, user: Option<String>) -> Session {
         let (id, form_token) = (random_token(), random_token());
-        let (message, memory, cluster_id, decoder) = Default::default();
-        Session {
-            id,
-            form_token,
-            user,
-            message,
-            memory,
-            cluster_id,
-            decoder,
-            options,
-            client: OnceCell::new(),
-        }
+        let (message, memory, cluster_id, connected, known_brokers) = Default::default();
+        Session { id, form_token, user, message, memory, cluster_id, options, connected, known_brokers }
     }
 
-    /// Connects if that has not succeeded yet.
-    pub(crate) async fn client(&self) -> Result<Client, Error> {
-        let connect = async {
-            let client = self.options.clone().connect().await?;
-            let cluster = briefly(PATIENCE, client.admin().describe_cluster()).await;
-            *lock(&self.cluster_id) = cluster.and_then(|cluster| cluster.id);
-            Ok(client)
-        };
-        self.client.get_or_try_init(|| connect).await.cloned()
+    /// Returns a client whose credentials, if it has any, the cluster has accepted within `age_max`.
+    pub(crate) async fn connect(
+        &self,
+        remote: Option<&Remote>,
+        age_max: Duration,
+    ) -> Result<Connected, Error> {
+        let mut current = self.connected.lock().await;
+        current.take_if(|it| self.options.mechanism().is_some() && it.since.elapsed() >= age_max);
+        if let Some(connected) = &*current {
+            return Ok(connected.clone());
+        }
+        let since = Instant::now();
+        let mut addresses = self.options.addresses()?.to_vec();
+        addresses.extend_from_slice(&lock(&self.known_brokers));
+        let client = self.options.clone().bootstrap(&addresses.join(",")).connect().await?;
+        if let Some(cluster) = briefly(PATIENCE, client.admin().describe_cluster()).await {
+            *lock(&self.known_brokers) = cluster.brokers.iter().map(Broker::address).collect();
+            *lock(&self.cluster_id) = cluster.id;
+        }
+        let decoder = Arc::new(Decoder::new(Registry::new(&client, remote)));
+        Ok(current.insert(Connected { client, decoder, since }).clone())
     }
 }
 
-/// The sessions with the time of their last request, least recently used first.
+/// The sessions with the time of their last activity, least recently used first.
 type Table = Vec<(Arc<Session>, Instant)>;
 
 #[derive(Default)]
@@ -95,13 +109,16 @@ pub(crate) struct Sessions {
 }
 
 impl Sessions {
-    /// The session with this id, which counts as used now.
-    pub(crate) fn find(&self, id: &str) -> Option<Arc<Session>> {
+    /// The session with this id. Only activity of the visitor postpones its expiry.
+    pub(crate) fn find(&self, id: &str, is_activity: bool) -> Option<Arc<Session>> {
         let mut table = lock(&self.table);
         expire(&mut table);
         let index = table.iter().position(|(session, _)| is_same_secret(&session.id, id))?;
-        let (session, _) = table.remove(index);
-        table.push((session.clone(), Instant::now()));
+        let session = table[index].0.clone();
+        if is_activity {
+            table.remove(index);
+            table.push((session.clone(), Instant::now()));
+        }
         Some(session)
     }
 
@@ -154,10 +171,10 @@ mod tests {
         let sessions = Sessions::default();
         let (idle, busy) = (Arc::downgrade(&sessions.add(of("a"))), sessions.add(of("b")));
         tokio::time::advance(IDLE_MAX / 2).await;
-        assert!(sessions.find(&busy.id).is_some());
+        assert!(sessions.find(&busy.id, true).is_some());
         tokio::time::sleep(IDLE_MAX / 2 + SWEEP_INTERVAL * 2).await;
         assert!(idle.upgrade().is_none());
-        assert!(sessions.find(&busy.id).is_some());
+        assert!(sessions.find(&busy.id, true).is_some());
     }
 
     #[tokio::test]
@@ -166,8 +183,8 @@ mod tests {
         let other = sessions.add(of("alice"));
         let many: Vec<_> = (0..2 * SESSIONS_MAX).map(|_| sessions.add(of("bob"))).collect();
         assert_eq!(lock(&sessions.table).len(), SESSIONS_MAX);
-        assert!(sessions.find(&other.id).is_some());
-        assert!(sessions.find(&many[0].id).is_none());
-        assert!(sessions.find(&many[many.len() - 1].id).is_some());
+        assert!(sessions.find(&other.id, true).is_some());
+        assert!(sessions.find(&many[0].id, true).is_none());
+        assert!(sessions.find(&many[many.len() - 1].id, true).is_some());
     }
 }

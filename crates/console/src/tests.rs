@@ -1,10 +1,11 @@
-//! The protections, through the gate. The cluster is a script that answers the two requests of a connection.
+//! The protections, through the gate. The cluster is a script that lets clients connect and log in.
 
 mod pages;
 mod schemas;
+mod sessions;
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
@@ -23,15 +24,20 @@ use crate::visit::Visit;
 
 const TRUSTED: [u8; 4] = [192, 0, 2, 9];
 
-/// Serves ApiVersions, and Metadata in version 1 without brokers and topics.
-async fn cluster(listener: TcpListener) {
+/// Serves ApiVersions, PLAIN, and Metadata in version 1 without brokers and topics.
+async fn cluster(listener: TcpListener, accepts_logins: Arc<AtomicBool>) {
     let mut connections = JoinSet::new();
     while let Ok((mut stream, _)) = listener.accept().await {
+        let accepts_logins = accepts_logins.clone();
         connections.spawn(async move {
             while let Ok(size) = stream.read_u32().await {
                 let mut request = vec![0; size as usize];
                 stream.read_exact(&mut request).await.unwrap();
                 let body: &[u8] = match request[1] {
+                    17 => &[0; 6],
+                    36 if accepts_logins.load(Ordering::Relaxed) => &[0; 8],
+                    36 => &[0, 58, 0, 0, 0, 0, 0, 0],
+                    18 if request[3] == 0 => &[0; 6],
                     18 => &[0, 0, 2, 0, 3, 0, 1, 0, 1, 0, 0, 0, 0, 0, 0],
                     _ => &[0; 12],
                 };
@@ -49,6 +55,7 @@ struct Browser {
     cookie: String,
     /// How often the handlers of `/change` and `/hang` were entered.
     entered: Arc<AtomicUsize>,
+    accepts_logins: Arc<AtomicBool>,
 }
 
 struct Answer {
@@ -65,7 +72,8 @@ impl Browser {
     async fn with_registry(admission: Admission, read_only: bool, registry: Option<Remote>) -> Browser {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = Client::options(&listener.local_addr().unwrap().to_string());
-        tokio::spawn(cluster(listener));
+        let accepts_logins = Arc::new(AtomicBool::new(false));
+        tokio::spawn(cluster(listener, accepts_logins.clone()));
         let entered = Arc::new(AtomicUsize::new(0));
         let (changes, hangs) = (entered.clone(), entered.clone());
         let show = async |visit: Visit| {
@@ -90,7 +98,7 @@ impl Browser {
         let routes =
             Console { client, registry, name, admission, base: "/console", hosts, is_trusted, read_only }
                 .around(pages);
-        Browser { routes, peer: [127, 0, 0, 1], cookie: String::new(), entered }
+        Browser { routes, peer: [127, 0, 0, 1], cookie: String::new(), entered, accepts_logins }
     }
 
     async fn send(&mut self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Answer {

@@ -2,6 +2,7 @@
 //! Types, defaults and validators are those of the registry in `ottla_cluster::config`.
 
 pub mod authorizer;
+mod claim_path;
 pub mod env;
 pub mod error;
 pub mod host_name;

@@ -14,6 +14,8 @@ pub struct Event {
     pub node: Option<i32>,
     pub event: String,
     pub principal: Option<String>,
+    /// The Kerberos principal, or the subject of the certificate or token, unless it is the user name.
+    pub unmapped_name: Option<String>,
     #[serde(default)]
     pub groups: Vec<String>,
     pub host: Option<String>,
@@ -55,13 +57,14 @@ impl Event {
         self.groups.last().is_some_and(|last| !last.starts_with("Group:"))
     }
 
-    /// `wanted` is `alice`, `User:alice` or `Group:ops`.
+    /// `wanted` is `alice`, `User:alice`, `Group:ops` or an unmapped name.
     pub(super) fn has_principal(&self, wanted: &str) -> bool {
         if let Some(name) = name_of_type("Group", wanted) {
             return self.groups.iter().any(|group| group.strip_prefix("Group:") == Some(name));
         }
         let user = self.principal.as_deref().and_then(|principal| principal.strip_prefix("User:"));
         user == Some(name_of_type("User", wanted).unwrap_or(wanted))
+            || self.unmapped_name.as_deref() == Some(wanted)
     }
 
     /// `wanted` is `orders`, `Topic:orders`, or `Topic:` for all topics. A final `*` makes the name a prefix.

@@ -18,7 +18,7 @@ use super::availability::{BlockedWrites, BrokenLink};
 use super::{Trouble, Troubled, nearly_full};
 use crate::brokers::{self, VOTER_SILENT_MS_MAX};
 use crate::disks::DiskActivity;
-use crate::lookups::{PATIENCE, briefly};
+use crate::lookups::{PATIENCE, briefly, checked};
 
 /// How long to wait for a fenced broker, which is probably down.
 const FENCED_PATIENCE: Duration = Duration::from_secs(2);
@@ -78,16 +78,22 @@ impl Survey {
     }
 
     async fn of_metadata(admin: &Admin, cluster: ClusterInfo) -> Survey {
-        let (offline, conditions) =
-            tokio::join!(briefly(PATIENCE, brokers::offline(admin, &cluster)), brokers::conditions(admin));
-        let incomplete = offline.is_none().then(|| "the fenced brokers could not be listed".to_owned());
-        Survey {
-            cluster,
-            offline_brokers: offline.unwrap_or_default(),
-            conditions,
-            incomplete: incomplete.into_iter().collect(),
-            ..Survey::default()
-        }
+        let (offline, conditions) = tokio::join!(
+            checked("the list of offline brokers", PATIENCE, brokers::offline(admin, &cluster)),
+            checked("the list of degraded brokers", PATIENCE, admin.list_broker_conditions()),
+        );
+        let mut survey = Survey { cluster, ..Survey::default() };
+        survey.offline_brokers = survey.or_incomplete(offline);
+        survey.conditions = survey.or_incomplete(conditions);
+        survey
+    }
+
+    /// The result of [`checked`]. After a failure it is empty, and the survey is incomplete.
+    pub fn or_incomplete<T: Default>(&mut self, result: Result<T, String>) -> T {
+        result.unwrap_or_else(|gap| {
+            self.incomplete.push(gap);
+            T::default()
+        })
     }
 
     fn registered(&self) -> impl Iterator<Item = &Broker> {
@@ -173,7 +179,7 @@ impl Survey {
         self.nearly_full_budgets = nearly_full(budgets);
     }
 
-    pub(super) fn note_not_authorized(&mut self) {
+    pub(crate) fn note_not_authorized(&mut self) {
         if !self.incomplete.iter().any(|it| it == NOT_AUTHORIZED) {
             self.incomplete.push(NOT_AUTHORIZED.to_owned());
         }

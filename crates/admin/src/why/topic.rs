@@ -50,7 +50,9 @@ impl TopicWhy {
     /// The lack of the right to describe the topic; errors that keep brokers from answering.
     pub fn ask<'a>(client: &'a Client, name: &'a str) -> BoxFuture<'a, Result<TopicWhy, Error>> {
         Box::pin(async move {
-            let mut evidence = Evidence::gather(client, name, survey(&client.admin(), name).await).await?;
+            let mut survey = survey(&client.admin(), name).await;
+            let unchecked = std::mem::take(&mut survey.incomplete);
+            let mut evidence = Evidence::gather(client, name, Some(survey)).await?;
             if evidence.missing.is_none() {
                 let admin = client.admin();
                 (evidence.traffic, evidence.size_limit) =
@@ -62,23 +64,26 @@ impl TopicWhy {
                 lacks_writers: evidence.is_silent(),
                 ..Subject::default()
             };
-            let errors = subject.errors(&client.admin()).await;
+            let mut errors = subject.errors(&client.admin()).await;
             let findings = evidence.findings(&errors);
+            errors.gaps.extend(unchecked);
             let summary = evidence.missing.clone().map_or_else(|| Ok(evidence.summary()), Err);
             Ok(TopicWhy { findings, errors, writers: evidence.writers, summary })
         })
     }
 }
 
-/// `None` without the permission: asking anyway would add to the errors that brokers remember.
-async fn survey(admin: &Admin, topic: &str) -> Option<Survey> {
-    let cluster = admin.describe_cluster().await.ok()?;
-    let allowed = briefly(PATIENCE, admin.cluster_authorized_operations()).await?;
-    if allowed.contains(&Operation::Describe) {
-        Some(Survey::of(admin, cluster, Some(topic)).await)
-    } else {
-        None
+/// Empty without the permission: asking anyway would add to the errors that brokers remember.
+async fn survey(admin: &Admin, topic: &str) -> Survey {
+    let mut empty = Survey::default();
+    match (admin.describe_cluster().await, briefly(PATIENCE, admin.cluster_authorized_operations()).await) {
+        (Ok(cluster), Some(allowed)) if allowed.contains(&Operation::Describe) => {
+            return Survey::of(admin, cluster, Some(topic)).await;
+        }
+        (Ok(_), Some(_)) => empty.note_not_authorized(),
+        _ => empty.incomplete.push("the links and disks of the brokers could not be checked".to_owned()),
     }
+    empty
 }
 
 /// Who has lately written to the topics, once for all brokers, the most recent first.

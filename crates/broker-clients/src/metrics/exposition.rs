@@ -62,7 +62,7 @@ impl Collector for BrokerCollector {
         counter(
             e,
             "audit_lost_events",
-            "Events that are missing from the audit topic because the queue was full",
+            "Events that are missing from the audit topic because a queue was full or the broker crashed",
             lost,
         )?;
         self.0.tiering.encode(e)?;

@@ -95,7 +95,14 @@ impl Dispatch {
         }
         let invalid = ErrorCode::InvalidRequest.name();
         let closing = |api, name, reason| self.closing(Sender::of(connection), api, name, reason);
-        let (key, version) = key_and_version(&frame).map_err(|reason| closing(None, invalid, reason))?;
+        let audited = |reason: String| {
+            if connection.login_max().is_some() {
+                self.state.authorization.audit.login_refused(connection, None, "SASL", &reason);
+            }
+            reason
+        };
+        let (key, version) =
+            key_and_version(&frame).map_err(|reason| closing(None, invalid, audited(reason)))?;
         let frame_bytes = frame.len();
         let mut reader = Reader::bounded(frame, DECODED_BYTES_MAX);
         let header = RequestHeader::read(&mut reader, key.request_header_version(version));
@@ -109,7 +116,7 @@ impl Dispatch {
             self.closing(Sender { client_id, ..Sender::of(connection) }, Some(key), name, reason)
         };
         if let Some(why) = self.state.authentication.refusal(connection, key) {
-            return Err(closing(LOGIN_REQUIRED, format!("{} {why}", key.name())));
+            return Err(closing(LOGIN_REQUIRED, audited(format!("{} {why}", key.name()))));
         }
         let unsupported = |reason| closing(ErrorCode::UnsupportedVersion.name(), reason);
         let (api, (oldest, newest)) = self
@@ -171,8 +178,9 @@ impl Service for Dispatch {
     }
 
     fn failed(&self, connection: &ConnectionInfo, failure: Failure, why: &dyn Display) {
+        self.state.authorization.audit.connection_failed(connection, failure, why);
         let mut sender = Sender::of(connection);
-        if matches!(failure, Failure::Refused | Failure::Handshake) {
+        if matches!(failure, Failure::Refused | Failure::Handshake | Failure::Certificate) {
             // It may have been about to log in, or to show a certificate.
             (sender.user, sender.is_proven) = (connection.principal(), failure == Failure::Refused);
         }
@@ -209,11 +217,18 @@ impl Service for Dispatch {
     }
 }
 
+const SKIPPED_HANDSHAKE: &str = "the client sent a Kerberos token without a SASL handshake, as old versions of \
+    Sarama and franz-go do; upgrade the client";
+
 pub fn key_and_version(frame: &Bytes) -> Result<(ApiKey, i16), String> {
     let Some((&[a, b, c, d], _)) = frame.split_first_chunk::<4>() else {
         return Err(format!("a request of {} bytes is too short for a header", frame.len()));
     };
     let (key, version) = (i16::from_be_bytes([a, b]), i16::from_be_bytes([c, d]));
-    let key = ApiKey::from_i16(key).ok_or_else(|| format!("unknown API key {key}"))?;
+    let key = ApiKey::from_i16(key).ok_or_else(|| match [a, b] {
+        // The tag of a GSS-API token, and the start of its length.
+        [0x60, 0x81..=0x83] => SKIPPED_HANDSHAKE.to_owned(),
+        _ => format!("unknown API key {key}"),
+    })?;
     Ok((key, version))
 }

@@ -25,8 +25,8 @@ use ottla_process::audit::ClientIdentity;
 use ottla_process::http::{LimitedListener, LimitedStream};
 use ottla_process::runner::descriptors_max;
 use ottla_registry::{BODY_BYTES_MAX, Response};
-use ottla_transport::server::{ClientKey, ConnectionInfo, Listener};
-use ottla_transport::tls::ServerTls;
+use ottla_transport::server::{ClientKey, ConnectionInfo, Failure, Listener};
+use ottla_transport::tls::{ServerTls, explain, is_certificate_rejection};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -130,16 +130,18 @@ impl Server {
 
     async fn admit(self: Arc<Self>, stream: LimitedStream, connection: ConnectionInfo) {
         let Some(tls) = &self.tls else { return self.converse(stream, &connection).await };
-        let why = match timeout(REGISTRY_RECEIVE_MAX, tls.accept(stream, &connection)).await {
+        let (failure, why) = match timeout(REGISTRY_RECEIVE_MAX, tls.accept(stream, &connection)).await {
             Ok(Ok(stream)) => match self.authentication.identified(&connection) {
                 Ok(()) => return self.converse(stream, &connection).await,
-                Err(why) => why,
+                Err(why) => (Failure::Certificate, why),
             },
             // A probe of the port.
             Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => return,
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => "it took too long".to_owned(),
+            Ok(Err(error)) if is_certificate_rejection(&error) => (Failure::Certificate, explain(&error)),
+            Ok(Err(error)) => (Failure::Handshake, error.to_string()),
+            Err(_) => (Failure::Handshake, "it took too long".to_owned()),
         };
+        self.registry.audit.connection_failed(&connection, failure, &why);
         let why = format!("{}: {why}", connection.peer().ip());
         self.registry.warn("a TLS handshake with the schema registry has failed", &why);
     }

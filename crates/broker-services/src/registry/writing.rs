@@ -81,9 +81,10 @@ impl SchemaRegistry {
     }
 
     async fn forward(&self, request: &Request, leader: BrokerId) -> Result<Response, Unavailable> {
-        let ClientIdentity { principal, groups, client_id, host, .. } = &request.client;
+        let ClientIdentity { principal, unmapped_name, groups, client_id, host, .. } = &request.client;
         let client = ForwardedCall {
             principal: principal.as_str().into(),
+            unmapped_name: unmapped_name.as_deref().unwrap_or_default().into(),
             host: host.as_str().into(),
             client_id: client_id.as_str().into(),
             groups: groups.iter().map(|group| group.as_str().into()).collect(),

@@ -91,6 +91,8 @@ struct Exchange {
     /// Whether the messages are frames of their own, as after SaslHandshake version 0.
     is_bare: bool,
     state: ExchangeState,
+    /// The name in the client's ticket or token. The connection keeps its previous one until this login ends.
+    unmapped_name: Option<String>,
 }
 
 enum ExchangeState {
@@ -348,6 +350,7 @@ impl Authentication {
     pub fn begin(&self, connection: &ConnectionInfo, name: &str, is_bare: bool) -> Result<(), ErrorCode> {
         let listener = self.listener(connection).ok_or(ErrorCode::IllegalSaslState)?;
         if self.exchanges.contains_key(&connection.id()) {
+            self.audit.login_refused(connection, None, name, "a second handshake on the same connection");
             return Err(ErrorCode::IllegalSaslState);
         }
         let mechanism = listener.mechanisms.iter().copied().find(|offered| offered.name() == name);
@@ -361,9 +364,15 @@ impl Authentication {
         })?;
         let is_again = connection.principal().is_some();
         if is_again && !self.sessions.may_renew(connection.id(), mechanism, Instant::now()) {
+            let user = connection.principal().and_then(|principal| principal.strip_prefix("User:"));
+            let why = "reauthentication is not enabled, is too early, or uses another mechanism";
+            self.audit.login_refused(connection, user, name, why);
             return Err(ErrorCode::IllegalSaslState);
         }
-        self.exchanges.insert(connection.id(), Exchange { mechanism, is_bare, state: ExchangeState::First });
+        self.exchanges.insert(
+            connection.id(),
+            Exchange { mechanism, is_bare, state: ExchangeState::First, unmapped_name: None },
+        );
         Ok(())
     }
 
@@ -398,10 +407,13 @@ impl Authentication {
                 return Ok(Duration::ZERO);
             }
         };
+        let mechanism = exchange.mechanism;
         drop(exchange);
         self.backoff.delay(connection.peer().ip(), &user, Instant::now()).ok_or_else(|| {
             let text =
                 "too many logins of this user or from this address have failed, and too many are waiting";
+            let known = Some(user.as_str()).filter(|user| !matches!(*user, "" | "\0"));
+            self.audit.login_refused(connection, known, mechanism.name(), text);
             (ErrorCode::ThrottlingQuotaExceeded, text.to_owned())
         })
     }
@@ -472,6 +484,7 @@ impl Authentication {
         let (Some(listener), Some(mut exchange)) = (listener, self.exchanges.get_mut(&connection.id()))
         else {
             let text = "SaslAuthenticate must follow a SaslHandshake, on a listener that requires a login";
+            self.audit.login_refused(connection, None, "SASL", text);
             return Err((ErrorCode::IllegalSaslState, text.to_owned()));
         };
         let state = std::mem::replace(&mut exchange.state, ExchangeState::Failed);
@@ -480,7 +493,10 @@ impl Authentication {
             return Err((ErrorCode::SaslAuthenticationFailed, text));
         }
         let mechanism = exchange.mechanism;
-        let said = self.judge(&listener, mechanism, state, message, image);
+        let said = self.judge(&listener, mechanism, state, message, image, &mut exchange.unmapped_name);
+        if !matches!(said, Ok(StepResult::Continue { .. })) {
+            connection.set_unmapped_name(exchange.unmapped_name.as_deref());
+        }
         match said.and_then(|said| is_the_same(connection, said)) {
             Ok(StepResult::Continue { next, answer }) => {
                 exchange.state = next;
@@ -554,6 +570,7 @@ impl Authentication {
         state: ExchangeState,
         message: &[u8],
         image: &MetadataImage,
+        unmapped_name: &mut Option<String>,
     ) -> Result<StepResult, LoginFailure> {
         match (mechanism, state) {
             (Mechanism::Password(SaslMechanism::Plain), ExchangeState::First) => {
@@ -582,10 +599,10 @@ impl Authentication {
             (Mechanism::OAuthBearer, ExchangeState::First) => {
                 // The listener may have been changed since the handshake.
                 let oauth = listener.oauth.as_ref().ok_or(SaslError::Unsupported(OAUTHBEARER))?;
-                self.judge_token(oauth, message)
+                self.judge_token(oauth, message, unmapped_name)
             }
             (Mechanism::Gssapi, ExchangeState::First) => {
-                let accepted = self.kerberos.accept(listener.kerberos.as_ref(), message);
+                let accepted = self.kerberos.accept(listener.kerberos.as_ref(), message, unmapped_name);
                 let Accepted { user, negotiation, answer } =
                     accepted.map_err(|(why, user)| LoginFailure { error: why.into(), user })?;
                 if self.is_name_of_nodes(&user) {
@@ -619,13 +636,19 @@ impl Authentication {
         }
     }
 
-    fn judge_token(&self, oauth: &OAuthConfig, message: &[u8]) -> Result<StepResult, LoginFailure> {
+    fn judge_token(
+        &self,
+        oauth: &OAuthConfig,
+        message: &[u8],
+        unmapped_name: &mut Option<String>,
+    ) -> Result<StepResult, LoginFailure> {
         let credentials = BearerCredentials::parse(message)?;
-        let Bearer { user, groups, lifetime } =
+        let Bearer { user, subject, groups, lifetime } =
             match self.provider(oauth).keys().verify(credentials.token, oauth) {
                 Ok(bearer) => bearer,
                 Err(why) => return Ok(StepResult::InvalidToken { why, user: None }),
             };
+        *unmapped_name = subject;
         if self.is_name_of_nodes(&user) {
             return Ok(StepResult::InvalidToken {
                 why: "its user name is reserved for nodes",

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use ottla_admin::brokers;
 use ottla_admin::health::{self, Health, Survey, Trouble, Troubled};
-use ottla_admin::lookups::{PATIENCE, briefly};
+use ottla_admin::lookups::{PATIENCE, briefly, checked};
 use ottla_admin::reach::{Reach, UnreachableBroker};
 use ottla_client_sdk::internals::counted;
 use ottla_client_sdk::{BudgetUsage, LogDirectory, StorageProblem};
@@ -77,6 +77,11 @@ pub(super) async fn of_partitions(session: &mut Session) -> Result<ExitCode> {
     {
         survey.add_quorum(&quorum);
     }
+    survey.incomplete.extend(survey.offline_brokers.iter().map(brokers::offline_gap));
+    let directories = survey.or_incomplete(match unreachable.is_empty() {
+        true => checked("the log directories", PATIENCE, session.admin().describe_log_directories()).await,
+        false => Err("the log directories could not be checked: a broker is unreachable".to_owned()),
+    });
     let rows: Vec<_> = troubled.iter().filter_map(UnhealthyPartition::of).collect();
     let columns = [
         Column::new("topic", "TOPIC"),
@@ -109,13 +114,8 @@ pub(super) async fn of_partitions(session: &mut Session) -> Result<ExitCode> {
     remark_on_unreachable(&unreachable);
     survey.conditions.iter().filter_map(brokers::degradation_text).for_each(|text| remark(&text));
     remark_on_survey(&survey, 0);
-    if !unreachable.is_empty() {
-        return Ok(code(false));
-    }
-    // The partitions are worth showing without: the user may not be authorized, or a broker may hang.
-    let directories = briefly(PATIENCE, session.admin().describe_log_directories()).await;
-    let offline = remark_on_offline(&directories.unwrap_or_default());
-    Ok(code(rows.is_empty() && offline == 0 && !survey.has_problems()))
+    let offline = remark_on_offline(&directories);
+    Ok(code(rows.is_empty() && unreachable.is_empty() && offline == 0 && !survey.has_problems()))
 }
 
 /// Lists the broken links only if there are more than `links_in_line_max`.

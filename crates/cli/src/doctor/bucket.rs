@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_client_sdk::{Broker, ClientOptions, RemoteStorage};
+use ottla_admin::error::without_advice;
+use ottla_client_sdk::{Broker, ClientOptions, Error, ErrorCode, RemoteStorage};
 
 use super::check::{Check, Step};
 use crate::failure::UNHEALTHY;
@@ -11,19 +12,35 @@ use crate::failure::UNHEALTHY;
 /// How much longer than other steps this one may take: a broker waits some seconds for a bucket that hangs.
 const PROBE_MAX: Duration = Duration::from_secs(5);
 
-/// A check for each broker that has a bucket or needs one, if the user may describe the cluster.
+/// A check for each broker that has a bucket or needs one, or of which that is not known.
 pub async fn check(options: &ClientOptions, brokers: &[&Broker], limit: Duration) -> Vec<Check> {
     if brokers.is_empty() {
         return Vec::new();
     }
     let limit = limit.saturating_add(PROBE_MAX);
-    // Other steps tell of brokers that do not answer.
-    let Ok(client) = options.clone().request_max(limit).call_max(limit).connect().await else {
-        return Vec::new();
+    let admin = match options.clone().request_max(limit).call_max(limit).connect().await {
+        Ok(client) => client.admin(),
+        Err(error) => return brokers.iter().filter_map(|broker| unanswered(broker, &error)).collect(),
     };
-    let admin = client.admin();
     let answers = join_all(brokers.iter().map(|broker| admin.check_remote_storage(broker.id))).await;
-    brokers.iter().zip(answers).filter_map(|(broker, answer)| judge(broker, answer.ok()?)).collect()
+    let checks = brokers.iter().zip(answers).filter_map(|(broker, answer)| match answer {
+        Ok(storage) => judge(broker, storage),
+        Err(error) => unanswered(broker, &error),
+    });
+    let mut checks: Vec<Check> = checks.collect();
+    // A missing permission is reported once.
+    checks.dedup_by(|one, other| one.text == other.text);
+    checks
+}
+
+fn unanswered(broker: &Broker, error: &Error) -> Option<Check> {
+    let step = Step::Bucket.at(&broker.address());
+    if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) {
+        return Some(step.skipped("checking tiered storage requires the Describe permission on the cluster"));
+    }
+    let text = format!("the tiered storage of broker {} could not be checked", broker.id);
+    let check = Check { broker: Some(broker.id), ..step }.skipped(text).evidence(without_advice(error));
+    (!matches!(error, Error::Unsupported { .. })).then_some(check)
 }
 
 fn judge(broker: &Broker, storage: RemoteStorage) -> Option<Check> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use ottla_admin::copies::{self, Closure};
+use ottla_admin::lookups::checked;
 use ottla_client_sdk::internals::shared_note;
 use ottla_client_sdk::{Admin, ClosedTopic};
 use tokio::time::timeout;
@@ -17,7 +18,10 @@ const NAMES_MAX: usize = 5;
 /// Warnings if `topic` is closed, or without one if any is. Then the users of each cluster that a mirror copies from.
 pub async fn check(reached: &Reached, topic: Option<&str>, limit: Duration) -> Vec<Check> {
     let admin = reached.probe.admin();
-    let closed = copies::list(&admin).await;
+    let closed = match checked("mirrored topics", limit, admin.list_closed_topics()).await {
+        Ok(closed) => closed,
+        Err(gap) => return vec![Step::Standby.at(&reached.address).skipped(gap)],
+    };
     let warnings =
         [Closure::Copy, Closure::Sealed].map(|closure| of_topics(&reached.address, &closed, closure, topic));
     let mut checks: Vec<Check> = warnings.into_iter().flatten().collect();

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_admin::lookups::checked;
 use ottla_admin::refusals::{gaps, is_recent, origin};
 use ottla_client_sdk::{ClientOptions, ErrorFilter, RememberedError};
 use ottla_protocol::phrases::kerberos;
@@ -30,10 +31,7 @@ const REMEDIES: [(&str, &str); 8] = [
         "set the client's sasl.kerberos.service.name to the first part of the broker's principal",
     ),
     (kerberos::WRONG_REALM, "map the broker's host to its realm in [domain_realm] of the client's krb5.conf"),
-    (
-        kerberos::UNSUPPORTED_ENCRYPTION,
-        "give the broker's principal only keys of the supported types, and export a new keytab",
-    ),
+    (kerberos::UNSUPPORTED_ENCRYPTION, "give the broker's principal only AES keys, and export a new keytab"),
     (kerberos::EXPIRED_TICKET, "renew the client's ticket with `kinit`, or give the client a keytab"),
     (
         kerberos::UNMAPPED_PRINCIPAL,
@@ -45,13 +43,19 @@ const REMEDIES: [(&str, &str); 8] = [
 pub async fn check(options: &ClientOptions, address: &str, limit: Duration) -> Vec<Check> {
     let mut filter = ErrorFilter::default();
     filter.api = Some("SaslAuthenticate".to_owned());
-    let asked = async { options.clone().connect().await.ok()?.admin().list_errors(&filter).await.ok() };
-    // Kafka does not record errors, and other steps report brokers that do not answer.
-    let Ok(Some(report)) = tokio::time::timeout(limit.saturating_mul(2), asked).await else {
-        return Vec::new();
+    let asked = async {
+        let admin = options.clone().connect().await?.admin();
+        admin.list_errors(&filter).await.map(|report| (warnings(address, &report.entries), gaps(&report)))
     };
-    let with_gaps = |check: Check| gaps(&report).into_iter().fold(check, Check::evidence);
-    warnings(address, &report.entries).into_iter().map(with_gaps).collect()
+    let found = checked("recent errors", limit.saturating_mul(2), asked).await;
+    let (mut checks, gaps) = found.unwrap_or_else(|gap| (Vec::new(), vec![gap]));
+    if checks.is_empty() && !gaps.is_empty() {
+        checks.push(
+            Step::Kerberos.at(address).skipped("cannot determine whether Kerberos clients were refused"),
+        );
+    }
+    checks.iter_mut().for_each(|check| check.evidence.extend_from_slice(&gaps));
+    checks
 }
 
 fn warnings(address: &str, errors: &[RememberedError]) -> Vec<Check> {

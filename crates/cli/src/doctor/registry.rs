@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_admin::lookups::briefly;
+use ottla_admin::lookups::{briefly, checked};
 use ottla_admin::schemas::Registry;
 use ottla_client_sdk::{ClientOptions, Operation};
 use ottla_copy::{SCHEMAS_TOPIC, Unserved};
@@ -34,8 +34,15 @@ pub async fn of_broker(reached: &Reached, limit: Duration) -> Vec<Check> {
     let brokers = &reached.cluster.brokers;
     let here =
         brokers.iter().find(|it| brokers.len() == 1 || format!("{}:{}", it.host, it.port) == reached.address);
-    let Some(broker) = here else { return Vec::new() };
-    let settings = briefly(limit, settings_of(broker.id, &reached.probe.admin())).await.unwrap_or_default();
+    let subject = "the security of the broker's registry";
+    let skipped = |gap: String| vec![Step::Registry.at(&reached.address).skipped(gap)];
+    let Some(broker) = here else {
+        return skipped(format!("{subject} could not be checked: no broker advertises this address"));
+    };
+    let settings = match checked(subject, limit, settings_of(broker.id, &reached.probe.admin())).await {
+        Ok(settings) => settings,
+        Err(gap) => return skipped(gap),
+    };
     let warning = |it: findings::Finding| {
         Step::Registry.at(&reached.address).warning(format!("{}: {}", it.place, it.what)).remedy(it.advice)
     };
@@ -51,13 +58,19 @@ pub async fn of_unserved(
 ) -> Vec<Check> {
     let (mut found, mut checks) = (BTreeMap::new(), Vec::new());
     if let Some(reached) = cluster
-        && may_read_schemas(reached, limit).await
+        && has_schemas(reached, limit).await
     {
-        let survey = async { ottla_copy::unserved(&options.clone().connect().await.ok()?).await.ok() };
+        let survey = async {
+            let allowed = reached.probe.admin().topic_authorized_operations(SCHEMAS_TOPIC).await.ok()?;
+            if !allowed.contains(&Operation::Read) {
+                return None;
+            }
+            ottla_copy::unserved(&options.clone().connect().await.ok()?).await.ok()
+        };
         match timeout(limit, survey).await.ok().flatten() {
             Some(all) => found.extend(all.into_iter().map(|it| (it, reached.address.clone()))),
             None => checks.push(Step::Registry.at(&reached.address).skipped(format!(
-                "{SCHEMAS_TOPIC} could not be read in time, to find what Ottla's registry does not serve"
+                "{SCHEMAS_TOPIC} could not be checked for unsupported features: no Read permission, or no response"
             ))),
         }
     }
@@ -75,11 +88,8 @@ pub async fn of_unserved(
 }
 
 /// The list comes first, since a question about a hidden topic would be a denial in the audit log.
-async fn may_read_schemas(reached: &Reached, limit: Duration) -> bool {
+async fn has_schemas(reached: &Reached, limit: Duration) -> bool {
     let admin = reached.probe.admin();
     let topics = briefly(limit, admin.list_topics()).await.unwrap_or_default();
     topics.iter().any(|topic| topic.name.as_str() == SCHEMAS_TOPIC)
-        && briefly(limit, admin.topic_authorized_operations(SCHEMAS_TOPIC))
-            .await
-            .is_some_and(|allowed| allowed.contains(&Operation::Read))
 }

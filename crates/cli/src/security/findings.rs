@@ -111,6 +111,29 @@ pub fn of_broker(id: i32, settings: &Settings) -> Vec<Finding> {
     found
 }
 
+/// A note on the SASL listeners whose connections outlive their credentials. Tokens expire by themselves.
+pub fn of_reauthentication(id: i32, settings: &Settings) -> Option<Finding> {
+    let is_unlimited = |listener: &str, mechanism: &str| {
+        let limit = of_listener_or_all(settings, listener, &format!("{mechanism}.{REAUTHENTICATION}"))
+            .or_else(|| of_listener_or_all(settings, listener, REAUTHENTICATION));
+        mechanism != "oauthbearer" && !limit.is_some_and(|ms| ms.trim().parse::<u64>().is_ok_and(|ms| ms > 0))
+    };
+    let is_affected = |name: &&str| {
+        let mechanisms = of_listener_or_all(settings, name, "sasl.enabled.mechanisms").unwrap_or_default();
+        protocol_of(settings, name).starts_with("SASL")
+            && !is_for_nodes(settings, name)
+            && mechanisms.to_lowercase().split(',').any(|mechanism| is_unlimited(name, mechanism.trim()))
+    };
+    let names = items(settings, "listeners").filter_map(|text| Some(text.split_once("://")?.0));
+    let names: Vec<&str> = names.filter(is_affected).collect();
+    (!names.is_empty()).then(|| Finding {
+        severity: Severity::Note,
+        place: format!("broker {id}, {}", names.join(" ")),
+        what: "open connections keep working after a user is deleted or a password is changed".to_owned(),
+        advice: format!("set {REAUTHENTICATION}=3600000 if all clients can reauthenticate"),
+    })
+}
+
 /// What a broker's schema registry leaves open to other machines. It has the TLS and the logins of a listener for clients.
 pub fn of_registry(id: i32, settings: &Settings) -> Vec<Finding> {
     let address = value(settings, "ottla.registry.listener");
@@ -297,6 +320,7 @@ pub fn of_acls(acls: &[Acl], may_have_groups: bool) -> Vec<Finding> {
 /// Only Ottla's brokers have this key.
 const HTTP: &str = "ottla.http.listener";
 const GROUPS_CLAIM: &str = "ottla.oauthbearer.groups.claim.name";
+const REAUTHENTICATION: &str = "connections.max.reauth.ms";
 const CONTROLLERS: &str = "controller.listener.names";
 const HOST_CHECK: &str = "ssl.endpoint.identification.algorithm";
 
@@ -572,5 +596,25 @@ mod tests {
         assert_eq!(found(allow("db1")), Some((Severity::Note, true)));
         assert_eq!(found(deny("10.0.0.*")), Some((Severity::Weak, true)));
         assert_eq!((found(allow("10.0.0.0/8")), found(deny("::/0"))), (None, None));
+    }
+
+    #[test]
+    fn listeners_without_reauthentication_are_noted() {
+        for (prefix, ms, is_noted) in [
+            ("", "0", true),
+            ("", "1000", false),
+            ("listener.name.sasl_ssl.", "1000", false),
+            ("listener.name.sasl_ssl.plain.", "1000", false),
+            ("listener.name.ssl.", "1000", true),
+        ] {
+            let settings = [
+                ("listeners", "SSL://:1,SASL_SSL://:2"),
+                ("sasl.enabled.mechanisms", "PLAIN, OAUTHBEARER"),
+                (&format!("{prefix}{REAUTHENTICATION}"), ms),
+            ];
+            let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+            let place = of_reauthentication(1, &settings).map(|note| note.place);
+            assert_eq!(place.as_deref(), is_noted.then_some("broker 1, SASL_SSL"), "{prefix}");
+        }
     }
 }

@@ -113,6 +113,9 @@ fn row(visit: &Visit, event: &Event) -> Markup {
             }
             td {
                 (filter_links(visit, "principal", event.principal.as_slice()))
+                @if let Some(name) = &event.unmapped_name {
+                    div.small { a href=(visit.link("/audit", &[("principal", name)])) { (name) } }
+                }
                 div.small { (filter_links(visit, "principal", &event.groups)) }
             }
             td {

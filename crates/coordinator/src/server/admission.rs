@@ -83,8 +83,11 @@ impl Admission {
         {
             return Ok(());
         }
-        let principal =
-            connection.principal().ok_or_else(|| format!("{} received before the login", key.name()))?;
+        let Some(principal) = connection.principal() else {
+            let why = format!("{} received before the login", key.name());
+            self.audit.login_refused(connection, None, "SASL", &why);
+            return Err(why);
+        };
         let is_for_nodes = is_for_nodes(key);
         if self.is_node(listener, principal)
             || !is_for_nodes && (self.has_authorizer() || self.is_super_user(principal))
@@ -208,6 +211,7 @@ impl Admission {
         let principal = format!("User:{user}");
         if connection.principal().is_some_and(|before| before != principal) {
             let text = "Authentication failed: this connection belongs to another user";
+            self.audit.login_refused(connection, Some(&user), SaslMechanism::Plain.name(), text);
             return Err(refused(ErrorCode::SaslAuthenticationFailed, text));
         }
         connection.set_principal(principal);

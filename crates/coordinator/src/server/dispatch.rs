@@ -20,7 +20,7 @@ use ottla_protocol::generated::unregister_broker::UnregisterBrokerRequest;
 use ottla_protocol::generated::update_features::UpdateFeaturesRequest;
 use ottla_protocol::generated::{ApiKey, ErrorCode, RequestHeader, ResponseHeader};
 use ottla_protocol::wire::{Message, Reader, Writer};
-use ottla_transport::server::{Answer, ConnectionInfo, Reply, ReplyFrame, Service};
+use ottla_transport::server::{Answer, ConnectionInfo, Failure, Reply, ReplyFrame, Service};
 
 use super::rights::Rights;
 use super::{ServerState, acls, administration, admission, configs, feed, forward, raft};
@@ -175,11 +175,11 @@ async fn log_in(
     request: SaslAuthenticateRequest,
 ) -> Answer {
     let Some(wait) = state.admission.login_delay(&connection, &request) else {
+        let why = "too many logins of its user or from its address have failed, and too many are waiting";
+        state.admission.audit.login_refused(&connection, None, "PLAIN", why);
         tokio::time::sleep(FAILED_LOGIN_DELAY).await;
         // The client may be innocent. It would treat an error as final, but reconnects after a closed connection.
-        return Answer::Close(
-            "too many logins of its user or from its address have failed, and too many are waiting".into(),
-        );
+        return Answer::Close(why.into());
     };
     if !wait.is_zero() {
         tokio::time::sleep(wait).await;
@@ -254,6 +254,10 @@ impl Service for Dispatch {
     fn identified(&self, connection: &Arc<ConnectionInfo>) -> Result<(), String> {
         self.state.admission.identified(connection, self.state.driver.published.image().acls());
         Ok(())
+    }
+
+    fn failed(&self, connection: &ConnectionInfo, failure: Failure, why: &dyn std::fmt::Display) {
+        self.state.admission.audit.connection_failed(connection, failure, why);
     }
 
     fn call(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Reply {

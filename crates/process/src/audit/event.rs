@@ -1,7 +1,7 @@
 //! An event as it is stored in the audit topic. `docs/reference/audit-events.md` describes the fields, which programs rely on.
 
 use ottla_cluster::acl::{CLUSTER_NAME, ResourceType};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::ClientIdentity;
 
@@ -12,7 +12,7 @@ pub(super) const OK: &str = "OK";
 /// The change may or may not have been made.
 pub(super) const UNKNOWN: &str = "UNKNOWN";
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Kind {
     #[default]
@@ -64,6 +64,8 @@ pub(super) struct Event {
     pub kind: Kind,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub principal: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unmapped_name: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -95,8 +97,10 @@ impl Event {
     }
 
     pub(super) fn by(kind: Kind, client: &ClientIdentity) -> Self {
+        let user = client.principal.as_str().strip_prefix("User:");
         Self {
             principal: cut(client.principal.as_str()).to_owned(),
+            unmapped_name: unless_same(client.unmapped_name.as_deref(), user),
             groups: client.first_groups(AUDIT_TEXT_BYTES_MAX),
             host: cut(&client.host).to_owned(),
             via: client.via.clone(),
@@ -113,8 +117,14 @@ impl Event {
     /// The length of its variable texts.
     pub(super) fn text_bytes(&self) -> usize {
         let names = self.resources.iter().map(|resource| &resource.name).chain(&self.groups);
+        let names = names.chain(&self.unmapped_name);
         names.chain([&self.principal, &self.client_id, &self.details]).map(String::len).sum()
     }
+}
+
+/// An unmapped name is recorded only if it differs from the user name.
+pub(super) fn unless_same(unmapped_name: Option<&str>, user: Option<&str>) -> Option<String> {
+    unmapped_name.filter(|name| Some(*name) != user).map(|name| cut(name).to_owned())
 }
 
 /// The beginning of a text that a client has chosen.

@@ -15,6 +15,8 @@ const PRINCIPALS_BYTES_MAX: usize = 350;
 pub struct ClientIdentity {
     /// The user of the connection.
     pub principal: Principal,
+    /// See [`ConnectionInfo::unmapped_name`].
+    pub unmapped_name: Option<Arc<str>>,
     /// The user's groups as `Group:NAME`, in ascending order.
     pub groups: Arc<[String]>,
     /// Chosen by the client, and not verified. For HTTP it is the `User-Agent`.
@@ -29,7 +31,14 @@ impl ClientIdentity {
     /// A client without groups and without a client id.
     #[must_use]
     pub fn new(principal: Principal, host: String) -> Self {
-        Self { principal, groups: Arc::default(), client_id: String::new(), host, via: None }
+        Self {
+            principal,
+            unmapped_name: None,
+            groups: Arc::default(),
+            client_id: String::new(),
+            host,
+            via: None,
+        }
     }
 
     /// The client of the connection.
@@ -37,7 +46,8 @@ impl ClientIdentity {
     pub fn of(connection: &ConnectionInfo) -> Self {
         let host = connection.peer().ip().to_canonical().to_string();
         let (groups, client_id) = (connection.groups(), connection.client_id().to_owned());
-        Self { principal: principal_of(connection), groups, client_id, host, via: None }
+        let unmapped_name = connection.unmapped_name();
+        Self { principal: principal_of(connection), unmapped_name, groups, client_id, host, via: None }
     }
 
     #[must_use]

@@ -13,16 +13,17 @@ mod requests;
 #[cfg(test)]
 mod tests;
 
+use std::fmt::Display;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use ottla_protocol::generated::{ApiKey, ErrorCode};
-use ottla_transport::server::{ClientKey, ConnectionInfo};
+use ottla_transport::server::{ClientKey, ConnectionInfo, Failure};
 use tracing::field::debug;
 
 pub use event::Resource;
-use event::{Event, Kind, OK, cut};
+use event::{Event, Kind, OK, cut, unless_same};
 pub use identity::{ClientIdentity, principal_called, principal_of};
 pub use pending::{PendingChange, audited};
 pub use queue::EventQueue;
@@ -79,6 +80,7 @@ impl Audit {
             resource = names,
             client_id = event.client_id,
             groups = event.group_list(),
+            unmapped_name = event.unmapped_name,
             "a request was denied"
         );
         let (resources, details) = (denied.resources(), denied.details());
@@ -93,21 +95,59 @@ impl Audit {
 
     /// Records a refused login. `user` is the name that the client sent, if it got so far.
     pub fn login_refused(&self, connection: &ConnectionInfo, user: Option<&str>, mechanism: &str, why: &str) {
+        self.authentication_failed(
+            connection,
+            user,
+            mechanism,
+            why,
+            ErrorCode::SaslAuthenticationFailed.name(),
+        );
+    }
+
+    /// Records a connection that the server has closed, if that has ended the client's authentication.
+    pub fn connection_failed(&self, connection: &ConnectionInfo, failure: Failure, why: &dyn Display) {
+        let user = connection.principal().and_then(|principal| principal.strip_prefix("User:"));
+        let awaits_login = user.is_none() && connection.login_max().is_some();
+        let mechanism = match failure {
+            Failure::Certificate => "a certificate",
+            Failure::LoginOverdue | Failure::FrameTooLarge if awaits_login => "SASL",
+            Failure::LoginOverdue
+            | Failure::FrameTooLarge
+            | Failure::Refused
+            | Failure::Handshake
+            | Failure::WrongProtocol
+            | Failure::InvalidFrame
+            | Failure::Stalled => return,
+        };
+        self.authentication_failed(connection, user, mechanism, &why.to_string(), failure.name());
+    }
+
+    fn authentication_failed(
+        &self,
+        connection: &ConnectionInfo,
+        user: Option<&str>,
+        mechanism: &str,
+        why: &str,
+        result: &str,
+    ) {
+        let unmapped_name = unless_same(connection.unmapped_name().as_deref(), user);
         let (address, user, mechanism, why) =
             (connection.peer().ip(), user.map(cut), cut(mechanism), cut(why));
         let (listener, client_id) = (connection.listener(), cut(connection.client_id()));
         let subject = Subject { who: ClientKey::at(address).to_string(), api: None, operation: None };
-        if !self.may_tell(subject, user.map_or(0, str::len) + mechanism.len() + why.len() + client_id.len()) {
+        let texts = [mechanism, why, client_id].into_iter().chain(user).chain(unmapped_name.as_deref());
+        if !self.may_tell(subject, texts.map(str::len).sum()) {
             return;
         }
         let host = address.to_canonical().to_string();
-        tracing::info!(target: "audit", user, host, listener, mechanism, why, client_id, "a login was refused");
+        tracing::info!(target: "audit", user, host, listener, mechanism, why, client_id, unmapped_name, "a login was refused");
         self.store(&Event {
             principal: user.map(|user| format!("User:{user}")).unwrap_or_default(),
             host,
             client_id: client_id.to_owned(),
             details: format!("{mechanism} on the listener {listener}: {why}"),
-            result: ErrorCode::SaslAuthenticationFailed.name().to_owned(),
+            unmapped_name,
+            result: result.to_owned(),
             ..Event::new(Kind::AuthenticationFailed)
         });
     }
@@ -160,10 +200,10 @@ impl Audit {
 
     fn record_aggregated(&self, events: &[Event]) {
         for event in events {
-            let Event { principal, host, client_id, details, count, .. } = event;
+            let Event { principal, host, client_id, details, count, unmapped_name, .. } = event;
             if event.kind == Kind::Authenticated {
                 let groups = event.group_list();
-                tracing::info!(target: "audit", principal, host, details, client_id, groups, count, "a client was authenticated");
+                tracing::info!(target: "audit", principal, host, details, client_id, groups, count, unmapped_name, "a client was authenticated");
             } else {
                 pending::log(event, details);
             }

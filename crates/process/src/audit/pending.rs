@@ -121,13 +121,13 @@ pub(super) fn has_failed(result: &str) -> bool {
 }
 
 pub(super) fn log(event: &Event, changes: &str) {
-    let Event { principal, host, via, api, client_id, result, count, .. } = event;
+    let Event { principal, host, via, api, client_id, result, count, unmapped_name, .. } = event;
     let (errors, what) = if result.split(", ").any(|part| part == UNKNOWN) {
         (None, "a change was requested, but its outcome is not known")
     } else {
         (Some(error_count(result)), if has_failed(result) { "a change failed" } else { "a change was made" })
     };
-    tracing::info!(target: "audit", principal, host, via, api, changes, errors, result, client_id, count, "{what}");
+    tracing::info!(target: "audit", principal, host, via, api, changes, errors, result, client_id, count, unmapped_name, "{what}");
 }
 
 /// The changes on as few lines as possible. None is omitted, since it could be hidden behind others.

@@ -98,8 +98,22 @@ impl EventQueue {
             }
         }
         if since_ms.is_some() {
+            self.contents().lost_total += 1;
             self.record_loss(&Event { since_ms, ..loss("the node stopped before they were written") });
         }
+    }
+
+    /// Adds the losses that these events of a coordinator report to [`EventQueue::lost`]. A coordinator has
+    /// no such metric itself, because its queue also overflows in a cluster without an audit topic.
+    pub fn count_losses_in(&self, records: &[AuditRecord]) {
+        #[derive(Deserialize)]
+        struct Counted {
+            event: Kind,
+            count: u64,
+        }
+        let events = records.iter().filter_map(|record| serde_json::from_slice::<Counted>(&record.json).ok());
+        let lost: u64 = events.filter(|it| it.event == Kind::Lost).map(|it| it.count).sum();
+        self.contents().lost_total += lost;
     }
 
     fn record_loss(&self, event: &Event) {
@@ -169,7 +183,7 @@ impl EventQueue {
         (self.contents().bytes as u64, self.bytes_max as u64)
     }
 
-    /// The number of events that were dropped since the start.
+    /// The number of events that were found to be lost since the start. An unknown number counts as one.
     #[must_use]
     pub fn lost(&self) -> u64 {
         self.contents().lost_total

@@ -289,7 +289,7 @@ fn texts(request: &dyn std::any::Any) -> Vec<String> {
 }
 
 #[test]
-fn settings_are_described_by_their_known_keys_without_values() {
+fn settings_are_described_by_their_known_keys_without_free_text() {
     let resource = |resource_type, name: &str, keys: &[&str]| {
         let config = |key: &&str| AlterableConfig {
             name: (*key).into(),
@@ -354,4 +354,60 @@ fn only_changing_operations_are_audited() {
         let (rule, event) = (Some(FaultRule::default()), Some(FaultEvent::default()));
         check(texts(&ManageFaultsRequest { operation, rule, event, ..Default::default() }), action);
     }
+}
+
+#[test]
+fn numbers_booleans_and_enumerations_are_recorded() {
+    let padded = format!(" {}1", "0".repeat(500));
+    for (resource_type, key, config_operation, value, expected) in [
+        (2, "retention.ms", 0, padded.as_str(), "=1"),
+        (2, "min.cleanable.dirty.ratio", 0, "0.50", "=0.5"),
+        (2, "unclean.leader.election.enable", 0, "TRUE", "=true"),
+        (2, "compression.type", 0, "zstd", "=zstd"),
+        (2, "compression.type", 0, "secret", ""),
+        (2, "cleanup.policy", 2, "compact, delete", "+=compact,delete"),
+        (2, "cleanup.policy", 3, "compact", "-=compact"),
+        (4, "listener.name.x.ssl.client.auth", 0, "none", "=none"),
+        (4, "listener.name.x.sasl.enabled.mechanisms", 0, "PLAIN", "=PLAIN"),
+        (4, "listener.name.x.sasl.enabled.mechanisms", 0, "PLAIN,secret", ""),
+        (4, "listener.name.x.ssl.key.password", 0, "1234", ""),
+        (8, "root", 0, "DEBUG", "=DEBUG"),
+        (8, "root", 0, "secret", ""),
+        (32, "share.auto.offset.reset", 0, "earliest", "=earliest"),
+    ] {
+        let (name, value) = (key.into(), Some(value.into()));
+        let configs = vec![AlterableConfig { name, config_operation, value, ..Default::default() }];
+        let resources = vec![AlterConfigsResource { resource_type, configs, ..Default::default() }];
+        let text = texts(&IncrementalAlterConfigsRequest { resources, ..Default::default() }).concat();
+        assert!(text.ends_with(&format!(": {key}{expected}")), "{text}");
+    }
+}
+
+#[test]
+fn losses_in_a_crash_and_on_a_coordinator_are_counted() {
+    let (broker, coordinator) = (EventQueue::new(1, 1 << 20), with_queue(4));
+    broker.restore("1800000000000");
+    assert_eq!(broker.lost(), 1);
+    for user in ["kept", "lost", "also lost"] {
+        coordinator.authenticated(&identity(user), "CONTROLLER", "PLAIN");
+    }
+    let queue = coordinator.queue().unwrap();
+    for expected in [1, 3] {
+        let records = queue.oldest();
+        broker.count_losses_in(&records);
+        assert_eq!(broker.lost(), expected);
+        queue.acknowledge(&records[0].id);
+    }
+}
+
+#[test]
+fn a_closed_connection_is_recorded_only_during_authentication() {
+    let (audit, address) = (with_queue(1 << 20), std::net::SocketAddr::from(([10, 0, 0, 1], 1)));
+    let connection = ConnectionInfo::new(1, address, address, "TEST".into());
+    audit.connection_failed(&connection, Failure::FrameTooLarge, &"on an open listener");
+    connection.limit_login(Some(AUDIT_PERIOD));
+    for failure in [Failure::Handshake, Failure::LoginOverdue, Failure::FrameTooLarge] {
+        audit.connection_failed(&connection, failure, &"before the login");
+    }
+    assert_eq!(field(&drain(&audit), "result"), json!(["LOGIN_TIMED_OUT", "REQUEST_TOO_LARGE"]));
 }

@@ -8,6 +8,7 @@ use ottla_cluster::config::{Key, KeyDef, Value};
 use ottla_transport::http::Endpoint;
 use ottla_transport::tls::TlsOptions;
 
+use super::claim_path;
 use super::error::ConfigError;
 use super::reader::{Reader, scoped};
 use super::sasl::{Mechanism, jaas_key, login_options};
@@ -38,7 +39,7 @@ pub struct OAuthConfig {
     pub clock_skew: Duration,
     /// The claim with the user's name.
     pub user_claim: String,
-    /// The claim with the user's groups.
+    /// The claim with the user's groups. Dots can separate nested claims.
     pub groups_claim: Option<String>,
 }
 
@@ -95,7 +96,7 @@ pub(super) fn read(r: &Reader<'_>, listener: &str) -> Result<OAuthConfig, Config
             .flatten(),
         audiences,
         clock_skew: Duration::from_secs(skew_s.unwrap_or(0)),
-        groups_claim: settings.get(broker::OTTLA_OAUTHBEARER_GROUPS_CLAIM_NAME)?,
+        groups_claim: settings.groups_claim()?,
         user_claim: settings
             .get(broker::SASL_OAUTHBEARER_SUB_CLAIM_NAME)?
             .unwrap_or_else(|| broker::SASL_OAUTHBEARER_SUB_CLAIM_NAME.default_value()),
@@ -134,6 +135,15 @@ impl Scoped<'_> {
         };
         self.r.validate_prefixed(&name, key, value)?;
         Ok(Some(value))
+    }
+
+    fn groups_claim(&self) -> Result<Option<String>, ConfigError> {
+        let key = broker::OTTLA_OAUTHBEARER_GROUPS_CLAIM_NAME;
+        let Some(text) = self.text(key.definition)? else { return Ok(None) };
+        let reason =
+            "it is not a path to one claim; JSONPath filters, indexes and searches are not supported";
+        let advice = "use a path such as groups, realm_access.roles or $['my groups']";
+        claim_path::parse(text).map(Some).ok_or_else(|| self.r.bad(&self.name(key.name), reason, advice))
     }
 
     /// `None` unless it is positive.
@@ -252,5 +262,12 @@ mod tests {
         let notices =
             notices::of(&settings(&format!("controller.listener.names=NODES\n{key}=PLAIN,OAUTHBEARER")));
         assert_eq!(notices, [Notice::TokensAmongNodes { key: key.into(), origin: "--override".into() }]);
+    }
+
+    #[test]
+    fn an_unsupported_groups_claim_prevents_the_start() {
+        let with = |path| changed(&format!("ottla.oauthbearer.groups.claim.name={path}"));
+        assert_eq!(with("$.groups[*]").unwrap().groups_claim.as_deref(), Some("groups"));
+        assert!(with("$..groups").unwrap_err().contains("not a path to one claim"));
     }
 }

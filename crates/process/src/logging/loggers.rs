@@ -70,6 +70,10 @@ pub(super) fn started(at_start: Targets, handle: reload::Handle<Targets, Registr
     *loggers() = Loggers { handle: Some(handle), ..Loggers::new(at_start) };
 }
 
+pub(crate) fn is_level(name: &str) -> bool {
+    LEVELS.iter().any(|(level, _)| level.eq_ignore_ascii_case(name))
+}
+
 /// The level of each logger, by name.
 #[must_use]
 pub fn levels() -> ConfigMap {

@@ -83,6 +83,8 @@ pub struct ForwardedCall {
     pub client_id: Str,
     /// Its other principals, such as `Group:ops`, in ascending order. (versions 0+, tag 1)
     pub groups: Vec<Str>,
+    /// The subject of its certificate or token, for the audit trail. (versions 0+, tag 2)
+    pub unmapped_name: Str,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -97,6 +99,7 @@ impl ForwardedCall {
             match tag {
                 0 => out.client_id = r.str(),
                 1 => out.groups = r.array(1, Reader::str),
+                2 => out.unmapped_name = r.str(),
                 _ => return false,
             }
             true
@@ -118,6 +121,11 @@ impl ForwardedCall {
             if !self.groups.is_empty() {
                 w.tag(1, |w| {
                     w.array(&self.groups, Writer::str);
+                });
+            }
+            if !self.unmapped_name.is_empty() {
+                w.tag(2, |w| {
+                    w.str(&self.unmapped_name);
                 });
             }
         });

@@ -20,6 +20,8 @@ pub struct ConnectionInfo {
     /// A leaf.
     groups: Mutex<Arc<[String]>>,
     groups_set_ms: AtomicU64,
+    /// A leaf.
+    unmapped_name: Mutex<Option<Arc<str>>>,
     client_id: OnceLock<Box<str>>,
     is_stored_user: AtomicBool,
     is_over: AtomicBool,
@@ -45,6 +47,7 @@ impl ConnectionInfo {
             connected_at: SystemTime::now(),
             principal: OnceLock::new(),
             groups: Mutex::default(),
+            unmapped_name: Mutex::default(),
             groups_set_ms: AtomicU64::new(0),
             client_id: OnceLock::new(),
             is_stored_user: AtomicBool::new(false),
@@ -162,6 +165,17 @@ impl ConnectionInfo {
     /// The identity that the client has proven, if it has.
     pub fn principal(&self) -> Option<&str> {
         self.principal.get().map(|principal| &**principal)
+    }
+
+    /// The Kerberos principal, or the subject of the certificate or token, in the latest authentication. That
+    /// authentication may have failed, so the name is only for the audit trail.
+    pub fn unmapped_name(&self) -> Option<Arc<str>> {
+        self.unmapped_name.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Replaces [`ConnectionInfo::unmapped_name`].
+    pub fn set_unmapped_name(&self, name: Option<&str>) {
+        *self.unmapped_name.lock().unwrap_or_else(PoisonError::into_inner) = name.map(Arc::from);
     }
 
     /// The principals of the user's groups, as of the latest authentication.

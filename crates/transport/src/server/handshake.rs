@@ -28,7 +28,7 @@ use crate::limits::{
     ALERT_LINGER_BYTES_MAX, ALERT_LINGER_MAX, HANDSHAKE_MAX, HANDSHAKE_PLACE_MIN, HANDSHAKES_MAX,
     TLS_UNREAD_BYTES_MAX,
 };
-use crate::tls::{ServerTls, explain_handshake};
+use crate::tls::{ServerTls, explain_handshake, is_certificate_rejection, with_rejected_subject};
 
 /// First byte of a TLS handshake.
 pub(super) const TLS_HANDSHAKE: u8 = 0x16;
@@ -232,11 +232,14 @@ pub(super) enum HandshakeError {
     Closed(Command),
     /// A reason for the log.
     Reason(String),
+    /// Why the client's certificate is not accepted.
+    Certificate(String),
 }
 
 impl From<io::Error> for HandshakeError {
     fn from(error: io::Error) -> HandshakeError {
-        HandshakeError::Reason(explain_handshake(&error))
+        let reason = explain_handshake(&error);
+        if is_certificate_rejection(&error) { Self::Certificate(reason) } else { Self::Reason(reason) }
     }
 }
 
@@ -278,7 +281,7 @@ async fn accept(
     let stream = LimitedStream::new(stream, info.clone(), material.asks_clients);
     // Boxed, so that clients that send nothing cost little.
     let accepting = Box::pin(TlsAcceptor::from(material.config.clone()).accept(stream).into_fallible());
-    let Some(accepted) = pending.run(accepting).await else {
+    let Some(accepted) = Box::pin(with_rejected_subject(info, pending.run(accepting))).await else {
         return Err(HandshakeError::Reason(format!("more than {HANDSHAKES_MAX} handshakes are in progress")));
     };
     let mut stream = match accepted {
@@ -291,14 +294,8 @@ async fn accept(
     let (client, session) = stream.get_mut();
     client.end_handshake();
     session.set_buffer_limit(Some(TLS_UNREAD_BYTES_MAX));
-    let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-    if let Some(certificate) = certificate
-        && let Some(principal) = tls.principal(certificate).map_err(HandshakeError::Reason)?
-    {
-        if material.is_trust_stored {
-            info.set_stored_user();
-        }
-        info.set_principal(principal);
+    if let Some([certificate, ..]) = stream.get_ref().1.peer_certificates() {
+        tls.identify(&material, certificate, info)?;
     }
     Ok(stream)
 }

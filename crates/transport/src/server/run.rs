@@ -340,7 +340,7 @@ fn admit_tls(
                 if info.principal().is_some()
                     && let Err(reason) = service.identified(info)
                 {
-                    return log_bad_end(&registration, Some(Failure::Handshake), &reason);
+                    return log_bad_end(&registration, Some(Failure::Certificate), &reason);
                 }
                 // The connection gets another task, since the handshake's is large.
                 let (memories, options) = (&shared.memories, &shared.options);
@@ -349,6 +349,9 @@ fn admit_tls(
             }
             Some(Err(HandshakeError::Reason(reason))) => {
                 log_bad_end(&registration, Some(Failure::Handshake), &reason)
+            }
+            Some(Err(HandshakeError::Certificate(reason))) => {
+                log_bad_end(&registration, Some(Failure::Certificate), &reason)
             }
             Some(Err(HandshakeError::Closed(command))) => {
                 log_end(&registration, &CloseReason::ByServer(command))

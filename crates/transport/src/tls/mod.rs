@@ -16,6 +16,8 @@ mod keys;
 mod pbe;
 #[cfg(feature = "server")]
 mod principal;
+#[cfg(feature = "server")]
+mod rejection;
 mod reload;
 #[cfg(feature = "server")]
 mod server;
@@ -31,6 +33,10 @@ pub use java_pattern::{JavaPattern, Undecided, java_pattern_matches};
 pub use keys::BadKey;
 #[cfg(feature = "server")]
 pub use principal::{PrincipalRules, RuleError};
+#[cfg(feature = "server")]
+pub use rejection::is_certificate_rejection;
+#[cfg(feature = "server")]
+pub(crate) use rejection::with_rejected_subject;
 #[cfg(feature = "server")]
 pub use server::{ServerTls, expiries};
 pub use store::{Secret, Store, StoreFormat};

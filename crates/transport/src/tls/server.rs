@@ -8,9 +8,11 @@ use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 
 use super::principal::{distinguished_name, expiry};
+use super::rejection::{Unmapped, with_rejected_subject};
 use super::reload::Reloaded;
 use super::trust::{Clients, names_a_host};
 use super::{ClientAuth, PrincipalRules, TlsError, TlsOptions, explain};
+use crate::server::ConnectionInfo;
 
 /// The principal for a certificate without a subject.
 const NOBODY: &str = "User:";
@@ -96,17 +98,13 @@ impl ServerTls {
     pub async fn accept<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin>(
         &self,
         stream: S,
-        connection: &crate::server::ConnectionInfo,
+        connection: &ConnectionInfo,
     ) -> std::io::Result<tokio_rustls::server::TlsStream<S>> {
         let material = self.current().await;
-        let stream = tokio_rustls::TlsAcceptor::from(material.config.clone()).accept(stream).await?;
-        if let Some([certificate, ..]) = stream.get_ref().1.peer_certificates()
-            && let Some(principal) = self.principal(certificate).map_err(std::io::Error::other)?
-        {
-            connection.set_principal(principal);
-            if material.is_trust_stored {
-                connection.set_stored_user();
-            }
+        let accepting = tokio_rustls::TlsAcceptor::from(material.config.clone()).accept(stream);
+        let stream = Box::pin(with_rejected_subject(connection, accepting)).await?;
+        if let Some([certificate, ..]) = stream.get_ref().1.peer_certificates() {
+            self.identify(&material, certificate, connection)?;
         }
         Ok(stream)
     }
@@ -116,14 +114,27 @@ impl ServerTls {
         self.material.current().await
     }
 
-    /// The principal of a client by its certificate, such as `User:CN=alice`; `None` if certificates do not determine principals here.
-    pub(crate) fn principal(&self, certificate: &[u8]) -> Result<Option<String>, String> {
+    /// Sets a client's principal, such as `User:CN=alice`, if certificates determine principals here.
+    pub(crate) fn identify(
+        &self,
+        material: &TlsMaterial,
+        certificate: &[u8],
+        connection: &ConnectionInfo,
+    ) -> std::io::Result<()> {
         if self.principals.is_none() {
-            return Ok(None);
+            return Ok(());
         }
-        let name = distinguished_name(certificate)?;
-        let named = self.named(&name);
-        named.map(Some).ok_or_else(|| format!("no rule of ssl.principal.mapping.rules matches {name:?}"))
+        let unmapped = |why| std::io::Error::other(Unmapped(why));
+        let name = distinguished_name(certificate).map_err(unmapped)?;
+        connection.set_unmapped_name(Some(&name));
+        let Some(principal) = self.named(&name) else {
+            return Err(unmapped(format!("no rule of ssl.principal.mapping.rules matches {name:?}")));
+        };
+        if material.is_trust_stored {
+            connection.set_stored_user();
+        }
+        connection.set_principal(principal);
+        Ok(())
     }
 
     /// The principal that this server would have here as a client with its own certificate. `None` if its subject is empty, as in a
@@ -227,8 +238,8 @@ mod tests {
         assert_eq!(told(), None);
     }
 
-    #[test]
-    fn a_name_that_no_rule_fits_is_quoted() {
+    #[tokio::test]
+    async fn a_name_that_no_rule_fits_is_quoted() {
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, "eve\nINFO audit");
@@ -238,7 +249,10 @@ mod tests {
         let keys = Some(Store::Pem { place: "the test", text, password: None });
         let rules = PrincipalRules::parse("RULE:^OU=x$/x/").unwrap();
         let tls = ServerTls::new(TlsOptions { keys, ..TlsOptions::default() }, Some(rules)).unwrap();
-        let refused = tls.principal(certificate.der()).unwrap_err();
+        let address = std::net::SocketAddr::from(([127, 0, 0, 1], 1));
+        let (material, connection) =
+            (tls.current().await, ConnectionInfo::new(1, address, address, "SSL".into()));
+        let refused = tls.identify(&material, certificate.der(), &connection).unwrap_err().to_string();
         assert!(refused.ends_with(r#"matches "CN=eve\nINFO audit""#), "{refused}");
     }
 }

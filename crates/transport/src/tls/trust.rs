@@ -27,6 +27,8 @@ use x509_cert::der::{Any, AnyRef, Decode as _, Encode as _, Reader as _, SliceRe
 use x509_cert::ext::pkix::{BasicConstraints, KeyUsage, NameConstraints, SubjectAltName};
 use x509_cert::spki::AlgorithmIdentifierOwned;
 
+#[cfg(feature = "server")]
+use super::rejection::note_rejected;
 use super::{Store, TlsError};
 
 /// Read without the limit of 20 bytes for the serial number, which neither Java nor some authorities keep.
@@ -377,9 +379,11 @@ impl ClientCertVerifier for Clients {
             Some(chains) => chains.verify_client_cert(own, others, now),
             None => Err(CertificateError::UnknownIssuer.into()),
         };
-        verified.or_else(|refused| {
-            self.trust.reconsider(own, now, refused).map(|()| ClientCertVerified::assertion())
-        })
+        verified
+            .or_else(|refused| {
+                self.trust.reconsider(own, now, refused).map(|()| ClientCertVerified::assertion())
+            })
+            .inspect_err(|_| note_rejected(own))
     }
 
     fn verify_tls12_signature(
@@ -388,7 +392,7 @@ impl ClientCertVerifier for Clients {
         der: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.check_tls12(message, der, signed)
+        self.trust.check_tls12(message, der, signed).inspect_err(|_| note_rejected(der))
     }
 
     fn verify_tls13_signature(
@@ -397,7 +401,7 @@ impl ClientCertVerifier for Clients {
         der: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.check_tls13(message, der, signed)
+        self.trust.check_tls13(message, der, signed).inspect_err(|_| note_rejected(der))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

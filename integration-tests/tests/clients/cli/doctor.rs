@@ -166,7 +166,10 @@ fn doctor_finds_trouble_with_tls_logins_and_rights() {
         .has("login", "ok", "as carol with PLAIN")
         .has("topic", "failed", "`ottla acl add carol --allow read --topic orders`")
         .has("group", "failed", "`ottla acl add carol --allow read --group 'my readers'`")
-        .has("clock", "skipped", "Describe permission on the cluster");
+        .has("clock", "skipped", "Describe permission on the cluster")
+        .has("bucket", "skipped", "Describe permission")
+        .has("kerberos", "skipped", "Describe permission")
+        .has("registry", "skipped", "could not be checked");
     said(&broker, &["acl", "add", "carol", "--allow", "read", "--topic", "orders", "--group", "my readers"]);
     trusting(&asking).ends(0).has("topic", "warning", "--allow write").has("group", "ok", "");
 

@@ -104,7 +104,7 @@ fn users_are_made_log_in_and_go() {
     for told in [
         r#"api="AlterUserScramCredentials" changes="\"alice\" gets SCRAM-SHA-256""#,
         r#"api="AlterUserScramCredentials" changes="\"alice\" loses SCRAM-SHA-512""#,
-        r#"api="IncrementalAlterConfigs" changes="broker \"\": log.retention.ms""#,
+        r#"api="IncrementalAlterConfigs" changes="broker \"\": log.retention.ms=259200000""#,
     ] {
         let told = format!(r#"audit: a change was made principal="User:ANONYMOUS" host="127.0.0.1" {told}"#);
         assert!(log.contains(&told), "the log lacks {told}");
@@ -183,6 +183,7 @@ impl CertificateBroker {
             .set("listener.name.words.plain.sasl.jaas.config", PLAIN_USERS)
             .set("authorizer.class.name", rights)
             .set("super.users", "User:client")
+            .set("listener.name.words.connections.max.reauth.ms", 3_600_000)
             .set("ottla.audit.topic.enable", true)
             .start();
         CertificateBroker { files, _broker: broker, address: format!("localhost:{certified}") }

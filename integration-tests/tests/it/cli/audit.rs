@@ -1,11 +1,13 @@
 //! `ottla audit`, ACLs for groups of users, and the principals that a refusal names.
 
 use ottla_integration_tests::broker::free_port;
-use ottla_integration_tests::cli::{TIMEOUT, rows, run, run_with, said, said_with, text};
+use ottla_integration_tests::cli::{TIMEOUT, rows, run, run_with, said, said_with, spawn, text};
 use ottla_integration_tests::identity_provider::{CLIENT_ID, ISSUER, IdentityProvider};
 use ottla_integration_tests::{Broker, BrokerOptions, wait_until};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
+
+use crate::certificates::Authority;
 
 /// The group in the identity provider's tokens.
 const GROUP: &str = "one of many groups";
@@ -95,8 +97,10 @@ fn the_audit_trail_shows_who_deleted_a_topic() {
 
     assert!(audited.as_member("audit", 5).contains("requires the Read permission on topic __ottla_audit"));
     audited.allow_group("read --topic __ottla_audit");
-    assert_eq!(audited.as_member("audit --all", 0), "");
+    assert!(audited.as_member("audit --all", 0).contains("requires the DescribeConfigs permission"));
     assert!(rows(broker, &words("errors --api DescribeConfigs")).is_empty(), "a search causes no denials");
+    audited.allow_group("all --cluster");
+    assert_eq!(audited.as_member("audit --all", 0), "");
     audited.as_member("audit --since 1h --until 2h", 2);
     said(broker, &words("config set topic __ottla_audit ottla.deletion.protection=false"));
     assert_eq!(changes(&["--principal", "nobody"])[0]["cause"], "unprotected");
@@ -167,4 +171,51 @@ fn acls_of_a_group_are_separate_from_those_of_a_user_with_that_name() {
     assert_eq!(principals("acl remove --principal-group ops"), ["Group:ops"]);
     assert_eq!(principals("acl list"), ["User:Group:ops"]);
     assert_eq!(principals("acl add --principal-group * --deny read --topic t"), ["Group:*"]);
+}
+
+#[test]
+fn the_audit_trail_names_accepted_and_rejected_certificates() {
+    let (ours, directory) = (Authority::new("ours"), tempfile::tempdir().expect("a directory"));
+    let file = |name: &str, content: &str| {
+        let path = directory.path().join(name);
+        std::fs::write(&path, content).expect("a file");
+        path.display().to_string()
+    };
+    let (ca, open, secured) = (file("ca.pem", &ours.pem), free_port(), free_port());
+    let broker = BrokerOptions::default()
+        .port(open)
+        .set("listeners", format!("PLAINTEXT://127.0.0.1:{open},SSL://127.0.0.1:{secured}"))
+        .set("ssl.keystore.location", file("host.pem", &ours.host(&["127.0.0.1"]).store()))
+        .set("ssl.truststore.location", &ca)
+        .set("ssl.client.auth", "required")
+        .set("ssl.principal.mapping.rules", "RULE:^CN=alice,.*$/admin/")
+        .set("ottla.audit.topic.enable", true)
+        .start();
+    let failed = "authentication_failed";
+    for (issued, kind, subject, details) in [
+        (Some(ours.client("alice")), "change", "CN=alice,", "retention.ms=60000"),
+        (Some(ours.client("bob")), failed, "CN=bob,", "no rule"),
+        (Some(Authority::new("theirs").client("eve")), failed, "CN=eve,", "a certificate"),
+        (Some(ours.expired(&["client"])), failed, "CN=broker", "expired"),
+        (None, failed, "", "sent no"),
+    ] {
+        let own = issued.map(|it| (file("own.pem", &it.certificate), file("own.key", &it.key)));
+        let mut line = words("topic create t --config retention.ms=60000 --ca");
+        line.push(&ca);
+        if let Some((certificate, key)) = &own {
+            line.extend(["--certificate", certificate, "--key-file", key]);
+        }
+        let mut client = spawn(&format!("127.0.0.1:{secured}"), &line);
+        let event = wait_until(TIMEOUT, details, || {
+            let found = text(&run(&broker, &["audit", "--event", kind, "--output", "json"]).stdout);
+            let line = found.lines().find(|line| line.contains(subject) && line.contains(details))?;
+            serde_json::from_str::<Value>(line).ok()
+        });
+        // A rejected client may still be retrying.
+        client.kill().and_then(|()| client.wait()).expect("it was started");
+        assert_eq!(event["unmapped_name"].is_string(), own.is_some(), "{event}");
+        if let Some(name) = event["unmapped_name"].as_str() {
+            assert!(rows(&broker, &["audit", "--all", "--principal", name]).contains(&event));
+        }
+    }
 }

@@ -276,3 +276,25 @@ fn a_program_that_hangs_is_found() {
     });
     runtime.shutdown_timeout(Duration::from_secs(1));
 }
+
+#[test]
+fn checks_name_the_nodes_that_they_could_not_check() {
+    let mut cluster = Cluster::start(&[("ottla.audit.topic.enable", "true")]);
+    wait_until(TIMEOUT, "the audit topic", || run(&cluster, &["audit"]).status.success().then_some(()));
+    cluster.brokers[2].stop();
+    let address = cluster.brokers[0].address();
+    let offline = "broker 3 could not be checked: it is offline";
+    for (line, code, expected) in [
+        ("cluster health", 1, offline),
+        ("doctor", 0, offline),
+        ("audit", 0, offline),
+        ("security check", 1, "incomplete: broker 3; coordinator "),
+        ("topic why __ottla_audit --output json", 0, "the errors of broker 3 are unavailable"),
+    ] {
+        wait_until(TIMEOUT, line, || {
+            let output = run(&address, &line.split(' ').collect::<Vec<_>>());
+            let is_named = [&output.stdout, &output.stderr].iter().any(|it| text(it).contains(expected));
+            (is_named && output.status.code() == Some(code)).then_some(())
+        });
+    }
+}

@@ -202,6 +202,8 @@ fn health_is_incomplete_without_the_permission_to_describe_the_cluster() {
         assert!(health.status.success() && result.contains("incomplete"), "{result}");
         assert!(reason.contains("Describe permission on the cluster"), "{reason}");
     }
+    let why = text(&run(&broker, &words("topic why t --output json")).stderr);
+    assert!(why.contains("incomplete: some checks require the Describe permission"), "{why}");
 }
 
 #[test]

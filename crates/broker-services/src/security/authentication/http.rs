@@ -19,6 +19,9 @@ use ottla_transport::server::ConnectionInfo;
 use super::{Authentication, StepResult};
 use crate::limits::{PROVEN_PASSWORD_MEMORY, PROVEN_PASSWORDS_MAX};
 
+const BASIC: &str = "HTTP Basic";
+const BEARER: &str = "HTTP Bearer";
+
 /// A keyed hash of a user, a password and what it was checked against. So it is worthless once the password is changed.
 type Proof = Vec<u8>;
 
@@ -96,20 +99,23 @@ impl Authentication {
         image: &MetadataImage,
         turns: &WorkQueue,
     ) -> Result<ClientIdentity, HttpRefusal> {
-        let (scheme, secret) =
-            header.and_then(|header| header.split_once(' ')).ok_or(HttpRefusal::Missing)?;
+        // Many clients send credentials only after a challenge, so a request without them is not audited.
+        let (scheme, secret) = header.ok_or(HttpRefusal::Missing)?.split_once(' ').unwrap_or_default();
+        // The previous request on this connection may have had other credentials.
+        connection.set_unmapped_name(None);
         let listener = self.listener(connection);
         let user = if scheme.eq_ignore_ascii_case("Basic") {
-            let credentials = basic(secret.trim()).ok_or(HttpRefusal::Password)?;
+            let credentials = basic(secret.trim())
+                .ok_or_else(|| self.refuse(connection, None, BASIC, HttpRefusal::Password))?;
             self.check_password((connection, session), listener.as_deref(), credentials, image, turns)
                 .await
-                .map(|user| ("HTTP Basic", (user, Arc::default())))
+                .map(|user| (BASIC, (user, Arc::default())))
         } else if scheme.eq_ignore_ascii_case("Bearer") {
             self.check_token(connection, listener.as_deref(), secret.trim())
                 .await
-                .map(|proven| ("HTTP Bearer", proven))
+                .map(|proven| (BEARER, proven))
         } else {
-            Err(HttpRefusal::Missing)
+            Err(self.refuse(connection, None, "HTTP", HttpRefusal::Missing))
         };
         if matches!(user, Err(HttpRefusal::Password | HttpRefusal::Token(_))) {
             tokio::time::sleep(self.failure_delay).await;
@@ -119,6 +125,18 @@ impl Authentication {
             ClientIdentity { principal: Principal::user(&user), groups, ..ClientIdentity::of(connection) };
         self.audit.authenticated(&identity, connection.listener(), mechanism);
         Ok(identity)
+    }
+
+    /// Audits a refusal that does not count towards the back-off, because no secret was checked.
+    fn refuse(
+        &self,
+        connection: &ConnectionInfo,
+        user: Option<&str>,
+        mechanism: &str,
+        refusal: HttpRefusal,
+    ) -> HttpRefusal {
+        self.audit.login_refused(connection, user, mechanism, &refusal.to_string());
+        refusal
     }
 
     async fn check_password(
@@ -151,8 +169,8 @@ impl Authentication {
             return Ok(user);
         }
         let delay = self.backoff.delay(connection.peer().ip(), &user, Instant::now());
-        let delay = delay
-            .ok_or(HttpRefusal::Busy("too many logins of this user or from this address have failed"))?;
+        let busy = HttpRefusal::Busy("too many logins of this user or from this address have failed");
+        let delay = delay.ok_or_else(|| self.refuse(connection, Some(&user), BASIC, busy))?;
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }
@@ -189,15 +207,20 @@ impl Authentication {
         token: &str,
     ) -> Result<(String, Arc<[String]>), HttpRefusal> {
         const MALFORMED: &str = "it is malformed";
-        let oauth =
-            listener.and_then(|it| it.oauth.as_ref()).ok_or(HttpRefusal::Token("this cluster takes none"))?;
-        let message = bearer_message(token, &[]).map_err(|_| HttpRefusal::Token(MALFORMED))?;
+        let refuse = |refusal| self.refuse(connection, None, BEARER, refusal);
+        let oauth = listener
+            .and_then(|it| it.oauth.as_ref())
+            .ok_or_else(|| refuse(HttpRefusal::Token("this cluster takes none")))?;
+        let message = bearer_message(token, &[]).map_err(|_| refuse(HttpRefusal::Token(MALFORMED)))?;
         if !self.provider(oauth).look_up_key_of(token).await {
-            return Err(HttpRefusal::Busy(
+            return Err(refuse(HttpRefusal::Busy(
                 "the token's key is unknown, and the keys cannot be fetched from the identity provider",
-            ));
+            )));
         }
-        let (why, user) = match self.judge_token(oauth, &message) {
+        let mut subject = None;
+        let judged = self.judge_token(oauth, &message, &mut subject);
+        connection.set_unmapped_name(subject.as_deref());
+        let (why, user) = match judged {
             Ok(StepResult::Authenticated { user, groups, .. }) => return Ok((user, groups)),
             Ok(StepResult::InvalidToken { why, user }) => (why, user),
             Ok(StepResult::Continue { .. }) | Err(_) => (MALFORMED, None),

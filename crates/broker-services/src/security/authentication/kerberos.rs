@@ -45,15 +45,18 @@ impl Kerberos {
     }
 
     /// Verifies a client's first message. A refusal comes with the user, if the ticket has named one.
+    /// `unmapped_name` is set to the client's principal as soon as that is known.
     pub(super) fn accept(
         &self,
         config: Option<&KerberosConfig>,
         token: &[u8],
+        unmapped_name: &mut Option<String>,
     ) -> Result<Accepted, (Refusal, Option<String>)> {
         // The listener may have been changed since the handshake.
         let service = config.and_then(|config| self.keytab(config).service());
         let service = service.ok_or((Refusal::Unsupported("GSSAPI"), None))?;
         let request = service.acceptor.open(token).map_err(|why| (why, None))?;
+        *unmapped_name = Some(request.client.to_string());
         let user = service.rules.user(&request.client, &service.default_realm).map_err(|why| (why, None))?;
         let mut random = [0; 32];
         aws_lc_rs::rand::fill(&mut random).expect("the system has random numbers");

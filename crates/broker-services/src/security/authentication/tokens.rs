@@ -39,6 +39,8 @@ struct Key {
 #[derive(Debug)]
 pub(super) struct Bearer {
     pub user: String,
+    /// The claim `sub`, which need not be the one with the user name.
+    pub subject: Option<String>,
     pub groups: Arc<[String]>,
     /// How long a login with it lasts.
     pub lifetime: Duration,
@@ -165,7 +167,13 @@ fn bearer(claims: &Value, config: &OAuthConfig, now_ms: u64) -> Result<Bearer, &
     // The conversion saturates.
     let expires_ms = (claims["exp"].as_f64().unwrap_or(0.0) * 1000.0) as u64;
     let left = Duration::from_millis(expires_ms.saturating_sub(now_ms));
-    Ok(Bearer { user: user.to_owned(), groups, lifetime: left.clamp(TOKEN_SESSION_MIN, TOKEN_SESSION_MAX) })
+    let subject = claims["sub"].as_str().map(str::to_owned);
+    Ok(Bearer {
+        user: user.to_owned(),
+        subject,
+        groups,
+        lifetime: left.clamp(TOKEN_SESSION_MIN, TOKEN_SESSION_MAX),
+    })
 }
 
 fn reason(error: &ErrorKind) -> &'static str {

@@ -44,6 +44,7 @@ async fn serve_broker(
     };
     let client = ClientIdentity {
         principal: principal_called(&from.principal),
+        unmapped_name: (!from.unmapped_name.is_empty()).then(|| from.unmapped_name.as_str().into()),
         groups: from.groups.iter().map(ToString::to_string).collect(),
         client_id: from.client_id.to_string(),
         host: from.host.to_string(),

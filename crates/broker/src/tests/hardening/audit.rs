@@ -22,6 +22,7 @@ use ottla_storage::files::faulty::FaultyFiles;
 use ottla_transport::client::{Client, ClientOptions};
 use serde_json::{Value, json};
 
+use super::registry::http;
 use super::rights::{allow, log_in, started};
 use super::support::{NONE, TestBroker, batch, code, until};
 
@@ -190,5 +191,23 @@ async fn requests_to_a_controller_listener_reach_the_topic_once() {
             .await;
     }
     assert_eq!(events(&broker).await.len(), 2);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn missing_and_malformed_credentials_are_audited() {
+    let broker = started(&[ENABLE, "ottla.registry.listener=127.0.0.1:0"]).await;
+    let stranger = Client::connect(broker.broker.addresses()[1]).await.unwrap();
+    assert!(stranger.call::<_, MetadataResponse>(&MetadataRequest::default(), 12).await.is_err());
+    assert_eq!(http(&broker, "GET /subjects", "", "").await.0, 401);
+    for value in ["Basic secret", "Bearer secret", "secret"] {
+        let header = format!("Authorization: {value}\r\n");
+        assert_eq!(http(&broker, "GET /subjects", &header, "").await.0, 401);
+    }
+    let events = events(&broker).await;
+    let failed = events.iter().filter(|it| it["event"] == "authentication_failed");
+    let mechanisms: Vec<_> = failed.filter_map(|it| it["details"].as_str()?.split(" on ").next()).collect();
+    assert_eq!(mechanisms, ["SASL", "HTTP Basic", "HTTP Bearer", "HTTP"]);
+    assert!(!json!(events).to_string().contains("secret"));
     broker.stop().await;
 }

@@ -106,6 +106,7 @@ async fn the_registry_forwards_the_groups_and_the_client_id_to_its_leader() {
         "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
         "controller.listener.names=CONTROLLER",
         "ottla.registry.listener=127.0.0.1:0",
+        "sasl.oauthbearer.sub.claim.name=name",
         audit::ENABLE,
     ];
     let leader = provider.broker(&common).await;
@@ -115,7 +116,7 @@ async fn the_registry_forwards_the_groups_and_the_client_id_to_its_leader() {
     let quorum = format!("controller.quorum.bootstrap.servers={}", leader.coordinator().await);
     let other = provider.broker(&[&common[..], &["node.id=2", &quorum]].concat()).await;
     let register = async |groups: &[&str]| {
-        let token = provider.signer.token(json!({"groups": groups}));
+        let token = provider.signer.token(json!({"sub": "4711", "name": "alice", "groups": groups}));
         let headers = format!("Authorization: Bearer {token}\r\nUser-Agent: shop\r\n");
         http(&other, "POST /subjects/t-value/versions?token=secret", &headers, &schema("int")).await
     };
@@ -131,6 +132,7 @@ async fn the_registry_forwards_the_groups_and_the_client_id_to_its_leader() {
         json!([event["groups"], event["client_id"], event["via"], event["details"]]),
         json!([["Group:ops"], "shop", "127.0.0.1", "POST /subjects/t-value/versions"])
     );
+    assert_eq!([&event["principal"], &event["unmapped_name"]], ["User:alice", "4711"]);
     let is_denial = |it: &Value| it["event"] == "denied" && it["node"] == 2;
     until("the other broker's event", || async { audit::events(&leader).await.iter().any(is_denial) }).await;
     other.stop().await;

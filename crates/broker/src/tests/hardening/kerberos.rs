@@ -13,8 +13,8 @@ use ottla_transport::server::ConnectionInfo;
 use tempfile::NamedTempFile;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::tests::hardening::errors;
 use crate::tests::hardening::support::{NONE, TestBroker, until};
+use crate::tests::hardening::{audit, errors};
 
 const CLOSED: &str = "the connection was closed";
 
@@ -33,6 +33,7 @@ async fn started() -> (TestBroker, NamedTempFile) {
         &jaas(&file),
         "sasl.kerberos.principal.to.local.rules=RULE:[1:$1@$0](.*@HOME)s/@.*//",
         "connections.max.reauth.ms=60000",
+        audit::ENABLE,
         "listener.name.sasl_plaintext.plain.sasl.jaas.config=M required username=node password=x user_node=x;",
         "sasl.mechanism.inter.broker.protocol=PLAIN",
         "inter.broker.listener.name=SASL_PLAINTEXT",
@@ -88,6 +89,10 @@ async fn a_client_reauthenticates_only_as_the_same_user() {
     assert!(client.is_served().await);
     assert!(client.log_in(login("ben@HOME")).await.is_err());
     assert!(!client.is_served().await);
+    let events = audit::events(&broker).await;
+    for (kind, name) in [("authenticated", "ann@HOME"), ("authentication_failed", "ben@HOME")] {
+        assert!(events.iter().any(|it| it["event"] == kind && it["unmapped_name"] == name), "{events:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,7 +108,7 @@ async fn refusals_are_explained_to_the_client_and_recorded() {
         (login("node@HOME").first(), "reserved"),
         (login("ANONYMOUS@HOME").first(), "reserved"),
         (login("ann@AWAY").first(), "unmapped principal"),
-        (Login { service: "kafka/db2@EXAMPLE.TEST", ..ann.clone() }.first(), "wrong host"),
+        (Login { service: "kafka/db2@EXAMPLE.TEST", key: 7, ..ann.clone() }.first(), "wrong host"),
     ] {
         let client = Connection::to(&broker).await;
         let refusal = client.begin(first).await.unwrap_err();
@@ -192,5 +197,14 @@ async fn an_unusable_keytab_or_rule_stops_the_start() {
         let settings = ["listeners=SASL_PLAINTEXT://127.0.0.1:0", &jaas(&file), &rules];
         let refusal = TestBroker::refusal(&FaultyFiles::new(), &settings).await;
         assert!(refusal.contains(why), "{refusal}");
+    }
+}
+
+#[test]
+fn a_token_without_a_handshake_is_recognized() {
+    for authorization_bytes in [0, 70_000] {
+        let token = Login { authorization_bytes, ..login("ann@HOME") }.first();
+        let reason = ottla_broker_records::api::dispatch::key_and_version(&token.into()).unwrap_err();
+        assert!(reason.contains("without a SASL handshake"), "{reason}");
     }
 }

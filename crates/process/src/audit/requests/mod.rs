@@ -4,6 +4,7 @@
 mod cluster;
 mod groups;
 mod security;
+mod setting_values;
 mod settings;
 mod topics;
 

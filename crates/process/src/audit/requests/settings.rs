@@ -14,15 +14,22 @@ use ottla_protocol::generated::incremental_alter_configs::{
 };
 use ottla_protocol::wire::Str;
 
-use super::{Auditable, Changes, Resource, list};
+use super::{Auditable, Changes, Resource, list, setting_values};
+use crate::logging::loggers;
 
 /// `ConfigResource.Type` of the resources that have settings.
 pub(super) const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const BROKER_LOGGER: i8 = 8;
 const GROUP: i8 = 32;
-/// `ConfigOperation` that removes a value.
+/// Values of `ConfigOperation`.
+pub(super) const SET: i8 = 0;
 const DELETE: i8 = 1;
+const APPEND: i8 = 2;
+const SUBTRACT: i8 = 3;
+
+/// A key, the operation on it, and the value.
+type KeyChange<'a> = (&'a Str, i8, Option<&'a str>);
 
 impl Auditable for AlterConfigsRequest {
     type Response = AlterConfigsResponse;
@@ -35,7 +42,13 @@ impl Auditable for AlterConfigsRequest {
                 (
                     it.resource_type,
                     &it.resource_name,
-                    it.configs.iter().map(|config| (&config.name, config.value.is_none())),
+                    it.configs.iter().map(|config| {
+                        (
+                            &config.name,
+                            if config.value.is_some() { SET } else { DELETE },
+                            config.value.as_deref(),
+                        )
+                    }),
                 )
             }),
         );
@@ -59,7 +72,9 @@ impl Auditable for IncrementalAlterConfigsRequest {
                 (
                     it.resource_type,
                     &it.resource_name,
-                    it.configs.iter().map(|config| (&config.name, config.config_operation == DELETE)),
+                    it.configs
+                        .iter()
+                        .map(|config| (&config.name, config.config_operation, config.value.as_deref())),
                 )
             }),
         );
@@ -73,7 +88,7 @@ impl Auditable for IncrementalAlterConfigsRequest {
 }
 
 /// Brokers come first, since made-up resources of other kinds could otherwise hide a listener that is opened there.
-fn add_settings<'a, K: Iterator<Item = (&'a Str, bool)>>(
+fn add_settings<'a, K: Iterator<Item = KeyChange<'a>>>(
     changes: &mut Changes,
     all: impl Iterator<Item = (i8, &'a Str, K)> + Clone,
 ) {
@@ -94,13 +109,16 @@ fn resource(kind: i8, name: &str) -> Resource {
     Resource::new(kind, name)
 }
 
-/// `retention.ms, no segment.ms` if the second is removed. Unknown keys are only counted: they can be unset, which changes nothing, but not set.
-pub(super) fn key_list<'a>(kind: i8, keys: impl Iterator<Item = (&'a Str, bool)>) -> String {
+/// `retention.ms=1000, no segment.ms` if the second is removed. Unknown keys are only counted: they can be
+/// unset, which changes nothing, but not set.
+pub(super) fn key_list<'a>(kind: i8, keys: impl Iterator<Item = KeyChange<'a>>) -> String {
     let (mut told, mut bytes, mut more) = (Vec::new(), 0, 0);
-    for (key, is_removed) in keys {
-        if bytes < RESOURCE_SETTINGS_BYTES_MAX && is_known(kind, key) {
-            bytes += key.len();
-            told.push(format!("{}{key}", if is_removed { "no " } else { "" }));
+    for change in keys {
+        if bytes < RESOURCE_SETTINGS_BYTES_MAX
+            && let Some(text) = key_text(kind, change)
+        {
+            bytes += change.0.len();
+            told.push(text);
         } else {
             more += 1;
         }
@@ -111,13 +129,22 @@ pub(super) fn key_list<'a>(kind: i8, keys: impl Iterator<Item = (&'a Str, bool)>
     told.join(", ")
 }
 
-fn is_known(kind: i8, key: &str) -> bool {
-    match kind {
-        TOPIC => topic_key(key).is_some(),
-        BROKER_LOGGER => true,
-        GROUP => group_key(key).is_some(),
-        _ => broker_key(key).or_else(|| listener_key(key)).is_some(),
-    }
+/// `None` for an unknown key.
+fn key_text(kind: i8, (key, operation, value): KeyChange<'_>) -> Option<String> {
+    let recorded = |definition| setting_values::recorded(definition, value?);
+    let value = match kind {
+        TOPIC => recorded(topic_key(key)?),
+        BROKER_LOGGER => value.map(str::trim).filter(|it| loggers::is_level(it)).map(str::to_owned),
+        GROUP => recorded(group_key(key)?),
+        _ => recorded(broker_key(key).or_else(|| listener_key(key))?),
+    };
+    Some(match (operation, value) {
+        (DELETE, _) => format!("no {key}"),
+        (SET, Some(value)) => format!("{key}={value}"),
+        (APPEND, Some(value)) => format!("{key}+={value}"),
+        (SUBTRACT, Some(value)) => format!("{key}-={value}"),
+        _ => key.to_string(),
+    })
 }
 
 impl Auditable for AlterClientQuotasRequest {

@@ -10,7 +10,7 @@ use ottla_protocol::generated::delete_records::{DeleteRecordsRequest, DeleteReco
 use ottla_protocol::generated::delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
 use ottla_protocol::generated::write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use super::settings::{TOPIC, key_list};
+use super::settings::{SET, TOPIC, key_list};
 use super::{Auditable, Changes, list, topic};
 
 impl Auditable for CreateTopicsRequest {
@@ -26,7 +26,7 @@ impl Auditable for CreateTopicsRequest {
             if !asked.configs.is_empty() {
                 action = format!(
                     "{action}, settings: {}",
-                    key_list(TOPIC, asked.configs.iter().map(|it| (&it.name, false)))
+                    key_list(TOPIC, asked.configs.iter().map(|it| (&it.name, SET, it.value.as_deref())))
                 );
             }
             changes.add(topic(&asked.name), action);

@@ -15,6 +15,9 @@ static FORWARDED_CALL: StructSchema = StructSchema {
             .array()
             .tag(1, 0, i16::MAX)
             .about("Its other principals, such as `Group:ops`, in ascending order."),
+        FieldSchema::new("UnmappedName", Type::Str, 0, i16::MAX)
+            .tag(2, 0, i16::MAX)
+            .about("The subject of its certificate or token, for the audit trail."),
     ],
 };
 
