@@ -69,6 +69,9 @@ pub const COPY_STATUS_LEVEL: i16 = 11;
 /// From this level on brokers are degraded for broken links, and echo large probes. A node that does not
 /// know these causes cannot apply the log.
 pub const BROKEN_LINKS_LEVEL: i16 = 12;
+/// From this level on a copy lists the groups that wait for their offsets. A node that does not know the field
+/// would let them start, and drop it from its snapshots.
+pub const PENDING_GROUPS_LEVEL: i16 = 12;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized, and brokers of earlier releases do
 /// not list it.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";

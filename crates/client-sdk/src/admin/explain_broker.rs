@@ -159,6 +159,8 @@ pub struct ClosedTopic {
     pub may_lack_tombstones: bool,
     /// Whether a failback has closed it, and has not yet made it a copy.
     pub is_sealed: bool,
+    /// Whether groups wait for the committed offsets that a restore or a migration stores when it ends.
+    pub has_pending_groups: bool,
 }
 
 /// The bucket in which a broker keeps tiered topics.
@@ -251,6 +253,20 @@ pub async fn explain_health(
     })
 }
 
+/// The topics for which a restore or a migration has yet to store the offsets of this group.
+pub(super) async fn pending_topics(admin: &Admin, group: &str) -> Result<Vec<String>, Error> {
+    let pending_group_id = Some(group.into());
+    let request =
+        ExplainBrokerRequest { include_closed_topics: true, pending_group_id, ..Default::default() };
+    let response = admin.ask_controller(&request, EXPLAIN_BROKER_VERSIONS, judge).await?;
+    Ok(response
+        .closed_topics
+        .iter()
+        .filter(|it| it.has_pending_groups)
+        .map(|it| it.name.to_string())
+        .collect())
+}
+
 /// The closed topics, and the problems that their mirrors report.
 pub async fn explain_copies(admin: &Admin) -> Result<(Vec<ClosedTopic>, Vec<Problem>), Error> {
     let request = ExplainBrokerRequest { include_closed_topics: true, ..Default::default() };
@@ -261,6 +277,7 @@ pub async fn explain_copies(admin: &Admin) -> Result<(Vec<ClosedTopic>, Vec<Prob
         round_time_ms: (said.round_time_ms >= 0).then_some(said.round_time_ms),
         may_lack_tombstones: said.may_lack_tombstones,
         is_sealed: said.sealed,
+        has_pending_groups: said.has_pending_groups,
     });
     Ok((topics.collect(), response.copy_problems.iter().map(Problem::from).collect()))
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_protocol::copies::group_hash;
 use ottla_protocol::generated::records::metadata::TopicRound;
 use ottla_protocol::generated::records::{CopyRoundRecord, SharedNoteRecord, TopicCopyRecord};
 use ottla_protocol::ids::Uuid;
@@ -55,6 +56,8 @@ pub struct TopicCopy {
     pub end_offsets: Vec<i64>,
     /// Whether it was reclaimed or replaced.
     pub is_failback: bool,
+    /// The sorted [`group_hash`]es of the groups whose offsets are still to come. Empty unless it is `Copying`.
+    pub pending_groups: Vec<i32>,
 }
 
 /// The last round that a mirror has completed.
@@ -104,6 +107,7 @@ impl TopicCopy {
             end_offsets: self.end_offsets.clone(),
             sealed: self.stage == CopyStage::Sealed,
             is_failback: self.is_failback,
+            pending_groups: self.pending_groups.clone(),
             ..TopicCopyRecord::default()
         };
         record.into()
@@ -127,6 +131,12 @@ impl TopicImage {
     #[must_use]
     pub fn is_sealed(&self) -> bool {
         self.copy_stage() == CopyStage::Sealed
+    }
+
+    /// The copy that is under way, if it will store offsets of this group when it ends.
+    #[must_use]
+    pub fn copy_awaited_by(&self, group_id: &str) -> Option<&TopicCopy> {
+        self.copy.as_deref().filter(|copy| copy.pending_groups.binary_search(&group_hash(group_id)).is_ok())
     }
 
     /// The round of the copy that is under way. An open or sealed topic may have been written to since its last one.
@@ -195,6 +205,7 @@ impl MetadataImage {
             note: Bytes::copy_from_slice(&record.note),
             end_offsets: record.end_offsets.clone(),
             is_failback: record.is_failback,
+            pending_groups: record.pending_groups.clone(),
         });
         let topic = self.topic_mut(record.topic_id)?;
         let more = copy_bytes(Some(&copy)).cast_signed() - copy_bytes(topic.copy.as_deref()).cast_signed();

@@ -103,7 +103,11 @@ pub(super) fn setting_bytes(resource: &str, name: &str, value: &str) -> usize {
 /// Bytes that the copy into a topic takes. They count as settings of the topic.
 pub fn copy_bytes(copy: Option<&TopicCopy>) -> usize {
     copy.map_or(0, |copy| {
-        SETTING_BYTES + copy.origin.len() + copy.note.len() + size_of_val(copy.end_offsets.as_slice())
+        SETTING_BYTES
+            + copy.origin.len()
+            + copy.note.len()
+            + size_of_val(copy.end_offsets.as_slice())
+            + size_of_val(copy.pending_groups.as_slice())
     })
 }
 

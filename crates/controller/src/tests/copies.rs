@@ -9,7 +9,7 @@ use ottla_cluster::limits::{
     COPIES_PER_REQUEST_MAX, COPY_END_MAX, COPY_NOTE_BYTES_MAX, COPY_ORIGIN_BYTES_MAX,
 };
 use ottla_cluster::topic_name::OFFSETS_TOPIC;
-use ottla_protocol::copies::{Problem, ProblemKind};
+use ottla_protocol::copies::{Problem, ProblemKind, group_hash};
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse, WantedCopy};
 use ottla_test_support::script::{Words, compare};
 
@@ -106,6 +106,7 @@ impl Script {
             may_lack_tombstones: words.text("lacks").is_some(),
             partitions: words.number("partitions", 0),
             holder: words.number("holder", 0),
+            pending_groups: words.list("groups", ',').map(group_hash).collect(),
             problems: words
                 .list("problems", ',')
                 .map(|topic| (&Problem::new(topic, ProblemKind::Conflict, "", 0)).into())

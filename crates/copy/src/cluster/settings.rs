@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use ottla_client_sdk::internals::CollectMap as _;
+use ottla_client_sdk::internals::{Attempts, CollectMap as _};
 use ottla_client_sdk::{self as sdk, Admin, Client, ConfigChange, ErrorCode, NewTopic, Resource, internals};
 use ottla_protocol::copies::MIRRORED;
 use ottla_protocol::generated::alter_copies::{WantedCopy, WantedSetting};
@@ -16,6 +16,7 @@ use ottla_protocol::phrases::CLEANUP_POLICY;
 
 use super::catalog::REQUESTS_MAX;
 use super::copies::{self, Action};
+use super::durability;
 use super::target::Target;
 use crate::SCHEMAS_TOPIC;
 use crate::error::Error;
@@ -49,7 +50,7 @@ const LOCAL_RETENTION: &str = "local.retention.";
 const COPY_DISABLE: &str = "remote.log.copy.disable";
 /// The default of the local retention.
 const LIKE_RETENTION: i64 = -2;
-const MIN_INSYNC: &str = "min.insync.replicas";
+pub(super) const MIN_INSYNC: &str = "min.insync.replicas";
 /// Kafka before 4.0 has one limit in place of these two (KIP-937).
 const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 const TIMESTAMP_LIMITS: [&str; 2] = ["message.timestamp.before.max.ms", "message.timestamp.after.max.ms"];
@@ -114,11 +115,14 @@ pub(crate) async fn require(client: &Client, topic: &Topic, asked: &[(String, St
 }
 
 /// Creates the topics that are missing, with their own settings. [`align`] adds those that the target's brokers do not supply.
+/// It also sets `min.insync.replicas`, once the target's own value is known.
 pub(super) async fn create(client: &Client, topics: &[&Topic]) -> Result<(), Error> {
     let admin = client.admin();
     let created = for_each(client, topics, async |plan, present| {
         if present.is_none() {
-            let (own, _) = plan.creatable(&admin, plan.pairs(|_, setting| setting.is_own)).await?;
+            let (own, _) = plan
+                .creatable(&admin, plan.pairs(|key, setting| setting.is_own && key != MIN_INSYNC))
+                .await?;
             unless(ErrorCode::TopicAlreadyExists, admin.create_topic(&plan.new_topic(&own)).await)?;
         }
         Ok(Vec::new())
@@ -126,7 +130,7 @@ pub(super) async fn create(client: &Client, topics: &[&Topic]) -> Result<(), Err
     created.await.map(drop)
 }
 
-/// Gives topics that are closed the partitions and settings of the source.
+/// Gives topics that are closed the partitions, settings and replicas of the source.
 pub(super) async fn align(target: &Target, topics: &[&Topic]) -> Result<Vec<Note>, Error> {
     let (client, admin) = (target.client(), target.client().admin());
     // The usual requests come first, since they check the permissions, and work at every `ottla.version`.
@@ -140,23 +144,41 @@ pub(super) async fn align(target: &Target, topics: &[&Topic]) -> Result<Vec<Note
         };
         copies::alter(client, Action::Configure, &[wanted]).await.map(drop)
     };
-    for_each(client, topics, async |plan, present| {
+    let notes = for_each(client, topics, async |plan, mut present| {
         let Topic { name, partitions, .. } = plan.topic;
+        // The broker that is asked may not know a new topic or its new partitions yet.
+        let mut attempts = Attempts::new(name, target.brokers.limits.call_max);
+        let unknown = || sdk::Error::Topic {
+            topic: name.clone(),
+            code: ErrorCode::UnknownTopicOrPartition,
+            message: None,
+        };
         if client.topic(name).await?.partitions_count() < *partitions {
             // The count may have been an old one.
             let added =
                 unless(ErrorCode::InvalidPartitions, admin.create_partitions(name, *partitions).await);
             insist(added, name, *partitions, &[]).await?;
+            // The new partitions may need more replicas, too.
+            while !admin.describe_topic(name).await.is_ok_and(|it| it.partitions_count() >= *partitions) {
+                attempts.pause(unknown()).await?;
+            }
         }
-        // If the broker that was asked does not know the new topic yet, everything is set.
-        let (changes, notes) = plan.changes(&admin, &present.unwrap_or_default()).await?;
+        while present.is_none() {
+            attempts.pause(unknown()).await?;
+            present = describe(client, &[name.as_str()]).await?.remove(0)?;
+        }
+        let mut present = present.unwrap_or_default();
+        if target.is_min_insync_chosen {
+            present.remove(MIN_INSYNC);
+        }
+        let (changes, notes) = plan.changes(&admin, &present).await?;
         if !changes.is_empty() {
             let altered = admin.alter_configs(&Resource::Topic(name.clone()), &changes).await;
             insist(altered, name, 0, &changes).await?;
         }
         Ok(notes)
-    })
-    .await
+    });
+    Ok([notes.await?, durability::add_replicas(client, topics).await?].concat())
 }
 
 /// The topics that [`align`] would try to change, and the notes that need no attempt.
@@ -255,7 +277,7 @@ async fn for_each(
     Ok(notes.into_iter().flatten().collect::<BTreeSet<_>>().into_iter().collect())
 }
 
-async fn count_brokers(client: &Client) -> Result<i16, Error> {
+pub(super) async fn count_brokers(client: &Client) -> Result<i16, Error> {
     let admin = client.admin();
     // A broker that is restarting must not cost a topic a replica.
     let online = admin.describe_cluster().await.map_err(Error::Target)?.brokers;
@@ -293,28 +315,21 @@ impl<'a> Plan<'a> {
             settings: topic.settings.clone().into_iter().filter(is_wanted).collect_map(),
             notes: Vec::new(),
         };
-        plan.fit_replicas();
+        plan.fit_min_insync();
         plan.translate_old_settings();
         plan.drop_foreign_settings();
         plan
     }
 
-    /// These notes name no topic, since they mostly concern all.
-    fn fit_replicas(&mut self) {
-        let (had, gets) = (self.topic.replication_factor, self.replication_factor);
-        if gets < had {
-            self.notes.push(Note::new(
-                format!("topics with replication factor {had}"),
-                format!("their replication factor is reduced to {gets}, the number of brokers on the target"),
-                "start all brokers before the copy, or add replicas later with `ottla topic move --replicas COUNT`",
-            ));
-        }
+    /// The note names no topic, since that of `durability` does.
+    fn fit_min_insync(&mut self) {
+        let gets = self.replication_factor;
         if let Some(least) =
             self.settings.get_mut(MIN_INSYNC).filter(|least| number(least) > Some(gets.into()))
         {
             self.notes.push(Note::new(
                 format!("topics with {MIN_INSYNC}={}", least.value),
-                format!("those with replication factor {gets} get {MIN_INSYNC}={gets}"),
+                format!("those with replication factor {gets} get {MIN_INSYNC}={gets}, unless the target has a higher value"),
                 "raise it with `ottla topic alter TOPIC --config KEY=VALUE` when they have more replicas",
             ));
             least.value = gets.to_string();
@@ -385,10 +400,13 @@ impl<'a> Plan<'a> {
         wanted.map(|(key, setting)| (key.clone(), setting.value.clone())).collect()
     }
 
-    /// What has to be set on a topic that has these settings.
+    /// What has to be set on a topic that has these settings. Its `min.insync.replicas` is never lowered.
     fn lacking(&self, present: &Settings) -> Pairs {
         self.pairs(|key, wanted| {
-            !present.get(key).is_some_and(|has| is_same(has, wanted) && (has.is_own || !wanted.is_own))
+            !present.get(key).is_some_and(|has| {
+                let is_stricter = key == MIN_INSYNC && number(has) > number(wanted);
+                is_stricter || is_same(has, wanted) && (has.is_own || !wanted.is_own)
+            })
         })
     }
 
@@ -500,7 +518,7 @@ fn is_about_schemas(key: &str) -> bool {
     key.contains(".schema.validation") || key.ends_with(".subject.name.strategy")
 }
 
-fn number(setting: &Setting) -> Option<i64> {
+pub(super) fn number(setting: &Setting) -> Option<i64> {
     setting.value.trim().parse().ok()
 }
 
@@ -556,6 +574,13 @@ mod tests {
         check("retention.ms=6", "retention.ms=5", "retention.ms=6", &[]);
         check("retention.ms:9 flush.ms:9", "retention.ms=5 flush.ms=5", "retention.ms=9 -flush.ms", &[]);
         check("min.insync.replicas:1", "min.insync.replicas=2 ottla.durability=replicated", "", &[]);
+    }
+
+    #[test]
+    fn min_insync_replicas_is_raised_but_never_lowered() {
+        check("min.insync.replicas=1", "min.insync.replicas:2", "", &[]);
+        check("min.insync.replicas=2", "min.insync.replicas=3", "", &[]);
+        check("min.insync.replicas=2", "min.insync.replicas=1", "min.insync.replicas=2", &[]);
     }
 
     #[test]
@@ -626,7 +651,7 @@ mod tests {
         let fitted = [1, 2, 5].map(|brokers| Plan::new(&topic, brokers));
         let fitted = fitted
             .map(|plan| (plan.replication_factor, number(&plan.settings[MIN_INSYNC]), plan.notes.len()));
-        assert_eq!(fitted, [(1, Some(1), 2), (2, Some(2), 1), (3, Some(2), 0)]);
+        assert_eq!(fitted, [(1, Some(1), 1), (2, Some(2), 0), (3, Some(2), 0)]);
     }
 
     #[tokio::test]

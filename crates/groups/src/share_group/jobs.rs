@@ -71,9 +71,22 @@ impl GroupShard {
 }
 
 impl ModernGroup<Share> {
+    /// The subscribed topics, except those for which a copy has yet to store the group's start offsets.
+    pub(super) fn startable_topics(&self, image: &MetadataImage) -> impl Iterator<Item = &Str> {
+        let names = self.own.subscribed.names();
+        names.filter(|name| image.topic_by_name(name).is_none_or(|it| it.copy_awaited_by(&self.id).is_none()))
+    }
+
+    /// Whether a copy may store start offsets of this topic although the group has members. A failback may move
+    /// them back, so the members must not be consuming the topic then.
+    fn awaits_offsets(&self, image: &MetadataImage, topic_id: &Uuid) -> bool {
+        let copy = image.topic_by_id(topic_id).and_then(|topic| topic.copy_awaited_by(&self.id));
+        copy.is_some_and(|copy| !copy.is_failback || !self.own.initialized.contains_key(topic_id))
+    }
+
     fn begin_initialization(&mut self, cx: &Context<'_>) -> Result<ShareJob, Refusal> {
         self.own.check_idle(cx.now)?;
-        let (missing, _) = self.own.uninitialized(cx, &self.id, self.own.subscribed.names());
+        let (missing, _) = self.own.uninitialized(cx, &self.id, self.startable_topics(cx.image));
         // All records of an added partition are new to the group, whatever `share.auto.offset.reset` says.
         let start = |partition| (partition, if self.own.is_added(partition) { 0 } else { -1 });
         let mut job = self.begin_job(cx, missing.into_iter().map(start).collect());
@@ -89,9 +102,11 @@ impl ModernGroup<Share> {
         cx: &Context<'_>,
         offsets: BTreeMap<Partition, i64>,
     ) -> Result<ShareJob, Refusal> {
-        self.check_empty()?;
-        self.own.check_idle(cx.now)?;
         let ids: BTreeSet<_> = offsets.keys().map(|(id, _)| id).collect();
+        if ids.is_empty() || !ids.iter().all(|id| self.awaits_offsets(cx.image, id)) {
+            self.check_empty()?;
+        }
+        self.own.check_idle(cx.now)?;
         let names: Vec<_> =
             ids.into_iter().filter_map(|id| Some(Str::from(&*cx.image.topic_by_id(id)?.name))).collect();
         self.own.uninitialized(cx, &self.id, names.iter()).1?;

@@ -148,7 +148,7 @@ impl GroupType for Share {
 
     fn refresh(group: &mut ModernGroup<Self>, cx: &Context<'_>) {
         group.own.forget_deleted_topics(cx.image);
-        let (missing, room) = group.own.uninitialized(cx, &group.id, group.own.subscribed.names());
+        let (missing, room) = group.own.uninitialized(cx, &group.id, group.startable_topics(cx.image));
         (group.own.is_behind, group.own.refusal) = (!missing.is_empty(), room.err());
     }
 

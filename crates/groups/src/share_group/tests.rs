@@ -7,7 +7,7 @@ use ottla_protocol::generated::share_group_heartbeat::ShareGroupHeartbeatRequest
 use ottla_test_support::script::{Rng, Words, compare};
 
 use super::*;
-use crate::tests::topics::set_topic;
+use crate::tests::topics::{set_copy, set_topic};
 use crate::{Action, Client, Event, GroupShard, Machine, Now, Reply, Request, RequestId};
 
 struct World {
@@ -57,6 +57,11 @@ impl World {
             "delete" => Request::DeleteGroup("g".into()),
             "topic" => {
                 set_topic(&mut self.image, words.subject, words.number("count", 0));
+                self.shard.set_image(self.image.clone());
+                return Vec::new();
+            }
+            "copy" => {
+                set_copy(&mut self.image, words.subject, words.str("state"), words.text("pending"));
                 self.shard.set_image(self.image.clone());
                 return Vec::new();
             }
@@ -142,6 +147,27 @@ fn check(script: &str) {
     let mut world = World { shard, image: Arc::default(), log: Vec::new(), now, jobs: Vec::new() };
     world.run("topic t count=2");
     compare(script, |event| world.run(event));
+}
+
+#[test]
+fn members_wait_for_copied_start_offsets() {
+    check(
+        "> copy t state=closed pending=g
+         > beat a topics=t
+         epoch=2
+         > reset t
+         job epoch=3 t0@7
+         > finish
+         > beat a epoch=2
+         epoch=4 t[0]
+         > copy t state=opened
+         > beat a epoch=4
+         epoch=4 needs-state
+         > reset t
+         NON_EMPTY_GROUP
+         > initialize
+         job epoch=4 t1@-1",
+    );
 }
 
 #[test]

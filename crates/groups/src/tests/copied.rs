@@ -249,3 +249,33 @@ fn after_a_failback_a_copied_position_replaces_that_of_a_client() {
         ",
     );
 }
+
+#[test]
+fn a_group_waits_for_copied_offsets_but_not_for_its_own() {
+    check(
+        "
+        > copy t state=closed pending=g
+        > fetch g of=t-0,u-0
+        t-0:-1000 UNSTABLE_OFFSET_COMMIT
+        u-0:-1
+        > fetch h of=t-0
+        t-0:-1
+        > commit-copied g of=t-0:5
+        store g t-0:5@-2
+        #1 commit t-0:NONE
+        > commit g of=t-1:3
+        store g t-1:3
+        #2 commit t-1:NONE
+        > restart
+        > fetch g of=t-0,t-1
+        t-0:-1000 UNSTABLE_OFFSET_COMMIT
+        t-1:3
+        > copy t state=reclaimed pending=g
+        > fetch g of=t-1
+        t-1:-1000 UNSTABLE_OFFSET_COMMIT
+        > copy t state=opened
+        > fetch g of=t-0
+        t-0:5
+        ",
+    );
+}

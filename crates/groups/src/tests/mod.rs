@@ -130,7 +130,7 @@ impl Script {
             }
             "copy" => {
                 let mut image = Arc::clone(&self.shard.image);
-                topics::set_copy(&mut image, words.subject, words.str("state"));
+                topics::set_copy(&mut image, words.subject, words.str("state"), words.text("pending"));
                 self.shard.set_image(image);
             }
             "disconnect" => self.shard.abandon_join(words.subject, words.number("request", 0)),

@@ -134,6 +134,7 @@ impl Show<'_> {
         if require_stable {
             self.shard.mark_unstable(&mut response);
         }
+        self.shard.withhold_pending(&self.shard.image, &mut response, ErrorCode::UnstableOffsetCommit);
         let partitions = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|p| {
                 let mut out = format!("{}-{}:{}", topic.name, p.partition_index, p.committed_offset);

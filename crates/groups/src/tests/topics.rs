@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ottla_cluster::image::{MetadataDelta, MetadataImage, MetadataRecord, Resource};
+use ottla_protocol::copies::group_hash;
 use ottla_protocol::generated::records::{
     ConfigRecord, PartitionRecord, RemoveTopicRecord, TopicCopyRecord, TopicRecord,
 };
@@ -36,14 +37,23 @@ pub(crate) fn set_topic(image: &mut Arc<MetadataImage>, name: &str, count: i32) 
     }
 }
 
-/// `state` is closed, sealed, reclaimed, opened or released.
-pub(super) fn set_copy(image: &mut Arc<MetadataImage>, name: &str, state: &str) {
+/// `state` is closed, sealed, reclaimed, opened or released. `pending` is a group that has to wait.
+pub(crate) fn set_copy(image: &mut Arc<MetadataImage>, name: &str, state: &str, pending: Option<&str>) {
+    let pending_groups = Vec::from_iter(pending.map(group_hash));
     let (origin, closed) =
         (if state == "released" { "" } else { "there" }.into(), !["opened", "released"].contains(&state));
     let (sealed, is_failback) = (state == "sealed", state == "reclaimed");
     apply(
         image,
-        TopicCopyRecord { topic_id: id_of(name), origin, closed, sealed, is_failback, ..Default::default() },
+        TopicCopyRecord {
+            topic_id: id_of(name),
+            origin,
+            closed,
+            sealed,
+            is_failback,
+            pending_groups,
+            ..Default::default()
+        },
     );
 }
 

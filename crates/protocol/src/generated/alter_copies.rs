@@ -13,7 +13,7 @@ use bytes::Bytes;
 /// request 1014, versions 0, flexible 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterCopiesRequest {
-    /// 0 describes. 1 claims: closes a topic that was never copied into, or raises the epoch of a closed one of the same origin. 2 stores a note. 3 opens. 4 releases: undoes a sealing, or the closing of a topic that was found to have records. 5 stores a complete round, and shared notes. 6 seals an open topic, or raises the epoch of a sealed one. 7 reclaims: makes a sealed topic a closed copy that keeps its records. 8 replaces a sealed topic, also a protected one, by an empty closed copy; from ottla.version 11 on also a claimed one. 9 replaces the problems of a copy. 10 is a heartbeat. 11 changes the settings of a copy, and adds partitions. 12 deletes a copy, unless it is protected. (versions 0+)
+    /// 0 describes. 1 claims: closes a topic that was never copied into, or raises the epoch of a closed one of the same origin. 2 stores a note. 3 opens. 4 releases: undoes a sealing, or the closing of a topic that was found to have records. 5 stores a complete round, and shared notes. 6 seals an open topic, or raises the epoch of a sealed one. 7 reclaims: makes a sealed topic a closed copy that keeps its records, or gives a claimed copy another origin. 8 replaces a sealed topic, also a protected one, by an empty closed copy; from ottla.version 11 on also a claimed one. 9 replaces the problems of a copy. 10 is a heartbeat. 11 changes the settings of a copy, and adds partitions. 12 deletes a copy, unless it is protected. (versions 0+)
     pub action: i8,
     /// (versions 0+)
     pub topics: Vec<WantedCopy>,
@@ -74,13 +74,13 @@ impl crate::wire::Message for AlterCopiesRequest {
 /// Part of `AlterCopiesRequest`.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct WantedProblem {
-    /// `offline`, `lagging`, `diverged`, `recreated`, `conflict`, `uncopied`, `deleted`, `settings`, `missed`, `group` or `unattended`. (versions 0+)
+    /// `offline`, `lagging`, `diverged`, `recreated`, `conflict`, `uncopied`, `deleted`, `settings`, `missed`, `group` or `unattended`; from ottla.version 12 on also `unmirrored`, `access`, `lost` or `accepted`. (versions 0+)
     pub kind: Str,
     /// (versions 0+)
     pub topic: Str,
     /// -1 for the whole topic. (versions 0+)
     pub partition_index: i32,
-    /// Empty unless the offsets of a group differ. (versions 0+)
+    /// The group whose offsets differ, if any. With an empty topic, the subject of a problem of the whole cluster. (versions 0+)
     pub group_id: Str,
     /// (versions 0+)
     pub detail: Str,
@@ -168,12 +168,14 @@ pub struct WantedCopy {
     pub may_lack_tombstones: bool,
     /// For replacing: how many partitions the new topic gets. For action 11: how many it has at least afterwards. (versions 0+, tag 2)
     pub partitions: i32,
-    /// For actions 1, 9 and 10: identifies the process. Positive for a mirror, negative for a run that ends. (versions 0+, tag 3)
+    /// For actions 1, 9 and 10: identifies the process. Positive for a mirror, negative for a run that ends. Action 7 needs it for a claimed copy. (versions 0+, tag 3)
     pub holder: i64,
     /// For action 9. They may name other topics, which have no copy. (versions 0+, tag 4)
     pub problems: Vec<WantedProblem>,
     /// For action 11. (versions 0+, tag 5)
     pub settings: Vec<WantedSetting>,
+    /// For a claim: the CRC-32C of the id of each group whose offsets are still to come. These groups wait until the topic is opened, or claimed without them. Ignored below ottla.version 12. (versions 0+, tag 6)
+    pub pending_groups: Vec<i32>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -192,6 +194,7 @@ impl Default for WantedCopy {
             holder: 0,
             problems: Vec::new(),
             settings: Vec::new(),
+            pending_groups: Vec::new(),
             unknown_tags: Tags::default(),
         }
     }
@@ -214,6 +217,7 @@ impl WantedCopy {
                 3 => out.holder = r.i64(),
                 4 => out.problems = r.array(18, |r| WantedProblem::read(r, version)),
                 5 => out.settings = r.array(3, |r| WantedSetting::read(r, version)),
+                6 => out.pending_groups = r.array(4, Reader::i32),
                 _ => return false,
             }
             true
@@ -258,6 +262,11 @@ impl WantedCopy {
             if !self.settings.is_empty() {
                 w.tag(5, |w| {
                     w.array(&self.settings, |w, x| x.write(w, version));
+                });
+            }
+            if !self.pending_groups.is_empty() {
+                w.tag(6, |w| {
+                    w.array(&self.pending_groups, |w, x| w.i32(*x));
                 });
             }
         });
@@ -480,6 +489,8 @@ pub struct DescribedCopy {
     pub seen_ms: i64,
     /// As in the request. (versions 0+, tag 7)
     pub problems: Vec<DescribedProblem>,
+    /// Whether groups wait for their offsets. (versions 0+, tag 8)
+    pub has_pending_groups: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -501,6 +512,7 @@ impl Default for DescribedCopy {
             holder: 0,
             seen_ms: 0,
             problems: Vec::new(),
+            has_pending_groups: false,
             unknown_tags: Tags::default(),
         }
     }
@@ -526,6 +538,7 @@ impl DescribedCopy {
                 5 => out.holder = r.i64(),
                 6 => out.seen_ms = r.i64(),
                 7 => out.problems = r.array(18, |r| DescribedProblem::read(r, version)),
+                8 => out.has_pending_groups = r.bool(),
                 _ => return false,
             }
             true
@@ -581,6 +594,11 @@ impl DescribedCopy {
             if !self.problems.is_empty() {
                 w.tag(7, |w| {
                     w.array(&self.problems, |w, x| x.write(w, version));
+                });
+            }
+            if self.has_pending_groups {
+                w.tag(8, |w| {
+                    w.bool(self.has_pending_groups);
                 });
             }
         });

@@ -27,6 +27,8 @@ pub struct ExplainBrokerRequest {
     pub include_problems: bool,
     /// Null for no history. What the caller may not describe is left out; the clients of other users need Describe on the cluster. (versions 0+, tag 2, nullable in 0+)
     pub history: Option<WantedHistory>,
+    /// With IncludeClosedTopics: restricts HasPendingGroups to this group, which needs Describe on it. (versions 0+, tag 3, nullable in 0+)
+    pub pending_group_id: Option<Str>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -45,6 +47,7 @@ impl ExplainBrokerRequest {
                 0 => out.check_remote_storage = r.bool(),
                 1 => out.include_problems = r.bool(),
                 2 => out.history = r.nullable_struct(|r| WantedHistory::read(r, version)),
+                3 => out.pending_group_id = r.nullable_str(),
                 _ => return false,
             }
             true
@@ -74,6 +77,11 @@ impl ExplainBrokerRequest {
             if self.history.is_some() {
                 w.tag(2, |w| {
                     w.nullable_struct(&self.history, |w, x| x.write(w, version));
+                });
+            }
+            if self.pending_group_id.is_some() {
+                w.tag(3, |w| {
+                    w.nullable_str(&self.pending_group_id);
                 });
             }
         });
@@ -615,6 +623,8 @@ pub struct ClosedTopic {
     pub may_lack_tombstones: bool,
     /// A failback has closed it, and has not yet made it a copy. (versions 0+, tag 2)
     pub sealed: bool,
+    /// Groups wait for the committed offsets that a restore or a migration stores when it ends. (versions 0+, tag 3)
+    pub has_pending_groups: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -627,6 +637,7 @@ impl Default for ClosedTopic {
             round_time_ms: -1,
             may_lack_tombstones: false,
             sealed: false,
+            has_pending_groups: false,
             unknown_tags: Tags::default(),
         }
     }
@@ -643,6 +654,7 @@ impl ClosedTopic {
                 0 => out.round_time_ms = r.i64(),
                 1 => out.may_lack_tombstones = r.bool(),
                 2 => out.sealed = r.bool(),
+                3 => out.has_pending_groups = r.bool(),
                 _ => return false,
             }
             true
@@ -669,6 +681,11 @@ impl ClosedTopic {
             if self.sealed {
                 w.tag(2, |w| {
                     w.bool(self.sealed);
+                });
+            }
+            if self.has_pending_groups {
+                w.tag(3, |w| {
+                    w.bool(self.has_pending_groups);
                 });
             }
         });

@@ -1,5 +1,8 @@
 //! `backup` and `restore` with damage, and with the schemas in a bucket.
 
+mod consumers;
+mod durability;
+
 use std::path::{Path, PathBuf};
 
 use ottla_integration_tests::broker::free_port;

@@ -17,8 +17,8 @@ const OVERTAKEN_IN_MS_MAX: f64 = 3_600_000.0;
 /// The default of `max.poll.interval.ms`. Until then a member may be busy with a record.
 const BUSY_MS_MAX: i64 = 300_000;
 /// These say why an offset stands still, and no record is to blame.
-const HINDRANCES: [Cause; 4] =
-    [Cause::GroupDenied, Cause::TopicDenied, Cause::NoLeader, Cause::OpenTransaction];
+const HINDRANCES: [Cause; 5] =
+    [Cause::GroupDenied, Cause::TopicDenied, Cause::NoLeader, Cause::OpenTransaction, Cause::OffsetsPending];
 
 impl Wait {
     /// `(6 min, 98 restarts)`

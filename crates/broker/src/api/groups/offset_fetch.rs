@@ -8,6 +8,9 @@
 //! from the previous offset, or from the end if there was none, would skip or repeat records. So while it is stuck, requests for stable
 //! offsets get UNSTABLE_OFFSET_COMMIT for each partition that it changes, upon which clients ask again. librdkafka's consumers would not if
 //! they were told to look for the coordinator. Other requests get the previous offset.
+//!
+//! A partition whose offset a restore has yet to store gets a retriable error, whether or not stable offsets are
+//! required. Requests for all offsets come from tools, and get what is stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,6 +38,8 @@ use crate::api::respond::Respond as _;
 const GROUPS_SINCE: i16 = 8;
 /// First version that names topics by id.
 const TOPIC_IDS_SINCE: i16 = 10;
+/// First version whose clients know UNSTABLE_OFFSET_COMMIT.
+const UNSTABLE_SINCE: i16 = 7;
 /// First version with a group-level error.
 const GROUP_ERROR_SINCE: i16 = 2;
 
@@ -177,6 +182,13 @@ impl OffsetLookup<'_> {
             if self.is_unstable {
                 machine.mark_unstable(&mut fetched);
             }
+            if group.topics.is_some() {
+                let code = match self.version >= UNSTABLE_SINCE {
+                    true => ErrorCode::UnstableOffsetCommit,
+                    false => ErrorCode::CoordinatorLoadInProgress,
+                };
+                machine.withhold_pending(self.image, &mut fetched, code);
+            }
             Ok(fetched)
         };
         let shard = self.state.groups.shard_of(self.image, &group.group_id);
@@ -250,6 +262,10 @@ fn single(
     asked: Option<&[OffsetFetchRequestTopic]>,
     version: i16,
 ) -> OffsetFetchResponse {
+    // Some clients retry this error only if the group has it, and others only if a partition has it.
+    let loading = ErrorCode::CoordinatorLoadInProgress.code();
+    let is_waiting = fetched.topics.iter().flat_map(|it| &it.partitions).any(|it| it.error_code == loading);
+    let error_code = if is_waiting { loading } else { fetched.error_code };
     let topics = if fetched.error_code == 0 {
         fetched.topics.into_iter().map(old_topic).collect()
     } else if version < GROUP_ERROR_SINCE {
@@ -257,7 +273,7 @@ fn single(
     } else {
         Vec::new()
     };
-    OffsetFetchResponse { topics, error_code: fetched.error_code, ..Default::default() }
+    OffsetFetchResponse { topics, error_code, ..Default::default() }
 }
 
 fn old_topic(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {

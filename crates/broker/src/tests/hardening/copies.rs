@@ -5,6 +5,7 @@ mod standby;
 use ottla_broker_clients::metrics::exposition;
 use ottla_broker_replicas::partitions::replication::connection::{decoded, encoded};
 use ottla_cluster::copy_action::CopyAction;
+use ottla_protocol::copies::group_hash;
 use ottla_protocol::generated::ErrorCode::{
     CorruptMessage, InvalidRecord, NotLeaderOrFollower, OutOfOrderSequenceNumber, PolicyViolation,
     ProducerFenced, UnknownTopicId, UnknownTopicOrPartition,
@@ -18,6 +19,9 @@ use ottla_protocol::generated::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, TopicRequest,
 };
 use ottla_protocol::generated::fetch::FetchResponse;
+use ottla_protocol::generated::offset_fetch::{
+    OffsetFetchRequest, OffsetFetchRequestTopic, OffsetFetchResponse,
+};
 use ottla_protocol::generated::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
@@ -325,5 +329,32 @@ async fn a_copied_position_never_replaces_that_of_a_client() {
     broker.alter_copy(copy, CopyAction::Open, &[0]).await;
     assert_eq!(commit_copied(&broker, "idle", 12).await, PolicyViolation);
     assert_eq!(broker.committed("idle", "t").await, 9);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_group_gets_an_error_that_its_version_retries() {
+    let broker = started(&FaultyFiles::new()).await;
+    let mut claim = broker.create_closed("t", &[]).await.alter_request(CopyAction::Claim, &[]);
+    claim.topics[0].pending_groups = vec![group_hash("g")];
+    let claimed: AlterCopiesResponse = broker.client.call(&claim, 0).await.unwrap();
+    assert!(claimed.topics[0].has_pending_groups);
+    let broker = broker.restarted(End::Kill).await;
+    retried(|| commit_copied(&broker, "g", 0)).await;
+    let topic =
+        OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0], ..Default::default() };
+    let [loading, unstable] =
+        [ErrorCode::CoordinatorLoadInProgress, ErrorCode::UnstableOffsetCommit].map(ErrorCode::code);
+    for (version, is_named, expected) in [
+        (1, true, [NONE, loading]),
+        (6, true, [loading; 2]),
+        (7, true, [NONE, unstable]),
+        (7, false, [NONE; 2]),
+    ] {
+        let topics = is_named.then(|| vec![topic.clone()]);
+        let request = OffsetFetchRequest { group_id: "g".into(), topics, ..Default::default() };
+        let response: OffsetFetchResponse = broker.client.call(&request, version).await.unwrap();
+        assert_eq!([response.error_code, response.topics[0].partitions[0].error_code], expected, "{version}");
+    }
     broker.stop().await;
 }

@@ -50,6 +50,8 @@ pub(super) struct Evidence {
     pub open_transactions: Option<Vec<OpenTransaction>>,
     /// The transactions that may contain offsets of the group, if its coordinator withholds offsets because of one.
     pub committing_transactions: Vec<DescribedTransaction>,
+    /// The topics for which a restore or a migration has yet to store the group's offsets.
+    pub pending_topics: Vec<String>,
     /// Settings of a share group.
     pub share_settings: BTreeMap<String, String>,
     pub connections: Vec<ExplainedConnection>,

@@ -15,6 +15,7 @@ use ottla_protocol::wire::Str;
 
 use super::evidence::{Evidence, Log, TRANSACTION_MS_MIN};
 use crate::ErrorCode;
+use crate::admin::explain_broker::pending_topics;
 use crate::admin::{Admin, DescribedTransaction, Resource};
 use crate::client::Route;
 use crate::consumer::Isolation;
@@ -51,6 +52,7 @@ impl Admin {
                     _ => return Err(error),
                 },
             };
+            evidence.pending_topics = optional(pending_topics(self, id)).await.unwrap_or_default();
             // Positions and offsets come before the ends of the logs, or they could be beyond them.
             self.gather_connections(&mut evidence).await;
             let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -256,7 +258,9 @@ impl Admin {
     async fn withholds_offsets(&self, evidence: &Evidence) -> bool {
         let Some(group) = &evidence.group else { return false };
         let mut topics = Vec::new();
-        for topic in evidence.topics.values() {
+        for topic in
+            evidence.topics.values().filter(|it| !evidence.pending_topics.iter().any(|name| it.name == *name))
+        {
             let partition_indexes = (0..topic.partitions_count()).collect();
             topics.push(OffsetFetchRequestTopic {
                 name: topic.name.clone(),

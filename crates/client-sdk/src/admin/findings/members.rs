@@ -37,7 +37,10 @@ pub(super) fn find(evidence: &Evidence, found: &[Finding]) -> Vec<Finding> {
     let stable_ms = evidence.events.last().map_or(0, |event| evidence.age_ms(event.timestamp_ms));
     let is_hindered = found.iter().any(|finding| {
         !finding.is_hint
-            && matches!(finding.cause, Cause::GroupDenied | Cause::TopicDenied | Cause::Throttled)
+            && matches!(
+                finding.cause,
+                Cause::GroupDenied | Cause::TopicDenied | Cause::Throttled | Cause::OffsetsPending
+            )
     });
     if !evidence.has_offsets || is_hindered || stable_ms < evidence.patience_ms() {
         return findings;

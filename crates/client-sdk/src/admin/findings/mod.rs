@@ -8,6 +8,7 @@ mod gather;
 mod members;
 pub(crate) mod overdue;
 mod partitions;
+mod pending;
 mod refusals;
 #[cfg(test)]
 mod tests;
@@ -57,6 +58,8 @@ pub enum Cause {
     NoSubscription,
     /// The group was unused for `offsets.retention.minutes`, and was deleted with its committed offsets.
     OffsetsExpired,
+    /// The group waits for the committed offsets that a restore or a migration stores when it ends.
+    OffsetsPending,
 }
 
 impl Cause {
@@ -79,6 +82,7 @@ impl Cause {
             Cause::NobodyReads => "nobody-reads",
             Cause::NoSubscription => "no-subscription",
             Cause::OffsetsExpired => "offsets-expired",
+            Cause::OffsetsPending => "offsets-pending",
         }
     }
 }
@@ -144,6 +148,7 @@ impl Admin {
 fn judge(evidence: &Evidence) -> Vec<Finding> {
     let mut findings = refusals::find(evidence);
     findings.extend(partitions::find(evidence));
+    findings.extend(pending::find(evidence));
     let of_members = members::find(evidence, &findings);
     findings.extend(of_members);
     findings.extend(expiry::find(evidence));

@@ -1,6 +1,6 @@
 //! Holders, problems, and the changes that only a copy's holder may make.
 
-use ottla_cluster::features::{COPY_STATUS_LEVEL, STANDBY_LEVEL};
+use ottla_cluster::features::{COPY_STATUS_LEVEL, PENDING_GROUPS_LEVEL, STANDBY_LEVEL};
 
 use super::*;
 
@@ -51,4 +51,25 @@ fn the_holder_grows_replaces_and_discards_a_copy_but_discards_no_protected_one()
     s.check_copies("> replace b partitions=2 origin=new\nclosed \"new\" 1 b\"\" []");
     s.run_copies("discard a");
     assert!(s.image.topic_by_name("a").is_none());
+}
+
+#[test]
+fn groups_wait_from_a_claim_until_the_next_claim_or_the_opening() {
+    let waiting = |s: &mut Script, event: &str| {
+        s.run_copies(event);
+        let topic = s.image.topic_by_name("b").unwrap();
+        ["g", "h", "i"].into_iter().filter(|id| topic.copy_awaited_by(id).is_some()).collect::<String>()
+    };
+    assert_eq!(group_hash("123456789").cast_unsigned(), 0xe306_9283, "the hashes are stored");
+    assert_eq!(waiting(&mut at_level(PENDING_GROUPS_LEVEL - 1), "claim b groups=g"), "");
+    let mut s = at_level(PENDING_GROUPS_LEVEL);
+    for (event, expected) in [
+        ("claim b groups=g,h", "gh"),
+        ("note b note=cuts", "gh"),
+        ("claim b holder=7", ""),
+        ("claim b groups=h,g", "gh"),
+        ("open b epoch=3 ends=0", ""),
+    ] {
+        assert_eq!(waiting(&mut s, event), expected, "{event}");
+    }
 }

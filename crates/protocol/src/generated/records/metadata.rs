@@ -1913,6 +1913,8 @@ pub struct TopicCopyRecord {
     pub sealed: bool,
     /// Copied offsets replace those that clients have committed. (versions 0+, tag 1)
     pub is_failback: bool,
+    /// The CRC-32C of the id of each group that waits for its copied offsets, in ascending order. Empty below ottla.version 12. (versions 0+, tag 2)
+    pub pending_groups: Vec<i32>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -1932,6 +1934,7 @@ impl TopicCopyRecord {
             match tag {
                 0 => out.sealed = r.bool(),
                 1 => out.is_failback = r.bool(),
+                2 => out.pending_groups = r.array(4, Reader::i32),
                 _ => return false,
             }
             true
@@ -1958,6 +1961,11 @@ impl TopicCopyRecord {
             if self.is_failback {
                 w.tag(1, |w| {
                     w.bool(self.is_failback);
+                });
+            }
+            if !self.pending_groups.is_empty() {
+                w.tag(2, |w| {
+                    w.array(&self.pending_groups, |w, x| w.i32(*x));
                 });
             }
         });

@@ -62,6 +62,7 @@ FieldSchema::new("IncludeClosedTopics", Type::Bool, 0, i16::MAX),
 FieldSchema::new("CheckRemoteStorage", Type::Bool, 0, i16::MAX).tag(0, 0, i16::MAX).about("Whether the broker tries its bucket, which takes some seconds if that hangs. Needs Describe on the cluster."),
 FieldSchema::new("IncludeProblems", Type::Bool, 0, i16::MAX).tag(1, 0, i16::MAX).about("Needs Describe on the cluster."),
 FieldSchema::new("History", Type::Struct(&WANTED_HISTORY), 0, i16::MAX).nullable(0, i16::MAX).tag(2, 0, i16::MAX).default("null").about("Null for no history. What the caller may not describe is left out; the clients of other users need Describe on the cluster."),
+FieldSchema::new("PendingGroupId", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).tag(3, 0, i16::MAX).default("null").about("With IncludeClosedTopics: restricts HasPendingGroups to this group, which needs Describe on it."),
 ],
 recode: recode::<crate::generated::explain_broker::ExplainBrokerRequest>,
 decode: decode::<crate::generated::explain_broker::ExplainBrokerRequest>,
@@ -141,6 +142,9 @@ static CLOSED_TOPIC: StructSchema = StructSchema {
         FieldSchema::new("Sealed", Type::Bool, 0, i16::MAX)
             .tag(2, 0, i16::MAX)
             .about("A failback has closed it, and has not yet made it a copy."),
+        FieldSchema::new("HasPendingGroups", Type::Bool, 0, i16::MAX).tag(3, 0, i16::MAX).about(
+            "Groups wait for the committed offsets that a restore or a migration stores when it ends.",
+        ),
     ],
 };
 

@@ -1,0 +1,347 @@
+//! Gives the topics on a target as many replicas as they have on the source, and names those that are less
+//! durable than there or than the target's default. Replicas are never removed.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use ottla_client_sdk::internals::CollectMap as _;
+use ottla_client_sdk::{self as sdk, Broker, Client, Resource, TopicPartition};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::settings::{self, MIN_INSYNC, number};
+use crate::error::Error;
+use crate::model::Topic;
+use crate::report::Note;
+
+/// How long the end of a copy waits for new replicas to catch up.
+const CATCH_UP_MAX: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Timeout for reading the defaults. A broker that has just failed is still listed.
+const DEFAULTS_MAX: Duration = Duration::from_secs(10);
+const BROKERS_ASKED_MAX: usize = 3;
+
+/// The notes for a copy that has not added replicas yet. Changes nothing.
+pub(super) async fn check(client: &Client, topics: &[&Topic]) -> Result<Vec<Note>, Error> {
+    if topics.is_empty() {
+        return Ok(Vec::new());
+    }
+    let layout = Layout::read(client, topics).await.map_err(Error::Target)?;
+    Ok(notes(shortfalls(client, topics, &layout, true).await?))
+}
+
+/// Starts the reassignments that add the missing replicas.
+pub(super) async fn add_replicas(client: &Client, topics: &[&Topic]) -> Result<Vec<Note>, Error> {
+    let layout = Layout::read(client, topics).await.map_err(Error::Target)?;
+    let mut notes = Vec::new();
+    for topic in topics {
+        let moves = layout.moves(topic);
+        if !moves.is_empty()
+            && let Err(error) = client.admin().reassign_partitions(&moves).await
+        {
+            notes.push(Note::new(
+                format!("topic {}", topic.name),
+                format!("it has fewer replicas than on the source, and adding them has failed: {error}"),
+                "remove the cause, and add replicas with `ottla topic move --replicas COUNT`",
+            ));
+        }
+    }
+    Ok(notes)
+}
+
+/// The notes on the replicas that the topics have in the end. A failure becomes a note, too, since it must
+/// not keep the topics closed.
+pub(super) async fn verify(client: &Client, topics: &[Topic]) -> Vec<Note> {
+    let (topics, deadline) = (Vec::from_iter(topics), Instant::now() + CATCH_UP_MAX);
+    let found = async {
+        loop {
+            let layout = Layout::read(client, &topics).await.map_err(Error::Target)?;
+            if !topics.iter().any(|topic| layout.is_catching_up(topic)) || Instant::now() >= deadline {
+                return shortfalls(client, &topics, &layout, false).await;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    found.await.map_or_else(|error| vec![unchecked(&error.with_cause())], notes)
+}
+
+/// The replicated topics that are missing on the target or have fewer replicas there, with the source's count.
+pub(super) async fn lacking<'a>(client: &Client, topics: &'a [Topic]) -> Result<Vec<(&'a str, i16)>, Error> {
+    let listed = client.admin().list_topics().await.map_err(Error::Target)?;
+    let fewest = |topic: &sdk::Topic| topic.partitions.iter().map(|it| it.replicas.len()).min();
+    let counts = listed.iter().filter_map(|it| Some((it.name.as_str(), fewest(it)?))).collect_map();
+    let lacking = topics.iter().filter(|it| counts.get(it.name.as_str()).copied().unwrap_or(1) < wanted(it));
+    Ok(lacking.map(|it| (it.name.as_str(), it.replication_factor)).collect())
+}
+
+/// The shortfalls that a mirror has reported, so that it names each topic once.
+#[derive(Default)]
+pub(super) struct ReplicaWatch(RefCell<BTreeSet<(Shortfall, String)>>);
+
+impl ReplicaWatch {
+    /// The topics that [`add_replicas`] would change, and the notes that are new.
+    pub(super) async fn poll(
+        &self,
+        client: &Client,
+        topics: &[&Topic],
+    ) -> Result<(Vec<String>, Vec<Note>), Error> {
+        let layout = Layout::read(client, topics).await.map_err(Error::Target)?;
+        let found = shortfalls(client, topics, &layout, true).await?;
+        let known = self.0.replace(found.clone());
+        let growing = topics.iter().filter(|topic| !layout.moves(topic).is_empty());
+        Ok((growing.map(|topic| topic.name.clone()).collect(), notes(&found - &known)))
+    }
+}
+
+/// Where the target's replicas are, and where new ones can go.
+#[derive(Default)]
+struct Layout {
+    topics: BTreeMap<String, sdk::Topic>,
+    /// Those that are online.
+    brokers: Vec<Broker>,
+    cordoned: BTreeSet<i32>,
+    /// The numbers of replicas before and after each reassignment that is in progress.
+    moving: BTreeMap<TopicPartition, (usize, usize)>,
+}
+
+impl Layout {
+    async fn read(client: &Client, topics: &[&Topic]) -> Result<Self, sdk::Error> {
+        let admin = client.admin();
+        // A mirror aligns its topics one at a time, and must not list all for each.
+        let listed = if let [topic] = topics
+            && let Ok(there) = admin.describe_topic(&topic.name).await
+        {
+            vec![there]
+        } else {
+            admin.list_topics().await?
+        };
+        let mut layout = Self {
+            topics: listed.into_iter().map(|topic| (topic.name.to_string(), topic)).collect_map(),
+            brokers: admin.describe_cluster().await?.brokers,
+            ..Self::default()
+        };
+        let may_lack = |topic: &&Topic| {
+            layout.partitions(topic).any(|(_, it)| it.in_sync_replicas.len() < wanted(topic))
+        };
+        if layout.brokers.len() > 1 && topics.iter().any(may_lack) {
+            let conditions = match admin.list_broker_conditions().await {
+                Err(sdk::Error::Unsupported { .. }) => Vec::new(),
+                conditions => conditions?,
+            };
+            layout.cordoned = conditions.iter().filter(|it| it.is_cordoned).map(|it| it.broker).collect();
+            for it in admin.list_reassignments().await? {
+                let without = |some: &[i32]| it.replicas.len().saturating_sub(some.len());
+                layout.moving.insert(it.place.clone(), (without(&it.adding), without(&it.removing)));
+            }
+        }
+        Ok(layout)
+    }
+
+    fn partitions(&self, topic: &Topic) -> impl Iterator<Item = (TopicPartition, &sdk::Partition)> {
+        let partitions = self.topics.get(&topic.name).into_iter().flat_map(|there| &there.partitions);
+        partitions.map(|it| (TopicPartition::new(&topic.name, it.index), it))
+    }
+
+    /// The new replicas of the partitions that can get more. Reassignments in progress are left alone.
+    fn moves(&self, topic: &Topic) -> Vec<(TopicPartition, Vec<i32>)> {
+        let mut counts: BTreeMap<i32, usize> = BTreeMap::new();
+        for id in self.partitions(topic).flat_map(|(_, it)| &it.replicas) {
+            *counts.entry(*id).or_default() += 1;
+        }
+        let mut moves = Vec::new();
+        for (place, partition) in self.partitions(topic).filter(|(place, _)| !self.moving.contains_key(place))
+        {
+            let mut replicas = partition.replicas.clone();
+            while replicas.len() < wanted(topic)
+                && let Some(id) = self.next_broker(&replicas, &counts)
+            {
+                replicas.push(id);
+                *counts.entry(id).or_default() += 1;
+            }
+            moves.extend((replicas != partition.replicas).then_some((place, replicas)));
+        }
+        moves
+    }
+
+    /// Prefers the rack with the fewest of these replicas, then the broker with the fewest of the topic, and
+    /// then the next id after the last replica, which spreads small topics.
+    fn next_broker(&self, replicas: &[i32], counts: &BTreeMap<i32, usize>) -> Option<i32> {
+        let (used, free): (Vec<&Broker>, Vec<&Broker>) =
+            self.brokers.iter().partition(|it| replicas.contains(&it.id));
+        let best = free.into_iter().filter(|it| !self.cordoned.contains(&it.id)).min_by_key(|broker| {
+            let in_rack = used.iter().filter(|it| it.rack == broker.rack).count();
+            (in_rack, counts.get(&broker.id).copied(), Some(&broker.id) < replicas.last(), broker.id)
+        });
+        best.map(|broker| broker.id)
+    }
+
+    /// The fewest replicas that a partition has when the reassignments in progress have ended, and if
+    /// `is_planned`, also the topic's [`Self::moves`]. `None` if the topic does not exist.
+    fn replicas(&self, topic: &Topic, is_planned: bool) -> Option<usize> {
+        let moves = self.moves(topic).into_iter().filter(|_| is_planned).collect_map();
+        let counts = self.partitions(topic).map(|(place, it)| match self.moving.get(&place) {
+            Some((_, after)) => *after,
+            None => moves.get(&place).unwrap_or(&it.replicas).len(),
+        });
+        counts.min()
+    }
+
+    fn is_catching_up(&self, topic: &Topic) -> bool {
+        let mut moving = self.partitions(topic).filter_map(|(place, _)| self.moving.get(&place));
+        moving.any(|(before, after)| *before < wanted(topic).min(*after))
+    }
+}
+
+fn wanted(topic: &Topic) -> usize {
+    usize::try_from(topic.replication_factor).unwrap_or(0)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Shortfall {
+    BelowSource {
+        source: usize,
+        target: usize,
+    },
+    BelowDefault {
+        default: usize,
+        target: usize,
+    },
+    CatchingUp,
+    /// The source's brokers supply a higher `min.insync.replicas`, and their settings are not copied.
+    MinInsync {
+        source: usize,
+        target: usize,
+    },
+    UnknownDefaults,
+}
+
+/// Each comes with the name of its topic.
+async fn shortfalls(
+    client: &Client,
+    topics: &[&Topic],
+    layout: &Layout,
+    is_planned: bool,
+) -> Result<BTreeSet<(Shortfall, String)>, Error> {
+    let brokers = usize::from(settings::count_brokers(client).await?.unsigned_abs());
+    let defaults = timeout(DEFAULTS_MAX, defaults(client, &layout.brokers)).await.ok().flatten();
+    let (default, default_min_insync) = defaults.unwrap_or((1, 1));
+    let (mut found, mut inheriting) = (BTreeSet::new(), Vec::new());
+    for topic in topics {
+        let source = wanted(topic);
+        let target = layout.replicas(topic, is_planned).unwrap_or(source.min(brokers));
+        let kinds = [
+            (target < source, Shortfall::BelowSource { source, target }),
+            (target < default, Shortfall::BelowDefault { default, target }),
+            (!is_planned && layout.is_catching_up(topic), Shortfall::CatchingUp),
+            (defaults.is_none() && target < brokers, Shortfall::UnknownDefaults),
+        ];
+        found.extend(kinds.into_iter().find(|(applies, _)| *applies).map(|(_, it)| (it, topic.name.clone())));
+        let inherited = topic.settings.get(MIN_INSYNC).filter(|it| !it.is_own).and_then(number);
+        let inherited = inherited.map(|count| (count as usize).min(source).min(target));
+        inheriting.extend(inherited.filter(|count| *count > 1).map(|count| (topic.name.as_str(), count)));
+    }
+    let names: Vec<&str> = inheriting.iter().map(|(name, _)| *name).collect();
+    let described = settings::describe(client, &names).await.map_err(Error::Target)?;
+    for ((name, source), present) in inheriting.into_iter().zip(described) {
+        let present = present.ok().flatten().and_then(|all| number(all.get(MIN_INSYNC)?));
+        let target = present.map_or(default_min_insync, |count| count as usize);
+        if present.is_none() && defaults.is_none() {
+            found.insert((Shortfall::UnknownDefaults, name.to_owned()));
+        } else if target < source {
+            found.insert((Shortfall::MinInsync { source, target }, name.to_owned()));
+        }
+    }
+    Ok(found)
+}
+
+/// `default.replication.factor` and `min.insync.replicas` of the first broker that answers.
+async fn defaults(client: &Client, brokers: &[Broker]) -> Option<(usize, usize)> {
+    let answers = stream::iter(brokers).map(async |broker| {
+        let entries = client.admin().describe_configs(&Resource::Broker(broker.id)).await.ok()?;
+        let value =
+            |key: &str| entries.iter().find(|it| it.key == key)?.value.as_ref()?.parse::<usize>().ok();
+        value("default.replication.factor").zip(value(MIN_INSYNC))
+    });
+    let mut answers =
+        std::pin::pin!(answers.buffer_unordered(BROKERS_ASKED_MAX).filter_map(std::future::ready));
+    answers.next().await
+}
+
+/// One note for each kind of shortfall, since it mostly concerns many topics.
+fn notes(shortfalls: BTreeSet<(Shortfall, String)>) -> Vec<Note> {
+    let shortfalls = Vec::from_iter(shortfalls);
+    let notes = shortfalls.chunk_by(|a, b| a.0 == b.0).map(|same| {
+        let names = Vec::from_iter(same.iter().map(|(_, name)| name.as_str())).join(", ");
+        match same[0].0 {
+            Shortfall::BelowSource { source, target } => Note::new(
+                format!("topics with replication factor {source}"),
+                format!("their replication factor is reduced to {target} on the target: {names}"),
+                "start all brokers before the copy, or add replicas later with `ottla topic move --replicas COUNT`",
+            ),
+            Shortfall::BelowDefault { default, target } => Note::new(
+                format!("topics with replication factor {target}"),
+                format!("they have fewer replicas than the target's default.replication.factor={default}: {names}"),
+                format!("unless that is intended, add replicas with `ottla topic move --replicas {default}`"),
+            ),
+            Shortfall::CatchingUp => Note::new(
+                "topics that are being reassigned",
+                format!("they have fewer replicas than on the source until the new ones have caught up: {names}"),
+                "keep the source or the backup until `ottla topic describe` shows all replicas in sync",
+            ),
+            Shortfall::MinInsync { source, target } => Note::new(
+                format!("topics that inherit {MIN_INSYNC}={source} from the source's brokers"),
+                format!("they have {MIN_INSYNC}={target} on the target: {names}"),
+                "raise it for the target's brokers or for these topics with `ottla config set`",
+            ),
+            Shortfall::UnknownDefaults => unchecked(
+                "the target's defaults cannot be read, which requires the DescribeConfigs permission on the cluster",
+            ),
+        }
+    });
+    notes.collect()
+}
+
+fn unchecked(why: &str) -> Note {
+    let problem = format!("their replication settings were not fully checked: {why}");
+    Note::new("topics", problem, "check them with `ottla topic describe`")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Brokers from 1 on in these racks, and a topic with these replicas that has three on the source.
+    fn cluster(racks: &str, replicas: &[&[i32]]) -> (Layout, Topic) {
+        let (mut layout, mut there) = (Layout::default(), sdk::Topic::default());
+        for (id, rack) in (1..).zip(racks.chars()) {
+            let mut broker = Broker::default();
+            (broker.id, broker.rack) = (id, Some(rack.to_string()));
+            layout.brokers.push(broker);
+        }
+        for (index, replicas) in (0..).zip(replicas) {
+            let mut partition = sdk::Partition::default();
+            (partition.index, partition.replicas) = (index, replicas.to_vec());
+            there.partitions.push(partition);
+        }
+        layout.topics.insert("t".to_owned(), there);
+        (layout, Topic { name: "t".to_owned(), replication_factor: 3, ..Topic::default() })
+    }
+
+    #[test]
+    fn new_replicas_are_spread_over_racks_and_brokers() {
+        let (layout, topic) = cluster("aabbcc", &[&[1], &[2], &[1, 2, 3, 4]]);
+        let replicas = Vec::from_iter(layout.moves(&topic).into_iter().map(|(_, replicas)| replicas));
+        assert_eq!(replicas, [[1, 5, 3], [2, 6, 4]]);
+        assert_eq!([true, false].map(|is_planned| layout.replicas(&topic, is_planned)), [Some(3), Some(1)]);
+    }
+
+    #[test]
+    fn cordoned_brokers_and_moving_partitions_are_left_alone() {
+        let (mut layout, topic) = cluster("aaa", &[&[1], &[1, 2]]);
+        layout.moving.insert(TopicPartition::new("t", 1), (1, 2));
+        layout.cordoned.insert(2);
+        assert_eq!(layout.moves(&topic), [(TopicPartition::new("t", 0), vec![1, 3])]);
+        assert_eq!((layout.replicas(&topic, true), layout.is_catching_up(&topic)), (Some(2), true));
+    }
+}

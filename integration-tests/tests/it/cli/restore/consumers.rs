@@ -1,0 +1,94 @@
+//! Consumers that run during a restore.
+
+use ottla_integration_tests::cli::{end_of, interrupt, lines_of, spawn, standby_health};
+use ottla_test_support::InTime as _;
+
+use super::*;
+
+fn broker() -> Broker {
+    BrokerOptions::default()
+        .set("group.initial.rebalance.delay.ms", 0)
+        .set("offsets.topic.num.partitions", 1)
+        .set("share.coordinator.state.topic.num.partitions", 1)
+        .set("group.share.min.heartbeat.interval.ms", 100)
+        .set("group.share.heartbeat.interval.ms", 100)
+        .start()
+}
+
+/// Backs up the topic `t` with three records, of which the groups have read one.
+fn back_up(place: &str) {
+    let source = broker();
+    said(&source, &["topic", "create", "t"]);
+    said_with(&source, &["produce", "t"], format!("{}\nb\nc\n", "a".repeat(100_000)).as_bytes());
+    for group in [&["classic"][..], &["modern"], &["queue", "--share"]] {
+        said(&source, &[&["group", "reset", "-t", "t", "--to", "1"][..], group].concat());
+    }
+    said(&source, &["backup", place]);
+}
+
+fn interrupt_restore(target: &Broker, place: &str) {
+    let mut restore = spawn(target, &["restore", place, "--rate", "10"]);
+    wait_until(TIMEOUT, "the claim", || {
+        (standby_health(target)["pending_offsets"] == json!(["t"])).then_some(())
+    });
+    interrupt(restore.id());
+    end_of(&mut restore);
+}
+
+fn is_waiting(target: &Broker, group: &str) -> bool {
+    text(&run(target, &["group", "why", group, "-o", "json"]).stdout).contains("offsets-pending")
+}
+
+fn await_stable_groups(target: &Broker, count: usize) {
+    wait_until(TIMEOUT, "the members", || {
+        let groups = rows(target, &["group", "list"]);
+        (groups.iter().filter(|row| row["state"] == "Stable").count() == count).then_some(())
+    });
+}
+
+#[test]
+fn groups_wait_until_an_interrupted_restore_is_finished() {
+    let work = tempfile::tempdir_in(work_directory()).expect("a directory");
+    let (place, target) = (work.path().to_str().expect("a path"), broker());
+    back_up(place);
+    interrupt_restore(&target, place);
+    assert!(told(&target, &["health"], 0).contains("wait for their committed offsets in t "));
+    assert_eq!(["classic", "unrelated"].map(|group| is_waiting(&target, group)), [true, false]);
+
+    let consumers =
+        [&["-g", "classic"][..], &["-g", "modern", "--group-protocol", "consumer"], &["--share", "queue"]]
+            .map(|group| {
+                spawn(&target, &[&["consume", "t", "-n", "1", "--format", "{offset}"][..], group].concat())
+            });
+    await_stable_groups(&target, 3);
+    let notes = told(&target, &["restore", place], 0);
+    assert!(!notes.contains("note: group"), "{notes}");
+    for mut consumer in consumers {
+        assert_eq!(lines_of(consumer.stdout.take()).recv_timeout(TIMEOUT).in_time("a record"), "1");
+        assert_eq!(end_of(&mut consumer), Some(0));
+    }
+    assert_eq!(standby_health(&target), Value::Null);
+
+    said(&target, &["topic", "delete", "t", "--yes"]);
+    interrupt_restore(&target, place);
+    said(&target, &["migrate", "--promote", "--topic", "t", "--yes"]);
+    assert!(!is_waiting(&target, "classic"));
+}
+
+#[test]
+fn groups_that_use_a_recreated_topic_are_named() {
+    let work = tempfile::tempdir_in(work_directory()).expect("a directory");
+    let (place, target) = (work.path().to_str().expect("a path"), broker());
+    back_up(place);
+    said(&target, &["topic", "create", "t"]);
+    said(&target, &["group", "reset", "modern", "-t", "t", "--to", "0"]);
+    let mut consumer = spawn(&target, &["consume", "t", "-g", "classic", "-n", "1", "--format", "{offset}"]);
+    await_stable_groups(&target, 1);
+    for arguments in [&["restore", place, "--dry-run"][..], &["restore", place]] {
+        let notes = told(&target, arguments, 0);
+        for words in ["group classic: its consumers are", "group modern: it has committed", "set t-0 to 1"] {
+            assert!(notes.contains(words) && !notes.contains("group queue"), "{notes}");
+        }
+    }
+    assert_eq!(end_of(&mut consumer), Some(0));
+}
