@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::key::{Key, Usage};
 use crate::messages::{self, ApRequest, Authenticator, Ticket};
 use crate::replay::Seen;
-use crate::{Keytab, Negotiation, Principal, Refusal, ReplayCache};
+use crate::{Keytab, Mismatch, Negotiation, Principal, Refusal, ReplayCache};
 
 /// How many keys are tried on one ticket.
 const KEYS_TRIED_MAX: usize = 4;
@@ -81,10 +81,19 @@ impl Acceptor {
 
     fn decrypt_ticket(&self, request: &ApRequest<'_>) -> Result<Vec<u8>, Refusal> {
         let own = self.keytab.principal();
-        if let Some(mismatch) = request.service.difference(own) {
-            let (requested, own) = (request.service.to_string(), own.to_string());
-            return Err(Refusal::WrongService { mismatch, requested, own });
+        let Some(mismatch) = request.service.difference(own) else { return self.try_keys(request) };
+        // An alias of this host has the broker's key. Only the key proves whom a ticket is for, since its
+        // service name is neither encrypted nor signed.
+        if mismatch == Mismatch::Host
+            && request.service.realm.eq_ignore_ascii_case(&own.realm)
+            && let Ok(ticket) = self.try_keys(request)
+        {
+            return Ok(ticket);
         }
+        Err(Refusal::WrongService { mismatch, requested: request.service.to_string(), own: own.to_string() })
+    }
+
+    fn try_keys(&self, request: &ApRequest<'_>) -> Result<Vec<u8>, Refusal> {
         request.key_type.suite("ticket")?;
         // The version is only a hint: a keytab that was made from a password often has the right key under another number.
         let mut keys: Vec<_> =

@@ -47,9 +47,7 @@ impl Keytab {
         let mut keys: Vec<_> = entries.iter().rev().filter_map(usable).collect();
         if keys.is_empty() {
             return Err(format!(
-                "it has no valid {} or {} key for {principal}, only {}",
-                EncryptionType::AES256,
-                EncryptionType::AES128,
+                "it has no valid AES key for {principal}, only {}",
                 listed(entries.iter().map(|entry| entry.kind))
             ));
         }

@@ -6,6 +6,7 @@
 //! 4. [`Rules`] map its [`Principal`] to a user name.
 
 mod acceptor;
+mod aes_sha2;
 mod asn1;
 mod key;
 mod keytab;

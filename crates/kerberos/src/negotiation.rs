@@ -4,7 +4,7 @@
 use subtle::ConstantTimeEq as _;
 
 use crate::Refusal;
-use crate::key::{CHECKSUM_BYTES, Key, Usage};
+use crate::key::{Key, Usage};
 
 const NO_SECURITY_LAYER: u8 = 1;
 const HEADER_BYTES: usize = 16;
@@ -63,7 +63,7 @@ pub(crate) fn header(flags: u8, sequence: u32) -> [u8; HEADER_BYTES] {
 
 pub(crate) fn sign(key: &Key, usage: Usage, mut header: [u8; HEADER_BYTES], payload: &[u8]) -> Vec<u8> {
     let checksum = key.checksum(usage, &[payload, &header].concat());
-    header[5] = CHECKSUM_BYTES as u8;
+    header[5] = checksum.len() as u8;
     [&header, payload, &checksum].concat()
 }
 
@@ -84,7 +84,7 @@ fn verify(key: &Key, token: &[u8]) -> Option<Vec<u8>> {
         return Some(padded[..padded.len().checked_sub(extra)?].to_vec());
     }
     header[4..8].fill(0);
-    let (payload, checksum) = body.split_last_chunk::<CHECKSUM_BYTES>()?;
+    let (payload, checksum) = body.split_at(body.len().checked_sub(key.checksum_bytes())?);
     let expected = key.checksum(Usage::InitiatorWrap, &[payload, &header].concat());
     bool::from(expected.ct_eq(checksum)).then(|| payload.to_vec())
 }

@@ -13,9 +13,7 @@ pub enum Refusal {
     Malformed(&'static str),
     #[error("{0} is not supported")]
     Unsupported(&'static str),
-    #[error(
-        "{UNSUPPORTED_ENCRYPTION}: the {0} uses {1}, but only aes256-cts-hmac-sha1-96 and aes128-cts-hmac-sha1-96 are supported"
-    )]
+    #[error("{UNSUPPORTED_ENCRYPTION}: the {0} uses {1}, but only AES is supported")]
     EncryptionType(&'static str, EncryptionType),
     #[error(
         "{mismatch} in the service principal: the ticket is for {requested:.150}, but this broker is {own}"
@@ -52,6 +50,9 @@ impl Refusal {
     /// Whether a newer keytab could have the key.
     #[must_use]
     pub fn is_missing_key(&self) -> bool {
-        matches!(self, Self::KeyVersion { .. } | Self::WrongKey(_))
+        matches!(
+            self,
+            Self::KeyVersion { .. } | Self::WrongKey(_) | Self::WrongService { mismatch: Mismatch::Host, .. }
+        )
     }
 }

@@ -76,7 +76,8 @@ impl Realm {
     /// Returns the new principal's `sasl.jaas.config`.
     fn add(&self, principal: &str, keytab: &str) -> String {
         self.run(kdc_program("kadmin.local").args(["addprinc", "-randkey", principal]));
-        self.export(principal, keytab, "aes256-cts");
+        // The default of FreeIPA.
+        self.export(principal, keytab, "aes256-sha2,aes128-sha2,aes256-cts,aes128-cts");
         let options = format!("useKeyTab=true keyTab=\"{}\" principal=\"{principal}\"", self.path(keytab));
         format!("com.sun.security.auth.module.Krb5LoginModule required {options};")
     }
@@ -123,14 +124,17 @@ fn clients_authenticate_by_kerberos_while_keys_are_rotated() {
         || realm.run(Command::new("kinit").args(["-k", "-t", &realm.path("shop"), "shop/web1"]));
     renew_tickets();
     assert_eq!(realm.run(&mut kcat), "java\n");
-    realm.export(SERVICE, "broker", "aes128-cts");
-    renew_tickets();
-    assert_eq!(realm.run(&mut kcat), "java\n", "with the new key");
+    for kind in ["aes128-cts", "aes256-cts", "aes128-sha2", "aes256-sha2"] {
+        realm.export(SERVICE, "broker", kind);
+        realm.run(kdc_program("kadmin.local").args(["setstr", SERVICE, "session_enctypes", kind]));
+        renew_tickets();
+        assert_eq!(realm.run(&mut kcat), "java\n", "with a new key and a session key of type {kind}");
+    }
 
     realm.export(SERVICE, "elsewhere", "aes256-cts");
     renew_tickets();
     let _refused = Program::start(&mut kcat);
-    let cause = "the ticket was issued for version 4, but the keytab has [3, 2]";
+    let cause = "the ticket was issued for version 7, but the keytab has [6, 5, 4, 3, 2]";
     wait_until(Duration::from_secs(30), cause, || {
         cli::rows(&broker, &["errors"]).into_iter().find(|row| row["reason"].to_string().contains(cause))
     });
