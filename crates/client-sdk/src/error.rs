@@ -568,7 +568,7 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::InvalidReplicationFactor => "choose a replication factor of at most the number of brokers",
         ErrorCode::NonEmptyGroup => "stop the group's members first",
         ErrorCode::TransactionalIdNotFound => "no producer has used the id, or it has expired: check it",
-        ErrorCode::GroupIdNotFound => "the group does not exist: check its id",
+        ErrorCode::GroupIdNotFound => "the group does not exist: check its id; unused groups also expire",
         ErrorCode::UnknownMemberId
         | ErrorCode::IllegalGeneration
         | ErrorCode::RebalanceInProgress

@@ -275,7 +275,7 @@ fn not_committing<'a>(
         Cause::NotCommitting,
         format!("Member {}, {}, fetches but does not commit. After a restart it reads the same records again, or skips some.", member.id, wording::member(member)),
         lines,
-        "Commit after processing, or set `enable.auto.commit=true`. If the application already does, it has not finished processing its first records.".to_owned(),
+        "Commit after processing, or set `enable.auto.commit=true`. If the application already does, its next commit is not due yet, or it has not finished processing its first records.".to_owned(),
     );
     Some(finding.hint_if(reading_ms < BUSY_MS_MAX))
 }
