@@ -68,6 +68,6 @@ fn fingerprint(origin: &str) -> u64 {
 
 pub(crate) fn note_of_loss() -> Note {
     let problem = "all copied topics have disappeared from the source, which may have lost its data; until that is \
-                   confirmed, no copy, ACL or quota is removed here, and no permission is added";
+                   confirmed, no copy, ACL or quota is removed here, and only new topics get new permissions";
     Note::new(LOSS_SUBJECT, problem, ProblemKind::Lost.remedy())
 }

@@ -101,7 +101,7 @@ pub fn migrate<'a>(
             }
             let mut sink = ClusterSink::for_migration(target, selection);
             if !options.is_dry_run {
-                sink.notice_loss(source, selection).await?;
+                sink.notice_loss(source).await?;
             }
             let source = ClusterSource::new(source, selection);
             if mode != Mode::Follow {

@@ -247,12 +247,14 @@ fn catalog_without_topics(manifest: &Manifest, selection: &Selection, is_whole: 
         has_damage: manifest.topics.iter().flat_map(|stored| &stored.logs).any(|log| log.was_offline),
         ..Catalog::default()
     };
-    catalog.standing.users.clone_from(&manifest.users);
+    // Single topics are usually restored into a live cluster, whose users and ACLs are the newer ones.
+    catalog.standing.users = manifest.users.clone().filter(|_| is_whole);
     if !selection.skips_acls {
         let has_acls = !catalog.acls.is_empty();
         let implied = has_acls.then_some(Security { has_authorizer: true, settings: None });
         catalog.standing.security = manifest.security.clone().or(implied);
-        catalog.standing.acls = has_acls.then(|| catalog.acls.iter().map(acl_fingerprint).collect());
+        catalog.standing.acls =
+            (has_acls && is_whole).then(|| catalog.acls.iter().map(acl_fingerprint).collect());
     }
     let has_some = !catalog.acls.is_empty() || !catalog.quotas.is_empty();
     if has_some && !is_whole {

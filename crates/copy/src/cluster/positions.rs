@@ -275,11 +275,13 @@ fn not_stored(group: &str, error: ClientError, is_last: bool) -> Result<Note, Er
         _ if is_refusal(&error) => error.to_string(),
         _ => return Err(Error::Target(error)),
     };
-    Ok(Note::new(
+    let note = Note::new(
         format!("group {group}"),
         format!("its committed offsets cannot be stored on the target: {why}"),
         "check its offsets with `ottla group describe`, and correct them with `ottla group reset`",
-    ))
+    );
+    // A group may have moved to the target on purpose.
+    Ok(if error.code() == Some(ErrorCode::NonEmptyGroup) { note } else { note.unmirrored() })
 }
 
 fn place_of(position: &Position) -> TopicPartition {

@@ -9,7 +9,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, stream};
-use ottla_client_sdk::{self as sdk, Acl, AclFilter, Admin, ErrorCode, Permission, Resource};
+use ottla_client_sdk::{self as sdk, Acl, AclFilter, Admin, ErrorCode, Resource};
 
 use super::catalog::{REQUESTS_MAX, describe_brokers};
 use super::standing;
@@ -82,11 +82,6 @@ pub(super) async fn review(
         // In this order, because a loss is stored before a new copy can hide it.
         let topics = target.describe(|_| true).await?;
         let decisions = standing::decisions(target, source).await?;
-        let copies = topics.iter().filter_map(|it| it.copied_from(source));
-        if decisions.has_unconfirmed_loss() || decisions.detect_loss(copies, origins).is_some() {
-            review.wanted.retain(|acl| acl.permission == Permission::Deny);
-            return Ok(Review { suspects_loss: true, notes: vec![note_of_loss()], ..review });
-        }
         state.copied_acls.extend(standing::acls(target, source).await?);
         for topic @ Described { name, .. } in &topics {
             let origin = origins.get(name).map(String::as_str);
@@ -96,6 +91,11 @@ pub(super) async fn review(
             } else if origin.is_none() {
                 state.own_topics.insert(name.clone());
             }
+        }
+        let copies = topics.iter().filter_map(|it| it.copied_from(source));
+        if decisions.has_unconfirmed_loss() || decisions.detect_loss(copies, origins).is_some() {
+            review.wanted.retain(|acl| acls::is_safe_after_loss(acl, &state));
+            return Ok(Review { suspects_loss: true, notes: vec![note_of_loss()], ..review });
         }
     }
     compare_group_settings(&admin, catalog, &mut review.notes).await?;

@@ -145,7 +145,7 @@ impl Relations {
                 }),
             }
         }
-        let has_taken_over = pairs.iter().any(|pair| pair.is_sibling)
+        let has_taken_over = !pairs.is_empty() && pairs.iter().all(|pair| pair.is_sibling)
             || new_topics.iter().any(|it| is_opened(&it.copy) && it.source() == Some(&old_id));
         if !has_taken_over && (!pairs.is_empty() || !left_out.is_empty()) {
             return Err(Error::Refused(

@@ -64,6 +64,14 @@ pub(super) fn plan(source: &Standing, target: &TargetState, policy: AclPolicy, r
     }
 }
 
+/// Whether an ACL opens nothing that the target had before its source's data loss. New topics need their
+/// permissions, since a topic without ACLs may be open to everyone.
+pub(super) fn is_safe_after_loss(acl: &Acl, target: &TargetState) -> bool {
+    let covers = |topics| covered(acl, topics).next().is_some();
+    acl.permission == Permission::Deny
+        || covers(&target.live_topics) && !covers(&target.kept_copies) && !covers(&target.own_topics)
+}
+
 pub(super) fn note(acl: &Acl, problem: &str, advice: &str) -> Note {
     Note::new(format!("ACL \"{acl}\""), problem, advice)
 }

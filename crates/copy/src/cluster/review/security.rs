@@ -80,6 +80,8 @@ pub(super) fn compare(
         notes.extend(own.iter().map(|acl| note(acl, problem, "remove it with `ottla acl remove`")));
     }
 
+    notes.extend(elevated_users(security, target, &copied, &administrators));
+
     let permitted: BTreeSet<&str> = copied.iter().chain(&own).map(|acl| acl.principal.as_str()).collect();
     let is_open = target.acls.is_none()
         || target.settings.as_ref().is_some_and(|it| it.allows_everyone)
@@ -102,6 +104,27 @@ pub(super) fn compare(
         }
     }
     notes.into_iter().map(Note::of_access).collect()
+}
+
+/// The target's administrators that are ordinary users of the source: they have ACLs there, but unlike the
+/// user of a copy, none on the cluster.
+fn elevated_users(
+    source: &Security,
+    target: &TargetState,
+    copied: &[&Acl],
+    administrators: &BTreeSet<&String>,
+) -> Vec<Note> {
+    let super_users = target.settings.iter().flat_map(|it| &it.super_users);
+    let elevated = super_users.chain(administrators.iter().copied()).filter(|principal| {
+        let mut acls = copied.iter().filter(|acl| acl.principal == **principal).peekable();
+        acls.peek().is_some()
+            && acls.all(|acl| acl.resource_type != ResourceType::Cluster)
+            && source.settings.as_ref().is_some_and(|it| !it.super_users.contains(*principal))
+    });
+    let problem =
+        "it is an administrator of the target, but its ACLs on the source are those of an ordinary user";
+    let advice = "remove it from super.users, or remove its ACLs on the cluster";
+    elevated.map(|principal| Note::new(format!("principal {principal}"), problem, advice)).collect()
 }
 
 fn is_administrative(acl: &Acl) -> bool {

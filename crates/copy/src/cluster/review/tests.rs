@@ -114,6 +114,10 @@ fn extra_access_is_reported_except_for_administrators() {
     state.settings = settings(&[("super.users", "User:admin; User:former")]);
     let review = check(&copied, settings(&[("super.users", "User:former")]), &state, AclPolicy::Add);
     assert_eq!(problems(&review), [subject(&own[0]).as_str(), "user deleted", "user former"]);
+    state.users = None;
+    state.settings = settings(&[("super.users", "User:deleted")]);
+    assert_eq!(problems(&check(&copied, settings(&[]), &state, AclPolicy::Add))[1], "principal User:deleted");
+    state.users = Some(vec!["admin".to_owned()]);
     let missing = security::missing_users(&["admin".to_owned(), "new".to_owned()], &state);
     assert!(matches!(&missing[..], [note] if note.subject == "user new"));
 }
@@ -132,4 +136,13 @@ fn security_settings_are_compared_on_every_broker() {
         assert_eq!(found(&[], &[setting]), [format!("setting {}", setting.0)]);
     }
     assert_eq!(problems(&check(&[], None, &TargetState::default(), AclPolicy::Add)), ["access control"]);
+}
+
+#[test]
+fn after_a_loss_only_new_topics_get_permissions() {
+    let added = [deny("User:a", "*"), allow("User:a", "live"), allow("User:a", "*"), allow("User:a", "gone")];
+    assert_eq!(
+        added.map(|acl| acls::is_safe_after_loss(&acl, &target(&[], &[]))),
+        [true, true, false, false]
+    );
 }

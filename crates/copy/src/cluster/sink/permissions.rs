@@ -7,10 +7,8 @@ use ottla_client_sdk::Client;
 use super::ClusterSink;
 use crate::cluster::review::{AclPolicy, Review, review};
 use crate::cluster::{access, catalog, settings, standing};
-use crate::decisions::CopiedTopic;
 use crate::error::Error;
 use crate::model::Catalog;
-use crate::options::Selection;
 use crate::report::Note;
 
 impl ClusterSink {
@@ -19,7 +17,7 @@ impl ClusterSink {
     }
 
     /// Stores a data loss of the source before a migration creates copies that would hide it.
-    pub(crate) async fn notice_loss(&self, source: &Client, selection: &Selection) -> Result<(), Error> {
+    pub(crate) async fn notice_loss(&self, source: &Client) -> Result<(), Error> {
         let topics = self.target.describe(|_| true).await?;
         if !topics.iter().any(|it| it.copy.closed) || !self.target.has_standby_level().await? {
             return Ok(());
@@ -28,8 +26,6 @@ impl ClusterSink {
         let id = source.admin().describe_cluster().await.map_err(Error::Source)?.id.unwrap_or_default();
         let origins = catalog::origins(&id, &source.admin().list_topics().await.map_err(Error::Source)?);
         let copies = topics.iter().filter_map(|it| it.copied_from(&id));
-        let copies = copies
-            .map(|it| CopiedTopic { is_expected: it.is_expected && selection.has_topic(it.name), ..it });
         if let Some(lost) = standing::decisions(&self.target, &id).await?.detect_loss(copies, &origins) {
             standing::keep_loss(&self.target, &id, &lost).await?;
         }

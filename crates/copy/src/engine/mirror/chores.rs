@@ -9,6 +9,7 @@ use ottla_protocol::copies::ProblemKind;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::differences::{self, Check};
 use super::lane::Side;
 use super::{Mirror, OUTAGE_PAUSE, access};
 use crate::error::Error;
@@ -43,7 +44,8 @@ async fn attend(mirror: &Mirror<'_>, chore: Chore) {
     let failure = match timeout(CHORE_MAX, perform(mirror, &chore)).await {
         Ok(Ok(notes)) => {
             if let Some(track) = mirror.tracks.borrow_mut().get_mut(name) {
-                let rejected = notes.iter().filter(|note| note.rejected_setting.is_some());
+                let rejected =
+                    notes.iter().filter(|note| note.rejected_setting.is_some() || note.kind.is_some());
                 track.rejected_settings = rejected.cloned().map(Note::unmirrored).collect();
             }
             mirror.link.notes.tell(notes);
@@ -88,7 +90,7 @@ pub(super) async fn watch_settings(mirror: &Mirror<'_>) -> Infallible {
         }
         let drifted = mirror.standby.drifted(&topics.iter().map(|topic| &**topic).collect::<Vec<_>>()).await;
         let marked = drifted.map(|(names, notes)| {
-            mirror.link.notes.tell(notes);
+            differences::record(mirror, Check::Settings, notes);
             let mut tracks = mirror.tracks.borrow_mut();
             for name in names {
                 tracks.entry(name).and_modify(|track| track.has_drifted = true);

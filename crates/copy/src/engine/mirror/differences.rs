@@ -21,6 +21,7 @@ pub(super) enum Check {
     Access,
     ReadOffsets,
     StoreOffsets,
+    Settings,
 }
 
 #[derive(Default)]

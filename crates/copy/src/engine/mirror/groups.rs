@@ -57,12 +57,15 @@ impl Groups {
             return Ok(());
         }
         self.forget_stopped();
-        if self.lanes.is_empty() {
-            return Ok(());
-        }
         if self.renewed.elapsed() >= RENEWAL_INTERVAL {
             store(mirror, &Vec::from_iter(self.committed.iter().cloned())).await?;
+            if mirror.has_unconfirmed_loss() {
+                renew_lost(mirror).await?;
+            }
             self.renewed = Instant::now();
+        }
+        if self.lanes.is_empty() {
+            return Ok(());
         }
         let (mut differing, mut surplus) = self.compare(mirror).await?;
         let mut refusals = Vec::new();
@@ -72,11 +75,7 @@ impl Groups {
             (differing, surplus) = self.compare(mirror).await?;
         }
         self.compared = Instant::now();
-        differences::record(
-            mirror,
-            Check::StoreOffsets,
-            refusals.into_iter().map(Note::unmirrored).collect(),
-        );
+        differences::record(mirror, Check::StoreOffsets, refusals);
         let mut problems = BTreeMap::new();
         for (positions, what) in [
             (differing, "differs from the source's, and the mirror cannot replace it"),
@@ -115,6 +114,19 @@ impl Groups {
         self.lanes.retain(|_, lanes| lanes.iter().all(|lane| !lane.is_stopped.get()));
         self.committed.retain(|position| self.lanes.contains_key(&position.topic));
     }
+}
+
+/// Keeps the offsets in the copies of lost topics from expiring, since only the standby still has them.
+async fn renew_lost(mirror: &Mirror<'_>) -> Result<(), Error> {
+    let outline = |name: &String| Topic { name: name.clone(), partitions: i32::MAX, ..Topic::default() };
+    let topics: Vec<Topic> = mirror
+        .tracks
+        .borrow()
+        .iter()
+        .filter(|(_, it)| it.lanes.is_empty())
+        .map(|(name, _)| outline(name))
+        .collect();
+    store(mirror, &mirror.standby.committed(&topics, &mirror.options.selection).await?).await.map(drop)
 }
 
 async fn store(mirror: &Mirror<'_>, positions: &[Position]) -> Result<Vec<Note>, Error> {

@@ -37,8 +37,11 @@ impl LossDetector {
             }
         }
         let copied = copies.iter().filter(|(_, it)| it.stage != Stage::Plain && it.cluster_id == *source);
-        let copied =
-            copied.map(|(name, it)| CopiedTopic { name, origin: &it.origin, is_expected: it.is_ours });
+        let copied = copied.map(|(name, it)| CopiedTopic {
+            name,
+            origin: &it.origin,
+            is_expected: matches!(it.stage, Stage::Copying | Stage::Cut),
+        });
         let lost = mirror.differences.borrow().decisions.detect_loss(copied, &listed.listing.origins);
         // If all topics are merely hidden from the mirror's user, there is nothing to create or prune yet.
         let has_changed =

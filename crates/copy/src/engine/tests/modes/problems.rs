@@ -262,3 +262,13 @@ async fn a_difference_outlasts_restarts_and_failed_checks() {
         .await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn offsets_are_renewed_during_a_loss() {
+    let source = source(&[("a", &[log(&[Keyed(1)])])]);
+    *source.positions.borrow_mut() = vec![position("a", 0, 1)];
+    let stored = followed(&source).await;
+    source.logs.take();
+    follow(&source, &sink(&stored), &Heard::default(), simulate(70 * SECOND)).await;
+    assert_eq!(stored.borrow().committed_count, 2);
+}
