@@ -2,7 +2,7 @@
 
 use std::mem::{Discriminant, discriminant};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use ottla_cluster::clock_guard::{ClockGuard, ClockProblem, GuardedTime, SKEW_MS_MAX, SystemClocks};
@@ -12,19 +12,22 @@ const NOT_HELD: i64 = i64::MIN;
 /// The latest [`ClockGuard::held_offset_ms`]. It belongs to the process, like the wall clock that it corrects,
 /// so that all timestamps come from one source and need no lock.
 static HELD_OFFSET_MS: AtomicI64 = AtomicI64::new(NOT_HELD);
+/// The latest [`ClockGuard::decides_alone`].
+static DECIDES_ALONE: AtomicBool = AtomicBool::new(true);
 
 /// The guarded time in ms since 1970, for timestamps. Code that deletes by time uses [`GuardedClock::read`].
 #[must_use]
 pub fn now_ms() -> i64 {
     match HELD_OFFSET_MS.load(Ordering::Relaxed) {
         NOT_HELD => system_ms(),
-        offset_ms => held_ms(system_clocks(), offset_ms),
+        offset_ms => held_ms(system_clocks(), offset_ms, DECIDES_ALONE.load(Ordering::Relaxed)),
     }
 }
 
-fn held_ms(clocks: SystemClocks, offset_ms: i64) -> i64 {
+fn held_ms(clocks: SystemClocks, offset_ms: i64, decides_alone: bool) -> i64 {
     let expected_ms = clocks.boot_ms.saturating_add(offset_ms);
-    if clocks.wall_ms.abs_diff(expected_ms) <= SKEW_MS_MAX.unsigned_abs() {
+    let is_followed = decides_alone && clocks.wall_ms > expected_ms;
+    if is_followed || clocks.wall_ms.abs_diff(expected_ms) <= SKEW_MS_MAX.unsigned_abs() {
         clocks.wall_ms
     } else {
         expected_ms
@@ -68,8 +71,8 @@ impl GuardedClock {
     }
 
     /// See [`ClockGuard::compare`].
-    pub fn compare(&self, peer_times_ms: &[i64]) {
-        self.update(|guard, clocks| guard.compare(clocks, peer_times_ms));
+    pub fn compare(&self, peer_times_ms: &[i64], confirmed_ms: i64) {
+        self.update(|guard, clocks| guard.compare(clocks, peer_times_ms, confirmed_ms));
     }
 
     /// See [`ClockGuard::read`].
@@ -84,7 +87,8 @@ impl GuardedClock {
         let clocks = system_clocks();
         change(&mut state.guard, clocks);
         let time = state.guard.read(clocks);
-        HELD_OFFSET_MS.store(state.guard.held_offset_ms().unwrap_or(NOT_HELD), Ordering::Relaxed);
+        HELD_OFFSET_MS.store(state.guard.held_offset_ms(), Ordering::Relaxed);
+        DECIDES_ALONE.store(state.guard.decides_alone(), Ordering::Relaxed);
         let kind = time.problem.as_ref().map(discriminant);
         if kind != state.logged && (kind.is_some() || time.may_expire_records()) {
             state.logged = kind;
@@ -107,8 +111,17 @@ mod tests {
     #[test]
     fn timestamps_follow_adjustments_of_the_wall_clock_but_not_jumps() {
         let offset_ms = 1_700_000_000_000;
-        let shift =
-            |ms| held_ms(SystemClocks { wall_ms: offset_ms + 9 + ms, boot_ms: 9 }, offset_ms) - offset_ms - 9;
+        let shift = |ms| {
+            held_ms(SystemClocks { wall_ms: offset_ms + 9 + ms, boot_ms: 9 }, offset_ms, false)
+                - offset_ms
+                - 9
+        };
         assert_eq!([-SKEW_MS_MAX - 1, -5, SKEW_MS_MAX, SKEW_MS_MAX + 1].map(shift), [0, -5, SKEW_MS_MAX, 0]);
+    }
+
+    #[test]
+    fn timestamps_of_a_single_broker_follow_only_forward_jumps() {
+        let held = |wall_ms| held_ms(SystemClocks { wall_ms, boot_ms: 0 }, 5_000_000, true);
+        assert_eq!([1, 9_000_000].map(held), [5_000_000, 9_000_000]);
     }
 }

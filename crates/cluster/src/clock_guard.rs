@@ -18,7 +18,7 @@ pub const SKEW_MS_MAX: i64 = 5 * 60_000;
 const UNDECIDED_MS_MAX: i64 = 3_600_000;
 /// Longer intervals between comparisons count as this much, so that isolation does not use up the wait.
 const COMPARISON_INTERVAL_MS_MAX: i64 = 60_000;
-/// How long records are kept after a forward jump that no majority has confirmed.
+/// How long records are kept after a jump that no majority has confirmed.
 const GRACE_MS: i64 = 6 * 3_600_000;
 /// A shorter wait for a comparison is normal, and is not reported.
 const USUAL_WAIT_MS: i64 = 30_000;
@@ -46,10 +46,12 @@ impl SystemClocks {
 /// The guarded time, and what may be deleted by it.
 #[derive(Clone, Copy, Debug)]
 pub struct GuardedTime {
-    /// Milliseconds since 1970.
+    /// Milliseconds since 1970. Until the time is known, this is the latest of all brokers' clocks.
     pub now_ms: i64,
-    /// The time for timestamps of coordinators: `now_ms` if that is known, else the latest of all clocks.
-    pub latest_ms: i64,
+    /// `now_ms` if it derives from a time on which a majority agreed, otherwise 0. It is sent in heartbeats.
+    pub confirmed_ms: i64,
+    /// How far the wall clock is ahead of a time that contradicts it, even if that is not yet a `problem`.
+    pub skew_ms: i64,
     /// False from the start until the first decision. Meanwhile `now_ms` may be wrong by any amount.
     pub is_known: bool,
     pub problem: Option<ClockProblem>,
@@ -92,6 +94,8 @@ pub struct ClockGuard {
     skew_ms_max: i64,
     trust: Trust,
     is_known: bool,
+    /// Whether the guarded time derives from a time on which a majority agreed.
+    is_confirmed: bool,
     system_offset_ms: i64,
     guarded_offset_ms: i64,
     /// The number of other registered brokers.
@@ -113,6 +117,8 @@ enum Trust {
     Waiting { since_ms: i64 },
     /// Most brokers agree on another time, which is the guarded time.
     Outvoted,
+    /// No majority has decided, and the wall clock is behind the guarded time. It is accepted at `until_ms`.
+    Behind { until_ms: i64 },
 }
 
 /// The period in which an operator can correct a clock before records expire by it.
@@ -131,6 +137,7 @@ impl ClockGuard {
             skew_ms_max,
             trust: if peer_count == 0 { Trust::Trusted } else { Trust::Waiting { since_ms: clocks.boot_ms } },
             is_known: peer_count == 0,
+            is_confirmed: false,
             system_offset_ms: clocks.offset_ms(),
             guarded_offset_ms: clocks.offset_ms(),
             peer_count,
@@ -145,29 +152,38 @@ impl ClockGuard {
     /// Checks the wall clock against the boot clock, and returns the guarded time.
     pub fn read(&mut self, clocks: SystemClocks) -> GuardedTime {
         self.check(clocks);
-        let rivals = self.undecided_offsets_ms.iter().copied();
-        let rivals = rivals.filter(|it| !self.is_known && !self.agree(*it, self.guarded_offset_ms));
+        let now_ms = clocks.boot_ms.saturating_add(self.held_offset_ms());
+        let problem = self.problem(clocks.boot_ms);
         GuardedTime {
-            now_ms: clocks.boot_ms.saturating_add(self.guarded_offset_ms),
-            latest_ms: clocks.boot_ms.saturating_add(rivals.fold(self.guarded_offset_ms, i64::max)),
+            now_ms,
+            confirmed_ms: if self.is_confirmed { now_ms } else { 0 },
+            skew_ms: problem.map(ClockProblem::ahead_ms).or(self.disagreement_ms()).unwrap_or(0),
             is_known: self.is_known,
-            problem: self.problem(clocks.boot_ms),
+            problem,
             is_trusted: self.trust == Trust::Trusted,
             is_in_grace: self.grace.is_some(),
             corrected_for_ms: self.corrected_at_ms.map(|at_ms| clocks.boot_ms - at_ms),
         }
     }
 
-    /// The offset from the boot clock that the guarded time keeps if the wall clock jumps; `None` if it
-    /// follows the jump, because there is no other clock to wait for.
+    /// The offset from the boot clock that the guarded time keeps if the wall clock jumps.
     #[must_use]
-    pub fn held_offset_ms(&self) -> Option<i64> {
-        (self.peer_count > 0 || self.trust != Trust::Trusted).then_some(self.guarded_offset_ms)
+    pub fn held_offset_ms(&self) -> i64 {
+        let rivals = self.undecided_offsets_ms.iter().copied();
+        let rivals = rivals.filter(|it| !self.is_known && !self.agree(*it, self.guarded_offset_ms));
+        rivals.fold(self.guarded_offset_ms, i64::max)
+    }
+
+    /// Whether there is no other clock to wait for, so that the guarded time follows a forward jump.
+    #[must_use]
+    pub fn decides_alone(&self) -> bool {
+        self.peer_count == 0 && matches!(self.trust, Trust::Trusted | Trust::Behind { .. })
     }
 
     /// Compares the wall clock with the present times of all other registered brokers. The list is also empty
-    /// if the controller is of a release that does not send it.
-    pub fn compare(&mut self, clocks: SystemClocks, peer_times_ms: &[i64]) {
+    /// if the controller is of a release that does not send it. `confirmed_ms` is the
+    /// [`GuardedTime::confirmed_ms`] of a peer, which decides if the wall clocks have no majority.
+    pub fn compare(&mut self, clocks: SystemClocks, peer_times_ms: &[i64], confirmed_ms: i64) {
         self.check(clocks);
         let interval_ms = clocks.boot_ms - std::mem::replace(&mut self.compared_at_ms, clocks.boot_ms);
         self.peer_count = peer_times_ms.len();
@@ -181,6 +197,8 @@ impl ClockGuard {
         });
         if let Some(offset_ms) = majority {
             self.follow_majority(offset_ms, clocks.boot_ms);
+        } else if confirmed_ms > 0 && !(self.is_confirmed && self.trust == Trust::Trusted) {
+            self.follow_majority(confirmed_ms - clocks.boot_ms, clocks.boot_ms);
         } else {
             self.undecided_offsets_ms = peers;
             self.undecided_ms += interval_ms.min(COMPARISON_INTERVAL_MS_MAX);
@@ -191,10 +209,10 @@ impl ClockGuard {
     fn check(&mut self, clocks: SystemClocks) {
         let before_ms = std::mem::replace(&mut self.system_offset_ms, clocks.offset_ms());
         if !self.agree(before_ms, self.system_offset_ms) && !planted(Bug::ClockJumpTrusted) {
-            if self.held_offset_ms().is_some() {
-                (self.trust, self.undecided_ms) = (Trust::Waiting { since_ms: clocks.boot_ms }, 0);
-            } else {
+            if self.decides_alone() {
                 self.rely_on_own_clock(clocks.boot_ms);
+            } else {
+                (self.trust, self.undecided_ms) = (Trust::Waiting { since_ms: clocks.boot_ms }, 0);
             }
         }
         if self.trust == Trust::Trusted {
@@ -213,14 +231,15 @@ impl ClockGuard {
             self.decide(Trust::Outvoted, offset_ms, boot_ms);
         }
         self.undecided_offsets_ms.clear();
-        self.grace = None;
+        (self.grace, self.is_confirmed) = (None, true);
     }
 
     fn decide_without_majority(&mut self, boot_ms: i64) {
+        let is_restored = self.is_known && self.agree(self.system_offset_ms, self.guarded_offset_ms);
         let is_wait_pointless = match self.trust {
             Trust::Trusted => return,
+            Trust::Behind { until_ms } => is_restored || boot_ms >= until_ms,
             Trust::Waiting { .. } => {
-                let is_restored = self.is_known && self.agree(self.system_offset_ms, self.guarded_offset_ms);
                 is_restored || (self.peer_count < 2 && self.undecided_offsets_ms.len() == self.peer_count)
             }
             Trust::Outvoted => {
@@ -237,6 +256,15 @@ impl ClockGuard {
     }
 
     fn rely_on_own_clock(&mut self, boot_ms: i64) {
+        // A clock that returns from a forward jump is compared with the time before that jump.
+        self.guarded_offset_ms = self.grace.map_or(self.guarded_offset_ms, |it| it.offset_ms);
+        let until_ms =
+            if let Trust::Behind { until_ms } = self.trust { until_ms } else { boot_ms + GRACE_MS };
+        if self.lead_ms(self.held_offset_ms()) < -self.skew_ms_max && boot_ms < until_ms {
+            self.trust = Trust::Behind { until_ms };
+            return;
+        }
+        self.is_confirmed &= self.agree(self.system_offset_ms, self.guarded_offset_ms);
         let offset_ms = self.undecided_offsets_ms.iter().copied().fold(self.guarded_offset_ms, i64::min);
         // Further jumps do not extend the period, or a machine that is often paused would never delete.
         let next = Grace { offset_ms, until_ms: boot_ms + GRACE_MS };
@@ -264,6 +292,10 @@ impl ClockGuard {
             (Trust::Waiting { since_ms }, _) => (boot_ms - since_ms > USUAL_WAIT_MS).then(|| {
                 let ahead_ms = self.disagreement_ms().unwrap_or(self.lead_ms(self.guarded_offset_ms));
                 ClockProblem::Unconfirmed { ahead_ms: if self.agree(ahead_ms, 0) { 0 } else { ahead_ms } }
+            }),
+            (Trust::Behind { until_ms }, _) => Some(ClockProblem::Behind {
+                ahead_ms: self.lead_ms(self.held_offset_ms()),
+                left_ms: (until_ms - boot_ms).max(0),
             }),
             (Trust::Trusted, Some(Grace { offset_ms, until_ms })) => {
                 Some(ClockProblem::InGrace { ahead_ms: self.lead_ms(offset_ms), left_ms: until_ms - boot_ms })

@@ -78,6 +78,12 @@ impl Controller<'_> {
             is_fenced: matches!(next, ControlState::Fenced | ControlState::ShutdownNow),
             should_shut_down: next == ControlState::ShutdownNow,
             peer_times_ms: soft_state.exchange_times(&self.image, id, request.time_ms, now_ms),
+            confirmed_time_ms: soft_state.exchange_confirmed_time(
+                &self.image,
+                id,
+                request.confirmed_time_ms,
+                now_ms,
+            ),
             ..BrokerHeartbeatResponse::default()
         };
         Outcome { records, response }

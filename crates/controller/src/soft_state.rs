@@ -52,6 +52,8 @@ struct BrokerSession {
     stall: Option<Stall>,
     /// Its wall clock minus the controller's monotonic clock, at its last heartbeat.
     clock_offset_ms: Option<i64>,
+    /// The same for its confirmed time, if it has one.
+    confirmed_offset_ms: Option<i64>,
     /// After it was fenced for stale metadata, the entry that it has to read before it serves again.
     catch_up_index: Option<i64>,
     connections: BTreeSet<u64>,
@@ -69,6 +71,7 @@ impl BrokerSession {
             extended_ms: None,
             stall: None,
             clock_offset_ms: None,
+            confirmed_offset_ms: None,
             catch_up_index: None,
             connections: BTreeSet::new(),
             reset_ms: None,

@@ -20,7 +20,7 @@ impl Clock {
 
     pub(super) fn now(&self) -> Now {
         let mono_ms = i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX);
-        Now { mono_ms, wall_ms: self.wall.read().latest_ms }
+        Now { mono_ms, wall_ms: self.wall.read().now_ms }
     }
 
     /// The instant at which the monotonic clock shows `mono_ms`.

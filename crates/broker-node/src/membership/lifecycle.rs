@@ -95,8 +95,8 @@ pub struct HeartbeatContext {
     pub offline_dirs: Box<dyn Fn() -> Vec<Uuid> + Send + Sync>,
     /// Returns a heartbeat in which only the time, the latencies and the cordoned log directories are filled in.
     pub condition: Box<dyn Fn() -> BrokerHeartbeatRequest + Send + Sync>,
-    /// Called with the present wall clocks of the other brokers.
-    pub on_peer_times: Box<dyn Fn(Vec<i64>) + Send + Sync>,
+    /// Called with the present wall clocks of the other brokers, and their confirmed time.
+    pub on_peer_times: Box<dyn Fn(Vec<i64>, i64) + Send + Sync>,
     /// Called with each new epoch of the broker.
     pub on_registered: Box<dyn Fn(i64) + Send + Sync>,
     /// Called when the controller's view of the broker changes.
@@ -368,7 +368,7 @@ impl Lifecycle {
             Some(ErrorCode::None) => {
                 // The times are outdated if this process was suspended while the response waited.
                 if sent.elapsed() <= context.session {
-                    (context.on_peer_times)(response.peer_times_ms.clone());
+                    (context.on_peer_times)(response.peer_times_ms.clone(), response.confirmed_time_ms);
                 }
                 self.detector()
                     .handle_heartbeat_response(index, response.is_fenced && !response.should_shut_down);

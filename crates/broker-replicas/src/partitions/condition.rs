@@ -56,8 +56,13 @@ impl ConditionMonitor {
     pub fn heartbeat(&self) -> BrokerHeartbeatRequest {
         let (Partitions { config, logs, replication, .. }, image) =
             (&*self.partitions, self.partitions.image());
+        let times = BrokerHeartbeatRequest {
+            time_ms: system_ms(),
+            confirmed_time_ms: logs.clock.read().confirmed_ms,
+            ..BrokerHeartbeatRequest::default()
+        };
         if image.feature(OTTLA_FEATURE) < BROKER_CONDITIONS_LEVEL {
-            return BrokerHeartbeatRequest { time_ms: system_ms(), ..BrokerHeartbeatRequest::default() };
+            return times;
         }
         let round_trip = |(id, window): (&BrokerId, &ResponseWindow)| {
             let median_us = window.median_us(self.started.elapsed())?;
@@ -70,9 +75,8 @@ impl ConditionMonitor {
             sync_us: logs.slowest_sync_us().unwrap_or(0),
             round_trips,
             unreached_brokers,
-            time_ms: system_ms(),
             min_insync_replicas: MIN_INSYNC_REPLICAS.value_in(&config.fixed).unwrap_or(0),
-            ..BrokerHeartbeatRequest::default()
+            ..times
         }
     }
 

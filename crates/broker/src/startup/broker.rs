@@ -357,7 +357,7 @@ fn heartbeat_context(
         image: state.controller.images(),
         offline_dirs: Box::new(move || logs.offline_ids()),
         condition: Box::new(move || condition.heartbeat()),
-        on_peer_times: Box::new(move |times_ms| clock.compare(&times_ms)),
+        on_peer_times: Box::new(move |times_ms, confirmed_ms| clock.compare(&times_ms, confirmed_ms)),
         on_registered: Box::new(move |epoch| replication.set_broker_epoch(epoch)),
         on_membership: Box::new(move |membership| health.set_membership(membership)),
         has_stale_leaders: Box::new(move || standing::has_stale_leaders(&partitions.topics)),

@@ -62,7 +62,7 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
             view.links.to_coordinators = state.controller.broken_links();
             let time = state.partitions.logs.clock.read();
             view.is_retention_paused = !time.may_expire_records();
-            view.clock_skew_seconds = time.problem.map_or(0, |it| it.ahead_ms().unsigned_abs() / 1000);
+            view.clock_skew_seconds = time.skew_ms.unsigned_abs() / 1000;
         }
         view
     });

@@ -56,7 +56,7 @@ async fn only_retention_by_size_and_local_retention_run_until_the_clock_is_confi
     assert_eq!(broker.committed("g", "by-time").await, 0);
     assert_eq!(broker.series("clock_retention_paused"), 1);
 
-    state.partitions.logs.clock.compare(&[system_ms(); 2]);
+    state.partitions.logs.clock.compare(&[system_ms(); 2], 0);
     expire();
     assert_eq!((broker.bounds("by-time").await, broker.series("clock_retention_paused")), ((1, 1), 0));
     until("the expiry of the objects", async || broker.bounds("tiered").await == (3, 3)).await;

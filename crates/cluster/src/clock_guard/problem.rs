@@ -11,6 +11,8 @@ pub enum ClockProblem {
     Unconfirmed { ahead_ms: i64 },
     /// The broker relies on a clock that may be ahead, but keeps its records for another `left_ms`.
     InGrace { ahead_ms: i64, left_ms: i64 },
+    /// The clock may be behind, so the broker keeps the later time for another `left_ms`.
+    Behind { ahead_ms: i64, left_ms: i64 },
     /// The broker relies on its clock, although that of a peer differs.
     Disputed { ahead_ms: i64 },
 }
@@ -28,6 +30,7 @@ impl ClockProblem {
             Self::Outvoted { ahead_ms }
             | Self::Unconfirmed { ahead_ms }
             | Self::InGrace { ahead_ms, .. }
+            | Self::Behind { ahead_ms, .. }
             | Self::Disputed { ahead_ms } => ahead_ms,
         }
     }
@@ -56,6 +59,13 @@ impl fmt::Display for ClockProblem {
                 f,
                 "the system clock is {skew} ahead of the expected time; time-based retention resumes in {}. \
                  If the clock is wrong, correct it before then, and before restarting the broker",
+                rounded(left_ms)
+            ),
+            Self::Behind { left_ms, .. } => write!(
+                f,
+                "the system clock is {skew} behind the expected time; for another {}, timestamps use the \
+                 expected time, and time-based retention and expiry are paused. Correct the clock, or \
+                 restart the broker if the clocks of all brokers are right",
                 rounded(left_ms)
             ),
             Self::Disputed { .. } => write!(

@@ -14,6 +14,8 @@ const NOTHING: (bool, bool) = (false, false);
 #[derive(Clone, Copy)]
 enum Peer {
     Ahead(i64),
+    /// Its clock is right, and a majority has confirmed that.
+    Confirmed,
     Unknown,
     Offline,
 }
@@ -46,11 +48,13 @@ impl Node {
         self.boot_ms += 2000;
         let times = peers.iter().map(|peer| match peer {
             Peer::Ahead(error_ms) => BOOTED_MS + self.boot_ms + error_ms,
+            Peer::Confirmed => BOOTED_MS + self.boot_ms,
             Peer::Unknown => PEER_UNKNOWN,
             Peer::Offline => PEER_OFFLINE,
         });
         let times: Vec<_> = times.collect();
-        self.guard.compare(self.clocks(), &times);
+        let confirmed = peers.iter().position(|peer| matches!(peer, Peer::Confirmed));
+        self.guard.compare(self.clocks(), &times, confirmed.map_or(0, |index| times[index]));
     }
 
     fn compare_for(&mut self, duration_ms: i64, peers: &[Peer]) {
@@ -108,7 +112,8 @@ fn a_clock_that_drifts_away_in_small_steps_is_outvoted() {
 fn a_broker_that_starts_behind_makes_nothing_expire_early() {
     let mut node = Node::started(-YEAR, 2);
     node.compare(&[RIGHT, Peer::Offline]);
-    assert_eq!((node.read().is_known, node.read().latest_ms), (false, BOOTED_MS + node.boot_ms));
+    assert_eq!((node.read().is_known, node.state()), (false, (0, NOTHING)));
+    assert_eq!((node.read().confirmed_ms, node.read().skew_ms), (0, -YEAR));
     node.compare(&[RIGHT, RIGHT]);
     assert_eq!(node.state(), (0, NOTHING));
     node.error_ms = 0;
@@ -140,7 +145,6 @@ fn only_brokers_that_are_online_count_towards_the_majority() {
 
 #[test]
 fn a_single_broker_keeps_its_records_for_a_bounded_time() {
-    assert_eq!(Node::jumped(-YEAR, 0).state(), (-YEAR, ALL));
     let mut node = Node::jumped(YEAR, 0);
     assert_eq!(node.state(), (YEAR, ONLY_STATE));
     node.error_ms = 0;
@@ -184,5 +188,48 @@ fn retention_continues_beside_releases_that_send_no_times() {
         let mut node = Node::started(0, 2);
         node.compare_for(wait_ms, peers);
         assert_eq!((node.state(), node.read().problem), ((0, ALL), None));
+    }
+}
+
+#[test]
+fn without_a_majority_a_broker_takes_the_confirmed_time_of_a_peer() {
+    for error_ms in [YEAR, -YEAR] {
+        for mut node in [Node::started(error_ms, 2), Node::jumped(error_ms, 2)] {
+            for duration_ms in [2000, 2 * GRACE_MS] {
+                node.compare_for(duration_ms, &[Peer::Confirmed, Peer::Offline]);
+                assert_eq!((node.state(), node.read().skew_ms), ((0, NOTHING), error_ms));
+                assert_eq!(node.read().confirmed_ms, BOOTED_MS + node.boot_ms);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_time_that_a_broker_has_chosen_alone_is_not_confirmed() {
+    let mut node = Node::jumped(YEAR, 1);
+    node.compare(&[RIGHT]);
+    assert_eq!((node.state().0, node.read().confirmed_ms), (YEAR, 0));
+}
+
+#[test]
+fn a_backward_jump_of_a_single_broker_is_reported_and_its_correction_is_not() {
+    for first_error_ms in [0, YEAR] {
+        let mut node = Node::jumped(first_error_ms, 0);
+        assert_eq!(node.state().0, first_error_ms);
+        node.error_ms = -YEAR;
+        assert_eq!(node.state(), (0, NOTHING));
+        assert_eq!(node.read().problem, Some(ClockProblem::Behind { ahead_ms: -YEAR, left_ms: GRACE_MS }));
+        node.error_ms = 0;
+        assert_eq!((node.state(), node.read().problem), ((0, ALL), None));
+    }
+}
+
+#[test]
+fn without_a_majority_a_clock_that_is_behind_is_accepted_after_a_bounded_time() {
+    for (mut node, peers) in [(Node::jumped(-YEAR, 0), &[][..]), (Node::started(-YEAR, 1), &[RIGHT])] {
+        node.compare_for(GRACE_MS, peers);
+        assert_eq!(node.state(), (0, NOTHING));
+        node.compare(peers);
+        assert_eq!(node.state(), (-YEAR, ALL));
     }
 }

@@ -28,4 +28,21 @@ impl SoftState {
         });
         times.collect()
     }
+
+    /// Notes the confirmed time in a broker's heartbeat, and returns the latest one of the other brokers, or 0.
+    pub(crate) fn exchange_confirmed_time(
+        &mut self,
+        image: &MetadataImage,
+        id: BrokerId,
+        time_ms: i64,
+        now_ms: i64,
+    ) -> i64 {
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.confirmed_offset_ms = (time_ms > 0).then_some(time_ms.saturating_sub(now_ms));
+        }
+        let peers =
+            image.brokers().filter(|peer| peer.id != id && self.is_alive(peer.id, peer.epoch, now_ms));
+        let offsets_ms = peers.filter_map(|peer| self.sessions.get(&peer.id)?.confirmed_offset_ms);
+        offsets_ms.max().map_or(0, |offset_ms| now_ms.saturating_add(offset_ms))
+    }
 }

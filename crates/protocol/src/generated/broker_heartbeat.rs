@@ -41,6 +41,8 @@ pub struct BrokerHeartbeatRequest {
     pub unreached_brokers: Vec<UnreachedBroker>,
     /// Ottla only: whether the broker is waiting for metadata, and its last attempt to fetch it has failed. (versions 1+, tag 10006)
     pub is_feed_interrupted: bool,
+    /// Ottla only: the present time, if the broker has kept it since a majority of the brokers agreed on it; otherwise 0. (versions 1+, tag 10007)
+    pub confirmed_time_ms: i64,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -62,6 +64,7 @@ impl Default for BrokerHeartbeatRequest {
             min_insync_replicas: 0,
             unreached_brokers: Vec::new(),
             is_feed_interrupted: false,
+            confirmed_time_ms: 0,
             unknown_tags: Tags::default(),
         }
     }
@@ -90,6 +93,7 @@ impl BrokerHeartbeatRequest {
                     out.unreached_brokers = r.array(1, |r| UnreachedBroker::read(r, version))
                 }
                 10006 if version >= 1 => out.is_feed_interrupted = r.bool(),
+                10007 if version >= 1 => out.confirmed_time_ms = r.i64(),
                 _ => return false,
             }
             true
@@ -156,6 +160,11 @@ impl BrokerHeartbeatRequest {
             if version >= 1 && self.is_feed_interrupted {
                 w.tag(10006, |w| {
                     w.bool(self.is_feed_interrupted);
+                });
+            }
+            if version >= 1 && self.confirmed_time_ms != 0 {
+                w.tag(10007, |w| {
+                    w.i64(self.confirmed_time_ms);
                 });
             }
         });
@@ -276,6 +285,8 @@ pub struct BrokerHeartbeatResponse {
     pub should_shut_down: bool,
     /// Ottla only, if the request has `TimeMs`: what the wall clock of each other registered broker shows now. Where that is unknown, -1 for a fenced broker and 0 for any other. (versions 1+, tag 10000)
     pub peer_times_ms: Vec<i64>,
+    /// Ottla only: the latest `ConfirmedTimeMs` of the other running brokers, advanced to the present; 0 if there is none. (versions 1+, tag 10001)
+    pub confirmed_time_ms: i64,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -289,6 +300,7 @@ impl Default for BrokerHeartbeatResponse {
             is_fenced: true,
             should_shut_down: false,
             peer_times_ms: Vec::new(),
+            confirmed_time_ms: 0,
             unknown_tags: Tags::default(),
         }
     }
@@ -307,6 +319,7 @@ impl BrokerHeartbeatResponse {
         let unknown = r.tags(|r, tag| {
             match tag {
                 10000 if version >= 1 => out.peer_times_ms = r.array(8, Reader::i64),
+                10001 if version >= 1 => out.confirmed_time_ms = r.i64(),
                 _ => return false,
             }
             true
@@ -327,6 +340,11 @@ impl BrokerHeartbeatResponse {
             if version >= 1 && !self.peer_times_ms.is_empty() {
                 w.tag(10000, |w| {
                     w.array(&self.peer_times_ms, |w, x| w.i64(*x));
+                });
+            }
+            if version >= 1 && self.confirmed_time_ms != 0 {
+                w.tag(10001, |w| {
+                    w.i64(self.confirmed_time_ms);
                 });
             }
         });

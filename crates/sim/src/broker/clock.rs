@@ -38,9 +38,15 @@ impl Process {
         self.clock.time.now_ms + (env.now_ms() - self.clock.system.boot_ms)
     }
 
-    pub(super) fn compare_clocks(&mut self, env: &mut Env, history: &mut History, peer_times_ms: &[i64]) {
+    pub(super) fn compare_clocks(
+        &mut self,
+        env: &mut Env,
+        history: &mut History,
+        peer_times_ms: &[i64],
+        confirmed_ms: i64,
+    ) {
         let clock = &mut self.clock;
-        clock.guard.compare(clock.system, peer_times_ms);
+        clock.guard.compare(clock.system, peer_times_ms, confirmed_ms);
         clock.advance(clock.system);
         if clock.time.problem.is_some_and(|it| it.is_certain()) {
             env.trace.count("clocks outvoted");

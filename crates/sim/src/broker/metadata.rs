@@ -110,6 +110,7 @@ impl Process {
             unreached_brokers: self.links.report(self.steady_ms(env)),
             is_feed_interrupted: self.feed_attempts > 1,
             time_ms: self.clock.system.wall_ms,
+            confirmed_time_ms: self.clock.time.confirmed_ms,
             ..env.slow_nodes.heartbeat(env.now_us, self.address(), &self.image)
         };
         self.detector.handle_heartbeat_sent();
@@ -158,7 +159,7 @@ impl Process {
                     self.is_replaced = true;
                     return;
                 }
-                self.compare_clocks(env, history, &response.peer_times_ms);
+                self.compare_clocks(env, history, &response.peer_times_ms, response.confirmed_time_ms);
                 self.is_fenced = response.is_fenced;
                 self.detector
                     .handle_heartbeat_response(index, response.is_fenced && !response.should_shut_down);

@@ -528,7 +528,7 @@ impl Process {
     }
 
     fn shards(&mut self, env: &Env) -> (Host<'_>, &mut Shards) {
-        let now = machine::Now { mono_ms: self.steady_ms(env), wall_ms: self.clock.time.latest_ms };
+        let now = machine::Now { mono_ms: self.steady_ms(env), wall_ms: self.clock.time.now_ms };
         let is_time_known = self.clock.time.is_known;
         (
             Host { id: self.id, address: self.address(), now, is_time_known, image: &self.image },

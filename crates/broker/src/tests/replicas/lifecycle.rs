@@ -67,7 +67,7 @@ pub fn context(
         image,
         offline_dirs: Box::new(Vec::new),
         condition: Box::new(Default::default),
-        on_peer_times: Box::new(|_| {}),
+        on_peer_times: Box::new(|_, _| {}),
         on_registered: Box::new(|_| {}),
         on_membership: Box::new(|_| {}),
         has_stale_leaders: Box::new(|| false),
