@@ -84,6 +84,9 @@ pub fn migrate<'a>(
         let mut notes =
             if cluster::may_have_transactions(source).await { transactions::notes(mode) } else { Vec::new() };
         notes.extend(cluster::unserved::notes(source, &options.selection).await);
+        if mode == Mode::Follow {
+            notes.extend(cluster::pending::note_on_takeover(target, &options.selection).await);
+        }
         notes.iter().for_each(|note| observer.note(note));
         let selection = &options.selection;
         let mut summary = if mode == Mode::Follow && !options.is_dry_run {

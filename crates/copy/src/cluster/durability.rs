@@ -40,11 +40,14 @@ pub(super) async fn add_replicas(client: &Client, topics: &[&Topic]) -> Result<V
         if !moves.is_empty()
             && let Err(error) = client.admin().reassign_partitions(&moves).await
         {
-            notes.push(Note::new(
-                format!("topic {}", topic.name),
-                format!("it has fewer replicas than on the source, and adding them has failed: {error}"),
-                "remove the cause, and add replicas with `ottla topic move --replicas COUNT`",
-            ));
+            notes.push(
+                Note::new(
+                    format!("topic {}", topic.name),
+                    format!("it has fewer replicas than on the source, and adding them has failed: {error}"),
+                    "remove the cause, and add replicas with `ottla topic move --replicas COUNT`",
+                )
+                .unmirrored(),
+            );
         }
     }
     Ok(notes)
@@ -80,7 +83,7 @@ pub(super) async fn lacking<'a>(client: &Client, topics: &'a [Topic]) -> Result<
 pub(super) struct ReplicaWatch(RefCell<BTreeSet<(Shortfall, String)>>);
 
 impl ReplicaWatch {
-    /// The topics that [`add_replicas`] would change, and the notes that are new.
+    /// The topics that [`add_replicas`] would change; the notes that are new, and all current problems.
     pub(super) async fn poll(
         &self,
         client: &Client,
@@ -89,8 +92,10 @@ impl ReplicaWatch {
         let layout = Layout::read(client, topics).await.map_err(Error::Target)?;
         let found = shortfalls(client, topics, &layout, true).await?;
         let known = self.0.replace(found.clone());
+        let problems: BTreeSet<Note> = found.iter().filter_map(|(it, _)| it.problem()).collect();
+        let told = notes(&found - &known).into_iter().chain(problems).collect();
         let growing = topics.iter().filter(|topic| !layout.moves(topic).is_empty());
-        Ok((growing.map(|topic| topic.name.clone()).collect(), notes(&found - &known)))
+        Ok((growing.map(|topic| topic.name.clone()).collect(), told))
     }
 }
 
@@ -216,6 +221,25 @@ enum Shortfall {
     UnknownDefaults,
 }
 
+impl Shortfall {
+    /// What `ottla health` reports on a standby. It names no topic, so that it stays accepted when topics are
+    /// added. A standby with fewer brokers than its source is the operator's choice, and not a problem.
+    fn problem(self) -> Option<Note> {
+        let problem = match self {
+            Self::MinInsync { source, target } => {
+                format!("some inherit {MIN_INSYNC}={source} on the source, but have {target} on the standby")
+            }
+            Self::UnknownDefaults => {
+                "they cannot be compared with the standby's default.replication.factor".to_owned()
+            }
+            Self::BelowSource { .. } | Self::BelowDefault { .. } | Self::CatchingUp => return None,
+        };
+        Some(
+            Note::new("topics", problem, "`ottla migrate --follow --dry-run` shows the details").unmirrored(),
+        )
+    }
+}
+
 /// Each comes with the name of its topic.
 async fn shortfalls(
     client: &Client,
@@ -334,6 +358,13 @@ mod tests {
         let replicas = Vec::from_iter(layout.moves(&topic).into_iter().map(|(_, replicas)| replicas));
         assert_eq!(replicas, [[1, 5, 3], [2, 6, 4]]);
         assert_eq!([true, false].map(|is_planned| layout.replicas(&topic, is_planned)), [Some(3), Some(1)]);
+    }
+
+    #[test]
+    fn a_lower_minimum_is_a_problem_but_a_smaller_standby_is_not() {
+        let (source, target) = (2, 1);
+        assert!(Shortfall::MinInsync { source, target }.problem().is_some_and(|it| it.kind.is_some()));
+        assert_eq!(Shortfall::BelowSource { source, target }.problem(), None);
     }
 
     #[test]

@@ -13,7 +13,7 @@ mod fetch;
 mod fixtures;
 mod held;
 mod opening;
-mod pending;
+pub(crate) mod pending;
 mod positions;
 pub(crate) mod promotion;
 pub(crate) mod resync;

@@ -20,6 +20,7 @@ use super::target::Target;
 use crate::ends::Source;
 use crate::error::Error;
 use crate::model::Position;
+use crate::options::Selection;
 use crate::report::Note;
 
 /// The `ottla.version` from which a cluster makes groups wait.
@@ -122,6 +123,21 @@ impl PendingOffsets {
         let wanted = topics.iter().filter(|(_, copy)| is_wanted(copy));
         wanted.flat_map(|(name, copy)| self.of_topic(name, copy)).collect()
     }
+}
+
+/// Names the topics of an unfinished run in which a mirror would end the wait before the offsets are stored.
+pub(crate) async fn note_on_takeover(target: &Client, selection: &Selection) -> Option<Note> {
+    // If the target does not answer or takes no copies, the start of the mirror reports that.
+    let closed = target.admin().list_closed_topics().await.ok()?;
+    let waiting = closed.iter().filter(|it| it.has_pending_groups && selection.has_topic(&it.name));
+    let names = Vec::from_iter(waiting.map(|it| it.name.as_str())).join(", ");
+    (!names.is_empty()).then(|| {
+        Note::new(
+            "groups that wait for their offsets",
+            format!("a mirror ends that wait, so running consumers may skip or repeat records of {names}"),
+            "stop them until the mirror has caught up, and compare their offsets on both clusters with `ottla group describe`",
+        )
+    })
 }
 
 /// After a mirror's round, groups have their offsets and may have moved here on purpose. That is not so in a

@@ -16,7 +16,7 @@ fn broker() -> Broker {
 }
 
 /// Backs up the topic `t` with three records, of which the groups have read one.
-fn back_up(place: &str) {
+fn back_up(place: &str) -> Broker {
     let source = broker();
     said(&source, &["topic", "create", "t"]);
     said_with(&source, &["produce", "t"], format!("{}\nb\nc\n", "a".repeat(100_000)).as_bytes());
@@ -24,6 +24,7 @@ fn back_up(place: &str) {
         said(&source, &[&["group", "reset", "-t", "t", "--to", "1"][..], group].concat());
     }
     said(&source, &["backup", place]);
+    source
 }
 
 fn interrupt_restore(target: &Broker, place: &str) {
@@ -50,8 +51,10 @@ fn await_stable_groups(target: &Broker, count: usize) {
 fn groups_wait_until_an_interrupted_restore_is_finished() {
     let work = tempfile::tempdir_in(work_directory()).expect("a directory");
     let (place, target) = (work.path().to_str().expect("a path"), broker());
-    back_up(place);
+    let source = back_up(place);
     interrupt_restore(&target, place);
+    let plan = run(&target, &["migrate", "--from", &source.bootstrap(), "--follow", "--dry-run"]);
+    assert!(text(&plan.stderr).contains("a mirror ends that wait"), "{plan:?}");
     assert!(told(&target, &["health"], 0).contains("wait for their committed offsets in t "));
     assert_eq!(["classic", "unrelated"].map(|group| is_waiting(&target, group)), [true, false]);
 
