@@ -28,7 +28,7 @@ fn back_up(place: &str) -> Broker {
 }
 
 fn interrupt_restore(target: &Broker, place: &str) {
-    let mut restore = spawn(target, &["restore", place, "--rate", "10"]);
+    let mut restore = spawn(target, &["restore", place, "--rate", "10B"]);
     wait_until(TIMEOUT, "the claim", || {
         (standby_health(target)["pending_offsets"] == json!(["t"])).then_some(())
     });
