@@ -58,7 +58,13 @@ async fn refusals(broker: &TestBroker, batch: Vec<u8>) -> Vec<String> {
         .map(|it| format!("{}: {}", it.batch_index, it.batch_index_error_message.as_ref().unwrap()))
         .collect();
     assert_eq!(answer.error_code, if reasons.is_empty() { NONE } else { code(InvalidRecord) }, "{answer:?}");
-    assert!(reasons.first().is_none_or(|first| answer.error_message.unwrap().ends_with(first.as_str())));
+    if let Some(first) = reasons.first() {
+        let expected = match reasons.len() {
+            1 => format!("record {}", first.replacen(": ", " of the batch is invalid: ", 1)),
+            count => format!("{count} records are invalid, the first is {first}"),
+        };
+        assert!(answer.error_message.as_ref().unwrap().ends_with(&expected), "{answer:?}");
+    }
     reasons
 }
 
