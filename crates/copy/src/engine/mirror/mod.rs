@@ -9,6 +9,7 @@
 //! * `records` verifies the `seam` of a lane, and copies what is missing.
 //! * `rounds` stores the groups' offsets when all records before them have arrived, and `groups` compares them.
 
+mod absence;
 mod access;
 mod chores;
 mod differences;

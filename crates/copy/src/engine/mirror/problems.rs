@@ -80,7 +80,7 @@ fn list(mirror: &Mirror<'_>, listing: &Listing) -> Vec<Problem> {
 fn of_topic(name: &str, track: &Track, listing: &Listing) -> Vec<Problem> {
     let problem = |kind, detail: &str, holds_offsets| Problem {
         holds_offsets,
-        ..Problem::new(name, kind, detail, track.gone_ms.unwrap_or_else(now_ms))
+        ..Problem::new(name, kind, detail, track.absence.map_or_else(now_ms, |it| it.since_ms))
     };
     let gone = |kind, what: &str, holds_offsets| match &track.failure {
         Some((ProblemKind::Deleted, why)) => {

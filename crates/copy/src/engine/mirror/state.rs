@@ -8,6 +8,7 @@ use ottla_protocol::copies::ProblemKind;
 use tokio::time::Instant;
 
 use super::Tick;
+use super::absence::Absence;
 use super::lane::{Findings, Lane};
 use crate::model::Topic;
 use crate::report::{Note, TopicSummary};
@@ -109,8 +110,8 @@ pub(super) struct Track {
     pub findings: Rc<Findings>,
     /// Whether no round can be complete, whatever the lanes have copied.
     pub holds_offsets: bool,
-    /// When the source was first seen without the topic that was copied.
-    pub gone_ms: Option<i64>,
+    /// Set while the source lacks the topic that was copied.
+    pub absence: Option<Absence>,
     /// Since when the copy has more partitions than the source.
     pub wider_since: Option<Instant>,
     pub has_drifted: bool,
@@ -139,7 +140,7 @@ impl Track {
             lanes: Vec::new(),
             findings: Rc::default(),
             holds_offsets: true,
-            gone_ms: None,
+            absence: None,
             wider_since: None,
             has_drifted: false,
             rejected_settings: Vec::new(),

@@ -9,6 +9,7 @@ use ottla_protocol::copies::ProblemKind;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::{Instant, timeout};
 
+use super::absence::Absence;
 use super::chores::Chore;
 use super::ends::{Copies, Listing, Stage, Stored};
 use super::lane::{Findings, Lane};
@@ -245,7 +246,9 @@ impl Reconciler<'_> {
                     update_lanes(mirror, track, topic, copy, self.last_seen_ms.get(&copy.id).copied());
                 }
             }
-            track.gone_ms = state.is_gone().then(|| track.gone_ms.unwrap_or_else(now_ms));
+            let now_ms = now_ms();
+            track.absence =
+                state.is_gone().then(|| track.absence.unwrap_or_else(|| Absence::new(now_ms, now_ms)));
             track.holds_offsets = match state {
                 State::New | State::Unreadable | State::Recreated | State::Conflict(_) | State::Spared => {
                     true
@@ -264,11 +267,9 @@ impl Reconciler<'_> {
     fn assign_chores(&self, listed: &Listed, copies: &Copies, asked: Tick) {
         let mut tracks = self.mirror.tracks.borrow_mut();
         let is_expired = |track: &Track| {
-            let age =
-                |gone_ms: i64| Duration::from_millis(now_ms().saturating_sub(gone_ms).max(0).unsigned_abs());
             let limit = self.mirror.following.prune_after.filter(|_| !self.mirror.is_promoted.get());
             listed.answered >= track.since + METADATA_LAG_MAX
-                && track.gone_ms.map(age).zip(limit).is_some_and(|(age, limit)| age >= limit)
+                && track.absence.map(Absence::age).zip(limit).is_some_and(|(age, limit)| age >= limit)
         };
         for (name, track) in
             tracks.iter_mut().filter(|(_, it)| it.busy_until < asked && it.retry_at <= Instant::now())
@@ -303,9 +304,9 @@ fn inherit(mirror: &Mirror<'_>, name: &str, track: &mut Track, copy: Option<&Sto
     // A copy that has replaced another topic still has the settings of that one.
     track.has_drifted |= copy.is_some_and(|copy| copy.round_ms.is_none());
     track.findings = Rc::new(Findings::of(problems()));
-    track.gone_ms = problems()
+    track.absence = problems()
         .find(|it| matches!(it.kind, ProblemKind::Deleted | ProblemKind::Recreated))
-        .map(|it| it.since_ms);
+        .map(|it| Absence::new(it.since_ms, now_ms()));
     let mut groups = mirror.differing_groups.borrow_mut();
     groups.retain(|it| it.topic != name);
     groups.extend(problems().filter(|it| it.kind == ProblemKind::Group).cloned());
