@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use ottla_protocol::field_values::group_event;
+use ottla_protocol::text::counted;
 
 use super::GroupEvent;
 use super::consumer::topic_hash as name_hash;
@@ -31,10 +32,10 @@ impl Expiry {
 
 impl fmt::Display for Expiry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (count, plural) = (self.offsets_count, if self.offsets_count == 1 { "" } else { "s" });
+        let offsets = counted(self.offsets_count, "committed offset");
         let minutes = self.timestamp_ms.saturating_sub(self.last_commit_ms) / 60_000;
         let end = if self.ends_group { ", and the group was deleted" } else { "" };
-        write!(f, "{count} committed offset{plural} expired after {minutes} min without a commit{end}")
+        write!(f, "{offsets} expired after {minutes} min without a commit{end}")
     }
 }
 

@@ -38,7 +38,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Storage(storage::Bug::EarlierBatchesForgotten), 0),
             (Storage(storage::Bug::SyncCoversCut), 54),
             (Storage(storage::Bug::JournalLeavesGap), 0),
-            (Storage(storage::Bug::ReplayIgnoresVoid), 0),
+            (Storage(storage::Bug::ReplayIgnoresVoid), 2),
             (Storage(storage::Bug::JournalDroppedEarly), 10),
             (Storage(storage::Bug::JournalRecycledEarly), 0),
             (Storage(storage::Bug::StaleFrameReplayed), 0),
@@ -91,7 +91,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
         |it| it.share_group,
         &[
             (Cluster(cluster::Bug::AcknowledgementsForgotten), 9),
-            (Cluster(cluster::Bug::ShareLeaderNotFenced), 66),
+            (Cluster(cluster::Bug::ShareLeaderNotFenced), 103),
         ],
     ),
     (

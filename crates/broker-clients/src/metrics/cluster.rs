@@ -42,7 +42,7 @@ pub struct ClusterView {
     pub links: NodeLinks,
     /// Whether the clock guard keeps records from expiring. Not set by [`Self::of`].
     pub is_retention_paused: bool,
-    /// The error of the system clock, while that is reported as a problem. Not set by [`Self::of`].
+    /// How far the system clock is from a time that contradicts it. Not set by [`Self::of`].
     pub clock_skew_seconds: u64,
     /// Led partitions whose preferred leader is another broker.
     pub not_preferred: u64,

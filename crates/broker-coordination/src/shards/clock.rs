@@ -1,26 +1,24 @@
 //! The two clocks of the shards: monotonic and wall time, read together.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_broker_clients::clock::GuardedClock;
+use ottla_broker_clients::clock::now_ms;
 use ottla_cluster::machine::Now;
 use tokio::time::Instant;
 
 /// Monotonic time in ms since the start, and wall time in ms since 1970.
 pub(super) struct Clock {
     started: Instant,
-    wall: Arc<GuardedClock>,
 }
 
 impl Clock {
-    pub(super) fn start(wall: Arc<GuardedClock>) -> Self {
-        Self { started: Instant::now(), wall }
+    pub(super) fn start() -> Self {
+        Self { started: Instant::now() }
     }
 
     pub(super) fn now(&self) -> Now {
         let mono_ms = i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX);
-        Now { mono_ms, wall_ms: self.wall.read().now_ms }
+        Now { mono_ms, wall_ms: now_ms() }
     }
 
     /// The instant at which the monotonic clock shows `mono_ms`.

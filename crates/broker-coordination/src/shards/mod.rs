@@ -101,8 +101,7 @@ struct ShardContext<H> {
 impl<H: Host> Shards<H> {
     /// Starts without shards. Must be called inside the runtime in which the shards shall run.
     pub fn of(host: H, compression: Compression, load_buffer_bytes: usize, logs: Arc<Logs>) -> Self {
-        let (clock, loads, stop) =
-            (Clock::start(logs.clock.clone()), Semaphore::new(0), CancellationToken::new());
+        let (clock, loads, stop) = (Clock::start(), Semaphore::new(0), CancellationToken::new());
         let context = Arc::new(ShardContext { host, compression, load_buffer_bytes, clock, loads, stop });
         Self {
             context,
