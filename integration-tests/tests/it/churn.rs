@@ -148,7 +148,7 @@ fn memory_descriptors_and_files_return_to_their_baseline() {
     // The internal topics belong to the baseline.
     run_client(&broker, &"first".into(), "none");
     let baseline = Usage::of(&broker);
-    for round in 0..by_tier(1, 8) {
+    for round in 0..by_tier(2, 8) {
         let peak = run_round(&broker, round);
         assert_eq!(peak.exceeds(&baseline), [true; 3], "the round is too small: {peak:?}, {baseline:?}");
         wait_until(WAIT_MAX, &format!("{baseline:?} after round {round}"), || {

@@ -17,7 +17,8 @@ fn free_memory_is_released_within_an_arena_and_at_its_end() {
     ottla_resolver::release_freed_memory();
     let before = anonymous_kib();
     // The test has a thread of its own, so these are not in the main arena.
-    let [first, _kept, last] = black_box([12 << 20, 1 << 20, 12 << 20].map(|bytes| vec![1_u8; bytes]));
+    // glibc would give larger blocks their own mappings, which it releases even without trimming.
+    let [first, _kept, last] = black_box([192, 16, 192].map(|count| vec![vec![1_u8; 64 << 10]; count]));
     drop((first, last));
-    support::wait_until("both buffers to be released", || anonymous_kib() <= before + (8 << 10));
+    support::wait_until("the freed blocks to be released", || anonymous_kib() <= before + (8 << 10));
 }
