@@ -69,6 +69,11 @@ pub(crate) trait Sink {
     /// Whether a later copy continues this one. Then it takes all batches up to the end of a cut's tail, not only those of the cut.
     fn is_continued(&self) -> bool;
 
+    /// A note that a source may have, and that asks for settings which the sink already has.
+    async fn needless_note(&self) -> Option<Note> {
+        None
+    }
+
     /// What it has of each topic of the catalog, and what it cannot take. Changes nothing. Fails if a topic has other records.
     async fn inspect(&self, catalog: &Catalog) -> Result<(Vec<Held>, Vec<Note>), Error>;
 

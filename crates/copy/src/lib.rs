@@ -85,7 +85,9 @@ pub fn migrate<'a>(
             if cluster::may_have_transactions(source).await { transactions::notes(mode) } else { Vec::new() };
         notes.extend(cluster::unserved::notes(source, &options.selection).await);
         if mode == Mode::Follow {
-            notes.extend(cluster::pending::note_on_takeover(target, &options.selection).await);
+            notes.extend(cluster::waiting::check_mirror(target, &options.selection).await?);
+        } else {
+            cluster::upstream::refuse_unfinished(source, &options.selection).await?;
         }
         notes.iter().for_each(|note| observer.note(note));
         let selection = &options.selection;
@@ -108,7 +110,7 @@ pub fn migrate<'a>(
             }
             let source = ClusterSource::new(source, selection);
             if mode != Mode::Follow {
-                sink.expect_offsets(&source).await?;
+                sink.expect_offsets(&source, selection).await?;
             }
             sink.with_heartbeats(Box::pin(engine::run(&source, &sink, mode, options, observer))).await?
         };
@@ -128,6 +130,7 @@ pub fn backup<'a>(
     observer: &'a dyn Observer,
 ) -> LocalBoxFuture<'a, Result<Summary, Error>> {
     Box::pin(async move {
+        cluster::upstream::refuse_unfinished(source, &options.selection).await?;
         let source = ClusterSource::new(source, &options.selection);
         let sink = BackupSink::open(place, &source).await?;
         let summary = engine::run(&source, &sink, Mode::Once, options, observer).await?;
@@ -178,7 +181,7 @@ async fn restore_from(
         cluster::require_settings(target, topic, &restore.settings).await?;
     }
     let (mut sink, mut notes) = (ClusterSink::for_restore(target, restore), Vec::new());
-    sink.expect_offsets(source).await?;
+    sink.expect_offsets(source, &options.selection).await?;
     if let Some(schemas) = schemas {
         // Their ids are taken before the long part begins, but not by a restore that is refused.
         if matches!(schemas.handling, Handling::Merged(_)) {

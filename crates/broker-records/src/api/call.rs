@@ -260,6 +260,7 @@ impl Call {
         });
         let injected = self.injected.as_ref().filter(|it| it.code == code && it.hits(subject.topic));
         let known = injected.map(|it| &*it.message).or_else(|| reasons::lack_of_room(self, code, &subject));
+        let known = known.or_else(|| reasons::pending_offsets(self, code, &subject));
         let (reason, patience_ms) = match known {
             Some(reason) => (message.unwrap_or(reason).into(), 0),
             None => (

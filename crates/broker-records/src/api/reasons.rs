@@ -121,6 +121,16 @@ pub(super) fn lack_of_room(call: &Call, code: ErrorCode, subject: &Subject<'_>) 
     }
 }
 
+/// The reason if a group waits for copied offsets. The error codes for that usually have other causes.
+pub(super) fn pending_offsets(call: &Call, code: ErrorCode, subject: &Subject<'_>) -> Option<&'static str> {
+    let is_wait = matches!(code, ErrorCode::UnstableOffsetCommit | ErrorCode::CoordinatorLoadInProgress);
+    if call.key != ApiKey::OffsetFetch || !is_wait {
+        return None;
+    }
+    call.state.image().topic_by_name(subject.topic)?.copy_awaited_by(subject.group_id)?;
+    Some("the group waits for its committed offsets until a restore or a migration of the topic finishes")
+}
+
 /// Kafka's message when CreateTopics is denied. Unlike the others, it does not name the type of the resource.
 pub const CREATION_DENIED: &str = DENIED;
 

@@ -41,6 +41,8 @@ pub(super) const REQUESTS_MAX: usize = 16;
 const NAMES_MAX: usize = 10;
 /// How long to wait for the settings of another broker once one has responded.
 const BROKER_WAIT_MAX: Duration = Duration::from_secs(3);
+const BROKER_SETTINGS_ADVICE: &str = "set those that you need on the target with `ottla config set broker all KEY=VALUE`; topics keep their \
+    retention and cleanup without that";
 
 /// Fails if a selected topic is visible but cannot be read: a copy without it, or without its retention, would lose records. A mirror
 /// `is_lenient`, since it reports such topics one by one.
@@ -356,8 +358,6 @@ pub(super) async fn describe_brokers(admin: &Admin) -> Result<Vec<(Resource, Vec
 }
 
 async fn broker_settings(admin: &Admin, standing: &mut Standing) -> Result<Vec<Note>, sdk::Error> {
-    let advice = "set those that you need on the target with `ottla config set broker all KEY=VALUE`; topics keep their \
-        retention and cleanup without that";
     let (mut notes, mut has_tokens) = (Vec::new(), false);
     let defaults = (Resource::Brokers, admin.describe_configs(&Resource::Brokers).await?);
     let brokers = describe_brokers(admin).await?;
@@ -367,7 +367,7 @@ async fn broker_settings(admin: &Admin, standing: &mut Standing) -> Result<Vec<N
     for (resource, entries) in [defaults].into_iter().chain(brokers) {
         has_tokens |=
             entries.iter().any(|entry| TOKEN_KEYS.contains(&entry.key.as_str()) && !entry.is_default);
-        notes.extend(own_settings(&resource, &entries, advice));
+        notes.extend(own_settings(&resource, &entries, BROKER_SETTINGS_ADVICE));
     }
     if has_tokens {
         notes.push(
@@ -380,6 +380,15 @@ async fn broker_settings(admin: &Admin, standing: &mut Standing) -> Result<Vec<N
         );
     }
     Ok(notes)
+}
+
+/// The note of a source that has the same cluster-wide settings as this cluster. `None` if they cannot be
+/// compared.
+pub(super) async fn note_of_cluster_settings(client: &Client) -> Option<Note> {
+    let entries =
+        timeout(BROKER_WAIT_MAX, client.admin().describe_configs(&Resource::Brokers)).await.ok()?.ok()?;
+    let has_secrets = entries.iter().any(|it| it.is_set_here && it.is_sensitive);
+    own_settings(&Resource::Brokers, &entries, BROKER_SETTINGS_ADVICE).filter(|_| !has_secrets)
 }
 
 /// A note on what was set for a group or for brokers at run time.

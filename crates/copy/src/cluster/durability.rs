@@ -31,6 +31,20 @@ pub(super) async fn check(client: &Client, topics: &[&Topic]) -> Result<Vec<Note
     Ok(notes(shortfalls(client, topics, &layout, true).await?))
 }
 
+/// Names the topics that an earlier run has opened and that have fewer replicas than on the source. No run
+/// changes an open topic.
+pub(super) async fn check_finished(client: &Client, topics: &[&Topic]) -> Result<Vec<Note>, Error> {
+    if topics.is_empty() {
+        return Ok(Vec::new());
+    }
+    let layout = Layout::read(client, topics).await.map_err(Error::Target)?;
+    let found = topics.iter().filter_map(|topic| {
+        let (source, target) = (wanted(topic), layout.replicas(topic, false)?);
+        (target < source).then(|| (Shortfall::BelowSource { source, target }, topic.name.clone()))
+    });
+    Ok(notes(found.collect()))
+}
+
 /// Starts the reassignments that add the missing replicas.
 pub(super) async fn add_replicas(client: &Client, topics: &[&Topic]) -> Result<Vec<Note>, Error> {
     let layout = Layout::read(client, topics).await.map_err(Error::Target)?;
@@ -240,7 +254,7 @@ impl Shortfall {
     }
 }
 
-/// Each comes with the name of its topic.
+/// Returns each shortfall with the name of its topic.
 async fn shortfalls(
     client: &Client,
     topics: &[&Topic],

@@ -15,11 +15,12 @@ use ottla_protocol::generated::alter_copies::DescribedCopy;
 
 use super::catalog::REQUESTS_MAX;
 use super::copies::is_opened;
-use super::positions::committed_positions;
+use super::positions::{PositionReader, committed_positions};
 use super::target::Target;
+use super::waiting::Waiting;
 use crate::ends::Source;
 use crate::error::Error;
-use crate::model::Position;
+use crate::model::{Position, Topic};
 use crate::options::Selection;
 use crate::report::Note;
 
@@ -33,6 +34,8 @@ type ByTopic<'a> = BTreeMap<&'a str, Vec<&'a Position>>;
 pub(super) struct PendingOffsets {
     /// The source's offsets when the run began, by topic.
     expected: BTreeMap<String, Vec<Position>>,
+    /// Set if the run resumes another one, which may have selected more groups.
+    note_of_resumption: Option<Note>,
     /// The claimed topics that [`lacks_offsets`] applied to.
     claimed: RefCell<BTreeSet<String>>,
     /// The groups that were consuming a topic when it was claimed.
@@ -40,13 +43,23 @@ pub(super) struct PendingOffsets {
 }
 
 impl PendingOffsets {
-    pub(super) async fn read(source: &dyn Source) -> Result<Self, Error> {
+    /// Fails if consumers on the target wait for offsets that are not among the source's.
+    pub(super) async fn read(
+        source: &dyn Source,
+        target: &Client,
+        selection: &Selection,
+    ) -> Result<Self, Error> {
+        let topics = source.catalog().await?.topics;
         // The engine reports the notes when it reads the offsets that it stores.
-        let (positions, _notes) = source.positions(&source.catalog().await?.topics).await?;
+        let (positions, _notes) = source.positions(&topics).await?;
         let mut pending = Self::default();
         for position in positions {
             pending.expected.entry(position.topic.clone()).or_default().push(position);
         }
+        let waiting = Waiting::read(target, |name| topics.iter().any(|it| it.name == name)).await?;
+        pending.note_of_resumption = waiting.check_resumption(selection, |topic, group| {
+            pending.expected.get(topic).is_some_and(|all| all.iter().any(|it| it.group == group))
+        })?;
         Ok(pending)
     }
 
@@ -66,6 +79,7 @@ impl PendingOffsets {
         let unprotected = self.of_topics(topics, |copy| !copy.has_pending_groups);
         let mut notes = assigned(target.client(), &unprotected).await;
         notes.extend(overridden(target.client(), &self.of_topics(topics, |copy| !copy.closed)).await);
+        notes.extend(self.note_of_resumption.clone());
         if !unprotected.is_empty() && !target.has_level(PENDING_GROUPS_LEVEL).await? {
             let groups: BTreeSet<&str> = unprotected.iter().map(|it| it.group.as_str()).collect();
             notes.push(Note::new(
@@ -82,7 +96,34 @@ impl PendingOffsets {
         Ok(notes)
     }
 
-    /// Looks for consumers that were faster than the claim. The copies are those from before it.
+    /// Names the groups that lack offsets in topics that an earlier run has opened. Brokers accept no copied
+    /// offsets there, since consumers may have started without them.
+    pub(super) async fn check_finished(&self, client: &Client, topics: &[&Topic]) -> Vec<Note> {
+        let topics = topics.iter().filter(|it| self.expected.contains_key(&it.name));
+        let topics = Vec::from_iter(topics.map(|it| it.outline()));
+        if topics.is_empty() {
+            return Vec::new();
+        }
+        let (found, unread) =
+            match PositionReader::default().read(client, &Selection::default(), &topics).await {
+                Ok(answer) => answer,
+                Err(error) => return unchecked("groups", error.of_target().with_cause()),
+            };
+        let found: BTreeSet<_> = found.iter().map(|it| (&it.group, &it.topic, it.partition)).collect();
+        let mut missing: BTreeMap<&str, Vec<&Position>> = BTreeMap::new();
+        for it in topics.iter().flat_map(|topic| &self.expected[&topic.name]) {
+            if !found.contains(&(&it.group, &it.topic, it.partition)) {
+                missing.entry(&it.group).or_default().push(it);
+            }
+        }
+        let problem =
+            "its offsets were not found on the target, and are not copied into topics that are already open";
+        let notes = missing.iter().map(|(group, positions)| with_reset(group, problem.to_owned(), positions));
+        let unread = unread.iter().filter(|it| it.kind.is_some() && !missing.is_empty());
+        notes.chain(unread.flat_map(|it| unchecked(&it.subject, "the target did not return them"))).collect()
+    }
+
+    /// Looks for consumers that started just before the claim. `topics` has the state before the claim.
     pub(super) async fn after_claim(&self, client: &Client, topics: &[(&str, DescribedCopy)]) {
         let lacking = topics.iter().filter(|(_, copy)| lacks_offsets(copy));
         self.claimed.borrow_mut().extend(lacking.map(|(name, _)| (*name).to_owned()));
@@ -123,21 +164,6 @@ impl PendingOffsets {
         let wanted = topics.iter().filter(|(_, copy)| is_wanted(copy));
         wanted.flat_map(|(name, copy)| self.of_topic(name, copy)).collect()
     }
-}
-
-/// Names the topics of an unfinished run in which a mirror would end the wait before the offsets are stored.
-pub(crate) async fn note_on_takeover(target: &Client, selection: &Selection) -> Option<Note> {
-    // If the target does not answer or takes no copies, the start of the mirror reports that.
-    let closed = target.admin().list_closed_topics().await.ok()?;
-    let waiting = closed.iter().filter(|it| it.has_pending_groups && selection.has_topic(&it.name));
-    let names = Vec::from_iter(waiting.map(|it| it.name.as_str())).join(", ");
-    (!names.is_empty()).then(|| {
-        Note::new(
-            "groups that wait for their offsets",
-            format!("a mirror ends that wait, so running consumers may skip or repeat records of {names}"),
-            "stop them until the mirror has caught up, and compare their offsets on both clusters with `ottla group describe`",
-        )
-    })
 }
 
 /// After a mirror's round, groups have their offsets and may have moved here on purpose. That is not so in a
@@ -194,6 +220,11 @@ fn with_reset(group: &str, problem: String, positions: &[&Position]) -> Note {
     Note::new(format!("group {group}"), problem, advice)
 }
 
+fn unchecked(subject: &str, why: impl std::fmt::Display) -> Vec<Note> {
+    let problem = format!("cannot check whether the copied offsets take effect: {why}");
+    vec![Note::new(subject, problem, "check the offsets with `ottla group describe`")]
+}
+
 /// Calls `ask` for each of the positions' groups that exists on the target. A failure becomes a note.
 async fn ask_groups(
     client: &Client,
@@ -203,13 +234,9 @@ async fn ask_groups(
     if positions.is_empty() {
         return Vec::new();
     }
-    let unchecked = |subject: String, error: ClientError| {
-        let problem = format!("cannot check whether the copied offsets take effect: {error}");
-        vec![Note::new(subject, problem, "check the offsets with `ottla group describe`")]
-    };
     let existing: BTreeSet<String> = match client.admin().list_groups().await {
         Ok(listed) => listed.into_iter().map(|group| group.id).collect(),
-        Err(error) => return unchecked("groups".to_owned(), error),
+        Err(error) => return unchecked("groups", error),
     };
     let mut groups: BTreeMap<&str, ByTopic<'_>> = BTreeMap::new();
     for position in positions.iter().filter(|it| existing.contains(&it.group)) {
@@ -218,7 +245,7 @@ async fn ask_groups(
     let notes = stream::iter(&groups).map(async |(group, topics)| match ask(group, topics).await {
         Ok(notes) => notes,
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Vec::new(),
-        Err(error) => unchecked(format!("group {group}"), error),
+        Err(error) => unchecked(&format!("group {group}"), error),
     });
     notes.buffered(REQUESTS_MAX).concat().await
 }

@@ -3,7 +3,7 @@
 mod permissions;
 mod standby;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
@@ -22,7 +22,7 @@ use super::pending::PendingOffsets;
 use super::positions::PositionWriter;
 use super::review::AclPolicy;
 use super::target::{Claim, Target};
-use super::{access, fetch, settings, source};
+use super::{access, catalog, fetch, settings, source};
 use crate::ends::{Held, Promoted, Sink, Source};
 use crate::engine::tombstones;
 use crate::error::Error;
@@ -37,6 +37,8 @@ pub(crate) struct ClusterSink {
     target: Target,
     is_migration: bool,
     acl_policy: AclPolicy,
+    /// Whether the source seemed to have lost its data when its whole catalog was last refused.
+    suspects_loss: Cell<bool>,
     /// The ids of all topics, as they were last listed.
     ids: RefCell<BTreeMap<String, Uuid>>,
     /// The times of their last complete rounds, as they were last described.
@@ -71,6 +73,7 @@ impl ClusterSink {
             target: Target::new(client),
             is_migration: false,
             acl_policy: AclPolicy::Add,
+            suspects_loss: Cell::new(false),
             ids: RefCell::default(),
             rounds_ms: RefCell::default(),
             positions: PositionWriter::default(),
@@ -87,8 +90,12 @@ impl ClusterSink {
     }
 
     /// Makes the source's groups wait for their offsets in the topics that this run claims.
-    pub(crate) async fn expect_offsets(&mut self, source: &dyn Source) -> Result<(), Error> {
-        self.pending = PendingOffsets::read(source).await?;
+    pub(crate) async fn expect_offsets(
+        &mut self,
+        source: &dyn Source,
+        selection: &Selection,
+    ) -> Result<(), Error> {
+        self.pending = PendingOffsets::read(source, self.client(), selection).await?;
         Ok(())
     }
 
@@ -238,12 +245,22 @@ impl Sink for ClusterSink {
         false
     }
 
+    async fn needless_note(&self) -> Option<Note> {
+        catalog::note_of_cluster_settings(self.client()).await
+    }
+
     async fn inspect(&self, catalog: &Catalog) -> Result<(Vec<Held>, Vec<Note>), Error> {
         let found = self.survey(catalog).await?;
         self.target.require_alter().await?;
-        let held = self.examine(catalog, &found).await?;
+        let held = match self.examine(catalog, &found).await {
+            Ok(held) => held,
+            Err(error) => return Err(self.explain_refusal(catalog, error).await),
+        };
         let mut notes = settings::check(self.client(), &unfinished(catalog, &held)).await?;
         notes.extend(durability::check(self.client(), &unfinished(catalog, &held)).await?);
+        let finished = Vec::from_iter(found.iter().filter(|it| is_opened(&it.copy)).map(|it| it.topic));
+        notes.extend(durability::check_finished(self.client(), &finished).await?);
+        notes.extend(self.pending.check_finished(self.client(), &finished).await);
         let new = missing(catalog, &found).into_iter().map(|it| (it.name.as_str(), DescribedCopy::default()));
         let copies: Vec<_> = found.iter().map(|it| (it.there.name, it.copy.clone())).chain(new).collect();
         notes.extend(self.pending.check(&self.target, &copies).await?);

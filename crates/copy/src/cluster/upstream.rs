@@ -1,4 +1,5 @@
 //! Handles a source that is itself a standby. A copy inherits its age, its problems and its stored quotas.
+//! A source with an unfinished restore or migration is refused, except by a mirror.
 
 use std::collections::BTreeSet;
 
@@ -41,6 +42,38 @@ pub(super) async fn rounds(client: &Client, selection: &Selection) -> Result<Sou
     }
 }
 
+/// Fails if a restore or a migration into a selected topic has not finished. A copy of that topic would look
+/// complete, although it lacks records and committed offsets.
+pub(crate) async fn refuse_unfinished(client: &Client, selection: &Selection) -> Result<(), Error> {
+    let mut topics = match read(client, selection).await {
+        Err(error) if error.is_retriable() => return Err(Error::Source(error)),
+        // `extend` reports any other error.
+        answer => answer.unwrap_or_default().0,
+    };
+    topics.retain(|it| it.round_time_ms.is_none());
+    // The origin is shown to users who may describe the cluster, which is also required to see the holder.
+    let visible: BTreeSet<&str> =
+        topics.iter().filter(|it| it.origin.is_some()).map(|it| it.name.as_str()).collect();
+    let mut names: BTreeSet<String> =
+        topics.iter().filter(|it| it.has_pending_groups).map(|it| it.name.clone()).collect();
+    if !visible.is_empty() {
+        let copies = match Target::new(client).describe(|name| visible.contains(name)).await {
+            // The source does not describe its copies. `extend` still names the topics.
+            Err(Error::Refused(_)) => Vec::new(),
+            copies => copies.map_err(Error::of_source)?,
+        };
+        names.extend(copies.into_iter().filter(|it| it.copy.closed && it.copy.holder < 0).map(|it| it.name));
+    }
+    if names.is_empty() {
+        return Ok(());
+    }
+    Err(Error::Refused(format!(
+        "a restore or a migration into the source has not finished, so these topics are incomplete: {}. Finish it, use \
+         --exclude-topic, or open them there as they are with `ottla migrate --promote --topic TOPIC`",
+        Vec::from_iter(names).join(", ")
+    )))
+}
+
 /// Adds the source's problems to its catalog, and the quotas that its promotion would apply.
 pub(super) async fn extend(
     catalog: &mut Catalog,
@@ -65,6 +98,14 @@ pub(super) async fn extend(
         catalog.notes.push(note(&format!("it is itself a standby, and has problems ({kinds})")).unmirrored());
     } else if !topics.is_empty() {
         catalog.notes.push(note("it is itself a standby, so it may lack the latest records of its primary"));
+    }
+    let incomplete =
+        Vec::from_iter(topics.iter().filter(|it| it.round_time_ms.is_none()).map(|it| it.name.as_str()));
+    if !incomplete.is_empty() {
+        let names = incomplete.join(", ");
+        catalog.notes.push(note(&format!(
+            "its copies of these topics may lack any number of records and committed offsets: {names}"
+        )));
     }
     let primaries: BTreeSet<&str> =
         topics.iter().filter_map(|it| Some(it.origin.as_ref()?.rsplit_once('/')?.0)).collect();

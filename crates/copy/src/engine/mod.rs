@@ -68,6 +68,7 @@ pub(crate) async fn run(
     observer: &dyn Observer,
 ) -> Result<Summary, Error> {
     let link = Link::new(source, sink, options, observer);
+    link.notes.needless.replace(sink.needless_note().await);
     let steps = async {
         if mode == Mode::Finish && !options.is_dry_run {
             finishing::check_quiet(&link).await?;

@@ -11,16 +11,18 @@ const NOTES_MAX: usize = 100_000;
 pub(crate) struct Notes<'a> {
     observer: &'a dyn Observer,
     told: RefCell<BTreeSet<Note>>,
+    /// This one is never reported.
+    pub needless: RefCell<Option<Note>>,
 }
 
 impl<'a> Notes<'a> {
     pub(super) fn new(observer: &'a dyn Observer) -> Self {
-        Self { observer, told: RefCell::default() }
+        Self { observer, told: RefCell::default(), needless: RefCell::default() }
     }
 
     pub(crate) fn tell(&self, notes: impl IntoIterator<Item = Note>) {
         let mut told = self.told.borrow_mut();
-        for note in notes {
+        for note in notes.into_iter().filter(|it| self.needless.borrow().as_ref() != Some(it)) {
             // The same text may come with and without a kind.
             let mut note = Note { kind: None, ..note };
             if told.len() >= NOTES_MAX && !told.contains(&note) {

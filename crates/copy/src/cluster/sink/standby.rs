@@ -16,6 +16,7 @@ use crate::cluster::opening::Opening;
 use crate::cluster::positions::PositionReader;
 use crate::cluster::review::AclPolicy;
 use crate::cluster::target::{Claim, DIFFERENCES_LEVEL, Described, STATUS_LEVEL};
+use crate::cluster::waiting::Waiting;
 use crate::cluster::{access, settings, standing};
 use crate::decisions::Decisions;
 use crate::ends::Sink as _;
@@ -115,7 +116,10 @@ impl Standby for ClusterSink {
         Ok(copies)
     }
 
-    async fn take_over(&self, copies: Vec<(&str, &mut Stored)>) -> Result<(), Error> {
+    async fn take_over(&self, mut copies: Vec<(&str, &mut Stored)>) -> Result<Option<Note>, Error> {
+        let waiting =
+            Waiting::read(self.client(), |topic| copies.iter().any(|(name, _)| *name == topic)).await?;
+        copies.retain(|(name, _)| !waiting.has_consumers(name));
         // With the epoch, the claim fails if another run has been faster.
         let wanted = copies.iter().map(|(name, it)| {
             (
@@ -133,7 +137,7 @@ impl Standby for ClusterSink {
             self.target.hold(name, &copy);
             *stored = self.stored(&Described { name: name.to_owned(), partitions: stored.partitions, copy });
         }
-        Ok(())
+        Ok(waiting.note_of_delay())
     }
 
     fn resign(&self) {

@@ -94,7 +94,8 @@ pub(crate) trait Standby: Sink + Watched {
     async fn copies(&self) -> Result<Copies, Error>;
 
     /// Claims copies that are under way, and updates them.
-    async fn take_over(&self, copies: Vec<(&str, &mut Stored)>) -> Result<(), Error>;
+    /// Copies in which consumers wait for their offsets are left out, and named in the note.
+    async fn take_over(&self, copies: Vec<(&str, &mut Stored)>) -> Result<Option<Note>, Error>;
 
     /// Forgets all claims, so that the heartbeats stop.
     fn resign(&self);

@@ -128,6 +128,7 @@ pub(crate) async fn run(
         topics_changed: Notify::new(),
         lanes_changed: Notify::new(),
     };
+    mirror.link.notes.needless.replace(standby.needless_note().await);
     mirror.start().await?;
     // It holds at most one chore for each topic.
     let (chores, queued) = mpsc::unbounded_channel();

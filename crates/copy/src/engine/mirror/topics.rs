@@ -132,11 +132,13 @@ impl Reconciler<'_> {
             note_uncovered(mirror);
             return Ok(());
         }
-        if self.loss.check(mirror, &listed, &copies).await? && listed.answered.elapsed() < LISTING_AGE_MAX {
+        let is_settled = self.loss.check(mirror, &listed, &copies).await?;
+        if is_settled && listed.answered.elapsed() < LISTING_AGE_MAX {
             self.assign_chores(&listed, &copies, asked);
         }
         let found = mirror.tick();
-        let stored = problems::report(mirror, &listed.listing, &copies).await;
+        let suspects_loss = !is_settled || mirror.has_unconfirmed_loss();
+        let stored = problems::report(mirror, &listed.listing, &copies, suspects_loss).await;
         // Also after a failure, which must not stop the records.
         mirror.reported.set(found);
         mirror.tolerate("the list of problems", stored).await;
@@ -189,7 +191,7 @@ impl Reconciler<'_> {
             }
         }
         if !free.is_empty() {
-            mirror.standby.take_over(free).await?;
+            mirror.link.notes.tell(mirror.standby.take_over(free).await?);
             copies.values().filter(|copy| copy.is_ours).for_each(|copy| self.rivals.note_claim(copy));
         }
         self.takes_over = false;

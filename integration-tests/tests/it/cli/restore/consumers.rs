@@ -64,6 +64,14 @@ fn groups_wait_until_an_interrupted_restore_is_finished() {
                 spawn(&target, &[&["consume", "t", "-n", "1", "--format", "{offset}"][..], group].concat())
             });
     await_stable_groups(&target, 3);
+    wait_until(TIMEOUT, "the reason among the recent errors", || {
+        let errors = rows(&target, &["errors", "--group", "classic"]);
+        errors.into_iter().find(|row| row["reason"].to_string().contains("until a restore or a migration"))
+    });
+    let refusal = told(&target, &["migrate", "--from", &source.bootstrap(), "--follow"], 5);
+    assert!(refusal.contains("(group classic in topic t, group modern in"), "{refusal}");
+    let refusal = told(&target, &["restore", place, "--group", "classic"], 5);
+    assert!(refusal.contains("(group modern in topic t, group queue in topic t)"), "{refusal}");
     let notes = told(&target, &["restore", place], 0);
     assert!(!notes.contains("note: group"), "{notes}");
     for mut consumer in consumers {
@@ -94,4 +102,36 @@ fn groups_that_use_a_recreated_topic_are_named() {
         }
     }
     assert_eq!(end_of(&mut consumer), Some(0));
+}
+
+#[test]
+fn groups_that_an_earlier_restore_left_out_are_named() {
+    let work = tempfile::tempdir_in(work_directory()).expect("a directory");
+    let (place, target) = (work.path().to_str().expect("a path"), broker());
+    back_up(place);
+    interrupt_restore(&target, place);
+    let notes = told(&target, &["restore", place, "--group", "classic"], 0);
+    assert!(notes.contains("groups that it does not select"), "{notes}");
+    let notes = told(&target, &["restore", place], 0);
+    for words in ["group modern: its offsets were not found", "group queue: its offsets", "set t-0 to 1"] {
+        assert!(notes.contains(words) && !notes.contains("group classic"), "{notes}");
+    }
+}
+
+#[test]
+fn a_half_restored_topic_is_neither_backed_up_nor_migrated() {
+    let work = [(); 2].map(|()| tempfile::tempdir_in(work_directory()).expect("a directory"));
+    let [place, second] = work.each_ref().map(|it| it.path().to_str().expect("a path"));
+    let (other, target) = (back_up(place), broker());
+    let mut restore = spawn(&target, &["restore", place, "--rate", "10B", "--no-groups"]);
+    wait_until(TIMEOUT, "the claim", || (!standby_health(&target).is_null()).then_some(()));
+    interrupt(restore.id());
+    end_of(&mut restore);
+    for refusal in
+        [told(&target, &["backup", second], 5), told(&other, &["migrate", "--from", &target.bootstrap()], 5)]
+    {
+        assert!(refusal.contains("these topics are incomplete: t."), "{refusal}");
+    }
+    told(&target, &["restore", place], 0);
+    told(&target, &["backup", second], 0);
 }

@@ -43,6 +43,7 @@ fn a_restore_adds_replicas_and_names_topics_with_too_few() {
             notes.contains("default.replication.factor=3: new\n") && !notes.contains("reduced"),
             "{notes}"
         );
+        assert!(!notes.contains("settings are not copied"), "{notes}");
     }
     wait_until(TIMEOUT, "three replicas", || {
         let partitions = ottla("topic describe recreated");
@@ -54,8 +55,11 @@ fn a_restore_adds_replicas_and_names_topics_with_too_few() {
         await_min_insync(topic, value);
     }
     let single = Broker::start_default();
-    let notes = told(&single, &["restore", place], 0);
-    assert_eq!(notes.matches("reduced to 1 on the target: wide\n").count(), 1, "{notes}");
+    for attempt in ["first", "repeated"] {
+        let notes = told(&single, &["restore", place], 0);
+        assert_eq!(notes.matches("reduced to 1 on the target: wide\n").count(), 1, "{attempt}: {notes}");
+        assert!(notes.contains("settings are not copied: min.insync.replicas=2"), "{notes}");
+    }
 
     let _mirror = Mirror::start(&cluster, &single, &["--topic", "chosen"]);
     wait_until(TIMEOUT, "a note in the plan of the promotion", || {

@@ -97,13 +97,13 @@ impl<const IS_CONTINUED: bool> Standby for MemorySink<'_, IS_CONTINUED> {
         Ok(stored.logs.iter().map(|(name, logs)| (name.clone(), copy(name, logs))).collect())
     }
 
-    async fn take_over(&self, copies: Vec<(&str, &mut Stored)>) -> Result<(), Error> {
+    async fn take_over(&self, copies: Vec<(&str, &mut Stored)>) -> Result<Option<Note>, Error> {
         for (name, copy) in copies {
             self.adopt(&Topic { name: name.to_owned(), partitions: copy.partitions, ..Topic::default() })
                 .await?;
             (copy.is_ours, copy.epoch) = (true, copy.epoch + 1);
         }
-        Ok(())
+        Ok(None)
     }
 
     fn resign(&self) {
