@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client_sdk::internals::{CollectMap as _, explain_copies};
 use ottla_client_sdk::{Admin, ClosedTopic};
-use ottla_protocol::copies::{Problem, ProblemKind};
+use ottla_protocol::copies::{LOSS_ID, Problem, ProblemKind};
 use ottla_protocol::text::counted;
 use serde::{Serialize, Serializer};
 use serde_json::json;
@@ -101,6 +101,9 @@ pub struct Standby {
     pub accepted: Vec<Problem>,
     /// False if the cluster's `ottla.version` is too low to store them.
     pub are_problems_known: bool,
+    /// Whether the copies come from more than one cluster, as on a second standby after a failover.
+    #[serde(skip)]
+    pub has_several_sources: bool,
 }
 
 impl Standby {
@@ -142,6 +145,7 @@ impl Standby {
             problems,
             accepted,
             are_problems_known: true,
+            has_several_sources: sources(topics).len() > 1,
         })
     }
 
@@ -169,7 +173,7 @@ impl Standby {
 
     /// What needs an operator, each with its remedy.
     pub fn warnings(&self) -> Vec<String> {
-        let mut warnings = problem_warnings(&self.problems);
+        let mut warnings = problem_warnings(&self.problems, self.has_several_sources);
         if let (true, Some(age_ms), Some(topic)) = (self.is_stale, self.age_ms, &self.oldest_topic) {
             warnings.push(format!(
                 "the copy of topic {topic} is {} old: check that the mirror (`ottla migrate --follow`) runs and reaches its source",
@@ -201,17 +205,37 @@ impl Standby {
     }
 }
 
-/// The first problems of each kind in full, and the names of some others.
-fn problem_warnings(problems: &[Problem]) -> Vec<String> {
-    let mut by_kind: BTreeMap<ProblemKind, Vec<&Problem>> = BTreeMap::new();
-    problems.iter().for_each(|problem| by_kind.entry(problem.kind).or_default().push(problem));
+fn is_loss(problem: &Problem) -> bool {
+    problem.id().is_some_and(|id| id == LOSS_ID)
+}
+
+/// After a data loss on the source, the copies have the only remaining records.
+fn remedy(problem: &Problem, has_loss: bool) -> String {
+    if has_loss && matches!(problem.kind, ProblemKind::Deleted | ProblemKind::Recreated) {
+        return "keep the copy, since it may have the only remaining records".to_owned();
+    }
+    problem.remedy()
+}
+
+/// The first problems of each kind in full, and the names of some others. A data loss comes first.
+fn problem_warnings(problems: &[Problem], has_several_sources: bool) -> Vec<String> {
+    let has_loss = problems.iter().any(is_loss);
+    let advice = |problem: &Problem| {
+        if has_several_sources && problem.kind == ProblemKind::Unattended {
+            return "each source needs its own `ottla migrate --follow`; if this topic's source is lost, promote \
+                    this cluster, or, if there is a new primary, copy the topic there with \
+                    `ottla migrate --topic` and repeat --failback here".to_owned();
+        }
+        remedy(problem, has_loss)
+    };
+    let mut by_kind: BTreeMap<_, Vec<&Problem>> = BTreeMap::new();
+    problems.iter().for_each(|it| by_kind.entry((!is_loss(it), it.kind)).or_default().push(it));
     let mut warnings = Vec::new();
     for mut problems in by_kind.into_values() {
         problems.dedup_by_key(|problem| (problem.subject(), problem.id()));
         let (first, rest) = problems.split_at(problems.len().min(NAMES_MAX));
-        warnings.extend(
-            first.iter().map(|it| format!("{}: {}: {}", it.subject(), it.description(), it.remedy())),
-        );
+        warnings
+            .extend(first.iter().map(|it| format!("{}: {}: {}", it.subject(), it.description(), advice(it))));
         if !rest.is_empty() {
             let names = some_names(&rest.iter().map(|it| it.subject()).collect::<Vec<_>>());
             warnings.push(format!(
@@ -223,7 +247,12 @@ fn problem_warnings(problems: &[Problem]) -> Vec<String> {
 }
 
 fn serialize_problems<S: Serializer>(problems: &[Problem], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(problems.iter().map(problem_json))
+    let has_loss = problems.iter().any(is_loss);
+    serializer.collect_seq(problems.iter().map(|problem| {
+        let mut row = problem_json(problem);
+        row["remedy"] = remedy(problem, has_loss).into();
+        row
+    }))
 }
 
 pub fn problem_json(it: &Problem) -> serde_json::Value {
@@ -274,6 +303,17 @@ mod tests {
         let standby = Standby::of(&topics, &problems, 1_001_000).unwrap();
         assert_eq!(standby.summary(), "2 topics, copy 2s old (oldest: kept), 1 problem");
         assert!(matches!(&standby.warnings()[..], [one] if one.starts_with("topic gone: it was deleted: ")));
+    }
+
+    #[test]
+    fn an_unattended_copy_of_a_former_primary_gets_advice_for_a_second_standby() {
+        for (origin, is_former) in [("old/2", true), ("new/2", false)] {
+            let mut topics = [topic("a", Some(0)), topic("b", Some(0))];
+            (topics[0].origin, topics[1].origin) = (Some("new/1".to_owned()), Some(origin.to_owned()));
+            let standby =
+                Standby::of(&topics, &[Problem::new("b", ProblemKind::Unattended, "", 0)], 0).unwrap();
+            assert_eq!(standby.warnings()[0].contains("--failback"), is_former);
+        }
     }
 
     #[test]

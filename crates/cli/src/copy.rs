@@ -71,7 +71,13 @@ impl CopyArgs {
         let topics: Pattern =
             Box::new(move |name| (wants_all || wanted.matches(name)) && !excluded.matches(name));
         let groups: Pattern = Box::new(move |name| groups.matches(name));
+        let mut topic_patterns: Vec<(String, Pattern)> = Vec::new();
+        for text in &self.topic {
+            let pattern = Patterns::of_option("--topic", std::slice::from_ref(text))?;
+            topic_patterns.push((text.clone(), Box::new(move |name| pattern.matches(name))));
+        }
         let selection = Selection {
+            topic_patterns,
             topics: (!wants_all || !self.exclude_topic.is_empty()).then_some(topics),
             groups: (self.no_groups || !self.group.is_empty()).then_some(groups),
             skips_acls: self.no_acls,

@@ -8,6 +8,11 @@ use ottla_protocol::copies::{LOSS_SUBJECT, ProblemKind};
 
 use crate::report::Note;
 
+/// Separates the origin of a restored topic from the name of its backup. It is stored, and must not change.
+pub(crate) const RESTORED_FROM: &str = " from ";
+/// Replaces any advice to delete a copy while its source may have lost its data.
+pub(crate) const KEEP_COPY: &str = "keep the copy until you know whether the source has lost its data";
+
 /// The origin of every visible topic of a source, selected or not, by name.
 pub(crate) type Origins = BTreeMap<String, String>;
 
@@ -31,6 +36,13 @@ pub(crate) struct CopiedTopic<'a> {
     pub is_expected: bool,
 }
 
+impl CopiedTopic<'_> {
+    /// A topic that comes from a backup is no evidence of what the source has now.
+    pub(crate) fn is_restored(&self) -> bool {
+        self.origin.rsplit_once('/').is_some_and(|(_, topic)| topic.contains(RESTORED_FROM))
+    }
+}
+
 impl Decisions {
     pub(crate) fn has_unconfirmed_loss(&self) -> bool {
         !self.lost.is_subset(&self.confirmed)
@@ -50,7 +62,7 @@ impl Decisions {
         origins: &Origins,
     ) -> Option<BTreeSet<u64>> {
         let (mut missing, mut is_new) = (BTreeSet::from([RandomState::new().hash_one(0)]), false);
-        for copy in copies {
+        for copy in copies.filter(|it| !it.is_restored()) {
             if origins.get(copy.name).is_some_and(|origin| origin == copy.origin) {
                 return None;
             }
@@ -70,4 +82,20 @@ pub(crate) fn note_of_loss() -> Note {
     let problem = "all copied topics have disappeared from the source, which may have lost its data; until that is \
                    confirmed, no copy, ACL or quota is removed here, and only new topics get new permissions";
     Note::new(LOSS_SUBJECT, problem, ProblemKind::Lost.remedy())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unfinished_restore_neither_indicates_nor_hides_a_loss() {
+        let is_lost = |copies: &[(&str, &str)]| {
+            let copies = copies.iter().map(|(name, origin)| CopiedTopic { name, origin, is_expected: true });
+            Decisions::default().detect_loss(copies, &[("t".to_owned(), "c/1".to_owned())].into()).is_some()
+        };
+        let restored = ("t", "c/1 from backup 1");
+        assert!(!is_lost(&[restored]));
+        assert!(is_lost(&[restored, ("mirrored", "c/2")]));
+    }
 }

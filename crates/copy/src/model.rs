@@ -31,6 +31,8 @@ pub(crate) struct Catalog {
     pub offline: Vec<(String, i32)>,
     /// Selected topics that the user may not describe.
     pub hidden: Vec<String>,
+    /// The selected groups that had committed offsets when those were last read.
+    pub groups: BTreeSet<String>,
 }
 
 /// What a target is compared with, and what a standby remembers of its source.
@@ -39,6 +41,8 @@ pub(crate) struct Catalog {
 pub(crate) struct Standing {
     /// The fingerprints of all its ACLs.
     pub acls: Option<BTreeSet<u64>>,
+    /// For a restore that omits the backup's ACLs: those that applied to each topic, by the topic's new name.
+    pub omitted_acls: BTreeMap<String, Vec<Acl>>,
     /// Its SCRAM users.
     pub users: Option<Vec<String>>,
     /// Whether the catalog's quotas were read.

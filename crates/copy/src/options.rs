@@ -11,6 +11,8 @@ pub type Pattern = Box<dyn Fn(&str) -> bool>;
 pub struct Selection {
     /// `None` for all but the brokers' own.
     pub topics: Option<Pattern>,
+    /// Each `--topic` with its text. A mirror reports those that match nothing.
+    pub topic_patterns: Vec<(String, Pattern)>,
     /// `None` for all.
     pub groups: Option<Pattern>,
     pub skips_acls: bool,

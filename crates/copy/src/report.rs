@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use ottla_protocol::copies::{Problem, ProblemKind};
+use ottla_protocol::copies::ProblemKind;
 use serde::{Deserialize, Serialize};
 
 /// Something that was not copied as it is, or that the user has to know.
@@ -24,10 +24,6 @@ pub struct Note {
 }
 
 impl Note {
-    pub(crate) fn of_problem(problem: &Problem) -> Self {
-        Self::new(problem.subject(), problem.description(), problem.kind.remedy())
-    }
-
     /// Marks something that a failover needs, and that could not be listed, copied or compared.
     pub(crate) fn unmirrored(self) -> Self {
         Self { kind: Some(ProblemKind::Unmirrored), ..self }

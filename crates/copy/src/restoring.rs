@@ -12,6 +12,7 @@ use ottla_tier::Aborted;
 
 use crate::backup::{setting_ms, time};
 use crate::cut::Planner;
+use crate::decisions::RESTORED_FROM;
 use crate::error::Error;
 use crate::model::{ByPartition, Catalog, Cut, Partition, Setting, Topic, now_ms};
 use crate::options::Restore;
@@ -158,7 +159,7 @@ impl<'a> Survey<'a> {
             let count: i64 = missing.iter().map(|it| it.offsets.end - it.offsets.start).sum();
             let without = if count > 0 { format!(" without {count} damaged offsets") } else { String::new() };
             catalog.missing.extend(missing);
-            let origin = format!("{} from {owner}{until}{without}", old.origin);
+            let origin = format!("{}{RESTORED_FROM}{owner}{until}{without}", old.origin);
             let mut topic = Topic { name: names[&old.name].clone(), origin, ..old.clone() };
             for (key, value) in &restore.settings {
                 topic.settings.insert(key.clone(), Setting { value: value.clone(), is_own: true });

@@ -3,7 +3,9 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
+use ottla_admin::copies::Standby;
 use ottla_client_sdk::Client;
+use ottla_protocol::text::counted;
 use serde_json::json;
 
 use super::failed;
@@ -28,11 +30,24 @@ pub async fn run(
     let withdraws = ids.iter().any(|id| id == ottla_copy::ACCEPT_NONE);
     let if_empty = if withdraws { "no difference remains accepted" } else { "no differences to accept" };
     out.rows(&columns, &Vec::from_iter(rows), if_empty)?;
-    out.line(if is_dry_run {
+    out.line(if is_dry_run || problems.is_empty() && !withdraws {
         "nothing was changed"
     } else {
         "a running mirror applies this within seconds"
     })?;
+    match Standby::read(&standby.admin()).await {
+        Ok(state) => {
+            let open = state.iter().flat_map(|it| &it.problems);
+            let count = open.filter(|it| problems.iter().all(|accepted| accepted.id() != it.id())).count();
+            if count > 0 {
+                out.line(&format!(
+                    "the standby still has {}: see `ottla health`",
+                    counted(count, "problem")
+                ))?;
+            }
+        }
+        Err(gap) => out.line(&format!("the standby may have other problems: {gap}"))?,
+    }
     out.flush()?;
     Ok(ExitCode::SUCCESS)
 }

@@ -15,8 +15,8 @@ use super::manifest::{Manifest, StoredAcl, StoredQuota, StoredTopic};
 use super::place::Place;
 use super::sink::within;
 use super::verify::read_all;
-use crate::cluster::acl_fingerprint;
 use crate::cluster::schemas::{self, Handling, StoredSchemas};
+use crate::cluster::{acl_applies_to, acl_fingerprint};
 use crate::ends::Source;
 use crate::error::Error;
 use crate::model::{
@@ -74,7 +74,7 @@ impl BackupSource {
         let old_topics = || manifest.topics.iter().map(|stored| &stored.topic);
         let names = new_names(old_topics(), &restore.renames, &format!("backup {number}"))?;
         let is_whole = manifest.topics.len() == count && names.iter().all(|(old, new)| old == new);
-        let mut catalog = catalog_without_topics(&manifest, selection, is_whole);
+        let mut catalog = catalog_without_topics(&manifest, selection, &names, is_whole);
         if restore.backup.is_none() && history.finished().next_back() == Some(number) {
             catalog.notes.extend(history.unfinished_note(number));
         }
@@ -232,7 +232,12 @@ async fn first_after(history: &History, until_ms: i64) -> Result<Option<u64>, Er
 }
 
 /// Rights and quotas belong to the cluster as it was: only a restore that `is_whole` brings them back.
-fn catalog_without_topics(manifest: &Manifest, selection: &Selection, is_whole: bool) -> Catalog {
+fn catalog_without_topics(
+    manifest: &Manifest,
+    selection: &Selection,
+    names: &BTreeMap<String, String>,
+    is_whole: bool,
+) -> Catalog {
     let mut catalog = Catalog {
         cluster_id: manifest.cluster_id.clone(),
         topics: Vec::new(),
@@ -244,6 +249,12 @@ fn catalog_without_topics(manifest: &Manifest, selection: &Selection, is_whole: 
             .filter_map(StoredQuota::read)
             .collect(),
         notes: manifest.notes.clone(),
+        groups: manifest
+            .positions
+            .iter()
+            .map(|it| it.group.clone())
+            .filter(|id| selection.has_group(id))
+            .collect(),
         has_damage: manifest.topics.iter().flat_map(|stored| &stored.logs).any(|log| log.was_offline),
         ..Catalog::default()
     };
@@ -258,6 +269,10 @@ fn catalog_without_topics(manifest: &Manifest, selection: &Selection, is_whole: 
     }
     let has_some = !catalog.acls.is_empty() || !catalog.quotas.is_empty();
     if has_some && !is_whole {
+        for (old, new) in names {
+            let acls = catalog.acls.iter().filter(|acl| acl_applies_to(acl, old));
+            catalog.standing.omitted_acls.insert(new.clone(), acls.cloned().collect());
+        }
         catalog.acls.clear();
         catalog.quotas.clear();
         catalog.notes.push(Note::new(

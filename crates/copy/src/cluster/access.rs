@@ -37,6 +37,25 @@ pub(super) async fn add_acls(client: &Client, wanted: &[Acl]) -> Result<Vec<Note
     Ok(notes)
 }
 
+/// All ACLs, sorted. `None` without an authorizer.
+pub(super) async fn list_acls(admin: &Admin) -> Result<Option<Vec<Acl>>, sdk::Error> {
+    match admin.list_acls(&AclFilter::all()).await {
+        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Ok(None),
+        listed => listed.map(Some),
+    }
+}
+
+pub(crate) fn applies_to(acl: &Acl, topic: &str) -> bool {
+    acl.resource_type == ResourceType::Topic && matches_name(acl, topic)
+}
+
+pub(super) fn matches_name(acl: &Acl, name: &str) -> bool {
+    match acl.pattern_type {
+        PatternType::Literal => acl.resource == "*" || acl.resource == name,
+        PatternType::Prefixed => name.starts_with(&acl.resource),
+    }
+}
+
 /// Stands for an entry in the list of those that a source has had. It is stored, and must not change.
 pub(crate) fn fingerprint(acl: &Acl) -> u64 {
     let Acl { resource_type, pattern_type, resource, principal, host, operation, permission, .. } = acl;
@@ -49,10 +68,7 @@ pub(crate) fn fingerprint(acl: &Acl) -> u64 {
 /// Removes the entries with these fingerprints. Denials come last, so that nobody may do more than before for a moment.
 pub(super) async fn remove_acls(client: &Client, removed: &BTreeSet<u64>) -> Result<(), Error> {
     let admin = client.admin();
-    let mut acls = match admin.list_acls(&AclFilter::all()).await {
-        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Vec::new(),
-        present => present.map_err(Error::Target)?,
-    };
+    let mut acls = list_acls(&admin).await.map_err(Error::Target)?.unwrap_or_default();
     acls.retain(|acl| removed.contains(&fingerprint(acl)));
     acls.sort_by_key(|acl| acl.permission == sdk::Permission::Deny);
     for acl in &acls {
@@ -109,12 +125,7 @@ impl<'a> Missing<'a> {
     async fn on(admin: &Admin, acls: &[Acl], quotas: &'a [Quota]) -> Result<Missing<'a>, Error> {
         let mut missing = Missing::default();
         if !acls.is_empty() {
-            match admin.list_acls(&AclFilter::all()).await {
-                Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
-                    missing.find_acls(acls, None);
-                }
-                present => missing.find_acls(acls, Some(&present.map_err(Error::Target)?)),
-            }
+            missing.find_acls(acls, list_acls(admin).await.map_err(Error::Target)?.as_deref());
         }
         if !quotas.is_empty() {
             match admin.list_quotas(&QuotaEntity::default()).await {

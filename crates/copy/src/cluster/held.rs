@@ -11,6 +11,9 @@ use crate::model::{Bounds, Topic};
 
 /// Of the topics that a refusal names.
 const NAMED_MAX: usize = 20;
+/// The end of a refusal.
+pub(super) const ADVICE: &str = "exclude the topic, delete it there, or restore it under another name; if the \
+    target is an old primary or a second standby, use `ottla migrate --failback DIR`";
 
 /// `bounds` are those of the target's partitions. The error says why the topic cannot be copied.
 pub(super) fn held(topic: &Topic, copy: &DescribedCopy, mut bounds: Vec<Bounds>) -> Result<Held, String> {
@@ -60,11 +63,7 @@ pub(super) fn refusal(mut reasons: Vec<String>) -> Error {
         let more = reasons.split_off(NAMED_MAX).len();
         reasons.push(format!("and {more} more"));
     }
-    Error::Refused(format!(
-        "on the target, {}: exclude the topic, delete it there, or restore it under another name; if the target is an old \
-         primary or a second standby, use `ottla migrate --failback DIR`",
-        reasons.join("; ")
-    ))
+    Error::Refused(format!("on the target, {}: {ADVICE}", reasons.join("; ")))
 }
 
 #[cfg(test)]

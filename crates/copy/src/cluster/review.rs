@@ -9,11 +9,11 @@ mod tests;
 use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, stream};
-use ottla_client_sdk::{self as sdk, Acl, AclFilter, Admin, ErrorCode, Resource};
+use ottla_client_sdk::{self as sdk, Acl, Admin, Quota, QuotaEntity, Resource};
 
 use super::catalog::{REQUESTS_MAX, describe_brokers};
-use super::standing;
 use super::target::{Described, Target};
+use super::{access, standing};
 use crate::decisions::note_of_loss;
 use crate::error::Error;
 use crate::model::{AccessSettings, Catalog};
@@ -63,18 +63,33 @@ struct TargetState {
     kept_copies: BTreeSet<String>,
     /// Other topics that the source does not have.
     own_topics: BTreeSet<String>,
+    /// The groups whose offsets are copied.
+    groups: BTreeSet<String>,
 }
 
-/// `copied_acls` are fingerprints that count as copied in addition to those which the target has stored.
+/// What the target of a failback had in common with the new primary before the failover.
+#[derive(Default)]
+pub(super) struct Baseline {
+    /// The fingerprints of the ACLs that count as copied from the new primary.
+    pub acls: BTreeSet<u64>,
+    pub quotas: Vec<Quota>,
+}
+
+/// `baseline` is added to what the target has stored, for the dry run of a failback.
 pub(super) async fn review(
     target: &Target,
     catalog: &Catalog,
     policy: AclPolicy,
-    copied_acls: BTreeSet<u64>,
+    mut baseline: Baseline,
 ) -> Result<Review, Error> {
     let (admin, source) = (target.client().admin(), catalog.cluster_id.as_str());
     let live_topics = catalog.topics.iter().map(|topic| topic.name.clone()).collect();
-    let mut state = TargetState { copied_acls, live_topics, ..TargetState::default() };
+    let mut state = TargetState {
+        copied_acls: baseline.acls,
+        live_topics,
+        groups: catalog.groups.clone(),
+        ..TargetState::default()
+    };
     let mut review = Review { wanted: catalog.acls.clone(), ..Review::default() };
     if let Some(origins) = &catalog.standing.origins
         && target.has_standby_level().await?
@@ -83,9 +98,13 @@ pub(super) async fn review(
         let topics = target.describe(|_| true).await?;
         let decisions = standing::decisions(target, source).await?;
         state.copied_acls.extend(standing::acls(target, source).await?);
+        if catalog.standing.has_quotas {
+            baseline.quotas.extend(standing::baseline_quotas(target, source).await?);
+        }
         for topic @ Described { name, .. } in &topics {
             let origin = origins.get(name).map(String::as_str);
-            if topic.copied_from(source).is_some_and(|it| it.is_expected && Some(it.origin) != origin) {
+            let copy = topic.copied_from(source).filter(|it| !it.is_restored());
+            if copy.is_some_and(|it| it.is_expected && Some(it.origin) != origin) {
                 state.live_topics.remove(name);
                 state.kept_copies.insert(name.clone());
             } else if origin.is_none() {
@@ -99,16 +118,14 @@ pub(super) async fn review(
         }
     }
     compare_group_settings(&admin, catalog, &mut review.notes).await?;
+    find_deleted_quotas(&admin, catalog, baseline.quotas, &mut review.notes).await?;
     if let Some(users) = &catalog.standing.users {
         let listed = or_note(admin.list_users().await, "SCRAM users", &mut review.notes)?;
         state.users = listed.map(|all| all.into_iter().map(|user| user.name).collect());
         review.notes.extend(security::missing_users(users, &state));
     }
     let Some(of_source) = &catalog.standing.security else { return Ok(review) };
-    let listed = match admin.list_acls(&AclFilter::all()).await {
-        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Ok(None),
-        listed => listed.map(Some),
-    };
+    let listed = access::list_acls(&admin).await;
     let Some(listed) = or_note(listed, "ACLs", &mut review.notes)? else { return Ok(review) };
     state.acls = listed;
     if state.acls.is_some() {
@@ -116,8 +133,35 @@ pub(super) async fn review(
         state.settings = brokers.as_deref().map(security::settings_of);
     }
     acls::plan(&catalog.standing, &state, policy, &mut review);
+    review.notes.extend(acls::unprotected(&catalog.standing, &state));
     review.notes.extend(security::compare(of_source, &catalog.standing, &state, &review));
     Ok(review)
+}
+
+/// Names the quotas of the baseline that only the target still has.
+async fn find_deleted_quotas(
+    admin: &Admin,
+    catalog: &Catalog,
+    baseline: Vec<Quota>,
+    notes: &mut Vec<Note>,
+) -> Result<(), Error> {
+    let [former, current] = [&baseline, &catalog.quotas]
+        .map(|all| BTreeSet::from_iter(all.iter().map(|it| (&it.entity, it.key))));
+    let deleted = &former - &current;
+    if deleted.is_empty() || !catalog.standing.has_quotas {
+        return Ok(());
+    }
+    let present = or_note(admin.list_quotas(&QuotaEntity::default()).await, "quotas", notes)?;
+    for quota in present.iter().flatten().filter(|it| deleted.contains(&(&it.entity, it.key))) {
+        let problem = format!(
+            "the target keeps its {}={}, which the source does not have",
+            quota.key.name(),
+            quota.value
+        );
+        let advice = "delete it with `ottla quota delete`";
+        notes.push(Note::new(format!("quota of {}", quota.entity), problem, advice).unmirrored());
+    }
+    Ok(())
 }
 
 async fn compare_group_settings(

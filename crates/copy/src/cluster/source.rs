@@ -3,7 +3,7 @@
 mod primary;
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -33,6 +33,8 @@ pub(crate) struct ClusterSource<'a> {
     brokers: Brokers,
     selection: &'a Selection,
     positions: PositionReader,
+    /// See [`Catalog::groups`].
+    groups: RefCell<BTreeSet<String>>,
     /// Whether the catalog leaves out topics that the user may not read, instead of failing.
     is_lenient: bool,
     described: RefCell<Described>,
@@ -50,6 +52,7 @@ impl<'a> ClusterSource<'a> {
             brokers,
             selection,
             positions: PositionReader::default(),
+            groups: RefCell::default(),
             is_lenient: false,
             described: RefCell::default(),
             last_bounds: RefCell::default(),
@@ -74,6 +77,7 @@ impl<'a> ClusterSource<'a> {
 impl Source for ClusterSource<'_> {
     async fn catalog(&self) -> Result<Catalog, Error> {
         let mut catalog = catalog::read(&self.brokers.client, self.selection, self.is_lenient).await?;
+        catalog.groups.clone_from(&self.groups.borrow());
         if self.selection.skips_damage {
             // This finds the partitions that the catalog, and so the backup, has to name.
             self.bounds(&catalog.topics).await?;
@@ -95,7 +99,10 @@ impl Source for ClusterSource<'_> {
     }
 
     async fn positions(&self, topics: &[Topic]) -> Result<(Vec<Position>, Vec<Note>), Error> {
-        self.positions.read(&self.brokers.client, self.selection, topics).await
+        let (positions, notes) = self.positions.read(&self.brokers.client, self.selection, topics).await?;
+        let groups: BTreeSet<&String> = positions.iter().map(|it| &it.group).collect();
+        self.groups.replace(groups.into_iter().cloned().collect());
+        Ok((positions, notes))
     }
 
     async fn bounds(&self, topics: &[Topic]) -> Result<ByPartition<Bounds>, Error> {

@@ -18,6 +18,8 @@ use crate::report::Note;
 
 /// JSON, as in a backup's manifest.
 const QUOTAS: &str = "quotas";
+/// In the same format: the quotas that the source got from this cluster before a failover.
+const BASELINE_QUOTAS: &str = "baseline-quotas";
 /// A JSON array of names.
 const USERS: &str = "users";
 /// A JSON array of topic names with their replication factors, for the copies that have fewer replicas.
@@ -59,11 +61,36 @@ pub(super) async fn replicas(
 }
 
 pub(super) async fn quotas(target: &Target, source: &str) -> Result<Vec<Quota>, Error> {
-    let note = read(target, source, QUOTAS).await?;
+    parse_quotas(&read(target, source, QUOTAS).await?)
+}
+
+pub(super) async fn baseline_quotas(target: &Target, source: &str) -> Result<Vec<Quota>, Error> {
+    parse_quotas(&read(target, source, BASELINE_QUOTAS).await?)
+}
+
+pub(super) async fn keep_baseline_quotas(
+    target: &Target,
+    source: &str,
+    quotas: &[Quota],
+) -> Result<Option<Note>, Error> {
+    write(target, source, BASELINE_QUOTAS, json(&Vec::from_iter(quotas.iter().map(StoredQuota::new)))).await
+}
+
+/// Moves the stored quotas of a lost primary to its successor, whose mirror then updates them.
+pub(super) async fn move_quotas(target: &Target, former: &str, source: &str) -> Result<Option<Note>, Error> {
+    if read(target, source, QUOTAS).await?.is_empty()
+        && let Some(refusal) = write(target, source, QUOTAS, read(target, former, QUOTAS).await?).await?
+    {
+        return Ok(Some(refusal));
+    }
+    write(target, former, QUOTAS, Bytes::new()).await
+}
+
+fn parse_quotas(note: &[u8]) -> Result<Vec<Quota>, Error> {
     if note.is_empty() {
         return Ok(Vec::new());
     }
-    let stored: Option<Vec<StoredQuota>> = serde_json::from_slice(&note).ok();
+    let stored: Option<Vec<StoredQuota>> = serde_json::from_slice(note).ok();
     stored.and_then(|all| all.iter().map(StoredQuota::read).collect()).ok_or_else(|| {
         Error::Refused(
             "a later version of this program has stored the quotas: use that version, or add --no-quotas"

@@ -10,6 +10,7 @@
 //! A second standby of the old primary takes the same steps. Its copies are claimed instead of sealed, and
 //! their open transactions stay open, since the new primary has the markers.
 
+mod baseline;
 pub(super) mod conflicts;
 mod relations;
 mod safekeeping;
@@ -110,18 +111,15 @@ pub fn fail_back<'a>(
         }
         target.require_standby_level("a failback to this cluster").await?;
         target.require_alter().await?;
-        // What the new primary has removed of the ACLs that it once got from here, `--sync-acls` removes here, too.
-        let mut acls = match selection.skips_acls {
-            true => BTreeSet::new(),
-            false => standing::acls(&Target::new(new), &old_id).await.map_err(Error::of_source)?,
-        };
         let siblings = pairs.iter().filter(|pair| pair.is_sibling);
-        for former in siblings.filter_map(|pair| pair.old.source()).collect::<BTreeSet<_>>() {
+        let former_ids: BTreeSet<String> =
+            siblings.filter_map(|pair| pair.old.source()).map(str::to_owned).collect();
+        if !former_ids.is_empty() {
             target
                 .require_level(DIFFERENCES_LEVEL, "following another standby without deleting the copies")
                 .await?;
-            acls.extend(standing::acls(&target, former).await?);
         }
+        let baseline = baseline::read(&Target::new(new), &target, &old_id, &former_ids, selection).await?;
         let bounds = if safekeeping.is_some() {
             close(&target, &mut pairs, grace, &mut failback.notes).await?
         } else {
@@ -133,7 +131,7 @@ pub fn fail_back<'a>(
         let Some(mut safekeeping) = safekeeping else {
             // Otherwise the migration that follows reports these.
             let catalog = catalog::read(new, selection, true).await?;
-            failback.notes.extend(review(&target, &catalog, AclPolicy::of(selection), acls).await?.notes);
+            failback.notes.extend(review(&target, &catalog, AclPolicy::of(selection), baseline).await?.notes);
             failback.notes.extend(catalog.notes.into_iter().filter(|note| note.kind.is_some()));
             failback.notes.extend(check_durability(&source, old, &pairs).await?);
             return Ok(failback);
@@ -141,8 +139,7 @@ pub fn fail_back<'a>(
 
         failback.backup = safekeeping.back_up(old, &steps).await?;
         failback.notes.extend(safekeeping.save_offsets(old, &steps).await?);
-        acls.extend(standing::acls(&target, &new_id).await?);
-        failback.notes.extend(standing::keep_acls(&target, &new_id, &acls).await?);
+        failback.notes.extend(baseline::store(baseline, &target, &new_id, &former_ids, selection).await?);
         // If the new primary once lost its data, it has been filled again and promoted since.
         standing::keep_loss(&target, &new_id, &BTreeSet::new()).await?;
         reclaim(&target, &steps).await?;

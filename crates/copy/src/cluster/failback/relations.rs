@@ -7,6 +7,7 @@ use ottla_client_sdk::Client;
 use crate::cluster::copies::is_opened;
 use crate::cluster::opening::Opening;
 use crate::cluster::target::{Described, Target};
+use crate::decisions::KEEP_COPY;
 use crate::error::Error;
 use crate::options::{Mode, Selection};
 use crate::report::Note;
@@ -124,7 +125,10 @@ impl Relations {
                         true => {
                             "delete it here: since it was promoted once, the mirror copies no new topic, ACL or quota until then"
                         }
-                        false => "copy it there with `ottla migrate --topic`, or delete it here",
+                        false if old.copy.closed && old.source() == Some(&new_id) => KEEP_COPY,
+                        false => {
+                            "copy it there with `ottla migrate --topic` and then repeat this failback, or delete it here"
+                        }
                     },
                 );
                 continue;

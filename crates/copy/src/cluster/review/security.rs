@@ -6,7 +6,7 @@ use ottla_client_sdk::{Acl, ConfigEntry, Operation, Permission, Resource, Resour
 
 use super::acls::{covered, note};
 use super::{Review, TargetState};
-use crate::cluster::access::{fingerprint, note_of_no_authorizer};
+use crate::cluster::access::{fingerprint, matches_name, note_of_no_authorizer};
 use crate::model::{AccessSettings, Security, Standing};
 use crate::report::Note;
 
@@ -59,8 +59,23 @@ pub(super) fn compare(
         let print = fingerprint(acl);
         target.copied_acls.contains(&print) || source.acls.as_ref().is_some_and(|all| all.contains(&print))
     };
-    let (copied, mut own): (Vec<&Acl>, Vec<&Acl>) =
-        acls.into_iter().filter(|acl| acl.permission == Permission::Allow).partition(is_from_source);
+    let (mut copied, own): (Vec<&Acl>, Vec<&Acl>) = acls.into_iter().partition(is_from_source);
+    copied.retain(|acl| acl.permission == Permission::Allow);
+    let (mut own, mut own_denials): (Vec<&Acl>, Vec<&Acl>) =
+        own.into_iter().partition(|acl| acl.permission == Permission::Allow);
+    let covers_group = |acl: &Acl| {
+        acl.resource_type == ResourceType::Group
+            && (target.groups.iter().any(|id| matches_name(acl, id))
+                || copied.iter().any(|it| it.resource != "*" && overlap(acl, it)))
+    };
+    own_denials.retain(|acl| {
+        let overrides =
+            |it: &&Acl| overlap(acl, it) && (acl.principal == it.principal || acl.principal.ends_with(":*"));
+        match acl.resource_type {
+            ResourceType::Topic => covered(acl, &target.live_topics).next().is_some(),
+            _ => covers_group(acl) || copied.iter().any(overrides),
+        }
+    });
     // Every cluster has its own administrators and brokers, and the user of the copy is one of them.
     let is_public = |acl: &Acl| acl.principal.ends_with(":*") || acl.principal == ANONYMOUS;
     let administrators: BTreeSet<&String> = own
@@ -73,11 +88,15 @@ pub(super) fn compare(
         let mut topics = covered(acl, &target.live_topics).chain(covered(acl, &target.kept_copies));
         !administrators.contains(&acl.principal)
             && !matches!(acl.operation, Operation::Describe | Operation::DescribeConfigs)
-            && (is_administrative(acl) || topics.next().is_some())
+            && (is_administrative(acl) || topics.next().is_some() || covers_group(acl))
     });
     if source.acls.is_some() {
-        let problem = "it gives access to copied topics, and the source does not have it";
+        let problem = "it gives access to copied topics or groups, and the source does not have it";
         notes.extend(own.iter().map(|acl| note(acl, problem, "remove it with `ottla acl remove`")));
+        let problem =
+            "only the target has this denial, so the source may admit clients that the target refuses";
+        let advice = "add it on the source with `ottla acl add`, or remove it with `ottla acl remove`";
+        notes.extend(own_denials.iter().map(|acl| note(acl, problem, advice)));
     }
 
     notes.extend(elevated_users(security, target, &copied, &administrators));
@@ -125,6 +144,11 @@ fn elevated_users(
         "it is an administrator of the target, but its ACLs on the source are those of an ordinary user";
     let advice = "remove it from super.users, or remove its ACLs on the cluster";
     elevated.map(|principal| Note::new(format!("principal {principal}"), problem, advice)).collect()
+}
+
+/// Whether there is a resource to which both ACLs apply.
+fn overlap(a: &Acl, b: &Acl) -> bool {
+    a.resource_type == b.resource_type && (matches_name(a, &b.resource) || matches_name(b, &a.resource))
 }
 
 fn is_administrative(acl: &Acl) -> bool {

@@ -35,6 +35,7 @@ fn target(copied: &[Acl], own: &[Acl]) -> TargetState {
         live_topics: ["live".to_owned()].into(),
         kept_copies: ["gone".to_owned()].into(),
         own_topics: ["own".to_owned()].into(),
+        groups: ["billing".to_owned()].into(),
     }
 }
 
@@ -95,7 +96,60 @@ fn kept_records_keep_their_protection() {
     }
     let granted = [allow("User:a", "gone"), allow("User:b", "*"), deny("User:c", "gone")];
     let review = check(&granted, None, &target(&[], &[]), AclPolicy::Add);
-    assert_eq!((&review.wanted[..], problems(&review)), (&granted[1..], vec![subject(&granted[0])]));
+    assert_eq!(
+        (&review.wanted[..], problems(&review)),
+        (&granted[2..], vec![subject(&granted[0]), subject(&granted[1])])
+    );
+    assert_eq!(problems(&check(&granted, None, &target(&granted, &[]), AclPolicy::Add)), [""; 0]);
+    let open =
+        TargetState { settings: settings(&[("allow.everyone.if.no.acl.found", "true")]), ..target(&[], &[]) };
+    assert_eq!(
+        check(&granted, None, &open, AclPolicy::Add).wanted,
+        granted[1..],
+        "the wildcard protects a topic"
+    );
+}
+
+#[test]
+fn additional_denials_and_group_permissions_are_reported_if_they_affect_the_copy() {
+    let group = |principal, id| Acl::allow(principal, Operation::Read, ResourceType::Group, id);
+    let no_transactions =
+        |principal| Acl::deny(principal, Operation::Write, ResourceType::TransactionalId, "*");
+    let copied = [
+        group("User:mirror", "*"),
+        group("User:a", "app-").prefixed(),
+        Acl::allow("User:a", Operation::Write, ResourceType::TransactionalId, "pay"),
+    ];
+    for (own, is_reported) in [
+        (deny("User:a", "live"), true),
+        (deny("User:a", "own"), false),
+        (deny("User:a", "gone"), false),
+        (group("User:b", "billing"), true),
+        (group("User:b", "app-1"), true),
+        (group("User:b", "local"), false),
+        (no_transactions("User:a"), true),
+        (no_transactions("User:b"), false),
+    ] {
+        let review = check(&copied, None, &target(&copied, std::slice::from_ref(&own)), AclPolicy::Add);
+        assert_eq!(problems(&review), Vec::from_iter(is_reported.then(|| subject(&own))), "{own}");
+    }
+}
+
+#[test]
+fn a_selective_restore_names_topics_that_lose_their_protection() {
+    for (omitted, present, allows_everyone, count) in [
+        (allow("User:a", "old"), allow("User:a", "old"), "true", 1),
+        (allow("User:a", "old"), allow("User:a", "old"), "false", 0),
+        (allow("User:a", "old"), allow("User:b", "new"), "true", 0),
+        (deny("User:a", "old"), allow("User:*", "*"), "false", 1),
+        (deny("User:a", "old"), deny("User:a", "*"), "false", 0),
+    ] {
+        let source =
+            Standing { omitted_acls: [("new".to_owned(), vec![omitted])].into(), ..Standing::default() };
+        let mut state = target(&[], &[present]);
+        state.settings = settings(&[("allow.everyone.if.no.acl.found", allows_everyone)]);
+        assert_eq!(acls::unprotected(&source, &state).len(), count, "{source:?}");
+    }
 }
 
 #[test]

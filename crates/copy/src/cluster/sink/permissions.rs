@@ -5,15 +5,33 @@ use std::collections::BTreeSet;
 use ottla_client_sdk::Client;
 
 use super::ClusterSink;
-use crate::cluster::review::{AclPolicy, Review, review};
-use crate::cluster::{access, catalog, settings, standing};
+use crate::cluster::review::{AclPolicy, Baseline, Review, review};
+use crate::cluster::{access, catalog, held, settings, standing};
+use crate::decisions::KEEP_COPY;
 use crate::error::Error;
 use crate::model::Catalog;
 use crate::report::Note;
 
 impl ClusterSink {
     pub(super) async fn review(&self, catalog: &Catalog, policy: AclPolicy) -> Result<Review, Error> {
-        review(&self.target, catalog, policy, BTreeSet::new()).await
+        review(&self.target, catalog, policy, Baseline::default()).await
+    }
+
+    /// A refusal must not advise deleting a copy that may have the only remaining records.
+    pub(super) async fn explain_refusal(&self, catalog: &Catalog, error: Error) -> Error {
+        let Error::Refused(text) = &error else { return error };
+        if catalog.standing.origins.is_some()
+            && let Ok(review) = self.review(catalog, self.acl_policy).await
+        {
+            self.suspects_loss.set(review.suspects_loss);
+        }
+        match text.strip_suffix(held::ADVICE).filter(|_| self.suspects_loss.get()) {
+            Some(reasons) => Error::Refused(format!(
+                "{reasons}all copied topics have disappeared from the source, so {KEEP_COPY}; if it has, fail \
+                 over with `ottla migrate --promote`; if not, exclude the topic, or delete it on the target"
+            )),
+            None => error,
+        }
     }
 
     /// Stores a data loss of the source before a migration creates copies that would hide it.

@@ -53,6 +53,16 @@ pub(super) fn record(mirror: &Mirror<'_>, check: Check, notes: Vec<Note>) {
     mirror.link.notes.tell(notes);
 }
 
+/// A mistyped pattern leaves a topic without a copy. Deleted and hidden topics have their own problems.
+fn unmatched_patterns(mirror: &Mirror<'_>) -> Vec<Note> {
+    let (listed, tracks, hidden) = (mirror.listed(), mirror.tracks.borrow(), mirror.hidden.borrow());
+    let names = || tracks.keys().chain(listed.listing.origins.keys()).chain(hidden.iter());
+    let patterns = mirror.options.selection.topic_patterns.iter();
+    let unmatched = patterns.filter(|(_, matches)| !names().any(|name| matches(name)));
+    let (problem, advice) = ("it matches no topic of the source", "correct the mirror's pattern");
+    unmatched.map(|(text, _)| Note::new(format!("--topic {text}"), problem, advice).unmirrored()).collect()
+}
+
 /// The `stored` problems of an earlier run stay until this run has made its own checks.
 pub(super) fn list<'a>(mirror: &Mirror<'_>, stored: impl Iterator<Item = &'a Problem>) -> Vec<Problem> {
     let (differences, tracks) = (mirror.differences.borrow(), mirror.tracks.borrow());
@@ -63,7 +73,8 @@ pub(super) fn list<'a>(mirror: &Mirror<'_>, stored: impl Iterator<Item = &'a Pro
     let failed = failures.values().filter(|(due, _)| *due <= Instant::now()).map(|(_, note)| note);
     let notes =
         found.values().flatten().chain(failed).chain(tracks.values().flat_map(|it| &it.rejected_settings));
-    let current = notes.filter_map(|note| {
+    let unmatched = unmatched_patterns(mirror);
+    let current = notes.chain(&unmatched).filter_map(|note| {
         let detail = format!("{}; {}", note.problem, note.advice);
         Some(Problem::of_cluster(&note.subject, note.kind?, &detail, now_ms()))
     });

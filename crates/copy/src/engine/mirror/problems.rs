@@ -8,11 +8,17 @@ use ottla_protocol::copies::{PROBLEMS_PER_TOPIC_MAX, Problem, ProblemKind};
 use super::ends::{Copies, Listing};
 use super::state::{METADATA_LAG_MAX, State, Track};
 use super::{Mirror, differences};
+use crate::decisions::KEEP_COPY;
 use crate::error::Error;
 use crate::model::now_ms;
 use crate::report::Note;
 
-pub(super) async fn report(mirror: &Mirror<'_>, listing: &Listing, copies: &Copies) -> Result<(), Error> {
+pub(super) async fn report(
+    mirror: &Mirror<'_>,
+    listing: &Listing,
+    copies: &Copies,
+    suspects_loss: bool,
+) -> Result<(), Error> {
     let ours = || copies.iter().filter(|(_, copy)| copy.is_ours);
     let stored = ours().flat_map(|(_, copy)| &copy.problems);
     let of_cluster = differences::list(mirror, stored.clone());
@@ -24,11 +30,14 @@ pub(super) async fn report(mirror: &Mirror<'_>, listing: &Listing, copies: &Copi
         let known = since.get(&(problem.topic.clone(), problem.kind, problem.group.clone()));
         // An outage gets one note, although its first partition changes as the others return.
         let is_told = problem.is_of_cluster() || problem.kind == ProblemKind::Offline && known.is_some();
-        mirror.link.notes.tell((!is_told).then(|| Note::of_problem(&problem)));
+        let is_gone = matches!(problem.kind, ProblemKind::Deleted | ProblemKind::Recreated);
+        let advice = if is_gone && suspects_loss { KEEP_COPY } else { problem.kind.remedy() };
+        mirror
+            .link
+            .notes
+            .tell((!is_told).then(|| Note::new(problem.subject(), problem.description(), advice)));
         // The others have their own times.
-        if problem.partition.is_none()
-            && !matches!(problem.kind, ProblemKind::Deleted | ProblemKind::Recreated)
-        {
+        if problem.partition.is_none() && !is_gone {
             problem.since_ms = known.copied().unwrap_or(problem.since_ms);
         }
         by_copy.get_mut(problem.topic.as_str()).unwrap_or(&mut homeless).push(problem);

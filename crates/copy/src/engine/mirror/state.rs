@@ -79,7 +79,8 @@ impl State {
                 State::Conflict("the standby has a finished copy of an earlier topic of this name")
             }
             (_, Foreign) => State::Conflict(
-                "the standby's topic is a copy from another cluster, so check the mirror's --from first",
+                "the standby's topic is a copy from another cluster, so check the mirror's --from first; \
+                 after a failover, restart the mirror with --failback DIR",
             ),
             (_, Cut) => State::Conflict(
                 "a migration was interrupted while finishing it, and has to be repeated without --follow",

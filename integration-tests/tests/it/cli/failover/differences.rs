@@ -43,8 +43,8 @@ fn differences_raise_the_alert_until_they_are_accepted() {
     ottla(&primary, "group reset hidden --topic t --to 1");
     ottla(&primary, "acl add other --allow read --group hidden");
     ottla(&primary, "config set group queue share.auto.offset.reset=earliest");
-    let _mirror = Mirror::start(&primary, &standby, &[]);
-    let all = ["access control", "group hidden", "settings of group queue"];
+    let _mirror = Mirror::start(&primary, &standby, &["--topic", "t", "--topic", "typo"]);
+    let all = ["access control", "group hidden", "settings of group queue", "--topic typo"];
     let found = await_differences(&standby, &all);
     assert!(is_alerting(&standby) && run(&standby, &["health"]).status.success());
 
@@ -58,10 +58,11 @@ fn differences_raise_the_alert_until_they_are_accepted() {
     assert!(all.iter().all(|subject| plan.contains(subject)), "{plan}");
     ottla(&standby, "migrate --accept all");
     wait_until(TIMEOUT, "the end of the alert", || (!is_alerting(&standby)).then_some(()));
-    assert_eq!(standby_health(&standby)["accepted"].as_array().map(Vec::len), Some(3));
+    assert_eq!(standby_health(&standby)["accepted"].as_array().map(Vec::len), Some(4));
 
     ottla(&standby, "migrate --accept none");
     ottla(&primary, "acl remove other --group hidden --yes");
+    produce(&primary, "typo", "0\n");
     await_differences(&standby, &[all[0], all[2]]);
 }
 
@@ -79,6 +80,14 @@ fn nothing_is_deleted_until_a_loss_is_confirmed() {
     mirror_new_topic(&primary, &standby, "new");
     await_differences(&standby, &["data loss"]);
     assert_eq!(ottla(&standby, "migrate --accept all").len(), 0);
+    let accepted = run(&standby, &["migrate", "--accept", "all"]);
+    assert!(text(&accepted.stdout).contains("nothing was changed\nthe standby still has"), "{accepted:?}");
+    let health = format!("{:?}", run(&standby, &["health"]));
+    let (_, warnings) = health.split_once("warning: ").expect("a warning");
+    assert!(warnings.starts_with("data loss") && !warnings.contains("delete the copy"), "{health}");
+    produce(&primary, "t", "reused\n");
+    assert_fails(&standby, &format!("migrate --from {} --dry-run", primary.bootstrap()), 5, "lost its data");
+    ottla(&primary, "topic delete t --yes");
     mirror_new_topic(&primary, &standby, "newer");
     assert_eq!((principals(&standby), values(&standby, "t")), (json!(["User:bob"]), json!(["0"])));
     assert_eq!(of_kind(&ottla(&standby, "migrate --promote --dry-run"), "summary")[0]["quotas"], 1);
@@ -91,12 +100,14 @@ fn nothing_is_deleted_until_a_loss_is_confirmed() {
 }
 
 #[test]
-fn a_failback_names_revoked_acls_and_keeps_needed_denials() {
+fn a_failback_names_deleted_acls_and_quotas_and_keeps_needed_denials() {
     let (old, new, saved) = (broker(), broker(), directory());
     ["t", "secret"].iter().for_each(|name| produce(&old, name, "0\n"));
     ottla(&old, "acl add bob --allow read --topic t");
     ottla(&old, "acl add intern --deny read --topic secret");
+    ottla(&old, "quota set carl --produce 10MiB");
     ottla(&new, &format!("migrate --from {}", old.bootstrap()));
+    ottla(&new, "quota delete carl");
     for line in ["acl remove bob --topic t", "topic delete secret", "acl remove intern --topic secret"] {
         ottla(&new, &format!("{line} --yes"));
     }
@@ -104,6 +115,7 @@ fn a_failback_names_revoked_acls_and_keeps_needed_denials() {
     for option in ["--dry-run", "--yes"] {
         let notes = json!(of_kind(&ottla(&old, &format!("{line} {option}")), "note")).to_string();
         assert!(notes.contains("User:bob") && notes.contains("--sync-acls"), "{notes}");
+        assert!(notes.contains("quota of user carl"), "{notes}");
     }
     ottla(&old, &format!("{line} --yes --sync-acls"));
     assert_eq!(principals(&old), json!(["User:intern"]));
@@ -129,6 +141,28 @@ fn a_second_standby_follows_the_promoted_one() {
     assert_eq!(column(&done, "result"), json!(["replaced", "continued"]));
     assert_eq!((saved_values(&done), topic_id(&far)), (json!(["only far"]), behind.topic_id));
     assert_eq!((values(&far, "t"), values(&far, "ahead")), (json!(["0", "1", "new"]), json!(["0", "new"])));
+}
+
+#[test]
+fn a_second_standby_keeps_unrevoked_denials_and_drops_deleted_quotas() {
+    let (primary, near, far, saved) = (broker(), broker(), broker(), directory());
+    produce(&primary, "t", "0\n");
+    ottla(&primary, "quota set carl --produce 10MiB");
+    ottla(&primary, "acl add early --deny read --topic t");
+    ottla(&near, &format!("migrate --from {}", primary.bootstrap()));
+    ottla(&primary, "acl add late --deny read --topic t");
+    let mirror = Mirror::start(&primary, &far, &[]);
+    mirror_new_topic(&primary, &far, "only-far");
+    await_column(&far, "consume t", "value", &json!(["0"]));
+    drop(mirror);
+    ottla(&near, "quota delete carl");
+    ottla(&near, "acl remove early --topic t --yes");
+
+    let line = format!("migrate --from {} --failback {} --yes", near.bootstrap(), saved.path().display());
+    let notes = json!(ottla(&far, &format!("{line} --finish --sync-acls"))).to_string();
+    assert!(notes.contains("User:late") && notes.contains("repeat this failback"), "{notes}");
+    ottla(&far, "migrate --promote --yes");
+    assert_eq!((principals(&far), ottla(&far, "quota list").len()), (json!(["User:late"]), 0));
 }
 
 #[test]
