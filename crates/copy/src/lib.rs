@@ -130,7 +130,6 @@ pub fn backup<'a>(
     observer: &'a dyn Observer,
 ) -> LocalBoxFuture<'a, Result<Summary, Error>> {
     Box::pin(async move {
-        cluster::upstream::refuse_unfinished(source, &options.selection).await?;
         let source = ClusterSource::new(source, &options.selection);
         let sink = BackupSink::open(place, &source).await?;
         let summary = engine::run(&source, &sink, Mode::Once, options, observer).await?;

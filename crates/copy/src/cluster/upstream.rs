@@ -1,5 +1,5 @@
 //! Handles a source that is itself a standby. A copy inherits its age, its problems and its stored quotas.
-//! A source with an unfinished restore or migration is refused, except by a mirror.
+//! A migration refuses topics that are still being restored. A backup or a mirror names them and continues.
 
 use std::collections::BTreeSet;
 

@@ -119,7 +119,7 @@ fn groups_that_an_earlier_restore_left_out_are_named() {
 }
 
 #[test]
-fn a_half_restored_topic_is_neither_backed_up_nor_migrated() {
+fn a_half_restored_topic_is_named_by_a_backup_and_refused_by_a_migration() {
     let work = [(); 2].map(|()| tempfile::tempdir_in(work_directory()).expect("a directory"));
     let [place, second] = work.each_ref().map(|it| it.path().to_str().expect("a path"));
     let (other, target) = (back_up(place), broker());
@@ -127,11 +127,10 @@ fn a_half_restored_topic_is_neither_backed_up_nor_migrated() {
     wait_until(TIMEOUT, "the claim", || (!standby_health(&target).is_null()).then_some(()));
     interrupt(restore.id());
     end_of(&mut restore);
-    for refusal in
-        [told(&target, &["backup", second], 5), told(&other, &["migrate", "--from", &target.bootstrap()], 5)]
-    {
-        assert!(refusal.contains("these topics are incomplete: t."), "{refusal}");
-    }
+    let refusal = told(&other, &["migrate", "--from", &target.bootstrap()], 5);
+    assert!(refusal.contains("these topics are incomplete: t."), "{refusal}");
+    let is_named = || told(&target, &["backup", second], 0).contains("records and committed offsets: t");
+    assert!(is_named());
     told(&target, &["restore", place], 0);
-    told(&target, &["backup", second], 0);
+    assert!(!is_named());
 }
