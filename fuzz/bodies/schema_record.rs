@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use ottla_schema::typed::{Envelopes, Readers};
 use ottla_schema::{Schema, SchemaType, wire};
 
 const AVRO: &str = r#"{"type": "record", "name": "Order", "fields": [
@@ -25,14 +26,23 @@ const JSON: &str = r##"{"type": "object", "required": ["id"], "properties": {
     "id": {"type": "integer"}, "prices": {"additionalProperties": {"type": "number"}},
     "parts": {"type": "array", "items": {"oneOf": [{"type": "string", "pattern": "^[a-z]+$"}, {"$ref": "#"}]}}}}"##;
 
-pub static SCHEMAS: LazyLock<[Schema; 3]> = LazyLock::new(|| {
+pub static SCHEMAS: LazyLock<[Schema; 3]> = LazyLock::new(schemas);
+static READERS: LazyLock<[Readers; 3]> = LazyLock::new(|| schemas().map(Readers::new));
+
+fn schemas() -> [Schema; 3] {
     [(SchemaType::Avro, AVRO), (SchemaType::Protobuf, PROTOBUF), (SchemaType::Json, JSON)]
         .map(|(kind, text)| Schema::parse(kind, text, &[]).expect("it is a schema"))
-});
+}
 
 /// The input is the body of a record, and JSON to be encoded. What is decoded is JSON, and what is encoded is valid.
 pub fn schema_record(data: &[u8]) {
     drop((wire::split(None, data), wire::split(Some(data), data)));
+    let registered = READERS.iter().filter_map(|readers| readers.select(data).ok());
+    for (reader, body) in registered.chain(Envelopes::default().open(data)) {
+        if let Ok(value) = reader.read(body) {
+            serde_json::from_str::<&serde_json::value::RawValue>(&value.to_json()).expect("it is JSON");
+        }
+    }
     for schema in &*SCHEMAS {
         drop(schema.record_name(data));
         let decoded = schema.decode(data);

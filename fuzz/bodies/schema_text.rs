@@ -30,5 +30,8 @@ pub fn schema_text(data: &[u8]) {
         drop(["resolved", "serialized"].map(|format| schema.formatted_text(format)));
         drop([data, &[0; 8]].map(|body| (schema.validate(body), schema.decode(body))));
         drop(schema.encode("{}", None));
+        if let Ok(reader) = ottla_schema::typed::Reader::new(schema.into(), None) {
+            drop([data, &[0; 8], &[]].map(|body| reader.read(body).map(|value| value.to_json())));
+        }
     }
 }

@@ -2,7 +2,7 @@
 //! fetched, and all work is bounded by [`limits`].
 //!
 //! [`Schema`] is the same for all three formats: its canonical text, what breaks between two of them, and records as JSON. [`wire`] is how
-//! a record names its schema.
+//! a record names its schema, and [`typed`] decodes records to typed values.
 
 mod avro;
 mod fault;
@@ -13,6 +13,7 @@ pub mod limits;
 mod number;
 mod protobuf;
 mod schema;
+pub mod typed;
 pub mod wire;
 
 pub use avro::without_comments;

@@ -1,6 +1,7 @@
 //! What a schema and the work on it may cost. Beyond that comes [`Error::Limit`].
 
 use crate::Error;
+use crate::fault::Fault;
 
 /// The text of one schema, in bytes.
 pub const SCHEMA_BYTES: usize = 1 << 20;
@@ -40,6 +41,32 @@ impl Steps {
 pub(crate) fn record_steps(least: usize, body: &[u8]) -> usize {
     const STEPS_PER_BYTE: usize = 200;
     body.len().saturating_mul(STEPS_PER_BYTE).saturating_add(least).min(4 * STEPS as usize)
+}
+
+/// The number of typed values that a record may still be decoded to. Nulls and missing fields take no bytes,
+/// so a small record could otherwise fill the memory.
+pub(crate) struct ValueBudget(usize);
+
+impl ValueBudget {
+    const MIN: usize = 100_000;
+    const PER_BYTE: usize = 32;
+    const MAX: usize = 4_000_000;
+
+    pub(crate) fn of(body: &[u8]) -> Self {
+        Self(body.len().saturating_mul(Self::PER_BYTE).saturating_add(Self::MIN).min(Self::MAX))
+    }
+
+    #[inline]
+    pub(crate) fn take(&mut self, values: usize) -> Result<(), Fault> {
+        self.0 = self.0.checked_sub(values).ok_or_else(|| Fault::limit("it has too many values"))?;
+        Ok(())
+    }
+
+    /// A long name from the schema counts as several values, which also limits the size of the JSON.
+    #[inline]
+    pub(crate) fn take_named(&mut self, name: &str) -> Result<(), Fault> {
+        self.take(1 + name.len() / 64)
+    }
 }
 
 /// The depth of what lies within `depth`.

@@ -78,10 +78,10 @@ pub enum Policy {
 
 /// A parsed schema, with all that it refers to.
 #[derive(Debug)]
-pub struct Schema(Format);
+pub struct Schema(pub(crate) Format);
 
 #[derive(Debug)]
-enum Format {
+pub(crate) enum Format {
     Avro(Box<avro::Schema>),
     Json(Box<json_schema::Schema>),
     Protobuf(Box<protobuf::Schema>),
@@ -132,6 +132,29 @@ impl Schema {
             Format::Json(schema) => schema.flaws(),
             Format::Protobuf(_) => Ok(Vec::new()),
         }
+    }
+
+    /// The files that its own text imports or names in a `$ref`, except for built-in ones.
+    pub fn imported_files(&self) -> Vec<String> {
+        match &self.0 {
+            Format::Avro(_) => Vec::new(),
+            Format::Json(schema) => schema.imported_files(),
+            Format::Protobuf(schema) => schema.imported_files(),
+        }
+    }
+
+    /// Checks that the types of all fields are defined, also within imports. Avro's parser does so itself.
+    pub fn check_references(&self) -> Result<(), Error> {
+        match &self.0 {
+            Format::Avro(_) => Ok(()),
+            Format::Json(schema) => schema.check_references(),
+            Format::Protobuf(schema) => schema.check_references(),
+        }
+    }
+
+    /// The full names of the top-level Protobuf messages that no other uses, or of all if each is used.
+    pub fn root_messages(&self) -> Vec<String> {
+        self.protobuf().map(protobuf::Schema::root_messages).unwrap_or_default()
     }
 
     /// A text that is the same for two Protobuf schemas only if each message has the same indexes in both.

@@ -14,7 +14,7 @@ pub(super) const RAW: &str = "raw";
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Decimal {
-    precision: usize,
+    pub(super) precision: usize,
     pub(super) scale: usize,
 }
 

@@ -34,11 +34,8 @@ pub(super) fn read<const PRINTS: bool>(schema: &Schema, body: &[u8]) -> Result<S
     } else {
         reader.value(schema.root, 0)?;
     }
-    match reader.input.0.len() {
-        0 => Ok(reader.json),
-        1 => Err(Error::Invalid("1 byte is left after its end".to_owned())),
-        size => Err(Error::Invalid(format!("{size} bytes are left after its end"))),
-    }
+    reader.input.end()?;
+    Ok(reader.json)
 }
 
 /// The bytes of the next value of a record that has been validated.
@@ -70,15 +67,8 @@ impl<const PRINTS: bool> Reader<'_, PRINTS> {
         let node = &self.nodes[id];
         match &node.kind {
             Kind::Null => self.print("null"),
-            Kind::Boolean => match self.input.array()? {
-                [0] => self.print("false"),
-                [1] => self.print("true"),
-                [byte] => Err(Fault::invalid(format_args!("the byte {byte} is no boolean"))),
-            },
-            Kind::Int => match self.input.long()? {
-                number if i32::try_from(number).is_ok() => self.print(number),
-                number => Err(Fault::invalid(format_args!("{number} is beyond the range of an int"))),
-            },
+            Kind::Boolean => self.input.boolean().and_then(|value| self.print(value)),
+            Kind::Int => self.input.int().and_then(|number| self.print(number)),
             Kind::Long => self.input.long().and_then(|number| self.print(number)),
             Kind::Float => self.input.array().and_then(|bytes| self.float(f32::from_le_bytes(bytes))),
             Kind::Double => self.input.array().and_then(|bytes| self.float(f64::from_le_bytes(bytes))),
@@ -123,7 +113,7 @@ impl<const PRINTS: bool> Reader<'_, PRINTS> {
         self.print(if has_keys { '{' } else { '[' })?;
         let mut index = 0;
         while let Some((count, size)) = self.input.block()? {
-            let size_before = self.input.0.len();
+            let start = self.input;
             for _ in 0..count {
                 self.print(if index > 0 { "," } else { "" })?;
                 if has_keys {
@@ -135,9 +125,7 @@ impl<const PRINTS: bool> Reader<'_, PRINTS> {
                 }
                 index += 1;
             }
-            if size.is_some_and(|size| size != size_before - self.input.0.len()) {
-                return Err(Fault::invalid("a block of items does not have the size that it states"));
-            }
+            self.input.end_block(start, size)?;
         }
         self.print(if has_keys { '}' } else { ']' })
     }
@@ -234,7 +222,7 @@ pub(super) struct Input<'a>(pub(super) &'a [u8]);
 
 impl<'a> Input<'a> {
     #[inline]
-    fn take(&mut self, size: usize) -> Result<&'a [u8], Fault> {
+    pub(super) fn take(&mut self, size: usize) -> Result<&'a [u8], Fault> {
         self.0.split_off(..size).ok_or_else(cut_off)
     }
 
@@ -262,7 +250,21 @@ impl<'a> Input<'a> {
     }
 
     #[inline]
-    fn size(&mut self) -> Result<usize, Fault> {
+    pub(super) fn int(&mut self) -> Result<i32, Fault> {
+        let number = self.long()?;
+        number.try_into().map_err(|_| Fault::invalid(format_args!("{number} is beyond the range of an int")))
+    }
+
+    #[inline]
+    pub(super) fn boolean(&mut self) -> Result<bool, Fault> {
+        match self.array()? {
+            [byte @ (0 | 1)] => Ok(byte == 1),
+            [byte] => Err(Fault::invalid(format_args!("the byte {byte} is no boolean"))),
+        }
+    }
+
+    #[inline]
+    pub(super) fn size(&mut self) -> Result<usize, Fault> {
         let size = self.long()?;
         usize::try_from(size).map_err(|_| Fault::invalid(format_args!("{size} is no length")))
     }
@@ -280,8 +282,13 @@ impl<'a> Input<'a> {
         whole: &str,
         part: &str,
     ) -> Result<&'c T, Fault> {
+        Ok(&choices[self.index(choices.len(), whole, part)?])
+    }
+
+    #[inline]
+    pub(super) fn index(&mut self, count: usize, whole: &str, part: &str) -> Result<usize, Fault> {
         let index = self.long()?;
-        let choice = usize::try_from(index).ok().and_then(|index| choices.get(index));
+        let choice = usize::try_from(index).ok().filter(|index| *index < count);
         choice.ok_or_else(|| Fault::invalid(format_args!("the {whole} has no {part} with the index {index}")))
     }
 
@@ -290,6 +297,22 @@ impl<'a> Input<'a> {
         let count = self.long()?;
         let size = if count < 0 { Some(self.size()?) } else { None };
         Ok((count != 0).then_some((count.unsigned_abs(), size)))
+    }
+
+    /// Checks the stated size of the block whose items began at `start`.
+    pub(super) fn end_block(self, start: Self, size: Option<usize>) -> Result<(), Fault> {
+        if size.is_some_and(|size| size != start.0.len() - self.0.len()) {
+            return Err(Fault::invalid("a block of items does not have the size that it states"));
+        }
+        Ok(())
+    }
+
+    pub(super) fn end(self) -> Result<(), Fault> {
+        match self.0.len() {
+            0 => Ok(()),
+            1 => Err(Fault::invalid("1 byte is left after its end")),
+            size => Err(Fault::invalid(format_args!("{size} bytes are left after its end"))),
+        }
     }
 }
 

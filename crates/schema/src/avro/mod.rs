@@ -10,6 +10,7 @@ mod model;
 mod parse;
 mod print;
 mod resolve;
+pub(crate) mod typed;
 mod unions;
 
 use crate::limits::{self, Steps};

@@ -11,6 +11,7 @@ mod record;
 #[cfg(test)]
 mod tests;
 mod text;
+mod typed;
 mod validation;
 mod value;
 
@@ -61,6 +62,24 @@ impl Schema {
                 limit => Err(limit),
             })
             .collect()
+    }
+
+    pub(crate) fn imported_files(&self) -> Vec<String> {
+        let (mut files, mut pending) = (Vec::new(), vec![&self.root]);
+        while let Some(json) = pending.pop() {
+            let file = json.get("$ref").and_then(|target| target.as_str()?.split('#').next());
+            files.extend(file.filter(|file| !file.is_empty()).map(str::to_owned));
+            match json {
+                Json::Array(items) => pending.extend(items),
+                Json::Object(members) => pending.extend(members.iter().map(|(_, member)| member)),
+                _ => {}
+            }
+        }
+        files
+    }
+
+    pub(crate) fn check_references(&self) -> Result<(), Error> {
+        self.model().map(drop)
     }
 
     pub(crate) fn canonical_text(&self) -> String {

@@ -17,6 +17,8 @@ mod strict;
 mod tests;
 mod to_descriptor;
 mod tokens;
+pub(crate) mod typed;
+mod uses;
 
 use std::sync::{Arc, OnceLock};
 

@@ -38,7 +38,7 @@ pub(super) fn encode(pool: &Pool, name: &str, json: &str) -> Result<Vec<u8>, Err
 }
 
 /// How JSON shows a message.
-enum Form {
+pub(super) enum Form {
     Object,
     /// An object too, but within an `Any` it is under `value`, like the forms below.
     Empty,
@@ -52,7 +52,7 @@ enum Form {
 }
 
 impl Form {
-    fn of(kind: &MessageDescriptor) -> Self {
+    pub(super) fn of(kind: &MessageDescriptor) -> Self {
         match kind.full_name().strip_prefix("google.protobuf.") {
             Some("Any") => Self::Any,
             Some("Empty") => Self::Empty,
@@ -68,6 +68,6 @@ impl Form {
 }
 
 /// The pool has each enum inside a message of its name.
-fn is_null_value(kind: &Kind) -> bool {
+pub(super) fn is_null_value(kind: &Kind) -> bool {
     kind.as_enum().is_some_and(|kind| kind.full_name() == "google.protobuf.NullValue.#")
 }

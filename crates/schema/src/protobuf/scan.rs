@@ -133,7 +133,7 @@ impl Scanner<'_> {
 }
 
 /// Serializers register a group as a message and a field with that name in lower case, so the schema no longer tells the two apart.
-fn may_be_group(field: &FieldDescriptor) -> bool {
+pub(super) fn may_be_group(field: &FieldDescriptor) -> bool {
     let short = |name: &str| name.trim_matches(['[', ']']).rsplit('.').next().map(str::to_lowercase);
     field.parent_file().syntax() == Syntax::Proto2
         && field.kind().as_message().is_some_and(|kind| short(kind.full_name()) == short(field.name()))

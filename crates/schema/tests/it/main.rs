@@ -7,4 +7,5 @@ mod corpus;
 mod evolutions;
 mod protoc;
 mod resolution;
+mod typed;
 mod values;
