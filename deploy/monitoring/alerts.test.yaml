@@ -338,6 +338,7 @@ tests:
       - {series: 'ottla_group_committed_offset{instance="b1", group="stuck", topic="t", partition="0"}', values: "7x90"}
       - {series: 'ottla_group_members{instance="b1", group="stuck"}', values: "1x90"}
       - {series: 'ottla_group_committed_offset{instance="b1", group="alone", topic="t", partition="0"}', values: "0+10x90"}
+      - {series: 'ottla_group_committed_offset{instance="b1", group="ottla-replay-t-1", topic="t", partition="0"}', values: "0+10x90"}
       - {series: 'ottla_group_members{instance="b1", group="alone"}', values: "0x90"}
     alert_rule_test:
       - eval_time: 80m

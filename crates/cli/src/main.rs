@@ -32,7 +32,9 @@ mod profile;
 mod progress;
 mod quota;
 mod registry;
+mod replay;
 mod schema;
+mod search;
 mod security;
 mod session;
 mod settings;
@@ -133,6 +135,7 @@ async fn against_cluster(command: Command, session: &mut Session) -> Result<Exit
         Command::Topic(args) => topic::run(args.command, session).await,
         Command::Produce(args) => produce::run(args, session).await,
         Command::Consume(args) => consume::run(args, session).await,
+        Command::Replay(args) => Box::pin(replay::run(args, session)).await,
         Command::Group(args) => group::run(args.command, session).await,
         Command::Transaction(args) => transaction::run(args.command, session).await,
         Command::Tier(args) => tier::run(args.command, session).await,

@@ -26,6 +26,7 @@ use crate::produce::ProduceArgs;
 use crate::profile::ProfileCommand;
 use crate::quota::QuotaArgs;
 use crate::registry::RegistryArgs;
+use crate::replay::ReplayArgs;
 use crate::schema::SchemaArgs;
 use crate::security::CheckArgs;
 use crate::tier::TierArgs;
@@ -135,6 +136,8 @@ pub enum Command {
     Produce(ProduceArgs),
     /// Reads records
     Consume(ConsumeArgs),
+    /// Sends dead letters or other records again, and remembers which ones were sent
+    Replay(ReplayArgs),
     /// Lists, describes, explains, resets and deletes groups: classic, consumer, share and streams
     Group(GroupArgs),
     /// Lists, describes and aborts transactions, and finds those that hang

@@ -171,7 +171,7 @@ groups:
       - alert: OttlaGroupFallsBehind
         # A group that commits rarely always has a lag, but no old unread records just after a commit.
         expr: >-
-          sum by (namespace, group, topic) (ottla:group_lag_records) > 1000
+          sum by (namespace, group, topic) (ottla:group_lag_records{group!~"ottla-replay-.+"}) > 1000
           and sum by (namespace, group, topic) (delta(ottla:group_lag_records[30m])) > 0
           and sum by (namespace, group, topic) (clamp_min(
           max by (namespace, topic, partition) (ottla_partition_high_watermark offset 5m)

@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::course::{ATTEMPTS_APART_MS_MAX, BACKLOG_MS, Course, FINE_PARTITIONS_MAX};
 use super::shapes::Curve;
+use crate::dead_letters::REPLAY_GROUP_PREFIX;
 use crate::history::{History, Kind, Measure, Query, Subject};
 use crate::lag::{self, ConsumedPartition, ListedGroup};
 use crate::lookups::{Lookups, PATIENCE};
@@ -100,7 +101,9 @@ async fn survey(
     let (mut statuses, mut active) = (BTreeMap::new(), Vec::new());
     for &group in groups {
         let has = |measure| of_groups.sum(&Subject::Group(group.id.clone()), measure, attempts).0 > 0;
-        if group.state.as_deref() != Some("Empty") || has(Measure::Joins) || has(Measure::Commits) {
+        let is_active =
+            group.state.as_deref() != Some("Empty") || has(Measure::Joins) || has(Measure::Commits);
+        if is_active && !group.id.starts_with(REPLAY_GROUP_PREFIX) {
             active.push((has(Measure::Advanced), group));
         } else {
             statuses.insert(group.id.clone(), Status::Normal);

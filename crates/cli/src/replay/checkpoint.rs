@@ -1,0 +1,149 @@
+//! The stored progress of a replay: for each partition of the source, the ranges of offsets that are done.
+//!
+//! One offset would not be enough, because runs may select different ranges, and a record that could not be
+//! replayed must remain to be done. The ranges are stored in the metadata of a group's committed offsets.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use anyhow::{Context as _, Result, ensure};
+use ottla_admin::dead_letters::REPLAY_GROUP_PREFIX;
+use ottla_client_sdk::{Admin, CommittedOffset, Topic, TopicPartition};
+use sha2::{Digest as _, Sha256};
+
+const FORMAT: &str = "replay1";
+/// The default of `offset.metadata.max.bytes`.
+const METADATA_BYTES_MAX: usize = 4096;
+/// A run stops at a gap once there are this many ranges, which leaves room for later runs to fill gaps.
+const RANGES_MAX: usize = 250;
+
+pub type Checkpoints = BTreeMap<TopicPartition, Checkpoint>;
+
+/// Sorted ranges that are not empty and do not touch each other.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Checkpoint(Vec<Range<i64>>);
+
+/// The group id and transactional id of a replay. Changing this function would discard all stored progress.
+pub fn group_id(source: &Topic, into: Option<&str>, filter: &str) -> String {
+    let hash = Sha256::digest(format!("{}\n{}\n{filter}", source.id, into.unwrap_or_default()));
+    let hash = hash.iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte));
+    format!("{REPLAY_GROUP_PREFIX}{}-{hash:016x}", source.name)
+}
+
+/// Reads the progress, without waiting for open transactions.
+///
+/// # Errors
+/// The coordinator does not respond, or another program has changed the offsets.
+pub async fn load(admin: &Admin, group: &str) -> Result<Checkpoints> {
+    let mut checkpoints = Checkpoints::new();
+    for (place, committed) in admin.describe_committed_offsets(group).await? {
+        let checkpoint = Checkpoint::parse(&committed.metadata).with_context(|| {
+            format!("the progress for {place} was changed by another program: to start over, run `ottla group delete {group}`")
+        })?;
+        checkpoints.insert(place, checkpoint);
+    }
+    Ok(checkpoints)
+}
+
+impl Checkpoint {
+    /// The first offset at or after `offset` that is not done.
+    pub fn next_from(&self, offset: i64) -> i64 {
+        let range = self.0.get(self.0.partition_point(|range| range.end <= offset));
+        range.filter(|range| range.start <= offset).map_or(offset, |range| range.end)
+    }
+
+    pub fn contains(&self, offset: i64) -> bool {
+        self.next_from(offset) > offset
+    }
+
+    pub fn end(&self) -> i64 {
+        self.0.last().map_or(0, |range| range.end)
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.0.len() >= RANGES_MAX
+    }
+
+    pub fn insert(&mut self, new: Range<i64>) {
+        if !new.is_empty() {
+            let first = self.0.partition_point(|range| range.end < new.start);
+            let after = self.0.partition_point(|range| range.start <= new.end);
+            let merged =
+                self.0.drain(first..after).fold(new, |all, it| all.start.min(it.start)..all.end.max(it.end));
+            self.0.insert(first, merged);
+        }
+    }
+
+    pub fn remove(&mut self, old: Range<i64>) {
+        if !old.is_empty() {
+            let rest =
+                self.0.iter().flat_map(|it| [it.start..it.end.min(old.start), it.start.max(old.end)..it.end]);
+            self.0 = rest.filter(|range| !range.is_empty()).collect();
+        }
+    }
+
+    /// The metadata has `GAP+LENGTH` for each range.
+    ///
+    /// # Errors
+    /// The metadata would be too large.
+    pub fn to_committed(&self) -> Result<CommittedOffset> {
+        let (mut text, mut end) = (FORMAT.to_owned(), 0);
+        for range in &self.0 {
+            text += &format!(" {}+{}", range.start - end, range.end - range.start);
+            end = range.end;
+        }
+        ensure!(
+            text.len() <= METADATA_BYTES_MAX,
+            "the progress has too many gaps to be stored: replay a range that includes earlier gaps"
+        );
+        Ok(CommittedOffset::new(end, text))
+    }
+
+    fn parse(text: &str) -> Option<Checkpoint> {
+        let mut words = text.split(' ');
+        words.next().filter(|word| *word == FORMAT)?;
+        let mut checkpoint = Checkpoint::default();
+        for word in words {
+            let (gap, length) = word.split_once('+')?;
+            let start = checkpoint.end().checked_add_unsigned(gap.parse().ok()?)?;
+            checkpoint.insert(start..start.checked_add_unsigned(length.parse().ok()?)?);
+        }
+        Some(checkpoint)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_behave_like_a_set() {
+        let of = |bits: u32| {
+            let mut checkpoint = Checkpoint::default();
+            (0..7).filter(|n| bits >> n & 1 == 1).for_each(|n: i64| checkpoint.insert(n..n + 1));
+            assert!((0..8).all(|n| checkpoint.contains(n) == (bits >> n & 1 == 1)));
+            checkpoint
+        };
+        for bits in 0..128 {
+            assert_eq!(Checkpoint::parse(&of(bits).to_committed().unwrap().metadata), Some(of(bits)));
+            for range in (0..64_i64).map(|n| n / 8..n % 8) {
+                let mask: u32 = range.clone().map(|n| 1_u32 << n).sum();
+                let (mut more, mut fewer) = (of(bits), of(bits));
+                more.insert(range.clone());
+                fewer.remove(range);
+                assert_eq!((more, fewer), (of(bits | mask), of(bits & !mask)));
+            }
+        }
+    }
+
+    #[test]
+    fn stored_progress_stays_readable() {
+        let mut source = Topic::default();
+        source.name = "dlq".into();
+        assert_eq!(group_id(&source, Some("t"), "f"), "ottla-replay-dlq-b4027e26980801a1");
+        assert_eq!(Checkpoint::parse("replay1 2+3 1+4"), Some(Checkpoint(vec![2..5, 6..10])));
+        for text in ["", "replay2 0+1", "replay1 -1+2", "replay1 1", "replay1 1+9223372036854775807"] {
+            assert_eq!(Checkpoint::parse(text), None, "{text}");
+        }
+    }
+}

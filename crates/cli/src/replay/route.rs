@@ -1,0 +1,239 @@
+//! Decides for each record of the source whether it is sent, with which payload, and where to.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use ottla_admin::dead_letters::DeadLetter;
+use ottla_admin::filter::{Filter, Search, Verdict};
+use ottla_admin::schemas::Decoder;
+use ottla_admin::units::duration_text;
+use ottla_client_sdk::internals::{content_bytes, with_payload_of};
+use ottla_client_sdk::{ConsumerRecord, TopicPartition};
+
+use super::ReplayArgs;
+use super::reader::Originals;
+use super::topics::Topics;
+use crate::output::remark;
+use crate::produce::CompressionArg;
+use crate::search;
+use crate::session::Session;
+
+/// Maximum number of unusable records that are listed on standard error.
+const LISTED_MAX: usize = 20;
+/// The minimum that a batch header and a record's own fields add to its content.
+const OVERHEAD_BYTES: usize = 68;
+
+pub enum Route {
+    /// The filters reject the record.
+    Excluded,
+    /// An earlier run has sent or skipped it.
+    Done,
+    Send(Outgoing),
+    /// It may be selected, but cannot be sent for this reason.
+    Unusable(String),
+}
+
+pub struct Outgoing {
+    /// The record of the source, with the payload of its original if it had none.
+    pub record: ConsumerRecord,
+    pub topic: String,
+    /// `None` if the partitioner chooses.
+    pub partition: Option<i32>,
+    pub partitions_count: i32,
+    pub letter: Option<DeadLetter>,
+}
+
+pub struct Router<'a> {
+    pub topics: Topics,
+    /// The topics from which payloads have been requested.
+    pub read_topics: BTreeSet<String>,
+    args: &'a ReplayArgs,
+    filter: Filter,
+    search: Search,
+    /// Only the `--header` conditions, which can exclude a dead letter before its payload is read.
+    header_search: Search,
+    decoder: Decoder,
+    originals: Originals,
+    has_undecided: bool,
+    listed: BTreeSet<(i32, i64)>,
+}
+
+/// Why a record has no destination. A `String` concerns only that record, while an error ends the run.
+enum Failure {
+    Unusable(String),
+    Fatal(anyhow::Error),
+}
+
+impl From<String> for Failure {
+    fn from(reason: String) -> Failure {
+        Failure::Unusable(reason)
+    }
+}
+
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Failure {
+        Failure::Fatal(error)
+    }
+}
+
+impl Outgoing {
+    /// The topic from which the payload was read, unless that is the source.
+    pub fn payload_topic(&self) -> Option<&str> {
+        self.letter.as_ref().filter(|letter| letter.lacks_payload).map(|letter| letter.topic.as_str())
+    }
+}
+
+impl<'a> Router<'a> {
+    /// # Errors
+    /// The schema file or the settings of the registry are invalid.
+    pub fn new(args: &'a ReplayArgs, topics: Topics, session: &Session) -> Result<Router<'a>> {
+        let filter = args.filters.filter();
+        let headers = Filter { headers: filter.headers.clone(), ..Filter::default() };
+        Ok(Router {
+            topics,
+            read_topics: BTreeSet::new(),
+            args,
+            search: Search::new(&filter, Vec::new()),
+            header_search: Search::new(&headers, Vec::new()),
+            filter,
+            decoder: Decoder::new(session.registry()?).with_file(args.schemas.load()?),
+            originals: Originals::new(&session.client),
+            has_undecided: false,
+            listed: BTreeSet::new(),
+        })
+    }
+
+    /// Records that are done are searched too, so that a repeated command reports the same about its filters.
+    ///
+    /// # Errors
+    /// The cluster does not respond.
+    pub async fn route(&mut self, record: &ConsumerRecord, is_done: bool) -> Result<Route> {
+        match self.decide(record.clone(), is_done).await {
+            Ok(route) => Ok(route),
+            Err(Failure::Unusable(_)) if is_done => Ok(Route::Done),
+            Err(Failure::Unusable(reason)) => Ok(Route::Unusable(reason)),
+            Err(Failure::Fatal(error)) => Err(error),
+        }
+    }
+
+    /// Prints why a record is unusable, unless it or too many others have been listed.
+    pub fn list_unusable(&mut self, record: &ConsumerRecord, reason: &str) {
+        let (topic, partition, offset) = (record.topic(), record.partition(), record.offset());
+        if self.listed.len() <= LISTED_MAX && self.listed.insert((partition, offset)) {
+            match self.listed.len() <= LISTED_MAX {
+                true => {
+                    remark(&format!("ottla: cannot replay {topic}-{partition} offset {offset}: {reason}"))
+                }
+                false => remark("ottla: more records cannot be replayed; --dry-run --output json lists all"),
+            }
+        }
+    }
+
+    /// Prints the notes of the search. Returns true if it may have missed records that the user has not
+    /// agreed to skip.
+    pub fn report_search(&self) -> bool {
+        let is_accepted = self.has_undecided && self.args.skip_unusable;
+        !self.filter.is_empty() && search::report(&self.search) && !is_accepted
+    }
+
+    async fn decide(&mut self, mut record: ConsumerRecord, is_done: bool) -> Result<Route, Failure> {
+        let letter = DeadLetter::of(&record).map_err(|error| error.to_string());
+        // The filters must see the payload that would be sent.
+        let restores_first = record.value().is_none()
+            && self.filter.reads_payload()
+            && self.header_search.verdict(&self.decoder, &record).await != Verdict::NoMatch;
+        if restores_first && let Some(letter) = letter.clone()? {
+            record = self.restore(&record, &letter).await?;
+        }
+        match self.search.verdict(&self.decoder, &record).await {
+            Verdict::NoMatch => return Ok(Route::Excluded),
+            Verdict::Match if is_done => return Ok(Route::Done),
+            Verdict::Match => {}
+            Verdict::Undecided => {
+                self.has_undecided = true;
+                return Err("the filter cannot decode or compare it".to_owned().into());
+            }
+        }
+        let letter = letter?;
+        if !restores_first && let Some(letter) = letter.as_ref().filter(|letter| letter.lacks_payload) {
+            record = self.restore(&record, letter).await?;
+        }
+        self.address(record, letter).await.map(Route::Send)
+    }
+
+    /// Adds the payload of the original record to a dead letter that has none.
+    async fn restore(
+        &mut self,
+        record: &ConsumerRecord,
+        letter: &DeadLetter,
+    ) -> Result<ConsumerRecord, Failure> {
+        let location = letter.partition.zip(letter.offset);
+        let (partition, offset) = location.ok_or_else(|| {
+            "it has no payload, and no header names its original partition and offset".to_owned()
+        })?;
+        let place = TopicPartition::new(&letter.topic, partition);
+        let missing =
+            |why: &str| Failure::Unusable(format!("it has no payload, and {place} offset {offset} {why}"));
+        if partition >= self.topics.partitions_count(&letter.topic).await?? {
+            return Err(missing("is in a partition that does not exist"));
+        }
+        self.read_topics.insert(letter.topic.clone());
+        let original = self.originals.get(&place, offset).await?.map_err(missing)?;
+        // The headers have no topic id, so only the record itself can show that its offset has been reused.
+        let newer_ms = original.timestamp_ms().saturating_sub(record.timestamp_ms());
+        if u128::try_from(newer_ms).is_ok_and(|ms| ms > self.args.clock_skew.unwrap_or_default().as_millis())
+        {
+            return Err(missing(&format!(
+                "is {} newer than the dead letter, so the topic may have been recreated (if not, use --clock-skew)",
+                duration_text(newer_ms)
+            )));
+        }
+        if record.key().is_some() && record.key() != original.key() {
+            return Err(missing("has a different key"));
+        }
+        // A replayed tombstone that fails again names its own topic. Any other such record is a dead letter.
+        let is_letter =
+            |it: DeadLetter| it.lacks_payload && (it.topic != letter.topic || it.topic == record.topic());
+        if matches!(DeadLetter::of(&original).map(|it| it.is_some_and(is_letter)), Ok(true)) {
+            return Err(missing("is also a dead letter without a payload"));
+        }
+        Ok(with_payload_of(record, &original))
+    }
+
+    async fn address(
+        &mut self,
+        record: ConsumerRecord,
+        letter: Option<DeadLetter>,
+    ) -> Result<Outgoing, Failure> {
+        let topic = self.args.into.clone().or_else(|| Some(letter.as_ref()?.topic.clone()));
+        let topic = topic.ok_or_else(|| "no header names its original topic: use --into TOPIC".to_owned())?;
+        if topic == self.args.source {
+            return Err("its headers name the source as its original topic".to_owned().into());
+        }
+        let partitions_count = self.topics.partitions_count(&topic).await??;
+        let mut partition = letter.as_ref().and_then(|letter| letter.partition);
+        if let Some(missing) = partition.take_if(|index| *index >= partitions_count)
+            && self.args.partitioner.is_none()
+        {
+            return Err(format!(
+                "topic {topic} has no partition {missing}: use --partitioner to place it by its key"
+            )
+            .into());
+        }
+        // A record that the broker refuses would abort the transaction of the records around it.
+        if let Some(settings) = self.topics.load_settings(&topic).await {
+            if settings.is_compacted && record.key().is_none() {
+                return Err(format!("it has no key, and topic {topic} is compacted").into());
+            }
+            if matches!(self.args.compression, CompressionArg::None)
+                && content_bytes(&record) + OVERHEAD_BYTES > settings.batch_bytes_max
+            {
+                return Err(format!(
+                    "it exceeds max.message.bytes of topic {topic}: raise that, or use --compression"
+                )
+                .into());
+            }
+        }
+        Ok(Outgoing { record, topic, partition, partitions_count, letter })
+    }
+}

@@ -1,0 +1,160 @@
+//! `ottla replay`.
+
+use std::process::Child;
+
+use ottla_integration_tests::broker::free_port;
+use ottla_integration_tests::cli::{TIMEOUT, end_of, errors_of, interrupt, rows, spawn};
+use ottla_integration_tests::{Broker, BrokerOptions, wait_until};
+use serde_json::{Value, json};
+
+use super::find::run;
+
+fn ok(broker: &Broker, line: &str) -> String {
+    run(broker, line, "", 0).0
+}
+
+/// Replays the topic `dlq`. Returns the number of records that were sent, and standard error.
+fn replay(broker: &Broker, options: &str, code: i32) -> (u64, String) {
+    let (output, errors) = run(broker, format!("replay dlq --yes --output json {options}").trim(), "", code);
+    let result: Value = serde_json::from_str(output.lines().last().expect("a result")).expect("JSON");
+    assert_eq!(result["complete"], code == 0);
+    (result["sent"].as_u64().expect("a count"), errors)
+}
+
+fn letter(topic: &str, partition: i32, offset: i64, value: Option<&str>) -> String {
+    let headers = json!({
+        "__dlq.errors.topic": topic,
+        "__dlq.errors.partition": partition.to_string(),
+        "__dlq.errors.offset": offset.to_string(),
+    });
+    format!("{}\n", json!({"value": value, "headers": headers}))
+}
+
+fn numbers(count: usize) -> String {
+    (0..count).map(|n| format!("{n}\n")).collect()
+}
+
+/// Starts a slow replay into the topic `t`, and waits until it has committed records.
+fn start_slowly(broker: &Broker) -> Child {
+    let before = ok(broker, "consume t");
+    let child = spawn(broker, &["replay", "dlq", "--into", "t", "--yes", "--rate", "20"]);
+    wait_until(TIMEOUT, "a commit", || (ok(broker, "consume t") != before).then_some(()));
+    child
+}
+
+#[test]
+fn overlapping_ranges_send_each_record_once() {
+    let broker = Broker::start_default();
+    ok(&broker, "topic create dlq t other");
+    run(&broker, "produce dlq --transaction", &numbers(10), 0);
+    run(&broker, "produce dlq --transaction -k :", "aborted:1\ninvalid\n", 2);
+    for (options, code) in [("t", 2), ("t --dry-run", 0), ("dlq -y", 2), ("_schemas -y", 2), ("typo -y", 3)] {
+        run(&broker, &format!("replay dlq --into {options}"), "", code);
+    }
+    assert_eq!(replay(&broker, "--into t --from 4 --to 6", 0).0, 2);
+    assert_eq!(replay(&broker, "--into t", 0).0, 8);
+    assert_eq!(replay(&broker, "--into t --from 1 --to 3 --again", 0).0, 2);
+    assert_eq!(replay(&broker, "--into t", 0), (0, String::new()));
+    assert_eq!(ok(&broker, "consume t --kcat-format %s"), "450123678912");
+
+    // Another destination, filter or topic id has its own progress.
+    assert_eq!(replay(&broker, "--into other", 0).0, 10);
+    assert_eq!(replay(&broker, "--into t --filter offset<3", 0).0, 3);
+    ok(&broker, "topic delete dlq");
+    run(&broker, "produce dlq", "new\n", 0);
+    assert_eq!(replay(&broker, "--into t", 0).0, 1);
+}
+
+#[test]
+fn interrupted_killed_and_concurrent_runs_send_nothing_twice() {
+    let broker = Broker::start_default();
+    ok(&broker, "topic create dlq t");
+    run(&broker, "produce dlq", &numbers(5000), 0);
+    let mut child = start_slowly(&broker);
+    interrupt(child.id());
+    assert_eq!(end_of(&mut child), Some(130));
+    let mut child = start_slowly(&broker);
+    child.kill().expect("it runs");
+    assert_eq!(end_of(&mut child), None);
+    let mut child = start_slowly(&broker);
+    replay(&broker, "--into t", 0);
+    assert_ne!(end_of(&mut child), Some(0));
+    assert_eq!(ok(&broker, "consume t"), numbers(5000));
+}
+
+#[test]
+fn a_deleted_destination_stops_the_replay() {
+    let broker = Broker::start_default();
+    ok(&broker, "topic create dlq t");
+    run(&broker, "produce dlq", &numbers(5000), 0);
+    let mut child = start_slowly(&broker);
+    ok(&broker, "topic delete t");
+    ok(&broker, "topic create t");
+    assert_ne!(end_of(&mut child), Some(0), "{}", errors_of(&mut child));
+    assert_eq!(ok(&broker, "consume t"), "");
+}
+
+#[test]
+fn unusable_letters_are_retried_until_they_are_skipped() {
+    let broker = Broker::start_default();
+    ok(&broker, "topic create t --partitions 3");
+    let targets = [("missing", 0), ("t", 2), ("t", 3), ("__consumer_offsets", 0), ("dlq", 0), ("\x1b[2J", 0)];
+    let letters = targets.map(|(topic, partition)| letter(topic, partition, 0, Some("v"))).concat();
+    run(&broker, "produce dlq --json", &letters, 0);
+    let (sent, errors) = replay(&broker, "", 1);
+    assert!(sent == 1 && errors.contains("5 records were not") && !errors.contains('\x1b'), "{errors}");
+    assert_eq!(ok(&broker, "consume t --kcat-format %p"), "2");
+    assert_eq!(replay(&broker, "", 1).0, 0);
+    ok(&broker, "topic create missing");
+    assert_eq!(replay(&broker, "--partitioner murmur2_random", 1).0, 2);
+    assert_eq!(replay(&broker, "--skip-unusable", 0).0, 0);
+    assert_eq!(replay(&broker, "", 0), (0, String::new()));
+
+    // More gaps than the progress can store.
+    let pair = letter("later", 0, 0, Some("v")) + &letter("t", 0, 0, Some("v"));
+    run(&broker, "produce dlq --json", &pair.repeat(300), 0);
+    let (first, _) = replay(&broker, "", 2);
+    ok(&broker, "topic create later");
+    assert_eq!(first + replay(&broker, "", 0).0, 600);
+}
+
+#[test]
+fn missing_payloads_come_from_exactly_the_original_offset() {
+    let broker = Broker::start_default();
+    ok(&broker, "topic create t --config cleanup.policy=compact,delete --config retention.ms=-1");
+    // Offset 0 is deleted, and offset 2 is a transaction marker.
+    let produce = "produce t -k = -H trace=1 --timestamp 2001-01-01T00:00:00Z";
+    run(&broker, &format!("{produce} --transaction"), "a={\"n\":0}\nb={\"n\":1}\n", 0);
+    run(&broker, produce, "c={\"n\":3}\n", 0);
+    ok(&broker, "topic purge t --before 1");
+    run(&broker, "produce dlq --json", &[0, 1, 2, 99].map(|offset| letter("t", 0, offset, None)).concat(), 0);
+    let (sent, errors) = replay(&broker, "", 1);
+    assert!(sent == 1 && errors.contains("t is compacted"), "{errors}");
+    let [record] = &rows(&broker, &["consume", "t", "--from", "4"])[..] else { panic!("not one record") };
+    assert_eq!((&record["key"], &record["value"]), (&json!("b"), &json!("{\"n\":1}")));
+    assert_eq!(record["headers"].as_array().map(Vec::len), Some(4));
+    assert!(record["timestamp_ms"].as_i64() > Some(1_700_000_000_000));
+
+    ok(&broker, "topic create other");
+    let (plan, _) = run(&broker, "replay dlq --into other --where n=1 --dry-run", "", 1);
+    assert!(plan.contains("read t:") && plan.contains("write other: 1 record"), "{plan}");
+
+    ok(&broker, "topic delete t");
+    run(&broker, "produce t", &numbers(3), 0);
+    let (sent, errors) = replay(&broker, "", 1);
+    assert!(sent == 0 && errors.contains("may have been recreated"), "{errors}");
+    assert_eq!(replay(&broker, "--clock-skew 1h", 1).0, 2);
+}
+
+#[test]
+fn records_that_could_not_be_decoded_are_sent_by_a_later_run() {
+    let broker =
+        BrokerOptions::default().set("ottla.registry.listener", format!("127.0.0.1:{}", free_port())).start();
+    ok(&broker, "topic create dlq t");
+    run(&broker, "produce dlq --exact", "\0\0\0\0\x01\x02\n{\"n\":1}\n", 0);
+    assert_eq!(replay(&broker, "--into t --filter n=1", 1).0, 1);
+    assert_eq!(replay(&broker, "--into t --filter n=1", 1).0, 0);
+    let schema = r#"{"type":"record","name":"A","fields":[{"name":"n","type":"long"}]}"#;
+    run(&broker, "schema register s -", schema, 0);
+    assert_eq!(replay(&broker, "--into t --filter n=1", 0).0, 1);
+}
