@@ -33,6 +33,7 @@ mod decisions;
 mod ends;
 mod engine;
 mod error;
+mod late_records;
 mod model;
 mod options;
 mod outcomes;

@@ -14,6 +14,7 @@ use crate::backup::{setting_ms, time};
 use crate::cut::Planner;
 use crate::decisions::RESTORED_FROM;
 use crate::error::Error;
+use crate::late_records::{self, LateRecords};
 use crate::model::{ByPartition, Catalog, Cut, Partition, Setting, Topic, now_ms};
 use crate::options::Restore;
 use crate::report::{Missing, Note, Observer, Progress, Stage};
@@ -72,6 +73,7 @@ pub(crate) struct Survey<'a> {
     cuts: ByPartition<Cut>,
     planner: Option<Planner>,
     salvages: ByPartition<Salvage>,
+    late: ByPartition<LateRecords>,
     /// Of each topic, the time of its oldest batch.
     oldest: BTreeMap<String, i64>,
     /// Of each partition with records, the first batch of them.
@@ -86,7 +88,9 @@ impl<'a> Survey<'a> {
         let (oldest, firsts) = (BTreeMap::new(), BTreeMap::new());
         let fresh = |cuts: &[Cut]| cuts.iter().map(|_| Salvage::default()).collect();
         let salvages = cuts.iter().map(|(name, cuts)| (name.clone(), fresh(cuts))).collect_map();
-        Self { restore, kind, cuts, planner, salvages, oldest, firsts, has_transactions: false }
+        let none_late = |cuts: &[Cut]| cuts.iter().map(|_| LateRecords::default()).collect();
+        let late = cuts.iter().map(|(name, cuts)| (name.clone(), none_late(cuts))).collect_map();
+        Self { restore, kind, cuts, planner, salvages, late, oldest, firsts, has_transactions: false }
     }
 
     /// Takes whole batches, those of a partition in order, and the aborted transactions among them if those are known.
@@ -94,6 +98,14 @@ impl<'a> Survey<'a> {
         let (name, cut) = (&partition.topic.name, partition.of(&self.cuts));
         if let Some(planner) = &mut self.planner {
             planner.feed(name, partition.index, batches);
+        }
+        if let Some(until_ms) = self.restore.until_ms {
+            let late = partition.of_mut(&mut self.late);
+            for batch in Batches::new(batches).flatten() {
+                if batch.header().next_offset().0 > cut.start && cut.has(batch.header()) {
+                    late.feed(&batch, until_ms);
+                }
+            }
         }
         let kept = || {
             let headers = Batches::new(batches).flatten().map(|batch| batch.header().clone());
@@ -148,7 +160,7 @@ impl<'a> Survey<'a> {
         owner: &str,
         catalog: &mut Catalog,
     ) -> Result<(ByPartition<Cut>, ByPartition<Salvage>), Error> {
-        let Self { restore, kind, cuts, planner, salvages, oldest, firsts, .. } = self;
+        let Self { restore, kind, cuts, planner, salvages, late, oldest, firsts, .. } = self;
         let cuts = planner.map_or(Ok(cuts), Planner::finish)?;
         // A restore of another backup, or up to another time, must not be taken for this one, nor go on from it.
         let until = restore.until_ms.map(|ms| format!(" until {}", time(ms))).unwrap_or_default();
@@ -167,8 +179,14 @@ impl<'a> Survey<'a> {
             catalog
                 .notes
                 .extend(oldest.get(&old.name).and_then(|oldest_ms| retention_note(&topic, *oldest_ms)));
-            if let Some(firsts) = firsts.get(&old.name).filter(|_| restore.until_ms.is_some()) {
+            if let Some((firsts, until_ms)) = firsts.get(&old.name).zip(restore.until_ms) {
                 catalog.notes.extend(emptied_note(&topic, firsts, &cuts[&old.name], kind));
+                catalog.notes.extend(late_records::note(
+                    &topic.name,
+                    &late[&old.name],
+                    &cuts[&old.name],
+                    until_ms,
+                ));
             }
             catalog.topics.push(topic);
         }
