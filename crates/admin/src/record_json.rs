@@ -105,6 +105,10 @@ impl<'a> JsonRecord<'a> {
 
     /// Has the JSON in place of the bytes, and the schema's id; or the bytes, and why they are not decoded.
     pub fn with_decoded(mut self, part: Part, decoded: &'a Decoded) -> JsonRecord<'a> {
+        if matches!(decoded, Decoded::File { .. }) {
+            // Without a schema id, `produce --json` could not encode the JSON again.
+            return self.beside_decoded(part, decoded);
+        }
         let (content, schema_id, error) = match part {
             Part::Key => (&mut self.key, &mut self.key_schema_id, &mut self.key_error),
             Part::Value => (&mut self.value, &mut self.value_schema_id, &mut self.value_error),
@@ -122,7 +126,7 @@ impl<'a> JsonRecord<'a> {
 
     /// Keeps the bytes, so that the line can be sent again without a registry, and adds the JSON.
     pub fn beside_decoded(mut self, part: Part, decoded: &'a Decoded) -> JsonRecord<'a> {
-        let json = raw_json(decoded).map(|(_, json)| json);
+        let json = decoded.json().and_then(|json| serde_json::from_str(json).ok());
         match part {
             Part::Key => self.key_decoded = json,
             Part::Value => self.value_decoded = json,

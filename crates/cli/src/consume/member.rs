@@ -10,13 +10,14 @@ use futures_util::FutureExt;
 use futures_util::future::FusedFuture;
 use ottla_admin::offset_spec::OffsetSpec;
 use ottla_client_sdk::{
-    ConsumerOptions, GroupConsumer, GroupHandle, GroupProtocol, RebalanceListener, StartAt, TopicPartition,
+    Client, ConsumerOptions, GroupConsumer, GroupHandle, GroupProtocol, RebalanceListener, StartAt,
+    TopicPartition,
 };
 use tokio::sync::{mpsc, oneshot};
 
-use super::{ConsumeArgs, Decoding, Format, LOOK_EVERY, Protocol, RecordPrinter};
+use super::{ConsumeArgs, LOOK_EVERY, Protocol, RecordPrinter};
 use crate::output::remark;
-use crate::session::{Session, stopped};
+use crate::session::stopped;
 
 /// How often a member commits what it has written.
 const COMMIT_EVERY: Duration = Duration::from_secs(5);
@@ -25,9 +26,8 @@ const COMMIT_EVERY: Duration = Duration::from_secs(5);
 pub(super) async fn run(
     args: &ConsumeArgs,
     options: ConsumerOptions,
-    format: Format,
-    decoding: &mut Decoding,
-    session: &mut Session,
+    client: &Client,
+    printer: &mut RecordPrinter<'_>,
 ) -> Result<bool> {
     let start = match args.from {
         None | Some(OffsetSpec::Beginning) => StartAt::Beginning,
@@ -41,7 +41,7 @@ pub(super) async fn run(
     let group = args.group.as_deref().unwrap_or_default();
     for topic in &args.topics {
         // The group would silently wait for a missing topic.
-        session.client.topic(topic).await?;
+        client.topic(topic).await?;
     }
     let (request_commit, commit_requests) = mpsc::channel(1);
     let is_assigned = Arc::new(AtomicBool::new(false));
@@ -53,7 +53,6 @@ pub(super) async fn run(
     };
     let mut member: GroupConsumer =
         options.protocol(protocol).commit_every(None).listener(listener).start()?;
-    let printer = RecordPrinter::new(args, format, decoding, &mut session.out);
     let done = read_as_member(&mut member, printer, commit_requests, &is_assigned).await;
     member.close().await?;
     done
@@ -95,7 +94,7 @@ impl RebalanceListener for Listener {
 /// output may be gone (`| head`).
 async fn read_as_member(
     member: &mut GroupConsumer,
-    mut printer: RecordPrinter<'_>,
+    printer: &mut RecordPrinter<'_>,
     mut commit_requests: mpsc::Receiver<oneshot::Sender<()>>,
     is_assigned: &AtomicBool,
 ) -> Result<bool> {
@@ -134,7 +133,7 @@ async fn read_as_member(
             }
             record = member.recv() => match record {
                 Ok(record) => {
-                    printer.print(&record).await?;
+                    printer.add(&record).await?;
                 }
                 Err(error) if error.is_retriable() => remark(&format!("ottla: {error}; retrying")),
                 Err(error) => return Err(error.into()),

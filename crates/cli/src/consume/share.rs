@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use futures_util::FutureExt;
-use ottla_client_sdk::{ConsumerOptions, ShareConsumer, ShareRecord};
+use ottla_client_sdk::{Client, ConsumerOptions, ShareConsumer, ShareRecord};
 
-use super::{ConsumeArgs, Decoding, Format, LOOK_EVERY, RecordPrinter};
+use super::{ConsumeArgs, LOOK_EVERY, RecordPrinter};
 use crate::output::remark;
-use crate::session::{Session, stopped};
+use crate::session::stopped;
 
 /// The most records that are written before they are accepted.
 const UNACCEPTED_MAX: usize = 500;
@@ -21,18 +21,17 @@ pub(super) async fn run(
     args: &ConsumeArgs,
     group: &str,
     options: ConsumerOptions,
-    format: Format,
-    decoding: &mut Decoding,
-    session: &mut Session,
+    client: &Client,
+    printer: &mut RecordPrinter<'_>,
 ) -> Result<bool> {
     for topic in &args.topics {
-        session.client.topic(topic).await?;
+        client.topic(topic).await?;
     }
     // A record that is fetched and not shown in time has used up one of its deliveries. With this option
     // `recv_many` fetches no more than it is asked for.
     let options = options.share_group(group).fetch_records(UNACCEPTED_MAX);
     let mut member = options.subscribe(&args.topics).start()?;
-    let done = read(&mut member, RecordPrinter::new(args, format, decoding, &mut session.out)).await;
+    let done = read(&mut member, printer).await;
     let closed = member.close().await;
     let is_interrupted = done?;
     closed.context("the last records could not be acknowledged and may be delivered again")?;
@@ -45,7 +44,7 @@ fn wanted(remaining: Option<u64>) -> usize {
         .map_or(UNACCEPTED_MAX, |count| count.min(UNACCEPTED_MAX))
 }
 
-async fn read(member: &mut ShareConsumer, mut printer: RecordPrinter<'_>) -> Result<bool> {
+async fn read(member: &mut ShareConsumer, printer: &mut RecordPrinter<'_>) -> Result<bool> {
     let mut stop = pin!(stopped());
     let mut look = tokio::time::interval(LOOK_EVERY);
     while printer.remaining != Some(0) {
@@ -68,7 +67,7 @@ async fn read(member: &mut ShareConsumer, mut printer: RecordPrinter<'_>) -> Res
         if records.is_empty() {
             continue;
         }
-        if write(records, &mut printer, stop.as_mut()).await? {
+        if write(records, printer, stop.as_mut()).await? {
             return Ok(true);
         }
         // Closing commits the last ones.
@@ -92,7 +91,7 @@ async fn write(
 ) -> Result<bool> {
     let (mut rest, mut printed, mut since) = (records.into_iter(), Vec::new(), Instant::now());
     while let Some(record) = rest.next() {
-        printer.print(&record).await?;
+        printer.add(&record).await?;
         printed.push(record);
         let is_interrupted = stop.as_mut().now_or_never().is_some();
         if is_interrupted || rest.as_slice().is_empty() || since.elapsed() >= ACCEPT_EVERY {

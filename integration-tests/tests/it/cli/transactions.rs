@@ -60,6 +60,21 @@ fn assert_fails(output: &Output, code: i32, words: &str) {
 }
 
 #[test]
+fn latest_ignores_open_and_aborted_transactions() {
+    let broker = broker();
+    said_with(&broker, &["produce", "t", "-p", "0", "-k", "p"], b"opcommitted\n");
+    // The separator splits `open` into the same key and another value.
+    let mut child = open_transaction(&broker, "id", &["-k", "p"]);
+    let output = run(&broker, &["consume", "t", "--latest"]);
+    assert_eq!(text(&output.stdout), "committed\n");
+    assert!(text(&output.stderr).contains("open transaction"));
+    interrupt(child.id());
+    end_of(&mut child);
+    settled(&broker);
+    assert_eq!(said(&broker, &["consume", "t", "--latest"]), "committed\n");
+}
+
+#[test]
 fn all_of_the_input_is_written_or_none() {
     let broker = broker();
     said(&broker, &["topic", "alter", "t", "--config", "max.message.bytes=1000"]);

@@ -1,0 +1,200 @@
+//! Filters and prints the records that were read, and reports what may be wrong with the result.
+
+use anyhow::Result;
+use ottla_admin::filter::{Filter, Search};
+use ottla_admin::record_json::JsonRecord;
+use ottla_admin::schemas::{Decoder, Part, Registry};
+use ottla_admin::time_range::{OrderCheck, TimeRange};
+use ottla_client_sdk::ConsumerRecord;
+use tokio::time::Instant;
+
+use super::decoding::{self, Decoding};
+use super::fields::FieldWriter;
+use super::latest::Latest;
+use super::{ConsumeArgs, Format, LOOK_EVERY};
+use crate::output::{OutputWriter, remark};
+use crate::progress::Progress;
+use crate::search;
+use crate::session::Session;
+
+pub(super) struct RecordPrinter<'a> {
+    pub args: &'a ConsumeArgs,
+    pub out: &'a mut OutputWriter,
+    pub progress: Progress,
+    pub order: OrderCheck,
+    /// Number of records that `--count` still allows.
+    pub remaining: Option<u64>,
+    format: Format,
+    fields: Option<FieldWriter>,
+    decoder: Decoder,
+    decoding: Decoding,
+    search: Search,
+    has_filter: bool,
+    latest: Option<Latest>,
+    latest_notes: Vec<String>,
+    /// With `--latest`, `--key` is applied while reading, so that other keys take no memory.
+    key_search: Option<Search>,
+    has_records: bool,
+    last: Instant,
+}
+
+impl<'a> RecordPrinter<'a> {
+    /// # Errors
+    /// The schema file or the registry's settings are invalid, or `--decode` cannot reach the registry.
+    pub async fn start(args: &'a ConsumeArgs, format: Format, session: &'a mut Session) -> Result<Self> {
+        let (mut filter, file) = (args.filters.filter(), args.schemas.load()?);
+        let columns: Vec<_> = args.select.iter().flat_map(|paths| paths.0.clone()).collect();
+        let decoding = Decoding::new(args, &format, &session.out);
+        // An external registry may prompt for a password, so it is only set up if it can be needed.
+        let registry = if decoding.is_wanted || !filter.is_empty() || !columns.is_empty() {
+            session.registry()?
+        } else {
+            Registry::new(&session.client, None)
+        };
+        if decoding.is_wanted && file.is_none() {
+            registry.reach().await?;
+        }
+        let key_search = (args.latest && !filter.keys.is_empty()).then(|| {
+            Search::new(&Filter { keys: std::mem::take(&mut filter.keys), ..Filter::default() }, Vec::new())
+        });
+        Ok(RecordPrinter {
+            args,
+            out: &mut session.out,
+            progress: Progress::of_offsets(0),
+            order: OrderCheck::new(TimeRange::of(args.from, args.to)),
+            remaining: args.count,
+            format,
+            fields: (!columns.is_empty()).then(|| FieldWriter::new(&columns, args.csv)).transpose()?,
+            decoder: Decoder::new(registry).with_file(file),
+            decoding,
+            search: Search::new(&filter, columns),
+            has_filter: !filter.is_empty(),
+            latest: args.latest.then(|| Latest::new(args.latest_memory)),
+            latest_notes: Vec::new(),
+            key_search,
+            has_records: false,
+            last: Instant::now(),
+        })
+    }
+
+    /// A search prints few records, so it also has a progress bar if they go to the terminal.
+    pub fn show_progress(&mut self, offsets: u64) {
+        self.progress = if self.args.latest || self.has_filter && self.format.ends_line() {
+            Progress::of_offsets(offsets)
+        } else if self.has_filter {
+            // The bar would overwrite an unfinished line.
+            Progress::of_offsets(offsets).beside_data()
+        } else {
+            Progress::of_offsets(offsets.min(self.remaining.unwrap_or(u64::MAX))).beside_data()
+        };
+    }
+
+    /// Takes the next record; returns true if it was the last one that is wanted.
+    pub async fn add(&mut self, record: &ConsumerRecord) -> Result<bool> {
+        self.has_records = true;
+        if let Some(latest) = &mut self.latest {
+            self.order.observe(record, false);
+            if let Some(keys) = &self.key_search
+                && !keys.matches(&self.decoder, record).await
+            {
+                return Ok(false);
+            }
+            return latest.add(record).map(|()| false);
+        }
+        let is_match = !self.has_filter || self.search.matches(&self.decoder, record).await;
+        self.order.observe(record, is_match);
+        if is_match {
+            self.print(record).await?;
+            self.remaining = self.remaining.map(|remaining| remaining - 1);
+        }
+        if self.args.waits_for_records() && (self.has_filter || self.fields.is_some()) {
+            self.search.early_notes().iter().for_each(|note| remark(&format!("ottla: {note}")));
+        }
+        if self.args.idle_exit.is_some() {
+            self.last = Instant::now();
+        }
+        Ok(self.remaining == Some(0))
+    }
+
+    /// Filters and prints the records that `--latest` has kept. The range must have been read to its end.
+    pub async fn print_latest(&mut self) -> Result<()> {
+        let Some(latest) = self.latest.take() else { return Ok(()) };
+        self.progress = Progress::of_offsets(0);
+        let records;
+        (records, self.latest_notes) = latest.finish();
+        for record in records {
+            if self.add(&record).await? {
+                break;
+            }
+            // Nothing else in this loop waits, so a signal would go unnoticed.
+            if self.last.elapsed() >= LOOK_EVERY {
+                tokio::task::yield_now().await;
+                self.last = Instant::now();
+            }
+        }
+        Ok(())
+    }
+
+    async fn print(&mut self, record: &ConsumerRecord) -> Result<()> {
+        let cells =
+            if self.fields.is_some() { self.search.select(&self.decoder, record).await } else { Vec::new() };
+        let key = self.decoding.decode(&self.decoder, record, Part::Key).await;
+        let value = self.decoding.decode(&self.decoder, record, Part::Value).await;
+        let mut write = |out: &mut OutputWriter| {
+            if let Some(fields) = &mut self.fields {
+                return fields.write(&self.search, &cells, out);
+            }
+            if out.is_json() {
+                return out.json(
+                    &JsonRecord::from(record).with_decoded(Part::Key, &key).with_decoded(Part::Value, &value),
+                );
+            }
+            let (key, value) = (decoding::shown(record.key(), &key), decoding::shown(record.value(), &value));
+            self.format.write(record, key.as_deref(), value.as_deref(), out)
+        };
+        if self.has_filter && self.out.is_terminal() {
+            self.progress.suspend(|| write(self.out).and_then(|()| self.out.flush()))?;
+        } else {
+            write(self.out)?;
+        }
+        Ok(())
+    }
+
+    /// Called when no record has arrived for a moment; returns true if that has lasted long enough. Only counts once
+    /// partitions are assigned.
+    pub fn on_idle(&mut self, is_assigned: bool) -> Result<bool> {
+        self.out.flush()?;
+        self.out.check_reader()?;
+        if !is_assigned {
+            self.last = Instant::now();
+            return Ok(false);
+        }
+        Ok(self.args.idle_exit.is_some_and(|limit| self.last.elapsed() >= limit))
+    }
+
+    /// Completes the output and prints the notes after it. Returns true if the result is incomplete.
+    pub fn end(mut self, has_succeeded: bool) -> Result<bool> {
+        drop(self.progress);
+        // If `--latest` still holds its records, there is no result to comment on.
+        if self.latest.is_some() || !has_succeeded && !self.has_records {
+            return Ok(self.has_records && self.key_search.as_ref().is_some_and(search::report_notes));
+        }
+        let header = self.fields.as_mut().map_or(Ok(()), |fields| fields.write_header(self.out));
+        let written = header.and_then(|()| self.out.flush());
+        let report = if self.has_filter { search::report } else { search::report_notes };
+        let is_incomplete = report(&self.search)
+            | self.key_search.as_ref().is_some_and(search::report_notes)
+            | self.decoding.end();
+        let mut notes = self.latest_notes;
+        notes.extend(self.fields.as_ref().and_then(FieldWriter::note));
+        if self.args.latest && self.order.range().to_ms.is_some() {
+            // A filter cannot replace `--to` here, since it would apply to each key's current value.
+            notes.extend(self.order.finding());
+        } else {
+            search::report_time_order(&self.order);
+        }
+        notes.iter().for_each(|note| remark(&format!("ottla: {note}")));
+        written?;
+        Ok(is_incomplete)
+    }
+}

@@ -1,0 +1,69 @@
+//! The filter options of commands that read records, and the notes that explain a search's result.
+
+use std::io::IsTerminal as _;
+
+use clap::Args;
+use ottla_admin::filter::{Condition, Expression, Filter, Search};
+use ottla_admin::time_range::OrderCheck;
+use ottla_admin::units::count_text;
+use ottla_protocol::text::counted;
+
+use crate::output::remark;
+
+#[derive(Debug, Default, Args)]
+pub struct FilterArgs {
+    /// Selects records by a condition in the syntax of SQL's WHERE, such as "status = 'PAID' and total > 100".
+    /// It can refer to fields of the value, key, headers.NAME, timestamp, partition and offset
+    #[arg(long = "filter", value_name = "CONDITION", value_parser = Expression::parse, help_heading = "Filters")]
+    expressions: Vec<Expression>,
+    /// Selects records with exactly this key, from any partition
+    #[arg(long, allow_negative_numbers = true, help_heading = "Filters")]
+    key: Vec<String>,
+    /// Selects records with a matching header; takes the same operators as --where
+    #[arg(long, value_name = "NAME=VALUE", value_parser = Condition::of_header, help_heading = "Filters")]
+    header: Vec<Condition>,
+    /// Selects records whose JSON, Avro or Protobuf value has a matching field, such as address.city=Oslo. The operators are =, !=, <,
+    /// <=, >, >=, ~ (contains) and !~. A record without the field does not match
+    #[arg(long = "where", value_name = "PATH=VALUE", value_parser = Condition::of_field, help_heading = "Filters")]
+    fields: Vec<Condition>,
+}
+
+impl FilterArgs {
+    pub fn filter(&self) -> Filter {
+        Filter {
+            keys: self.key.clone(),
+            headers: self.header.clone(),
+            fields: self.fields.clone(),
+            expressions: self.expressions.clone(),
+        }
+    }
+}
+
+/// Prints the notes of a search, and on a terminal the number of matches. Returns true if the result is
+/// incomplete.
+pub fn report(search: &Search) -> bool {
+    if std::io::stderr().is_terminal() {
+        let report = search.report();
+        let searched = counted(count_text(report.searched), "record");
+        remark(&format!("{} of {searched} matched", count_text(report.matched)));
+    }
+    report_notes(search)
+}
+
+/// Like [`report`], without the number of matches.
+pub fn report_notes(search: &Search) -> bool {
+    let report = search.report();
+    report.notes.iter().for_each(|note| remark(&format!("ottla: {note}")));
+    report.is_incomplete
+}
+
+/// Reports out-of-order timestamps, with the option that selects the exact time range.
+pub fn report_time_order(check: &OrderCheck) {
+    let Some(finding) = check.finding() else { return };
+    let range = check.range();
+    let omit = if range.to_ms.is_some() { "omit --to and " } else { "" };
+    // An age such as `--from 2h` would start later in the next run.
+    let from = range.from_ms.map(|ms| format!("--from @{ms} ")).unwrap_or_default();
+    remark(&format!("ottla: {finding}"));
+    remark(&format!("  hint: for the exact time range, {omit}use {from}--filter \"{}\"", range.filter()));
+}

@@ -1,0 +1,219 @@
+//! `ottla consume` with `--filter`, `--select`, `--latest` and `--schema-file`, and out-of-order timestamps.
+
+use std::io::Read as _;
+use std::ops::Range;
+
+use ottla_integration_tests::cli::{
+    TIMEOUT, end_of, errors_of, interrupt, lines_of, run_with, said, said_with, spawn, text,
+};
+use ottla_integration_tests::{Broker, BrokerOptions};
+use ottla_test_support::InTime as _;
+use serde_json::{Value, json};
+
+/// Runs a command line, in which double quotes group words. Checks the exit code, and returns standard output
+/// and standard error.
+#[track_caller]
+fn run(broker: &Broker, line: &str, code: i32) -> (String, String) {
+    let parts = line.split('"').enumerate();
+    let words =
+        parts.flat_map(|(at, part)| if at % 2 == 1 { vec![part] } else { part.split_whitespace().collect() });
+    let output = run_with(broker, &words.collect::<Vec<_>>(), b"");
+    assert_eq!(output.status.code(), Some(code), "{line}: {}", text(&output.stderr));
+    (text(&output.stdout), text(&output.stderr))
+}
+
+/// The output of a command that succeeds without notes.
+#[track_caller]
+fn quiet(broker: &Broker, line: &str) -> String {
+    let (output, errors) = run(broker, line, 0);
+    assert_eq!(errors, "", "{line}");
+    output
+}
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in {text:?}");
+}
+
+/// A broker that keeps records with timestamps in 1970.
+fn broker() -> Broker {
+    BrokerOptions::default().set("log.retention.ms", -1).start()
+}
+
+fn send(broker: &Broker, topic: &str, records: impl IntoIterator<Item = Value>) {
+    let lines: String = records.into_iter().map(|record| format!("{record}\n")).collect();
+    said_with(broker, &["produce", topic, "--json", "--compression", "none"], lines.as_bytes());
+}
+
+#[test]
+fn selected_fields_are_printed_as_json_or_csv() {
+    let broker = broker();
+    let values = [
+        json!({"id": i64::MAX, "to": {"city": "=1,\"a\""}}),
+        json!({"id": -2}),
+        json!({"id": 3, "to": {"city": "\u{1b}"}}),
+    ];
+    send(&broker, "t", values.map(|value| json!({"key": "k", "value": value})));
+    assert_eq!(
+        quiet(&broker, r#"consume t --select key,id --select offset --filter "id < 0 or id > 3""#),
+        "{\"key\":\"k\",\"id\":9223372036854775807,\"offset\":0}\n{\"key\":\"k\",\"id\":-2,\"offset\":1}\n"
+    );
+    assert_eq!(
+        quiet(&broker, "consume t --select id,to.city --csv -n 2"),
+        "\"id\",\"to.city\"\n9223372036854775807,\"'=1,\"\"a\"\"\"\n-2,\n"
+    );
+    assert_eq!(quiet(&broker, "consume t --select id --csv --filter id=7"), "\"id\"\n");
+    let (output, errors) = run(&broker, "consume t --select to.city --csv --from 1", 0);
+    assert_eq!(output, "\"to.city\"\n\"\"\n\"\u{fffd}\"\n");
+    assert_has(&errors, "replaced in 1 cell");
+    assert_has(&run(&broker, "consume t --select to.cty", 1).1, "to.city");
+    assert_eq!(run(&broker, "consume absent --select id --csv", 3).0, "");
+    for (options, error) in [
+        (r#"--filter "id = 1 or )""#, "position 11"),
+        ("--filter id=1 --group g", "cannot be used with"),
+        ("--csv", "--select"),
+        ("--select id,id", "twice"),
+        ("--latest --follow", "cannot be used with"),
+    ] {
+        assert_has(&run(&broker, &format!("consume t {options}"), 2).1, error);
+    }
+}
+
+#[test]
+fn notes_are_printed_however_a_search_ends() {
+    let broker = broker();
+    said_with(&broker, &["produce", "t"], b"not JSON\n{\"id\":1}\n");
+    let note = "1 of 2 records could not be decoded";
+    for options in ["", "--count 1", "--follow --count 1"] {
+        assert_has(&run(&broker, &format!("consume t --filter id=1 {options}"), 1).1, note);
+    }
+    let mut child = spawn(&broker, &["consume", "t", "--filter", "id=1", "--follow", "--count", "2"]);
+    let lines = lines_of(child.stdout.take());
+    lines.recv_timeout(TIMEOUT).in_time("the match");
+    interrupt(child.id());
+    assert_eq!(end_of(&mut child), Some(130));
+    assert_has(&errors_of(&mut child), note);
+
+    let mut child = spawn(&broker, &["consume", "t", "--filter", "id=1", "--follow"]);
+    child.stdout.take().expect("piped").read_exact(&mut [0]).expect("the match");
+    assert_eq!(end_of(&mut child), Some(0));
+    assert_has(&errors_of(&mut child), note);
+}
+
+#[test]
+fn a_schema_file_needs_no_registry() {
+    let (broker, directory) = (broker(), tempfile::tempdir().expect("a directory"));
+    let avro = r#"{"type":"record","name":"A","fields":[{"name":"id","type":"int"}]}"#;
+    for (name, schema, values) in [
+        ("a.avsc", avro, "\x02\n\x04\n"),
+        ("a.proto", "syntax = \"proto3\"; message A { int32 id = 1; }", "\x08\x01\n\x08\x02\n"),
+    ] {
+        let file = directory.path().join(name);
+        std::fs::write(&file, schema).expect("written");
+        said_with(&broker, &["produce", name, "--exact"], values.as_bytes());
+        let line = format!(r#"consume {name} --schema-file "{}" --filter id>1"#, file.display());
+        for options in ["", "--decode", "--select id"] {
+            assert_eq!(quiet(&broker, &format!("{line} {options}")), "{\"id\":2}\n");
+        }
+        assert_has(&quiet(&broker, &format!("{line} --output json")), r#""value_decoded":{"id":2}"#);
+    }
+}
+
+#[test]
+fn latest_filters_the_current_value_of_each_key() {
+    let broker = broker();
+    said(&broker, &["topic", "create", "t", "--partitions", "2"]);
+    let records = [
+        (0, Some("changed"), Some(1), 9),
+        (0, Some("changed"), Some(2), 1),
+        (0, Some("deleted"), Some(1), 1),
+        (0, Some("deleted"), None, 1),
+        (0, Some("moved"), Some(3), 2),
+        (1, Some("moved"), Some(1), 1),
+        (0, Some("deleted elsewhere"), Some(1), 1),
+        (1, Some("deleted elsewhere"), None, 2),
+        (1, None, Some(1), 1),
+        (1, Some(""), None, 1),
+        (1, Some(""), Some(1), 1),
+    ];
+    send(&broker, "t", records.map(|(partition, key, n, ms)| {
+        json!({"partition": partition, "key": key, "value": n.map(|n| json!({"n": n})), "timestamp_ms": ms})
+    }));
+    send(&broker, "u", [json!({"key": "changed", "value": {"n": 4}})]);
+    let latest = |options| run(&broker, &format!("consume t --latest --kcat-format %p:%o, {options}"), 0);
+    let (output, errors) = latest("");
+    assert_eq!(output, "0:1,0:4,1:4,");
+    assert_has(&errors, "1 record without a key");
+    assert_has(&errors, "2 keys in more than one partition");
+    for (options, expected) in [
+        ("--filter n=1", "1:4,"),
+        ("--where n>1 --count 1", "0:1,"),
+        ("--to 3 --partitions 0", "0:1,0:2,"),
+        ("u --key changed", "0:1,0:0,"),
+        ("--key changed --latest-memory 600", "0:1,"),
+    ] {
+        assert_eq!(latest(options).0, expected, "{options}");
+    }
+    let (output, errors) = run(&broker, "consume t --latest --latest-memory 600", 2);
+    assert_eq!(output, "");
+    assert_has(&errors, "raise --latest-memory");
+}
+
+#[test]
+fn late_records_are_reported_with_a_filter_that_finds_them() {
+    let (broker, backup) = (broker(), tempfile::tempdir().expect("a directory"));
+    for (topic, timestamps) in [("ordered", [5, 6, 10, 19, 20, 30]), ("late", [5, 10, 6, 20, 19, 30])] {
+        send(&broker, topic, timestamps.map(|ms| json!({"value": "v", "timestamp_ms": ms})));
+    }
+    let advised = |text: &str, lead: &str| {
+        let options = text.split_once(lead).and_then(|(_, rest)| rest.split('`').next()).expect("advice");
+        quiet(&broker, &format!("consume late --kcat-format %T, {options}"))
+    };
+    assert_eq!(quiet(&broker, "consume ordered --kcat-format %T, --from @10 --to @20"), "10,19,");
+    for (from, to, printed, finding, exact) in [
+        (
+            10,
+            "--to @20",
+            "10,6,",
+            "includes 1 record from outside the time range, and leaves out 1 record",
+            "10,19,",
+        ),
+        (15, "--to @20", "", "leaves out 1 record", "19,"),
+        (20, "", "20,19,30,", "includes 1 record", "20,30,"),
+    ] {
+        let (output, errors) =
+            run(&broker, &format!("consume late --kcat-format %T, --from @{from} {to}"), 0);
+        assert_eq!(output, printed);
+        assert_has(&errors, finding);
+        assert_eq!(advised(&errors, " use "), exact);
+    }
+
+    let place = backup.path().display();
+    run(&broker, &format!(r#"backup "{place}""#), 0);
+    let restore = |topic| {
+        let (output, errors) = run(
+            &broker,
+            &format!(r#"restore "{place}" -t {topic} --rename {topic}=new --until @19 --dry-run"#),
+            0,
+        );
+        output + &errors
+    };
+    assert!(!restore("ordered").contains("out of order"));
+    let notes = restore("late");
+    assert_has(&notes, "offset 4 of partition 0");
+    assert_eq!(advised(&notes, "consume NAME "), "5,10,6,19,");
+}
+
+#[test]
+fn a_distant_backfill_is_found_by_sampling() {
+    let broker = broker();
+    let fill = |timestamps: Range<i64>| {
+        let value = "x".repeat(20_000);
+        send(&broker, "t", timestamps.map(|ms| json!({"value": value, "timestamp_ms": ms})));
+    };
+    let line = "consume t --kcat-format %T, --from @10 --to @12";
+    fill(0..120);
+    assert_eq!(quiet(&broker, line), "10,11,");
+    fill(11..12);
+    assert_has(&run(&broker, line, 0).1, "leaves out at least 1 record");
+}
