@@ -1,7 +1,8 @@
-"""console.py BROKER OPEN SECURED COMMAND READ_ONLY REGISTRY SECURED_REGISTRY: uses consoles in Chromium.
+"""console.py BROKER OPEN SECURED COMMAND READ_ONLY REGISTRY SECURED_REGISTRY OTTLA: uses consoles in Chromium.
 
 OPEN is the console of BROKER; COMMAND and READ_ONLY are what `ottla console` has printed for it, the latter with
 `--registry REGISTRY`. SECURED is the console of a broker with an authorizer, the super user admin, and alice.
+OTTLA is the path of the `ottla` command.
 
 It prints the name of each step. A page costs Chromium far more than it costs the console, so what only prepares a step,
 or depends on neither scripts nor styles, goes over plain HTTP with the visitor's cookies.
@@ -9,9 +10,12 @@ or depends on neither scripts nor styles, goes over plain HTTP with the visitor'
 
 from __future__ import annotations
 
+import csv
 import json
 import re
+import shlex
 import shutil
+import subprocess
 import sys
 import threading
 import time
@@ -27,7 +31,7 @@ from urllib.parse import urlencode, urljoin, urlsplit
 from confluent_kafka import Consumer, Producer, TopicPartition
 from playwright.sync_api import Browser, ConsoleMessage, Dialog, Locator, Page, Request, expect, sync_playwright
 
-BROKER, OPEN, SECURED, COMMAND, READ_ONLY, REGISTRY, SECURED_REGISTRY = sys.argv[1:]
+BROKER, OPEN, SECURED, COMMAND, READ_ONLY, REGISTRY, SECURED_REGISTRY, OTTLA = sys.argv[1:]
 WAIT_S = 60
 # Leaves an attribute and a template, and shows by the class `injected` if it became elements.
 SCRIPT = """"'></template><script class=injected>alert(1)</script><img class=injected src=x onerror=alert(2)>"""
@@ -211,7 +215,7 @@ def records_are_sent_tailed_and_found(visitor: Visitor) -> None:
     rows = visitor.main.locator(".record-list tbody tr")
     expect(rows).to_have_count(3)
     for search, key in [("apples", "anna"), ("bob", "bob")]:
-        visitor.submit("Show", search=search)
+        visitor.submit("Show", filter=search)
         expect(rows).to_have_text([re.compile(key)])
 
 
@@ -255,6 +259,13 @@ def a_finding_is_mended_by_a_reset(visitor: Visitor) -> None:
     visitor.open("group", name="billing")
     expect(visitor.main.locator("[data-cause=offset-out-of-range]")).to_be_visible()
     visitor.follow("Reset offsets")
+    assert "takes no value" in visitor.fetch("group/reset", name="billing", to="earliest", value="2025-01-31")
+    visitor.submit("Preview", value="2025-01-31 12:00")
+    expect(visitor.main.locator("[name=to]")).to_have_value("time")
+    confirm = visitor.main.get_by_role("button", name="Reset offsets")
+    expect(confirm).to_be_visible()
+    visitor.main.locator("[name=value]").fill("2025-02-01")
+    expect(confirm).to_have_count(0)
     visitor.submit("Preview", to="offset", value="2")
     expect(visitor.main.get_by_role("row").filter(has_text="orders")).to_contain_text(re.compile(r"1,?000"))
     assert committed("billing") == 1000
@@ -386,11 +397,11 @@ def records_are_shown_copied_and_exported(visitor: Visitor) -> None:
     rows = visitor.main.locator(".record-list tbody tr")
     visitor.open("records", topic="ledger", key_as="integer")
     expect(rows).to_contain_text(["2025-07-01 14:00:00.000", "2025-01-31 13:00:00.000"])
-    for search, shown in [("CAFÉ", "4660"), ("by=zoe", "=1+1")]:
-        visitor.submit("Show", search=search)
+    for search, shown in [("CAFÉ", "4660"), ("'by=zoe'", "=1+1")]:
+        visitor.submit("Show", filter=search)
         expect(rows).to_have_text([re.compile(re.escape(shown))])
     for moment, count in [("2025-01-31 13:00", 2), ("2025-01-31 13:01", 1), ("2025-07-01 14:00", 1)]:
-        visitor.submit("Show", **{"from": "time", "at": moment, "search": ""})
+        visitor.submit("Show", **{"from": "time", "at": moment, "filter": ""})
         expect(rows).to_have_count(count)
         expect(visitor.main.locator("[name=at]")).to_have_value(moment)
     for moment, count in [("2025-07-01 14:00:00.000 UTC+02:00", 1), ("2025-01-31 12:00:00.001 UTC", 1)]:
@@ -561,14 +572,22 @@ def records_are_filtered_and_expanded(visitor: Visitor) -> None:
     assert producer.flush(WAIT_S) == 0
     assert "2 matches after searching 40 records" in visitor.fetch("records", topic="people", key="k1")
     assert "20 matches" in visitor.fetch("records", topic="people", search='{"city":"Oslo"}')
+    visitor.create_topic("gauges")
+    producer.produce("gauges", b"", bytes.fromhex("3fc00000"))
+    assert producer.flush(WAIT_S) == 0
+    assert "1 match after" in visitor.fetch("records", topic="gauges", key="1.5", key_as="float")
     assert "expected PATH=VALUE" in visitor.fetch("records", topic="people", where="Oslo")
 
     keys, details = visitor.main.locator(".record-key"), visitor.main.locator(".record-details")
-    visitor.open("records", topic="people")
-    visitor.submit("Show", header="tenant!=t0", where="address.city=Oslo")
+    # The filters of a saved link stay in effect beside the filter box until they are removed.
+    visitor.open("records", topic="people", header="tenant!=t0", where="address.city=Oslo", search="tenant=t")
     expect(keys).to_have_count(10)
-    visitor.main.get_by_label("and field").fill("n<6")
-    visitor.submit("Show")
+    expect(visitor.main.get_by_role("searchbox")).to_have_value("'tenant=t'")
+    visitor.submit("Show", filter="n < 6")
+    expect(keys).to_have_text(["k2"])
+    visitor.follow("Remove the filter tenant!=t0")
+    expect(keys).to_have_count(3)
+    visitor.submit("Show", filter="n < 6 and (headers.tenant = 't2' or key in ('k1', 'k3'))")
     expect(keys).to_have_text(["k2"])
     link = visitor.page.url
     assert "1 match after" in visitor.fetch(link)
@@ -590,6 +609,135 @@ def records_are_filtered_and_expanded(visitor: Visitor) -> None:
     written, read = re.findall('<polyline points="(.*?)"', visitor.fetch("topic", name="people"))[:2]
     is_flat = [all(point.endswith(",100.00") for point in line.split()) for line in (written, read)]
     assert is_flat == [False, True], "the console's reads are not traffic"
+
+
+def a_filter_explains_why_it_finds_nothing(visitor: Visitor) -> None:
+    def page(condition: str) -> str:
+        return text_of(visitor.fetch("records", topic="people", filter=condition))
+
+    visitor.open("records", topic="people", filter="n > 1 adn n < 5")
+    expect(visitor.main.get_by_role("alert")).to_contain_text("position 7")
+    expect(visitor.main.locator("mark")).to_have_text("adn")
+    expect(visitor.main.locator(".record-list, .empty")).to_have_count(0)
+    assert "position 7" in visitor.fetch("records/export", 400, topic="people", format="csv", filter="n > 1 adn n")
+    visitor.submit("Show", filter=SCRIPT)
+    expect(visitor.page.locator(".injected")).to_have_count(0)
+    visitor.follow("search for it as text")
+    expect(visitor.main).to_contain_text(re.compile("Text search for.*40 matches"))
+    expect(visitor.page.locator(".injected")).to_have_count(0)
+    assert re.search(r"Warnings.*address\.city.*may still exist", page("adress.city = 'Oslo'"))
+    assert re.search("Warnings.*40 .*compared", page("address.city > 5"))
+    assert "Text search for city:Oslo" in page("city:Oslo")
+
+    visitor.open("records/tail", topic="people", filter="adress = 'Oslo'")
+    produce("people", "k1", b'{"address": "Oslo"}')
+    expect(visitor.main.locator("[data-tail-notes]")).to_contain_text("address")
+
+
+def invoice_change(number: int, status: str) -> bytes:
+    """An update as Debezium writes it with Connect's JSON converter. The total is `number` + 0.50."""
+    types = "org.apache.kafka.connect.data"
+    fields = [
+        {"field": "total", "type": "bytes", "name": f"{types}.Decimal", "parameters": {"scale": "2"}},
+        {"field": "due", "type": "int32", "name": "io.debezium.time.Date"},
+        {"field": "status", "type": "string"},
+        {"field": SCRIPT, "type": "string"},
+    ]
+    envelope = [
+        *({"field": name, "type": "struct", "fields": fields} for name in ["before", "after"]),
+        {"field": "source", "type": "struct", "fields": []},
+        {"field": "op", "type": "string"},
+    ]
+    row = {"total": b64encode((number * 100 + 50).to_bytes(3, "big")).decode(), "due": 20119, SCRIPT: "=1+1"}
+    payload = {"before": {**row, "status": "NEW"}, "after": {**row, "status": status}, "source": {}, "op": "u"}
+    return json.dumps({"schema": {"type": "struct", "fields": envelope}, "payload": payload}).encode()
+
+
+def columns_apply_to_pages_exports_and_the_tail(visitor: Visitor) -> None:
+    main = visitor.main
+    visitor.create_topic("invoices", "retention.ms=-1")
+    producer = Producer({"bootstrap.servers": BROKER, "enable.idempotence": True})
+    # One record per minute from 13:00 in Berlin.
+    start_ms = 1_738_324_800_000
+    for n in range(70):
+        producer.produce("invoices", invoice_change(n, "PAID"), timestamp=start_ms + n * 60_000)
+    assert producer.flush(WAIT_S) == 0
+    assert "1 match after" in visitor.fetch("records", topic="invoices", filter="69.50")
+    assert re.search(r"Warnings.*\w\.status", visitor.fetch("records", topic="invoices", filter="status = 'PAID'"))
+    rows = main.locator(".record-list tbody tr")
+    cells = rows.first.locator(".record-field")
+    visitor.open("records", topic="invoices")
+    expect(rows.first).to_contain_text("update status: NEW → PAID total: 69.50 due: 2025-01-31")
+
+    main.locator("summary", has_text="Columns").click()
+    for name in ["after.total", "after.due"]:
+        main.get_by_role("checkbox", name=name).check()
+    visitor.submit("Apply columns", filter="after.total > 8", until="2025-01-31 14:00")
+    expect(cells).to_have_text(["59.50", "2025-01-31"])
+    expect(main.locator(".notice")).to_have_count(0)
+    cells.first.click()
+    with visitor.page.expect_navigation():
+        main.get_by_role("link", name=re.compile("Add the column after.*injected")).click()
+    expect(cells).to_have_text(["59.50", "2025-01-31", "=1+1"])
+    expect(visitor.page.locator(".injected")).to_have_count(0)
+
+    table = list(csv.reader(exported(visitor, "Export CSV")[1]))
+    assert table[0][5:7] == ["after.total", "after.due"], table[0]
+    assert [row[5:8] for row in table[1:]] == [[f"{n}.50", "2025-01-31", "'=1+1"] for n in range(8, 60)], table
+    name, lines = exported(visitor, "Export JSON lines")
+    assert (name, len(lines), json.loads(lines[0])["after.total"]) == ("invoices-records.jsonl", 52, 8.5), lines
+    visitor.follow("Continue search")
+    expect(rows).to_contain_text(["9.50", "8.50"])
+    expect(rows).to_have_count(2)
+    assert re.findall(r">(\d\.50)</bdi></span></td>", visitor.fetch(f"{visitor.page.url}&sort=field.after.total")) == [
+        "8.50",
+        "9.50",
+    ]
+
+    visitor.follow("Live tail")
+    expect(main).to_contain_text("The end time has passed")
+    # The first record is after the end time, and the second does not match. The third is late, and matches.
+    for n, minutes in [(100, 90), (1, 30), (101, 30)]:
+        producer.produce("invoices", invoice_change(n, "SENT"), timestamp=start_ms + minutes * 60_000)
+    assert producer.flush(WAIT_S) == 0
+    expect(main.locator(".record-field")).to_have_text(["101.50", "2025-01-31", "=1+1"])
+
+    visitor.follow("Records")
+    expect(main.locator(".notice")).to_contain_text("out of order")
+    assert exported(visitor, "Export CSV")[0] == "invoices-records-incomplete.csv"
+    visitor.follow("Search by exact timestamps")
+    expect(cells.first).to_have_text("101.50")
+    name, lines = exported(visitor, "Export JSON lines")
+    assert (name, len(lines)) == ("invoices-records.jsonl", 53), (name, lines)
+
+
+def a_share_group_shows_its_dead_letters(visitor: Visitor) -> None:
+    def ottla(*words: str) -> None:
+        command = [OTTLA, "--bootstrap", BROKER, *words]
+        subprocess.run(command, check=True, timeout=WAIT_S, stdout=sys.stderr, env={"OTTLA_CONFIG": "/dev/null"})
+
+    group = "<b class=injected>Anna's $workers"
+    for topic in ["jobs", "dlq.jobs"]:
+        visitor.create_topic(topic)
+    produce("jobs", "job", b"resize")
+    ottla("config", "set", "group", group, "share.auto.offset.reset=earliest")
+    ottla("consume", "jobs", "--share", group, "--count", "1")
+    assert "no dead letter topic" in visitor.fetch("group", name=group)
+    ottla("config", "set", "group", group, "errors.deadletterqueue.topic.name=dlq.jobs")
+    producer = Producer({"bootstrap.servers": BROKER})
+    for owner in [group, "others"]:
+        headers = {"topic": "jobs", "partition": "0", "offset": "0", "group": owner, "message": SCRIPT}
+        producer.produce("dlq.jobs", b"resize", headers=[(f"__dlq.errors.{name}", it) for name, it in headers.items()])
+    assert producer.flush(WAIT_S) == 0
+
+    visitor.open("group", name=group)
+    card = visitor.main.locator(".card", has_text="Dead letters")
+    expect(card.locator("tbody tr")).to_have_text([re.compile("jobs-0, offset 0.*" + re.escape(SCRIPT))])
+    expect(visitor.page.locator(".injected")).to_have_count(0)
+    ottla(*shlex.split(card.locator("pre").inner_text())[1:], "--yes")
+    assert len(visitor.fetch("records/export", topic="jobs", format="jsonl").splitlines()) == 2
+    visitor.follow("Show all in dlq.jobs")
+    expect(visitor.main).to_contain_text("1 match after searching 2 records")
 
 
 def charts_show_values_and_have_a_range(visitor: Visitor) -> None:
@@ -658,7 +806,9 @@ def decoded_records_are_found_exported_and_copied(visitor: Visitor) -> None:
     assert producer.flush(WAIT_S) == 0
     for offset, reason in [("0", "schema 12345, which is not in the registry"), ("1", "does not match schema")]:
         assert reason in visitor.fetch("record", topic="routes", partition="0", offset=offset)
-    assert "1 match after" in visitor.fetch("records", topic="routes", search='"minutes": 42')
+    for query in [{"search": '"minutes": 42'}, {"filter": "minutes = 42"}]:
+        page = text_of(visitor.fetch("records", 200, topic="routes", **query))
+        assert "1 match after" in page and re.search(r"is incomplete: 2 [\w ]*could not be decoded", page), page
     filtered = visitor.fetch("records", topic="routes", where="minutes>41", value_as="hex")
     assert "1 match after" in filtered and "could not be decoded" in filtered, filtered
     visitor.open("records", topic="routes", where="minutes>41")
@@ -924,6 +1074,8 @@ VISITS = [
             a_topic_is_changed_only_after_asking,
             a_setting_that_deletes_records_needs_confirmation,
             records_are_filtered_and_expanded,
+            a_filter_explains_why_it_finds_nothing,
+            columns_apply_to_pages_exports_and_the_tail,
             a_broker_has_a_page,
             every_page_opens,
             the_keyboard_is_enough,
@@ -941,6 +1093,7 @@ VISITS = [
             records_are_sent_and_shown_by_their_schema,
             decoded_records_are_found_exported_and_copied,
             a_schema_is_checked_and_registered,
+            a_share_group_shows_its_dead_letters,
         ],
     ),
     (SECURED, [the_admin_gives_rights, the_audit_trail_shows_an_acl_for_a_group]),

@@ -106,11 +106,15 @@ async function tail(list) {
   for (; ; await pause(TAIL_PAUSE_MS)) {
     if (isPaused || document.hidden) continue;
     try {
-      const answer = (await load(address, "timer")).querySelector("template");
+      const loaded = await load(address, "timer");
+      const answer = loaded.querySelector("template");
       // After a pause the same records are fetched again.
       if (isPaused || !answer) continue;
       address = answer.dataset["next"] ?? address;
       list.prepend(answer.content);
+      // Only another warning replaces a warning about incomplete results.
+      const [shown, notes] = [document, loaded].map((page) => page.querySelector("[data-tail-notes]"));
+      if (notes && (notes.querySelector(".warn") || !shown?.querySelector(".warn"))) shown?.replaceWith(notes);
       while (list.childElementCount > rowsMax) list.lastElementChild?.remove();
       for (const hint of document.querySelectorAll("[data-tail-empty]")) {
         hint.toggleAttribute("hidden", list.childElementCount > 0);
@@ -202,6 +206,12 @@ document.addEventListener("click", ({ target }) => {
 
 document.addEventListener("change", ({ target }) => {
   if (target instanceof Element && target.matches("[data-submit]")) target.closest("form")?.requestSubmit();
+});
+
+// Editing a form removes its preview, because confirming the preview would ignore the edit.
+document.addEventListener("input", ({ target }) => {
+  const id = target instanceof Element ? target.closest("form")?.getAttribute("data-previews") : null;
+  if (id) document.getElementById(id)?.replaceChildren();
 });
 
 document.addEventListener("submit", (event) => {

@@ -1,4 +1,4 @@
-// Lists of records: saves an export and says whether it is complete, and expands a row in place.
+// Lists of records: saves an export and says whether it is complete, expands a row in place, and closes menus.
 "use strict";
 
 /** How long the browser gets to save a file from memory. */
@@ -72,6 +72,12 @@ async function toggleRecord(row) {
     if (!content) throw new Error("The record could not be loaded.");
     // Its links are relative to another page, and several records may be expanded.
     for (const link of content.querySelectorAll("a")) link.href = new URL(link.getAttribute("href") ?? "", address).href;
+    // A column is added to this list, with its filter and position.
+    for (const link of content.querySelectorAll("[data-add-column]")) {
+      const list = new URL(location.href);
+      list.searchParams.append("column", new URL(link.getAttribute("href") ?? "").searchParams.getAll("column").at(-1) ?? "");
+      link.setAttribute("href", list.href);
+    }
     for (const name of ["id", "data-copy"]) {
       for (const element of content.querySelectorAll(`[${name}]`)) {
         element.setAttribute(name, `${element.getAttribute(name)}-${button.getAttribute("data-expand")}`);
@@ -92,3 +98,23 @@ document.addEventListener("click", (event) => {
   event.preventDefault();
   void toggleRecord(row);
 });
+
+document.addEventListener("click", ({ target }) => {
+  const menu = document.querySelector(".menu[open]");
+  if (target instanceof Node && !menu?.contains(target)) menu?.removeAttribute("open");
+});
+
+document.addEventListener("keydown", ({ key }) => {
+  const menu = key === "Escape" ? document.querySelector(".menu[open]") : null;
+  menu?.removeAttribute("open");
+  menu?.querySelector("summary")?.focus();
+});
+
+// The browser cannot point at an invalid field in a closed menu.
+document.addEventListener(
+  "invalid",
+  ({ target }) => {
+    if (target instanceof Element) target.closest(".menu")?.setAttribute("open", "");
+  },
+  true,
+);

@@ -1,12 +1,18 @@
 //! The pages about a topic's records.
 
+mod change_event;
+mod columns;
 mod content;
+mod controls;
+pub(crate) mod dead_letters;
 mod draft;
 mod encoding;
 mod export;
+mod filter_box;
 mod list;
 mod payload;
 mod read;
+mod rows;
 mod scan;
 mod search;
 mod selection;
@@ -26,6 +32,24 @@ pub(crate) use self::payload::{highlighted, plain_text};
 pub(crate) use self::single::next_committed;
 use crate::page::Failure;
 use crate::visit::{Fields, Visit};
+
+/// The parameters that select the records and columns of a list, except for the cursor.
+const SELECTING: [&str; 14] = [
+    "topic",
+    "from",
+    "at",
+    "until",
+    "partition",
+    "filter",
+    "search",
+    "key",
+    "header",
+    "where",
+    "committed",
+    "column",
+    "key_as",
+    "value_as",
+];
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -59,10 +83,20 @@ pub(crate) fn partition_input(fields: &Fields, topic: &Topic, otherwise: &str) -
     }
 }
 
-/// A link to a page that shows keys and values as this one does.
+/// A link to a page that selects the same records and columns as this list.
+pub(crate) fn selecting_link(visit: &Visit, path: &str, more: &[(&str, &str)]) -> String {
+    let kept = visit.query.pairs().filter(|(name, value)| SELECTING.contains(name) && !value.is_empty());
+    visit.link(path, &kept.chain(more.iter().copied()).collect::<Vec<_>>())
+}
+
+/// A link to a page that shows keys, values and columns as this one does.
 fn with_views(visit: &Visit, path: &str, query: &[(&str, &str)]) -> String {
-    let views = ["key_as", "value_as"].into_iter().filter_map(|name| Some((name, visit.query.get(name)?)));
-    visit.link(path, &query.iter().copied().chain(views).collect::<Vec<_>>())
+    let is_view = |(name, _): &(&str, &str)| matches!(*name, "key_as" | "value_as" | "column");
+    let views = visit.query.pairs().filter(|pair| is_view(pair) && !pair.1.is_empty());
+    let mut pairs: Vec<_> = views.chain(query.iter().copied()).collect();
+    // The topic comes first, and an added column last.
+    pairs.sort_by_key(is_view);
+    visit.link(path, &pairs)
 }
 
 fn record_link(visit: &Visit, topic: &str, partition: i32, offset: i64) -> String {

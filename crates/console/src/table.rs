@@ -164,21 +164,43 @@ impl<'a, const N: usize> Table<'a, N> {
         page::table_of(self.id, headers, rows)
     }
 
-    fn header(&self, column: usize) -> Markup {
+    /// Sorts by a column that the user has added, if the URL has its `name` as the order.
+    pub fn sort_by_extra<T>(&self, name: &str, items: &mut [T], key: impl Fn(&T) -> Key) {
+        if let Some(is_descending) = self.extra_direction(name) {
+            Order { column: N, is_descending }.apply(items, key);
+        }
+    }
+
+    /// The header of a column that the user has added.
+    pub fn extra_header(&self, name: &str, label: &str, is_numeric: bool) -> Markup {
+        self.header_cell(name, label, is_numeric, self.extra_direction(name))
+    }
+
+    fn extra_direction(&self, name: &str) -> Option<bool> {
+        let order = self.visit.query.text(&parameter(self.name));
+        (order.strip_prefix('-').unwrap_or(order) == name).then_some(order != name)
+    }
+
+    pub fn header(&self, column: usize) -> Markup {
         let header = self.headers[column];
-        let is_numeric = header.starts_with('#');
         let now = self.order.filter(|order| order.column == column).map(|order| order.is_descending);
+        self.header_cell(&column_name(header), header.trim_start_matches('#'), header.starts_with('#'), now)
+    }
+
+    /// `now` is whether the order is descending, if the table is sorted by this column.
+    fn header_cell(&self, name: &str, label: &str, is_numeric: bool, now: Option<bool>) -> Markup {
+        let is_minor = self.minor.iter().any(|header| column_name(header) == name);
         // Of numbers, the largest are wanted first.
         let sign = if now.map_or(is_numeric, |is_descending| !is_descending) { "-" } else { "" };
-        let (parameter, order) = (parameter(self.name), format!("{sign}{}", column_name(header)));
+        let (parameter, order) = (parameter(self.name), format!("{sign}{name}"));
         let link = match self.name {
             "" => self.visit.link_with(&[(&parameter, &order), ("page", "")]),
             _ => self.visit.link_with(&[(&parameter, &order)]),
         };
         let direction = now.map(|is_descending| if is_descending { "descending" } else { "ascending" });
         html! {
-            th.num[is_numeric].minor[self.minor.contains(&header)] scope="col" aria-sort=[direction] {
-                @if !header.is_empty() { a.sort href={ (link) @if let Some(id) = self.id { "#" (id) } } { (header.trim_start_matches('#')) } }
+            th.num[is_numeric].minor[is_minor] scope="col" aria-sort=[direction] {
+                @if !label.is_empty() { a.sort href={ (link) @if let Some(id) = self.id { "#" (id) } } { (label) } }
             }
         }
     }

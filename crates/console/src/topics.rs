@@ -22,6 +22,7 @@ use ottla_client_sdk::{Partition, Topic};
 use self::safeguards::Safeguards;
 use crate::icons::Icon;
 use crate::page::{self, Failure, Page, Section, Tone};
+use crate::records::selecting_link;
 use crate::schemas;
 use crate::visit::{Fields, Visit};
 use crate::why::with_code;
@@ -65,10 +66,15 @@ pub(crate) async fn frame(visit: &Visit, topic: &Topic, current: Tab, body: Mark
         (Tab::Send, "Send a record", "/records/send", "topic"),
     ];
     let name = topic.name.as_str();
+    let is_list = |tab| matches!(tab, Tab::Records | Tab::Tail);
+    let link = |tab, path, key| match tab != current && is_list(tab) && is_list(current) {
+        true => selecting_link(visit, path, &[]),
+        false => visit.link(path, &[(key, name)]),
+    };
     let tabs: Vec<_> = all
         .into_iter()
         .filter(|(tab, ..)| *tab != Tab::Send || !visit.read_only)
-        .map(|(tab, label, path, key)| (label, visit.link(path, &[(key, name)]), tab == current))
+        .map(|(tab, label, path, key)| (label, link(tab, path, key), tab == current))
         .collect();
     let admin = visit.admin();
     let (closed, safeguards, mut subjects) =

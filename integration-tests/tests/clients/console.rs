@@ -53,7 +53,7 @@ fn the_console_works_in_a_browser() {
 
     let mut script = clients::python_command("console.py");
     script.args([open.bootstrap(), open_console, secured_console, command_console, read_only_console]);
-    script.args([registry, secured_registry]);
+    script.args([registry, secured_registry]).arg(built("ottla"));
     let script = Program::start(&mut script);
     let steps: Vec<String> = std::iter::from_fn(|| script.lines.recv_timeout(LINE_MAX).ok()).collect();
     assert_eq!(steps.last().map(String::as_str), Some("all checks hold"), "{steps:#?}");

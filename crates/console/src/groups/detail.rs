@@ -14,6 +14,7 @@ use super::{charts, held_back, progress, type_name};
 use crate::format;
 use crate::icons::Icon;
 use crate::page::{self, Failure, Page, Paging, Section, Tone};
+use crate::records::dead_letters;
 use crate::table::{Key, Table};
 use crate::visit::Visit;
 use crate::why;
@@ -85,6 +86,11 @@ async fn details(visit: &Visit, id: &str, described: Result<&Why, &Error>) -> Ma
     lag::measure_time(&visit.client, &mut partitions).await;
     let (records, time) = (Lag::unread(&partitions), Lag::in_time(&partitions));
     let charts = charts::cards(visit, &group.id, &partitions).await;
+    let dead_letters = if group.group_type == GroupType::Share {
+        dead_letters::card(visit, id).await
+    } else {
+        html! {}
+    };
     html! {
         div.stats {
             (page::stat("State", &group.state))
@@ -98,6 +104,7 @@ async fn details(visit: &Visit, id: &str, described: Result<&Why, &Error>) -> Ma
         (charts)
         (members(visit, group))
         (partitions_card(visit, why, &partitions))
+        (dead_letters)
         @if let Some(explanation) = &why.explanation { (progress::events(visit, &explanation.events)) }
         p.muted.small {
             "Type " (type_name(group.group_type, &group.protocol_type))

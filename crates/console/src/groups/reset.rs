@@ -16,11 +16,12 @@ use crate::format;
 use crate::page::{self, Failure, Page, Section, Tone};
 use crate::records::{chosen_partition, next_committed};
 use crate::table::Table;
-use crate::visit::Visit;
+use crate::visit::{Fields, Visit};
 
 /// The most partitions in one reset. The preview shows all of them.
 const PARTITIONS_MAX: usize = 10_000;
-const TARGETS: [(&str, &str); 5] = [
+const TARGETS: [(&str, &str); 6] = [
+    ("", "Choose…"),
     ("earliest", "Earliest offset"),
     ("latest", "Latest offset"),
     ("time", "Timestamp"),
@@ -28,9 +29,19 @@ const TARGETS: [(&str, &str); 5] = [
     ("shift", "Shift by"),
 ];
 
+/// The chosen kind of target. A value that is not a number can only be a time, so it needs no choice.
+fn target_kind(query: &Fields) -> &str {
+    let is_time = query.number("value").is_err();
+    query.get("to").unwrap_or(if is_time { "time" } else { "" })
+}
+
 fn parse_target(to: &str, value: &str) -> Result<Target, Failure> {
     let number = value.trim().parse::<i64>().ok();
     let (target, advice) = match to {
+        "earliest" | "latest" if !value.trim().is_empty() => (
+            None,
+            "A reset to the earliest or latest offset takes no value. Choose Timestamp, Specific offset or Shift by, or clear the value.",
+        ),
         "earliest" => return Ok(Target::To(OffsetSpec::Beginning)),
         "latest" => return Ok(Target::To(OffsetSpec::End)),
         "time" => {
@@ -73,9 +84,9 @@ pub(super) async fn preview(visit: Visit) -> Result<Page, Failure> {
     }
     let topics = known.iter().map(|place| place.topic.as_str());
     let topics: BTreeSet<&str> = topics.chain(visit.query.get("topic")).collect();
-    let (topic, to) = (visit.query.text("topic"), visit.query.text("to"));
+    let (topic, to) = (visit.query.text("topic"), target_kind(&visit.query));
     let form = html! {
-        form.toolbar method="get" action=(visit.link("/group/reset", &[])) {
+        form.toolbar method="get" action=(visit.link("/group/reset", &[])) data-previews="plan" {
             input type="hidden" name="name" value=(name);
             (page::field("Topic", "", html! {
                 select name="topic" {
@@ -93,14 +104,12 @@ pub(super) async fn preview(visit: Visit) -> Result<Page, Failure> {
             button.primary[to.is_empty()] { "Preview" }
         }
     };
-    let plan = match to {
-        "" => Ok(html! {}),
-        _ => plan(&visit, &group, &known, &committed).await,
-    };
+    let is_submitted = visit.query.pairs().any(|(name, _)| matches!(name, "to" | "value"));
+    let plan = if is_submitted { plan(&visit, &group, &known, &committed).await } else { Ok(html! {}) };
     let body = html! {
         @if let Err(refusal) = reset::refuse_members(&group) { (page::notice(Tone::Warn, html! { (refusal.to_string()) ", then reload this page" })) }
         (page::card("", form))
-        (visit.or_notice(plan).await)
+        div.stack #plan { (visit.or_notice(plan).await) }
     };
     Ok(Page::new(Section::Groups, "Reset offsets", body)
         .subtitle(html! { "Nothing changes until you confirm the preview." })
@@ -114,7 +123,7 @@ async fn plan(
     known: &BTreeSet<TopicPartition>,
     committed: &Committed,
 ) -> Result<Markup, Failure> {
-    let target = parse_target(visit.query.text("to"), visit.query.text("value"))?;
+    let target = parse_target(target_kind(&visit.query), visit.query.text("value"))?;
     let admin = visit.admin();
     let places = chosen_places(visit, known).await?;
     if places.is_empty() {
@@ -247,7 +256,15 @@ mod tests {
 
     #[test]
     fn values_that_do_not_fit_the_target_are_refused() {
-        for (to, value) in [("time", ""), ("offset", "-1"), ("shift", "1.5"), ("x", "1")] {
+        for (to, value) in [
+            ("time", ""),
+            ("offset", "-1"),
+            ("shift", "1.5"),
+            ("x", "1"),
+            ("", "1"),
+            ("earliest", "2026-01-31"),
+            ("latest", "5"),
+        ] {
             assert!(parse_target(to, value).is_err(), "{to} {value}");
         }
     }

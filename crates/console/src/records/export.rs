@@ -2,6 +2,8 @@
 
 use axum::http::header;
 use axum::response::{IntoResponse as _, Response};
+use ottla_admin::csv::{self, text_cell};
+use ottla_admin::filter::Path;
 use ottla_admin::record_json::JsonRecord;
 use ottla_admin::schemas::Part;
 use ottla_admin::times::time_text;
@@ -12,7 +14,7 @@ use super::content::{Content, Contents};
 use super::counted;
 use super::read::{Limits, memory_bytes};
 use super::scan::{Direction, Row};
-use super::selection::{Selection, cursor_after, offsets_count};
+use super::selection::{Match, Selection, cursor_after, offsets_count};
 use super::standing::Standing;
 use super::view::{Shown, View, hex};
 use crate::page::Failure;
@@ -20,11 +22,8 @@ use crate::visit::Visit;
 
 /// A file is put together in memory, which may be that of a broker.
 const LIMITS: Limits = Limits { rows: 10_000, kept_bytes: 16 << 20 };
-/// Without the byte order mark, Excel does not read UTF-8.
-const CSV_HEAD: &str = "\u{feff}partition,offset,time,timestamp_ms,key,value,headers,transaction\r\n";
-/// Excel holds 32,767 units of UTF-16 in a cell. It puts the rest into another one, where it may begin like a formula.
-const CELL_UNITS_MAX: usize = 32_000;
-const FORMULA_SIGNS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+/// Proxies limit the size of response headers.
+const SUMMARY_BYTES_MAX: usize = 1500;
 
 pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
     let (is_csv, ending, kind) = match visit.query.text("format") {
@@ -33,19 +32,28 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
         _ => return Err(Failure::bad_request("The export format must be jsonl or csv.")),
     };
     let topic = visit.admin().describe_topic(visit.query.required("topic")?).await?;
-    let selection = Selection::of(&visit, &topic)?;
+    let mut selection = Selection::of(&visit, &topic)?;
     let (ranges, direction) = selection.ranges().await?;
-    let line = |row: &Row<(ConsumerRecord, Contents)>| {
-        if is_csv { csv_line(row) } else { json_line(row) + "\n" }
+    let selection = &selection;
+    let line = |row: &Row<(ConsumerRecord, Match)>| match &row.content {
+        _ if is_csv => csv_line(row),
+        (record, Match { contents, cells, .. }) if cells.is_empty() => {
+            json_line(record, contents, row.standing) + "\n"
+        }
+        (_, Match { cells, .. }) => selection.json_line(cells) + "\n",
     };
-    let pick = |record: &ConsumerRecord, contents: Contents| {
-        selection.find(record, &contents)?;
+    let pick = |record: ConsumerRecord| async move {
+        let mut matched = selection.find(&record).await?;
+        if is_csv && !matched.cells.is_empty() {
+            selection.decoding.make_readable(&record, &mut matched.contents).await;
+        }
+        let decoded_bytes = matched.contents.value.json().map_or(0, str::len);
         // Escapes make a line up to six times as large as its record.
-        let row = Row::of(record, (record.detached(), contents));
-        let bytes = line(&row).len().max(memory_bytes(record));
+        let row = Row::of(&record, (record.detached(), matched));
+        let bytes = line(&row).len().max(memory_bytes(&record)).max(decoded_bytes);
         Some((row.content, bytes))
     };
-    let mut reading = selection.reader.page(ranges, direction, LIMITS, &selection.decoding, pick).await;
+    let mut reading = selection.reader.page(ranges, direction, LIMITS, pick).await;
     if let Some(error) = reading.error {
         return Err(error.into());
     }
@@ -53,7 +61,7 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
     if direction == Direction::Backward {
         reading.rows.reverse();
     }
-    let mut file = String::from(if is_csv { CSV_HEAD } else { "" });
+    let mut file = if is_csv { csv_head(selection.columns()) } else { String::new() };
     file.extend(reading.rows.iter().map(line));
 
     let mut summary = format!("Exported {}.", counted(reading.rows.len(), "record", "records"));
@@ -71,11 +79,14 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
     if selection.warning.is_some() {
         summary += " Some partitions were skipped.";
     }
-    // A header holds only ASCII, and so not the reason.
-    if selection.decoding.remark().is_some() {
-        summary += " Some records could not be decoded. Open one to see the reason.";
+    if !is_csv && !selection.columns().is_empty() {
+        summary += " The file has only the selected columns.";
     }
-    let may_miss_matches = selection.is_search() && selection.decoding.remark().is_some();
+    let (notes, disorder) = (selection.notes(), selection.disorder());
+    for note in notes.texts.iter().chain(&disorder) {
+        summary += &format!(" Note: {}.", note.trim_end_matches('.'));
+    }
+    let may_miss_matches = notes.is_incomplete || disorder.is_some() && selection.times.to_ms.is_some();
     let is_complete = reading.left.is_empty() && selection.warning.is_none() && !may_miss_matches;
     let name =
         format!("{}-records{}.{ending}", topic.name.as_str(), if is_complete { "" } else { "-incomplete" });
@@ -84,20 +95,41 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
     ];
     // For `records.js`. A remark in the file would be taken for a record.
-    let told = [("ottla-summary", summary), ("ottla-cursor", cursor_after(&reading.left, direction))];
+    let told =
+        [("ottla-summary", header_text(&summary)), ("ottla-cursor", cursor_after(&reading.left, direction))];
     Ok((head, told, file).into_response())
 }
 
+/// Shortens a text for an HTTP header, and escapes everything except printable ASCII.
+fn header_text(text: &str) -> String {
+    let mut header = String::new();
+    for sign in text.chars() {
+        match sign {
+            _ if header.len() >= SUMMARY_BYTES_MAX => return header + "...",
+            ' '..='~' => header.push(sign),
+            _ => header.extend(sign.escape_default()),
+        }
+    }
+    header
+}
+
 /// What `ottla produce --json` reads. What is decoded stands beside its bytes.
-pub(super) fn json_line(row: &Row<(ConsumerRecord, Contents)>) -> String {
-    let (record, Contents { key, value }) = &row.content;
-    let record = JsonRecord::from(record).with_transaction(row.standing.map(Standing::word));
+pub(super) fn json_line(record: &ConsumerRecord, contents: &Contents, standing: Option<Standing>) -> String {
+    let Contents { key, value } = contents;
+    let record = JsonRecord::from(record).with_transaction(standing.map(Standing::word));
     let record = record.beside_decoded(Part::Key, &key.decoded).beside_decoded(Part::Value, &value.decoded);
     serde_json::to_string(&record).expect("its keys are text")
 }
 
-fn csv_line(row: &Row<(ConsumerRecord, Contents)>) -> String {
-    let (record, Contents { key, value }) = &row.content;
+/// Selected columns take the place of the value. Without the byte order mark, Excel does not read UTF-8.
+fn csv_head(columns: &[Path]) -> String {
+    let labels: Vec<_> = columns.iter().map(|path| text_cell(path.label())).collect();
+    let value = if labels.is_empty() { "value".to_owned() } else { labels.join(",") };
+    format!("\u{feff}partition,offset,time,timestamp_ms,key,{value},headers,transaction\r\n")
+}
+
+fn csv_line(row: &Row<(ConsumerRecord, Match)>) -> String {
+    let (record, Match { contents: Contents { key, value }, cells: fields, .. }) = &row.content;
     let cell = |content: &Content| payload_cell(content.bytes(record), content.view());
     let header = |(name, value): (&[u8], Option<&[u8]>)| {
         let parts = [Some(name), value].into_iter().flatten().map(|part| plain(View::Auto.show(part).0));
@@ -109,8 +141,12 @@ fn csv_line(row: &Row<(ConsumerRecord, Contents)>) -> String {
         row.offset.to_string(),
         time_text(row.timestamp_ms).filter(|_| row.timestamp_ms >= 0).unwrap_or_default(),
         row.timestamp_ms.to_string(),
-        cell(key),
-        cell(value),
+        key.readable.as_deref().filter(|_| !fields.is_empty()).map_or_else(|| cell(key), text_cell),
+        if fields.is_empty() {
+            cell(value)
+        } else {
+            fields.iter().map(csv::cell).collect::<Vec<_>>().join(",")
+        },
         if headers.is_empty() { headers } else { text_cell(&headers) },
         row.standing.map_or("", Standing::word).to_owned(),
     ];
@@ -135,32 +171,6 @@ fn plain(shown: Shown<'_>) -> String {
     }
 }
 
-/// Quoted as in RFC 4180. An apostrophe keeps a spreadsheet from running what begins like a formula.
-///
-/// Where lists are separated by semicolons or tabs, the quotes mean nothing, and a cell also begins after these and after a line break.
-fn text_cell(text: &str) -> String {
-    let is_formula = text.starts_with(['\t', '\r', '\n']) || text.trim_start().starts_with(FORMULA_SIGNS);
-    let (mut cell, mut units) = (String::from(if is_formula { "\"'" } else { "\"" }), 0);
-    let mut may_begin_cell = false;
-    for sign in text.chars() {
-        if may_begin_cell && FORMULA_SIGNS.contains(&sign) {
-            cell.push('\'');
-            units += 1;
-        }
-        may_begin_cell = matches!(sign, ';' | '\t' | '\r' | '\n')
-            || (may_begin_cell && (sign == '"' || sign.is_whitespace()));
-        units += sign.len_utf16();
-        match sign {
-            _ if units > CELL_UNITS_MAX => return cell + "… (cut)\"",
-            '"' => cell.push_str("\"\""),
-            '\t' | '\r' | '\n' => cell.push(sign),
-            _ if sign.is_control() => cell.push(char::REPLACEMENT_CHARACTER),
-            _ => cell.push(sign),
-        }
-    }
-    cell + "\""
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -175,16 +185,9 @@ mod tests {
     }
 
     #[test]
-    fn no_other_separator_uncovers_a_formula() {
-        for (text, cell) in [
-            ("a;=1+1;", "a;'=1+1;"),
-            ("x\n=1+1", "x\n'=1+1"),
-            ("\t@a\r -1", "'\t'@a\r '-1"),
-            ("a;\"+1", "a;\"\"'+1"),
-            ("a;b=-1", "a;b=-1"),
-        ] {
-            assert_eq!(text_cell(text), format!("\"{cell}\""));
-        }
+    fn notes_fit_into_a_header() {
+        assert_eq!(header_text("\"é\"\r\n"), r#""\u{e9}"\r\n"#);
+        assert!(header_text(&"é".repeat(10_000)).len() < 2 * SUMMARY_BYTES_MAX);
     }
 
     #[test]

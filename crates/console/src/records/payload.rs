@@ -56,15 +56,18 @@ pub(super) fn preview(bytes: Option<&[u8]>, view: View, found: Option<Range<usiz
 /// By what a column of previews is sorted.
 pub(super) fn order(bytes: Option<&[u8]>, view: View) -> Key {
     let head = |text: &str| text[..boundary(text, PREVIEW_BYTES_MAX)].into();
-    // As in `f64::total_cmp`.
-    let rank = |float: f64| (float.to_bits() as i64) ^ if float.is_sign_negative() { i64::MAX } else { 0 };
     match bytes.map(|bytes| view.show(bytes).0) {
         None => Key::Unknown,
         Some(Shown::Text(text)) => head(&text),
         Some(Shown::Json(text)) => head(text),
-        Some(Shown::Number(text)) => text.parse().or_else(|_| text.parse().map(rank)).ok().into(),
+        Some(Shown::Number(text)) => text.parse().or_else(|_| text.parse().map(float_rank)).ok().into(),
         Some(Shown::Hex(bytes)) => Key::Text(hex(&bytes[..bytes.len().min(PREVIEW_BYTES_MAX)])),
     }
+}
+
+/// An integer that sorts as `f64::total_cmp` does.
+pub(super) fn float_rank(float: f64) -> i64 {
+    (float.to_bits() as i64) ^ if float.is_sign_negative() { i64::MAX } else { 0 }
 }
 
 /// The name of the format, and at most `bytes_max` of the payload as the content of a `pre`.
@@ -195,11 +198,11 @@ fn push_dump(out: &mut String, bytes: &[u8]) {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
     /// The text that a browser shows.
-    fn seen(markup: &Markup) -> String {
+    pub fn seen(markup: &Markup) -> String {
         let parts = markup.0.split('<').map(|part| part.split_once('>').map_or(part, |(_, text)| text));
         parts.collect::<String>().replace("&quot;", "\"").replace("&lt;", "<").replace("&gt;", ">")
     }

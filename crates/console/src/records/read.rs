@@ -11,7 +11,6 @@ use ottla_client_sdk::{
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, timeout_at};
 
-use super::content::{Contents, Decoding};
 use super::scan::{Direction, Ranges, Row, Scan};
 use super::standing;
 use super::window::Window;
@@ -65,13 +64,12 @@ impl Reader<'_> {
     }
 
     /// One page of the records in `ranges` of which `pick` makes something, with the bytes that this counts for.
-    pub async fn page<T>(
+    pub async fn page<T, F: Future<Output = Option<(T, usize)>>>(
         &self,
         ranges: Ranges,
         direction: Direction,
         limits: Limits,
-        decoding: &Decoding<'_>,
-        pick: impl Fn(&ConsumerRecord, Contents) -> Option<(T, usize)>,
+        pick: impl Fn(ConsumerRecord) -> F,
     ) -> Reading<T> {
         let mut reading = Reading {
             rows: Vec::new(),
@@ -82,7 +80,7 @@ impl Reader<'_> {
             error: None,
         };
         let mut scan = Scan::new(ranges, direction, limits.rows);
-        reading.error = self.fill(&mut scan, limits.kept_bytes, decoding, pick, &mut reading).await.err();
+        reading.error = self.fill(&mut scan, limits.kept_bytes, pick, &mut reading).await.err();
         (reading.rows, reading.left) = scan.finish();
         standing::mark(self, &mut reading.rows).await;
         reading
@@ -99,12 +97,11 @@ impl Reader<'_> {
         }
     }
 
-    async fn fill<T>(
+    async fn fill<T, F: Future<Output = Option<(T, usize)>>>(
         &self,
         scan: &mut Scan<T>,
         kept_bytes_max: usize,
-        decoding: &Decoding<'_>,
-        pick: impl Fn(&ConsumerRecord, Contents) -> Option<(T, usize)>,
+        pick: impl Fn(ConsumerRecord) -> F,
         reading: &mut Reading<T>,
     ) -> Result<(), Error> {
         let deadline = Instant::now() + READ_TIME_MAX;
@@ -142,7 +139,7 @@ impl Reader<'_> {
                     if !window.wants(record.offset()) {
                         continue;
                     }
-                    let picked = pick(&record, decoding.of(&record).await);
+                    let picked = pick(record.clone()).await;
                     kept_bytes += picked.as_ref().map_or(0, |(_, bytes)| *bytes);
                     let bytes = memory_bytes(&record);
                     reading.records_count += 1;

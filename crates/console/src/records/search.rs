@@ -2,10 +2,11 @@
 
 use std::ops::Range;
 
+use ottla_admin::schemas::typed::Timestamp;
 use ottla_client_sdk::ConsumerRecord;
 
 use super::content::{Content, Contents};
-use super::view::{Shown, View, parse_hex};
+use super::view::{Shown, View, as_text, parse_hex};
 
 /// JSON in a string of JSON is escaped twice, and so on.
 const ESCAPE_DEPTH_MAX: usize = 4;
@@ -17,6 +18,10 @@ pub(super) struct Search {
     needles: Vec<String>,
     /// The text as hex, and whether it has spaces: `1234` is more likely a number.
     bytes: Option<(Vec<u8>, bool)>,
+    has_punctuation: bool,
+    /// Plain words are the same in the original and the readable form of a record, unlike dates, numbers and
+    /// bytes in base64.
+    pub is_plain_words: bool,
 }
 
 /// Where a record matches, in the text that is shown. A match that cannot be pointed at has an empty range.
@@ -36,18 +41,32 @@ impl Search {
             [true, false].map(|is_quoted| compact(text, is_quoted).map(|(sign, _)| sign).collect());
         let mut needles: Vec<String> =
             [text.to_owned(), inside, outside, plain].iter().map(|text| lower(text)).collect();
+        // A time that was copied from a column.
+        let time = text.trim_end_matches(" UTC");
+        needles.extend(Timestamp::parse(time).map(|_| lower(&time.replacen(' ', "T", 1))));
         needles.retain(|needle| !needle.is_empty());
         needles.sort_unstable();
         needles.dedup();
         let bytes = parse_hex(text).filter(|bytes| !bytes.is_empty());
-        Search { needles, bytes: bytes.map(|bytes| (bytes, text.trim().contains(' '))) }
+        let may_be_base64 = text.len().is_multiple_of(4) && text.chars().skip(1).any(char::is_uppercase);
+        Search {
+            has_punctuation: needles.iter().any(|needle| needle.contains(PUNCTUATION)),
+            is_plain_words: !may_be_base64 && text.chars().all(|sign| sign.is_alphabetic() || sign == ' '),
+            needles,
+            bytes: bytes.map(|bytes| (bytes, text.trim().contains(' '))),
+        }
     }
 
     pub fn in_record(&self, record: &ConsumerRecord, contents: &Contents) -> Option<Found> {
         if self.needles.is_empty() {
             return Some(Found::default());
         }
-        let in_content = |content: &Content| self.in_payload(content.bytes(record)?, content.view());
+        let in_content = |content: &Content| {
+            let in_original = || self.in_payload(content.bytes(record)?, content.view());
+            let Some(json) = &content.readable else { return in_original() };
+            // The text may have been copied from the list or from the record's page.
+            self.in_text(json, ESCAPE_DEPTH_MAX).or_else(|| in_original().map(|_| 0..0))
+        };
         let (in_key, in_value) = (in_content(&contents.key), in_content(&contents.value));
         let in_header = record.headers().find_map(|(name, value)| self.in_header(name, value));
         let matches = in_key.is_some() || in_value.is_some() || in_header.is_some();
@@ -55,6 +74,13 @@ impl Search {
     }
 
     fn in_payload(&self, bytes: &[u8], view: View) -> Option<Range<usize>> {
+        // Validating JSON takes longer than searching it, and only matters around punctuation.
+        if !self.has_punctuation
+            && matches!(view, View::Auto | View::Json)
+            && let Some(text) = as_text(bytes)
+        {
+            return self.in_text(text, ESCAPE_DEPTH_MAX);
+        }
         let unseen = || self.in_text(&String::from_utf8_lossy(bytes), ESCAPE_DEPTH_MAX).map(|_| 0..0);
         match view.show(bytes).0 {
             Shown::Text(text) => self.in_text(&text, ESCAPE_DEPTH_MAX),
@@ -73,9 +99,7 @@ impl Search {
     }
 
     fn in_compact(&self, json: &str) -> Option<Range<usize>> {
-        if !self.needles.iter().any(|needle| needle.contains(PUNCTUATION))
-            || !json.bytes().any(|byte| byte.is_ascii_whitespace())
-        {
+        if !self.has_punctuation || !json.bytes().any(|byte| byte.is_ascii_whitespace()) {
             return None;
         }
         let text: String = compact(json, false).map(|(sign, _)| sign).collect();
@@ -196,6 +220,7 @@ mod tests {
             (r#"["\ud83d\ude00!"]"#, "😀", Some(r"\ud83d\ude00")),
             (r#"{"body":"{\"name\":\"Zo\\u00eb\"}"}"#, r#""name":"zoë""#, Some(r#"\"name\":\"Zo\\u00eb\""#)),
             (r#"{"a":"\u00e9"}"#, r"\u00e9", Some(r"\u00e9")),
+            (r#"["2026-01-31T12:00:00Z"]"#, "2026-01-31 12:00:00 UTC", Some("2026-01-31T12:00:00")),
             ("İİ CAFÉ", r"caf\u00e9", Some("CAFÉ")),
             (r#"{"a":1,"b":2}"#, r#""a": 1, "b""#, Some(r#""a":1,"b""#)),
             (r#"{"a" : "x, y"}"#, r#""a":"x, y""#, Some(r#""a" : "x, y""#)),

@@ -1,24 +1,31 @@
 //! Which records an address selects, and how it wants them shown: the same for a page, the live tail and an export.
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
 
-use ottla_admin::filter::{Condition, Filter};
+use ottla_admin::filter::{self, Cell, Condition, Filter, Path};
+use ottla_admin::time_range::{OrderCheck, TimeRange};
 use ottla_admin::times::parse_timestamp_in_utc;
 use ottla_client_sdk::{ConsumerRecord, Isolation, Position, Topic};
 
-use super::chosen_partition;
 use super::content::{Contents, Decoding};
+use super::filter_box::{self, Input};
 use super::read::Reader;
 use super::scan::{Direction, Ranges};
 use super::search::{Found, Search};
-use super::view::{Shown, Views};
+use super::view::{Shown, View, Views};
+use super::{chosen_partition, columns};
 use crate::page::Failure;
+use crate::sessions::lock;
 use crate::visit::{Fields, Visit};
 
 /// How many partitions are read together. The address of the next page has an offset for each.
 const PARTITIONS_MAX: usize = 1000;
 /// Of each kind. Every record is checked against each.
-const CONDITIONS_MAX: usize = 20;
+pub(super) const CONDITIONS_MAX: usize = 20;
+/// How long a request looks for late records after the offsets of its end time.
+const PROBE_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Where reading continues, by partition.
 pub(super) type Cursor = BTreeMap<i32, i64>;
@@ -29,10 +36,32 @@ pub(super) struct Selection<'a> {
     pub partitions: Vec<i32>,
     /// About the other partitions.
     pub warning: Option<String>,
-    search: Search,
-    filter: Filter,
+    pub input: Input,
+    pub times: TimeRange,
     pub decoding: Decoding<'a>,
-    query: &'a Fields,
+    texts: Vec<Search>,
+    /// Evaluates the conditions and selects the columns.
+    search: filter::Search,
+    has_conditions: bool,
+    /// The key filters, if keys are shown as numbers. A key then also matches by the number that is shown.
+    numeric_keys: Option<(View, filter::Search)>,
+    order: Mutex<OrderCheck>,
+    is_tail: bool,
+    visit: &'a Visit,
+}
+
+/// A record that has passed all filters.
+pub(super) struct Match {
+    pub contents: Contents,
+    pub found: Found,
+    /// One for each column.
+    pub cells: Vec<Cell>,
+}
+
+/// What could not be decoded, compared or found in the records that were read.
+pub(super) struct Notes {
+    pub texts: Vec<String>,
+    pub is_incomplete: bool,
 }
 
 impl<'a> Selection<'a> {
@@ -58,46 +87,134 @@ impl<'a> Selection<'a> {
         }
         let isolation =
             if query.get("committed").is_some() { Isolation::Committed } else { Isolation::Uncommitted };
+        let input = filter_box::parse(query.text("filter")).map_err(|error| {
+            Failure::bad_request(format!(
+                "The filter is invalid at position {}: {}.",
+                error.position, error.message
+            ))
+        })?;
+        let mut texts = conditions(query, "search", |text| Ok(Search::new(text)))?;
+        let mut filter = Filter {
+            keys: conditions(query, "key", |text| Ok(text.to_owned()))?,
+            headers: conditions(query, "header", Condition::of_header)?,
+            fields: conditions(query, "where", Condition::of_field)?,
+            expressions: Vec::new(),
+        };
+        match &input {
+            Input::Empty => {}
+            Input::Text(text) => texts.push(Search::new(text)),
+            Input::Condition(expression) => filter.expressions.push(expression.clone()),
+        }
+        let (views, times, has_conditions) = (Views::of(query)?, time_range(query)?, !filter.is_empty());
+        let numeric_keys = matches!(views.key, View::Integer | View::Float).then(|| {
+            let keys = Filter { keys: std::mem::take(&mut filter.keys), ..Filter::default() };
+            (views.key, filter::Search::new(&keys, Vec::new()))
+        });
         Ok(Selection {
             reader: Reader { client: &visit.client, topic: &topic.name, isolation },
             partitions,
             warning: (!warnings.is_empty()).then(|| warnings.join(" ")),
-            search: Search::new(query.text("search")),
-            filter: Filter {
-                keys: query.all("key").map(str::to_owned).collect(),
-                headers: conditions(query, "header", Condition::of_header)?,
-                fields: conditions(query, "where", Condition::of_field)?,
-            },
-            decoding: Decoding::new(visit, Views::of(query)?).for_filters(query),
-            query,
+            input,
+            times,
+            decoding: Decoding::new(visit, views),
+            texts,
+            search: filter::Search::new(&filter, columns::selected(query)?),
+            has_conditions,
+            numeric_keys,
+            order: Mutex::new(OrderCheck::new(times)),
+            is_tail: false,
+            visit,
         })
     }
 
+    /// The live tail has no end offset, so it compares each record's timestamp with the end time.
+    pub fn for_tail(self) -> Selection<'a> {
+        Selection { is_tail: true, ..self }
+    }
+
     pub fn is_search(&self) -> bool {
-        self.query.get("search").is_some() || !self.filter.is_empty()
+        self.has_conditions || !self.texts.is_empty()
+    }
+
+    pub fn columns(&self) -> &[Path] {
+        self.search.columns()
+    }
+
+    /// The selected columns of a record as a JSON object.
+    pub fn json_line(&self, cells: &[Cell]) -> String {
+        self.search.json_line(cells)
     }
 
     /// `None` unless the record passes all filters and contains the search text.
-    pub fn find(&self, record: &ConsumerRecord, contents: &Contents) -> Option<Found> {
-        let (filter, Contents { key, value }) = (&self.filter, contents);
-        let matches_as_number = |bytes| matches!(key.view().show(bytes).0, Shown::Number(text) if filter.matches_key(None, Some(&text)));
-        let is_match = (filter.matches_key(record.key(), key.decoded.json())
-            || record.key().is_some_and(matches_as_number))
-            && filter.matches_headers(record)
-            && filter.matches_value(record.value(), &value.decoded);
-        is_match.then(|| self.search.in_record(record, contents))?
+    pub async fn find(&self, record: &ConsumerRecord) -> Option<Match> {
+        if self.is_tail && self.times.to_ms.is_some_and(|end| record.timestamp_ms() >= end) {
+            return None;
+        }
+        let matched = self.evaluate(record).await;
+        lock(&self.order).observe(record, matched.is_some());
+        matched
     }
 
-    /// The offsets from the chosen start on, or what an earlier page has left of them.
-    pub async fn ranges(&self) -> Result<(Ranges, Direction), Failure> {
-        let query = self.query;
+    async fn evaluate(&self, record: &ConsumerRecord) -> Option<Match> {
+        if self.has_conditions && !self.decoding.in_time(self.meets_conditions(record)).await? {
+            return None;
+        }
+        let (mut contents, mut found) = (self.decoding.of(record).await, Found::default());
+        for text in &self.texts {
+            // This avoids decoding most records twice.
+            if text.is_plain_words {
+                text.in_record(record, &contents)?;
+            }
+            self.decoding.make_readable(record, &mut contents).await;
+            found = text.in_record(record, &contents)?;
+        }
+        let mut cells = vec![Cell::Null; self.columns().len()];
+        if !cells.is_empty() {
+            cells =
+                self.decoding.in_time(self.search.select(&self.visit.decoder, record)).await.unwrap_or(cells);
+        }
+        Some(Match { contents, found, cells })
+    }
+
+    async fn meets_conditions(&self, record: &ConsumerRecord) -> bool {
+        let Visit { decoder, query, .. } = self.visit;
+        if let Some((view, keys)) = &self.numeric_keys {
+            let shown = record.key().map(|key| view.show(key).0);
+            let is_shown =
+                matches!(shown, Some(Shown::Number(text)) if query.all("key").all(|key| key == text));
+            if !is_shown && !keys.matches(decoder, record).await {
+                return false;
+            }
+        }
+        self.search.matches(decoder, record).await
+    }
+
+    pub fn notes(&self) -> Notes {
+        let filter::Report { notes: mut texts, mut is_incomplete, .. } = self.search.report();
+        // The report covers conditions and columns, unless their evaluation timed out.
+        let has_columns = !self.columns().is_empty();
+        let affects_results =
+            !self.texts.is_empty() || self.decoding.has_timed_out() && (self.has_conditions || has_columns);
+        if let Some(remark) = self.decoding.remark().filter(|_| affects_results || !is_incomplete) {
+            texts.push(if affects_results { format!("the result is incomplete: {remark}") } else { remark });
+            is_incomplete |= affects_results;
+        }
+        Notes { texts, is_incomplete }
+    }
+
+    /// How out-of-order timestamps make the selected offsets differ from the time range, if they do.
+    pub fn disorder(&self) -> Option<String> {
+        lock(&self.order).finding()
+    }
+
+    /// The offsets from the chosen start to the end time, or what an earlier page has left of them.
+    pub async fn ranges(&mut self) -> Result<(Ranges, Direction), Failure> {
+        let query = &self.visit.query;
         let from = query.get("from").unwrap_or("newest");
         let direction = if from == "newest" { Direction::Backward } else { Direction::Forward };
         let (start, offset_min) = match from {
-            "newest" | "start" => (Position::Beginning, 0),
-            "time" => {
-                let ms = parse_timestamp_in_utc(query.text("at")).map_err(Failure::bad_request)?;
-                (Position::Timestamp(ms), 0)
+            "newest" | "start" | "time" => {
+                (self.times.from_ms.map_or(Position::Beginning, Position::Timestamp), 0)
             }
             "offset" => {
                 let offset = query.number("at")?.filter(|offset| *offset >= 0);
@@ -110,6 +227,18 @@ impl<'a> Selection<'a> {
         };
         let mut ranges = self.reader.ranges(&self.partitions, start).await?;
         ranges.values_mut().for_each(|range| range.start = range.start.max(offset_min));
+        if let Some(end_ms) = self.times.to_ms {
+            let mut rest = Vec::new();
+            for (index, after) in self.reader.ranges(&self.partitions, Position::Timestamp(end_ms)).await? {
+                let Some(range) = ranges.get_mut(&index) else { continue };
+                let end = after.start.max(range.start).min(range.end);
+                rest.push((self.reader.place(index), end..range.end));
+                range.end = end;
+            }
+            let mut order = OrderCheck::new(self.times);
+            order.probe(self.reader.client, self.reader.isolation, &rest, PROBE_TIME_MAX).await;
+            self.order = Mutex::new(order);
+        }
         if let Some(cursor) = query.get("cursor") {
             resume(&mut ranges, &parse_cursor(cursor)?, direction);
         }
@@ -117,11 +246,26 @@ impl<'a> Selection<'a> {
     }
 }
 
-fn conditions(
+fn time_range(query: &Fields) -> Result<TimeRange, Failure> {
+    let parse = |text| parse_timestamp_in_utc(text).map_err(Failure::bad_request);
+    let from_ms = (query.text("from") == "time").then(|| parse(query.text("at"))).transpose()?;
+    let until = Some(query.text("until").trim()).filter(|text| !text.is_empty());
+    // As milliseconds, a short number would be a time in 1970. It is more likely an offset or a year.
+    if until.is_some_and(|text| text.len() < 8 && text.parse::<i64>().is_ok()) {
+        return Err(Failure::bad_request("Enter the end time as a date or time, such as 2026-01-31 12:00."));
+    }
+    let to_ms = until.map(parse).transpose()?;
+    if from_ms.zip(to_ms).is_some_and(|(from, to)| to <= from) {
+        return Err(Failure::bad_request("The end time must be after the start time."));
+    }
+    Ok(TimeRange { from_ms, to_ms })
+}
+
+fn conditions<T>(
     query: &Fields,
     name: &str,
-    parse: fn(&str) -> Result<Condition, String>,
-) -> Result<Vec<Condition>, Failure> {
+    parse: fn(&str) -> Result<T, String>,
+) -> Result<Vec<T>, Failure> {
     if query.all(name).count() > CONDITIONS_MAX {
         return Err(Failure::bad_request(format!("Use at most {CONDITIONS_MAX} filters of each kind.")));
     }
@@ -175,6 +319,18 @@ fn resume(ranges: &mut Ranges, cursor: &Cursor, direction: Direction) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_implausible_end_time_is_rejected() {
+        let range = |query: &str| time_range(&Fields::parse(query.as_bytes())).ok();
+        assert_eq!(
+            range("at=x&until=1970-01-02"),
+            Some(TimeRange { from_ms: None, to_ms: Some(86_400_000) })
+        );
+        for query in ["until=42", "until=soon", "from=time&at=2026-01-31&until=2026-01-31"] {
+            assert_eq!(range(query), None, "{query}");
+        }
+    }
 
     #[test]
     fn the_next_page_reads_what_was_left() {

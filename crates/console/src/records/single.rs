@@ -3,6 +3,7 @@
 use axum::http::header;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::{Markup, PreEscaped, html};
+use ottla_admin::filter::{Cell, Path};
 use ottla_admin::schemas::Part;
 use ottla_admin::units::bytes_text;
 use ottla_client_sdk::{ConsumerRecord, Isolation, Position, TimestampType, Topic};
@@ -12,7 +13,7 @@ use super::export::json_line;
 use super::read::{Limits, Reader, memory_bytes, size_bytes};
 use super::scan::{Direction, Row};
 use super::view::{View, Views};
-use super::{chosen_partition, payload, record_link, standing, with_views};
+use super::{chosen_partition, columns, payload, record_link, standing, with_views};
 use crate::format;
 use crate::icons::Icon;
 use crate::legible;
@@ -80,11 +81,8 @@ pub(crate) async fn next_committed(visit: &Visit) -> Result<(i32, i64), Failure>
     let reader = Reader { client: &visit.client, topic: &topic.name, isolation: Isolation::Committed };
     let mut ranges = reader.ranges(&[partition], Position::Beginning).await?;
     ranges.values_mut().for_each(|range| range.start = range.start.max(offset));
-    let (limits, views) =
-        (Limits { rows: 1, kept_bytes: usize::MAX }, Views { key: View::Hex, value: View::Hex });
-    let reading = reader
-        .page(ranges, Direction::Forward, limits, &Decoding::new(visit, views), |_, _| Some(((), 0)))
-        .await;
+    let limits = Limits { rows: 1, kept_bytes: usize::MAX };
+    let reading = reader.page(ranges, Direction::Forward, limits, |_| async { Some(((), 0)) }).await;
     match (reading.rows.first(), reading.error) {
         (Some(row), _) => Ok((partition, row.offset)),
         (None, Some(error)) => Err(error.into()),
@@ -106,10 +104,10 @@ async fn details(visit: &Visit) -> Result<Markup, Failure> {
     let (views, record) = (Views::of(&visit.query)?, &find(visit, &visit.query).await?);
     let reader = Reader { client: &visit.client, topic: record.topic(), isolation: Isolation::Uncommitted };
     let decoding = Decoding::new(visit, views);
-    let mut row = Row::of(record, (record.clone(), decoding.of(record).await));
+    let (contents, fields) = (decoding.of(record).await, decoding.fields(record).await);
+    let mut row = Row::of(record, ());
     standing::mark(&reader, std::slice::from_mut(&mut row)).await;
 
-    let contents = &row.content.1;
     let remark = decoding.remark().filter(|_| contents.key.trouble().or(contents.value.trouble()).is_none());
     let clock = if record.timestamp_type() == TimestampType::CreateTime { "producer" } else { "broker" };
     let facts = html! {
@@ -142,8 +140,9 @@ async fn details(visit: &Visit) -> Result<Markup, Failure> {
     Ok(html! {
         // An expanded row of a list shows this part.
         div.stack data-record {
-            @if let Some(text) = remark { (page::notice(Tone::Info, with_code(&text))) }
+            @if let Some(text) = remark { (page::notice(Tone::Info, html! { p.sentence { (text) } })) }
             (page::card("", facts))
+            @if !fields.is_empty() { (page::card("Fields", field_list(visit, record.topic(), &fields))) }
             (page::card("Key", part(visit, record, Part::Key, &contents.key, views.key)))
             (page::card("Value", part(visit, record, Part::Value, &contents.value, views.value)))
             @if headers_count > 0 { (page::card("Headers", page::table(&["Name", "Value"], headers))) }
@@ -155,11 +154,27 @@ async fn details(visit: &Visit) -> Result<Markup, Failure> {
                     span.spacer {}
                     button.small type="button" data-copy="line" { "Copy record" }
                 }
-                pre.record-line id="line" tabindex="0" { (legible::json(&json_line(&row))) }
+                pre.record-line id="line" tabindex="0" { (legible::json(&json_line(record, &contents, row.standing))) }
             }))
         }
         @if !visit.read_only { (page::card("Send again", again(visit))) }
     })
+}
+
+/// The fields in readable form, each with a link that adds it to the list as a column.
+fn field_list(visit: &Visit, topic: &str, fields: &[(Path, Cell)]) -> Markup {
+    html! {
+        div.record-fields {
+            @for (path, cell) in fields {
+                @let path = path.to_string();
+                div {
+                    a.mono.clip href=(with_views(visit, "/records", &[("topic", topic), ("column", &path)])) data-add-column
+                        title={ "Add the column " (path) } aria-label={ "Add the column " (path) } { (Icon::Plus) (path) }
+                    span.clip { (columns::preview(cell)) }
+                }
+            }
+        }
+    }
 }
 
 /// The parameters that name the record of this page.

@@ -90,10 +90,14 @@ pub(super) fn parse_hex(text: &str) -> Option<Vec<u8>> {
 }
 
 /// Binary numbers are often valid UTF-8, so that the share of control characters counts, too.
-fn guess(bytes: &[u8]) -> Shown<'_> {
+pub(super) fn as_text(bytes: &[u8]) -> Option<&str> {
     let head = &bytes[..bytes.len().min(SAMPLE_BYTES)];
     let controls = head.iter().filter(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace()).count();
-    match str::from_utf8(bytes).ok().filter(|_| controls * 4 <= head.len()) {
+    str::from_utf8(bytes).ok().filter(|_| controls * 4 <= head.len())
+}
+
+fn guess(bytes: &[u8]) -> Shown<'_> {
+    match as_text(bytes) {
         Some(text) if text.trim_start().starts_with(['{', '[']) && is_json(text) => Shown::Json(text),
         Some(text) => Shown::Text(text.into()),
         None => Shown::Hex(bytes),
