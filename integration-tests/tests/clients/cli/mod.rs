@@ -2,6 +2,7 @@
 
 mod doctor;
 mod faults;
+mod filters;
 mod findings;
 mod moves;
 mod security;
