@@ -1,18 +1,21 @@
 //! Schemas for the command and the console, with the client crate's client of a registry.
 //!
 //! [`Registry`] has the requests, [`Decoder`] and [`Encoder`] turn records into JSON and back, and [`layout()`] and [`difference`] are
-//! for reading schemas.
+//! for reading schemas. The decoder also provides the typed [`View`] of a record.
 
 mod decoder;
 mod difference;
 mod encoder;
+mod file;
 mod layout;
 #[cfg(test)]
 mod tests;
+mod view;
 
 pub use decoder::{Decoded, Decoder};
 pub use difference::{Line, difference};
 pub use encoder::Encoder;
+pub use file::SchemaFile;
 pub use layout::layout;
 pub use ottla_client_sdk::registry::references::context;
 pub use ottla_client_sdk::registry::{
@@ -20,4 +23,5 @@ pub use ottla_client_sdk::registry::{
     Version,
 };
 pub use ottla_schema::wire::{Guid, SchemaId};
-pub use ottla_schema::{SchemaType, without_comments};
+pub use ottla_schema::{Import, Schema, SchemaType, typed, without_comments};
+pub use view::{Typed, View};

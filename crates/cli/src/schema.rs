@@ -1,6 +1,7 @@
 //! `ottla schema`: lists, shows, registers, checks and deletes schemas, and sets how they may change.
 
 mod file;
+pub mod local;
 mod show;
 
 use std::process::ExitCode;

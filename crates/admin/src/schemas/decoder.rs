@@ -1,4 +1,4 @@
-//! Reads keys and values that name a schema as JSON, and remembers what the registry has said.
+//! Decodes keys and values to JSON or to typed values, and caches the registry's responses.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use ottla_client_sdk::ConsumerRecord;
 use ottla_client_sdk::registry::{is_likely, named, references};
-use ottla_schema::Schema;
+use ottla_schema::typed::{Envelopes, Readers};
 
-use super::{Part, Registry, RegistryError, SchemaId, SchemaType};
+use super::{Part, Registry, RegistryError, SchemaFile, SchemaId, SchemaType, Typed, View};
 
 /// Of schemas, and again of misses.
 const ENTRIES_MAX: usize = 4096;
@@ -39,17 +39,26 @@ pub enum Decoded {
         id: SchemaId,
         reason: String,
     },
+    /// It was decoded with the [`SchemaFile`].
+    File {
+        kind: SchemaType,
+        json: String,
+    },
+    UnfitForFile {
+        reason: String,
+    },
 }
 
 impl Decoded {
     pub fn json(&self) -> Option<&str> {
-        if let Decoded::Json { json, .. } = self { Some(json) } else { None }
+        if let Decoded::Json { json, .. } | Decoded::File { json, .. } = self { Some(json) } else { None }
     }
 
     /// Why it is not decoded, although it names a schema.
     pub fn problem(&self) -> Option<String> {
         match self {
-            Decoded::Plain | Decoded::Json { .. } => None,
+            Decoded::Plain | Decoded::Json { .. } | Decoded::File { .. } => None,
+            Decoded::UnfitForFile { reason } => Some(format!("it does not match the schema file: {reason}")),
             Decoded::Unknown { id, error } => Some(format!("schema {id}: {error}")),
             Decoded::Unfit { id, reason } => Some(format!("it does not match schema {id}: {reason}")),
         }
@@ -60,6 +69,8 @@ impl Decoded {
 pub struct Decoder {
     registry: Registry,
     cache: Mutex<Cache>,
+    envelopes: Envelopes,
+    file: Option<SchemaFile>,
 }
 
 /// An id, and the subject that tells its context.
@@ -68,7 +79,7 @@ type Key = (SchemaId, String);
 #[derive(Default)]
 struct Cache {
     /// With the size of their texts.
-    schemas: HashMap<Key, (Arc<Schema>, usize)>,
+    schemas: HashMap<Key, (Arc<Readers>, usize)>,
     bytes: usize,
     misses: HashMap<Key, RegistryError>,
     /// By subject.
@@ -80,7 +91,56 @@ struct Cache {
 
 impl Decoder {
     pub fn new(registry: Registry) -> Decoder {
-        Decoder { registry, cache: Mutex::default() }
+        Decoder { registry, cache: Mutex::default(), envelopes: Envelopes::default(), file: None }
+    }
+
+    /// Sets the schema of values that have no schema id. It does not apply to keys.
+    pub fn with_file(self, file: Option<SchemaFile>) -> Decoder {
+        Decoder { file, ..self }
+    }
+
+    /// Finds the schema of a key or value. It waits only if that schema is not cached.
+    pub async fn view<'r>(&self, record: &'r ConsumerRecord, part: Part) -> View<'r> {
+        self.view_of(record.topic(), part, part.header_of(record), part.of(record)).await
+    }
+
+    /// `header` is the same as for [`Self::decode`].
+    pub async fn view_of<'r>(
+        &self,
+        topic: &str,
+        part: Part,
+        header: Option<&[u8]>,
+        payload: Option<&'r [u8]>,
+    ) -> View<'r> {
+        let Some(payload) = payload else { return View::Null };
+        if let Some(file) = self.file_for(part, header, payload) {
+            return View::Typed(Typed { reader: file.reader().clone(), body: payload });
+        }
+        let Some((id, body)) = named(header, payload) else {
+            return match self.envelopes.open(payload) {
+                Some((reader, body)) => View::Typed(Typed { reader, body }),
+                None => View::Plain(payload),
+            };
+        };
+        let is_likely = header.is_some() || is_likely(id);
+        let reason = match self.schema((id, part.subject(topic)), is_likely).await {
+            Ok(readers) => match readers.select(&body) {
+                Ok((reader, rest)) if rest.len() <= payload.len() => {
+                    return View::Typed(Typed { reader, body: &payload[payload.len() - rest.len()..] });
+                }
+                Ok(_) => format!("the header {} is too long", part.header()),
+                Err(error) => error.to_string(),
+            },
+            // Binary data may begin like an id by chance.
+            Err(RegistryError::Absent(_) | RegistryError::Refused { status: 404, .. }) if !is_likely => {
+                return View::Plain(payload);
+            }
+            // A 404 without an error code of the registry comes from a proxy or a wrong URL.
+            Err(RegistryError::Refused { status: 404, code, message }) if code != 404 => message,
+            Err(RegistryError::Unusable(reason)) => reason,
+            Err(error) => return View::Unavailable(error),
+        };
+        View::Undecodable(format!("schema {id}: {reason}"))
     }
 
     /// A part that is null is [`Decoded::Plain`].
@@ -93,10 +153,13 @@ impl Decoder {
 
     /// `header` is the value of the record's last one that is named [`Part::header`].
     pub async fn decode(&self, topic: &str, part: Part, header: Option<&[u8]>, payload: &[u8]) -> Decoded {
+        if let Some(file) = self.file_for(part, header, payload) {
+            return file.decode(payload);
+        }
         let Some((id, body)) = named(header, payload) else { return Decoded::Plain };
         match self.schema((id, part.subject(topic)), header.is_some() || is_likely(id)).await {
-            Ok(schema) => match schema.decode(&body) {
-                Ok(json) => Decoded::Json { id, kind: schema.kind(), json },
+            Ok(readers) => match readers.schema().decode(&body) {
+                Ok(json) => Decoded::Json { id, kind: readers.schema().kind(), json },
                 Err(error) => Decoded::Unfit { id, reason: error.to_string() },
             },
             Err(error) => Decoded::Unknown { id, error },
@@ -116,7 +179,9 @@ impl Decoder {
         json: &str,
     ) -> Result<Vec<u8>, String> {
         let (id, old) = named(header, payload).ok_or("it has no schema id")?;
-        let schema = self.schema((id, part.subject(topic)), true).await.map_err(|error| error.to_string())?;
+        let readers =
+            self.schema((id, part.subject(topic)), true).await.map_err(|error| error.to_string())?;
+        let schema = readers.schema();
         let message = match schema.kind() {
             SchemaType::Protobuf => schema.record_name(&old),
             SchemaType::Avro | SchemaType::Json => Ok(None),
@@ -131,20 +196,24 @@ impl Decoder {
         })
     }
 
-    async fn schema(&self, key: Key, is_likely: bool) -> Result<Arc<Schema>, RegistryError> {
+    fn file_for(&self, part: Part, header: Option<&[u8]>, payload: &[u8]) -> Option<&SchemaFile> {
+        self.file.as_ref().filter(|file| part == Part::Value && header.is_none() && file.applies_to(payload))
+    }
+
+    async fn schema(&self, key: Key, is_likely: bool) -> Result<Arc<Readers>, RegistryError> {
         let known = self.cache().get(&key, is_likely, Instant::now());
         if let Some(known) = known {
             return known;
         }
-        let fetched = self.fetch(&key).await;
+        let fetched = Box::pin(self.fetch(&key)).await;
         self.cache().put(key, is_likely, &fetched, Instant::now());
         fetched.map(|(schema, _)| schema)
     }
 
-    async fn fetch(&self, (id, subject): &Key) -> Result<(Arc<Schema>, usize), RegistryError> {
+    async fn fetch(&self, (id, subject): &Key) -> Result<(Arc<Readers>, usize), RegistryError> {
         let source = self.registry.source(*id, Some(subject)).await?;
         let (schema, bytes) = references::parse_found(&self.registry, &source, *id, subject).await?;
-        Ok((Arc::new(schema), bytes))
+        Ok((Arc::new(Readers::new(schema)), bytes))
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {
@@ -159,7 +228,7 @@ impl Cache {
         key: &Key,
         is_likely: bool,
         now: Instant,
-    ) -> Option<Result<Arc<Schema>, RegistryError>> {
+    ) -> Option<Result<Arc<Readers>, RegistryError>> {
         if let Some((schema, _)) = self.schemas.get(key) {
             return Some(Ok(schema.clone()));
         }
@@ -185,7 +254,7 @@ impl Cache {
         &mut self,
         key: Key,
         is_likely: bool,
-        fetched: &Result<(Arc<Schema>, usize), RegistryError>,
+        fetched: &Result<(Arc<Readers>, usize), RegistryError>,
         now: Instant,
     ) {
         match fetched {
@@ -254,7 +323,8 @@ mod tests {
     #[test]
     fn schemas_stay_within_their_bytes() {
         let (mut cache, now) = (Cache::default(), Instant::now());
-        let large = Ok((Arc::new(Schema::parse(SchemaType::Avro, "\"int\"", &[]).unwrap()), BYTES_MAX / 3));
+        let schema = ottla_schema::Schema::parse(SchemaType::Avro, "\"int\"", &[]).unwrap();
+        let large = Ok((Arc::new(Readers::new(schema)), BYTES_MAX / 3));
         for id in [1, 1, 2, 3, 4, 5] {
             cache.put(key(id), true, &large, now);
             assert!(cache.get(&key(id), true, now).unwrap().is_ok());

@@ -149,3 +149,62 @@ async fn no_check_passes_what_the_registry_would_refuse() {
         assert!(error.to_string().contains("M.b: a has the number 1 too"), "{error}");
     }
 }
+
+async fn viewed(decoder: &Decoder, header: Option<&[u8]>, payload: &[u8]) -> String {
+    match decoder.view_of("t", Part::Value, header, Some(payload)).await {
+        View::Typed(typed) => typed.value().map_or("unfit".to_owned(), |value| value.to_json()),
+        other => format!("{other:?}").split('(').next().unwrap().to_owned(),
+    }
+}
+
+#[tokio::test]
+async fn a_view_distinguishes_bad_records_from_registry_failures() {
+    let messages = "message A {} message B { optional int32 n = 1; }";
+    let (registry, _) = serve(vec![
+        ("GET /schemas/ids/1?", 200, json!({"schema": messages, "schemaType": "PROTOBUF"})),
+        ("GET /schemas/ids/2?", 200, json!({"schema": "invalid"})),
+        ("GET /schemas/ids/3", 404, json!({"error_code": 40403, "message": "not found"})),
+        ("GET /schemas/ids/5?", 403, json!({"error_code": 40301, "message": "denied"})),
+        ("GET /schemas/ids/6?", 500, json!({"error_code": 50001, "message": "failed"})),
+        ("GET /schemas/ids/7?", 200, json!("a login page")),
+    ])
+    .await;
+    let (decoder, framed) = (Decoder::new(registry), |id, body: &[u8]| SchemaId::Id(id).frame(body));
+    for (payload, expected) in [
+        (b"text".to_vec(), "Plain"),
+        (framed(i32::MAX, b""), "Plain"),
+        (br#"{"schema":{"type":"int8"},"payload":1}"#.to_vec(), "1"),
+        (framed(1, &[2, 2, 8, 7]), r#"{"n":7}"#),
+        (framed(1, &[2, 2, 8]), "unfit"),
+        (framed(1, &[2, 4]), "Undecodable"),
+        (framed(2, b""), "Undecodable"),
+        (framed(3, b""), "Undecodable"),
+        (framed(4, b""), "Unavailable"),
+        (framed(5, b""), "Unavailable"),
+        (framed(6, b""), "Unavailable"),
+        (framed(7, b""), "Unavailable"),
+    ] {
+        assert_eq!(viewed(&decoder, None, &payload).await, expected, "{payload:?}");
+    }
+    assert_eq!(viewed(&decoder, Some(&framed(1, &[2, 2])), &[8, 7]).await, r#"{"n":7}"#);
+    assert_eq!(viewed(&decoder, Some(&framed(1, &[2, 2, 8])), &[7]).await, "Undecodable");
+}
+
+#[tokio::test]
+async fn a_schema_file_decodes_values_without_an_id() {
+    let (registry, _) =
+        serve(vec![("GET /schemas/ids/2?", 200, json!({"schema": record("A", "int")}))]).await;
+    let schema = Schema::parse(SchemaType::Avro, &record("B", "double"), &[]).unwrap();
+    let decoder = Decoder::new(registry).with_file(Some(SchemaFile::new(schema, None).unwrap()));
+    for (payload, expected) in [
+        (&0.1_f64.to_le_bytes()[..], r#"{"f":0.1}"#),
+        // This double begins like the id 2.
+        (&[0, 0, 0, 0, 2, 0, 0x30, 0x41], r#"{"f":1048578.0}"#),
+        (&[0, 0, 0, 0, 2, 14], r#"{"f":7}"#),
+        (b"text", "unfit"),
+    ] {
+        assert_eq!(viewed(&decoder, None, payload).await, expected);
+        assert_eq!(decoder.decode("t", Part::Value, None, payload).await.json().unwrap_or("unfit"), expected);
+    }
+    assert!(matches!(decoder.view_of("t", Part::Key, None, Some(b"some key")).await, View::Plain(_)));
+}

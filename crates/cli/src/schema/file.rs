@@ -72,7 +72,11 @@ impl FileArgs {
             Some(TypeArg::Avro) => SchemaType::Avro,
             Some(TypeArg::Protobuf) => SchemaType::Protobuf,
             Some(TypeArg::Json) => SchemaType::Json,
-            None => type_of(&self.file, &text).with_context(name)?,
+            None => type_of(&self.file, &text)
+                .and_then(|kind| {
+                    kind.context("cannot infer the schema type: use --type avro, protobuf or json")
+                })
+                .with_context(name)?,
         };
         // Registries store no comments, and differ in where they allow them.
         let text =
@@ -88,7 +92,7 @@ impl FileArgs {
     }
 }
 
-fn read(path: &Path) -> std::io::Result<Vec<u8>> {
+pub(super) fn read(path: &Path) -> std::io::Result<Vec<u8>> {
     let file: Box<dyn std::io::Read> = match path == Path::new("-") {
         true => Box::new(std::io::stdin()),
         false => Box::new(std::fs::File::open(typed::path(path))?),
@@ -99,7 +103,7 @@ fn read(path: &Path) -> std::io::Result<Vec<u8>> {
 }
 
 /// The same however it was saved: some registries tell schemas apart by their bytes.
-fn text(bytes: &[u8]) -> Result<String> {
+pub(super) fn text(bytes: &[u8]) -> Result<String> {
     if bytes.len() as u64 > FILE_BYTES_MAX {
         bail!("the file exceeds the maximum schema size of {FILE_BYTES_MAX} bytes");
     }
@@ -110,11 +114,12 @@ fn text(bytes: &[u8]) -> Result<String> {
     Ok(text.trim_end().to_owned())
 }
 
-fn type_of(path: &Path, text: &str) -> Result<SchemaType> {
+/// `None` if the type cannot be inferred.
+pub(super) fn type_of(path: &Path, text: &str) -> Result<Option<SchemaType>> {
     let ending = path.extension().map(|ending| ending.to_string_lossy().to_lowercase());
     match ending.as_deref() {
-        Some("avsc") => return Ok(SchemaType::Avro),
-        Some("proto") => return Ok(SchemaType::Protobuf),
+        Some("avsc") => return Ok(Some(SchemaType::Avro)),
+        Some("proto") => return Ok(Some(SchemaType::Protobuf)),
         _ => {}
     }
     let text = without_comments(text);
@@ -130,7 +135,7 @@ fn type_of(path: &Path, text: &str) -> Result<SchemaType> {
             keywords.iter().any(|word| text.trim_start().starts_with(word)).then_some(SchemaType::Protobuf)
         }
     };
-    kind.context("cannot infer the schema type: use --type avro, protobuf or json")
+    Ok(kind)
 }
 
 /// `None` for what both have, such as `{"type": "string"}`.
@@ -174,7 +179,7 @@ mod tests {
             ("-", "# Ours.\n{}", None),
             ("-", "hello", None),
         ] {
-            assert_eq!(type_of(Path::new(path), text).ok().map(SchemaType::name), kind, "{text}");
+            assert_eq!(type_of(Path::new(path), text).ok().flatten().map(SchemaType::name), kind, "{text}");
         }
     }
 

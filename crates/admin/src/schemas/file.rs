@@ -1,0 +1,50 @@
+//! A schema that the user provides for values without a schema id.
+
+use std::sync::Arc;
+
+use ottla_client_sdk::registry::{is_likely, named};
+
+use super::typed::Reader;
+use super::{Decoded, Schema, SchemaType};
+
+#[derive(Clone, Debug)]
+pub struct SchemaFile {
+    schema: Arc<Schema>,
+    reader: Arc<Reader>,
+    /// The indexes of the Protobuf message, which such values lack.
+    indexes: Vec<u8>,
+}
+
+impl SchemaFile {
+    /// `message` names a Protobuf message; the default is the first.
+    ///
+    /// # Errors
+    /// The schema has no such message.
+    pub fn new(schema: Schema, message: Option<&str>) -> Result<SchemaFile, String> {
+        let indexes = match message {
+            Some(message) => schema.message_indexes(message).map_err(|error| error.to_string())?,
+            None if schema.kind() == SchemaType::Protobuf => vec![0],
+            None => Vec::new(),
+        };
+        let schema = Arc::new(schema);
+        let reader = Reader::new(schema.clone(), message).map_err(|error| error.to_string())?.into();
+        Ok(SchemaFile { schema, reader, indexes })
+    }
+
+    pub fn reader(&self) -> &Arc<Reader> {
+        &self.reader
+    }
+
+    /// An Avro record that begins with nulls looks as if it had a schema id. So the registry is only used for
+    /// a value that the file cannot decode.
+    pub(super) fn applies_to(&self, payload: &[u8]) -> bool {
+        !named(None, payload).is_some_and(|(id, _)| is_likely(id)) || self.reader.read(payload).is_ok()
+    }
+
+    pub(super) fn decode(&self, payload: &[u8]) -> Decoded {
+        match self.schema.decode(&[&self.indexes, payload].concat()) {
+            Ok(json) => Decoded::File { kind: self.schema.kind(), json },
+            Err(error) => Decoded::UnfitForFile { reason: error.to_string() },
+        }
+    }
+}
