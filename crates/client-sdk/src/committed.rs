@@ -102,11 +102,17 @@ pub(crate) async fn commit(
     committer: &Committer,
     positions: &[(TopicPartition, OffsetAndEpoch)],
 ) -> Result<(), Error> {
+    commit_with_metadata(client, committer, &without_metadata(positions)).await
+}
+
+pub(crate) fn without_metadata(
+    positions: &[(TopicPartition, OffsetAndEpoch)],
+) -> Vec<(TopicPartition, CommittedOffset)> {
     let offsets = positions.iter().map(|(place, OffsetAndEpoch { offset, leader_epoch })| {
         let bare = CommittedOffset { offset: *offset, leader_epoch: *leader_epoch, metadata: String::new() };
         (place.clone(), bare)
     });
-    commit_with_metadata(client, committer, &offsets.collect::<Vec<_>>()).await
+    offsets.collect()
 }
 
 /// Commits offsets. Sends nothing when there are none.

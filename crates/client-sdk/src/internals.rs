@@ -22,7 +22,8 @@ pub use crate::consumer::single_fetch::{Fetched, SingleFetcher};
 use crate::message::api_key;
 use crate::retry::{Retries, TIMEOUT_MAX};
 use crate::{
-    Admin, Client, CommittedOffset, Error, ErrorCode, FoundOffset, Isolation, Position, Topic, TopicPartition,
+    Admin, Client, CommittedOffset, ConsumerRecord, Error, ErrorCode, FoundOffset, Isolation, Partitioner,
+    Position, ProducerOptions, Topic, TopicPartition, Transaction,
 };
 use crate::{committed, coordinator, error, offsets};
 
@@ -129,6 +130,39 @@ pub async fn commit_copied(
     offsets: &[(TopicPartition, CommittedOffset)],
 ) -> Result<(), Error> {
     committed::until_topics_are_known(client, || committed::commit_copied(client, group, offsets)).await
+}
+
+/// Commits a transaction together with the offsets of a group that has no members.
+pub async fn commit_with_offsets(
+    transaction: Transaction<'_>,
+    group: &str,
+    offsets: Vec<(TopicPartition, CommittedOffset)>,
+) -> Result<(), Error> {
+    transaction.commit_with_offsets(group, offsets).await
+}
+
+/// Prevents a producer from creating missing topics.
+pub fn without_topic_creation(mut options: ProducerOptions) -> ProducerOptions {
+    options.creates_topics = false;
+    options
+}
+
+/// The partition of a key among `count` (at least 1); `None` if the partitioner may choose any.
+#[must_use]
+pub fn partition_with(partitioner: Partitioner, key: &[u8], count: i32) -> Option<i32> {
+    partitioner.partition(Some(key), count)
+}
+
+/// A copy of `record` with the key and value of `other`. Headers that only `other` has are placed first.
+#[must_use]
+pub fn with_payload_of(record: &ConsumerRecord, other: &ConsumerRecord) -> ConsumerRecord {
+    record.with_payload_of(other)
+}
+
+/// The size of a record's key, value and headers.
+#[must_use]
+pub fn content_bytes(record: &ConsumerRecord) -> usize {
+    record.content_bytes()
 }
 
 /// The attempts of one call.

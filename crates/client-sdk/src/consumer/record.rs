@@ -1,5 +1,6 @@
 //! A record returned by a consumer.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -158,6 +159,18 @@ impl ConsumerRecord {
         let headers = self.headers.as_deref();
         let headers =
             headers.map(|headers| headers.iter().map(|(name, value)| (own(*name), own(*value))).collect());
+        let context =
+            BatchContext { topic: self.context.topic.detached(), bytes: bytes.into(), ..*self.context };
+        ConsumerRecord { context: Arc::new(context), key, value, headers, ..*self }
+    }
+
+    pub(crate) fn with_payload_of(&self, other: &ConsumerRecord) -> ConsumerRecord {
+        let mut bytes = Vec::new();
+        let mut own = |part: Option<&[u8]>| part.map(|part| copy(&mut bytes, part));
+        let (key, value) = (own(other.key()), own(other.value()));
+        let names: HashSet<&[u8]> = self.headers().map(|(name, _)| name).collect();
+        let headers = other.headers().filter(|(name, _)| !names.contains(name)).chain(self.headers());
+        let headers = Some(headers.map(|(name, value)| (own(Some(name)), own(value))).collect());
         let context =
             BatchContext { topic: self.context.topic.detached(), bytes: bytes.into(), ..*self.context };
         ConsumerRecord { context: Arc::new(context), key, value, headers, ..*self }

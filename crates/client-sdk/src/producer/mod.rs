@@ -299,7 +299,7 @@ impl Shared {
 
     /// Makes a topic known to the queue.
     async fn find_topic(&self, name: &str) -> Result<(), Error> {
-        let topic = self.options.client.find_topic(name, true).await?;
+        let topic = self.options.client.find_topic(name, self.options.creates_topics).await?;
         if topic.partitions.is_empty() {
             return Err(Error::topic(name, ErrorCode::LeaderNotAvailable));
         }

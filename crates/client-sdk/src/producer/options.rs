@@ -60,6 +60,7 @@ pub struct ProducerOptions {
     pub(super) spread: Spread,
     pub(super) partitioner: Partitioner,
     pub(super) custom_partitioner: Option<CustomPartitioner>,
+    pub(crate) creates_topics: bool,
     #[cfg(feature = "opentelemetry")]
     pub(super) trace_context: bool,
 }
@@ -82,6 +83,7 @@ impl ProducerOptions {
             spread: Spread::BatchByBatch,
             partitioner: Partitioner::default(),
             custom_partitioner: None,
+            creates_topics: true,
             #[cfg(feature = "opentelemetry")]
             trace_context: false,
         }

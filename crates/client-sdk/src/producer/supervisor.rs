@@ -50,6 +50,7 @@ async fn supervise(shared: &Arc<Shared>, senders: &mut JoinSet<()>) {
         let mut unknown = Vec::new();
         if !topics.is_empty() {
             let client = &shared.options.client;
+            let create = create && shared.options.creates_topics;
             if let Err(error) = client.refresh(&topics, create, client.request_max()).await {
                 tracing::warn!(%error, "a producer cannot get metadata");
             }

@@ -15,7 +15,7 @@ use ottla_protocol::generated::txn_offset_commit::{
 use ottla_protocol::wire::{Message, Str};
 
 use crate::client::Client;
-use crate::committed::{self, Committer, OffsetAndEpoch};
+use crate::committed::{self, CommittedOffset, Committer};
 use crate::coordinator::{self, Key};
 use crate::error::{Error, check};
 use crate::offsets::TopicPartition;
@@ -145,7 +145,7 @@ impl Calls {
     pub async fn commit_offsets(
         &mut self,
         member: &Committer,
-        positions: &[(TopicPartition, OffsetAndEpoch)],
+        positions: &[(TopicPartition, CommittedOffset)],
     ) -> Result<(), Error> {
         let versions = match self.protocol.version {
             TransactionVersion::V1 => {
@@ -155,11 +155,11 @@ impl Calls {
             TransactionVersion::V2 => (5, 5),
         };
         let partition =
-            |(place, position): &(TopicPartition, OffsetAndEpoch)| TxnOffsetCommitRequestPartition {
+            |(place, position): &(TopicPartition, CommittedOffset)| TxnOffsetCommitRequestPartition {
                 partition_index: place.partition,
                 committed_offset: position.offset,
                 committed_leader_epoch: position.leader_epoch,
-                committed_metadata: Some(Str::default()),
+                committed_metadata: Some(Str::from(&position.metadata)),
                 ..TxnOffsetCommitRequestPartition::default()
             };
         let topics = positions.chunk_by(|(a, _), (b, _)| a.topic == b.topic).map(|positions| {

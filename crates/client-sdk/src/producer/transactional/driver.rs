@@ -12,9 +12,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
 use super::calls::{Calls, TransactionVersion};
-use crate::committed::Committer;
+use crate::committed::{self, CommittedOffset, Committer};
 use crate::consumer::{Hold, Outcome};
 use crate::error::Error;
+use crate::offsets::TopicPartition;
 use crate::producer::Shared;
 
 /// The pause between calls that nobody waits for.
@@ -23,10 +24,13 @@ const SETTLE_PAUSE: Duration = Duration::from_secs(1);
 const GIVE_WAY_PAUSE: Duration = Duration::from_secs(2);
 
 pub(super) type Responder = oneshot::Sender<Result<(), Error>>;
+type Offsets = (Committer, Vec<(TopicPartition, CommittedOffset)>);
 
 pub(super) enum Command {
     Begin(watch::Sender<bool>),
     Commit(Option<(Committer, Hold)>, Responder),
+    /// Commits with offsets that no consumer holds.
+    CommitWith(Offsets, Responder),
     Abort(Responder),
 }
 
@@ -91,7 +95,10 @@ impl Driver {
                 return;
             }
             Command::Commit(offsets, responder) => {
-                let result = self.commit(offsets.as_ref()).await;
+                let held = offsets
+                    .as_ref()
+                    .map(|(member, hold)| (member.clone(), committed::without_metadata(&hold.positions)));
+                let result = self.commit(held).await;
                 if let Some((_, mut hold)) = offsets {
                     hold.outcome = match result {
                         Ok(()) => Outcome::Committed,
@@ -101,6 +108,7 @@ impl Driver {
                 }
                 (result, responder)
             }
+            Command::CommitWith(offsets, responder) => (self.commit(Some(offsets)).await, responder),
             Command::Abort(responder) => (self.abort().await, responder),
         };
         if let Err(unheard) = responder.send(result) {
@@ -141,7 +149,7 @@ impl Driver {
         }
     }
 
-    async fn commit(&mut self, offsets: Option<&(Committer, Hold)>) -> Result<(), Error> {
+    async fn commit(&mut self, offsets: Option<Offsets>) -> Result<(), Error> {
         if let Err(failure) = self.write_all(offsets).await {
             let aborted = self.abort().await;
             return Err(fenced_or(aborted, failure));
@@ -178,15 +186,15 @@ impl Driver {
     ///
     /// # Errors
     /// The first failure of the transaction.
-    async fn write_all(&mut self, offsets: Option<&(Committer, Hold)>) -> Result<(), Error> {
+    async fn write_all(&mut self, offsets: Option<Offsets>) -> Result<(), Error> {
         self.add_partitions().await;
         self.shared.flush().await;
         self.shared.queue().check_transaction()?;
-        let Some((member, hold)) = offsets.filter(|(_, hold)| !hold.positions.is_empty()) else {
+        let Some((member, positions)) = offsets.filter(|(_, positions)| !positions.is_empty()) else {
             return Ok(());
         };
         self.state = State::Open { has_asked: true };
-        let committed = self.calls.commit_offsets(member, &hold.positions).await;
+        let committed = self.calls.commit_offsets(&member, &positions).await;
         committed.map_err(|cause| self.shared.fail_transaction(Some(cause)))
     }
 

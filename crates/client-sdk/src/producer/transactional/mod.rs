@@ -15,8 +15,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 use super::{Delivery, Producer};
+use crate::committed::{CommittedOffset, Committer};
 use crate::error::Error;
 use crate::group::GroupHandle;
+use crate::offsets::TopicPartition;
 use crate::record::Record;
 use crate::statistics::ProducerStatistics;
 use driver::{Command, Responder};
@@ -140,6 +142,16 @@ impl Transaction<'_> {
                 self.end(|responder| Command::Commit(None, responder)).await
             }
         }
+    }
+
+    pub(crate) async fn commit_with_offsets(
+        mut self,
+        group: &str,
+        offsets: Vec<(TopicPartition, CommittedOffset)>,
+    ) -> Result<(), Error> {
+        self.begun().await?;
+        let offsets = (Committer::without_membership(group), offsets);
+        self.end(|responder| Command::CommitWith(offsets, responder)).await
     }
 
     /// Discards the transaction's records, and waits until the cluster knows it.
