@@ -1,10 +1,12 @@
 //! `ottla produce`: sends records.
 
+mod checks;
 mod encoding;
 mod input;
 mod json;
 mod lines;
 mod partitioner;
+mod topic_settings;
 mod transaction;
 
 use std::collections::VecDeque;
@@ -30,10 +32,13 @@ use crate::failure::UNHEALTHY;
 use crate::output::remark;
 use crate::progress::Progress;
 use crate::session::{SLOW_AFTER, Session, interrupted, stopped};
+use checks::Checks;
 use encoding::{Encoding, EncodingArgs};
 use input::Input;
 use json::JsonReader;
-use partitioner::PartitionerArg;
+pub use partitioner::{PartitionerArg, ignored_partitioner};
+pub use topic_settings::TopicSettings;
+pub use transaction::{abort_cause, until_visible};
 
 /// Minimum size of the producer's buffer.
 const BUFFER_BYTES_MIN: usize = 32 << 20;
@@ -90,7 +95,7 @@ pub struct ProduceArgs {
     /// Writes all records to this partition; by default the partitioner chooses one
     #[arg(short, long)]
     partition: Option<i32>,
-    /// How keys are mapped to partitions; use the same as the topic's other producers [default: murmur2_random]
+    /// How keys are mapped to partitions; use the same as the topic's other producers. Overrides the partitions in --json input [default: murmur2_random]
     #[arg(long, value_name = "NAME", value_enum, ignore_case = true)]
     partitioner: Option<PartitionerArg>,
     /// Whether the command line was translated from kcat's.
@@ -283,7 +288,7 @@ async fn name_right(error: anyhow::Error, session: &Session) -> anyhow::Error {
 }
 
 /// Reports the result to programs on standard output, as long as that is read, and to people on standard error.
-fn report(row: &Value, sentence: &str, session: &mut Session) {
+pub fn report(row: &Value, sentence: &str, session: &mut Session) {
     let out = &mut session.out;
     let told = match out.is_json() {
         true => out.json(row),
@@ -308,12 +313,13 @@ async fn send_all(
     let progress = Progress::of_files(&args.files);
     let mut progress = if args.verbose { progress.beside_data() } else { progress };
     let mut limiter = args.rate.map(RateLimiter::at_most);
+    let mut checks = Checks::new(args, &session.client);
     for input in Input::open(&args.files)? {
         if args.whole {
             let value = input.whole().await?;
             progress.add(value.len() as u64);
             let parsed = ParsedRecord { value: Some(value), ..ParsedRecord::default() };
-            send(args, producer, parsed, deliveries, session)
+            send(args, producer, parsed, &mut checks, deliveries, session)
                 .await
                 .with_context(|| input.name().to_owned())?;
             continue;
@@ -339,13 +345,15 @@ async fn send_all(
             let parsed =
                 if args.json { json.read(args, &lines) } else { parse(args, lines.line()).map(Some) };
             let Some(parsed) = parsed.with_context(where_from)? else { continue };
+            checks.check_line(&lines, &parsed);
             if let Some(limiter) = &mut limiter {
                 limiter.wait().await;
             }
-            send(args, producer, parsed, deliveries, session).await.with_context(where_from)?;
+            send(args, producer, parsed, &mut checks, deliveries, session).await.with_context(where_from)?;
         }
         json.end(&lines)?;
     }
+    checks.end();
     Ok(())
 }
 
@@ -413,6 +421,7 @@ async fn send(
     args: &ProduceArgs,
     producer: &impl SendRecord,
     mut parsed: ParsedRecord,
+    checks: &mut Checks<'_>,
     deliveries: &mut Deliveries,
     session: &mut Session,
 ) -> Result<()> {
@@ -421,6 +430,8 @@ async fn send(
     }
     parsed.key = args.key.clone().map(String::into_bytes).or(parsed.key);
     args.encoding.encode(&mut parsed)?;
+    parsed.partition.take_if(|_| args.partitioner.is_some() || args.partition.is_some());
+    checks.before_send().await?;
     let mut record = Record::to(&args.topic);
     if let Some(partition) = args.partition.or(parsed.partition) {
         record = record.partition(partition);
@@ -440,8 +451,11 @@ async fn send(
     for (name, value) in &parsed.headers {
         record = record.header(name, value.as_deref());
     }
-    deliveries.pending.push_back(producer(record).await?);
+    let delivery = producer(record).await;
+    checks.report_creation();
+    deliveries.pending.push_back(delivery?);
     deliveries.sent += 1;
+    checks.after_send(&parsed).await;
     if deliveries.pending.len() >= DELIVERIES_MAX {
         deliveries.wait_for_acks(DELIVERIES_MAX / 2, args.verbose, session).await;
     }

@@ -11,7 +11,7 @@ use super::lines::Lines;
 use crate::output::remark;
 
 /// As seconds, these timestamps are in the years 1973 to 2286. As milliseconds, they are all in early 1970.
-const LIKELY_SECONDS: Range<i64> = 100_000_000..10_000_000_000;
+pub const LIKELY_SECONDS: Range<i64> = 100_000_000..10_000_000_000;
 
 /// Reads the records of one input, and prints each kind of warning once.
 #[derive(Default)]

@@ -47,14 +47,21 @@ pub fn warning(args: &ProduceArgs, configured: Option<&str>) -> Option<String> {
     }
     let has_keys = args.json || args.key.is_some() || args.key_separator.is_some();
     match configured {
-        Some("murmur2_random" | "org.apache.kafka.clients.producer.internals.DefaultPartitioner") => None,
-        Some(name) => Some(format!(
-            "the partitioner {name} in the client configuration file is ignored, and keys are hashed with murmur2: use --partitioner {}",
-            if PartitionerArg::from_str(name, true).is_ok() { name } else { "NAME" }
-        )),
+        Some(name) => ignored_partitioner(name),
         None => (args.has_kcat_options && has_keys).then(|| {
             "keys are hashed with murmur2, but kcat uses CRC-32: use --partitioner consistent_random to write to the same partitions as kcat"
                 .to_owned()
         }),
+    }
+}
+
+/// The warning for a partitioner in the client configuration file, unless it is the default.
+pub fn ignored_partitioner(name: &str) -> Option<String> {
+    match name {
+        "murmur2_random" | "org.apache.kafka.clients.producer.internals.DefaultPartitioner" => None,
+        _ => Some(format!(
+            "the partitioner {name} in the client configuration file is ignored, and keys are hashed with murmur2: use --partitioner {}",
+            if PartitionerArg::from_str(name, true).is_ok() { name } else { "NAME" }
+        )),
     }
 }

@@ -60,7 +60,6 @@ pub(super) async fn run(args: &ProduceArgs, options: ProducerOptions, session: &
         // It is committed, however this wait ends.
         tokio::select! {
             () = until_visible(&id, session) => {}
-            () = sleep(VISIBLE_WAIT_MAX) => {}
             () = stop => {}
         }
     }
@@ -100,7 +99,7 @@ async fn send(
     deliveries: &mut Deliveries,
     session: &mut Session,
 ) -> Result<()> {
-    let send_record = async |record: Record<'_>| transaction.send(record).await.map_err(cause);
+    let send_record = async |record: Record<'_>| transaction.send(record).await.map_err(abort_cause);
     let sent = send_all(args, &send_record, deliveries, session).await;
     if sent.is_ok() {
         let grace = if input::are_regular_files(&args.files) { Duration::ZERO } else { SIGNAL_LATE_MAX };
@@ -111,7 +110,7 @@ async fn send(
     if let Some(error) = failed.filter(|_| deliveries.fatal.is_none()) {
         deliveries.add_failure(&error);
     }
-    deliveries.fatal.take().map_or(sent, |error| Err(cause(error).into()))
+    deliveries.fatal.take().map_or(sent, |error| Err(abort_cause(error).into()))
 }
 
 async fn commit(transaction: Transaction<'_>, stop: impl Future<Output = ()>) -> Result<(), Failure> {
@@ -120,7 +119,7 @@ async fn commit(transaction: Transaction<'_>, stop: impl Future<Output = ()>) ->
     tokio::select! {
         biased;
         committed = transaction.commit() => committed.map_err(|error| match error {
-            Error::Aborted { .. } | Error::Fenced { .. } => Failure::Error(cause(error).into()),
+            Error::Aborted { .. } | Error::Fenced { .. } => Failure::Error(abort_cause(error).into()),
             Error::CommitUnknown { last, .. } => Failure::Unknown(last.to_string()),
             error => Failure::Unknown(error.to_string()),
         }),
@@ -129,11 +128,15 @@ async fn commit(transaction: Transaction<'_>, stop: impl Future<Output = ()>) ->
 }
 
 /// A commit is acknowledged before its markers are written, and the next command should find the records.
-async fn until_visible(id: &str, session: &Session) {
+pub async fn until_visible(id: &str, session: &Session) {
     let admin = session.admin();
-    while admin.describe_transaction(id).await.is_ok_and(|described| described.state == "PrepareCommit") {
-        sleep(VISIBLE_PAUSE).await;
-    }
+    let visible = async {
+        while admin.describe_transaction(id).await.is_ok_and(|described| described.state == "PrepareCommit") {
+            sleep(VISIBLE_PAUSE).await;
+        }
+    };
+    // The transaction is committed even if its markers are late.
+    let _late = tokio::time::timeout(VISIBLE_WAIT_MAX, visible).await;
 }
 
 async fn abort(transaction: Transaction<'_>, id: &str) {
@@ -148,7 +151,7 @@ async fn abort(transaction: Transaction<'_>, id: &str) {
 }
 
 /// Why the transaction is aborted. That it is, is told anyway.
-fn cause(error: Error) -> Error {
+pub fn abort_cause(error: Error) -> Error {
     match error {
         Error::Aborted { cause: Some(cause), .. } => *cause,
         error => error,

@@ -5,7 +5,7 @@ use ottla_integration_tests::cli::{run_with, text};
 use ottla_integration_tests::{Broker, BrokerOptions};
 
 /// Checks the exit code, and returns standard output and standard error.
-fn run(broker: &Broker, line: &str, input: &str, code: i32) -> (String, String) {
+pub(super) fn run(broker: &Broker, line: &str, input: &str, code: i32) -> (String, String) {
     let output = run_with(broker, &line.split(' ').collect::<Vec<_>>(), input.as_bytes());
     assert_eq!(output.status.code(), Some(code), "{line}: {}", text(&output.stderr));
     (text(&output.stdout), text(&output.stderr))
@@ -71,6 +71,7 @@ fn json_input_may_be_indented_and_likely_mistakes_are_reported_once() {
     let broker = Broker::start_default();
     let input =
         "{\n  \"value\": {\"a\": 1}\n}\n{\"value\":null}\n{\"key\":\"k\"}\n{\"timestamp\":1800000000}\n";
+    run(&broker, "topic create t", "", 0);
     let (_, errors) = run(&broker, "produce t --json", input, 0);
     assert_eq!(errors.matches("warning").count(), 2, "{errors}");
     assert!(errors.contains("line 5: the record has no \"value\""), "{errors}");
