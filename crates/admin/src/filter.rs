@@ -14,6 +14,7 @@ mod like;
 mod literal;
 mod parser;
 mod path;
+mod projection;
 mod report;
 mod row;
 mod search;

@@ -22,6 +22,8 @@ pub(super) enum Assumption {
     Utc,
     Midnight,
     BigEndian,
+    /// Text that differs only in case is not equal.
+    Case,
 }
 
 /// The context of the comparisons with the values at one path.
@@ -94,6 +96,9 @@ impl Comparison {
     fn text_equals(&mut self, text: &str, literal: &Literal) -> Option<bool> {
         if text == literal.text || self.is_untyped && is_binary_form(text.as_bytes(), literal) {
             return Some(true);
+        }
+        if text.eq_ignore_ascii_case(&literal.text) {
+            self.assumption = Some(Assumption::Case);
         }
         let result = match literal.kind {
             Kind::Number | Kind::Bool => self.order_of_text(text, literal).map(Ordering::is_eq),

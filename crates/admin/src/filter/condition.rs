@@ -140,7 +140,7 @@ impl Condition {
         let quotes = ['\'', '"', '`', '‘', '’', '“', '”'];
         let expression =
             "looks like an expression, but is compared as one value; use --filter to combine conditions";
-        let (problem, is_incomplete) = if let Some(rest) = after(&[" and ", " or ", "&&", "||"]) {
+        let (problem, is_mistake) = if let Some(rest) = after(&[" and ", " or ", "&&", "||"]) {
             (expression, has_operator(rest))
         } else if operand.chars().count() > 1 && operand.starts_with(quotes) && operand.ends_with(quotes) {
             ("is compared including its quotes; remove them, or use --filter", true)
@@ -151,7 +151,7 @@ impl Condition {
         } else {
             return None;
         };
-        Some(Note::new(format!("in {}, the value {} {problem}", self.text(), self.operand), is_incomplete))
+        Some(Note::new(format!("in {}, the value {} {problem}", self.text(), self.operand), is_mistake))
     }
 }
 

@@ -52,7 +52,8 @@ impl Coverage {
         }
         let entry = (path.clone(), is_operand);
         match self.roots.iter_mut().find(|known| known.root == path.root) {
-            Some(known) if known.missing.contains(&entry) => {}
+            Some(known)
+                if known.missing.iter().any(|it| *it == entry && it.0.is_simple == path.is_simple) => {}
             Some(known) => known.missing.push(entry),
             None => self.roots.push(RootCoverage {
                 root: path.root,
@@ -66,6 +67,11 @@ impl Coverage {
     /// Whether a sample of values must be decoded to find out if a path has two meanings.
     pub fn needs_sample(&self) -> bool {
         self.ambiguous.iter().any(|one| !one.is_found)
+    }
+
+    /// Whether the next value is not part of the sample, so that fields without a path may be left out.
+    pub fn allows_projection(&self) -> bool {
+        self.roots.iter().any(|one| one.root == Root::Value && !is_sampled(one.examined + 1))
     }
 
     pub fn has_decoded_value(&self) -> bool {
@@ -95,7 +101,7 @@ impl Coverage {
         for root in self.roots.iter().filter(|root| root.examined > 0) {
             for (index, (path, is_operand)) in root.missing.iter().enumerate() {
                 let note = root.note(path, *is_operand, index < SUGGESTIONS_MAX);
-                if note.is_incomplete || !is_early || root.examined >= SAMPLE_RECORDS {
+                if note.is_mistake || !is_early || root.examined >= SAMPLE_RECORDS {
                     notes.push(note);
                 }
             }
@@ -129,7 +135,7 @@ impl RootCoverage {
                 || reader.is_connect() && steps[0] == "payload" && is_declared(reader.root(), &steps[1..])
         };
         self.missing.retain(|(path, _)| !row.has(path) && !is_in_schema(&path.steps));
-        if self.examined > SAMPLE_RECORDS && self.examined % SAMPLE_RECORDS != 0 {
+        if !is_sampled(self.examined) {
             return;
         }
         match value {
@@ -168,7 +174,9 @@ impl RootCoverage {
             root => format!("no examined {} has the field \"{name}\"", root.name()),
         };
         let nearest = if may_suggest && name.len() <= PATH_BYTES_MAX { self.nearest(&name) } else { None };
-        let root = Root::named(&path.steps[0].to_lowercase())
+        let first = path.steps[0].to_lowercase();
+        let root = Root::named(&first)
+            .or((first == "header").then_some(Root::Headers))
             .filter(|root| self.root == Root::Value && *root != Root::Value);
         let (advice, is_mistake) = match (nearest, root) {
             (nearest, _) if is_operand && self.root == Root::Value => {
@@ -186,13 +194,18 @@ impl RootCoverage {
             }
             (Some((nearest, true)), _) => (format!("; did you mean \"{nearest}\"?"), true),
             (_, Some(root)) => (
-                format!("; for the record's {0}, use record.{0} in --filter or --select", root.name()),
+                format!(
+                    "; for the record's {0}, use record.{0} in a SQL condition or a list of fields",
+                    root.name()
+                ),
                 false,
             ),
             (Some((nearest, false)), None) => (format!("; the nearest is \"{nearest}\""), false),
             (None, None) => (String::new(), false),
         };
-        Note { text: format!("{subject}{advice}"), subject, is_incomplete: is_mistake }
+        // A rare field can resemble another one, and scripts rely on `--where` and `--header` succeeding then.
+        let is_incomplete = is_mistake && !path.is_simple;
+        Note { text: format!("{subject}{advice}"), subject, is_mistake, is_incomplete }
     }
 
     /// The nearest existing path, and whether it is so close that the missing one is probably a mistake.
@@ -207,6 +220,10 @@ impl RootCoverage {
         });
         ranked.min().map(|(_, is_far, _, known)| (known.clone(), !is_far))
     }
+}
+
+fn is_sampled(number: i64) -> bool {
+    number <= SAMPLE_RECORDS || number % SAMPLE_RECORDS == 0
 }
 
 fn is_mistake_for(written: &[&str], known: &[&str]) -> bool {

@@ -14,18 +14,21 @@ pub struct Report {
     pub notes: Vec<String>,
     /// The result must not be presented as a success. At least one note says why.
     pub is_incomplete: bool,
+    /// The filter probably does not mean what its author intended. At least one note says why.
+    pub has_mistake: bool,
 }
 
 pub(super) struct Note {
     /// Identifies the note while its counts and suggestions change.
     pub subject: String,
     pub text: String,
+    pub is_mistake: bool,
     pub is_incomplete: bool,
 }
 
 impl Note {
-    pub fn new(text: String, is_incomplete: bool) -> Note {
-        Note { subject: text.clone(), text, is_incomplete }
+    pub fn new(text: String, is_mistake: bool) -> Note {
+        Note { subject: text.clone(), text, is_mistake, is_incomplete: is_mistake }
     }
 
     pub fn of_assumption(label: &str, assumption: Assumption) -> Note {
@@ -37,6 +40,9 @@ impl Note {
             Assumption::Midnight => format!(
                 "{label} has a time of day, and equals a date only at midnight UTC; use >= and < for a whole day"
             ),
+            Assumption::Case => {
+                format!("comparisons are case-sensitive, and {label} has a value that differs only in case")
+            }
             Assumption::BigEndian => format!("{label} is not text, and was read as a big-endian integer"),
         };
         Note::new(text, false)
@@ -79,7 +85,7 @@ impl Failures {
             let (count, total) = (count_text(self.count), counted(count_text(total), "record"));
             let lead = if self.count > 1 { "for example " } else { "" };
             let text = format!("{prefix}{count} of {total} could not be {action} ({lead}{})", self.example);
-            Note { subject: self.example.clone(), text, is_incomplete }
+            Note { subject: self.example.clone(), text, is_mistake: false, is_incomplete }
         })
     }
 }

@@ -4,6 +4,7 @@ use ottla_client_sdk::ConsumerRecord;
 use ottla_schema::typed::{Reader, Timestamp, Unit, Value};
 
 use super::path::{Path, Root, Visitor, walk};
+use super::projection::Projection;
 use crate::schemas::{Part, RegistryError, SchemaType, View};
 
 #[derive(Default)]
@@ -125,6 +126,17 @@ impl<'a> Payload<'a> {
         let (reader, body) =
             if let View::Typed(typed) = view { (Some(&*typed.reader), typed.body) } else { (None, bytes) };
         Payload { bytes, content, reader, body }
+    }
+
+    /// Plain JSON with only the projected members. `None` if the data needs [`Payload::of`].
+    pub fn projected(view: &View<'a>, projection: &Projection) -> Option<Payload<'a>> {
+        let View::Plain(bytes) = *view else { return None };
+        Some(Payload {
+            bytes,
+            content: Content::Decoded(projection.parse(bytes)?),
+            reader: None,
+            body: bytes,
+        })
     }
 
     pub fn is_protobuf(&self) -> bool {

@@ -11,6 +11,7 @@ use super::coverage::{Coverage, SAMPLE_RECORDS};
 use super::evaluate::{Observations, Problem, Truth, evaluate};
 use super::expression::Node;
 use super::path::{Path, Root};
+use super::projection::Projection;
 use super::report::{Failures, Note, Report};
 use super::row::{Content, Payload, Row, Undecoded};
 use super::{Condition, Filter};
@@ -49,6 +50,7 @@ struct Needs {
     value: bool,
     headers: bool,
     more_than_value: bool,
+    projection: Projection,
 }
 
 #[derive(Default)]
@@ -119,7 +121,9 @@ impl Search {
             return verdict;
         }
         value = decoder.view(record, Part::Value).await;
-        row.value = Payload::of(record, Part::Value, &value);
+        let may_project = self.tally().filtered.coverage.allows_projection();
+        let projected = if may_project { Payload::projected(&value, &needs.projection) } else { None };
+        row.value = projected.unwrap_or_else(|| Payload::of(record, Part::Value, &value));
         self.decide(&row).expect("the value is no longer pending")
     }
 
@@ -234,6 +238,7 @@ impl Search {
             matched: tally.matched,
             notes: notes.iter().filter(|note| subjects.insert(&note.subject)).map(Note::printable).collect(),
             is_incomplete: notes.iter().any(|note| note.is_incomplete),
+            has_mistake: notes.iter().any(|note| note.is_mistake),
         }
     }
 
@@ -243,8 +248,10 @@ impl Search {
         for (clause, seen) in self.clauses.iter().zip(observations) {
             notes.extend(clause.condition.as_ref().and_then(|condition| condition.warning(seen.has_passed)));
             for (label, assumption) in &seen.assumptions {
-                // Integers are nearly always big-endian, so this only helps to explain an empty result.
-                if *assumption != Assumption::BigEndian || !(is_early || seen.has_passed) {
+                // These are nearly always intended, so they only help to explain an empty result.
+                if !matches!(assumption, Assumption::BigEndian | Assumption::Case)
+                    || !(is_early || seen.has_passed)
+                {
                     notes.push(Note::of_assumption(label, *assumption));
                 }
             }
@@ -288,6 +295,9 @@ impl Needs {
         self.value |= path.root == Root::Value;
         self.headers |= path.root == Root::Headers;
         self.more_than_value |= path.root != Root::Value;
+        if path.root == Root::Value {
+            self.projection.add(path);
+        }
     }
 }
 

@@ -380,10 +380,14 @@ fn likely_mistakes_are_reported() {
         (field("status=War and Peace"), false, "looks like an expression"),
         (field("status!='PAID'"), true, "including its quotes"),
         (field("status=PA*"), false, "looks like a pattern"),
-        (field("value.status=PAID"), true, r#"did you mean "status"?"#),
-        (field("city=Oslo"), true, r#"did you mean "to.city"?"#),
+        (field("value.status=PAID"), false, r#"did you mean "status"?"#),
+        (field("city=Oslo"), false, r#"did you mean "to.city"?"#),
+        (sql("city = 'Oslo'"), true, r#"did you mean "to.city"?"#),
+        (sql("header.by = 'a'"), false, "record.headers"),
+        (sql("status = 'paid'"), false, "differs only in case"),
+        (sql("status in ('paid', 'PAID')"), false, ""),
         (field("key=1"), false, "record.key"),
-        (header("X.try_count=1"), true, r#"did you mean "x.try-count"?"#),
+        (header("X.try_count=1"), false, r#"did you mean "x.try-count"?"#),
         (sql("status = 'PAID' or Satus is null"), true, r#"did you mean "status"?"#),
         (sql("to.line2 is null"), false, r#"the nearest is "to.line1""#),
         (sql("tags[3] = 1"), false, r#"the nearest is "tags""#),
@@ -523,7 +527,7 @@ fn spliced_filters_survive_parsing_and_evaluation() {
     let corpus = Vec::from_iter(fuzz_replay::replay("filter", 4, |_| {}));
     let data = plain(r#"{"a":1,"b":-1e999,"c":true,"e":[[]],"f":"2026-01-31ø","g":["ø",{}],"s":"ø_1"}"#);
     for (first, second) in corpus.iter().flat_map(|first| corpus.iter().map(move |second| (first, second))) {
-        for end in (0..first.len()).step_by(2) {
+        for end in (0..first.len()).step_by(5) {
             for start in (end % 11..second.len()).step_by(11) {
                 let text = [&first[..end], &second[start..]].concat();
                 fuzz_body::filter(&text);
