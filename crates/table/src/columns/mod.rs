@@ -1,0 +1,189 @@
+//! The columns of a table: its Iceberg schema, and the mapping from record fields to field ids.
+//!
+//! Columns are identified by id, so users can rename and reorder them. The writer adds and widens columns, but
+//! never drops one, and never adds again one that a user has dropped. This module does no I/O.
+
+mod evolution;
+mod fixed;
+mod mapping;
+mod names;
+mod schema;
+mod shape;
+
+use std::sync::Arc;
+
+use ottla_schema::typed;
+
+use evolution::Evolution;
+pub(crate) use evolution::{Plan, StructPlan};
+pub(crate) use fixed::Fixed;
+pub use fixed::INITIAL_TIMESTAMP_ID;
+use mapping::{Mapping, TOP_LEVEL};
+pub use names::sql_name;
+pub use schema::{Field, Primitive, Schema, Type};
+use shape::Shape;
+
+/// The table property that holds the mapping.
+pub const MAPPING_PROPERTY: &str = "ottla.columns";
+/// The column for values that have no fields.
+const VALUE_COLUMN: &str = "value";
+
+/// The table's columns do not allow writing. The text names the remedy.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct ColumnError(pub String);
+
+#[derive(Clone)]
+pub struct Columns {
+    committed: Arc<State>,
+    current: Arc<State>,
+    has_stored_mapping: bool,
+    /// The position of each of [`Fixed::ALL`] among the top-level columns.
+    fixed: [Option<usize>; Fixed::ALL.len()],
+}
+
+/// What a commit must store together with the files that were written with these columns.
+#[derive(Clone, Debug)]
+pub struct Change {
+    /// `None` if only the mapping has changed. The committer assigns the schema's id.
+    pub schema: Option<Schema>,
+    pub last_column_id: i32,
+    pub mapping: String,
+}
+
+#[derive(Clone)]
+struct State {
+    schema: Schema,
+    last_id: i32,
+    mapping: Mapping,
+}
+
+/// Ignores the schema's id, which the catalog assigns.
+impl PartialEq for State {
+    fn eq(&self, other: &State) -> bool {
+        self.last_id == other.last_id
+            && self.schema.fields == other.schema.fields
+            && self.mapping == other.mapping
+    }
+}
+
+/// Where a table stores values that have no schema.
+pub(crate) enum PlainColumn {
+    At(usize),
+    Dropped,
+    /// The table has never had such a column.
+    Absent,
+}
+
+impl Columns {
+    /// Takes the table's current schema, its `last-column-id`, and its [`MAPPING_PROPERTY`].
+    pub fn open(schema: Schema, last_column_id: i32, mapping: Option<&str>) -> Result<Columns, ColumnError> {
+        let has_stored_mapping = mapping.is_some();
+        let mut mapping = mapping.map_or_else(|| Ok(Mapping::default()), serde_json::from_str).map_err(|error| {
+            ColumnError(format!(
+                "the table property {MAPPING_PROPERTY} cannot be read ({error}). If a newer version of Ottla wrote \
+                 it, upgrade; otherwise restore it, or remove it to match columns by name"
+            ))
+        })?;
+        let mut fixed = [None; Fixed::ALL.len()];
+        for column in Fixed::ALL {
+            fixed[column as usize] =
+                column.position(&schema.fields, mapping.fixed.get(column.name()).copied())?;
+            if let Some(position) = fixed[column as usize] {
+                mapping.fixed.entry(column.name().to_owned()).or_insert(schema.fields[position].id);
+            }
+        }
+        let state = Arc::new(State { last_id: last_column_id.max(schema.highest_id()), schema, mapping });
+        Ok(Columns { committed: state.clone(), current: state, has_stored_mapping, fixed })
+    }
+
+    pub fn schema(&self) -> &Schema {
+        &self.current.schema
+    }
+
+    pub fn partition_id(&self) -> i32 {
+        self.needed(Fixed::Partition).id
+    }
+
+    pub fn offset_id(&self) -> i32 {
+        self.needed(Fixed::Offset).id
+    }
+
+    pub fn timestamp_id(&self) -> i32 {
+        self.needed(Fixed::Timestamp).id
+    }
+
+    /// Returns `None` if the table already has these columns and this mapping.
+    pub fn change(&self) -> Option<Change> {
+        (!self.has_stored_mapping || self.current != self.committed).then(|| Change {
+            schema: (self.schema().fields != self.committed.schema.fields).then(|| self.schema().clone()),
+            last_column_id: self.current.last_id,
+            mapping: serde_json::to_string(&self.current.mapping).expect("the mapping's keys are strings"),
+        })
+    }
+
+    /// Evolves the columns for a record type. A type without fields is planned as a record with one field.
+    pub(crate) fn plan(&mut self, root: &typed::Type) -> Result<StructPlan, ColumnError> {
+        let mut state = State::clone(&self.current);
+        let mut evolution = Evolution { mapping: &mut state.mapping, last_id: &mut state.last_id };
+        let single = [typed::Field::new(VALUE_COLUMN, root.clone())];
+        let (record, fields) = match root {
+            typed::Type::Record(record) => (record.name.as_str(), &record.fields[..]),
+            typed::Type::Union(branches) => ("", &branches[..]),
+            _ => ("", &single[..]),
+        };
+        let plan = evolution.plan_struct(TOP_LEVEL, &mut state.schema.fields, record, fields)?;
+        if state != *self.current {
+            self.current = Arc::new(state);
+        }
+        Ok(plan)
+    }
+
+    /// Adds the column for values without a schema, if the table has no columns for values yet.
+    /// Returns whether it did.
+    pub(crate) fn add_plain_column(&mut self, kind: Primitive) -> bool {
+        if self.current.mapping.plain.is_some() || self.has_typed_fields() {
+            return false;
+        }
+        let state = Arc::make_mut(&mut self.current);
+        let mut evolution = Evolution { mapping: &mut state.mapping, last_id: &mut state.last_id };
+        let id =
+            evolution.add_column(TOP_LEVEL, &mut state.schema.fields, VALUE_COLUMN, Shape::Primitive(kind));
+        state.mapping.plain = Some(id);
+        true
+    }
+
+    pub(crate) fn has_typed_fields(&self) -> bool {
+        !self.current.mapping.fields.is_empty()
+    }
+
+    pub(crate) fn plain_column(&self) -> PlainColumn {
+        let State { schema, mapping, .. } = &*self.current;
+        let Some(id) = mapping.plain else { return PlainColumn::Absent };
+        let restored =
+            || schema.fields.iter().position(|field| field.name == VALUE_COLUMN && !mapping.uses(field.id));
+        let position = schema.fields.iter().position(|field| field.id == id).or_else(restored);
+        position.map_or(PlainColumn::Dropped, PlainColumn::At)
+    }
+
+    /// The position of a `kafka_*` column among the top-level columns, unless it was dropped.
+    pub(crate) fn position(&self, column: Fixed) -> Option<usize> {
+        self.fixed[column as usize]
+    }
+
+    /// The `kafka_*` column at a top-level position.
+    pub(crate) fn fixed_at(&self, position: usize) -> Option<Fixed> {
+        self.fixed.iter().position(|fixed| *fixed == Some(position)).map(|index| Fixed::ALL[index])
+    }
+
+    /// Whether the writer has filled this field of a struct in all rows whose records have a value for it.
+    pub(crate) fn is_complete(&self, id: i32) -> bool {
+        let mapping = &self.current.mapping;
+        mapping.uses(id) && !mapping.fields.iter().any(|binding| binding.id == id && binding.restored)
+    }
+
+    /// One of the columns without which [`Columns::open`] fails.
+    fn needed(&self, column: Fixed) -> &Field {
+        &self.schema().fields[self.position(column).expect("the column was found when the table was opened")]
+    }
+}

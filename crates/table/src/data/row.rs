@@ -1,0 +1,239 @@
+//! The row of a record: its value, its `kafka_*` columns, and the error if the value cannot be stored.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::ops::RangeInclusive;
+
+use ottla_schema::typed::{self, Reader, Value};
+
+use super::batch::Batch;
+use super::layout::{Kind, Layout, Node, required_error};
+use super::shred::{Fields, ROW_VALUES_MAX, Rejection, Shredded, Shredder};
+use super::{Content, DataError, Record};
+use crate::columns::{Columns, Fixed, PlainColumn, Primitive, StructPlan};
+
+const NO_TIMESTAMP: i64 = -1;
+/// The years 1 to 9999, which SQL supports. Other timestamps are usually microseconds or nanoseconds.
+const TIMESTAMPS_MS: RangeInclusive<i64> = -62_135_596_800_000..=253_402_300_799_999;
+const DAY_MS: i64 = 86_400_000;
+const PLANS_MAX: usize = 256;
+
+/// A record's value after decoding.
+pub(super) enum Body<'a> {
+    Tombstone,
+    Plain(&'a [u8]),
+    Typed { reader: &'a Reader, value: Value<'a>, has_unknown_fields: bool },
+    Undecodable(String),
+}
+
+impl<'a> Record<'a> {
+    pub(super) fn decode(&self) -> Body<'a> {
+        match (self.value, self.content) {
+            (None, _) => Body::Tombstone,
+            (Some(value), Content::Plain) => Body::Plain(value),
+            (_, Content::Undecodable(reason)) => Body::Undecodable(reason.to_owned()),
+            (_, Content::Typed { reader, body }) => match reader.read_noting_skips(body) {
+                Ok((value, has_unknown_fields)) => Body::Typed { reader, value, has_unknown_fields },
+                Err(error) => Body::Undecodable(format!("the value does not match its schema: {error}")),
+            },
+        }
+    }
+
+    pub(super) fn day(&self) -> Option<i32> {
+        self.valid_timestamp_ms().map(|timestamp| timestamp.div_euclid(DAY_MS) as i32)
+    }
+
+    /// Binary integers are often valid UTF-8, but they have control characters.
+    pub(super) fn has_text_key(&self) -> bool {
+        let is_text = |key: &[u8]| {
+            key.iter().all(|byte| *byte >= b' ' || byte.is_ascii_whitespace()) && str::from_utf8(key).is_ok()
+        };
+        self.key_json.is_none() && self.key.is_some_and(is_text)
+    }
+
+    fn valid_timestamp_ms(&self) -> Option<i64> {
+        Some(self.timestamp_ms)
+            .filter(|timestamp| *timestamp != NO_TIMESTAMP && TIMESTAMPS_MS.contains(timestamp))
+    }
+}
+
+/// A table's columns, with the plans of the record types that were seen recently.
+pub(super) struct RowBuilder {
+    pub columns: Columns,
+    /// By the id of the reader.
+    plans: HashMap<u64, StructPlan>,
+    /// By top-level position, whether a column is one of the `kafka_*` columns. Added columns are not.
+    is_fixed: Vec<bool>,
+}
+
+impl RowBuilder {
+    pub fn new(columns: Columns) -> RowBuilder {
+        let is_fixed =
+            (0..columns.schema().fields.len()).map(|position| columns.fixed_at(position).is_some()).collect();
+        RowBuilder { columns, plans: HashMap::new(), is_fixed }
+    }
+
+    /// Evolves the columns for a record type. Returns whether the schema has changed.
+    pub fn prepare(&mut self, reader: &Reader) -> Result<bool, DataError> {
+        if self.plans.contains_key(&reader.id()) {
+            return Ok(false);
+        }
+        if self.plans.len() >= PLANS_MAX {
+            self.plans.clear();
+        }
+        let before = self.columns.clone();
+        self.plans.insert(reader.id(), self.columns.plan(reader.root())?);
+        Ok(before.schema() != self.columns.schema())
+    }
+
+    /// Appends exactly one row, and returns its `kafka_error`. A typed body must have been prepared.
+    pub fn append(
+        &self,
+        layout: &Layout,
+        batch: &mut Batch,
+        record: &Record<'_>,
+        body: &Body<'_>,
+    ) -> Result<Option<String>, DataError> {
+        let rejection = match self.try_append(layout, &mut Shredder::new(&mut batch.columns), record, body) {
+            Ok(error) => {
+                batch.end_rows(1);
+                return Ok(error);
+            }
+            Err(rejection) => rejection,
+        };
+        batch.roll_back();
+        let reason = match rejection {
+            Rejection::Required(node) => return Err(required_error(&node.name)),
+            Rejection::TooLarge => {
+                format!("the lists and maps of the record have more than {ROW_VALUES_MAX} values")
+            }
+            Rejection::Unfit(node) => {
+                let kind = match node.kind {
+                    Kind::Primitive(kind) => &kind.to_string(),
+                    Kind::Struct => "struct",
+                    Kind::List => "list",
+                    Kind::Map => "map",
+                };
+                format!("the value for column {} does not fit the type {kind}", node.name)
+            }
+        };
+        self.append(layout, batch, record, &Body::Undecodable(reason))
+    }
+
+    fn try_append<'n>(
+        &self,
+        layout: &'n Layout,
+        shredder: &mut Shredder<'_>,
+        record: &Record<'_>,
+        body: &Body<'_>,
+    ) -> Result<Option<String>, Rejection<'n>> {
+        let mut error = self.append_value(layout, shredder, body)?.map(str::to_owned);
+        let timestamp_ms = record.valid_timestamp_ms();
+        if timestamp_ms.is_none() && record.timestamp_ms != NO_TIMESTAMP {
+            let other = error.map_or_else(String::new, |error| format!("; {error}"));
+            error = Some(format!(
+                "the timestamp {} ms is outside the years 1 to 9999{other}",
+                record.timestamp_ms
+            ));
+        }
+        let record_type = match body {
+            Body::Typed { value, .. } => match value.inner() {
+                Value::Record(record) if !record.kind.name.is_empty() => Some(record.kind.name.as_bytes()),
+                _ => None,
+            },
+            Body::Tombstone | Body::Plain(_) | Body::Undecodable(_) => None,
+        };
+        let (key, raw_key) = if record.has_text_key() {
+            (record.key, None)
+        } else {
+            (record.key_json.map(str::as_bytes), record.key)
+        };
+        let raw = record.value.filter(|_| shredder.is_lossy || error.is_some());
+        for column in Fixed::ALL {
+            let Some(position) = self.columns.position(column) else { continue };
+            let node = &layout.nodes[position];
+            match column {
+                Fixed::Partition => shredder.number(node, Some(record.partition.into())),
+                Fixed::Offset => shredder.number(node, Some(record.offset)),
+                Fixed::Timestamp => shredder.number(node, timestamp_ms.map(|timestamp| timestamp * 1000)),
+                Fixed::Key => shredder.bytes(node, key, 0),
+                Fixed::KeyRaw => shredder.bytes(node, raw_key, 0),
+                Fixed::Headers => append_headers(shredder, node, record),
+                Fixed::Tombstone => shredder.number(node, Some(record.value.is_none().into())),
+                Fixed::RecordType => shredder.bytes(node, record_type, 0),
+                Fixed::Error => shredder.bytes(node, error.as_deref().map(str::as_bytes), 0),
+                Fixed::Raw => shredder.bytes(node, raw, 0),
+            }?;
+        }
+        Ok(error)
+    }
+
+    /// Appends to all columns except the `kafka_*` ones. Returns the error if it has left them null.
+    fn append_value<'n, 'b>(
+        &self,
+        layout: &'n Layout,
+        shredder: &mut Shredder<'_>,
+        body: &'b Body<'_>,
+    ) -> Result<Option<&'b str>, Rejection<'n>> {
+        let mut nodes = layout
+            .nodes
+            .iter()
+            .enumerate()
+            .filter(|(position, _)| self.is_fixed.get(*position) != Some(&true));
+        let mut filled = None;
+        let error = match body {
+            Body::Typed { reader, value, has_unknown_fields } => {
+                shredder.is_lossy = *has_unknown_fields;
+                let plan = &self.plans[&reader.id()];
+                let fields = if matches!(reader.root(), typed::Type::Record(_) | typed::Type::Union(_)) {
+                    shredder.fields(plan, value)
+                } else {
+                    shredder.is_lossy |= !plan.unstored.is_empty();
+                    Some(Fields { first: 0, values: std::slice::from_ref(value) })
+                };
+                if let Some(fields) = fields {
+                    nodes.try_for_each(|(position, node)| shredder.field(node, position, plan, fields, 0))?;
+                    return Ok(None);
+                }
+                shredder.is_lossy = true;
+                (!value.is_null()).then_some("the value is not an object, which its schema requires")
+            }
+            Body::Plain(value) => match self.columns.plain_column() {
+                PlainColumn::At(position) => {
+                    let node = &layout.nodes[position];
+                    shredder.is_lossy = match node.kind {
+                        Kind::Primitive(Primitive::Binary) => false,
+                        Kind::Primitive(Primitive::String) => str::from_utf8(value).is_err(),
+                        _ => return Err(Rejection::Unfit(node)),
+                    };
+                    filled = Some(position);
+                    shredder.bytes(node, (!shredder.is_lossy).then_some(*value), 0)?;
+                    shredder.is_lossy.then_some("the value is not UTF-8 text")
+                }
+                PlainColumn::Dropped => None,
+                PlainColumn::Absent => Some("the value has no schema, unlike earlier records of the topic"),
+            },
+            Body::Undecodable(reason) => Some(reason.as_str()),
+            Body::Tombstone => None,
+        };
+        nodes
+            .filter(|(position, _)| Some(*position) != filled)
+            .try_for_each(|(_, node)| shredder.null(node, 0))?;
+        Ok(error)
+    }
+}
+
+fn append_headers<'n>(shredder: &mut Shredder<'_>, list: &'n Node, record: &Record<'_>) -> Shredded<'n> {
+    if record.headers.is_empty() {
+        shredder.levels(list, list.levels.definition, 0);
+    }
+    let header = &list.children[0].children;
+    for (index, (key, value)) in record.headers.iter().enumerate() {
+        // Kafka's protocol requires UTF-8 here, but brokers do not check it.
+        let key =
+            str::from_utf8(key).map_or_else(|_| Cow::Owned(key.escape_ascii().to_string()), Cow::Borrowed);
+        shredder.bytes(&header[0], Some(key.as_bytes()), (index > 0).into())?;
+        shredder.bytes(&header[1], *value, (index > 0).into())?;
+    }
+    Ok(())
+}

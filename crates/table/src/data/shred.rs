@@ -1,0 +1,222 @@
+//! Splits a typed value into the levels and values of its primitive columns.
+
+use ottla_schema::typed::{Decimal, Value};
+
+use super::batch::Column;
+use super::layout::{Kind, Node};
+use crate::columns::{Plan, Primitive, StructPlan};
+
+/// The maximum number of values in the lists and maps of a row, including nulls. Without it, a long list of
+/// empty structs in a wide table would need gigabytes.
+pub(super) const ROW_VALUES_MAX: usize = 4_000_000;
+
+/// Why a value was not stored. The columns then hold a partial row, which the caller must roll back.
+pub(super) enum Rejection<'a> {
+    /// The value has another type than its schema declares, or is outside of the column's range.
+    Unfit(&'a Node),
+    TooLarge,
+    Required(&'a Node),
+}
+
+pub(super) type Shredded<'a> = Result<(), Rejection<'a>>;
+
+/// The fields of a record, or the single field of a union or of a value that is not a record.
+#[derive(Clone, Copy)]
+pub(super) struct Fields<'a> {
+    pub first: usize,
+    pub values: &'a [Value<'a>],
+}
+
+impl<'a> Fields<'a> {
+    fn get(self, index: usize) -> Option<&'a Value<'a>> {
+        self.values.get(index.checked_sub(self.first)?)
+    }
+}
+
+/// Appends one row. Each `repetition` argument is the repetition level of the first value that is appended.
+pub(super) struct Shredder<'a> {
+    columns: &'a mut [Column],
+    /// The columns lack a part of the value, so the row must also keep the original bytes.
+    pub is_lossy: bool,
+    values_left: usize,
+}
+
+impl<'a> Shredder<'a> {
+    pub fn new(columns: &'a mut [Column]) -> Shredder<'a> {
+        Shredder { columns, is_lossy: false, values_left: ROW_VALUES_MAX }
+    }
+
+    pub fn null<'n>(&mut self, node: &'n Node, repetition: i16) -> Shredded<'n> {
+        if node.required {
+            return Err(Rejection::Required(node));
+        }
+        self.levels(node, node.levels.definition - 1, repetition);
+        Ok(())
+    }
+
+    /// Appends levels without a value to all leaves of a node.
+    pub fn levels(&mut self, node: &Node, definition: i16, repetition: i16) {
+        for column in &mut self.columns[node.leaves.clone()] {
+            column.push_levels(definition, repetition);
+        }
+    }
+
+    pub fn bytes<'n>(&mut self, node: &'n Node, value: Option<&[u8]>, repetition: i16) -> Shredded<'n> {
+        let Some(value) = value else { return self.null(node, repetition) };
+        self.begin_value(node, repetition).push_bytes(value);
+        Ok(())
+    }
+
+    /// Appends to a top-level column.
+    pub fn number<'n>(&mut self, node: &'n Node, value: Option<i64>) -> Shredded<'n> {
+        let Some(value) = value else { return self.null(node, 0) };
+        self.begin_value(node, 0).numbers.push(value);
+        Ok(())
+    }
+
+    /// Returns the fields of a record or a union, and notes if some of them have no column.
+    pub fn fields<'v>(&mut self, plan: &StructPlan, value: &'v Value<'v>) -> Option<Fields<'v>> {
+        let fields = match value {
+            Value::Record(record) => {
+                self.is_lossy |= !record.undeclared.is_empty();
+                Fields { first: 0, values: &record.values }
+            }
+            Value::Union { index, value, .. } => {
+                Fields { first: *index, values: std::slice::from_ref(&**value) }
+            }
+            _ => return None,
+        };
+        self.is_lossy |=
+            plan.unstored.iter().any(|index| fields.get(*index).is_some_and(|value| !value.is_null()));
+        Some(fields)
+    }
+
+    /// Appends to the column at `position` of a struct.
+    pub fn field<'n>(
+        &mut self,
+        node: &'n Node,
+        position: usize,
+        plan: &StructPlan,
+        fields: Fields<'_>,
+        repetition: i16,
+    ) -> Shredded<'n> {
+        if let Some(Some((index, plan))) = plan.columns.get(position)
+            && let Some(value) = fields.get(*index)
+        {
+            return self.value(node, plan, value, repetition);
+        }
+        self.null(node, repetition)
+    }
+
+    fn value<'n>(
+        &mut self,
+        node: &'n Node,
+        plan: &Plan,
+        value: &Value<'_>,
+        mut repetition: i16,
+    ) -> Shredded<'n> {
+        match (node.kind, plan, value) {
+            (_, _, Value::Null | Value::Absent) => self.null(node, repetition)?,
+            (Kind::Primitive(kind), Plan::Primitive, _) => {
+                let is_exact = push_primitive(self.begin_value(node, repetition), kind, value);
+                self.is_lossy |= !is_exact.ok_or(Rejection::Unfit(node))?;
+            }
+            (Kind::Primitive(_), Plan::Json, _)
+            | (Kind::Primitive(_), Plan::NumberText, Value::Int(_) | Value::Decimal(_) | Value::Number(_)) => {
+                self.bytes(node, Some(value.to_json().as_bytes()), repetition)?;
+            }
+            (Kind::Struct, Plan::Struct(plan), _) => {
+                let fields = self.fields(plan, value).ok_or(Rejection::Unfit(node))?;
+                for (position, child) in node.children.iter().enumerate() {
+                    self.field(child, position, plan, fields, repetition)?;
+                }
+            }
+            (Kind::List, _, Value::List(elements)) => {
+                self.begin_collection(node, elements.len(), repetition)?;
+                for element in elements {
+                    self.value(&node.children[0], plan, element, repetition)?;
+                    repetition = node.levels.repetition + 1;
+                }
+            }
+            (Kind::Map, _, Value::Map(entries)) => {
+                self.begin_collection(node, entries.len(), repetition)?;
+                for (key, value) in entries {
+                    self.bytes(&node.children[0], Some(key.as_bytes()), repetition)?;
+                    self.value(&node.children[1], plan, value, repetition)?;
+                    repetition = node.levels.repetition + 1;
+                }
+            }
+            _ => return Err(Rejection::Unfit(node)),
+        }
+        Ok(())
+    }
+
+    fn begin_value(&mut self, node: &Node, repetition: i16) -> &mut Column {
+        let column = &mut self.columns[node.leaves.start];
+        column.push_levels(node.levels.definition, repetition);
+        column
+    }
+
+    fn begin_collection<'n>(&mut self, node: &'n Node, length: usize, repetition: i16) -> Shredded<'n> {
+        let values = length.saturating_mul(node.leaves.len());
+        self.values_left = self.values_left.checked_sub(values).ok_or(Rejection::TooLarge)?;
+        if length == 0 {
+            self.levels(node, node.levels.definition, repetition);
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether the value was stored exactly, or `None` if it does not fit the column.
+fn push_primitive(column: &mut Column, kind: Primitive, value: &Value<'_>) -> Option<bool> {
+    match (kind, value) {
+        (Primitive::String, Value::String(text)) => column.push_bytes(text.as_bytes()),
+        (Primitive::String, Value::Time(..)) => column.push_bytes(value.to_text().as_bytes()),
+        (Primitive::Binary, Value::Bytes(bytes)) => column.push_bytes(bytes),
+        (Primitive::Boolean, Value::Bool(value)) => column.numbers.push((*value).into()),
+        (Primitive::Date, Value::Date(days)) => column.numbers.push((*days).into()),
+        (Primitive::Int, _) => column.numbers.push(i32::try_from(unscaled(value, 0)?).ok()?.into()),
+        (Primitive::Long, _) => column.numbers.push(unscaled(value, 0)?.try_into().ok()?),
+        (Primitive::Decimal { precision, scale }, _) => {
+            column.push_decimal(
+                unscaled(value, scale).filter(|number| number.unsigned_abs() < 10_u128.pow(precision))?,
+            );
+        }
+        (Primitive::Float | Primitive::Double, Value::Float(value)) => column.push_double((*value).into()),
+        (Primitive::Double, Value::Double(value)) => column.push_double(*value),
+        (Primitive::Double, Value::Int(value)) => {
+            column.push_double(*value as f64);
+            return Some(*value as f64 as i128 == i128::from(*value));
+        }
+        (Primitive::Double, Value::Number(text)) => {
+            let double = text.parse().ok().filter(|double: &f64| double.is_finite())?;
+            column.push_double(double);
+            // A number is preserved if the double prints with the same digits, as all short numbers do.
+            let is_short = text.len() <= f64::DIGITS as usize && double.is_normal();
+            return Some(is_short || significant_digits(text) == significant_digits(&format!("{double:e}")));
+        }
+        (Primitive::Timestamp | Primitive::Timestamptz, Value::Timestamp(timestamp)) => {
+            let micros = timestamp.micros()?;
+            column.numbers.push(micros);
+            return Some(i128::from(micros) * 1000 == timestamp.nanos);
+        }
+        _ => return None,
+    }
+    Some(true)
+}
+
+/// The value times 10 to the power of `scale`, if that is an integer.
+fn unscaled(value: &Value<'_>, scale: u32) -> Option<i128> {
+    let decimal = match value {
+        Value::Int(number) => Decimal { unscaled: (*number).into(), scale: 0 },
+        Value::Decimal(decimal) => *decimal,
+        Value::Number(text) => Decimal::parse(text)?,
+        _ => return None,
+    };
+    Some(if decimal.scale == scale { decimal.unscaled } else { decimal.rescale(scale)?.unscaled })
+}
+
+fn significant_digits(number: &str) -> String {
+    let mantissa = number.split(['e', 'E']).next().unwrap_or(number);
+    mantissa.trim_matches(['-', '0', '.']).replace('.', "")
+}

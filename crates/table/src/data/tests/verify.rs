@@ -1,0 +1,56 @@
+//! Rows that differ from their records. `Table::rows` covers the rows that match.
+
+use super::*;
+
+fn verdict(written: Record<'_>, now: Record<'_>) -> Verdict {
+    let mut table = Table::new();
+    table.writer.push(&written).unwrap();
+    table.commit();
+    let (mut verifier, mut rows) = (Verifier::new(table.open().unwrap()), Vec::new());
+    verifier.read(table.files.remove(0), &mut |_, row| rows.push(row)).unwrap();
+    verifier.compare(&rows[0], &now).unwrap()
+}
+
+#[test]
+fn every_part_of_a_record_is_compared() {
+    assert_eq!(verdict(PLAIN, PLAIN), Verdict::Same);
+    for other in [
+        Record { timestamp_ms: 1, ..PLAIN },
+        Record { key: Some(b""), ..PLAIN },
+        Record { key: Some(&[255]), ..PLAIN },
+        Record { headers: &[(b"", None)], ..PLAIN },
+        Record { value: None, ..PLAIN },
+        Record { value: Some(b"other"), ..PLAIN },
+        Record { value: Some(&[255]), ..PLAIN },
+    ] {
+        assert!(matches!(
+            (verdict(PLAIN, other), verdict(other, PLAIN)),
+            (Verdict::Differs(_), Verdict::Differs(_))
+        ));
+    }
+}
+
+#[test]
+fn nesting_and_nulls_are_compared() {
+    let kind = json_schema(r#""a":{"type":"array","items":{"type":"array","items":{"type":"integer"}}}"#);
+    let values =
+        ["null", "[]", "[[]]", "[[1,2]]", "[[1],[2]]", "[[2,1]]", "true"].map(|a| format!(r#"{{"a":{a}}}"#));
+    for (written, now) in values.iter().zip(&values[1..]) {
+        assert_eq!(
+            verdict(kind.record(written.as_bytes()), kind.record(now.as_bytes())),
+            Verdict::Differs("the value")
+        );
+    }
+    let other = avro(&[("b", "int")]);
+    assert_eq!(verdict(kind.record(b"{}"), other.record(&[0])), Verdict::Differs("the value"));
+}
+
+#[test]
+fn a_schema_may_be_deleted_or_registered_later() {
+    let kind = avro(&[("a", "int")]);
+    let known = Record { key: Some(&[0]), key_json: Some("0"), ..kind.record(&[2]) };
+    let unknown = Record { key_json: None, content: Content::Undecodable("not found"), ..known };
+    assert_eq!(verdict(known, unknown), Verdict::Unverifiable("not found".to_owned()));
+    assert_eq!(verdict(unknown, known), Verdict::Same);
+    assert_eq!(verdict(unknown, Record { value: Some(&[4]), ..unknown }), Verdict::Differs("the value"));
+}

@@ -1,0 +1,193 @@
+//! Compares the rows of data files with the rows that their records give today.
+//!
+//! Both are converted to the current schema and hashed, so neither the file's schema nor its writer matters.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use bytes::Bytes;
+
+use super::batch::{Batch, Column, Span};
+use super::decode::Decoder;
+use super::layout::{Kind, Layout, Leaf, Node};
+use super::row::{Body, RowBuilder};
+use super::{Content, DataError, Record};
+use crate::columns::{ColumnError, Columns, Field, Fixed, Primitive};
+
+/// A row's identity, and hashes of its parts. The hash of a part is 0 if all of its columns are null.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Row {
+    pub partition: i32,
+    pub offset: i64,
+    pub has_error: bool,
+    metadata: u64,
+    key: u64,
+    value: u64,
+    raw: u64,
+}
+
+#[derive(Debug, PartialEq)]
+pub enum Verdict {
+    Same,
+    /// Names the part that differs.
+    Differs(&'static str),
+    /// The row has values, but the record's schema is no longer available, for the given reason.
+    Unverifiable(String),
+}
+
+/// Ignores columns that users have added, or have dropped and added again.
+pub struct Verifier {
+    columns: Columns,
+    rows: RowBuilder,
+    /// The error is returned by each call.
+    comparison: Result<Comparison, String>,
+    /// The buffers for a record's row.
+    expected: Option<Batch>,
+}
+
+struct Comparison {
+    layout: Layout,
+    /// The indexes of the leaves to compare, each with its `kafka_*` column if it belongs to one.
+    leaves: Vec<(usize, Option<Fixed>)>,
+}
+
+impl Verifier {
+    pub fn new(columns: Columns) -> Verifier {
+        let comparison = Comparison::new(&columns).map_err(|error| error.to_string());
+        Verifier { rows: RowBuilder::new(columns.clone()), columns, comparison, expected: None }
+    }
+
+    /// Calls `each` with every row of a file, and the row's position in it.
+    pub fn read(&self, file: Bytes, each: &mut dyn FnMut(i64, Row)) -> Result<(), DataError> {
+        let comparison = self.comparison.as_ref().map_err(|error| ColumnError(error.clone()))?;
+        let mut position = 0;
+        Decoder::new(file, &comparison.layout)?.for_each(&mut |batch| {
+            for row in comparison.rows(batch) {
+                each(position, row);
+                position += 1;
+            }
+        })
+    }
+
+    pub fn compare(&mut self, row: &Row, record: &Record<'_>) -> Result<Verdict, DataError> {
+        let mut body = record.decode();
+        let lacks_columns = match &body {
+            Body::Typed { reader, .. } => self.rows.prepare(reader)?,
+            Body::Tombstone | Body::Plain(_) | Body::Undecodable(_) => false,
+        };
+        if lacks_columns {
+            self.rows = RowBuilder::new(self.columns.clone());
+            body = Body::Undecodable("the table has no columns for the record's schema".to_owned());
+        }
+        let (expected, error) = self.row_of(record, &body)?;
+        // The schema of a key may have been registered or deleted since. Its bytes are compared in any case.
+        let is_key_decoded_once =
+            record.key.is_some() && !record.has_text_key() && (row.key == 0 || expected.key == 0);
+        if row.metadata != expected.metadata || (row.key != expected.key && !is_key_decoded_once) {
+            return Ok(Verdict::Differs("the key, timestamp or headers"));
+        }
+        if (row.value, row.raw) == (expected.value, expected.raw) {
+            return Ok(Verdict::Same);
+        }
+        // A row may keep the original bytes for a reason that no longer applies, such as a missing schema.
+        let has_original = row.raw == self.row_of(record, &Body::Undecodable(String::new()))?.0.raw;
+        if has_original && (row.value == expected.value || (row.has_error && row.value == 0)) {
+            return Ok(Verdict::Same);
+        }
+        let lacks_schema = match record.content {
+            Content::Undecodable(_) => true,
+            Content::Plain => self.columns.has_typed_fields(),
+            Content::Typed { .. } => false,
+        };
+        Ok(match error {
+            Some(reason) if lacks_schema && (row.raw == 0 || (has_original && row.value != 0)) => {
+                Verdict::Unverifiable(reason)
+            }
+            _ => Verdict::Differs("the value"),
+        })
+    }
+
+    fn row_of(&mut self, record: &Record<'_>, body: &Body<'_>) -> Result<(Row, Option<String>), DataError> {
+        let comparison = self.comparison.as_ref().map_err(|error| ColumnError(error.clone()))?;
+        let batch = self.expected.get_or_insert_with(|| Batch::new(&comparison.layout));
+        batch.clear();
+        let error = self.rows.append(&comparison.layout, batch, record, body)?;
+        Ok((comparison.rows(batch)[0], error))
+    }
+}
+
+impl Comparison {
+    fn new(columns: &Columns) -> Result<Comparison, DataError> {
+        let mut fields = columns.schema().fields.clone();
+        make_optional(&mut fields);
+        let layout = Layout::new(&fields)?;
+        let mut leaves = Vec::new();
+        for (position, node) in layout.nodes.iter().enumerate() {
+            let fixed = columns.fixed_at(position);
+            if !columns.is_complete(node.id)
+                && !matches!(fixed, Some(Fixed::Partition | Fixed::Offset | Fixed::Error))
+            {
+                continue;
+            }
+            match fixed {
+                Some(_) => leaves.extend(node.leaves.clone().map(|leaf| (leaf, fixed))),
+                None => collect_complete(columns, node, &mut leaves),
+            }
+        }
+        Ok(Comparison { layout, leaves })
+    }
+
+    fn rows(&self, batch: &Batch) -> Vec<Row> {
+        let mut rows = vec![Row::default(); batch.rows];
+        for &(index, fixed) in &self.leaves {
+            let (leaf, column) = (&self.layout.leaves[index], &batch.columns[index]);
+            for (row, span) in rows.iter_mut().zip(column.spans(leaf, 1)) {
+                match fixed {
+                    Some(Fixed::Partition) => row.partition = column.number(span).unwrap_or(-1) as i32,
+                    Some(Fixed::Offset) => row.offset = column.number(span).unwrap_or(-1),
+                    Some(Fixed::Error) => row.has_error = !span.values.is_empty(),
+                    Some(Fixed::Key) => row.key = hash(leaf, column, span),
+                    Some(Fixed::Raw) => row.raw = hash(leaf, column, span),
+                    Some(Fixed::Timestamp | Fixed::KeyRaw | Fixed::Headers | Fixed::Tombstone) => {
+                        row.metadata ^= hash(leaf, column, span);
+                    }
+                    Some(Fixed::RecordType) | None => row.value ^= hash(leaf, column, span),
+                }
+            }
+        }
+        rows
+    }
+}
+
+/// Old rows may have nulls in a column that was made required later.
+fn make_optional(fields: &mut [Field]) {
+    for field in fields {
+        field.required = false;
+        make_optional(field.kind.children_mut());
+    }
+}
+
+fn collect_complete(columns: &Columns, node: &Node, leaves: &mut Vec<(usize, Option<Fixed>)>) {
+    if node.children.is_empty() {
+        leaves.push((node.leaves.start, None));
+    }
+    for child in
+        node.children.iter().filter(|child| node.kind != Kind::Struct || columns.is_complete(child.id))
+    {
+        collect_complete(columns, child, leaves);
+    }
+}
+
+fn hash(leaf: &Leaf, column: &Column, row: Span) -> u64 {
+    let definitions = &column.definitions[row.levels.clone()];
+    if definitions == [0] {
+        return 0;
+    }
+    let mut hasher = DefaultHasher::new();
+    (leaf.id, definitions, column.repetitions.get(row.levels)).hash(&mut hasher);
+    if matches!(leaf.kind, Primitive::String | Primitive::Binary | Primitive::Decimal { .. }) {
+        row.values.for_each(|index| column.byte_value(index).hash(&mut hasher));
+    } else {
+        column.numbers[row.values].hash(&mut hasher);
+    }
+    hasher.finish()
+}
