@@ -38,6 +38,14 @@ impl Address<'_> {
                 "a place of tiered storage is file:///DIR, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
             }
         };
+        Address::parse_with_usage(text, usage, purpose == Purpose::Backups)
+    }
+
+    pub(super) fn parse_with_usage<'a>(
+        text: &'a str,
+        usage: &str,
+        allows_relative: bool,
+    ) -> Result<Address<'a>, String> {
         let literal = text.strip_suffix(LITERAL);
         let location = Service::ALL
             .into_iter()
@@ -57,7 +65,7 @@ impl Address<'_> {
                 path => path.unwrap_or(text).into(),
             };
             // A broker that is started elsewhere would find its bucket empty.
-            if purpose == Purpose::Tiering && !Path::new(&*path).is_absolute() {
+            if !allows_relative && !Path::new(&*path).is_absolute() {
                 return Err(format!("{usage}, but this one is a relative path"));
             }
             return Ok(Address::Directory(path));

@@ -145,6 +145,16 @@ impl Directory {
 }
 
 impl Directory {
+    /// Runs blocking work on a path, within the limits on threads and time.
+    pub(crate) async fn with_path<T: Send + 'static>(
+        &self,
+        verb: &str,
+        name: &str,
+        work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, String> {
+        self.run(name, |_, path| work(path)).await.map_err(|error| self.refused(verb, name, &error))
+    }
+
     async fn run<T: Send + 'static>(
         &self,
         name: &str,

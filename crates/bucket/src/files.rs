@@ -15,6 +15,10 @@ use crate::place::{Entry, Flaw, oversized};
 /// Of a write whose directories others remove, as they do with empty ones, right after it has created them.
 const TRIES_MAX: usize = 100;
 
+/// Permissions of a new directory, before the umask. A file gets them without the execute bits.
+const PRIVATE: u32 = 0o700;
+const SHARED: u32 = 0o777;
+
 pub(crate) fn entries(path: &Path) -> io::Result<Vec<Entry>> {
     let mut files = Vec::new();
     for entry in children(path)? {
@@ -66,19 +70,47 @@ pub(crate) fn read_range(path: &Path, range: Range<u64>) -> io::Result<Bytes> {
 
 /// `prepare` makes sure of the directory, before each try.
 pub(crate) fn write(path: &Path, contents: &[u8], prepare: impl Fn() -> io::Result<()>) -> io::Result<()> {
+    write_as(path, contents, PRIVATE, &prepare, |from, to| fs::rename(from, to))
+}
+
+/// Writes a file whose permissions depend only on the umask.
+pub(crate) fn write_shared(path: &Path, contents: &[u8]) -> io::Result<()> {
+    let prepare = || create_directory_as(parent(path), SHARED);
+    write_as(path, contents, SHARED, &prepare, |from, to| fs::rename(from, to))
+}
+
+/// Like `write_shared`, but returns false instead of replacing a file.
+pub(crate) fn create_shared(path: &Path, contents: &[u8]) -> io::Result<bool> {
+    let prepare = || create_directory_as(parent(path), SHARED);
+    let created = write_as(path, contents, SHARED, &prepare, |from, to| {
+        fs::hard_link(from, to)
+            .map_err(|error| io::Error::new(error.kind(), format!("creating a hard link failed: {error}")))?;
+        fs::remove_file(from)
+    });
+    created.map(|()| true).or_else(|error| allow(error, &[ErrorKind::AlreadyExists]).map(|()| false))
+}
+
+/// `publish` gives the complete temporary file its final name.
+fn write_as(
+    path: &Path,
+    contents: &[u8],
+    mode: u32,
+    prepare: &dyn Fn() -> io::Result<()>,
+    publish: fn(&Path, &Path) -> io::Result<()>,
+) -> io::Result<()> {
     // Several brokers may write one name at once.
     let unfinished = path.with_added_extension(format!("{:016x}.tmp", RandomState::new().hash_one(())));
     let mut tries = 0;
     let mut file = loop {
         tries += 1;
-        match prepare().and_then(|()| create_file(&unfinished)) {
+        match prepare().and_then(|()| create_file(&unfinished, mode)) {
             Err(error) if error.kind() == ErrorKind::NotFound && tries < TRIES_MAX => {}
             created => break created?,
         }
     };
     let written = file.write_all(contents).and_then(|()| file.sync_all());
     drop(file);
-    let written = written.and_then(|()| fs::rename(&unfinished, path));
+    let written = written.and_then(|()| publish(&unfinished, path));
     if written.is_err() {
         // Gives a full disk its space back. The first error is the one to tell.
         drop(fs::remove_file(&unfinished));
@@ -88,7 +120,7 @@ pub(crate) fn write(path: &Path, contents: &[u8], prepare: impl Fn() -> io::Resu
 
 pub(crate) fn mark(path: &Path) -> io::Result<bool> {
     create_directory(parent(path))?;
-    match create_file(path) {
+    match create_file(path, PRIVATE) {
         Ok(file) => file.sync_all().and_then(|()| sync_directory(parent(path))).map(|()| true),
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
         Err(error) => Err(error),
@@ -124,24 +156,29 @@ fn size(path: &Path) -> io::Result<Result<u64, Flaw>> {
     Ok(if metadata.is_file() { Ok(metadata.len()) } else { Err("is not a file".to_owned()) })
 }
 
-fn create_file(path: &Path) -> io::Result<File> {
+#[cfg_attr(not(unix), allow(unused_variables))]
+fn create_file(path: &Path, mode: u32) -> io::Result<File> {
     let mut options = OpenOptions::new();
     #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, mode & 0o666);
     options.write(true).create_new(true).open(path)
 }
 
 /// With its parents, durably.
 pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
+    create_directory_as(path, PRIVATE)
+}
+
+fn create_directory_as(path: &Path, mode: u32) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
     if parent(path) != path {
-        create_directory(parent(path))?;
+        create_directory_as(parent(path), mode)?;
     }
     let mut builder = DirBuilder::new();
     #[cfg(unix)]
-    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, mode);
     builder.recursive(false).create(path).or_else(|error| allow(error, &[ErrorKind::AlreadyExists]))?;
     sync_directory(parent(path))
 }

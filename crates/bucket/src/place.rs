@@ -91,14 +91,7 @@ impl Place {
     pub async fn entries(&self, directory: &str) -> Result<Vec<Entry>, PlaceError> {
         match &self.kind {
             Kind::Directory(store) => store.entries(directory).await.map_err(PlaceError::Directory),
-            Kind::Bucket(store) => {
-                let entries = store.list(directory).await?.objects.into_iter().map(|object| Entry {
-                    name: object.location.filename().unwrap_or_default().to_owned(),
-                    bytes: object.size,
-                    modified_ms: object.last_modified.timestamp_millis(),
-                });
-                Ok(entries.collect())
-            }
+            Kind::Bucket(store) => Ok(store.list(directory).await?.entries()),
         }
     }
 
@@ -127,7 +120,7 @@ impl Place {
     pub async fn mark(&self, name: &str) -> Result<bool, PlaceError> {
         match &self.kind {
             Kind::Directory(store) => store.mark(name).await.map_err(PlaceError::Directory),
-            Kind::Bucket(store) => Ok(store.create(name).await?),
+            Kind::Bucket(store) => Ok(store.create(name, Bytes::new()).await?),
         }
     }
 }

@@ -38,9 +38,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
-use object_store::{
-    GetOptions, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode, PutPayload,
-};
+use object_store::{GetOptions, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode};
 
 pub use self::error::BucketError;
 pub use self::identity::AwsIdentity;
@@ -48,7 +46,7 @@ use self::pace::PACE;
 use self::retries::{Limit, Retries};
 pub(crate) use self::service::Service;
 use self::variables::Variables;
-use crate::place::Purpose;
+use crate::place::{Entry, Purpose};
 
 /// Objects in one request. S3 takes 1,000, for which a small server needs longer than a request may be silent, and Azure 256.
 const DELETIONS_MAX: usize = 250;
@@ -97,6 +95,17 @@ pub(crate) struct Listing {
     pub directories: Vec<Path>,
 }
 
+impl Listing {
+    pub(crate) fn entries(self) -> Vec<Entry> {
+        let entries = self.objects.into_iter().map(|object| Entry {
+            name: object.location.filename().unwrap_or_default().to_owned(),
+            bytes: object.size,
+            modified_ms: object.last_modified.timestamp_millis(),
+        });
+        entries.collect()
+    }
+}
+
 impl Bucket {
     /// Sends no request. The error says what is wrong with the prefix or the variables, without a secret.
     pub(crate) fn new(
@@ -121,6 +130,13 @@ impl Bucket {
         retries.silence_max = variables.timeout()?.unwrap_or(retries.silence_max);
         retries.purpose = purpose;
         Ok(Self { service, client, address, prefix, retries: Arc::new(retries) })
+    }
+
+    /// The same bucket with another prefix. Unlike a name, a prefix is not percent-encoded.
+    pub(crate) fn with_prefix(&self, prefix: &str) -> Result<Self, BucketError> {
+        let prefix =
+            Path::parse(prefix).map_err(|_| BucketError::Failed("the path is invalid".to_owned()))?;
+        Ok(Self { prefix, ..self.clone() })
     }
 
     pub(crate) fn list<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Result<Listing, BucketError>> {
@@ -205,22 +221,27 @@ impl Bucket {
         })
     }
 
-    /// Creates an empty object, and tells whether it is new. Of several who try at once, it is for at most one: who has lost the answer
+    /// Creates an object, and tells whether it is new. Of several who try at once, it is for at most one: who has lost the answer
     /// finds it there at the next try.
-    pub(crate) fn create<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<bool, BucketError>> {
+    pub(crate) fn create<'a>(
+        &'a self,
+        name: &'a str,
+        contents: Bytes,
+    ) -> BoxFuture<'a, Result<bool, BucketError>> {
         Box::pin(async move {
-            let path = &self.path(name);
+            let (path, contents) = (&self.path(name), &contents);
             let create = move || async move {
-                match self.client.store.put_opts(path, PutPayload::new(), PutMode::Create.into()).await {
+                match self.client.store.put_opts(path, contents.clone().into(), PutMode::Create.into()).await
+                {
                     Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
                     // The user has set AWS_CONDITIONAL_PUT=disabled.
                     Err(object_store::Error::NotImplemented { .. }) => {
-                        self.client.store.put(path, PutPayload::new()).await.map(|_| true)
+                        self.client.store.put(path, contents.clone().into()).await.map(|_| true)
                     }
                     put => put.map(|_| true),
                 }
             };
-            self.retries.run(|limit| PACE.run(self.key(path), limit.wait(0, create()))).await
+            self.retries.run(|limit| PACE.run(self.key(path), limit.wait(contents.len(), create()))).await
         })
     }
 

@@ -42,7 +42,7 @@ async fn every_request_gets_through_faults_and_hangs() {
         server.fail(fault);
         assert_eq!(bucket.read("d/new", 9).await.unwrap(), "new");
         server.fail(fault);
-        assert!(!bucket.create("d/object").await.unwrap());
+        assert!(!bucket.create("d/object", Bytes::new()).await.unwrap());
         server.fail(fault);
         bucket.delete(&["d/new".to_owned()]).await.unwrap();
         server.fail(fault);
@@ -120,7 +120,7 @@ async fn each_service_tells_what_is_absent_archived_or_denied() {
     ] {
         let server = Server::start(None).await;
         let bucket = server.bucket_of(service, &service.variable("MAX_ATTEMPTS=1"));
-        assert!(bucket.create("a").await.unwrap());
+        assert!(bucket.create("a", Bytes::new()).await.unwrap());
         assert!(matches!(bucket.read("other", 1).await, Err(BucketError::NotFound)));
         // The object is there, whatever a proxy says.
         server.fail(BARE_404);
@@ -216,7 +216,7 @@ async fn half_an_object_is_read_again_and_a_refusal_is_final() {
     assert!(matches!(bucket.read("d/object", 8).await, Err(BucketError::TooLarge(9))));
     assert!(matches!(bucket.read("d/other", 8).await, Err(BucketError::NotFound)));
     fail("HTTP/1.1 501 X\r\n\r\n<Error><Code>NotImplemented</Code></Error>");
-    assert!(matches!(bucket.create("d/other").await, Err(BucketError::Refused(_))));
+    assert!(matches!(bucket.create("d/other", Bytes::new()).await, Err(BucketError::Refused(_))));
 }
 
 #[tokio::test]
@@ -225,7 +225,7 @@ async fn uploads_have_checksums_unless_those_are_switched_off() {
         let server = Server::start(None).await;
         let bucket = server.bucket(more);
         bucket.write("a", Bytes::from_static(b"abc")).await.unwrap();
-        bucket.create("b").await.unwrap();
+        bucket.create("b", Bytes::new()).await.unwrap();
         let sums =
             ["ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0=", "47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU="];
         for (head, sum) in server.heads().iter().zip(sums) {
