@@ -1,0 +1,39 @@
+//! Why a table cannot be used, and whether a person has to act.
+
+use std::fmt::Display;
+
+use ottla_protocol::text::printable;
+
+/// No message contains a secret or a control character.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum TableError {
+    /// The same call may succeed later. If it was a commit, its outcome is unknown.
+    #[error("{0}")]
+    Retry(String),
+    #[error("{problem}; {remedy}")]
+    Paused { problem: String, remedy: String },
+}
+
+impl TableError {
+    pub(crate) fn retry(problem: impl Display) -> Self {
+        Self::Retry(printable(&problem.to_string()).into_owned())
+    }
+
+    pub(crate) fn paused(problem: impl Display, remedy: &str) -> Self {
+        Self::Paused {
+            problem: printable(&problem.to_string()).into_owned(),
+            remedy: printable(remedy).into_owned(),
+        }
+    }
+
+    pub(crate) fn unreadable(path: &str, why: impl Display) -> Self {
+        Self::paused(
+            format!("cannot read {path}: {why}"),
+            "restore the file, or roll the table back to a snapshot that does not use it",
+        )
+    }
+
+    pub(crate) fn contended() -> Self {
+        Self::retry("other writers keep changing the table")
+    }
+}

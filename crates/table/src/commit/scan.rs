@@ -1,0 +1,146 @@
+//! Lists the data files of a snapshot, and the row deletions that apply to them.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{State, Table};
+use crate::catalog::TableError;
+use crate::data::read_position_deletes;
+use crate::iceberg::manifest::{self, Content, Entry};
+use crate::iceberg::manifest_list::{self, Manifest};
+
+#[derive(Clone)]
+pub struct LiveFile {
+    pub path: String,
+    pub bytes: u64,
+    /// The bounds of `kafka_partition`, if the file's writer has recorded them.
+    pub partitions: Option<RangeInclusive<i64>>,
+    /// The bounds of `kafka_offset`.
+    pub offsets: Option<RangeInclusive<i64>>,
+    deletes: Vec<Arc<DeleteFile>>,
+}
+
+pub struct DeleteFile {
+    entry: Entry,
+    spec_id: i64,
+    paths: Option<(Vec<u8>, Vec<u8>)>,
+}
+
+impl DeleteFile {
+    /// Whether it may delete rows of a data file that has the partition spec `spec_id`.
+    pub fn may_apply(&self, data: &Entry, spec_id: i64) -> bool {
+        if self.spec_id == spec_id && self.entry.file.day != data.file.day {
+            return false;
+        }
+        if self.entry.file.content == Content::EqualityDeletes {
+            return data.sequence_number < self.entry.sequence_number;
+        }
+        let path = data.file.path.as_bytes();
+        data.sequence_number <= self.entry.sequence_number
+            && self
+                .paths
+                .as_ref()
+                .is_none_or(|(lower, upper)| lower.as_slice() <= path && path <= upper.as_slice())
+    }
+}
+
+impl Table {
+    /// The data files of the state's snapshot.
+    pub async fn scan(&self) -> Result<Vec<LiveFile>, TableError> {
+        self.live_files(&self.state).await
+    }
+
+    pub async fn read(&self, file: &LiveFile) -> Result<Bytes, TableError> {
+        self.store.require(&file.path, None).await
+    }
+
+    /// The sorted numbers of the rows that other engines have deleted from a file.
+    pub async fn deleted_rows(&self, file: &LiveFile) -> Result<Vec<u64>, TableError> {
+        let mut rows = Vec::new();
+        for delete in &file.deletes {
+            let delete = &delete.entry.file;
+            if delete.content == Content::EqualityDeletes {
+                let remedy =
+                    "apply them by compacting the table, for example with Spark's rewrite_data_files";
+                return Err(TableError::paused(
+                    "the table has equality deletes, which Ottla cannot read",
+                    remedy,
+                ));
+            }
+            let contents = self.store.require(&delete.path, None).await?;
+            read_position_deletes(contents, &mut |path, row| {
+                rows.extend(u64::try_from(row).ok().filter(|_| path == file.path))
+            })
+            .map_err(|error| TableError::unreadable(&delete.path, error))?;
+        }
+        rows.sort_unstable();
+        rows.dedup();
+        Ok(rows)
+    }
+
+    pub(super) async fn live_files(&self, state: &State) -> Result<Vec<LiveFile>, TableError> {
+        let mut manifests = self.manifests(state).await?;
+        let deletes = self.delete_files(&manifests).await?;
+        manifests.retain(|manifest| !manifest.has_deletes);
+        let mut files = Vec::new();
+        for manifest in &manifests {
+            for entry in self.entries(manifest).await? {
+                files.push(LiveFile {
+                    deletes: deletes
+                        .iter()
+                        .filter(|it| it.may_apply(&entry, manifest.spec_id))
+                        .cloned()
+                        .collect(),
+                    partitions: entry.file.integer_bounds(state.columns.partition_id()),
+                    offsets: entry.file.integer_bounds(state.columns.offset_id()),
+                    bytes: entry.file.bytes,
+                    path: entry.file.path,
+                });
+            }
+        }
+        Ok(files)
+    }
+
+    pub(crate) async fn delete_files(
+        &self,
+        manifests: &[Manifest],
+    ) -> Result<Vec<Arc<DeleteFile>>, TableError> {
+        let mut deletes = Vec::new();
+        for manifest in manifests {
+            if manifest.has_deletes {
+                for entry in self.entries(manifest).await? {
+                    let paths =
+                        entry.file.deleted_paths().map(|(lower, upper)| (lower.to_vec(), upper.to_vec()));
+                    deletes.push(Arc::new(DeleteFile { entry, spec_id: manifest.spec_id, paths }));
+                }
+            }
+        }
+        Ok(deletes)
+    }
+
+    /// The manifests of the state's snapshot that have live files.
+    pub(crate) async fn manifests(&self, state: &State) -> Result<Vec<Manifest>, TableError> {
+        let Some(snapshot) = &state.current else { return Ok(Vec::new()) };
+        let mut manifests = self.manifest_list(&snapshot.manifest_list).await?;
+        // A list that is cut off after its header looks empty, and a commit on top of it would lose all rows.
+        if manifests.is_empty()
+            && snapshot.summary()["total-data-files"].as_str().is_some_and(|total| total != "0")
+        {
+            return Err(TableError::unreadable(&snapshot.manifest_list, "it is truncated"));
+        }
+        manifests.retain(|manifest| manifest.live_files > 0);
+        Ok(manifests)
+    }
+
+    pub(crate) async fn manifest_list(&self, path: &str) -> Result<Vec<Manifest>, TableError> {
+        manifest_list::read(&self.store.require(path, None).await?)
+            .map_err(|why| TableError::unreadable(path, why))
+    }
+
+    pub(crate) async fn entries(&self, manifest: &Manifest) -> Result<Vec<Entry>, TableError> {
+        let contents = self.store.require(&manifest.path, None).await?;
+        manifest::read(&contents, manifest).map_err(|why| TableError::unreadable(&manifest.path, why))
+    }
+}

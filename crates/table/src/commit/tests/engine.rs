@@ -1,0 +1,149 @@
+//! What an engine such as Spark does to a table through the catalog.
+
+use std::collections::BTreeMap;
+
+use serde_json::json;
+
+use super::world::{Contents, encode};
+use crate::data::DataFile;
+use crate::iceberg::manifest::{self, Content, ContentFile, Context, DELETED_PATH_ID, Entry, Status};
+use crate::iceberg::manifest_list;
+use crate::iceberg::metadata::{MAIN, Snapshot};
+
+#[derive(Clone, Copy, Debug)]
+pub enum Operation {
+    Compact,
+    /// Expires all snapshots without a reference, and deletes their files at once.
+    Expire,
+    DeleteLastRow,
+    DeleteAnyRow,
+    RollBack,
+    /// Makes any snapshot the current one, which can undo a rollback.
+    SetSnapshot,
+    Tag,
+    AddColumn,
+}
+
+impl Contents {
+    pub fn run(&mut self, operation: Operation) {
+        let Some(current) = self.current() else { return };
+        let (choice, head) = (self.below(usize::MAX), self.table().current_id());
+        println!("{operation:?} on {head:?}");
+        match operation {
+            Operation::Compact => {
+                let mut days = BTreeMap::<_, Vec<_>>::new();
+                current.rows.iter().for_each(|(row, _, day)| days.entry(*day).or_default().push(*row));
+                self.commit(Content::Data, days.iter().map(|(day, rows)| encode(rows, *day)).collect());
+            }
+            Operation::Expire => {
+                let heads = Vec::from_iter(self.table().heads().into_values().flatten());
+                let expired = Vec::from_iter(
+                    self.table().snapshots.extract_if(.., |it| !heads.contains(&it.snapshot_id)),
+                );
+                for snapshot in expired {
+                    for url in &self.oracle().snapshots[&snapshot.snapshot_id].clone().files {
+                        if !self.is_needed(url) {
+                            self.files.remove(url);
+                        }
+                    }
+                }
+            }
+            Operation::DeleteLastRow | Operation::DeleteAnyRow => {
+                let skipped = if matches!(operation, Operation::DeleteAnyRow) {
+                    choice % current.rows.len().max(1)
+                } else {
+                    0
+                };
+                let Some((row, path, day)) = current.rows.iter().nth_back(skipped) else { return };
+                let mut file = encode(&[*row], *day);
+                file.columns[0].id = DELETED_PATH_ID;
+                (file.columns[0].lower, file.columns[0].upper) =
+                    (Some(path.clone().into()), Some(path.clone().into()));
+                self.oracle().allows_pause = true;
+                self.commit(Content::PositionDeletes, vec![file]);
+            }
+            Operation::RollBack => {
+                let Some(id) = self.table().ancestry(head).get(1).map(|it| it.snapshot_id) else { return };
+                self.oracle().allows_pause = true;
+                self.set_current(id);
+            }
+            Operation::SetSnapshot => {
+                let snapshots = &self.table().snapshots;
+                let id = snapshots[choice % snapshots.len()].snapshot_id;
+                self.oracle().allows_pause = true;
+                self.set_current(id);
+            }
+            Operation::Tag => {
+                _ = self.table().refs.insert("audit".to_owned(), json!({"type": "tag", "snapshot-id": head}))
+            }
+            Operation::AddColumn => {
+                let table = self.table();
+                table.last_column_id += 1;
+                table.current_schema_id += 1;
+                let (mut schema, id) = (table.schemas.last().unwrap().clone(), table.last_column_id);
+                schema["schema-id"] = table.current_schema_id.into();
+                schema["fields"]
+                    .as_array_mut()
+                    .unwrap()
+                    .push(json!({"id": id, "name": format!("added_{id}"), "required": false, "type": "int"}));
+                table.schemas.push(schema);
+            }
+        }
+    }
+
+    pub fn set_current(&mut self, id: i64) {
+        self.table().current_snapshot_id = Some(id);
+        self.table().refs.insert(MAIN.to_owned(), json!({"type": "branch", "snapshot-id": id}));
+        self.check();
+    }
+
+    /// Data files replace all files, and delete files are added to them. Paths are spelled as Hadoop does.
+    fn commit(&mut self, content: Content, files: Vec<DataFile>) {
+        let (snapshot_id, timestamp_ms) = (self.below(usize::MAX >> 1) as i64, self.now_ms);
+        let table = self.table();
+        table.last_sequence_number += 1;
+        let (sequence_number, parent) =
+            (table.last_sequence_number, table.ancestry(table.current_id())[0].clone());
+        let context = Context {
+            snapshot_id,
+            sequence_number,
+            schema_id: 0,
+            schema_json: String::new(),
+            spec_id: 0,
+            spec_fields_json: String::new(),
+        };
+        let mut manifests =
+            manifest_list::read(&self.files[parent.manifest_list.trim_start_matches("file:")].0).unwrap();
+        manifests.retain(|_| content != Content::Data);
+        for (index, file) in files.iter().enumerate() {
+            let [data, path] = ["data", "metadata"]
+                .map(|directory| format!("/lake/orders/{directory}/spark-{snapshot_id}-{index}"));
+            self.put(&data, file.bytes.clone());
+            let file = ContentFile::new(content, format!("file:{data}"), file);
+            let entry = Entry {
+                status: Status::Added,
+                snapshot_id,
+                sequence_number,
+                file_sequence_number: None,
+                file,
+            };
+            let (contents, manifest) = manifest::write(format!("file:{path}"), &[entry], &context);
+            self.put(&path, contents);
+            manifests.push(manifest);
+        }
+        let (list, parent_snapshot_id) =
+            (format!("/lake/orders/metadata/snap-{snapshot_id}"), Some(parent.snapshot_id));
+        self.put(&list, manifest_list::write(&manifests, parent_snapshot_id, &context));
+        let manifest_list = format!("file:{list}");
+        self.table().snapshots.push(Snapshot {
+            snapshot_id,
+            parent_snapshot_id,
+            sequence_number,
+            timestamp_ms,
+            manifest_list,
+            summary: None,
+            schema_id: None,
+        });
+        self.set_current(snapshot_id);
+    }
+}

@@ -1,0 +1,93 @@
+//! Changes by others that pause a table, and their remedies.
+
+use super::engine::Operation::*;
+use super::world::Contents;
+use super::writer::{append_one, finish, heal, open};
+use super::{run_all, table_with};
+use crate::catalog::TableError;
+use crate::commit::{DAY_MS, Outcome, Position, Recovery};
+
+#[track_caller]
+fn assert_paused<T>(result: Result<T, TableError>, words: &str) {
+    let error = result.err().unwrap();
+    assert!(matches!(error, TableError::Paused { .. }) && error.to_string().contains(words), "{error:?}");
+}
+
+#[test]
+fn a_dropped_or_altered_table_pauses_until_it_is_restored() {
+    let check = |change: fn(&mut Contents), words| {
+        let (world, mut table) = table_with(true, 1);
+        let original = world.get().metadata.clone();
+        change(&mut world.get());
+        assert_paused(append_one(&world, &mut table), words);
+        world.get().metadata = original;
+        assert_eq!(append_one(&world, &mut table).unwrap(), Outcome::Committed);
+    };
+    check(|it| it.metadata = None, "dropped or renamed");
+    check(|it| it.table().table_uuid.push('0'), "replaced by another");
+    check(|it| it.table().format_version = 3, "format version 3");
+    check(|it| it.table().default_spec_id = 1, "day(kafka_timestamp)");
+}
+
+#[test]
+fn a_table_of_another_topic_or_program_is_refused() {
+    let (world, _) = table_with(true, 1);
+    world.get().table().properties.insert("ottla.topic".to_owned(), "payments".to_owned());
+    assert_paused(finish(open(&world, None)), "belongs to topic payments");
+    world.get().table().properties.clear();
+    assert_paused(finish(open(&world, None)), "not created by Ottla");
+}
+
+#[test]
+fn missing_last_rows_require_a_choice() {
+    for (operation, recovery, rows) in [(RollBack, Recovery::Rows, 4), (DeleteLastRow, Recovery::Property, 3)]
+    {
+        let (world, _) = table_with(true, 4);
+        run_all(&world, &[operation, Compact, Expire]);
+        assert_paused(finish(open(&world, None)), "expected offset 3, found offset 2");
+        finish(open(&world, Some(recovery))).unwrap();
+        finish(open(&world, None)).unwrap();
+        heal(&world);
+        assert_eq!(world.get().current().unwrap().rows.len(), rows);
+    }
+}
+
+#[test]
+fn a_cherry_picked_append_is_not_repeated() {
+    let (world, _) = table_with(true, 2);
+    let summary = serde_json::value::RawValue::from_string(r#"{"source-snapshot-id":"7"}"#.to_owned());
+    world.get().table().snapshots[1].summary = summary.ok();
+    heal(&world);
+}
+
+#[test]
+fn a_damaged_manifest_stops_all_deletions() {
+    let (world, mut table) = table_with(true, 3);
+    world.get().now_ms += 4 * DAY_MS;
+    append_one(&world, &mut table).unwrap();
+    let path = finish(table.manifests(&table.state)).unwrap().pop().unwrap().path;
+    world.get().put(&path, "Obj".into());
+    let count = world.get().files.len();
+    assert_paused(finish(table.maintain()), &path);
+    assert_eq!(world.get().files.len(), count);
+}
+
+#[test]
+fn an_idle_table_gets_no_new_snapshots() {
+    let (world, mut table) = table_with(true, 3);
+    let states = [(); 3].map(|()| {
+        world.get().now_ms += 2 * DAY_MS;
+        while finish(table.maintain()).unwrap() {}
+        (table.state.last_sequence_number, table.state.snapshots)
+    });
+    assert_eq!(states, [(4, 2), (4, 1), (4, 1)]);
+}
+
+#[test]
+fn the_stored_position_is_stable() {
+    let text = r#"{"version":1,"cluster_id":"c","topic_id":"t","partitions":{"7":[1,9,2,8,5]},"reuses_offsets":false,"notes":{}}"#;
+    let position = Position::decode(text).unwrap();
+    assert_eq!((position.partitions[&7].next_offset, position.partitions[&7].last_row), (9, Some(8)));
+    assert_eq!(position.encode(), text);
+    assert_paused(Position::decode(&text.replacen('1', "2", 1)), "upgrade Ottla");
+}
