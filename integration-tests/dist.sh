@@ -169,24 +169,26 @@ start_service() {
     start setpriv --reuid "$user" --regid "$user" --init-groups --no-new-privs --reset-env env --chdir "$(unit WorkingDirectory)" "${command[@]}"
 }
 
-# package ASKED ARGUMENT...: runs dpkg, and expects that the package asks systemd for this, for the mirror too, and for nothing else.
+# package ASKED ARGUMENT...: runs dpkg, and expects that the package asks systemd for this, for the other services too, and for nothing else.
 package() {
-    local asked
+    local asked name
     : >/tmp/systemctl.log
     dpkg --no-triggers --force-unsafe-io "${@:2}" >/dev/null
     asked=$(grep -owE '(try-restart|restart|start|stop) ottla.service' /tmp/systemctl.log || true)
     [[ $asked == "$1" ]] || fail "dpkg ${*:2} asked systemd for '$asked' instead of '$1'"
-    asked=$(grep -owE '(try-restart|restart|start|stop) ottla-mirror.service' /tmp/systemctl.log || true)
-    [[ ${asked/-mirror/} == "$1" ]] || fail "dpkg ${*:2} asked systemd for '$asked', and for '$1'"
+    for name in mirror tables; do
+        asked=$(grep -owE "(try-restart|restart|start|stop) ottla-$name.service" /tmp/systemctl.log || true)
+        [[ ${asked/-$name/} == "$1" ]] || fail "dpkg ${*:2} asked systemd for '$asked' for ottla-$name, and for '$1'"
+    done
 }
 
 deb() {
-    local settings=/etc/ottla/server.properties complaints
+    local settings=/etc/ottla/server.properties complaints name
     trap '(($? == 0)) || tail -n 20 broker.log' EXIT
     touch broker.log
     # A machine that never had Ottla, and lacks the rules of containers against manual pages and services. Its systemd only takes notes.
     dpkg --no-triggers --purge ottla &>/dev/null
-    rm -rf /{etc,var/lib}/ottla /etc/systemd/system/{,*/}ottla{,-mirror}.service* /etc/dpkg/dpkg.cfg.d/* /usr/sbin/policy-rc.d /bin/systemctl
+    rm -rf /{etc,var/lib}/ottla /etc/systemd/system/{,*/}ottla{,-mirror,-tables}.service* /etc/dpkg/dpkg.cfg.d/* /usr/sbin/policy-rc.d /bin/systemctl
     mkdir -p /run/systemd/system
     printf '#!/bin/sh\necho "$*" >>/tmp/systemctl.log\n' >/bin/systemctl
     chmod +x /bin/systemctl
@@ -194,11 +196,13 @@ deb() {
     package "" --install ottla.deb
     has_manuals /usr vendor-completions
     [[ ! -L /etc/systemd/system/multi-user.target.wants/ottla.service ]] || fail "the service would start before it is configured"
-    [[ ! -L /etc/systemd/system/multi-user.target.wants/ottla-mirror.service ]] || fail "the mirror would start before it is configured"
-    [[ -f /etc/ottla/mirror.env ]] || fail "the mirror has no settings"
+    for name in mirror tables; do
+        [[ ! -L /etc/systemd/system/multi-user.target.wants/ottla-$name.service ]] || fail "ottla-$name would start before it is configured"
+        [[ -f /etc/ottla/$name.env ]] || fail "ottla-$name has no settings"
+    done
     [[ $(stat --format '%U:%G %a' /etc/ottla) == "root:ottla 750" ]] || fail "others can read the settings"
     # It only warns of unknown keys and bad values.
-    complaints=$(systemd-analyze verify --man=no /lib/systemd/system/ottla{,-mirror}.service 2>&1) || fail "$complaints"
+    complaints=$(systemd-analyze verify --man=no /lib/systemd/system/ottla{,-mirror,-tables}.service 2>&1) || fail "$complaints"
     [[ $complaints != *ottla* ]] || fail "$complaints"
     start_service
     ottla topic create kept >/dev/null

@@ -19,6 +19,10 @@ def mirror(**more):
     return {"mirror": {"enabled": True, "from": "primary:9092", **more}}
 
 
+def tables(**more):
+    return {"tables": {"enabled": True, "topics": ["a"], "to": "s3://lake", **more}}
+
+
 REFUSED = [
     ({"tls": {"enabled": True}}, "'enabled' not allowed"),
     ({"brokers": {"replica": 1}}, "'replica' not allowed"),
@@ -66,10 +70,20 @@ REFUSED = [
     (mirror(env=[{"name": "POD_NAMESPACE"}]), "leave out POD_NAMESPACE"),
     (mirror(resources={"requests": {"memory": "3Gi"}}), "mirror.resources.requests.memory is above"),
     (mirror() | {"image": {"digest": DIGEST}}, "image.mirror.digest is missing"),
+    (tables(topics=[]), "tables.topics is missing"),
+    (tables(topics=["--once"]), "tables/topics"),
+    (tables(to=""), "exactly one of"),
+    (tables(catalog="https://example.com"), "exactly one of"),
+    (tables(to="", catalog="https://example.com"), "requires tables.namespace"),
+    (tables(warehouse="w"), "requires tables.catalog"),
+    (tables(to="/lake"), "tables.to must be a bucket"),
+    (tables(user="alice"), "tables.user: alice is neither"),
+    (tables() | {"image": {"digest": DIGEST}}, "image.tables.digest is missing"),
 ]
 
 WARNED = [
     (mirror(enabled=False), "mirror.from has no effect without mirror.enabled"),
+    (tables(enabled=False, topics=[]), "tables.to has no effect without tables.enabled"),
     ({"image": {"mirror": {"digest": DIGEST}}}, "image.mirror.digest has no effect"),
     ({"external": {"type": "LoadBalancer"}}, "external.type has no effect without external.enabled"),
     ({"external": {"annotations": {"a": "b"}}}, "external.annotations has no effect"),
@@ -101,7 +115,7 @@ def pods(values):
     return [item["spec"]["template"]["spec"] for item in render(values)]
 
 
-def mirror_pod(values):
+def client_pod(values):
     [deployment] = render(values, "Deployment")
     return deployment["spec"]["template"]["spec"]
 
@@ -208,7 +222,7 @@ class Chart(unittest.TestCase):
         values |= {"openshift": True, "image": {"registry": "example.com", "tag": "7", "pullSecrets": ["pull"]}}
         [deployment] = render(values, "Deployment")
         self.assertEqual((deployment["spec"]["replicas"], deployment["spec"]["strategy"]), (1, {"type": "Recreate"}))
-        pod, [brokers] = mirror_pod(values), pods(values)
+        pod, [brokers] = client_pod(values), pods(values)
         [container] = pod["containers"]
         self.assertEqual(
             " ".join(container["args"]),
@@ -239,7 +253,7 @@ class Chart(unittest.TestCase):
             ),
         ]:
             with self.subTest(values):
-                pod = mirror_pod(values)
+                pod = client_pod(values)
                 [container] = pod["containers"]
                 paths = {it["name"]: it["mountPath"] for it in container.get("volumeMounts", [])}
                 mounted = [
@@ -251,10 +265,28 @@ class Chart(unittest.TestCase):
                 expected = [f"/etc/ottla/{file}" for file in files]
                 self.assertEqual((mounted, named), (expected, expected))
 
+    def test_the_table_writer_gets_its_destination_and_credentials(self):
+        command = "table sync --bootstrap=shop-broker.$(POD_NAMESPACE).svc:9092 a"
+        [container] = client_pod(tables())["containers"]
+        self.assertEqual((" ".join(container["args"]), container.get("envFrom")), (f"{command} --to=s3://lake", None))
+        values = tables(to="", catalog="https://example.com", namespace="n", warehouse="w", excludeTopics=["b"])
+        values["tables"] |= {"secretName": "keys", "filesSecretName": "files", "extraArgs": ["--no-maintenance"]}
+        pod = client_pod(values | {"tls": {"secretName": "tls"}, "image": {"tag": "7"}})
+        [container] = pod["containers"]
+        self.assertEqual(
+            " ".join(container["args"]),
+            f"{command} --ca=/etc/ottla/tls/ca.crt --catalog=https://example.com --namespace=n --warehouse=w "
+            "--exclude-topic=b --no-maintenance",
+        )
+        self.assertEqual((container["image"], container["envFrom"]), ("ottla:7", [{"secretRef": {"name": "keys"}}]))
+        self.assertEqual([it["secret"]["secretName"] for it in pod["volumes"]], ["files", "tls"])
+        self.assertEqual(container["volumeMounts"][0]["mountPath"], "/etc/ottla/tables")
+
     def test_reused_values_of_the_release_lack_the_newer_keys(self):
         without = {
-            "image": dict.fromkeys(["repository", "digest", "coordinator", "mirror"]),
+            "image": dict.fromkeys(["repository", "digest", "coordinator", "mirror", "tables"]),
             "mirror": None,
+            "tables": None,
             "openshift": None,
             "fullnameOverride": None,
         }

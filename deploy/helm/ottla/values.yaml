@@ -11,8 +11,9 @@ image:
   digest: ""
   # The same for the image of dedicated coordinators.
   coordinator: {repository: "", digest: ""}
-  # The same for the image of the command, which the mirror runs. Empty: ottla.
+  # The same for the image of the command, which the mirror and the table writer run. Empty: ottla.
   mirror: {repository: "", digest: ""}
+  tables: {repository: "", digest: ""}
   pullPolicy: IfNotPresent
   # Names of Secrets.
   pullSecrets: []
@@ -140,6 +141,38 @@ mirror:
   resources:
     requests: {cpu: 250m, memory: 256Mi}
     limits: {memory: 2Gi}
+  podLabels: {}
+  podAnnotations: {}
+  # These are as in a pod.
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+  serviceAccountName: ""
+  env: []
+
+# Writes topics to Apache Iceberg tables: a pod runs `ottla table sync`. See docs/data/tables-service.md.
+tables:
+  enabled: false
+  # Topic names, or regular expressions for whole names.
+  topics: []
+  excludeTopics: []
+  # The URL of a REST catalog, the namespace of the tables, and the warehouse if the catalog has several.
+  catalog: ""
+  namespace: ""
+  warehouse: ""
+  # Instead of a catalog: s3://, gs:// or az://BUCKET/PREFIX.
+  to: ""
+  # A Secret whose keys become environment variables, such as OTTLA_CATALOG_TOKEN and AWS_SECRET_ACCESS_KEY.
+  secretName: ""
+  # A Secret with files that extraArgs or variables name. They are mounted at /etc/ottla/tables.
+  filesSecretName: ""
+  # With auth, the writer's user in this cluster. Empty: the first of auth.superUsers.
+  user: ""
+  # More arguments of `ottla table sync`, such as --commit-interval=5m.
+  extraArgs: []
+  resources:
+    requests: {cpu: 250m, memory: 256Mi}
+    limits: {memory: 1Gi}
   podLabels: {}
   podAnnotations: {}
   # These are as in a pod.

@@ -85,7 +85,7 @@ spec:
         {{- with .own.volumeMounts }}{{ toYaml . | nindent 8 }}{{ end }}
 {{- end }}
 
-{{/* What the pods of nodes and of the mirror have in common. */}}
+{{/* What the pods of nodes and of clients have in common. */}}
 {{- define "ottla.podSettings" -}}
 automountServiceAccountToken: false
 # A service named `kafka` would add its own KAFKA_* variables to ours.

@@ -26,10 +26,13 @@ disruptionBudget.maxUnavailable is 0, so that no machine with one of these pods 
 {{- include "ottla.unused" (list "coordinators" (omit .Values.coordinators "replicas" "shrunkTo") $defaults "coordinators.dedicated") }}
 {{- include "ottla.unused" (list "image.coordinator" .Values.image.coordinator dict "coordinators.dedicated") }}
 {{- end }}
-{{- if not (include "ottla.hasMirror" .) }}
-{{- $resources := dict "requests" (dict "cpu" "250m" "memory" "256Mi") "limits" (dict "memory" "2Gi") }}
-{{- include "ottla.unused" (list "mirror" .Values.mirror (dict "resources" $resources) "mirror.enabled") }}
-{{- include "ottla.unused" (list "image.mirror" .Values.image.mirror dict "mirror.enabled") }}
+{{- range $client, $memory := dict "mirror" "2Gi" "tables" "1Gi" }}
+{{- $own := get $.Values $client | default dict }}
+{{- if not $own.enabled }}
+{{- $resources := dict "requests" (dict "cpu" "250m" "memory" "256Mi") "limits" (dict "memory" $memory) }}
+{{- include "ottla.unused" (list $client $own (dict "resources" $resources) (print $client ".enabled")) }}
+{{- include "ottla.unused" (list (print "image." $client) (get $.Values.image $client | default dict) dict (print $client ".enabled")) }}
+{{- end }}
 {{- end }}
 
 {{- if and .Values.zones.enabled (semverCompare "<1.35.0-0" .Capabilities.KubeVersion.Version) }}

@@ -17,8 +17,6 @@
 {{- range $key, $value := pick . "repository" "digest" }}
 {{- if and $value $.Values.coordinators.dedicated (not (get ($.Values.image.coordinator | default dict) $key)) }}
 {{- fail (printf "image.coordinator.%s is missing: image.%s is only for the brokers' image" $key $key) }}
-{{- else if and $value (include "ottla.hasMirror" $) (not (get ($.Values.image.mirror | default dict) $key)) }}
-{{- fail (printf "image.mirror.%s is missing: image.%s is only for the brokers' image" $key $key) }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -53,17 +51,40 @@
 {{- end }}
 {{- end }}
 
-{{- if include "ottla.hasMirror" . }}
-{{- with .Values.mirror }}
-{{- if not (or .from .secretName) }}
+{{- if and (include "ottla.hasMirror" .) (not (or .Values.mirror.from .Values.mirror.secretName)) }}
 {{- fail "mirror.from is missing: name the source there, or in client.properties of mirror.secretName" }}
-{{- else if and .user (not (concat $.Values.auth.superUsers $.Values.auth.users | has .user)) }}
-{{- fail (printf "mirror.user: %s is neither in auth.superUsers nor in auth.users" .user) }}
+{{- end }}
+
+{{- if include "ottla.hasTables" . }}
+{{- with .Values.tables }}
+{{- if not .topics }}
+{{- fail "tables.topics is missing: list topic names or regular expressions" }}
+{{- else if eq (empty .catalog) (empty .to) }}
+{{- fail "set exactly one of tables.catalog and tables.to" }}
+{{- else if and .catalog (not .namespace) }}
+{{- fail "tables.catalog requires tables.namespace" }}
+{{- else if and .to .warehouse }}
+{{- fail "tables.warehouse requires tables.catalog" }}
+{{- else if and .to (not (regexMatch "^(s3|gs|az)://." .to)) }}
+{{- fail "tables.to must be a bucket (s3://, gs:// or az://), because the pod has no persistent volume" }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- range $client, $own := pick .Values "mirror" "tables" }}
+{{- if and $own $own.enabled }}
+{{- range $key, $value := pick $.Values.image "repository" "digest" }}
+{{- if and $value (not (get (get $.Values.image $client | default dict) $key)) }}
+{{- fail (printf "image.%s.%s is missing: image.%s is only for the brokers' image" $client $key $key) }}
+{{- end }}
+{{- end }}
+{{- if and .user (not (concat $.Values.auth.superUsers $.Values.auth.users | has .user)) }}
+{{- fail (printf "%s.user: %s is neither in auth.superUsers nor in auth.users" $client .user) }}
 {{- end }}
 {{- range .env }}
-{{- if eq .name "POD_NAMESPACE" }}{{ fail "mirror.env: leave out POD_NAMESPACE, which the chart sets" }}{{ end }}
+{{- if eq .name "POD_NAMESPACE" }}{{ fail (print $client ".env: leave out POD_NAMESPACE, which the chart sets") }}{{ end }}
 {{- end }}
-{{- include "ottla.checkResources" (list "mirror" .resources) }}
+{{- include "ottla.checkResources" (list $client .resources) }}
 {{- end }}
 {{- end }}
 
