@@ -6,4 +6,5 @@ mod filters;
 mod findings;
 mod moves;
 mod security;
+mod tables;
 mod why;

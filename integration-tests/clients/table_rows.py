@@ -1,0 +1,95 @@
+"""table_rows.py OTTLA BOOTSTRAP: syncs topics to a directory, and checks the rows that PyIceberg reads.
+
+The ecosystem tests apply the same comparison and filters to other readers.
+"""
+
+import math
+import operator
+import sys
+import tempfile
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
+
+from pyiceberg.expressions import EqualTo, IsNull, LessThan
+from pyiceberg.table import StaticTable, Table
+
+from table_records import TOPICS, Row, Topics, new_order, old_order
+
+position = operator.itemgetter("kafka_partition", "kafka_offset")
+EXPRESSIONS: dict[str, Any] = {"=": EqualTo, "<": LessThan, "IS": lambda column, _: IsNull(column)}
+
+
+class Filter(NamedTuple):
+    column: str
+    operator: str
+    value: object
+    matches: list[Row]
+
+    def check(self, reader: str, rows: list[Row]) -> None:
+        found, expected = sorted(map(position, rows)), sorted(map(position, self.matches))
+        assert found == expected, f"{reader}: {self[:3]} selects {found} instead of {expected}"
+
+
+def filters(topic: str, rows: list[Row]) -> Iterator[Filter]:
+    """Readers skip files by their bounds and null counts, so wrong ones make these filters miss rows."""
+    for column in TOPICS[topic][1].split():
+        cells: list[tuple[Any, Row]] = [(row, row) for row in rows]
+        for name in column.split("."):
+            cells = [((cell or {}).get(name), row) for cell, row in cells]
+        yield Filter(column, "IS", None, [row for cell, row in cells if cell is None])
+        cells = [(cell, row) for cell, row in cells if cell is not None]
+        values = sorted({cell for cell, _ in cells if not isinstance(cell, float) or math.isfinite(cell)})
+        for value in values[0], values[-1]:
+            yield Filter(column, "=", value, [row for cell, row in cells if cell == value])
+        middle = values[len(values) // 2]
+        yield Filter(column, "<", middle, [row for cell, row in cells if cell < middle])
+
+
+def exact(value: object) -> object:
+    """A form in which NaN equals itself, numbers of different types differ, and a null field equals an absent one."""
+    if isinstance(value, dict):
+        return {name: exact(field) for name, field in value.items() if field is not None}
+    if isinstance(value, (list, tuple)):
+        return [exact(item) for item in value]
+    return type(value).__name__, str(value)
+
+
+def check_rows(reader: str, found: list[Row], expected: list[Row], form: Callable[[object], object] = exact) -> None:
+    Filter("all rows", "", None, expected).check(reader, found)
+    for row, wanted in zip(sorted(found, key=position), sorted(expected, key=position)):
+        for column in row | wanted:
+            cell, wanted_cell = row.get(column), wanted.get(column)
+            compare = bool if column == "kafka_error" else form
+            assert compare(cell) == compare(wanted_cell), f"{reader}: {column} is {cell!r}, not {wanted_cell!r}: {row}"
+
+
+def check_pyiceberg(table: Table, rows: list[Row], conditions: list[Filter]) -> None:
+    # PyIceberg turns a null list of structs into an empty one.
+    rows = [{"lines": []} | row for row in rows] if "lines" in table.schema().column_names else rows
+    check_rows("PyIceberg", table.scan().to_arrow().to_pylist(), rows)
+    for condition in conditions:
+        expression = EXPRESSIONS[condition.operator](condition.column, condition.value)
+        scan = table.scan(expression, selected_fields=("kafka_partition", "kafka_offset"))
+        condition.check("PyIceberg", scan.to_arrow().to_pylist())
+
+
+def write_and_evolve(topics: Topics, *destinations: list[str]) -> None:
+    """Leaves `orders` with files from before and after its columns were added and widened."""
+    topics.write_all()
+    for kinds in [], [new_order, old_order]:
+        for kind in kinds:
+            topics.write("orders", kind, 10)
+        for destination in destinations:
+            topics.ottla("table", "sync", *TOPICS, "--once", "--no-maintenance", *destination)
+
+
+def main(program: str, bootstrap: str) -> None:
+    topics = Topics(program, bootstrap)
+    with tempfile.TemporaryDirectory() as lake:
+        write_and_evolve(topics, ["--to", lake])
+        for topic, rows in topics.rows.items():
+            check_pyiceberg(StaticTable.from_metadata(f"{lake}/{topic}"), rows, list(filters(topic, rows)))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
