@@ -38,6 +38,7 @@ mod search;
 mod security;
 mod session;
 mod settings;
+mod table;
 mod tier;
 mod top;
 mod topic;
@@ -138,6 +139,7 @@ async fn against_cluster(command: Command, session: &mut Session) -> Result<Exit
         Command::Replay(args) => Box::pin(replay::run(args, session)).await,
         Command::Group(args) => group::run(args.command, session).await,
         Command::Transaction(args) => transaction::run(args.command, session).await,
+        Command::Table(args) => Box::pin(table::run(args.command, session)).await,
         Command::Tier(args) => tier::run(args.command, session).await,
         Command::Top(args) => top::run(args, session).await,
         Command::Errors(args) => errors::run(args, session).await,

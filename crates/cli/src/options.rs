@@ -29,6 +29,7 @@ use crate::registry::RegistryArgs;
 use crate::replay::ReplayArgs;
 use crate::schema::SchemaArgs;
 use crate::security::CheckArgs;
+use crate::table::TableArgs;
 use crate::tier::TierArgs;
 use crate::top::TopArgs;
 use crate::topic::TopicArgs;
@@ -48,6 +49,7 @@ pub const EXIT_CODES: &str = "  0  success
      - a drain has left replicas, or a move was cancelled while the command waited
      - a backup is damaged, or a copy differs from its source or has skipped damage
      - a topic could not be promoted
+     - a table is incomplete or paused, or differs from its topic
   2  invalid arguments or input
   3  a specified resource does not exist
   4  a broker, registry or backup location is unreachable, or a request timed out
@@ -61,7 +63,8 @@ pub const VARIABLES: &str = "  OTTLA_BOOTSTRAP, OTTLA_USER, OTTLA_PASSWORD, OTTL
   OTTLA_OAUTH_ENDPOINT, OTTLA_OAUTH_CLIENT_ID, OTTLA_OAUTH_SECRET,
   OTTLA_OAUTH_SCOPE, OTTLA_OAUTH_TOKEN,
   OTTLA_REGISTRY_URL, OTTLA_REGISTRY_USER, OTTLA_REGISTRY_PASSWORD,
-  OTTLA_REGISTRY_TOKEN, OTTLA_NEW_PASSWORD (for `ottla user`), NO_COLOR, RUST_LOG";
+  OTTLA_REGISTRY_TOKEN, OTTLA_CATALOG_TOKEN, OTTLA_CATALOG_SECRET,
+  OTTLA_NEW_PASSWORD (for `ottla user`), NO_COLOR, RUST_LOG";
 
 /// The command line of `ottla`.
 #[derive(Debug, Parser)]
@@ -168,6 +171,8 @@ pub enum Command {
     Backup(BackupArgs),
     /// Restores topics from a backup or from tiered storage, preserving offsets
     Restore(RestoreArgs),
+    /// Writes topics to Apache Iceberg tables, shows their status, and verifies them
+    Table(Box<TableArgs>),
     /// Checks the security configuration of a cluster
     Security(CheckArgs),
     /// Makes brokers fail requests, rebalance groups, fence producers and move leaders, to test applications

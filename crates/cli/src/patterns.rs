@@ -56,11 +56,13 @@ impl Patterns {
             .collect()
     }
 
-    /// Says which of them match none of these topics.
-    pub fn remark_on_unmatched(&self, texts: &[String], topics: &[impl AsRef<str>]) {
-        for text in self.unmatched(texts, topics) {
+    /// Says which of them match none of these topics, and returns whether there are any.
+    pub fn remark_on_unmatched(&self, texts: &[String], topics: &[impl AsRef<str>]) -> bool {
+        let unmatched = self.unmatched(texts, topics);
+        for text in &unmatched {
             remark(&format!("ottla: no topic matches {text}{}", instead_of_glob(text)));
         }
+        !unmatched.is_empty()
     }
 }
 

@@ -51,6 +51,18 @@ impl Progress {
         self.bar.suspend(print)
     }
 
+    /// For offsets whose total grows. The bar is shown only while some are left.
+    pub fn set(&mut self, done: u64, total: u64) {
+        if done >= total {
+            *self = Progress::of_offsets(0);
+            self.bar.set_position(done);
+            return;
+        }
+        self.is_awaited |= self.bar.length() == Some(0);
+        self.bar.set_length(total);
+        self.add(done.saturating_sub(self.bar.position() + self.untold));
+    }
+
     /// Adds `count` that have been read.
     pub fn add(&mut self, count: u64) {
         self.untold += count;

@@ -77,7 +77,7 @@ struct Profile {
 }
 
 /// The variables of this command.
-const VARIABLES: [&str; 17] = [
+const VARIABLES: [&str; 19] = [
     "OTTLA_BOOTSTRAP",
     "OTTLA_PROFILE",
     "OTTLA_CONFIG",
@@ -95,6 +95,8 @@ const VARIABLES: [&str; 17] = [
     "OTTLA_REGISTRY_USER",
     "OTTLA_REGISTRY_PASSWORD",
     "OTTLA_REGISTRY_TOKEN",
+    "OTTLA_CATALOG_TOKEN",
+    "OTTLA_CATALOG_SECRET",
 ];
 
 /// A variable, without the carriage return of a script from Windows. An empty one counts as unset.

@@ -344,7 +344,7 @@ async fn list(
     if !rows.is_empty() {
         let listed: Vec<&str> = rows.iter().map(|row| row.topic).collect();
         match &patterns {
-            Some(patterns) => patterns.remark_on_unmatched(names, &listed),
+            Some(patterns) => _ = patterns.remark_on_unmatched(names, &listed),
             None => {
                 let missing = names.iter().filter(|name| !listed.contains(&name.as_str()));
                 missing.for_each(|name| remark(&format!("ottla: there is no topic {name}")));

@@ -15,6 +15,7 @@ mod restore;
 mod schemas;
 mod search;
 mod standby;
+mod table;
 mod tiers;
 mod top;
 mod transactions;

@@ -178,8 +178,22 @@ const TABLE: &[Row] = &[
             "ottla-pattern",
             "ottla-protocol",
             "ottla-resolver",
+            "ottla-table",
         ],
         never: &[],
+        words: &[],
+    },
+    Row {
+        package: "ottla-table",
+        imports: &[
+            "ottla-admin",
+            "ottla-bucket",
+            "ottla-client-sdk",
+            "ottla-protocol",
+            "ottla-schema",
+            "ottla-transport",
+        ],
+        never: &["anyhow", "clap", "indicatif"],
         words: &[],
     },
     Row {

@@ -71,6 +71,7 @@ pub struct Decoder {
     cache: Mutex<Cache>,
     envelopes: Envelopes,
     file: Option<SchemaFile>,
+    is_exhaustive: bool,
 }
 
 /// An id, and the subject that tells its context.
@@ -91,12 +92,30 @@ struct Cache {
 
 impl Decoder {
     pub fn new(registry: Registry) -> Decoder {
-        Decoder { registry, cache: Mutex::default(), envelopes: Envelopes::default(), file: None }
+        Decoder {
+            registry,
+            cache: Mutex::default(),
+            envelopes: Envelopes::default(),
+            file: None,
+            is_exhaustive: false,
+        }
     }
 
     /// Sets the schema of values that have no schema id. It does not apply to keys.
     pub fn with_file(self, file: Option<SchemaFile>) -> Decoder {
         Decoder { file, ..self }
+    }
+
+    /// Makes views look up the schema id of every value, however many unlikely ones were not found before.
+    pub fn exhaustive(self, is_exhaustive: bool) -> Decoder {
+        Decoder { is_exhaustive, ..self }
+    }
+
+    /// Forgets the failed lookups of a topic, because their schemas may have been registered since.
+    pub fn forget_misses(&self, topic: &str) {
+        let (subjects, mut cache) = ([Part::Key, Part::Value].map(|part| part.subject(topic)), self.cache());
+        cache.misses.retain(|(_, subject), _| !subjects.contains(subject));
+        cache.unlikely_misses.retain(|subject, _| !subjects.contains(subject));
     }
 
     /// Finds the schema of a key or value. It waits only if that schema is not cached.
@@ -123,7 +142,8 @@ impl Decoder {
             };
         };
         let is_likely = header.is_some() || is_likely(id);
-        let reason = match self.schema((id, part.subject(topic)), is_likely).await {
+        let must_look_up = is_likely || (self.is_exhaustive && part == Part::Value);
+        let reason = match self.schema((id, part.subject(topic)), must_look_up).await {
             Ok(readers) => match readers.select(&body) {
                 Ok((reader, rest)) if rest.len() <= payload.len() => {
                     return View::Typed(Typed { reader, body: &payload[payload.len() - rest.len()..] });
@@ -131,6 +151,11 @@ impl Decoder {
                 Ok(_) => format!("the header {} is too long", part.header()),
                 Err(error) => error.to_string(),
             },
+            Err(error) if self.blames_file(part, header, &error) => {
+                return View::Undecodable(format!(
+                    "it matches neither the schema file nor schema {id}: {error}"
+                ));
+            }
             // Binary data may begin like an id by chance.
             Err(RegistryError::Absent(_) | RegistryError::Refused { status: 404, .. }) if !is_likely => {
                 return View::Plain(payload);
@@ -162,6 +187,9 @@ impl Decoder {
                 Ok(json) => Decoded::Json { id, kind: readers.schema().kind(), json },
                 Err(error) => Decoded::Unfit { id, reason: error.to_string() },
             },
+            Err(error) if self.blames_file(part, header, &error) => {
+                Decoded::UnfitForFile { reason: format!("it may have the schema id {id}: {error}") }
+            }
             Err(error) => Decoded::Unknown { id, error },
         }
     }
@@ -198,6 +226,12 @@ impl Decoder {
 
     fn file_for(&self, part: Part, header: Option<&[u8]>, payload: &[u8]) -> Option<&SchemaFile> {
         self.file.as_ref().filter(|file| part == Part::Value && header.is_none() && file.applies_to(payload))
+    }
+
+    /// Whether a value that the schema file could not decode may only have looked as if it had a schema id.
+    fn blames_file(&self, part: Part, header: Option<&[u8]>, error: &RegistryError) -> bool {
+        let is_unknown = error.is_not_found() || matches!(error, RegistryError::Absent(_));
+        is_unknown && self.file.is_some() && part == Part::Value && header.is_none()
     }
 
     async fn schema(&self, key: Key, is_likely: bool) -> Result<Arc<Readers>, RegistryError> {

@@ -206,5 +206,28 @@ async fn a_schema_file_decodes_values_without_an_id() {
         assert_eq!(viewed(&decoder, None, payload).await, expected);
         assert_eq!(decoder.decode("t", Part::Value, None, payload).await.json().unwrap_or("unfit"), expected);
     }
+    let unknown = &[0, 0, 0, 0, 3, 14][..];
+    let problems = [
+        decoder.view_of("t", Part::Value, None, Some(unknown)).await.value().unwrap_err(),
+        decoder.decode("t", Part::Value, None, unknown).await.problem().unwrap(),
+    ];
+    assert!(problems.iter().all(|it| it.contains("the schema file")), "{problems:?}");
     assert!(matches!(decoder.view_of("t", Part::Key, None, Some(b"some key")).await, View::Plain(_)));
+}
+
+#[tokio::test]
+async fn exhaustive_decoder_looks_up_every_id() {
+    let (registry, asked) =
+        serve(vec![("GET", 404, json!({"error_code": 40403, "message": "not found"}))]).await;
+    let decoder = Decoder::new(registry).exhaustive(true);
+    let is_looked_up = async |id: u8| {
+        decoder.view_of("t", Part::Value, None, Some(&[0, 0x70, 0, 0, id])).await;
+        asked.lock().unwrap().drain(..).count() > 0
+    };
+    for id in 0..30 {
+        assert!(is_looked_up(id).await);
+    }
+    assert!(!is_looked_up(0).await);
+    decoder.forget_misses("t");
+    assert!(is_looked_up(0).await);
 }

@@ -15,7 +15,7 @@ fn with_registry() -> BrokerOptions {
 }
 
 /// The topic `t` has offsets 0 to 2 in an object each, and offset 3 on the disk.
-fn tiered(bucket: &Path) -> Broker {
+pub(super) fn tiered(bucket: &Path) -> Broker {
     let broker = with_registry()
         .set("remote.log.storage.system.enable", true)
         .set("ottla.remote.storage", format!("file://{}", bucket.display()))

@@ -1,0 +1,259 @@
+//! Checks that a topic continues from a table's position. If it does not, only the user can decide to go on.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client_sdk::Error;
+
+use crate::catalog::TableError;
+use crate::commit::{PartitionPosition, Position, State};
+use crate::notes::Notes;
+use crate::source::{Bounds, Cursor, FirstRecord, Log, Source, SourceTopic, checksum};
+
+/// Maximum number of partitions listed in a message.
+const LISTED_MAX: usize = 8;
+
+/// What the log has at the offset of the table's last row.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum LastRecord {
+    Same,
+    Different,
+    /// There is no row, the log has nothing at that offset, or the record was not fetched.
+    Unknown,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Finding {
+    ContinuesAt(i64),
+    /// The log no longer has the records from which the last rows were made.
+    Truncated,
+    /// The log starts after the position.
+    Gap,
+}
+
+/// In the order in which they are reported.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum BreakKind {
+    OtherTopic,
+    Truncation,
+    Gap,
+}
+
+pub(crate) struct Break {
+    pub kind: BreakKind,
+    pub problem: String,
+    /// The value of `--accept`. It depends on the position, which accepting changes, so it works only once.
+    pub id: String,
+    /// The partitions with a gap, or else those whose last row is not known to be in the log.
+    pub partitions: BTreeSet<i32>,
+}
+
+impl Break {
+    pub fn pause(&self) -> TableError {
+        let effect = match self.kind {
+            BreakKind::Gap => "continue without these records",
+            BreakKind::OtherTopic | BreakKind::Truncation => {
+                "keep all rows and add the records that the table lacks"
+            }
+        };
+        let remedy = format!(
+            "to {effect}, run `ottla table sync` with --accept {}; to start a new table, use --table NAME",
+            self.id
+        );
+        TableError::Paused { problem: self.problem.clone(), remedy }
+    }
+}
+
+/// A topic compared with a table's position.
+pub(crate) struct Survey {
+    /// Where to continue. It has an entry for each partition in `bounds`.
+    pub position: Position,
+    /// The partitions that could be checked.
+    pub bounds: BTreeMap<i32, Bounds>,
+    /// Why the others could not.
+    pub error: Option<TableError>,
+    pub broken: Option<Break>,
+}
+
+pub(crate) fn is_same_topic(position: &Position, topic: &SourceTopic) -> bool {
+    position.cluster_id == topic.cluster_id && position.topic_id == topic.metadata.id.to_string()
+}
+
+/// Fails for a topic whose offsets may still jump.
+pub(crate) fn check_complete(topic: &SourceTopic) -> Result<(), TableError> {
+    if !topic.is_being_copied {
+        return Ok(());
+    }
+    Err(TableError::Paused {
+        problem: "the topic is incomplete, because a restore or a migration is copying into it".to_owned(),
+        remedy: "wait for the copy, or repeat its command if it was interrupted".to_owned(),
+    })
+}
+
+impl Survey {
+    /// `bounds` must be newer than `state`. Unless `is_thorough`, partitions without new offsets are not read.
+    pub async fn take(
+        source: &Source,
+        topic: &SourceTopic,
+        state: &State,
+        bounds: BTreeMap<i32, Result<Bounds, Error>>,
+        is_thorough: bool,
+    ) -> Survey {
+        let position = state.position.clone().unwrap_or_else(|| initial_position(topic));
+        let (is_same, notes) = (is_same_topic(&position, topic), Notes::of(&position));
+        let mut survey = Survey { position, bounds: BTreeMap::new(), error: None, broken: None };
+        let (mut unconfirmed, mut gaps) = (BTreeMap::new(), BTreeMap::new());
+        for (index, bounds) in bounds {
+            let log = topic.log(index);
+            let Ok(bounds) = bounds.map_err(|error| survey.error = Some(error.into())) else { continue };
+            let first = if index < notes.initial_partitions { bounds.start } else { 0 };
+            let initial = PartitionPosition { first_offset: first, next_offset: first, ..Default::default() };
+            let at = survey.position.partitions.entry(index).or_insert(initial);
+            let evidence = match is_thorough || !is_same || bounds.stable != at.next_offset {
+                true => examine(source, log, at, bounds, is_same).await,
+                false => Ok((LastRecord::Unknown, None)),
+            };
+            let Ok((last, epoch_end)) = evidence.map_err(|error| survey.error = Some(error)) else {
+                continue;
+            };
+            survey.bounds.insert(index, bounds);
+            let finding = judge(at, bounds, last, epoch_end);
+            let is_unconfirmed =
+                if is_same { finding == Finding::Truncated } else { last != LastRecord::Same };
+            if let Some(row) = at.last_row.filter(|_| is_unconfirmed) {
+                unconfirmed.insert(index, format!("offset {row} of {log}"));
+            }
+            match finding {
+                Finding::ContinuesAt(next) if is_same && next != at.next_offset => {
+                    (at.first_offset, at.next_offset, at.leader_epoch) =
+                        (at.first_offset.min(next), next, None);
+                }
+                Finding::Gap => {
+                    gaps.insert(index, format!("{} to {} of {log}", at.next_offset, bounds.start - 1));
+                }
+                Finding::ContinuesAt(_) | Finding::Truncated => {}
+            }
+        }
+        let (kind, problem, partitions) = if !is_same {
+            (BreakKind::OtherTopic, survey.describe_other_topic(topic, &unconfirmed), unconfirmed)
+        } else if !unconfirmed.is_empty() {
+            let problem = "the topic was truncated: it no longer has the record that the table has for";
+            (BreakKind::Truncation, format!("{problem} {}", listed(&unconfirmed)), unconfirmed)
+        } else if !gaps.is_empty() {
+            (BreakKind::Gap, format!("offsets {} were deleted before they were read", listed(&gaps)), gaps)
+        } else {
+            return survey;
+        };
+        let id = consent_id(kind, state, topic);
+        survey.broken = Some(Break { kind, problem, id, partitions: partitions.into_keys().collect() });
+        survey
+    }
+
+    fn describe_other_topic(&self, topic: &SourceTopic, unconfirmed: &BTreeMap<i32, String>) -> String {
+        let change = match self.position.cluster_id == topic.cluster_id {
+            true => "the topic was recreated or restored".to_owned(),
+            false => format!(
+                "the table was written from cluster {}, but this is cluster {}",
+                self.position.cluster_id, topic.cluster_id
+            ),
+        };
+        let is_compared = self.position.partitions.keys().all(|index| self.bounds.contains_key(index));
+        match (unconfirmed.is_empty(), is_compared) {
+            (true, true) => format!("{change}; the table's last rows match the topic's records"),
+            (true, false) => format!("{change}; some partitions are missing or unavailable"),
+            (false, _) => {
+                format!("{change}; the topic lacks the record that the table has for {}", listed(unconfirmed))
+            }
+        }
+    }
+}
+
+fn initial_position(topic: &SourceTopic) -> Position {
+    let (cluster_id, topic_id) = (topic.cluster_id.clone(), topic.metadata.id.to_string());
+    let mut position = Position { cluster_id, topic_id, ..Position::default() };
+    Notes { initial_partitions: topic.metadata.partitions_count(), ..Notes::default() }.store(&mut position);
+    position
+}
+
+/// Compares the last row's record. After a leader change, also finds the end of the epoch that was read last,
+/// which reveals a truncation even if compaction or retention has removed that record.
+async fn examine(
+    source: &Source,
+    log: Log<'_>,
+    at: &PartitionPosition,
+    bounds: Bounds,
+    is_same_topic: bool,
+) -> Result<(LastRecord, Option<i64>), TableError> {
+    let mut first = FirstRecord::default();
+    if let Some(row) = at.last_row.filter(|row| (bounds.start..bounds.stable).contains(row)) {
+        source.fetch(log, row, 1).await?.visit(log, &mut Cursor::new(row..row + 1), &mut first).await?;
+    }
+    let last = match (first.found, at.checksum) {
+        (Some((_, found)), Some(expected)) if found == expected => LastRecord::Same,
+        (Some(_), Some(_)) => LastRecord::Different,
+        _ if first.has_skipped_hidden => LastRecord::Different,
+        _ => LastRecord::Unknown,
+    };
+    match at.leader_epoch.filter(|epoch| is_same_topic && *epoch != log.leader_epoch()) {
+        Some(epoch) => Ok((last, source.epoch_end(log, epoch).await?)),
+        None => Ok((last, None)),
+    }
+}
+
+fn judge(at: &PartitionPosition, bounds: Bounds, last: LastRecord, epoch_end: Option<i64>) -> Finding {
+    let intact_end = epoch_end.map_or(bounds.end, |end| end.min(bounds.end));
+    if last == LastRecord::Different || (last == LastRecord::Unknown && at.last_row >= Some(intact_end)) {
+        return Finding::Truncated;
+    }
+    let next = match intact_end < at.next_offset {
+        // Only offsets without rows were truncated. They may have been reused, so they are read again.
+        true => at.last_row.map_or(0, |row| row + 1).max(bounds.start.min(intact_end)),
+        false => at.next_offset,
+    };
+    match at.next_offset < bounds.start {
+        true => Finding::Gap,
+        false => Finding::ContinuesAt(next),
+    }
+}
+
+/// The log start is not part of the id, because retention keeps moving it while the user reads the message.
+fn consent_id(kind: BreakKind, state: &State, topic: &SourceTopic) -> String {
+    let text =
+        format!("{kind:?} {} {:?} {} {}", state.uuid, state.position, topic.cluster_id, topic.metadata.id);
+    format!("{:08x}", checksum(text.as_bytes()))
+}
+
+fn listed(texts: &BTreeMap<i32, String>) -> String {
+    let shown = texts.values().take(LISTED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
+    match texts.len().saturating_sub(LISTED_MAX) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use Finding::{ContinuesAt, Gap, Truncated};
+    use LastRecord::{Different, Same, Unknown};
+
+    use super::*;
+
+    #[test]
+    fn only_lost_records_break_continuity() {
+        // Offsets 10 to 14 were markers and aborted records.
+        let at = PartitionPosition { next_offset: 15, last_row: Some(9), ..Default::default() };
+        for (case, start, end, last, epoch_end, expected) in [
+            ("new records", 0, 20, Same, None, ContinuesAt(15)),
+            ("clean election", 0, 20, Same, Some(15), ContinuesAt(15)),
+            ("retention up to the position", 15, 20, Unknown, None, ContinuesAt(15)),
+            ("retention beyond it", 16, 20, Unknown, None, Gap),
+            ("shorter log", 0, 9, Unknown, None, Truncated),
+            ("rewritten log", 0, 20, Different, None, Truncated),
+            ("rewritten and compacted log", 0, 20, Unknown, Some(7), Truncated),
+            ("truncated markers", 0, 12, Same, None, ContinuesAt(10)),
+            ("rewritten markers", 0, 20, Same, Some(12), ContinuesAt(10)),
+            ("rewritten markers after retention", 11, 20, Unknown, Some(12), ContinuesAt(11)),
+        ] {
+            assert_eq!(judge(&at, Bounds { start, stable: end, end }, last, epoch_end), expected, "{case}");
+        }
+    }
+}

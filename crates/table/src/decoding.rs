@@ -1,0 +1,90 @@
+//! Looks up the schemas of a record, and decodes it for the `data` module.
+
+use ottla_admin::schemas::{Decoder, Part, RegistryError, View};
+
+use crate::catalog::TableError;
+use crate::data::{Content, DataError, PlainValues, Record};
+use crate::source::SourceRecord;
+
+pub struct Decoding {
+    pub decoder: Decoder,
+    pub plain_values: PlainValues,
+}
+
+/// A record with its schemas.
+pub(crate) struct Resolved<'a> {
+    record: &'a SourceRecord<'a>,
+    key: View<'a>,
+    value: View<'a>,
+}
+
+impl Decoding {
+    /// Fails while the registry is unavailable: an outage must not turn valid records into error rows.
+    pub(crate) async fn resolve<'a>(
+        &self,
+        topic: &str,
+        record: &'a SourceRecord<'a>,
+    ) -> Result<Resolved<'a>, TableError> {
+        let key = self.decoder.view_of(topic, Part::Key, header(record, Part::Key), record.key).await;
+        // Binary data may begin like a schema id by chance, which is common for numeric keys.
+        check(&key, true)?;
+        let value = self.decoder.view_of(topic, Part::Value, header(record, Part::Value), record.value).await;
+        let is_binary = self.plain_values == PlainValues::Binary;
+        check(&value, is_binary)?;
+        let value = match (value, record.value) {
+            (View::Undecodable(_), Some(bytes)) if is_binary => View::Plain(bytes),
+            (value, _) => value,
+        };
+        Ok(Resolved { record, key, value })
+    }
+}
+
+impl Resolved<'_> {
+    pub fn decode<T>(&self, take: impl FnOnce(&Record<'_>) -> T) -> T {
+        let decoded_key = if let View::Typed(typed) = &self.key { typed.value().ok() } else { None };
+        let key_text = decoded_key.as_ref().map(|key| key.to_text());
+        let content = match &self.value {
+            View::Null | View::Plain(_) | View::Unavailable(_) => Content::Plain,
+            View::Undecodable(reason) => Content::Undecodable(reason),
+            View::Typed(typed) => Content::Typed { reader: &typed.reader, body: typed.body },
+        };
+        let SourceRecord { partition, offset, timestamp_ms, key, value, ref headers } = *self.record;
+        take(&Record {
+            partition,
+            offset,
+            timestamp_ms,
+            key,
+            key_json: key_text.as_deref(),
+            headers,
+            value,
+            content,
+        })
+    }
+}
+
+impl From<DataError> for TableError {
+    fn from(error: DataError) -> TableError {
+        TableError::paused(error, "to start a new table, use --table NAME")
+    }
+}
+
+fn header<'a>(record: &SourceRecord<'a>, part: Part) -> Option<&'a [u8]> {
+    record.headers.iter().rfind(|(name, _)| *name == part.header().as_bytes())?.1
+}
+
+fn check(view: &View<'_>, may_be_binary: bool) -> Result<(), TableError> {
+    let View::Unavailable(error) = view else { return Ok(()) };
+    match error {
+        RegistryError::Absent(_) if may_be_binary => Ok(()),
+        RegistryError::Absent(_) => Err(TableError::Paused {
+            problem: "a value begins with a schema id, but the cluster has no schema registry".to_owned(),
+            remedy: "specify one with --registry URL, or use --value-type binary to store the bytes"
+                .to_owned(),
+        }),
+        _ if error.is_denied() => Err(TableError::Paused {
+            problem: format!("the schema registry denies access: {error}"),
+            remedy: "check the registry credentials, and their permission to read the schema".to_owned(),
+        }),
+        _ => Err(TableError::Retry(format!("the schema registry is unavailable: {error}"))),
+    }
+}

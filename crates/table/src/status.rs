@@ -1,0 +1,201 @@
+//! `ottla table status`. The lag and the reason for a pause are derived from the table and the topic, so they
+//! are true without a writer. Only the writer's own state comes from the lag group.
+
+use futures_util::future::LocalBoxFuture;
+use futures_util::{StreamExt as _, stream};
+use ottla_admin::times::now_ms;
+use ottla_client_sdk::{ConfigEntry, Resource};
+use serde::Serialize;
+
+use crate::catalog::TableError;
+use crate::commit::Table;
+use crate::continuity::{BreakKind, Survey, check_complete};
+pub use crate::lag_group::TableState;
+use crate::lag_group::{Heartbeat, SILENCE_MS_MAX};
+use crate::notes::Notes;
+use crate::source::{Cursor, FirstRecord, Listing, SourceTopic};
+use crate::tables::Tables;
+
+const CONCURRENT_TABLES: usize = 16;
+/// The sizes of the fetches that look for the first unread record. Offsets beyond them count as records.
+const PROBE_BYTES: [usize; 5] = [1 << 10, 1 << 20, 4 << 20, 4 << 20, 4 << 20];
+
+/// What limits the time for which the topic keeps unread records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Retention {
+    None,
+    Time,
+    /// `retention.bytes` is set, so the time depends on future writes.
+    Size,
+    #[default]
+    Unknown,
+}
+
+/// The field names are those of the command's JSON output. A number that is `None` is unknown.
+#[derive(Debug, Default, Serialize)]
+pub struct Status {
+    pub topic: String,
+    pub table: String,
+    pub state: TableState,
+    pub rows: Option<u64>,
+    pub bad_rows: Option<u64>,
+    pub files: Option<u64>,
+    pub bytes: Option<u64>,
+    pub location: Option<String>,
+    pub committed_ms: Option<i64>,
+    /// The offsets from the first unread record to the last stable offset.
+    pub lag: Option<i64>,
+    /// The offsets from the first open transaction on, which cannot be read yet.
+    pub unstable_offsets: Option<i64>,
+    pub skipped_offsets: Option<i64>,
+    pub retention: Retention,
+    /// The time until the first unread record may expire.
+    pub retention_left_ms: Option<i64>,
+    pub writer_seen_ms: Option<i64>,
+    pub error: Option<String>,
+    pub last_error: Option<String>,
+    pub last_error_ms: Option<i64>,
+    pub group: String,
+}
+
+impl Status {
+    pub fn is_healthy(&self) -> bool {
+        self.error.is_none() && (self.state == TableState::Running || self.lag == Some(0))
+    }
+}
+
+pub fn status<'a>(
+    tables: &'a Tables,
+    listing: &'a Listing,
+    group: &'a str,
+) -> LocalBoxFuture<'a, Vec<Status>> {
+    Box::pin(async move {
+        let offsets = tables.source.client.admin().describe_committed_offsets(group).await;
+        let now = now_ms();
+        let each = listing.iter().map(|(name, topic)| {
+            let mut status = Status {
+                topic: name.clone(),
+                table: tables.name_of(name),
+                group: group.to_owned(),
+                ..Status::default()
+            };
+            match &offsets {
+                Ok(offsets) => add_writer(&mut status, Heartbeat::find(offsets, name), now),
+                Err(error) => status.error = Some(format!("the writer's state is unknown: {error}")),
+            }
+            async move {
+                if let Err(error) = add_table(&mut status, tables, topic).await {
+                    if matches!(error, TableError::Paused { .. }) {
+                        status.state = TableState::Paused;
+                    }
+                    status.error = Some(error.to_string());
+                }
+                status
+            }
+        });
+        stream::iter(each).buffered(CONCURRENT_TABLES).collect().await
+    })
+}
+
+fn add_writer(status: &mut Status, heartbeat: Option<Heartbeat>, now_ms: i64) {
+    let Some(Heartbeat { state, seen_ms, error }) = heartbeat else { return };
+    status.state = if now_ms - seen_ms > SILENCE_MS_MAX { TableState::Stopped } else { state };
+    status.writer_seen_ms = Some(seen_ms);
+    (status.last_error, status.last_error_ms) = error.unzip();
+    if matches!(status.state, TableState::Retrying | TableState::Paused) {
+        status.error = status.last_error.clone();
+    }
+}
+
+async fn add_table(status: &mut Status, tables: &Tables, topic: &SourceTopic) -> Result<(), TableError> {
+    check_complete(topic)?;
+    let Some(table) = Table::load(&tables.warehouse, &status.table, topic.name()).await? else {
+        status.state = TableState::Absent;
+        return Ok(());
+    };
+    let (source, state) = (&tables.source, table.state());
+    let survey = Survey::take(source, topic, &state, source.bounds(&topic.metadata).await, true).await;
+    let notes = Notes::of(&survey.position);
+    (status.rows, status.files, status.bytes) = (state.rows, state.files, state.bytes);
+    (status.location, status.committed_ms) = (Some(state.location.clone()), state.committed_ms);
+    (status.bad_rows, status.skipped_offsets) = (Some(notes.bad_rows), Some(notes.skipped_offsets));
+    if let Some(broken) = survey.broken {
+        status.retention_left_ms = (broken.kind == BreakKind::Gap).then_some(0);
+        return Err(broken.pause());
+    }
+    // This user's failure to read the topic does not mean that the writer is paused.
+    let unknown = |error: TableError| TableError::Retry(format!("the lag is unknown: {error}"));
+    let (lag, age_ms) = measure_lag(tables, topic, &survey).await.map_err(unknown)?;
+    status.lag = Some(lag);
+    status.unstable_offsets = Some(survey.bounds.values().map(|bounds| bounds.end - bounds.stable).sum());
+    if let Ok(settings) = source.client.admin().describe_configs(&Resource::Topic(status.topic.clone())).await
+    {
+        (status.retention, status.retention_left_ms) = retention(&settings, age_ms);
+    }
+    Ok(())
+}
+
+/// The lag, and the greatest age of a partition's first unread record.
+async fn measure_lag(
+    tables: &Tables,
+    topic: &SourceTopic,
+    survey: &Survey,
+) -> Result<(i64, Option<i64>), TableError> {
+    survey.error.clone().map_or(Ok(()), Err)?;
+    let (mut lag, mut age_ms) = (0, Some(0));
+    for (index, bounds) in &survey.bounds {
+        let (log, mut first) = (topic.log(*index), FirstRecord::default());
+        let mut cursor = Cursor::new(survey.position.partitions[index].next_offset..bounds.stable);
+        for bytes in PROBE_BYTES {
+            if first.found.is_none() && !cursor.is_at_end() {
+                tables
+                    .source
+                    .fetch(log, cursor.next, bytes)
+                    .await?
+                    .visit(log, &mut cursor, &mut first)
+                    .await?;
+            }
+        }
+        let unread = (cursor.end - cursor.next).max(0) + i64::from(first.found.is_some());
+        if unread > 0 {
+            let timestamp_ms = first.found.map(|(timestamp_ms, _)| timestamp_ms).filter(|ms| *ms >= 0);
+            age_ms =
+                age_ms.zip(timestamp_ms).map(|(age_ms, timestamp_ms)| (now_ms() - timestamp_ms).max(age_ms));
+            lag += unread;
+        }
+    }
+    Ok((lag, age_ms))
+}
+
+fn retention(settings: &[ConfigEntry], age_ms: Option<i64>) -> (Retention, Option<i64>) {
+    let text = |key: &str| settings.iter().find(|entry| entry.key == key)?.value.as_deref();
+    let number = |key: &str| text(key)?.parse::<i64>().ok();
+    let deletes = text("cleanup.policy").map(|policy| policy.contains("delete"));
+    match (deletes, number("retention.bytes"), number("retention.ms")) {
+        (Some(false), ..) | (_, Some(..0), Some(..0)) => (Retention::None, None),
+        (_, Some(0..), _) => (Retention::Size, None),
+        (_, Some(_), Some(limit_ms)) => (Retention::Time, age_ms.map(|age_ms| (limit_ms - age_ms).max(0))),
+        _ => (Retention::Unknown, None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn silent_writer_counts_as_stopped() {
+        for (now_ms, expected) in
+            [(SILENCE_MS_MAX, TableState::Running), (SILENCE_MS_MAX + 1, TableState::Stopped)]
+        {
+            let mut status = Status { lag: Some(1), ..Status::default() };
+            add_writer(
+                &mut status,
+                Some(Heartbeat { state: TableState::Running, ..Heartbeat::default() }),
+                now_ms,
+            );
+            assert_eq!((status.state, status.is_healthy()), (expected, expected == TableState::Running));
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! Advances one table by one commit at a time. The caller decides when.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use tokio::time::Instant;
+
+use super::round::{FETCH_BYTES, Round};
+use super::{EventKind, Shared, consent};
+use crate::catalog::TableError;
+use crate::commit::{Outcome, Table};
+use crate::continuity::{Survey, check_complete, is_same_topic};
+use crate::source::SourceTopic;
+
+/// An idle table is reloaded this often, to notice a rollback or another writer.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub(super) struct Step {
+    /// Whether the table's position has changed, possibly through another writer.
+    pub has_advanced: bool,
+    /// Whether the next step should follow immediately.
+    pub has_more: bool,
+    pub error: Option<TableError>,
+}
+
+pub(super) struct TableWriter {
+    shared: Arc<Shared>,
+    /// It is kept through errors, so that a table that was dropped is not created again.
+    pub table: Option<Table>,
+    /// `None` if the table must be reloaded.
+    loaded_at: Option<Instant>,
+    /// Whether the last rows of all partitions have been compared with their records.
+    is_checked: bool,
+    /// A commit whose outcome is unknown.
+    pending: Option<Round>,
+    /// With `--once`, the end of each partition when it was first seen.
+    ends: BTreeMap<i32, i64>,
+    /// The partition with which the next round begins, so that a backlog starves none.
+    next_partition: i32,
+    pub rows: u64,
+    pub bad_rows: u64,
+    /// The average size of the records in the last commit.
+    pub record_bytes: u64,
+}
+
+impl TableWriter {
+    pub fn new(shared: Arc<Shared>) -> TableWriter {
+        TableWriter {
+            shared,
+            table: None,
+            loaded_at: None,
+            is_checked: false,
+            pending: None,
+            ends: BTreeMap::new(),
+            next_partition: 0,
+            rows: 0,
+            bad_rows: 0,
+            record_bytes: 0,
+        }
+    }
+
+    pub async fn step(&mut self, name: &str) -> Step {
+        // Futures are boxed, so that a table that is idle or queued occupies little memory.
+        let step = self.try_step(name).boxed().await;
+        step.unwrap_or_else(|error| {
+            (self.loaded_at, self.is_checked) = (None, false);
+            Step { error: Some(error), ..Step::default() }
+        })
+    }
+
+    /// The number of unread offsets; `None` if it takes a survey to tell.
+    pub async fn lag(&self, topic: &SourceTopic) -> Option<u64> {
+        let state = self.table.as_ref()?.state();
+        let position = state.position.as_ref().filter(|position| is_same_topic(position, topic))?;
+        let mut lag = 0;
+        for (index, stable) in self.shared.tables.source.stable_offsets(&topic.metadata).await {
+            lag += u64::try_from(stable.ok()? - position.partitions.get(&index)?.next_offset).ok()?;
+        }
+        Some(lag)
+    }
+
+    async fn try_step(&mut self, name: &str) -> Result<Step, TableError> {
+        if let Some(round) = self.pending.take() {
+            return Ok(Step { has_more: true, ..self.commit(name, round).await? });
+        }
+        let shared = self.shared.clone();
+        let topic = shared.topic(name).ok_or_else(|| TableError::Paused {
+            problem: "the topic was deleted, or this user may no longer describe it".to_owned(),
+            remedy: "the table keeps its rows; if the topic exists, grant the Read permission on it"
+                .to_owned(),
+        })?;
+        check_complete(&topic)?;
+        if self.loaded_at.is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL) {
+            self.load(name).boxed().await?;
+        }
+        if self.is_checked && !shared.options.is_once && self.lag(&topic).await == Some(0) {
+            return Ok(Step::default());
+        }
+        let state = self.table().state();
+        let source = &shared.tables.source;
+        let bounds = source.bounds(&topic.metadata).await;
+        let survey = Survey::take(source, &topic, &state, bounds, !self.is_checked).boxed();
+        let mut survey = shared.small.run(FETCH_BYTES, survey).await;
+        if let Some(broken) = survey.broken.take() {
+            if self.is_checked {
+                // Another writer may have advanced the table since it was loaded.
+                (self.loaded_at, self.is_checked) = (None, false);
+                return Ok(Step { has_more: true, ..Step::default() });
+            } else if !shared.options.accepted.contains(&broken.id) {
+                return Err(broken.pause());
+            }
+            let position =
+                consent::position_after(&shared, &topic, self.table(), survey, &broken).boxed().await?;
+            shared.note(name, format!("accepted {}: {}", broken.id, broken.problem));
+            let round = Round::new(self.table(), position, VecDeque::new());
+            return Ok(Step { has_more: true, ..self.commit(name, round).await? });
+        }
+        self.is_checked |= survey.error.is_none();
+
+        let unread = self.unread(&topic, &survey);
+        let mut round = Round::new(self.table(), survey.position, unread);
+        round.error = survey.error;
+        round.read(&shared, &topic, self.table()).boxed().await;
+        self.next_partition = round.remaining.front().map_or(0, |(partition, _)| *partition);
+        if state.position.as_ref() == Some(&round.append.position) {
+            if round.error.is_some() {
+                self.loaded_at = None;
+            }
+            return Ok(Step {
+                has_advanced: false,
+                has_more: !round.remaining.is_empty(),
+                error: round.error,
+            });
+        }
+        self.commit(name, round).await
+    }
+
+    fn table(&mut self) -> &mut Table {
+        self.table.as_mut().expect("each step loads the table first")
+    }
+
+    async fn load(&mut self, topic: &str) -> Result<(), TableError> {
+        if let Some(table) = &mut self.table {
+            table.refresh().await?;
+        } else {
+            let (warehouse, name) = (&self.shared.tables.warehouse, self.shared.tables.name_of(topic));
+            if let Some(other) = self.shared.colliding_topic(topic)
+                && Table::load(warehouse, &name, topic).await?.is_none()
+            {
+                return Err(TableError::Paused {
+                    problem: format!("topics {topic} and {other} would both be written to table {name}"),
+                    remedy: "exclude one with --exclude-topic, and sync it separately with --table NAME"
+                        .to_owned(),
+                });
+            }
+            self.table = Some(Table::open(warehouse, &name, topic, self.shared.options.recovery).await?);
+        }
+        self.loaded_at = Some(Instant::now());
+        Ok(())
+    }
+
+    /// The partitions to read, each with the offset at which to stop.
+    fn unread(&mut self, topic: &SourceTopic, survey: &Survey) -> VecDeque<(i32, i64)> {
+        let (shared, mut unread) = (&self.shared, VecDeque::new());
+        for (&index, bounds) in &survey.bounds {
+            let next = survey.position.partitions[&index].next_offset;
+            let first_end = *self.ends.entry(index).or_insert_with(|| {
+                shared
+                    .progress
+                    .backlog
+                    .fetch_add((bounds.stable - next).max(0).unsigned_abs(), Ordering::Relaxed);
+                if shared.options.is_once && bounds.stable < bounds.end {
+                    let (log, offset) = (topic.log(index), bounds.stable);
+                    shared.note(
+                        topic.name(),
+                        format!("{log} is read up to offset {offset}, where an open transaction begins"),
+                    );
+                }
+                bounds.stable
+            });
+            let end = if shared.options.is_once { first_end.min(bounds.stable) } else { bounds.stable };
+            unread.extend((next < end).then_some((index, end)));
+        }
+        unread.rotate_left(unread.partition_point(|(index, _)| *index < self.next_partition));
+        unread
+    }
+
+    async fn commit(&mut self, topic: &str, round: Round) -> Result<Step, TableError> {
+        let outcome = self.table().commit(&round.append).boxed().await;
+        let has_more = match outcome {
+            Ok(Outcome::Committed) => {
+                self.count(topic, &round);
+                !round.remaining.is_empty()
+            }
+            Ok(Outcome::Superseded) => true,
+            Err(error) => {
+                self.pending = matches!(error, TableError::Retry(_)).then_some(round);
+                return Err(error);
+            }
+        };
+        self.loaded_at = Some(Instant::now());
+        Ok(Step { has_advanced: true, has_more, error: round.error })
+    }
+
+    fn count(&mut self, topic: &str, round: &Round) {
+        let Round { rows, bad_rows, .. } = *round;
+        if let Some(first) = round.first_bad_row.as_ref().filter(|_| self.bad_rows == 0) {
+            self.shared.note(
+                topic,
+                format!(
+                    "undecodable records are stored in kafka_error and kafka_raw; the first is at {first}"
+                ),
+            );
+        }
+        self.rows += rows;
+        self.bad_rows += bad_rows;
+        if let Some(average) = (round.record_bytes as u64).checked_div(rows) {
+            self.record_bytes = average;
+            self.shared.emit(Some(topic), EventKind::Commit { rows, bad_rows });
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! Joins the rows of a snapshot with the records of its topic, one window of offsets at a time.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use ottla_client_sdk::internals::{self, Attempts};
+use ottla_client_sdk::{ErrorCode, Position as LogPosition};
+use serde::Serialize;
+
+use super::window::Window;
+use crate::catalog::TableError;
+use crate::commit::{Position, Table};
+use crate::data::{Row, Verdict, Verifier};
+use crate::decoding::Decoding;
+use crate::notes::Notes;
+use crate::source::{Bounds, Cursor, Flow, Log, Source, SourceRecord, SourceTopic, Visitor};
+
+/// 96 MiB of row digests.
+const WINDOW_ROWS: usize = 2 << 20;
+const FETCH_BYTES: usize = 2 << 20;
+const EXAMPLES_MAX: usize = 10;
+
+#[derive(Debug, Default, Serialize)]
+pub struct Counts {
+    pub matched: u64,
+    /// Records without a row.
+    pub missing: u64,
+    /// Rows beyond the first for an offset.
+    pub duplicate: u64,
+    pub altered: u64,
+    /// Rows for aborted records, markers, or offsets that were never read.
+    pub unexpected: u64,
+    /// Rows whose record was deleted, compacted or replaced.
+    pub not_retained: u64,
+    /// Rows whose value could not be compared.
+    pub undecodable: u64,
+    /// The first differences.
+    pub examples: Vec<String>,
+}
+
+pub(crate) struct Comparison<'a> {
+    source: &'a Source,
+    decoding: &'a Decoding,
+    topic: &'a SourceTopic,
+    position: &'a Position,
+    notes: Notes,
+    verifier: Verifier,
+    /// The window's rows by partition and offset, and how many of them have been counted.
+    rows: Vec<Row>,
+    counted: usize,
+    partition: i32,
+    pub counts: Counts,
+    /// By partition, the offset and checksum of the last record that has its row.
+    pub last_shared: BTreeMap<i32, (i64, u32)>,
+}
+
+impl<'a> Comparison<'a> {
+    pub fn new(
+        source: &'a Source,
+        decoding: &'a Decoding,
+        topic: &'a SourceTopic,
+        table: &Table,
+        position: &'a Position,
+    ) -> Comparison<'a> {
+        Comparison {
+            source,
+            decoding,
+            topic,
+            position,
+            notes: Notes::of(position),
+            verifier: Verifier::new(table.state().columns.clone()),
+            rows: Vec::new(),
+            counted: 0,
+            partition: 0,
+            counts: Counts::default(),
+            last_shared: BTreeMap::new(),
+        }
+    }
+
+    /// Ignores the topic's partitions that are not in `bounds`.
+    pub async fn run(&mut self, table: &Table, bounds: &BTreeMap<i32, Bounds>) -> Result<(), TableError> {
+        let mut files = table.scan().await?;
+        files.sort_unstable_by_key(|file| file.offsets.as_ref().map(|offsets| *offsets.start()));
+        let mut next = Some(i64::MIN);
+        while let Some(first) = next {
+            let mut window = Window::new(first, WINDOW_ROWS, |row: &Row| row.offset);
+            for file in &files {
+                if file.offsets.as_ref().is_some_and(|offsets| !window.overlaps(offsets)) {
+                    continue;
+                }
+                let (deleted, bytes) = (table.deleted_rows(file).await?, table.read(file).await?);
+                let read = self.verifier.read(bytes, &mut |number, row| {
+                    let is_wanted = bounds.contains_key(&row.partition)
+                        || self.topic.metadata.partition(row.partition).is_none();
+                    if is_wanted && deleted.binary_search(&number.unsigned_abs()).is_err() {
+                        window.add(row);
+                    }
+                });
+                read.map_err(|error| TableError::Retry(format!("cannot read {}: {error}", file.path)))?;
+            }
+            next = window.offsets.end().checked_add(1);
+            (self.rows, self.counted) = (window.rows, 0);
+            self.rows.sort_unstable_by_key(|row| (row.partition, row.offset));
+            for (&partition, bounds) in bounds {
+                let at = self.position.partitions[&partition];
+                let end = at.next_offset.min(bounds.stable).min(next.unwrap_or(i64::MAX));
+                self.partition = partition;
+                self.read_records(first.max(bounds.start).max(at.first_offset)..end).await?;
+            }
+            self.count_rows_without_record(None, false);
+            self.rows = Vec::new();
+        }
+        Ok(())
+    }
+
+    /// Follows leader changes and retention, because a comparison may take hours.
+    async fn read_records(&mut self, offsets: Range<i64>) -> Result<(), TableError> {
+        let (source, topic, mut cursor) = (self.source, self.topic, Cursor::new(offsets));
+        let mut attempts = None;
+        while !cursor.is_at_end() {
+            let current = internals::cached_topic(&source.client, topic.name());
+            let current = current.filter(|current| current.id == topic.metadata.id);
+            let log = Log { topic: current.as_deref().unwrap_or(&topic.metadata), partition: self.partition };
+            match source.fetch(log, cursor.next, FETCH_BYTES).await {
+                Ok(fetched) => {
+                    attempts = None;
+                    fetched.visit(log, &mut cursor, self).await?;
+                }
+                Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
+                    let start = source.offset(log, LogPosition::Beginning).await?;
+                    cursor.next = Some(start).filter(|start| *start > cursor.next).ok_or(error)?;
+                }
+                Err(error) => {
+                    let limit = internals::time_limits(&source.client).call_max;
+                    attempts
+                        .get_or_insert_with(|| Attempts::new(format!("reading {log}"), limit))
+                        .pause(error)
+                        .await?;
+                    internals::refresh(&source.client, std::slice::from_ref(&topic.metadata.name)).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The indexes of the next rows, if they have this partition and offset.
+    fn take_rows(&mut self, place: (i32, i64)) -> Range<usize> {
+        let first = self.counted;
+        self.counted +=
+            self.rows[first..].iter().take_while(|row| (row.partition, row.offset) == place).count();
+        first..self.counted
+    }
+
+    /// Counts the rows below offset `end` of the current partition, or all remaining rows.
+    fn count_rows_without_record(&mut self, end: Option<i64>, is_hidden: bool) {
+        while let Some(&Row { partition, offset, .. }) = self.rows.get(self.counted) {
+            if end.is_some_and(|end| (partition, offset) >= (self.partition, end)) {
+                break;
+            }
+            let count = self.take_rows((partition, offset)).len() as u64;
+            let at = self.position.partitions.get(&partition);
+            if self.notes.is_replaced(partition, offset) {
+                self.counts.not_retained += count;
+            } else if is_hidden || at.is_none_or(|at| !(at.first_offset..at.next_offset).contains(&offset)) {
+                self.counts.unexpected += count;
+                self.example((partition, offset), "the row belongs to no committed record that was read");
+            } else {
+                self.counts.not_retained += 1;
+                self.count_duplicates((partition, offset), count);
+            }
+        }
+    }
+
+    fn count_duplicates(&mut self, place: (i32, i64), rows: u64) {
+        if rows > 1 {
+            self.counts.duplicate += rows - 1;
+            self.example(place, &format!("the record has {rows} rows"));
+        }
+    }
+
+    fn example(&mut self, (partition, offset): (i32, i64), text: &str) {
+        if self.counts.examples.len() < EXAMPLES_MAX {
+            self.counts.examples.push(format!("offset {offset} of {}: {text}", self.topic.log(partition)));
+        }
+    }
+}
+
+impl Visitor for Comparison<'_> {
+    async fn record(&mut self, record: &SourceRecord<'_>) -> Result<Flow, TableError> {
+        let resolved = self.decoding.resolve(self.topic.name(), record).await?;
+        let place = (record.partition, record.offset);
+        self.count_rows_without_record(Some(record.offset), false);
+        let (mut same, mut undecodable, mut others, mut difference) = (0, 0, 0, "");
+        for index in self.take_rows(place) {
+            match resolved.decode(|decoded| self.verifier.compare(&self.rows[index], decoded))? {
+                Verdict::Same => same += 1,
+                Verdict::Unverifiable(_) => undecodable += 1,
+                Verdict::Differs(part) => (others, difference) = (others + 1, part),
+            }
+        }
+        if same + undecodable > 0 {
+            self.last_shared.insert(record.partition, (record.offset, record.checksum()));
+        }
+        if self.notes.is_replaced(record.partition, record.offset) {
+            self.counts.not_retained += std::mem::take(&mut others);
+        }
+        if same > 0 {
+            self.counts.matched += 1;
+        } else if undecodable > 0 {
+            self.counts.undecodable += 1;
+        } else if others > 0 {
+            self.counts.altered += 1;
+            self.example(place, &format!("the row differs in {difference}"));
+        } else {
+            self.counts.missing += 1;
+            self.example(place, "the record has no row");
+        }
+        self.count_duplicates(place, same + undecodable + others);
+        Ok(Flow::Continue)
+    }
+
+    fn hidden(&mut self, offsets: Range<i64>) {
+        self.count_rows_without_record(Some(offsets.start), false);
+        self.count_rows_without_record(Some(offsets.end), true);
+    }
+}

@@ -1,0 +1,97 @@
+//! `ottla table verify`. It compares one snapshot with the records below that snapshot's position, so a
+//! running writer does not affect the result.
+
+pub(crate) mod comparison;
+mod window;
+
+use futures_util::future::BoxFuture;
+use ottla_protocol::text::counted;
+use serde::Serialize;
+
+use self::comparison::Comparison;
+pub use self::comparison::Counts;
+use crate::catalog::TableError;
+use crate::commit::Table;
+use crate::continuity::{BreakKind, Survey, check_complete};
+use crate::decoding::Decoding;
+use crate::notes::Notes;
+use crate::source::SourceTopic;
+use crate::tables::Tables;
+
+/// The field names are those of the command's JSON output.
+#[derive(Debug, Default, Serialize)]
+pub struct Verification {
+    pub topic: String,
+    pub table: String,
+    #[serde(flatten)]
+    pub counts: Counts,
+    /// The offsets after the table's position.
+    pub pending_offsets: i64,
+    /// What was not compared, and why.
+    pub notes: Vec<String>,
+    /// Why the comparison is incomplete, or why the topic does not continue from the table.
+    pub error: Option<String>,
+}
+
+impl Verification {
+    pub fn is_success(&self) -> bool {
+        let Counts { missing, duplicate, altered, unexpected, .. } = self.counts;
+        self.error.is_none() && missing + duplicate + altered + unexpected == 0
+    }
+}
+
+pub fn verify<'a>(
+    tables: &'a Tables,
+    decoding: &'a Decoding,
+    topic: &'a SourceTopic,
+) -> BoxFuture<'a, Verification> {
+    Box::pin(async move {
+        let mut result = Verification {
+            topic: topic.name().to_owned(),
+            table: tables.name_of(topic.name()),
+            ..Default::default()
+        };
+        result.error =
+            compare(tables, decoding, topic, &mut result).await.err().map(|error| error.to_string());
+        result
+    })
+}
+
+async fn compare(
+    tables: &Tables,
+    decoding: &Decoding,
+    topic: &SourceTopic,
+    result: &mut Verification,
+) -> Result<(), TableError> {
+    check_complete(topic)?;
+    let table = Table::load(&tables.warehouse, &result.table, topic.name()).await?;
+    let table = table.ok_or_else(|| TableError::Paused {
+        problem: format!("the table does not exist in {}", tables.warehouse),
+        remedy: "create it with `ottla table sync`".to_owned(),
+    })?;
+    let bounds = tables.source.bounds(&topic.metadata).await;
+    let survey = Survey::take(&tables.source, topic, &table.state(), bounds, true).await;
+    let mut comparison = Comparison::new(&tables.source, decoding, topic, &table, &survey.position);
+    let compared = comparison.run(&table, &survey.bounds).await;
+    result.counts = comparison.counts;
+    if survey.broken.as_ref().is_none_or(|broken| broken.kind == BreakKind::Gap) {
+        for (index, bounds) in &survey.bounds {
+            let next = survey.position.partitions[index].next_offset;
+            result.pending_offsets += (bounds.stable - next.max(bounds.start)).max(0);
+        }
+    }
+    for (count, noun, reason) in [
+        (result.counts.not_retained, "row", "whose record the topic no longer has"),
+        (
+            result.counts.undecodable,
+            "value",
+            "that can no longer be decoded; check the registry and --schema-file",
+        ),
+        (result.pending_offsets.unsigned_abs(), "offset", "after the table's last commit"),
+        (Notes::of(&survey.position).skipped_offsets.unsigned_abs(), "offset", "skipped with --accept"),
+    ] {
+        result.notes.extend((count > 0).then(|| format!("not compared: {} {reason}", counted(count, noun))));
+    }
+    compared?;
+    survey.error.or(survey.broken.map(|broken| broken.pause())).map_or(Ok(()), Err)
+}

@@ -1,0 +1,129 @@
+//! Topics that no longer continue from their table's position.
+
+use std::process::Command;
+
+use ottla_integration_tests::cli::standby_health;
+
+use super::*;
+
+/// Repeats the command with the id that `message` offers.
+fn accepting(message: &str) -> String {
+    format!("sync t --once --accept {}", &message.split_once("--accept ").expect(message).1[..8])
+}
+
+/// Expects `command` to pause the table, and returns the command that resumes it.
+#[track_caller]
+fn expect_pause(lake: &Lake, command: &str, part: &str) -> String {
+    let message = lake.table(command, 1)["error"].to_string();
+    assert!(message.contains(part), "{message}");
+    accepting(&message)
+}
+
+#[test]
+fn recreated_topic_pauses_a_running_and_a_new_writer() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    let recreate = |lines| {
+        lake.ottla("topic delete t");
+        lake.ottla("topic create t");
+        lake.produce("t", lines);
+    };
+    lake.ottla("topic create t -p 2");
+    lake.produce("t -p 0", "a\nb\n");
+    lake.produce("t -p 1", "c\n");
+    let writer = lake.follow("t", "100ms");
+    writer.await_rows(3);
+    recreate("d\ne\nf\ng\n");
+    let accept = accepting(&writer.await_problem("recreated"));
+    assert_eq!(fields(&lake.table("status t", 1), "state rows lag"), json!(["paused", 3, null]));
+    lake.table(&accept, 0);
+    writer.next("resumed");
+    drop(writer);
+    lake.assert_exact("t", 4, 3);
+
+    recreate("h\n");
+    lake.table(&expect_pause(&lake, &accept, "recreated"), 0);
+    lake.assert_exact("t", 1, 7);
+}
+
+#[test]
+fn consent_to_a_gap_applies_once() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create t");
+    lake.produce("t", "a\nb\n");
+    lake.ottla("topic purge t --before 1");
+    assert_eq!(lake.table("sync t --once", 0)["rows"], 1);
+    lake.produce("t", "c\nd\ne\n");
+    lake.ottla("topic purge t --before 4");
+    let accept = expect_pause(&lake, "sync t --once", "offsets 2 to 3 of t-0");
+    assert_eq!(expect_pause(&lake, "verify t", "offsets 2 to 3 of t-0"), accept);
+    assert_eq!(lake.table(&accept, 0)["rows"], 1);
+    lake.assert_exact("t", 1, 1);
+    assert_eq!(lake.table("status t", 0)["skipped_offsets"], 2);
+
+    lake.ottla("topic alter t -p 2");
+    lake.produce("t -p 1", "f\ng\n");
+    lake.ottla("topic purge t -p 1");
+    expect_pause(&lake, &accept, "offsets 0 to 1 of t-1");
+}
+
+#[test]
+fn truncation_is_detected_even_after_the_log_has_grown() {
+    let mut broker = options().start();
+    let lake = Lake::new(&broker);
+    let snapshot = lake.directory.path().join("disk");
+    let copy = |from: &Path, to: &Path| {
+        assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp").success());
+    };
+    lake.ottla("topic create t");
+    lake.produce("t", "a\nb\n");
+    broker.stop();
+    copy(broker.directory(), &snapshot);
+    broker.start();
+    lake.produce("t", "lost\nlost\n");
+    let writer = lake.follow("t", "100ms");
+    writer.await_rows(4);
+    broker.kill();
+    std::fs::remove_dir_all(broker.directory()).expect("the broker's directory");
+    copy(&snapshot, broker.directory());
+    broker.start();
+    writer.await_problem("truncated");
+    drop(writer);
+
+    lake.produce("t", "c\nd\ne\n");
+    assert_eq!(lake.table(&expect_pause(&lake, "sync t --once", "offset 3 of t-0"), 0)["rows"], 3);
+    lake.assert_exact("t", 5, 2);
+}
+
+#[test]
+fn restored_topic_continues_on_request_when_it_is_complete() {
+    let (old, new) = (options().start(), options().start());
+    let mut lake = Lake::new(&old);
+    let backup = format!("{}/backup", lake.directory.path().display());
+    lake.ottla("topic create t");
+    lake.produce("t", &format!("{}\nb\n", "a".repeat(100_000)));
+    lake.table("sync t --once", 0);
+    lake.produce("t", "c\n");
+    said_with(&old, &["backup", &backup], b"");
+
+    lake.bootstrap = new.bootstrap();
+    let mut restore = spawn(&new, &["restore", &backup, "--rate", "10B"]);
+    wait_until(TIMEOUT, "the restore to begin", || (standby_health(&new)["incomplete"] == 1).then_some(()));
+    interrupt(restore.id());
+    end_of(&mut restore);
+    assert!(
+        lake.table("sync t --once --table fresh", 1)["error"].to_string().contains("topic is incomplete")
+    );
+    said_with(&new, &["restore", &backup], b"");
+    assert_eq!(lake.table(&expect_pause(&lake, "sync t --once", "last rows match"), 0)["rows"], 1);
+    lake.assert_exact("t", 3, 0);
+    new_leader_keeps_the_position(new, &lake);
+}
+
+/// The position has the leader epoch of a batch from another cluster.
+fn new_leader_keeps_the_position(mut broker: Broker, lake: &Lake) {
+    broker.restart();
+    lake.produce("t", "d\n");
+    assert_eq!(lake.table("sync t --once", 0)["rows"], 1);
+}
