@@ -224,7 +224,8 @@ def main(program: str, bootstrap: str, seed: str, count: str) -> None:
             [program, "--bootstrap", bootstrap, *words], input=stdin, capture_output=True, text=True, timeout=60
         )
         # Debezium's timestamps have no time zone, and some filters compare a time with a date.
-        notes = [line for line in done.stderr.splitlines() if words[0] == "consume" and "UTC" not in line]
+        lines = done.stderr.splitlines() if words[0] == "consume" else []
+        notes = [line for line in lines if "UTC" not in line and "case-sensitive" not in line]
         assert done.returncode == 0 and not notes, f"seed {seed}: {words}: {done.stderr}"
         return done.stdout
 

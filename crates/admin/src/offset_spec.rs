@@ -69,6 +69,15 @@ impl OffsetSpec {
         ))
     }
 
+    /// Reports an offset that is below the log start offset of a partition. 0 commonly means the beginning.
+    pub fn deleted(self, beginnings: impl IntoIterator<Item = i64>) -> Option<String> {
+        let OffsetSpec::Offset(offset @ 1..) = self else { return None };
+        let beginning = beginnings.into_iter().max().filter(|beginning| *beginning > offset)?;
+        Some(format!(
+            "offset {offset} has been deleted from a selected partition, which now starts at {beginning}"
+        ))
+    }
+
     /// Says so if this is a time far ahead, for which no partition has `found` a record's timestamp.
     pub fn ahead(self, found: impl IntoIterator<Item = Option<i64>>) -> Option<String> {
         /// No time zone or wrong clock explains a time that is further ahead.

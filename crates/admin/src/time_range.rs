@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use ottla_client_sdk::internals::SingleFetcher;
-use ottla_client_sdk::{Client, ConsumerRecord, Error, Isolation, TopicPartition};
+use ottla_client_sdk::{Client, ConsumerRecord, Error, Isolation, TimestampType, TopicPartition};
 use ottla_protocol::text::counted;
 
 use crate::offset_spec::OffsetSpec;
@@ -149,6 +149,14 @@ impl OrderCheck {
             .map(|reason| format!("cannot check for records of the time range that arrived late: {reason}"));
         disorder.into_iter().chain(failure).reduce(|first, second| format!("{first}; {second}"))
     }
+
+    /// Says that the sample cannot rule out late records. It only matters if there is no finding.
+    pub fn caveat(&self) -> Option<String> {
+        let is_open = self.samples.iter().any(|sample| sample.gap_ms.is_some() && sample.has_create_time);
+        is_open.then(|| {
+            "records that arrived late may be missing, because the log after the end time was only sampled".to_owned()
+        })
+    }
 }
 
 /// Measures how far a partition's timestamps fall behind those at lower offsets.
@@ -184,11 +192,21 @@ struct Sample {
     lateness: Lateness,
     /// The highest timestamp before the first skipped offset; `None` if all offsets were read.
     gap_ms: Option<i64>,
+    /// Whether producers have set timestamps. A record with the time of its arrival cannot be late.
+    has_create_time: bool,
 }
 
 impl Sample {
     fn new(range: TimeRange, unread: Range<i64>) -> Sample {
-        Sample { range, unread, bytes: 0, missing: 0, lateness: Lateness::default(), gap_ms: None }
+        Sample {
+            range,
+            unread,
+            bytes: 0,
+            missing: 0,
+            lateness: Lateness::default(),
+            gap_ms: None,
+            has_create_time: false,
+        }
     }
 
     async fn read(
@@ -226,6 +244,8 @@ impl Sample {
         let mut fetched = fetcher.fetch(place, self.unread.start, bytes_max.max(1)).await?;
         while let Some((records, _)) = fetched.next_batch()? {
             records.iter().for_each(|record| self.add(record.offset(), record.timestamp_ms()));
+            self.has_create_time |=
+                records.first().is_some_and(|it| it.timestamp_type() == TimestampType::CreateTime);
             // The console may share its threads with a broker, and the timeout needs a chance to expire.
             tokio::task::yield_now().await;
         }

@@ -33,6 +33,8 @@ pub(super) struct Comparison {
     pub is_untyped: bool,
     /// Protobuf's JSON mapping has 64-bit integers and bytes as strings, and `--where` accepts these.
     pub is_protobuf: bool,
+    /// `~` also searches the number that Avro and Connect store for a time, which is what `consume` prints.
+    pub searches_counts: bool,
     pub assumption: Option<Assumption>,
 }
 
@@ -46,7 +48,11 @@ impl Comparison {
     }
 
     pub fn is_like(&self, value: &Value<'_>, pattern: &Pattern) -> Option<bool> {
+        let is_in = |count: i128| self.searches_counts && pattern.matches(&count.to_string());
         match value {
+            Value::Timestamp(time) if is_in(time.count()) => Some(true),
+            Value::Date(days) if is_in((*days).into()) => Some(true),
+            Value::Time(count, _) if is_in((*count).into()) => Some(true),
             Value::Null => Some(false),
             Value::List(list) if list.is_empty() => Some(false),
             Value::Bytes(bytes) if pattern.matches(&String::from_utf8_lossy(bytes)) => Some(true),
@@ -66,6 +72,14 @@ impl Comparison {
             _ if literal.kind != Kind::Text && literal.text.is_empty() => Some(false),
             _ if literal.json.is_some() => Some(self.equals_json(value, literal.json.as_ref()?)),
             Value::List(list) if list.is_empty() => Some(false),
+            // Connect's JSON has the unscaled value in base64.
+            Value::Decimal(decimal) if literal.number.is_none() && literal.instant.is_none() => {
+                let (first, rest) = literal.binary.as_ref().filter(|it| it.len() <= 16)?.split_first()?;
+                let unscaled =
+                    rest.iter().fold(i128::from(*first as i8), |sum, byte| sum << 8 | i128::from(*byte));
+                let is_equal = unscaled == decimal.unscaled;
+                (is_equal || literal.text.ends_with('=')).then_some(is_equal)
+            }
             // Connectors wrap a table's primary key in a record.
             Value::Record(record) if self.is_untyped && record.values.len() == 1 => {
                 self.equals(record.values[0].inner(), literal)
@@ -101,6 +115,9 @@ impl Comparison {
             self.assumption = Some(Assumption::Case);
         }
         let result = match literal.kind {
+            _ if self.is_protobuf && seconds(text).is_some() && seconds(text) == seconds(&literal.text) => {
+                Some(true)
+            }
             Kind::Number | Kind::Bool => self.order_of_text(text, literal).map(Ordering::is_eq),
             Kind::Word if self.is_untyped => Some(false),
             Kind::Text | Kind::Word if literal.instant.is_some() => match self.time_in(text) {
@@ -199,6 +216,13 @@ impl Comparison {
     fn order_of_text(&mut self, text: &str, literal: &Literal) -> Option<Ordering> {
         let as_text = text.cmp(&literal.text);
         match literal.kind {
+            // A Protobuf duration is decoded to text, and cannot be compared with `90` or `1m`.
+            _ if self.is_protobuf
+                && seconds(text).is_some()
+                && !literal.text.starts_with(char::is_alphabetic) =>
+            {
+                seconds(text)?.partial_cmp(&seconds(&literal.text)?)
+            }
             Kind::Bool => Some(text.parse::<bool>().ok()?.cmp(&literal.text.parse().ok()?)),
             Kind::Number => literal.order_of_number(text),
             Kind::Word if literal.number.is_some() => literal.order_of_number(text).or_else(|| {
@@ -285,6 +309,11 @@ fn has_same_layout(time: &str, literal: &str) -> bool {
     time.len() >= 4
         && time.bytes().zip(literal.bytes()).all(fits)
         && literal.get(5..7).is_none_or(|month| month <= "12")
+}
+
+/// Parses a duration such as `1.500s`.
+fn seconds(text: &str) -> Option<f64> {
+    parse_number(text.strip_suffix('s')?)
 }
 
 /// Reads what Kafka's serializers for short, int and long write.

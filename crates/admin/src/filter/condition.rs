@@ -114,7 +114,10 @@ impl Condition {
     }
 
     pub(super) fn canonical(&self) -> String {
-        let quote = if self.operand.kind == Kind::Word { '\'' } else { '"' };
+        let Literal { kind, text, number, .. } = &self.operand;
+        // Headers have no types, so quotes around ordinary text make no difference.
+        let is_header_text = self.path.root == Root::Headers && number.is_none() && text != "null";
+        let quote = if *kind == Kind::Word || is_header_text { '\'' } else { '"' };
         format!("{} {} {}", quoted(&self.path.label, '"'), self.sign, quoted(&self.operand.text, quote))
     }
 

@@ -101,6 +101,7 @@ fn test<'f>(predicate: &'f Predicate, row: &Row<'_>, seen: &mut Observations) ->
     let mut comparison = Comparison {
         is_untyped: path.is_whole_payload() || path.root == Root::Headers,
         is_protobuf: path.root != Root::Headers && payload.is_protobuf(),
+        searches_counts: path.keeps_time_text && payload.stores_counts(),
         assumption: None,
     };
     if path.is_whole_payload()

@@ -40,7 +40,9 @@ impl<'a> Visitor<'a> for &Projection {
     fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<Value<'a>, A::Error> {
         let mut members = Members::new();
         while let Some(name) = map.next_key::<&str>()? {
-            if !self.prefixes.iter().any(|prefix| name.starts_with(prefix.as_str())) {
+            if name == "schema" {
+                return Err(A::Error::custom("paths may start at the payload of an envelope"));
+            } else if !self.prefixes.iter().any(|prefix| name.starts_with(prefix.as_str())) {
                 map.next_value::<IgnoredAny>()?;
             } else if members.len() == MEMBERS_MAX || members.iter().any(|(known, _)| known == name) {
                 return Err(A::Error::custom("repeated or too many members"));
@@ -67,7 +69,9 @@ mod tests {
         let json = r#"{"a":[1.50],"b":{"a":1},"a.b":2}"#;
         assert_eq!(parse("a.b", json).unwrap(), r#"{"a":[1.50],"a.b":2}"#);
         assert_eq!(parse("value", json).unwrap(), json);
-        for json in [r#"{"a":1,"a":2}"#, r#"{"\u0061":1}"#, r#"{"a":1,"b":NaN}"#, "{} {}", "[]"] {
+        for json in
+            [r#"{"a":1,"a":2}"#, r#"{"\u0061":1}"#, r#"{"a":1,"b":NaN}"#, r#"{"schema":null}"#, "{} {}", "[]"]
+        {
             assert_eq!(parse("a", json), None, "{json}");
         }
     }

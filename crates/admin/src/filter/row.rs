@@ -24,6 +24,8 @@ pub(super) struct Payload<'a> {
     pub bytes: &'a [u8],
     pub content: Content<'a>,
     pub reader: Option<&'a Reader>,
+    /// The data has Protobuf fields that its schema lacks.
+    pub has_unknown_fields: bool,
     /// The bytes that the reader decodes.
     body: &'a [u8],
 }
@@ -113,19 +115,27 @@ impl<'a> Payload<'a> {
     }
 
     pub fn new(bytes: &'a [u8], view: &'a View<'_>) -> Payload<'a> {
+        let mut has_unknown_fields = false;
         let content = match view {
             View::Null => Content::Null,
             View::Plain(_) if starts_like_json(bytes) => {
                 Value::parse_json(bytes).map_or(Content::Raw, Content::Decoded)
             }
             View::Plain(_) => Content::Raw,
-            View::Typed(_) | View::Undecodable(_) | View::Unavailable(_) => {
+            View::Typed(typed) => match typed.reader.read_noting_skips(typed.body) {
+                Ok((value, has_skipped)) => {
+                    has_unknown_fields = has_skipped;
+                    Content::Decoded(value)
+                }
+                Err(error) => Content::Failed(format!("it does not match its schema: {error}")),
+            },
+            View::Undecodable(_) | View::Unavailable(_) => {
                 view.value().map_or_else(Content::Failed, Content::Decoded)
             }
         };
         let (reader, body) =
             if let View::Typed(typed) = view { (Some(&*typed.reader), typed.body) } else { (None, bytes) };
-        Payload { bytes, content, reader, body }
+        Payload { bytes, content, reader, has_unknown_fields, body }
     }
 
     /// Plain JSON with only the projected members. `None` if the data needs [`Payload::of`].
@@ -135,12 +145,18 @@ impl<'a> Payload<'a> {
             bytes,
             content: Content::Decoded(projection.parse(bytes)?),
             reader: None,
+            has_unknown_fields: false,
             body: bytes,
         })
     }
 
     pub fn is_protobuf(&self) -> bool {
         self.reader.is_some_and(|reader| reader.format() == SchemaType::Protobuf)
+    }
+
+    /// Whether dates and times may be stored as numbers.
+    pub fn stores_counts(&self) -> bool {
+        self.is_connect() || self.reader.is_some_and(|reader| reader.format() == SchemaType::Avro)
     }
 
     fn is_connect(&self) -> bool {
@@ -192,9 +208,16 @@ impl<'a> Payload<'a> {
             Some("schema") => {
                 walk(&Value::parse_json(self.bytes).unwrap_or(Value::Null), &path.steps, false, visit)
             }
-            _ => walk(payload, &path.steps, false, visit),
+            _ => walk(schemaless_payload(payload, path).unwrap_or(payload), &path.steps, false, visit),
         }
     }
+}
+
+/// The payload of a Connect envelope whose schema is null, unless the path starts at the envelope.
+fn schemaless_payload<'v, 'a>(value: &'v Value<'a>, path: &Path) -> Option<&'v Value<'a>> {
+    let is_envelope =
+        matches!(value, Value::Map(members) if members.len() == 2) && value.get("schema")?.is_null();
+    if is_envelope && value.get(path.steps.first()?).is_none() { value.get("payload") } else { None }
 }
 
 /// Other JSON, such as `17`, has no fields and is treated as text.

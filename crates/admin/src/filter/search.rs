@@ -73,6 +73,7 @@ struct Tally {
 struct Stage {
     records: i64,
     undecoded: Failures,
+    has_unknown_fields: bool,
     coverage: Coverage,
 }
 
@@ -258,8 +259,16 @@ impl Search {
         }
         filtered.coverage.notes(is_early, &mut notes);
         selected.coverage.notes(is_early, &mut notes);
-        let has_compared = tally.failed_clauses.iter().all(|index| observations[*index].has_compared);
-        notes.extend(tally.uncompared.note(filtered.records, "compared", is_early || has_compared));
+        if filtered.has_unknown_fields || selected.has_unknown_fields {
+            let text = "values have Protobuf fields that are not in their schema; check that it is the right schema and message";
+            notes.push(Note::new(text.to_owned(), false));
+        }
+        let futile =
+            Vec::from_iter(tally.failed_clauses.iter().filter(|index| !observations[**index].has_compared));
+        let leaves_out = futile.iter().any(|index| !self.clauses[**index].is_negated());
+        let uncompared = tally.uncompared.note(filtered.records, "compared", is_early || !leaves_out);
+        let matches_all = futile.iter().any(|index| self.clauses[**index].is_negated());
+        notes.extend(uncompared.map(|note| Note { is_mistake: matches_all, ..note }));
         notes.extend(filtered.undecoded.note(
             filtered.records,
             "decoded",
@@ -277,8 +286,11 @@ impl Search {
 impl Clause {
     /// For `--where` and `--header`, a value of another type is "not equal". It is still reported.
     fn matches_despite(&self, problem: Problem<'_>) -> bool {
-        matches!(problem, Problem::Uncompared { .. })
-            && self.condition.as_ref().is_some_and(Condition::is_negated)
+        matches!(problem, Problem::Uncompared { .. }) && self.is_negated()
+    }
+
+    fn is_negated(&self) -> bool {
+        self.condition.as_ref().is_some_and(Condition::is_negated)
     }
 
     /// Whether one such record makes the result incomplete. Scripts rely on `--where`, `--header` and `--key`
@@ -304,6 +316,7 @@ impl Needs {
 impl Stage {
     fn add(&mut self, row: &Row<'_>) {
         self.records += 1;
+        self.has_unknown_fields |= row.value.has_unknown_fields;
         self.coverage.observe(row);
     }
 
@@ -318,6 +331,6 @@ impl Stage {
     }
 
     fn version(&self) -> usize {
-        self.undecoded.version() + self.coverage.version()
+        usize::from(self.has_unknown_fields) + self.undecoded.version() + self.coverage.version()
     }
 }

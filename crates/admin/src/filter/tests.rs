@@ -295,6 +295,41 @@ fn connect_paths_may_start_at_the_envelope() {
 }
 
 #[test]
+fn where_finds_values_as_they_are_printed() {
+    let json = br#"{"schema":{"type":"struct","fields":[
+        {"field":"d","type":"int32","name":"org.apache.kafka.connect.data.Date"},
+        {"field":"t","type":"bytes","name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"2"}}
+    ]},"payload":{"d":20484,"t":"MDk="}}"#;
+    let (reader, body) = Envelopes::default().open(json).unwrap();
+    let data = Data(Some(body.to_vec()), Some(reader));
+    check(field, &data, "d~204;d~2026-01;t=MDk=;t=123.45", "d~999;t=MDo=", "t=PAID");
+    check(sql, &data, "", "d like '204%'", "");
+    let data =
+        avro(&[("at", r#"{"type":"long","logicalType":"timestamp-millis"}"#)], r#"{"at":1769860800000}"#);
+    check(field, &data, "at~17698;at~01-31", "at~17699", "");
+}
+
+#[test]
+fn an_envelope_may_have_no_schema() {
+    check(sql, &plain(r#"{"schema":null,"payload":{"id":3}}"#), "id = 3;payload.id = 3", "id = 4", "");
+    check(sql, &plain(r#"{"schema":"v1","payload":{"id":3}}"#), "", "id = 3", "");
+}
+
+#[test]
+fn protobuf_durations_are_compared_as_numbers() {
+    let schema = r#"syntax = "proto3"; import "google/protobuf/duration.proto"; message P { google.protobuf.Duration d = 1; }"#;
+    let data = typed(SchemaType::Protobuf, schema, r#"{"d":"100.5s"}"#);
+    check(sql, &data, "d > '20s';d = '100.50s'", "d < '9s'", "d > '1m';d > 20");
+}
+
+#[test]
+fn unknown_protobuf_fields_are_reported() {
+    let known = typed(SchemaType::Protobuf, "syntax = \"proto3\"; message P { int32 n = 1; }", "{}");
+    check_report(sql("n = 1"), &[Data(Some(vec![0x10, 1]), known.1.clone())], false, "not in their schema");
+    check_report(sql("n = 1"), &[known], false, "");
+}
+
+#[test]
 fn like_has_wildcards_and_escapes() {
     check(
         sql,
@@ -386,6 +421,7 @@ fn likely_mistakes_are_reported() {
         (sql("header.by = 'a'"), false, "record.headers"),
         (sql("status = 'paid'"), false, "differs only in case"),
         (sql("status in ('paid', 'PAID')"), false, ""),
+        (header("int!=x"), false, "could not be compared"),
         (field("key=1"), false, "record.key"),
         (header("X.try_count=1"), false, r#"did you mean "x.try-count"?"#),
         (sql("status = 'PAID' or Satus is null"), true, r#"did you mean "status"?"#),
@@ -515,6 +551,7 @@ key 'k'
 where "a.0" = "1"
 where "a.0" = '1'"#;
     assert_eq!(filter.canonical(), expected);
+    assert_eq!(header(r#"g="a b""#).canonical(), header("g=a b").canonical());
 }
 
 #[test]

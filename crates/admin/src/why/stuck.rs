@@ -101,9 +101,7 @@ async fn survey(
     let (mut statuses, mut active) = (BTreeMap::new(), Vec::new());
     for &group in groups {
         let has = |measure| of_groups.sum(&Subject::Group(group.id.clone()), measure, attempts).0 > 0;
-        let is_active =
-            group.state.as_deref() != Some("Empty") || has(Measure::Joins) || has(Measure::Commits);
-        if is_active && !group.id.starts_with(REPLAY_GROUP_PREFIX) {
+        if is_consuming(group, has) {
             active.push((has(Measure::Advanced), group));
         } else {
             statuses.insert(group.id.clone(), Status::Normal);
@@ -161,6 +159,12 @@ async fn survey(
     Ok(Survey { statuses, gap: gap.into_iter().chain(doubt).reduce(|gap, doubt| format!("{gap}; {doubt}")) })
 }
 
+/// Whether the group is expected to keep up. `has` tells whether an event has occurred recently.
+fn is_consuming(group: &GroupListing, has: impl Fn(Measure) -> bool) -> bool {
+    let is_active = group.state.as_deref() != Some("Empty") || has(Measure::Joins) || has(Measure::Commits);
+    is_active && !group.id.starts_with(REPLAY_GROUP_PREFIX)
+}
+
 /// Whether unread records may be older than [`BACKLOG_MS`]. A partition without a curve has been idle, so all its records are.
 fn has_backlog(partition: &ConsumedPartition, of_logs: &History) -> bool {
     let ends = Curve::of(of_logs, &Subject::Partition(partition.place.clone()), Measure::LogEnd);
@@ -200,6 +204,15 @@ mod tests {
             member: None,
             lag_ms: None,
             readable: lag::Readable::default(),
+        }
+    }
+
+    #[test]
+    fn a_replay_is_not_expected_to_keep_up() {
+        for (id, expected) in [("replay", true), ("ottla-replay-dlq-b4027e26980801a1", false)] {
+            let mut group = GroupListing::default();
+            (group.id, group.state) = (id.to_owned(), Some("Empty".to_owned()));
+            assert_eq!(is_consuming(&group, |measure| measure == Measure::Commits), expected);
         }
     }
 
