@@ -9,9 +9,6 @@ use crate::backup::time;
 use crate::model::Cut;
 use crate::report::Note;
 
-/// Number of bytes after a partition's cut whose records are all checked. Beyond them, a batch is only
-/// decompressed if its header shows an early timestamp.
-const SCANNED_BYTES_MAX: usize = 4 << 20;
 /// Maximum number of transactional producers tracked per partition.
 const PRODUCERS_MAX: usize = 64;
 
@@ -19,7 +16,6 @@ const PRODUCERS_MAX: usize = 64;
 #[derive(Default)]
 pub(crate) struct LateRecords {
     has_passed_time: bool,
-    scanned_bytes: usize,
     /// The batch and offset of the last late record, per transactional producer: the cut may still include
     /// such a record in order to keep its transaction whole.
     last: BTreeMap<Option<i64>, (BatchHeader, i64)>,
@@ -36,12 +32,6 @@ impl LateRecords {
         if !self.has_passed_time || header.attributes.is_control() || self.last.contains_key(&None) {
             return;
         }
-        if self.scanned_bytes >= SCANNED_BYTES_MAX
-            && header.timestamp_of_delta(0).min(header.max_timestamp) > until_ms
-        {
-            return;
-        }
-        self.scanned_bytes = self.scanned_bytes.saturating_add(batch.payload().len());
         if let Some(offset) = first_late(batch, until_ms, follows_later) {
             if self.last.len() >= PRODUCERS_MAX {
                 self.last.pop_first();
@@ -109,10 +99,7 @@ mod tests {
     #[test]
     fn late_batches_are_found_at_any_distance() {
         assert_eq!(left_out(&[(Plain(1), 100), (Plain(1), 102), (Plain(1), 101)], &[]), None);
-        assert_eq!(
-            left_out(&[(Plain(1), 1), (Plain(SCANNED_BYTES_MAX), 101), (Plain(1), 100)], &[]),
-            Some(4)
-        );
+        assert_eq!(left_out(&[(Plain(1), 1), (Plain(4 << 20), 101), (Plain(1), 100)], &[]), Some(4));
     }
 
     #[test]
@@ -131,7 +118,9 @@ mod tests {
                 builder.append(timestamp_ms, None, None, &[]).unwrap();
             }
             let bytes = builder.finish().unwrap();
-            assert_eq!(first_late(&Batch::parse(&bytes).unwrap(), 100, false), expected);
+            let mut late = LateRecords::default();
+            late.feed(&Batch::parse(&bytes).unwrap(), 100);
+            assert_eq!(late.last.get(&None).map(|(_, offset)| *offset), expected);
         }
     }
 }
