@@ -262,6 +262,7 @@ def a_finding_is_mended_by_a_reset(visitor: Visitor) -> None:
     assert "takes no value" in visitor.fetch("group/reset", name="billing", to="earliest", value="2025-01-31")
     visitor.submit("Preview", value="2025-01-31 12:00")
     expect(visitor.main.locator("[name=to]")).to_have_value("time")
+    expect(visitor.main.locator("#plan time")).to_have_attribute("datetime", re.compile("^2025-01-31"))
     confirm = visitor.main.get_by_role("button", name="Reset offsets")
     expect(confirm).to_be_visible()
     visitor.main.locator("[name=value]").fill("2025-02-01")

@@ -177,6 +177,9 @@ async fn plan(
     };
     Ok(html! {
         @for remark in &plan.remarks { (page::notice(Tone::Warn, html! { (remark) })) }
+        @if let Target::To(OffsetSpec::Time(ms)) = target {
+            p { "The group will continue with the first record at or after " (format::time(ms)) "." }
+        }
         (page::card("Preview", table.render(rows)))
         @if group.members.is_empty() && !offsets.is_empty() {
             (visit.post("/group/reset", html! {

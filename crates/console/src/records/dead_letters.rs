@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use ottla_admin::dead_letters::{DeadLetter, GROUP_HEADER};
 use ottla_admin::lookups::PATIENCE;
-use ottla_client_sdk::{ConsumerRecord, ErrorCode, Isolation, Position, Resource};
+use ottla_client_sdk::{ConsumerRecord, ErrorCode, Isolation, Position, Resource, Topic};
 use tokio::time::timeout;
 
 use super::read::{Limits, Reader};
@@ -61,6 +61,7 @@ async fn content(visit: &Visit, group: &str) -> Result<Markup, Failure> {
     let is_complete = covers_topic && reading.left.is_empty();
     let rows = html! { @for row in &reading.rows { (row.content) } };
     Ok(html! {
+        (leaderless_notice(&topic))
         @if !reading.rows.is_empty() { (page::table(&["Time", "Original record", "#Deliveries", "Reason"], rows)) }
         p {
             @match (reading.rows.is_empty(), is_complete) {
@@ -80,6 +81,11 @@ async fn content(visit: &Visit, group: &str) -> Result<Markup, Failure> {
     })
 }
 
+fn leaderless_notice(topic: &Topic) -> Markup {
+    let text = "The list may be incomplete, because a partition of the dead letter topic has no leader.";
+    html! { @if topic.partitions.iter().any(|one| one.leader.is_none()) { (page::notice(Tone::Warn, html! { (text) })) } }
+}
+
 /// `None` if the record is not a dead letter of this group.
 fn row(visit: &Visit, group: &str, record: &ConsumerRecord) -> Option<Markup> {
     record.headers().find(|header| *header == (GROUP_HEADER.as_bytes(), Some(group.as_bytes())))?;
@@ -95,7 +101,7 @@ fn row(visit: &Visit, group: &str, record: &ConsumerRecord) -> Option<Markup> {
                         } @else { (visit.topic_link(&letter.topic)) }
                     }
                     td.num { @if let Some(count) = letter.delivery_count { (count) } @else { (format::UNKNOWN) } }
-                    td.clip { bdi dir="ltr" { (payload::preview(letter.message.as_deref().map(str::as_bytes), View::Text, None)) } }
+                    td.clip { bdi dir="ltr" { (payload::preview(Some(letter.message.as_deref().unwrap_or(format::UNKNOWN).as_bytes()), View::Text, None)) } }
                 },
                 Ok(None) => td.muted colspan="3" { "The headers do not name the original topic." },
                 Err(error) => td.muted colspan="3" { "Invalid dead letter: " (error.to_string()) },
@@ -128,6 +134,15 @@ fn command(topic: &str, group: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_missing_leader_is_reported() {
+        let mut topic = Topic::default();
+        topic.partitions.push(Default::default());
+        assert!(leaderless_notice(&topic).0.contains("no leader"));
+        topic.partitions[0].leader = Some(1);
+        assert_eq!(leaderless_notice(&topic).0, "");
+    }
 
     #[test]
     fn names_stay_text_in_the_command() {

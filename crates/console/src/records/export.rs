@@ -83,7 +83,7 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
         summary += " The file has only the selected columns.";
     }
     let (notes, disorder) = (selection.notes(), selection.disorder());
-    for note in notes.texts.iter().chain(&disorder) {
+    for note in notes.texts.iter().chain(&disorder.clone().or_else(|| selection.time_caveat())) {
         summary += &format!(" Note: {}.", note.trim_end_matches('.'));
     }
     let may_miss_matches = notes.is_incomplete || disorder.is_some() && selection.times.to_ms.is_some();

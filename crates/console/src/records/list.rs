@@ -99,7 +99,8 @@ async fn records(visit: &Visit, topic: &Topic) -> Result<Markup, Failure> {
     if let Some(error) = reading.error.take_if(|_| reading.rows.is_empty()) {
         return Err(error.into());
     }
-    let (is_search, notes, disorder) = (selection.is_search(), selection.notes(), selection.disorder());
+    let (is_search, notes) = (selection.is_search(), selection.notes());
+    let disorder = selection.disorder().or_else(|| selection.time_caveat());
     let is_uncertain = notes.is_incomplete || disorder.is_some() || selection.warning.is_some();
     let is_continued = visit.query.get("cursor").is_some();
     let content = match (reading.rows.is_empty(), reading.left.is_empty()) {

@@ -190,7 +190,10 @@ impl<'a> Selection<'a> {
     }
 
     pub fn notes(&self) -> Notes {
-        let filter::Report { notes: mut texts, mut is_incomplete, .. } = self.search.report();
+        let filter::Report { notes, is_incomplete, has_mistake, .. } = self.search.report();
+        let mut texts =
+            Vec::from_iter(notes.iter().map(|note| note.replace("use --filter", "use the filter box")));
+        let mut is_incomplete = is_incomplete || has_mistake;
         // The report covers conditions and columns, unless their evaluation timed out.
         let has_columns = !self.columns().is_empty();
         let affects_results =
@@ -205,6 +208,11 @@ impl<'a> Selection<'a> {
     /// How out-of-order timestamps make the selected offsets differ from the time range, if they do.
     pub fn disorder(&self) -> Option<String> {
         lock(&self.order).finding()
+    }
+
+    /// Why late records cannot be ruled out even without [`Self::disorder`].
+    pub fn time_caveat(&self) -> Option<String> {
+        lock(&self.order).caveat()
     }
 
     /// The offsets from the chosen start to the end time, or what an earlier page has left of them.
