@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, ChildStdout};
+use std::time::Instant;
 
 use ottla_integration_tests::cli::{
     TIMEOUT, end_of, errors_of, interrupt, lines_of, quick_groups, rows, said, said_with, spawn,
@@ -103,8 +104,11 @@ fn the_locks_of_records_that_wait_for_a_slow_reader_are_renewed() {
     let broker = Broker::start_default();
     said(&broker, &["config", "set", "group", "g", "share.auto.offset.reset=earliest"]);
     let (mut child, mut output) = stuck(&broker, &["--share", "g"]);
+    let mut last_read = Instant::now();
     repeat_until(TIMEOUT, "a renewal", || {
-        output.read_exact(&mut [0; 400]).expect("more to read");
+        // Reads 50 kB per second, however long the request for the metrics takes.
+        let pause = std::mem::replace(&mut last_read, Instant::now()).elapsed();
+        output.read_exact(&mut vec![0; pause.as_micros() as usize / 20]).expect("more to read");
         let is_renewal = |line: &str| line.starts_with("ottla_share_renewed_locks") && !line.ends_with(" 0");
         broker.metrics().lines().any(is_renewal).then_some(())
     });
