@@ -5,6 +5,7 @@
 //! [`route`] decides what happens to each record.
 
 mod checkpoint;
+mod duplicates;
 mod plan;
 mod reader;
 mod route;
@@ -51,6 +52,9 @@ pub struct ReplayArgs {
     /// The existing topic to write to; by default the topic that each dead letter's headers name
     #[arg(long, value_name = "TOPIC")]
     into: Option<String>,
+    /// The existing topic for records whose headers name none; unlike --into, it does not change the progress
+    #[arg(long, value_name = "TOPIC", conflicts_with = "into")]
+    fallback_topic: Option<String>,
     /// Where to start reading, as in `ottla consume` [default: beginning]
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = parse_offset_spec)]
     from: Option<OffsetSpec>,
@@ -64,6 +68,9 @@ pub struct ReplayArgs {
     /// letters whose original partition does not exist [default: murmur2_random]
     #[arg(long, value_name = "NAME", value_enum, ignore_case = true)]
     partitioner: Option<PartitionerArg>,
+    /// Lets the partitioner place all records, even those whose headers name a partition
+    #[arg(long)]
+    by_key: bool,
     /// Maximum number of records per second
     #[arg(long, value_name = "COUNT", value_parser = units::parse_rate)]
     rate: Option<u64>,
@@ -80,6 +87,9 @@ pub struct ReplayArgs {
     /// Marks records that cannot be replayed as done; by default every run retries them and exits with 1
     #[arg(long)]
     skip_unusable: bool,
+    /// Sends records even if the filter seems to have a mistake, such as a misspelled field
+    #[arg(long)]
+    trust_filter: bool,
     /// Shows the plan and changes nothing
     #[arg(long)]
     dry_run: bool,
@@ -100,12 +110,15 @@ pub async fn run(args: ReplayArgs, session: &mut Session) -> Result<ExitCode> {
     if args.from.zip(args.to).is_some_and(|(from, to)| from.is_after(to)) {
         bail!("--from is after --to, so nothing would be read: swap them");
     }
-    if args.into.as_ref() == Some(&args.source) {
-        bail!("--into must differ from the source, or each run would replay the output of the previous one");
+    let destination = args.into.as_ref().or(args.fallback_topic.as_ref());
+    if destination == Some(&args.source) {
+        bail!(
+            "the destination must differ from the source, or each run would replay the output of the previous one"
+        );
     }
     let mut topics = Topics::new(session.admin());
     let source = topics.require(&args.source).await?;
-    if let Some(into) = &args.into {
+    if let Some(into) = destination {
         topics.require(into).await?;
     }
     let group = checkpoint::group_id(&source, args.into.as_deref(), &args.filters.filter().canonical());
@@ -116,8 +129,8 @@ pub async fn run(args: ReplayArgs, session: &mut Session) -> Result<ExitCode> {
     let shown = plan.show(&args, &mut session.out);
     session.out.close_on_error(shown);
     plan.warn(&args, &router.topics, session.partitioner.as_deref());
-    let is_search_incomplete = router.report_search();
-    let code = |unusable: u64| match is_search_incomplete || (unusable > 0 && !args.skip_unusable) {
+    let is_filter_suspect = router.report_search() && !args.trust_filter;
+    let code = |unusable: u64| match is_filter_suspect || (unusable > 0 && !args.skip_unusable) {
         true => ExitCode::from(UNHEALTHY),
         false => ExitCode::SUCCESS,
     };
@@ -125,6 +138,11 @@ pub async fn run(args: ReplayArgs, session: &mut Session) -> Result<ExitCode> {
         return Ok(code(plan.unusable));
     }
     let changes_nothing = plan.records() == 0 && !args.again && !args.skip_unusable;
+    if is_filter_suspect && !changes_nothing {
+        bail!(
+            "nothing was sent, because the filter seems to have a mistake: correct it, or use --trust-filter"
+        );
+    }
     let question = format!("Replay {}?", counted(plan.records(), "record"));
     demand_consent(&question, args.yes || (changes_nothing && can_ask()))?;
 
@@ -134,7 +152,12 @@ pub async fn run(args: ReplayArgs, session: &mut Session) -> Result<ExitCode> {
     report(&args, &plan, &totals, is_finished && code(totals.unusable) == ExitCode::SUCCESS, session);
     if !is_finished && totals.has_started {
         let without = if args.again { " without --again" } else { "" };
-        remark(&format!("  hint: to continue, repeat the command{without}"));
+        remark(&match router.topics.find_deleted(plan.destinations()).await {
+            Some(topic) => format!(
+                "  hint: the records sent to {topic} were deleted with that topic: to send them again, use --again"
+            ),
+            None => format!("  hint: to continue, repeat the command{without}"),
+        });
     }
     match sent.map_err(|error| explain(error, &group, session))? {
         true => Ok(code(totals.unusable)),

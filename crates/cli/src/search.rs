@@ -57,9 +57,9 @@ pub fn report_notes(search: &Search) -> bool {
     report.is_incomplete
 }
 
-/// Reports out-of-order timestamps, with the option that selects the exact time range.
+/// Reports timestamps that are or may be out of order, with the option that selects the exact time range.
 pub fn report_time_order(check: &OrderCheck) {
-    let Some(finding) = check.finding() else { return };
+    let Some(finding) = check.finding().or_else(|| check.caveat()) else { return };
     let range = check.range();
     let omit = if range.to_ms.is_some() { "omit --to and " } else { "" };
     // An age such as `--from 2h` would start later in the next run.

@@ -4,10 +4,11 @@
 //! occurs in several, the timestamps of their last records decide. Tombstones are kept until then, because
 //! they may delete a value in another partition.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
 
 use anyhow::{Result, bail};
+use ottla_admin::schemas::{Decoder, Part};
 use ottla_admin::units::{bytes_text, count_text};
 use ottla_client_sdk::ConsumerRecord;
 use ottla_protocol::text::counted;
@@ -15,6 +16,8 @@ use ottla_protocol::text::counted;
 /// Memory for a record's allocations and its share of the hash table, also while that grows.
 const RECORD_OVERHEAD_BYTES: usize = 450;
 const HEADER_OVERHEAD_BYTES: usize = 48;
+/// The magic byte and the schema id.
+const SCHEMA_PREFIX_BYTES: usize = 5;
 
 pub(super) struct Latest {
     records: HashSet<ByKey>,
@@ -53,7 +56,7 @@ impl Latest {
     }
 
     /// The current records, ordered by topic, partition and offset, and notes about them.
-    pub fn finish(self) -> (Vec<ConsumerRecord>, Vec<String>) {
+    pub async fn finish(self, decoder: &Decoder) -> (Vec<ConsumerRecord>, Vec<String>) {
         let mut records: Vec<ConsumerRecord> = self.records.into_iter().map(|entry| entry.0).collect();
         let recency = |record: &ConsumerRecord| (record.timestamp_ms(), record.partition());
         records.sort_unstable_by(|a, b| key_of(a).cmp(&key_of(b)).then_with(|| recency(b).cmp(&recency(a))));
@@ -66,8 +69,6 @@ impl Latest {
         }
         let mut spread = records.chunk_by(|a, b| key_of(a) == key_of(b)).filter(|same| same.len() > 1);
         if let Some([newer, older, ..]) = spread.next() {
-            let place =
-                |it: &ConsumerRecord| format!("{}-{} offset {}", it.topic(), it.partition(), it.offset());
             notes.push(format!(
                 "--latest found {} in more than one partition and chose by timestamp, for example {} over {}",
                 counted(count_text(1 + spread.count() as i64), "key"),
@@ -76,12 +77,39 @@ impl Latest {
             ));
         }
         records.dedup_by(|a, b| key_of(a) == key_of(b));
+        notes.extend(schema_ids_note(&records, decoder).await);
         records.retain(|record| record.value().is_some());
         records.sort_unstable_by(|a, b| {
             (a.topic(), a.partition(), a.offset()).cmp(&(b.topic(), b.partition(), b.offset()))
         });
         (records, notes)
     }
+}
+
+/// Reports a key that was written with two schema ids. The records must have distinct keys.
+async fn schema_ids_note(records: &[ConsumerRecord], decoder: &Decoder) -> Option<String> {
+    let mut by_body = HashMap::new();
+    let mut encoded =
+        records.iter().filter(|it| Part::Key.header_of(it).is_none() && Part::Key.seems_encoded(it));
+    let (one, other) = encoded.find_map(|it| {
+        let earlier = by_body.insert((it.topic(), it.key()?.get(SCHEMA_PREFIX_BYTES..)?), it)?;
+        (earlier.value().is_some() || it.value().is_some()).then_some((earlier, it))
+    })?;
+    // Binary numbers can look like keys with a schema id.
+    let (key, other_key) =
+        (decoder.decode_part(one, Part::Key).await, decoder.decode_part(other, Part::Key).await);
+    (key.json()? == other_key.json()?).then(|| {
+        format!(
+            "--latest may print outdated or deleted values: as in compaction, keys with different schema ids \
+             are different keys, for example at {} and {}",
+            place(one),
+            place(other)
+        )
+    })
+}
+
+fn place(record: &ConsumerRecord) -> String {
+    format!("{}-{} offset {}", record.topic(), record.partition(), record.offset())
 }
 
 /// Each topic has its own keys.

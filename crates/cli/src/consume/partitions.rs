@@ -54,7 +54,10 @@ pub(super) async fn run(
     let finish = async {
         printer.print_latest().await?;
         printer.out.flush()?;
-        printer.order.probe(client, args.isolation(), &rest, PROBE_TIMEOUT).await;
+        // Late records would follow those that have already satisfied `--count`.
+        if printer.remaining != Some(0) || args.latest {
+            printer.order.probe(client, args.isolation(), &rest, PROBE_TIMEOUT).await;
+        }
         Ok(false)
     };
     // Both are cancel-safe: a record is written without awaiting.

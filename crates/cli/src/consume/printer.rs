@@ -46,7 +46,7 @@ impl<'a> RecordPrinter<'a> {
         let columns: Vec<_> = args.select.iter().flat_map(|paths| paths.0.clone()).collect();
         let decoding = Decoding::new(args, &format, &session.out);
         // An external registry may prompt for a password, so it is only set up if it can be needed.
-        let registry = if decoding.is_wanted || !filter.is_empty() || !columns.is_empty() {
+        let registry = if decoding.is_wanted || args.latest || !filter.is_empty() || !columns.is_empty() {
             session.registry()?
         } else {
             Registry::new(&session.client, None)
@@ -121,7 +121,7 @@ impl<'a> RecordPrinter<'a> {
         let Some(latest) = self.latest.take() else { return Ok(()) };
         self.progress = Progress::of_offsets(0);
         let records;
-        (records, self.latest_notes) = latest.finish();
+        (records, self.latest_notes) = latest.finish(&self.decoder).await;
         for record in records {
             if self.add(&record).await? {
                 break;
@@ -189,7 +189,7 @@ impl<'a> RecordPrinter<'a> {
         notes.extend(self.fields.as_ref().and_then(FieldWriter::note));
         if self.args.latest && self.order.range().to_ms.is_some() {
             // A filter cannot replace `--to` here, since it would apply to each key's current value.
-            notes.extend(self.order.finding());
+            notes.extend(self.order.finding().or_else(|| self.order.caveat()));
         } else {
             search::report_time_order(&self.order);
         }

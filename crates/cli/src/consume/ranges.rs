@@ -120,6 +120,9 @@ pub(super) async fn ranges(
     let from = args.from.unwrap_or(OffsetSpec::Beginning);
     let to = args.to.unwrap_or(OffsetSpec::End);
     let beginnings = admin.find_offsets(&wanted(Position::Beginning), isolation).await?;
+    if let Some(deleted) = from.deleted(beginnings.values().map(|found| found.offset)) {
+        remark(&format!("ottla: --from: {deleted}"));
+    }
     let froms = admin.find_offsets(&wanted(from.position()), isolation).await?;
     // In this order, a transaction that ends meanwhile cannot shorten a range without a remark.
     let ends = ends(admin, &places, isolation).await?;

@@ -58,8 +58,16 @@ impl<'a> Checks<'a> {
         }
     }
 
-    /// Looks for signs that the tool which exported this record has lost data.
+    /// Looks for signs that the tool which exported this record has lost data, or that its topic had more
+    /// partitions.
     pub fn check_line(&mut self, lines: &Lines, record: &ParsedRecord) {
+        if self.args.partitioner.is_none()
+            && self.args.partition.is_none()
+            && record.partition.zip(self.partitions_count).is_some_and(|(index, count)| index >= count)
+            && !std::mem::take(&mut self.partitioners).is_empty()
+        {
+            self.report_partitions();
+        }
         if self.has_reported_damage || self.args.exact {
             return;
         }
@@ -138,7 +146,7 @@ impl<'a> Checks<'a> {
 
     fn report_partitions(&self) {
         remark(&format!(
-            "warning: the partitions in the input are not those of the keys in topic {}, so a key may end up in two partitions; use --partitioner murmur2_random to place records by their keys",
+            "warning: the partitions in the input are not those of the keys in topic {}, so a key may end up in two partitions; to place records by their keys, use --partitioner (murmur2_random as in Java, or consistent_random as in librdkafka)",
             self.args.topic
         ));
     }

@@ -30,6 +30,11 @@ pub fn group_id(source: &Topic, into: Option<&str>, filter: &str) -> String {
     format!("{REPLAY_GROUP_PREFIX}{}-{hash:016x}", source.name)
 }
 
+/// Whether two group ids differ at most in their hashes.
+pub fn has_same_source(one: &str, other: &str) -> bool {
+    one.rsplit_once('-').zip(other.rsplit_once('-')).is_some_and(|(one, other)| one.0 == other.0)
+}
+
 /// Reads the progress, without waiting for open transactions.
 ///
 /// # Errors
@@ -72,6 +77,10 @@ impl Checkpoint {
                 self.0.drain(first..after).fold(new, |all, it| all.start.min(it.start)..all.end.max(it.end));
             self.0.insert(first, merged);
         }
+    }
+
+    pub fn merge(&mut self, other: Checkpoint) {
+        other.0.into_iter().for_each(|range| self.insert(range));
     }
 
     pub fn remove(&mut self, old: Range<i64>) {

@@ -17,6 +17,7 @@ use serde_json::json;
 
 use super::ReplayArgs;
 use super::checkpoint;
+use super::duplicates::Duplicates;
 use super::reader::Reader;
 use super::route::{Outgoing, Route, Router};
 use super::topics::Topics;
@@ -37,6 +38,7 @@ pub struct Plan {
     pub unusable: u64,
     reads: BTreeSet<String>,
     writes: BTreeMap<String, Writes>,
+    duplicates: Duplicates,
 }
 
 /// The selected part of a partition of the source.
@@ -58,6 +60,9 @@ struct Writes {
     /// Records whose header and key select different partitions, where the user may expect the key to decide.
     #[serde(skip)]
     against_key: u64,
+    /// Records that the default partitioner places, although it has not placed them in the source.
+    #[serde(skip)]
+    against_source: u64,
 }
 
 impl Plan {
@@ -76,6 +81,10 @@ impl Plan {
         let mut checkpoints = checkpoint::load(&session.admin(), group).await?;
         let mut partitions = select(args, source, &session.admin()).await?;
         let mut plan = Plan { group: group.to_owned(), ..Plan::default() };
+        if !args.again {
+            plan.duplicates =
+                Duplicates::with_history(&session.admin(), source, group, !checkpoints.is_empty()).await;
+        }
         let mut order = OrderCheck::new(TimeRange::of(args.from, args.to));
         let mut bar =
             Progress::of_offsets(partitions.iter().map(|it| it.offsets.end.abs_diff(it.offsets.start)).sum());
@@ -86,6 +95,18 @@ impl Plan {
                 done.end() <= log.end,
                 "the progress is beyond the end of {place}, whose log was truncated: use --again to start over"
             );
+            // With a filter, the progress does not show how far records were examined and excluded.
+            let first_open = done.next_from(0);
+            if done.end() > 0
+                && first_open < log.start
+                && args.from.is_none()
+                && args.filters.filter().is_empty()
+            {
+                remark(&format!(
+                    "warning: records of {place} between offsets {first_open} and {} were deleted before they were replayed",
+                    log.start - 1
+                ));
+            }
             let mut scan = reader.scan(place, offsets.clone());
             while let Some(record) = scan.next().await? {
                 bar.add(1);
@@ -95,7 +116,10 @@ impl Plan {
                 match route {
                     Route::Excluded => {}
                     Route::Done => plan.already_done += 1,
-                    Route::Send(outgoing) => plan.add(outgoing, args),
+                    Route::Send(outgoing) => {
+                        plan.duplicates.add(place, &outgoing);
+                        plan.add(outgoing, source, args);
+                    }
                     Route::Unusable(reason) => {
                         plan.unusable += 1;
                         bar.suspend(|| router.list_unusable(&record, &reason));
@@ -113,12 +137,16 @@ impl Plan {
         let rest: Vec<_> =
             partitions.iter().map(|it| (it.place.clone(), it.offsets.end..it.log.end)).collect();
         order.probe(&session.client, Isolation::Committed, &rest, ORDER_PROBE_MAX).await;
-        search::report_time_order(&order);
+        report_time_order(&order, args);
         Ok(Plan { partitions, reads: router.read_topics.clone(), ..plan })
     }
 
     pub fn records(&self) -> u64 {
         self.writes.values().map(|writes| writes.records).sum()
+    }
+
+    pub fn destinations(&self) -> impl Iterator<Item = &String> {
+        self.writes.keys()
     }
 
     /// Whether the user has seen the topics of this record. The second pass may select more records than the
@@ -181,6 +209,7 @@ impl Plan {
 
     /// `configured` is the partitioner in the client configuration file.
     pub fn warn(&self, args: &ReplayArgs, topics: &Topics, configured: Option<&str>) {
+        self.duplicates.warnings().iter().for_each(|warning| remark(&format!("warning: {warning}")));
         for (topic, writes) in &self.writes {
             match topics.settings(topic) {
                 Some(settings) if settings.is_compacted => remark(&format!(
@@ -191,9 +220,15 @@ impl Plan {
                     "warning: cannot check whether topic {topic} is compacted, which requires the DescribeConfigs permission"
                 )),
             }
+            if writes.against_source > 0 {
+                remark(&format!(
+                    "warning: topic {topic}: keys are placed with murmur2_random, which does not match the source's partition for {}; choose the --partitioner of the topic's producers, such as consistent_random for librdkafka",
+                    counted(writes.against_source, "record")
+                ));
+            }
             if writes.against_key > 0 {
                 remark(&format!(
-                    "warning: topic {topic}: for {}, the headers name a different partition than the partitioner would choose; the headers take precedence",
+                    "warning: topic {topic}: for {}, the headers name a different partition than the partitioner would choose; the headers take precedence unless you use --by-key",
                     counted(writes.against_key, "record")
                 ));
             }
@@ -206,17 +241,39 @@ impl Plan {
         }
     }
 
-    fn add(&mut self, outgoing: Outgoing, args: &ReplayArgs) {
+    fn add(&mut self, outgoing: Outgoing, source: &Topic, args: &ReplayArgs) {
         let Outgoing { record, topic, partition, partitions_count, letter } = outgoing;
         let expects_key = args.partitioner.is_some() || letter.is_some_and(|letter| letter.topic != topic);
         let partitioner = args.partitioner.map(Into::into).unwrap_or_default();
         let of_key =
             partition.and(record.key()).and_then(|key| partition_with(partitioner, key, partitions_count));
+        let default_key = record
+            .key()
+            .filter(|_| partition.is_none() && args.partitioner.is_none() && partitions_count > 1);
+        let in_source =
+            default_key.and_then(|key| partition_with(partitioner, key, source.partitions_count()));
         let writes = self.writes.entry(topic).or_default();
         writes.records += 1;
+        writes.against_source += u64::from(in_source.is_some_and(|index| index != record.partition()));
         writes.by_header += u64::from(partition.is_some());
         writes.tombstones += u64::from(record.value().is_none());
         writes.against_key += u64::from(expects_key && of_key.is_some() && of_key != partition);
+    }
+}
+
+/// Another filter has its own progress. So if this run sends its records anyway, the suggested command must
+/// start where this one ends.
+fn report_time_order(order: &OrderCheck, args: &ReplayArgs) {
+    if args.dry_run || !args.yes {
+        return search::report_time_order(order);
+    }
+    let Some(finding) = order.finding().or_else(|| order.caveat()) else { return };
+    remark(&format!("ottla: {finding}"));
+    if let Some(to_ms) = order.range().to_ms {
+        remark(&format!(
+            "  hint: to send only the late records afterwards, omit --to and use --from @{to_ms} --filter \"{}\"",
+            order.range().filter()
+        ));
     }
 }
 
@@ -230,6 +287,9 @@ async fn select(args: &ReplayArgs, source: &Topic, admin: &Admin) -> Result<Vec<
     let (from, to) = (args.from.unwrap_or(OffsetSpec::Beginning), args.to.unwrap_or(OffsetSpec::End));
     let ends = ends(admin, &places, Isolation::Committed).await?;
     let (beginnings, froms, tos) = (find(OffsetSpec::Beginning).await?, find(from).await?, find(to).await?);
+    if let Some(deleted) = from.deleted(beginnings.values().map(|found| found.offset)) {
+        remark(&format!("warning: --from: {deleted}"));
+    }
     for (option, spec) in [("--from", from), ("--to", to)] {
         if let Some(beyond) = spec.beyond(ends.values().map(|end| end.log_end)) {
             remark(&format!("warning: {option}: {beyond}"));

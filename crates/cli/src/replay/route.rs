@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use ottla_admin::dead_letters::DeadLetter;
 use ottla_admin::filter::{Filter, Search, Verdict};
-use ottla_admin::schemas::Decoder;
+use ottla_admin::schemas::{Decoder, Part, RegistryError, View};
 use ottla_admin::units::duration_text;
 use ottla_client_sdk::internals::{content_bytes, with_payload_of};
 use ottla_client_sdk::{ConsumerRecord, TopicPartition};
@@ -52,6 +52,8 @@ pub struct Router<'a> {
     search: Search,
     /// Only the `--header` conditions, which can exclude a dead letter before its payload is read.
     header_search: Search,
+    /// The same as `search`, but never reported.
+    silent_search: Search,
     decoder: Decoder,
     originals: Originals,
     has_undecided: bool,
@@ -95,6 +97,7 @@ impl<'a> Router<'a> {
             args,
             search: Search::new(&filter, Vec::new()),
             header_search: Search::new(&headers, Vec::new()),
+            silent_search: Search::new(&filter, Vec::new()),
             filter,
             decoder: Decoder::new(session.registry()?).with_file(args.schemas.load()?),
             originals: Originals::new(&session.client),
@@ -129,11 +132,11 @@ impl<'a> Router<'a> {
         }
     }
 
-    /// Prints the notes of the search. Returns true if it may have missed records that the user has not
-    /// agreed to skip.
+    /// Prints the notes of the search. Returns true if the filter is probably wrong. Undecided records do not
+    /// count, since they are reported as unusable.
     pub fn report_search(&self) -> bool {
-        let is_accepted = self.has_undecided && self.args.skip_unusable;
-        !self.filter.is_empty() && search::report(&self.search) && !is_accepted
+        let is_incomplete = !self.filter.is_empty() && search::report(&self.search);
+        self.search.report().has_mistake || is_incomplete && !self.has_undecided
     }
 
     async fn decide(&mut self, mut record: ConsumerRecord, is_done: bool) -> Result<Route, Failure> {
@@ -145,11 +148,18 @@ impl<'a> Router<'a> {
         if restores_first && let Some(letter) = letter.clone()? {
             record = self.restore(&record, &letter).await?;
         }
+        // A record that is done cannot make the result incomplete.
+        if is_done && self.silent_search.verdict(&self.decoder, &record).await == Verdict::Undecided {
+            return Ok(Route::Done);
+        }
         match self.search.verdict(&self.decoder, &record).await {
             Verdict::NoMatch => return Ok(Route::Excluded),
             Verdict::Match if is_done => return Ok(Route::Done),
             Verdict::Match => {}
             Verdict::Undecided => {
+                if self.args.skip_unusable {
+                    self.require_registry(&record).await?;
+                }
                 self.has_undecided = true;
                 return Err("the filter cannot decode or compare it".to_owned().into());
             }
@@ -159,6 +169,20 @@ impl<'a> Router<'a> {
             record = self.restore(&record, letter).await?;
         }
         self.address(record, letter).await.map(Route::Send)
+    }
+
+    /// A record must not be skipped permanently because of an outage.
+    async fn require_registry(&self, record: &ConsumerRecord) -> Result<()> {
+        for part in [Part::Key, Part::Value] {
+            if let View::Unavailable(error) = self.decoder.view(record, part).await
+                && !matches!(error, RegistryError::Absent(_))
+            {
+                return Err(anyhow!(
+                    "--skip-unusable does not skip records while the schema registry is unavailable: {error}"
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Adds the payload of the original record to a dead letter that has none.
@@ -206,12 +230,14 @@ impl<'a> Router<'a> {
         letter: Option<DeadLetter>,
     ) -> Result<Outgoing, Failure> {
         let topic = self.args.into.clone().or_else(|| Some(letter.as_ref()?.topic.clone()));
-        let topic = topic.ok_or_else(|| "no header names its original topic: use --into TOPIC".to_owned())?;
+        let topic = topic
+            .or_else(|| self.args.fallback_topic.clone())
+            .ok_or_else(|| "no header names its original topic: use --fallback-topic TOPIC".to_owned())?;
         if topic == self.args.source {
             return Err("its headers name the source as its original topic".to_owned().into());
         }
         let partitions_count = self.topics.partitions_count(&topic).await??;
-        let mut partition = letter.as_ref().and_then(|letter| letter.partition);
+        let mut partition = letter.as_ref().and_then(|letter| letter.partition).filter(|_| !self.args.by_key);
         if let Some(missing) = partition.take_if(|index| *index >= partitions_count)
             && self.args.partitioner.is_none()
         {

@@ -178,6 +178,10 @@ impl Sender<'_, '_> {
             }
             done.insert(*range_start.get_or_insert(offset)..offset + 1);
         }
+        // The range may end with transaction markers.
+        if let Some(start) = range_start {
+            done.insert(start..selection.offsets.end);
+        }
         self.commit(place, done).await?;
         Ok(true)
     }

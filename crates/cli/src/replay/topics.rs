@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail, ensure};
-use ottla_client_sdk::{Admin, Error, Topic};
+use ottla_admin::lookups::PATIENCE;
+use ottla_client_sdk::{Admin, Error, ErrorCode, Topic};
 
 use crate::failure::NotFound;
 use crate::patterns;
@@ -68,6 +69,20 @@ impl Topics {
     /// `None` if the settings could not be loaded.
     pub fn settings(&self, name: &str) -> Option<TopicSettings> {
         self.settings.get(name).copied().flatten()
+    }
+
+    /// The first of these topics that is known to have been deleted since it was looked up.
+    pub async fn find_deleted<'a>(&self, names: impl Iterator<Item = &'a String>) -> Option<&'a String> {
+        for name in names {
+            let Err(error) = tokio::time::timeout(PATIENCE, self.check_unchanged(name)).await.ok()? else {
+                continue;
+            };
+            let code = error.downcast_ref::<Error>().and_then(Error::code);
+            if error.is::<NotFound>() || code == Some(ErrorCode::UnknownTopicOrPartition) {
+                return Some(name);
+            }
+        }
+        None
     }
 
     /// # Errors

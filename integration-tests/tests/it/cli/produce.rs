@@ -47,6 +47,8 @@ fn an_explicit_partitioner_overrides_the_input() {
     check(&broker, "t --json -p 1", &line(0), None);
     check(&broker, "t --json", &line(0), Some("not those of the keys"));
     check(&broker, "t --json", &line(2), Some("not those of the keys"));
+    let (_, errors) = run(&broker, "produce t --json", &format!("{}\n{}\n", line(3), line(8)), 3);
+    assert!(errors.contains("use --partitioner"), "{errors}");
 
     let keyed: String = (0..20).map(|n| format!("{n}:v\n")).collect();
     run(&broker, "produce crc -k : --partitioner consistent_random", &keyed, 0);

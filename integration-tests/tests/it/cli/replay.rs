@@ -2,8 +2,10 @@
 
 use std::process::Child;
 
+use ottla_client_sdk::HandlerError;
 use ottla_integration_tests::broker::free_port;
 use ottla_integration_tests::cli::{TIMEOUT, end_of, errors_of, interrupt, rows, spawn};
+use ottla_integration_tests::sdk::{self, QUICK_GROUPS, Rebalancing};
 use ottla_integration_tests::{Broker, BrokerOptions, wait_until};
 use serde_json::{Value, json};
 
@@ -90,7 +92,8 @@ fn a_deleted_destination_stops_the_replay() {
     let mut child = start_slowly(&broker);
     ok(&broker, "topic delete t");
     ok(&broker, "topic create t");
-    assert_ne!(end_of(&mut child), Some(0), "{}", errors_of(&mut child));
+    let (code, errors) = (end_of(&mut child), errors_of(&mut child));
+    assert!(code != Some(0) && errors.contains("use --again"), "{errors}");
     assert_eq!(ok(&broker, "consume t"), "");
 }
 
@@ -154,7 +157,103 @@ fn records_that_could_not_be_decoded_are_sent_by_a_later_run() {
     run(&broker, "produce dlq --exact", "\0\0\0\0\x01\x02\n{\"n\":1}\n", 0);
     assert_eq!(replay(&broker, "--into t --filter n=1", 1).0, 1);
     assert_eq!(replay(&broker, "--into t --filter n=1", 1).0, 0);
+    let outage = format!("--skip-unusable --timeout 3s --registry http://127.0.0.1:{}", free_port());
+    let (_, errors) = run(&broker, &format!("replay dlq --into t --filter n=1 --yes {outage}"), "", 2);
+    assert!(errors.contains("does not skip records"), "{errors}");
     let schema = r#"{"type":"record","name":"A","fields":[{"name":"n","type":"long"}]}"#;
     run(&broker, "schema register s -", schema, 0);
     assert_eq!(replay(&broker, "--into t --filter n=1", 0).0, 1);
+}
+
+#[test]
+fn dead_letters_of_the_client_return_to_their_partition() {
+    let broker = Broker::start_with(QUICK_GROUPS);
+    ok(&broker, "topic create t other --partitions 8");
+    let records =
+        [Some("v"), None].map(|value| format!("{}\n", json!({"partition": 5, "key": "abc", "value": value})));
+    run(&broker, "produce t --json", &records.concat(), 0);
+    sdk::run(async {
+        let client = sdk::client(&broker.bootstrap()).await;
+        let options = Rebalancing::Eager.member(&client, "g").subscribe(["t"]).concurrent(1);
+        let consumer =
+            options.dead_letter_topic("dlq").start(|_| async { Err(HandlerError::permanent("bad")) });
+        let consumer = consumer.expect("valid options");
+        sdk::until(async || consumer.statistics().handlers.is_some_and(|it| it.dead_letters == 2)).await;
+        consumer.close().await.expect("closed");
+    });
+    assert_eq!(replay(&broker, "--header __dlq.errors.group=g", 0), (2, String::new()));
+    assert_eq!(ok(&broker, "consume t --kcat-format %p:%k:%S,"), "5:abc:1,5:abc:-1,".repeat(2));
+    replay(&broker, "--into other --by-key", 0);
+    assert_eq!(ok(&broker, "consume other --kcat-format %p"), "33");
+}
+
+#[test]
+fn a_filter_with_a_likely_mistake_sends_nothing() {
+    let broker = Broker::start_default();
+    ok(&broker, "topic create dlq t");
+    run(&broker, "produce dlq", "{\"total\":1,\"s\":\"a\"}\ntext\n", 0);
+    for options in ["--filter totl\tis\tnull", "--where s!='a' --skip-unusable", "--where total!=x --to 1"] {
+        let (_, errors) = run(&broker, &format!("replay dlq --into t --yes {options}"), "", 2);
+        assert!(errors.contains("nothing was sent"), "{errors}");
+    }
+    assert_eq!(replay(&broker, "--into t --where totl=1 --to 1", 1).0, 0);
+    assert_eq!(ok(&broker, "consume t"), "");
+    assert_eq!(replay(&broker, "--into t --where s!='a' --to 1 --trust-filter", 0).0, 1);
+
+    // An undecodable record no longer matters once it has been skipped.
+    assert_eq!(replay(&broker, "--into t --filter total=1 --skip-unusable", 0).0, 1);
+    assert_eq!(replay(&broker, "--into t --filter total=1", 0), (0, String::new()));
+}
+
+#[test]
+fn the_plan_warns_of_possible_duplicates() {
+    let broker = Broker::start_with(&[("offsets.retention.minutes", "60"), ("log.retention.ms", "-1")]);
+    ok(&broker, "topic create dlq t");
+    let produce_old = "produce dlq --json --timestamp 2001-01-01T00:00:00Z";
+    run(&broker, produce_old, &letter("t", 0, 0, Some("v")), 0);
+    run(&broker, "produce dlq --json", &letter("t", 0, 0, Some("v")), 0);
+    let (_, errors) = replay(&broker, "", 0);
+    assert!(
+        errors.contains("1 record older than 60m") && errors.contains("1 dead letter with the same"),
+        "{errors}"
+    );
+    run(&broker, produce_old, &letter("t", 0, 1, Some("v")), 0);
+    let (_, errors) = run(&broker, "replay dlq --into t --dry-run", "", 0);
+    assert!(errors.contains("2 records may already have been sent"), "{errors}");
+    assert_eq!(replay(&broker, "", 0), (1, String::new()));
+}
+
+#[test]
+fn a_fallback_topic_keeps_the_progress() {
+    let broker = Broker::start_default();
+    ok(&broker, "topic create dlq t");
+    run(&broker, "produce dlq --json", &(letter("t", 0, 0, Some("a")) + "{\"value\":\"b\"}\n"), 0);
+    assert!(replay(&broker, "", 1).1.contains("use --fallback-topic"));
+    replay(&broker, "--fallback-topic t", 0);
+    assert_eq!(ok(&broker, "consume t"), "a\nb\n");
+}
+
+#[test]
+fn records_that_were_deleted_before_their_replay_are_reported() {
+    let broker = Broker::start_default();
+    ok(&broker, "topic create dlq t");
+    run(&broker, "produce dlq --transaction", &numbers(5), 0);
+    replay(&broker, "--into t --to 1", 0);
+    ok(&broker, "topic purge dlq --before 3");
+    for command in ["consume dlq", "replay dlq --into t --dry-run"] {
+        assert!(run(&broker, &format!("{command} --from 2"), "", 0).1.contains("offset 2 has been deleted"));
+    }
+    assert!(replay(&broker, "--into t", 0).1.contains("between offsets 1 and 2 were deleted"));
+    ok(&broker, "topic purge dlq --before 6");
+    assert_eq!(replay(&broker, "--into t", 0), (0, String::new()));
+}
+
+#[test]
+fn a_source_with_another_partitioner_is_reported() {
+    let broker = Broker::start_default();
+    ok(&broker, "topic create dlq t --partitions 8");
+    for (partitioner, warns) in [("murmur2_random", false), ("consistent_random", true)] {
+        run(&broker, &format!("produce dlq -k : --partitioner {partitioner}"), "abc:1\n", 0);
+        assert_eq!(replay(&broker, "--into t", 0).1.contains("--partitioner"), warns);
+    }
 }

@@ -3,6 +3,7 @@
 use std::io::Read as _;
 use std::ops::Range;
 
+use ottla_integration_tests::broker::free_port;
 use ottla_integration_tests::cli::{
     TIMEOUT, end_of, errors_of, interrupt, lines_of, run_with, said, said_with, spawn, text,
 };
@@ -188,6 +189,12 @@ fn late_records_are_reported_with_a_filter_that_finds_them() {
         assert_eq!(advised(&errors, " use "), exact);
     }
 
+    said(&broker, &["topic", "create", "copy"]);
+    let (_, errors) = run(&broker, "replay late --into copy --yes --to @20", 0);
+    let options = errors.lines().find_map(|line| line.split_once("omit --to and use ")).expect("advice").1;
+    run(&broker, &format!("replay late --into copy --yes {options}"), 0);
+    assert_eq!(quiet(&broker, "consume copy").lines().count(), 4);
+
     let place = backup.path().display();
     run(&broker, &format!(r#"backup "{place}""#), 0);
     let restore = |topic| {
@@ -213,7 +220,40 @@ fn a_distant_backfill_is_found_by_sampling() {
     };
     let line = "consume t --kcat-format %T, --from @10 --to @12";
     fill(0..120);
-    assert_eq!(quiet(&broker, line), "10,11,");
+    let (output, errors) = run(&broker, line, 0);
+    assert_eq!(output, "10,11,");
+    assert_has(&errors, "was only sampled");
+    assert_eq!(quiet(&broker, &format!("{line} --count 1")), "10,");
     fill(11..12);
     assert_has(&run(&broker, line, 0).1, "leaves out at least 1 record");
+}
+
+#[test]
+fn append_times_cannot_be_late() {
+    let broker = broker();
+    said(&broker, &["topic", "create", "t", "--config", "message.timestamp.type=LogAppendTime"]);
+    send(&broker, "t", vec![json!({"value": "x".repeat(20_000)}); 120]);
+    assert_eq!(quiet(&broker, "consume t --to @12"), "");
+}
+
+#[test]
+fn latest_reports_a_key_with_two_schema_ids() {
+    let broker =
+        BrokerOptions::default().set("ottla.registry.listener", format!("127.0.0.1:{}", free_port())).start();
+    send(
+        &broker,
+        "t",
+        [("\0\0\0\0\x01\x02", Some("v")), ("\0\0\0\0\x02\x02", None)]
+            .map(|(key, value)| json!({"key": key, "value": value})),
+    );
+    assert_eq!(quiet(&broker, "consume t --latest"), "v\n");
+    for name in ["int", "long"] {
+        said_with(
+            &broker,
+            &["schema", "register", name, "-"],
+            format!(r#"{{"type":"record","name":"K","fields":[{{"name":"id","type":"{name}"}}]}}"#)
+                .as_bytes(),
+        );
+    }
+    assert_has(&run(&broker, "consume t --latest", 0).1, "different schema ids");
 }
