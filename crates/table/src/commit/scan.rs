@@ -123,20 +123,24 @@ impl Table {
     /// The manifests of the state's snapshot that have live files.
     pub(crate) async fn manifests(&self, state: &State) -> Result<Vec<Manifest>, TableError> {
         let Some(snapshot) = &state.current else { return Ok(Vec::new()) };
-        let mut manifests = self.manifest_list(&snapshot.manifest_list).await?;
-        // A list that is cut off after its header looks empty, and a commit on top of it would lose all rows.
-        if manifests.is_empty()
-            && snapshot.summary()["total-data-files"].as_str().is_some_and(|total| total != "0")
-        {
-            return Err(TableError::unreadable(&snapshot.manifest_list, "it is truncated"));
-        }
+        let mut manifests = self.manifest_list(&snapshot.manifest_list, snapshot.has_data_files()).await?;
         manifests.retain(|manifest| manifest.live_files > 0);
         Ok(manifests)
     }
 
-    pub(crate) async fn manifest_list(&self, path: &str) -> Result<Vec<Manifest>, TableError> {
-        manifest_list::read(&self.store.require(path, None).await?)
-            .map_err(|why| TableError::unreadable(path, why))
+    /// A list that is cut off after its header looks empty. A commit or a deletion of orphans that relied on
+    /// it would lose all rows.
+    pub(crate) async fn manifest_list(
+        &self,
+        path: &str,
+        has_data_files: bool,
+    ) -> Result<Vec<Manifest>, TableError> {
+        let manifests = manifest_list::read(&self.store.require(path, None).await?)
+            .map_err(|why| TableError::unreadable(path, why))?;
+        if manifests.is_empty() && has_data_files {
+            return Err(TableError::unreadable(path, "it is truncated"));
+        }
+        Ok(manifests)
     }
 
     pub(crate) async fn entries(&self, manifest: &Manifest) -> Result<Vec<Entry>, TableError> {

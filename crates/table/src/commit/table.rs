@@ -106,7 +106,7 @@ impl Table {
         Ok(StagedFile { file: ContentFile::new(Content::Data, path, file), written_ms })
     }
 
-    /// After [`TableError::Retry`], the same append can be passed again.
+    /// After an error, the same append can be passed again; see [`Table::can_repeat`].
     pub async fn commit(&mut self, append: &Append) -> Result<Outcome, TableError> {
         let mut turn = self.turn.clone().lock_owned().await;
         self.is_stale |= *turn > self.state.last_sequence_number;
@@ -118,6 +118,18 @@ impl Table {
             }
         }
         Err(TableError::contended())
+    }
+
+    /// Reloads the table, and returns whether the files of a failed append still exist. They are gone if a user
+    /// has restored the table from a backup.
+    pub async fn can_repeat(&mut self, append: &Append) -> Result<bool, TableError> {
+        self.refresh().await?;
+        for staged in &append.files {
+            if self.store.read(&staged.file.path, Some(0..1)).await?.is_none() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Returns `None` after a conflict.

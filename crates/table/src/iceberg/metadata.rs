@@ -84,6 +84,11 @@ impl Snapshot {
     pub fn summary(&self) -> Value {
         self.summary.as_ref().and_then(|raw| raw.get().parse().ok()).unwrap_or_default()
     }
+
+    /// False if the summary has no totals.
+    pub fn has_data_files(&self) -> bool {
+        self.summary()["total-data-files"].as_str().is_some_and(|total| total != "0")
+    }
 }
 
 impl Metadata {

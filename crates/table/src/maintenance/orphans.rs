@@ -20,7 +20,9 @@ impl Table {
     pub(crate) async fn delete_orphans(&mut self, now_ms: i64) -> Result<(), TableError> {
         let metadata = self.metadata().await?;
         let allows_deletion = metadata.allows_deletion();
-        let mut lists = Vec::from_iter(metadata.snapshots.iter().rev().map(|it| it.manifest_list.clone()));
+        let mut lists = Vec::from_iter(
+            metadata.snapshots.iter().rev().map(|it| (it.manifest_list.clone(), it.has_data_files())),
+        );
         self.adopt(metadata).await?;
         if !allows_deletion {
             return Ok(());
@@ -30,12 +32,12 @@ impl Table {
         }
         // If any list or manifest cannot be read, nothing is deleted.
         let (mut orphans, mut visited) = (self.old_files(now_ms).await?, BTreeSet::new());
-        for list in &lists {
+        for (list, has_data_files) in &lists {
             orphans.remove(file_name(list));
             if orphans.is_empty() {
                 return Ok(());
             }
-            for manifest in self.manifest_list(list).await? {
+            for manifest in self.manifest_list(list, *has_data_files).await? {
                 if visited.insert(manifest.path.clone()) {
                     orphans.remove(file_name(&manifest.path));
                     for entry in self.entries(&manifest).await? {

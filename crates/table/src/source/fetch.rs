@@ -10,6 +10,7 @@ use ottla_protocol::generated::fetch::{
 use ottla_protocol::generated::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
+use ottla_protocol::records::BatchHeader;
 use ottla_protocol::wire::Message;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -24,6 +25,7 @@ const LEADER_ONLY_VERSION: i16 = 10;
 const BY_NAME_VERSION_MAX: i16 = 12;
 const VERSION_MAX: i16 = 18;
 const EPOCH_VERSIONS: (i16, i16) = (3, 4);
+const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
 /// Only a read from tiered storage waits, because the request demands no bytes.
 const WAIT_MS_MAX: i32 = 5000;
@@ -45,27 +47,20 @@ impl Default for Connections {
 impl Source {
     /// Up to `bytes_max`, or one larger batch. `offset` must be below the last stable offset.
     pub async fn fetch(&self, log: Log<'_>, offset: i64, bytes_max: usize) -> Result<Fetched, Error> {
-        let data = self.fetch_data(log, offset, bytes_max).await?;
-        if let Some(bytes) = data.records.as_bytes().filter(|bytes| !bytes.is_empty()).cloned() {
-            return Ok(Fetched::Batches(bytes, data.aborted_transactions.unwrap_or_default()));
-        }
-        // Compaction can leave a gap at the end of a log. A slow read from tiered storage gives the same
-        // response, and mistaking that for a gap would lose records. Compacted topics are never tiered.
-        let stable = data.last_stable_offset;
-        if offset < stable
-            && self.is_compacted(log).await
-            && self.fetch_data(log, stable - 1, 1).await?.records.size_bytes() == 0
-        {
-            return Ok(Fetched::NothingBelow(stable));
-        }
-        Err(log.error(ErrorCode::OffsetNotAvailable))
+        let request = |isolation| self.fetch_data(log, offset, bytes_max, isolation);
+        let fetched = batches_or_gap(offset, request, self.is_compacted(log)).await?;
+        fetched.ok_or_else(|| log.error(ErrorCode::OffsetNotAvailable))
     }
 
     async fn is_compacted(&self, log: Log<'_>) -> bool {
         let settings =
             self.client.admin().describe_configs(&Resource::Topic(log.topic.name.to_string())).await;
-        let policy = settings.unwrap_or_default().into_iter().find(|entry| entry.key == "cleanup.policy");
-        policy.and_then(|entry| entry.value).is_some_and(|policy| policy.contains("compact"))
+        let has = |key: &str, word: &str| {
+            let entry = settings.iter().flatten().find(|entry| entry.key == key);
+            entry.and_then(|entry| entry.value.as_ref()).is_some_and(|value| value.contains(word))
+        };
+        // A tiered topic can inherit this policy from a default, but it is not compacted.
+        has("cleanup.policy", "compact") && !has("remote.storage.enable", "true")
     }
 
     async fn fetch_data(
@@ -73,6 +68,7 @@ impl Source {
         log: Log<'_>,
         fetch_offset: i64,
         bytes_max: usize,
+        isolation_level: i8,
     ) -> Result<PartitionData, Error> {
         let max_bytes = bytes_max.try_into().unwrap_or(i32::MAX);
         let partitions = vec![FetchPartition {
@@ -87,7 +83,7 @@ impl Source {
             max_wait_ms: WAIT_MS_MAX,
             min_bytes: 0,
             max_bytes,
-            isolation_level: READ_COMMITTED,
+            isolation_level,
             topics: vec![FetchTopic { topic, topic_id, partitions, ..Default::default() }],
             ..Default::default()
         };
@@ -149,5 +145,78 @@ impl Source {
         let response = connection.send(request, connection.version::<Q>(versions)?, &[]).await?.await?;
         pool.idle.lock().expect("no panic under this lock").push(connection);
         Ok(response)
+    }
+}
+
+/// Returns `None` if the response is empty although there may be records. `request` takes an isolation level.
+///
+/// Compaction can leave a gap before the last stable offset. But a response is also empty while the leader
+/// waits for tiered storage or rebuilds its index of aborted transactions. Neither affects an uncommitted
+/// read of a compacted topic, so only such a read proves a gap.
+async fn batches_or_gap<F: Future<Output = Result<PartitionData, Error>>>(
+    offset: i64,
+    request: impl Fn(i8) -> F,
+    is_compacted: impl Future<Output = bool>,
+) -> Result<Option<Fetched>, Error> {
+    let batches = |data: &PartitionData| data.records.as_bytes().filter(|bytes| !bytes.is_empty()).cloned();
+    let data = request(READ_COMMITTED).await?;
+    if let Some(bytes) = batches(&data) {
+        return Ok(Some(Fetched::Batches(bytes, data.aborted_transactions.unwrap_or_default())));
+    } else if !is_compacted.await {
+        return Ok(None);
+    }
+    let probe = request(READ_UNCOMMITTED).await?;
+    let next_batch = match batches(&probe) {
+        Some(bytes) => BatchHeader::parse(&bytes).map_or(offset, |header| header.base_offset.0),
+        None => probe.high_watermark,
+    };
+    let end = next_batch.min(data.last_stable_offset);
+    Ok((end > offset).then_some(Fetched::NothingBelow(end)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use ottla_protocol::records::HEADER_BYTES;
+    use ottla_protocol::wire::Records;
+
+    use super::*;
+
+    fn batch_at(base_offset: i64) -> Records {
+        // The base offset, length, leader epoch and magic byte.
+        let mut bytes = [&base_offset.to_be_bytes()[..], &[0, 0, 0, 49], &[0; 4], &[2]].concat();
+        bytes.resize(HEADER_BYTES, 0);
+        Records::Bytes(bytes.into())
+    }
+
+    #[tokio::test]
+    async fn an_empty_response_alone_proves_no_gap() {
+        for (case, is_compacted, next_batch, high_watermark, expected) in [
+            ("gap at the end of the log", true, None, 9, Some(9)),
+            ("gap before an open transaction", true, Some(9), 20, Some(9)),
+            ("records that arrived meanwhile", true, Some(12), 20, Some(9)),
+            ("index rebuild", true, Some(5), 9, None),
+            ("index rebuild after a gap", true, Some(7), 9, Some(7)),
+            ("lagging high watermark", true, None, 5, None),
+            ("slow tiered storage", false, None, 9, None),
+        ] {
+            let request = |isolation| {
+                let records =
+                    next_batch.filter(|_| isolation == READ_UNCOMMITTED).map(batch_at).unwrap_or_default();
+                ready(Ok(PartitionData {
+                    records,
+                    high_watermark,
+                    last_stable_offset: 9,
+                    ..Default::default()
+                }))
+            };
+            let fetched = batches_or_gap(5, request, ready(is_compacted)).await.unwrap();
+            let gap_end = fetched.map(|fetched| match fetched {
+                Fetched::NothingBelow(end) => end,
+                Fetched::Batches(..) => panic!("{case}: uncommitted batches were returned"),
+            });
+            assert_eq!(gap_end, expected, "{case}");
+        }
     }
 }

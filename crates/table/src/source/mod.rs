@@ -29,6 +29,8 @@ pub struct SourceTopic {
     pub(crate) metadata: Topic,
     /// Whether a restore or a migration has yet to complete its first copy into the topic.
     pub(crate) is_being_copied: bool,
+    /// Whether the topic is a read-only copy, to which a mirror may still add older records.
+    pub(crate) is_copy: bool,
 }
 
 impl SourceTopic {
@@ -104,11 +106,13 @@ impl Source {
             Err(Error::Unsupported { .. }) => Vec::new(),
             closed => closed?,
         };
-        copied.retain(|topic| topic.round_time_ms.is_none() && !topic.is_sealed);
+        copied.retain(|topic| !topic.is_sealed);
         let described = topics.into_iter().filter(|topic| includes(topic)).map(|metadata| {
             let name = metadata.name.to_string();
-            let is_being_copied = copied.iter().any(|topic| topic.name == name);
-            (name, Arc::new(SourceTopic { cluster_id: cluster_id.clone(), metadata, is_being_copied }))
+            let copy = copied.iter().find(|topic| topic.name == name);
+            let is_being_copied = copy.is_some_and(|copy| copy.round_time_ms.is_none());
+            let (cluster_id, is_copy) = (cluster_id.clone(), copy.is_some());
+            (name, Arc::new(SourceTopic { cluster_id, metadata, is_being_copied, is_copy }))
         });
         Ok(described.collect_map())
     }

@@ -1,9 +1,11 @@
 //! The task of one table: when it commits, retries and runs maintenance, and what it reports.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -215,7 +217,7 @@ impl Task {
 async fn maintain(shared: Arc<Shared>, topic: String, mut table: Table) {
     let error = loop {
         let _slot = shared.maintenance.acquire().await;
-        match table.maintain().boxed().await {
+        match pause_on_panic(table.maintain().boxed()).await {
             Ok(true) => {}
             Ok(false) => return,
             Err(error) => break format!("maintenance failed: {error}"),
@@ -226,5 +228,24 @@ async fn maintain(shared: Arc<Shared>, topic: String, mut table: Table) {
     if !shared.options.is_once {
         // No other run starts until this one has ended.
         sleep(REPORT_INTERVAL).await;
+    }
+}
+
+/// Keeps a defect that one table's records or files trigger from ending the other tables. `work` must be
+/// cancel-safe.
+pub(super) async fn pause_on_panic<T>(work: BoxFuture<'_, Result<T, TableError>>) -> Result<T, TableError> {
+    AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(|_panic| {
+        Err(TableError::paused("an internal error occurred", "report it with the panic message from the log"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_becomes_a_pause() {
+        let result = pause_on_panic::<()>(async { panic!("a defect") }.boxed()).await;
+        assert!(matches!(result, Err(TableError::Paused { .. })));
     }
 }

@@ -9,6 +9,7 @@ use futures_util::FutureExt as _;
 use tokio::time::Instant;
 
 use super::round::{FETCH_BYTES, Round};
+use super::task::pause_on_panic;
 use super::{EventKind, Shared, consent};
 use crate::catalog::TableError;
 use crate::commit::{Outcome, Table};
@@ -35,7 +36,8 @@ pub(super) struct TableWriter {
     loaded_at: Option<Instant>,
     /// Whether the last rows of all partitions have been compared with their records.
     is_checked: bool,
-    /// A commit whose outcome is unknown.
+    /// A commit that has failed or whose outcome is unknown. It is repeated with the same data files, so
+    /// that a lasting failure does not fill the store.
     pending: Option<Round>,
     /// With `--once`, the end of each partition when it was first seen.
     ends: BTreeMap<i32, i64>,
@@ -65,7 +67,7 @@ impl TableWriter {
 
     pub async fn step(&mut self, name: &str) -> Step {
         // Futures are boxed, so that a table that is idle or queued occupies little memory.
-        let step = self.try_step(name).boxed().await;
+        let step = pause_on_panic(self.try_step(name).boxed()).await;
         step.unwrap_or_else(|error| {
             (self.loaded_at, self.is_checked) = (None, false);
             Step { error: Some(error), ..Step::default() }
@@ -84,6 +86,11 @@ impl TableWriter {
     }
 
     async fn try_step(&mut self, name: &str) -> Result<Step, TableError> {
+        if let (Some(table), Some(round)) = (&mut self.table, &self.pending)
+            && !table.can_repeat(&round.append).boxed().await?
+        {
+            self.pending = None;
+        }
         if let Some(round) = self.pending.take() {
             return Ok(Step { has_more: true, ..self.commit(name, round).await? });
         }
@@ -132,7 +139,7 @@ impl TableWriter {
             }
             return Ok(Step {
                 has_advanced: false,
-                has_more: !round.remaining.is_empty(),
+                has_more: !round.remaining.is_empty() && round.error.is_none(),
                 error: round.error,
             });
         }
@@ -198,7 +205,7 @@ impl TableWriter {
             }
             Ok(Outcome::Superseded) => true,
             Err(error) => {
-                self.pending = matches!(error, TableError::Retry(_)).then_some(round);
+                self.pending = Some(round);
                 return Err(error);
             }
         };

@@ -1,6 +1,6 @@
 //! Joins the rows of a snapshot with the records of its topic, one window of offsets at a time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use ottla_client_sdk::internals::{self, Attempts};
@@ -52,6 +52,8 @@ pub(crate) struct Comparison<'a> {
     pub counts: Counts,
     /// By partition, the offset and checksum of the last record that has its row.
     pub last_shared: BTreeMap<i32, (i64, u32)>,
+    /// The partitions whose last compared record has no matching row.
+    pub diverged: BTreeSet<i32>,
 }
 
 impl<'a> Comparison<'a> {
@@ -74,6 +76,7 @@ impl<'a> Comparison<'a> {
             partition: 0,
             counts: Counts::default(),
             last_shared: BTreeMap::new(),
+            diverged: BTreeSet::new(),
         }
     }
 
@@ -200,6 +203,9 @@ impl Visitor for Comparison<'_> {
         }
         if same + undecodable > 0 {
             self.last_shared.insert(record.partition, (record.offset, record.checksum()));
+            self.diverged.remove(&record.partition);
+        } else {
+            self.diverged.insert(record.partition);
         }
         if self.notes.is_replaced(record.partition, record.offset) {
             self.counts.not_retained += std::mem::take(&mut others);

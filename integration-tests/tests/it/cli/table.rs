@@ -1,8 +1,10 @@
 //! `ottla table` with tables in a directory. Other engines read such tables in the clients and ecosystem tiers.
 
+mod commits;
 mod continuity;
 mod isolation;
 mod memory;
+mod registry;
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};

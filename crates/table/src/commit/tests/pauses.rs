@@ -73,6 +73,20 @@ fn a_damaged_manifest_stops_all_deletions() {
 }
 
 #[test]
+fn a_truncated_manifest_list_stops_all_deletions() {
+    let (world, mut table) = table_with(true, 1);
+    world.get().now_ms += 4 * DAY_MS;
+    let path = table.state.current.as_ref().unwrap().manifest_list.clone();
+    let list = world.get().files[&path].0.clone();
+    // The header ends with the same marker as the file.
+    let header_bytes = list.windows(16).position(|marker| list.ends_with(marker)).unwrap() + 16;
+    world.get().put(&path, list.slice(..header_bytes));
+    let count = world.get().files.len();
+    assert_paused(finish(table.maintain()), "truncated");
+    assert_eq!(world.get().files.len(), count);
+}
+
+#[test]
 fn an_idle_table_gets_no_new_snapshots() {
     let (world, mut table) = table_with(true, 3);
     let states = [(); 3].map(|()| {

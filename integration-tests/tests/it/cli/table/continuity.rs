@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use ottla_integration_tests::cli::standby_health;
+use ottla_integration_tests::cli::{Mirror, standby_health};
 
 use super::*;
 
@@ -126,4 +126,65 @@ fn new_leader_keeps_the_position(mut broker: Broker, lake: &Lake) {
     broker.restart();
     lake.produce("t", "d\n");
     assert_eq!(lake.table("sync t --once", 0)["rows"], 1);
+}
+
+#[test]
+fn standby_that_is_behind_is_accepted_only_after_its_promotion() {
+    let (primary, standby) = (options().start(), options().start());
+    let mut lake = Lake::new(&primary);
+    lake.ottla("topic create t");
+    lake.produce("t", "a\n");
+    lake.table("sync t --once", 0);
+    let mirror = Mirror::start(&primary, &standby, &[]);
+    wait_until(TIMEOUT, "the mirror's first round", || {
+        text(&run(&standby, &lake.arguments("status t")).stdout).contains("last rows match").then_some(())
+    });
+    drop(mirror);
+    lake.produce("t", "b\n");
+    lake.table("sync t --once", 0);
+
+    lake.bootstrap = standby.bootstrap();
+    let accept = expect_pause(&lake, "sync t --once", "offset 1 of t-0");
+    assert!(lake.table(&accept, 1)["error"].to_string().contains("has not reached offset 1"));
+    lake.ottla("migrate --promote --yes");
+    lake.produce("t", "c\nd\n");
+    assert_eq!(lake.table(&accept, 0)["rows"], 2);
+    lake.assert_exact("t", 3, 1);
+}
+
+#[test]
+fn migrated_topic_continues_on_request() {
+    let (old, new) = (options().start(), options().start());
+    let mut lake = Lake::new(&old);
+    lake.ottla("topic create t");
+    lake.produce("t --transaction", "a\nb\n");
+    lake.table("sync t --once", 0);
+    lake.produce("t", "c\n");
+    lake.bootstrap = new.bootstrap();
+    lake.ottla(&format!("migrate --from {} --finish", old.bootstrap()));
+    assert_eq!(lake.table(&expect_pause(&lake, "sync t --once", "last rows match"), 0)["rows"], 1);
+    lake.assert_exact("t", 3, 0);
+}
+
+#[test]
+fn consent_waits_for_a_transaction_whose_records_may_have_rows() {
+    let broker = options().start();
+    let (lake, arguments) = (Lake::new(&broker), "t --timestamp 1700000000000");
+    lake.ottla("topic create t -c retention.ms=-1");
+    lake.produce(arguments, "a\n");
+    lake.table("sync t --once", 0);
+    lake.ottla("topic delete t");
+    lake.ottla("topic create t -c retention.ms=-1");
+    let mut open = spawn(&broker, &words(&format!("produce {arguments} --verbose --transaction")));
+    open.stdin.as_mut().expect("piped").write_all(b"a\n").expect("it reads");
+    let offsets = lines_of(open.stdout.take());
+    offsets.recv_timeout(TIMEOUT).in_time("the record's offset");
+    let accept = expect_pause(&lake, "sync t --once", "recreated");
+    assert!(lake.table(&accept, 1)["error"].to_string().contains("a transaction is open"));
+    drop(open.stdin.take());
+    assert_eq!(end_of(&mut open), Some(0));
+    wait_until(TIMEOUT, "the commit marker", || {
+        run(&broker, &lake.arguments(&accept)).status.success().then_some(())
+    });
+    lake.assert_exact("t", 1, 0);
 }

@@ -1,0 +1,69 @@
+//! Schema ids, and registries that cannot resolve them.
+
+use std::io::{BufRead as _, BufReader};
+use std::net::TcpListener;
+
+use super::*;
+
+/// The Avro `long` 1, with the schema id 1.
+const FRAMED: &str = "\0\0\0\0\x01\x02";
+
+#[test]
+fn ids_in_headers_are_decoded_until_the_schema_is_deleted_permanently() {
+    let broker = options().set("ottla.registry.listener", "127.0.0.1:0").start();
+    let lake = Lake::new(&broker);
+    let schema = br#"{"type":"record","name":"R","fields":[{"name":"n","type":"long"}]}"#;
+    said_with(&broker, &words("schema register t-value -"), schema);
+    lake.ottla("topic create t");
+    let (id, body) = FRAMED.split_at(5);
+    let records = [json!({"value": FRAMED}), json!({"value": body, "headers": {"__value_schema_id": id}})];
+    let append = || {
+        lake.produce("t --json", &format!("{}\n{}\n", records[0], records[1]));
+        fields(&lake.table("sync t --once", 0), "rows bad_rows")
+    };
+    assert_eq!(append(), json!([2, 0]));
+    lake.ottla("schema delete t-value --yes");
+    assert_eq!(append(), json!([2, 0]));
+    lake.assert_exact("t", 4, 0);
+    lake.ottla("schema delete t-value --permanent --yes");
+    assert_eq!(append(), json!([2, 2]));
+    assert_eq!(fields(&lake.table("verify t", 0), "matched undecodable"), json!([2, 4]));
+}
+
+#[test]
+fn silent_registry_delays_no_table_without_schemas() {
+    let (broker, registry) = (options().start(), TcpListener::bind("127.0.0.1:0").expect("a port"));
+    registry.set_nonblocking(true).expect("a socket");
+    let lake = Lake::new(&broker);
+    // There are more of them than slots in the writer's memory budget.
+    let topics = "a b c d e f g h i";
+    lake.ottla(&format!("topic create plain {topics}"));
+    topics.split(' ').for_each(|topic| lake.produce(&format!("{topic} --exact"), FRAMED));
+    let address = registry.local_addr().expect("bound");
+    let writer = lake.follow(&format!(".* --registry http://{address} --timeout 10m"), "100ms");
+    let _unanswered = wait_until(TIMEOUT, "a request for the schema", || registry.accept().ok());
+    for _ in 0..2 {
+        lake.produce("plain", "a\n");
+        assert_eq!(writer.next("commit")["topic"], "plain");
+    }
+}
+
+#[test]
+fn throttling_registry_makes_no_error_rows() {
+    let (broker, registry) = (options().start(), TcpListener::bind("127.0.0.1:0").expect("a port"));
+    let address = registry.local_addr().expect("bound");
+    std::thread::spawn(move || {
+        for mut stream in registry.incoming().take(100).flatten() {
+            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+            let response =
+                b"HTTP/1.1 429 Too Many Requests\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
+            stream.write_all(response).ok();
+        }
+    });
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create t");
+    lake.produce("t --exact", FRAMED);
+    let writer = lake.follow(&format!("t --registry http://{address} --timeout 2s"), "100ms");
+    writer.await_problem("registry is unavailable");
+    lake.await_status("t", "state rows lag", json!(["retrying", 0, 1]));
+}
