@@ -3,11 +3,14 @@
 The ecosystem tests apply the same comparison and filters to other readers.
 """
 
+import json
 import math
 import operator
+import os
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from pyiceberg.expressions import EqualTo, IsNull, LessThan
@@ -16,7 +19,7 @@ from pyiceberg.table import StaticTable, Table
 from table_records import TOPICS, Row, Topics, new_order, old_order
 
 position = operator.itemgetter("kafka_partition", "kafka_offset")
-EXPRESSIONS: dict[str, Any] = {"=": EqualTo, "<": LessThan, "IS": lambda column, _: IsNull(column)}
+EXPRESSIONS: dict[str, Any] = {"=": EqualTo, "<": LessThan, "IS": IsNull}
 
 
 class Filter(NamedTuple):
@@ -68,7 +71,8 @@ def check_pyiceberg(table: Table, rows: list[Row], conditions: list[Filter]) -> 
     rows = [{"lines": []} | row for row in rows] if "lines" in table.schema().column_names else rows
     check_rows("PyIceberg", table.scan().to_arrow().to_pylist(), rows)
     for condition in conditions:
-        expression = EXPRESSIONS[condition.operator](condition.column, condition.value)
+        operands = [] if condition.value is None else [condition.value]
+        expression = EXPRESSIONS[condition.operator](condition.column, *operands)
         scan = table.scan(expression, selected_fields=("kafka_partition", "kafka_offset"))
         condition.check("PyIceberg", scan.to_arrow().to_pylist())
 
@@ -83,12 +87,36 @@ def write_and_evolve(topics: Topics, *destinations: list[str]) -> None:
             topics.ottla("table", "sync", *TOPICS, "--once", "--no-maintenance", *destination)
 
 
+def maintain(topics: Topics, table: Path) -> None:
+    """Lets the writer merge files, expire snapshots, and delete the files that it has merged."""
+    sync = ["table", "sync", table.name, "--once", f"--to={table.parent}"]
+    files = list(table.rglob("*.parquet"))
+    topics.ottla(*sync)
+    current = Path(StaticTable.from_metadata(str(table)).metadata_location)
+    metadata = json.loads(current.read_text())
+    metadata["properties"]["history.expire.max-snapshot-age-ms"] = "1"
+    current.write_text(json.dumps(metadata))
+    for file in table.rglob("*"):
+        os.utime(file, (0, file.stat().st_mtime - 4 * 86_400))
+    # Only files that are much older than the current snapshot are deleted.
+    topics.write(table.name, new_order, 2)
+    topics.ottla(*sync)
+    assert not all(file.exists() for file in files), "no merged file was deleted"
+
+
 def main(program: str, bootstrap: str) -> None:
     topics = Topics(program, bootstrap)
     with tempfile.TemporaryDirectory() as lake:
-        write_and_evolve(topics, ["--to", lake])
-        for topic, rows in topics.rows.items():
+
+        def check(topic: str) -> None:
+            rows = topics.rows[topic]
             check_pyiceberg(StaticTable.from_metadata(f"{lake}/{topic}"), rows, list(filters(topic, rows)))
+
+        write_and_evolve(topics, ["--to", lake])
+        for topic in TOPICS:
+            check(topic)
+        maintain(topics, Path(lake, "orders"))
+        check("orders")
 
 
 if __name__ == "__main__":

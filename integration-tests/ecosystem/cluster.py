@@ -32,6 +32,7 @@ class Cluster:
 
     def script(self, command: str) -> None:
         variables = {**os.environ, **self.ports, "CLUSTER_DIR": str(self.trial.home)}
+        variables["KAFKA_OTTLA_REGISTRY_LISTENER"] = "127.0.0.1:0"
         subprocess.run([ROOT / "scripts/cluster", command], env=variables, check=True, stdout=subprocess.DEVNULL)
 
     def create(self, topic: str) -> None:

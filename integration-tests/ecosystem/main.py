@@ -11,6 +11,7 @@ from pathlib import Path
 
 import changes
 import copies
+import tables
 from cluster import Cluster
 from trial import Trial
 
@@ -21,6 +22,7 @@ TRIALS: dict[str, Callable[[Trial, Cluster], str]] = {
     "quix": copies.quix,
     "sarama": copies.sarama,
     "kafkajs": copies.kafkajs,
+    "iceberg": tables.iceberg,
 }
 
 

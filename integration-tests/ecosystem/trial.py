@@ -41,10 +41,10 @@ class Trial(ExitStack):
         self.callback(self.kill, name)
         return program
 
-    def start_java(self, name: str, *words: object) -> None:
-        path = f"{self.installed}/classes:{self.installed}/lib/*"
+    def start_java(self, name: str, *words: object, part: str = "", stdin: int = subprocess.DEVNULL) -> None:
+        path = f"{self.installed / part}/classes:{self.installed / part}/lib/*"
         options = ["-Xmx1g", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.showDateTime=true"]
-        self.start(name, "java", *options, f"-Djava.io.tmpdir={self.home}", "-cp", path, *words)
+        self.start(name, "java", *options, f"-Djava.io.tmpdir={self.home}", "-cp", path, *words, stdin=stdin)
 
     def kill(self, name: str) -> None:
         if program := self.programs.pop(name, None):

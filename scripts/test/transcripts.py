@@ -61,7 +61,7 @@ class Job:
 
 
 class Terminal:
-    """Runs commands against a broker of its own, which has the default settings on free ports."""
+    """Runs commands against a broker of its own, which has the settings of `make run` on free ports."""
 
     def __init__(self, cleanup: ExitStack, programs: Path) -> None:
         self._cleanup = cleanup
@@ -74,9 +74,11 @@ class Terminal:
         # Without the user's variables and configuration files, which could name another cluster.
         home = cleanup.enter_context(tempfile.TemporaryDirectory(prefix="ottla-transcripts-"))
         self._environment = {"HOME": home, "PATH": f"{programs}:{os.environ['PATH']}"}
+        # Otherwise the AWS library in a query engine may ask the instance metadata service.
+        self._environment["AWS_EC2_METADATA_DISABLED"] = "true"
         self.broker = self._start(
             "cd && exec ottla-broker --override listeners=PLAINTEXT://127.0.0.1:9092"
-            " --override ottla.http.listener=127.0.0.1:0"
+            " --override ottla.http.listener=127.0.0.1:0 --override ottla.registry.listener=127.0.0.1:0"
         )
         self._environment["OTTLA_BOOTSTRAP"] = self._address
 
