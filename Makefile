@@ -147,7 +147,7 @@ test-deployment: programs ## power cuts, clusters of containers, Kubernetes, Tes
 	$(TIMED) "examples with the image" 2 scripts/examples/run junit compose
 	$(TIMED) "Testcontainers for Go, Python and Node" 3 scripts/examples/run go python node
 
-test-ecosystem: tools ## Flink, Spark, Debezium, Quix Streams, Sarama and kafkajs, while a broker is killed; ARGS=flink for one
+test-ecosystem: tools ## Flink, Spark, Debezium, Quix Streams, Sarama, kafkajs and readers of Iceberg tables, while a broker is killed; ARGS=flink for one
 	$(TIMED) "ecosystem" 20 integration-tests/ecosystem/run $(ARGS)
 
 ##@ Single checks and measurements
@@ -195,6 +195,10 @@ bench-cloud-disk: tools ## print only the rows of `make bench` on a modelled clo
 	$(SETUP) java
 	cargo build --locked --workspace --example cloud_disk
 	programs=$${OTTLA_BIN:-$$(scripts/build/quick)}; OTTLA_BIN=$$programs $(BUILT)/examples/cloud_disk $(ARGS)
+
+bench-tables: tools ## print only the rows of `make bench` about Iceberg tables, for OTTLA_BIN or the programs of `make dist`
+	$(SETUP) python
+	programs=$${OTTLA_BIN:-$$(scripts/build/static)}; OTTLA_BIN=$$programs .venv/bin/python integration-tests/benches/tables/measure.py $(ARGS)
 
 setup: tools ## install what the tiers need besides Rust: kcat, Chromium, and clients for Python, Java and Go, promtool, SeaweedFS, Azurite and nextest in .venv
 	@integration-tests/setup

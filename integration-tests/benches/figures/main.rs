@@ -40,6 +40,7 @@ mod slow_sync;
 mod standby;
 mod starvation;
 mod steady;
+mod tables;
 mod tiering;
 mod tls;
 mod transactions;
@@ -64,7 +65,7 @@ type Part = (&'static str, usize, fn(&Options, &mut Report));
 /// It has a table of its own, which it also writes when it runs alone.
 const CLIENTS_PART: &str = "sdk";
 /// The parts that have rows in the page.
-const PAGE_PARTS: [Part; 32] = [
+const PAGE_PARTS: [Part; 33] = [
     ("produce", 1, produce::figures),
     ("sustained", 1, produce::sustained),
     ("partitions", 1, partitions::figures),
@@ -90,6 +91,7 @@ const PAGE_PARTS: [Part; 32] = [
     ("shared", 0, shared::figures),
     ("history", 0, history::figures),
     ("standby", 0, standby::figures),
+    ("tables", 0, tables::figures),
     ("tiering", 0, tiering::figures),
     ("registry-lookups", 0, registry::lookups),
     ("registry-load", 0, registry::loading),
