@@ -83,6 +83,12 @@ pub const VERIFICATION_CONNECTIONS: i64 = 4;
 /// The deliveries of a partition to a share group are dropped from memory after this time without locks, delays and requests.
 pub(crate) const SHARE_PARTITION_IDLE_MS: i64 = 60_000;
 
+/// A share partition is checked for an offset reset after this time without a request to its coordinator.
+pub(crate) const SHARE_RESET_CHECK_MS: i64 = 2000;
+
+/// Checks for an offset reset in one sweep. This limits the cost of many idle share partitions.
+pub(crate) const SHARE_RESET_CHECKS_MAX: usize = 100;
+
 /// Records of a share partition that are written to the dead-letter topic in one go.
 pub(crate) const DEAD_LETTERS_AT_ONCE: i64 = 2000;
 

@@ -26,6 +26,7 @@ use super::dead_letters::DeadLetterWriter;
 use super::deliveries::Deliveries;
 use super::persister::Persister;
 use super::sessions::{Member, PartitionId, ShareSessions};
+use crate::limits::{SHARE_RESET_CHECK_MS, SHARE_RESET_CHECKS_MAX};
 use crate::peers::Peers;
 
 /// What all share partitions use.
@@ -171,17 +172,30 @@ impl SharePartitions {
     pub fn sweep(&self) {
         let all: Vec<_> = self.lock().values().flat_map(BTreeMap::values).cloned().collect();
         let (mut kept, mut locks) = (0, 0);
-        for deliveries in all {
+        for deliveries in &all {
             let is_led = self.leader_epoch(&deliveries.partition) == Some(deliveries.leader_epoch);
             match is_led.then(|| deliveries.sweep()).flatten() {
                 Some(locked) => (kept, locks) = (kept + 1, locks + locked),
-                None => self.remove(&deliveries),
+                None => self.remove(deliveries),
             }
         }
+        self.check_for_resets(&all);
         let metrics = &self.services.partitions.metrics.share;
         metrics.partitions.store(kept, Ordering::Relaxed);
         metrics.locks.store(locks, Ordering::Relaxed);
         metrics.sessions.store(self.sessions.count() as u64, Ordering::Relaxed);
+    }
+
+    /// A session can stay open while its member leaves and rejoins, and then causes no [`Self::revalidate`].
+    /// The share partitions that have waited longest are checked first.
+    fn check_for_resets(&self, all: &[Arc<Deliveries>]) {
+        let due_ms = self.services.now_ms() - SHARE_RESET_CHECK_MS;
+        let times = all.iter().filter_map(|deliveries| Some((deliveries.quiet_since_ms()?, deliveries)));
+        let mut due: Vec<_> = times.filter(|(since_ms, _)| *since_ms <= due_ms).collect();
+        due.sort_unstable_by_key(|(since_ms, _)| *since_ms);
+        for (_, deliveries) in due.into_iter().take(SHARE_RESET_CHECKS_MAX) {
+            deliveries.check_for_reset();
+        }
     }
 
     fn leader_epoch(&self, partition: &Partition) -> Option<LeaderEpoch> {

@@ -6,6 +6,7 @@ use ottla_broker_clients::clock::now_ms;
 use ottla_cluster::share::ShareState;
 use ottla_cluster::share::partition::SharePartition;
 use ottla_cluster::share::settings::OffsetReset;
+use ottla_cluster::share::state::Operation;
 use ottla_protocol::generated::ErrorCode;
 use tokio::sync::oneshot;
 
@@ -29,6 +30,8 @@ pub(super) struct Progress {
     has_stored_batches: bool,
     /// Why the last request has failed. The next one waits for the sweep, or for an acknowledgement.
     failure: Option<ErrorCode>,
+    /// When the latest read or write ended, or the latest check for a reset began.
+    asked_at_ms: i64,
     is_running: bool,
     is_archiving: bool,
 }
@@ -64,6 +67,16 @@ impl Progress {
     }
 }
 
+impl Inner {
+    /// Whether the machine continues this stored state, which it does not after a reset or a deletion.
+    fn continues(&self, stored: &ShareState) -> bool {
+        self.machine.as_ref().map(SharePartition::state).is_some_and(|ours| {
+            let starts = self.storing.stored_start..=ours.start_offset;
+            ours.state_epoch == stored.state_epoch && starts.contains(&stored.start_offset)
+        })
+    }
+}
+
 enum Step {
     /// With the number of the demand that it satisfies.
     Read(u64),
@@ -74,6 +87,31 @@ impl Deliveries {
     pub(in crate::share) fn revalidate(&self) {
         let storing = &mut self.lock().storing;
         (storing.reads_wanted, storing.failure) = (storing.reads_wanted + 1, None);
+    }
+
+    /// When the coordinator was last asked; `None` if a read or a write will detect a reset anyway.
+    pub(in crate::share) fn quiet_since_ms(&self) -> Option<i64> {
+        let inner = self.lock();
+        let is_quiet = !inner.is_retired && !inner.storing.is_running && !inner.storing.is_read_wanted();
+        is_quiet.then_some(inner.storing.asked_at_ms)
+    }
+
+    /// Has the state read again if its summary shows a reset or a deletion. Unlike a read, a summary causes
+    /// no write on the coordinator, and delays no delivery.
+    pub(in crate::share) fn check_for_reset(self: &Arc<Self>) {
+        self.lock().storing.asked_at_ms = self.services.now_ms();
+        let this = self.clone();
+        self.services.peers.spawn(async move {
+            // After an error, a later sweep checks again.
+            let Ok(found) = this.services.persister.ask(&this.key, Operation::Summarize).await else {
+                return;
+            };
+            let is_current = this.lock().continues(&found.state);
+            if !is_current {
+                this.revalidate();
+                this.lock().wake();
+            }
+        });
     }
 
     /// Whether records may be delivered. If the state has to be read first, that begins.
@@ -141,6 +179,7 @@ impl Deliveries {
             Some(_) | None => storing.is_read_wanted().then_some(Step::Read(storing.reads_wanted)),
         };
         storing.is_running = step.is_some();
+        storing.asked_at_ms = self.services.now_ms();
         step
     }
 
@@ -183,11 +222,7 @@ impl Deliveries {
         let has_batches = !stored.batches.is_empty();
         let has_lost_batches =
             std::mem::replace(&mut inner.storing.has_stored_batches, has_batches) && !has_batches;
-        let is_ours = inner.machine.as_ref().map(SharePartition::state).is_some_and(|ours| {
-            let starts = inner.storing.stored_start..=ours.start_offset;
-            ours.state_epoch == stored.state_epoch && starts.contains(&stored.start_offset)
-        });
-        if !is_ours || has_lost_batches {
+        if !inner.continues(&stored) || has_lost_batches {
             inner.machine = Some(SharePartition::new(&stored, &inner.settings));
             inner.storing.abandon();
             inner.storing.is_write_wanted = false;

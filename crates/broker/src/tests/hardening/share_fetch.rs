@@ -172,6 +172,22 @@ async fn a_group_that_is_made_again_with_the_same_epoch_and_start_gets_all_recor
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_session_that_stays_open_follows_offset_resets() {
+    let queue = Queue::start(0, &[("share.auto.offset.reset", "earliest")]).await;
+    queue.produce(batch(3)).await;
+    let mut consumer = queue.consumer("member").await;
+    assert_eq!(consumer.fetch(10).await, [(0..3, 1)]);
+    // The first reset moves forwards. The second leaves no start offset, as after a deletion of the offsets.
+    for (state_epoch, start_offset, first) in [(2, 2, 2), (3, -1, 0)] {
+        consumer.gets_nothing().await;
+        initialize(&queue.broker.client, queue.topic_id, state_epoch, start_offset).await;
+        assert_eq!(consumer.fetch(10).await, [(first..3, 1)]);
+        assert_eq!(consumer.acknowledge(first..3, &[ACCEPT]).await, ErrorCode::None);
+    }
+    queue.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn locks_expire() {
     let queue = Queue::start(0, &[("share.record.lock.duration.ms", "1000")]).await;
     queue.produce(batch(2)).await;
