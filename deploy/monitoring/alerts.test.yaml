@@ -272,6 +272,19 @@ tests:
           - exp_labels: {severity: warning, instance: b1}
             exp_annotations: {summary: "an open transaction keeps 2 partitions of b1 from uploading: they fill the disk"}
 
+  - name: keys cannot be loaded for more than a moment
+    interval: 1m
+    input_series:
+      - {series: 'ottla_sasl_keys_unusable{instance="b1", source="/etc/ottla/kafka.keytab"}', values: "1x10"}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: OttlaKeysUnusable}
+      - eval_time: 8m
+        alertname: OttlaKeysUnusable
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b1, source: /etc/ottla/kafka.keytab}
+            exp_annotations:
+              summary: "b1 cannot load the keys from /etc/ottla/kafka.keytab"
+
   - name: a certificate has two weeks left, and then less
     interval: 1m
     input_series:

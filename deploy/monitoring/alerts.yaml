@@ -315,6 +315,14 @@ groups:
           summary: "the certificate in {{ $labels.keystore }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "A certificate expires in less than two weeks. Lower this threshold for short-lived certificates."
           runbook: docs/secure/tls.md#renew-a-certificate
+      - alert: OttlaKeysUnusable
+        expr: ottla_sasl_keys_unusable > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load the keys from {{ $labels.source }}"
+          description: "A node cannot reload its keys. Any previous keys stay in use, but after a restart it would fail to start or to authenticate clients."
+          runbook: docs/secure/authentication.md#keys-that-cannot-be-loaded
       - alert: OttlaAuditEventsLost
         # A loss in a crash is counted before the first scrape of the new process, where increase() can miss it.
         expr: >-

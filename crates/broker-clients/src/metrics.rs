@@ -16,7 +16,7 @@ pub mod tiered_reads;
 pub mod tiering;
 pub mod transactions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -217,6 +217,7 @@ pub struct Metrics {
     logs: View<LogsView>,
     traffic: View<Vec<TopicTraffic>>,
     history_evictions: View<u64>,
+    unusable_keys: View<BTreeSet<String>>,
     groups: View<GroupsView>,
     transactions_view: View<TransactionsView>,
     audit_queue: View<Option<Arc<EventQueue>>>,
@@ -268,6 +269,7 @@ impl Metrics {
             logs: Mutex::new(None),
             traffic: Mutex::new(None),
             history_evictions: Mutex::new(None),
+            unusable_keys: Mutex::new(None),
             groups: Mutex::new(None),
             transactions_view: Mutex::new(None),
             share_shards: Mutex::new(None),
@@ -340,6 +342,11 @@ impl Metrics {
     /// Sets the source of the number of series that the history has evicted.
     pub fn set_history_evictions(&self, view: impl Fn() -> u64 + Send + Sync + 'static) {
         *self.history_evictions.lock().expect("no panic while it is held") = Some(Arc::new(view));
+    }
+
+    /// Sets the source of the keytabs and OAuth key sets that cannot be loaded.
+    pub fn set_unusable_keys(&self, view: impl Fn() -> BTreeSet<String> + Send + Sync + 'static) {
+        *self.unusable_keys.lock().expect("no panic while it is held") = Some(Arc::new(view));
     }
 
     /// Sets the source of the traffic by topic.

@@ -39,6 +39,9 @@ impl Collector for BrokerCollector {
         let e = &mut encoder;
         build(e)?;
         certificates(e)?;
+        let help = "1 while the keytab or the OAuth key set at `source` cannot be loaded; otherwise absent";
+        let unusable = look(&self.0.unusable_keys).into_iter().map(|source| (source, 1));
+        gauges(e, "sasl_keys_unusable", help, "source", unusable)?;
         requests(e, &self.0)?;
         network(e, &self.0)?;
         self.0.throttles.encode(e)?;

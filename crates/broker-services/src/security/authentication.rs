@@ -10,7 +10,7 @@ mod reserved_names;
 mod sessions;
 mod tokens;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::{Duration, Instant};
 
@@ -184,6 +184,20 @@ impl Authentication {
                 "tokens of any issuer or audience are accepted, also those that are meant for other services"
             );
         }
+    }
+
+    /// The paths or URLs of the listeners' keytabs and OAuth key sets that cannot be loaded at present.
+    #[must_use]
+    pub fn unusable_keys(&self) -> BTreeSet<String> {
+        let listeners = self.listeners.read().expect("no code panics while it holds the listeners").clone();
+        let mut sources = BTreeSet::new();
+        for listener in listeners.values() {
+            let kerberos = listener.kerberos.as_ref().filter(|it| self.kerberos.keytab(it).has_failed());
+            sources.extend(kerberos.map(|it| it.keytab.display().to_string()));
+            let oauth = listener.oauth.as_ref().filter(|it| self.provider(it).has_failed());
+            sources.extend(oauth.map(|it| it.jwks.endpoint.to_string()));
+        }
+        sources
     }
 
     fn provider(&self, oauth: &OAuthConfig) -> Arc<Jwks> {

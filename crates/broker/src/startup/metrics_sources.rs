@@ -42,6 +42,10 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
     shell.metrics.set_traffic(move || history.upgrade().map(|it| it.totals()).unwrap_or_default());
     let history = Arc::downgrade(&state.partitions.history);
     shell.metrics.set_history_evictions(move || history.upgrade().map_or(0, |it| it.evicted_count()));
+    let authentication = Arc::downgrade(&state.authentication);
+    shell
+        .metrics
+        .set_unusable_keys(move || authentication.upgrade().map(|it| it.unusable_keys()).unwrap_or_default());
     let transactions = Arc::downgrade(&state.transactions);
     shell.metrics.set_transactions(move || transactions.upgrade().map(|all| all.view()).unwrap_or_default());
     let share_states = Arc::downgrade(&state.share_states);

@@ -45,6 +45,11 @@ impl Jwks {
         self.fetched.borrow().keys.clone()
     }
 
+    /// Whether the latest attempt to fetch the keys has failed.
+    pub(super) fn has_failed(&self) -> bool {
+        self.fetched.borrow().has_failed
+    }
+
     /// Asks the provider if the token needs an unknown key, which may be new. False if it remains unknown whether there is such a key.
     pub(super) async fn look_up_key_of(&self, token: &str) -> bool {
         if !self.keys().lacks_key_of(token) {

@@ -72,6 +72,11 @@ impl KeytabWatcher {
         self.loaded.borrow().service.clone()
     }
 
+    /// Whether the latest attempt to load the keytab has failed.
+    pub(super) fn has_failed(&self) -> bool {
+        self.loaded.borrow().has_failed
+    }
+
     /// Reads the keytab again if the token needs an unknown key, which may be new. False if the file cannot be read in time.
     pub(super) async fn look_up_key_of(mut self, token: &[u8]) -> bool {
         let lacks_key = |it: Arc<Service>| it.acceptor.open(token).is_err_and(|why| why.is_missing_key());

@@ -128,11 +128,16 @@ fn problems(partitions: &Partitions, view: &View) -> Vec<ExplainedProblem> {
 }
 
 /// These are separate from the problems, each of which makes `ottla health` of any release fail.
-fn warnings(partitions: &Partitions) -> Vec<ExplainedWarning> {
+fn warnings(state: &State) -> Vec<ExplainedWarning> {
+    let partitions = &state.partitions;
+    let keys = state.authentication.unusable_keys().into_iter().map(|source| {
+        format!("cannot load the keys from {source}: correct this before the next restart; the broker's log has the cause")
+    });
     let texts = partitions.logs.online().filter_map(|directory| directory.truncation_warning());
     let clock = partitions.logs.clock.read().problem.filter(|it| !it.is_certain());
     texts
         .map(|text| ("records-set-aside", text))
+        .chain(keys.map(|text| ("unusable-keys", text)))
         .chain(clock.map(|it| (broker_problem::CLOCK, it.to_string())))
         .map(|(kind, text)| ExplainedWarning {
             kind: Str::from_static(kind),
@@ -176,7 +181,7 @@ fn handle(
     }
     if request.include_problems {
         response.problems = problems(&state.partitions, view);
-        response.warnings = warnings(&state.partitions);
+        response.warnings = warnings(state);
         response.disks = disks::explain(&state.partitions, image, &request.written_topics);
         response.availability = Some(availability::explain(state, image, view, &request.written_topics));
     }

@@ -2,8 +2,10 @@
 
 use std::time::{Duration, SystemTime};
 
+use ottla_broker_clients::metrics::exposition;
 use ottla_kerberos::testing::{Login, SERVICE, keytab};
 use ottla_process::login_backoff::LOGIN_FAILURES_FREE;
+use ottla_protocol::generated::explain_broker::{ExplainBrokerRequest, ExplainBrokerResponse};
 use ottla_protocol::generated::metadata::{MetadataRequest, MetadataResponse};
 use ottla_protocol::generated::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ottla_protocol::generated::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
@@ -165,6 +167,26 @@ async fn a_replaced_keytab_is_used_at_once_unless_it_is_damaged() {
     std::fs::write(&file, keytab(&[3])).unwrap();
     assert!(with_key(3).await.is_ok());
     assert!(with_key(2).await.unwrap_err().contains("wrong key version"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missing_keytab_is_reported_until_it_is_restored() {
+    let (broker, file) = started().await;
+    let path = file.path().display().to_string();
+    let series = format!("ottla_sasl_keys_unusable{{source=\"{path}\"}} 1");
+    let reports = async || {
+        // A ticket for an unknown key makes the broker read the file immediately.
+        let unknown = Login { key: 9, key_version: 9, ..login("ann@HOME") };
+        Connection::to(&broker).await.log_in(unknown).await.unwrap_err();
+        let request = ExplainBrokerRequest { include_problems: true, ..Default::default() };
+        let response: ExplainBrokerResponse = broker.client.call(&request, 0).await.unwrap();
+        let has_warning = response.warnings.iter().any(|it| it.text.contains(path.as_str()));
+        [has_warning, exposition::text(&broker.shell.metrics).contains(&series)]
+    };
+    std::fs::remove_file(&file).unwrap();
+    until("the keytab is reported", || async { reports().await == [true; 2] }).await;
+    std::fs::write(&file, keytab(&[1])).unwrap();
+    until("the reports end", || async { reports().await == [false; 2] }).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

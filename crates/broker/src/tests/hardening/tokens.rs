@@ -161,8 +161,11 @@ async fn keys_for_tokens_are_fetched_when_needed_and_kept_meanwhile() {
     until("there are keys", || async { of(&old).await == "let in" }).await;
     std::fs::write(&keys, "<html>").unwrap();
     assert_eq!((of(&unknown).await, of(&old).await), ("closed".into(), "let in".into()));
+    let unusable_count = || broker.broker.state().authentication.unusable_keys().len();
+    until("the file is reported", || async { unusable_count() == 1 }).await;
     publish(&keys, &new);
     until("the new key counts", || async { of(&new).await == "let in" }).await;
+    assert_eq!(unusable_count(), 0);
     until("the old one does not", || async { of(&old).await.contains("has no key") }).await;
     broker.stop().await;
 }
