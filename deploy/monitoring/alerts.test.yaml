@@ -276,6 +276,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'ottla_sasl_keys_unusable{instance="b1", source="/etc/ottla/kafka.keytab"}', values: "1x10"}
+      - {series: 'ottla_tls_keys_unusable{instance="c1", source="/etc/ottla/c1.pem"}', values: "1x10"}
     alert_rule_test:
       - {eval_time: 2m, alertname: OttlaKeysUnusable}
       - eval_time: 8m
@@ -284,6 +285,9 @@ tests:
           - exp_labels: {severity: warning, instance: b1, source: /etc/ottla/kafka.keytab}
             exp_annotations:
               summary: "b1 cannot load the keys from /etc/ottla/kafka.keytab"
+          - exp_labels: {severity: warning, instance: c1, source: /etc/ottla/c1.pem}
+            exp_annotations:
+              summary: "c1 cannot load the keys from /etc/ottla/c1.pem"
 
   - name: a certificate has two weeks left, and then less
     interval: 1m

@@ -316,7 +316,7 @@ groups:
           description: "A certificate expires in less than two weeks. Lower this threshold for short-lived certificates."
           runbook: docs/secure/tls.md#renew-a-certificate
       - alert: OttlaKeysUnusable
-        expr: ottla_sasl_keys_unusable > 0
+        expr: ottla_sasl_keys_unusable > 0 or ottla_tls_keys_unusable > 0
         for: 5m
         labels: {severity: warning}
         annotations:

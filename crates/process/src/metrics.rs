@@ -54,11 +54,19 @@ pub fn build(e: &mut DescriptorEncoder) -> Result<(), Error> {
     family.encode_info(&[("version", release::VERSION), ("commit", release::commit())])
 }
 
-/// When the certificates of this process's listeners expire.
+/// When the certificates of this process's listeners expire, and which of their stores cannot be reloaded.
 ///
 /// # Errors
 /// Those of the encoder.
 pub fn certificates(e: &mut DescriptorEncoder) -> Result<(), Error> {
+    let help = "1 while a listener cannot reload its TLS stores from the files `source`; otherwise absent";
+    gauges(
+        e,
+        "tls_keys_unusable",
+        help,
+        "source",
+        tls::unusable_stores().into_iter().map(|files| (files, 1)),
+    )?;
     let (name, help) = (
         "certificate_expires_timestamp_seconds",
         "When the certificate in a listener's file `keystore` expires, in seconds since 1970",

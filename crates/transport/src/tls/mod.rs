@@ -38,7 +38,7 @@ pub use rejection::is_certificate_rejection;
 #[cfg(feature = "server")]
 pub(crate) use rejection::with_rejected_subject;
 #[cfg(feature = "server")]
-pub use server::{ServerTls, expiries};
+pub use server::{ServerTls, expiries, unusable_stores};
 pub use store::{Secret, Store, StoreFormat};
 
 use std::path::PathBuf;

@@ -100,6 +100,14 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
         self.lock().made.clone()
     }
 
+    /// The files, if the latest attempt to use them has failed. Also starts a check, like [`Reloaded::latest`].
+    #[cfg(feature = "server")]
+    pub(super) fn unusable_files(self: &Arc<Self>) -> Option<Vec<PathBuf>> {
+        drop(self.look_aside());
+        let state = self.lock();
+        state.told_at.map(|_| state.options.files())
+    }
+
     /// Has a thread check the files, if this is due and no other thread does.
     fn look_aside(self: &Arc<Self>) -> Option<JoinHandle<()>> {
         let mut state = self.lock();

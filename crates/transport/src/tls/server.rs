@@ -1,6 +1,6 @@
 //! TLS on a server's listeners.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use rustls::ServerConfig;
@@ -38,6 +38,17 @@ pub fn expiries() -> BTreeMap<String, u64> {
         *first = material.expires.min(*first);
     }
     expiries
+}
+
+/// The files of each listener of this process whose key store or trust store cannot be reloaded. Like
+/// [`expiries`], this starts a check for the next call, and must be called inside a tokio runtime.
+#[must_use]
+pub fn unusable_stores() -> BTreeSet<String> {
+    let active_listeners: Vec<_> = active_listeners().iter().filter_map(Weak::upgrade).collect();
+    let unusable = active_listeners.iter().filter_map(|server| server.0.unusable_files());
+    unusable
+        .map(|files| Vec::from_iter(files.iter().map(|file| file.display().to_string())).join(", "))
+        .collect()
 }
 
 /// The TLS settings of a listener.
@@ -213,7 +224,7 @@ mod tests {
     use crate::tls::{Secret, Store};
 
     #[tokio::test]
-    async fn it_is_known_when_a_listeners_certificate_expires() {
+    async fn the_expiry_of_a_certificate_and_a_missing_key_store_are_reported() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("node.pem");
         let write = |host: &str, year| {
@@ -230,10 +241,16 @@ mod tests {
         assert_eq!(told(), None, "nobody listens with it");
         let serves = tls.serve();
         assert_eq!(told(), Some(1_893_456_000));
+        let is_unusable = || unusable_stores().contains(&path.display().to_string());
+        std::fs::remove_file(&path).unwrap();
+        tokio::time::sleep(CERTIFICATES_PAUSE).await;
+        tls.current().await;
+        assert!(is_unusable());
         write("db1.servers.example.com", 2100);
         tokio::time::sleep(CERTIFICATES_PAUSE).await;
         tls.current().await;
         assert_eq!(told(), Some(4_102_444_800));
+        assert!(!is_unusable());
         drop(serves);
         assert_eq!(told(), None);
     }

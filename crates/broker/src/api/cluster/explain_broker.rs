@@ -31,6 +31,7 @@ use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::text::counted;
 use ottla_protocol::wire::{Str, Writer};
 use ottla_transport::server::Reply;
+use ottla_transport::tls;
 
 use crate::api::guard::{Guarded, Verdict, code, text};
 use crate::api::respond::Respond as _;
@@ -130,7 +131,7 @@ fn problems(partitions: &Partitions, view: &View) -> Vec<ExplainedProblem> {
 /// These are separate from the problems, each of which makes `ottla health` of any release fail.
 fn warnings(state: &State) -> Vec<ExplainedWarning> {
     let partitions = &state.partitions;
-    let keys = state.authentication.unusable_keys().into_iter().map(|source| {
+    let keys = state.authentication.unusable_keys().into_iter().chain(tls::unusable_stores()).map(|source| {
         format!("cannot load the keys from {source}: correct this before the next restart; the broker's log has the cause")
     });
     let texts = partitions.logs.online().filter_map(|directory| directory.truncation_warning());
