@@ -50,6 +50,8 @@ struct Survey {
     places: Vec<(TopicPartition, Option<i32>, bool)>,
     /// Of the brokers that report it.
     free_bytes: BTreeMap<i32, i64>,
+    /// A cordoned broker that is not being drained.
+    cordoned: Option<i32>,
     notes: Vec<String>,
 }
 
@@ -127,13 +129,28 @@ impl Survey {
                 *free = free.saturating_add(bytes);
             }
         }
-        Ok(Survey { brokers: brokers.into_values().collect(), partitions, places, free_bytes, notes })
+        let cordoned = brokers.keys().copied().find(|id| is_cordoned(*id) && !drained.contains(id));
+        Ok(Survey {
+            brokers: brokers.into_values().collect(),
+            partitions,
+            places,
+            free_bytes,
+            cordoned,
+            notes,
+        })
     }
 
     fn propose(mut self) -> Result<Proposal, PlanError> {
         let plan = planner::plan(&self.brokers, &self.partitions).map_err(|TooFewBrokers(index)| {
             let (place, replicas) = (&self.places[index].0, self.partitions[index].replicas.len());
             let left = self.brokers.iter().filter(|broker| broker.role == Role::Online).count();
+            if let Some(id) = self.cordoned {
+                return PlanError::Invalid(format!(
+                    "{place} has {}, but too few of the remaining brokers are online and not cordoned: run \
+                     `ottla cluster uncordon {id}`, or add a broker",
+                    counted(replicas, "replica")
+                ));
+            }
             PlanError::Invalid(format!(
                 "{place} has {replicas}, but only {left} would remain: add a broker, or lower the \
                  number with `ottla topic move {} --to BROKERS --replicas COUNT`",

@@ -111,6 +111,15 @@ pub async fn conditions(admin: &Admin) -> Vec<BrokerCondition> {
     briefly(PATIENCE, admin.list_broker_conditions()).await.unwrap_or_default()
 }
 
+/// A warning if all online brokers are cordoned.
+pub fn cordon_warning(cluster: &ClusterInfo, conditions: &[BrokerCondition]) -> Option<&'static str> {
+    let is_cordoned = |id: i32| conditions.iter().any(|it| it.broker == id && it.is_cordoned);
+    (!cluster.brokers.is_empty() && cluster.brokers.iter().all(|it| is_cordoned(it.id))).then_some(
+        "all online brokers are cordoned, so topics and partitions cannot be created until you run \
+         `ottla cluster uncordon BROKER`",
+    )
+}
+
 /// Names a degraded broker, since when it is, and why.
 pub fn degradation_text(condition: &BrokerCondition) -> Option<String> {
     let degradation = condition.degradation.as_ref()?;

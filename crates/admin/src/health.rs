@@ -276,6 +276,8 @@ impl<'a> Health<'a> {
         for LogDirectory { broker, path, .. } in offline_directories(directories) {
             complaints.push((false, format!("the log directory {path} of broker {broker} is offline")));
         }
+        let cordoned = brokers::cordon_warning(&self.survey.cluster, &self.survey.conditions);
+        complaints.extend(cordoned.map(|text| (false, text.to_owned())));
         complaints.extend(problem_texts(&self.survey.storage_warnings).into_iter().map(|text| (false, text)));
         complaints
             .extend(budget_warnings(&self.survey.nearly_full_budgets).into_iter().map(|text| (false, text)));

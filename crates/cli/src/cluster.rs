@@ -12,7 +12,7 @@ use futures_util::future::try_join_all;
 use ottla_admin::brokers::{self, quorum_leader};
 use ottla_admin::error::is_unreachable;
 use ottla_admin::lookups::{PATIENCE, briefly};
-use ottla_client_sdk::{Admin, Error, ErrorCode, QuorumNode, Resource, Uuid};
+use ottla_client_sdk::{Admin, BrokerCondition, Error, ErrorCode, QuorumNode, Resource, Uuid};
 use serde::Serialize;
 use serde_json::json;
 
@@ -127,9 +127,24 @@ async fn cordon(broker: i32, is_cordoned: bool, session: &mut Session) -> Result
         );
     }
     set_cordoned(&session.admin(), broker, is_cordoned).await?;
+    if is_cordoned {
+        warn_if_all_cordoned(&session.admin(), broker).await;
+    }
     let result = if is_cordoned { "cordoned" } else { "uncordoned" };
     session.out.done(&json!({"broker": broker, "result": result}), &format!("broker {broker}: {result}"))?;
     Ok(())
+}
+
+async fn warn_if_all_cordoned(admin: &Admin, just_cordoned: i32) {
+    let cluster = briefly(PATIENCE, admin.describe_cluster()).await.unwrap_or_default();
+    let mut conditions = brokers::conditions(admin).await;
+    // The broker that has answered may not have applied the change yet.
+    let mut changed = BrokerCondition::default();
+    (changed.broker, changed.is_cordoned) = (just_cordoned, true);
+    conditions.push(changed);
+    if let Some(warning) = brokers::cordon_warning(&cluster, &conditions) {
+        remark(&format!("warning: {warning}"));
+    }
 }
 
 /// Warns if that replaces a cordon of single log directories, which is kept in the same setting.

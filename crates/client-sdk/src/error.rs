@@ -516,6 +516,12 @@ fn why(code: ErrorCode, said: &Option<String>) -> String {
         {
             said.clone()
         }
+        // Also the code for a cluster whose brokers exist, but cannot get new replicas.
+        (_, Some(said)) if code == ErrorCode::InvalidReplicationFactor && said.contains("cordoned") => {
+            format!(
+                "each replica needs a broker that is not cordoned: run `ottla cluster uncordon BROKER`, or add brokers ({said})"
+            )
+        }
         // Also the code for a group of another type, which Kafka tells only in words.
         (_, Some(said)) if code == ErrorCode::GroupIdNotFound && said.contains(IS_NOT_A) => {
             format!("the id belongs to a group of another type: choose another one ({said})")

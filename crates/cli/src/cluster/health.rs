@@ -125,6 +125,9 @@ fn remark_on_survey(survey: &Survey, links_in_line_max: usize) {
     }
     survey.blocked_writes.iter().for_each(|blocked| remark(&blocked.to_string()));
     survey.unreachable_coordinators.iter().for_each(|link| remark(&format!("warning: {link}")));
+    if let Some(warning) = brokers::cordon_warning(&survey.cluster, &survey.conditions) {
+        remark(&format!("warning: {warning}"));
+    }
     let budgets = health::budget_warnings(&survey.nearly_full_budgets);
     for warning in budgets.into_iter().chain(health::problem_texts(&survey.storage_warnings)) {
         remark(&format!("warning: {warning}"));

@@ -133,6 +133,9 @@ fn a_cordoned_broker_gets_nothing_new_and_a_move_to_a_dead_one_says_why_it_waits
     assert!(drained.status.success(), "{}", text(&drained.stderr));
     said(&cluster, &["topic", "create", "u", "--partitions", "3", "--replicas", "2"]);
     await_first(&cluster, true, 0, 0);
+    let refused = run(&cluster, &["cluster", "balance", "--drain", "2"]);
+    assert!(text(&refused.stderr).contains("run `ottla cluster uncordon 1`, or add"), "{refused:?}");
+    assert!(!text(&run(&cluster, &["health"]).stderr).contains("are cordoned"));
     let refused = run(&cluster, &["topic", "move", "u", "--to", "1,2", "--dry-run"]);
     assert!(
         !refused.status.success() && text(&refused.stderr).contains("broker 1 is cordoned"),
@@ -296,5 +299,17 @@ fn checks_name_the_nodes_that_they_could_not_check() {
             let is_named = [&output.stdout, &output.stderr].iter().any(|it| text(it).contains(expected));
             (is_named && output.status.code() == Some(code)).then_some(())
         });
+    }
+}
+
+#[test]
+fn commands_advise_uncordoning_if_all_brokers_are_cordoned() {
+    let broker = Broker::start_default();
+    for (arguments, code) in
+        [(&["cluster", "cordon", "1"][..], 0), (&["health"][..], 0), (&["topic", "create", "t"][..], 5)]
+    {
+        let output = run(&broker, arguments);
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert!(text(&output.stderr).contains("`ottla cluster uncordon BROKER`"), "{output:?}");
     }
 }
