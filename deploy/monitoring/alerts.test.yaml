@@ -29,7 +29,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: "3 partitions have no leader: nobody can write to them or read them"
+              summary: "partitions that have no leader, and cannot be written or read: 3"
 
   - name: the last broker is gone, and its target with it
     interval: 15s
@@ -55,7 +55,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: "2 coordinators are in touch with the quorum, fewer than vote"
+              summary: "a voter is missing; coordinators in contact with the quorum: 2"
 
   - name: all coordinators are down
     interval: 15s
@@ -163,26 +163,26 @@ tests:
       - eval_time: 20m
         alertname: OttlaBrokerFenced
         exp_alerts:
-          - {exp_labels: {severity: warning}, exp_annotations: {summary: "1 registered brokers do not serve"}}
+          - {exp_labels: {severity: warning}, exp_annotations: {summary: "registered brokers that are offline: 1"}}
       - eval_time: 20m
         alertname: OttlaPartitionsUnderMinIsr
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations: {summary: "2 partitions refuse acks=all for want of replicas in sync"}
+            exp_annotations: {summary: "partitions with too few in-sync replicas for acks=all: 2"}
       - eval_time: 20m
         alertname: OttlaPartitionsUnderReplicated
         exp_alerts:
-          - {exp_labels: {severity: warning}, exp_annotations: {summary: "7 partitions lack a replica in sync"}}
+          - {exp_labels: {severity: warning}, exp_annotations: {summary: "under-replicated partitions: 7"}}
       - eval_time: 20m
         alertname: OttlaPartitionsOffline
         exp_alerts:
           - exp_labels: {severity: warning, instance: b1}
-            exp_annotations: {summary: "4 partitions of b1 are offline: their logs cannot be used"}
+            exp_annotations: {summary: "partitions of b1 that are offline because their logs cannot be used: 4"}
       - eval_time: 20m
         alertname: OttlaLogDirectoryOffline
         exp_alerts:
           - exp_labels: {severity: critical, instance: b1}
-            exp_annotations: {summary: "1 log directories of b1 have failed"}
+            exp_annotations: {summary: "failed log directories of b1: 1"}
       - eval_time: 20m
         alertname: OttlaDiskAlmostFull
         exp_alerts:
@@ -197,12 +197,12 @@ tests:
         alertname: OttlaGroupsNotLoaded
         exp_alerts:
           - exp_labels: {severity: warning, instance: b1}
-            exp_annotations: {summary: "b1 cannot load 1 partitions of __consumer_offsets: their groups stand still"}
+            exp_annotations: {summary: "b1 cannot load 1 of the partitions of __consumer_offsets: the affected groups are blocked"}
       - eval_time: 20m
         alertname: OttlaLogsNotCompacted
         exp_alerts:
           - exp_labels: {severity: warning, instance: b1}
-            exp_annotations: {summary: "3 logs of b1 are not compacted any more, and grow"}
+            exp_annotations: {summary: "logs of b1 that grow because they are no longer compacted: 3"}
       - {eval_time: 10m, alertname: OttlaConnectionsRefused}
       - eval_time: 15m
         alertname: OttlaConnectionsRefused
@@ -241,7 +241,7 @@ tests:
         alertname: OttlaTieredRecordsUnreadable
         exp_alerts:
           - exp_labels: {severity: warning, instance: b2}
-            exp_annotations: {summary: "b2 has found missing or damaged files of 2 partitions in the bucket"}
+            exp_annotations: {summary: "partitions for which b2 has found missing or damaged files in the bucket: 2"}
 
   - name: a bucket fails, once and for long, and transactions hold uploads back, briefly and for long
     interval: 1m
@@ -270,7 +270,7 @@ tests:
         alertname: OttlaUploadsHeldByTransaction
         exp_alerts:
           - exp_labels: {severity: warning, instance: b1}
-            exp_annotations: {summary: "an open transaction keeps 2 partitions of b1 from uploading: they fill the disk"}
+            exp_annotations: {summary: "partitions of b1 that fill the disk because an open transaction blocks their uploads: 2"}
 
   - name: keys cannot be loaded for more than a moment
     interval: 1m
@@ -392,7 +392,7 @@ tests:
         alertname: OttlaTransactionsNotLoaded
         exp_alerts:
           - exp_labels: {severity: warning, instance: b3}
-            exp_annotations: {summary: "b3 cannot load 2 partitions of __transaction_state: their producers stand still"}
+            exp_annotations: {summary: "b3 cannot load 2 of the partitions of __transaction_state: the affected producers are blocked"}
 
   - name: the state of share groups cannot be loaded
     interval: 1m
@@ -404,7 +404,7 @@ tests:
         alertname: OttlaShareGroupsNotLoaded
         exp_alerts:
           - exp_labels: {severity: warning, instance: b1}
-            exp_annotations: {summary: "b1 cannot load 2 partitions of __share_group_state: their share groups stand still"}
+            exp_annotations: {summary: "b1 cannot load 2 of the partitions of __share_group_state: the affected share groups are blocked"}
 
   - name: transactional ids expire early, and later new ones are refused for a while
     interval: 1m
@@ -464,7 +464,7 @@ tests:
         alertname: OttlaStandbyProblems
         exp_alerts:
           - exp_labels: {severity: warning, namespace: dr}
-            exp_annotations: {summary: "3 topics of the standby differ from their source or are not being mirrored"}
+            exp_annotations: {summary: "topics of the standby that differ from their source or are not being mirrored: 3"}
       - {eval_time: 15m, alertname: OttlaStandbyStale}
       - eval_time: 19m
         alertname: OttlaStandbyStale
@@ -476,14 +476,14 @@ tests:
         alertname: OttlaStandbyMayLackTombstones
         exp_alerts:
           - exp_labels: {severity: warning, namespace: dr}
-            exp_annotations: {summary: "in 2 topics of the standby, keys may live on that the source has deleted"}
+            exp_annotations: {summary: "topics of the standby that may still have keys that the source has deleted: 2"}
       - {eval_time: 38m, alertname: OttlaStandbyMayLackTombstones}
       - {eval_time: 5h, alertname: OttlaStandbyIncomplete}
       - eval_time: 6h1m
         alertname: OttlaStandbyIncomplete
         exp_alerts:
           - exp_labels: {severity: warning, namespace: new}
-            exp_annotations: {summary: "1 read-only topics have no complete copy yet"}
+            exp_annotations: {summary: "read-only topics that have no complete copy yet: 1"}
   - name: a slow broker is named once, with its figures
     interval: 1m
     input_series:
@@ -537,7 +537,7 @@ tests:
         alertname: OttlaWritesStalled
         exp_alerts:
           - exp_labels: {severity: critical, instance: b1}
-            exp_annotations: {summary: "writes to 4 partitions of b1 are waiting to be committed"}
+            exp_annotations: {summary: "partitions of b1 whose writes are waiting to be committed: 4"}
   - name: lost audit events are reported for an hour, also those of a crash
     interval: 1m
     input_series:
