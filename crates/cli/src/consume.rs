@@ -6,6 +6,7 @@ mod format;
 mod latest;
 mod member;
 mod partitions;
+mod pending;
 mod printer;
 mod ranges;
 mod share;
@@ -173,6 +174,8 @@ pub async fn run(mut args: ConsumeArgs, session: &mut Session) -> Result<ExitCod
     args.topics = patterns::topics(&session.admin(), args.topics, args.regex).await?;
     let client = session.client.clone();
     let mut printer = RecordPrinter::start(&args, format, session).await?;
+    let group = args.share.as_ref().or(args.group.as_ref()).cloned();
+    let hint = group.map(|group| tokio::spawn(pending::explain(client.admin(), group, args.topics.clone())));
     let read = if let Some(group) = &args.share {
         share::run(&args, group, options, &client, &mut printer).await
     } else if args.group.is_some() {
@@ -180,6 +183,9 @@ pub async fn run(mut args: ConsumeArgs, session: &mut Session) -> Result<ExitCod
     } else {
         partitions::run(&args, options, &client, &mut printer).await
     };
+    if let Some(hint) = hint {
+        hint.abort();
+    }
     // The notes also apply to the records that were printed before an error.
     let ended = printer.end(read.is_ok());
     let (is_interrupted, is_incomplete) = (read?, ended?);

@@ -11,7 +11,7 @@ use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesRes
 use ottla_protocol::wire::{Message, Str};
 
 pub use crate::admin::explain_broker::{
-    BrokerHealth, explain_copies, explain_health, explain_history, pinned,
+    BrokerHealth, explain_copies, explain_health, explain_history, pending_topics, pinned,
 };
 pub use crate::admin::findings::evidence::{commit_patience_ms, is_own_changelog};
 pub use crate::admin::findings::overdue::Overdue;

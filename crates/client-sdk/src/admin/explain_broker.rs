@@ -253,18 +253,16 @@ pub async fn explain_health(
     })
 }
 
-/// The topics for which a restore or a migration has yet to store the offsets of this group.
-pub(super) async fn pending_topics(admin: &Admin, group: &str) -> Result<Vec<String>, Error> {
-    let pending_group_id = Some(group.into());
+/// The topics for which a restore or a migration has yet to store the offsets of this group, or of any group.
+pub async fn pending_topics(admin: &Admin, group: Option<&str>) -> Result<Vec<String>, Error> {
+    let pending_group_id = group.map(Into::into);
     let request =
         ExplainBrokerRequest { include_closed_topics: true, pending_group_id, ..Default::default() };
-    let response = admin.ask_controller(&request, EXPLAIN_BROKER_VERSIONS, judge).await?;
-    Ok(response
-        .closed_topics
-        .iter()
-        .filter(|it| it.has_pending_groups)
-        .map(|it| it.name.to_string())
-        .collect())
+    let closed = match admin.ask_controller(&request, EXPLAIN_BROKER_VERSIONS, judge).await {
+        Err(Error::Unsupported { .. }) => Vec::new(),
+        response => response?.closed_topics,
+    };
+    Ok(closed.iter().filter(|it| it.has_pending_groups).map(|it| it.name.to_string()).collect())
 }
 
 /// The closed topics, and the problems that their mirrors report.

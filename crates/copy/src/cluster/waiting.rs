@@ -4,9 +4,8 @@
 use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use ottla_client_sdk::internals::{ask_controller, check};
+use ottla_client_sdk::internals::pending_topics;
 use ottla_client_sdk::{self as sdk, Client, ErrorCode};
-use ottla_protocol::generated::explain_broker::{ExplainBrokerRequest, ExplainBrokerResponse};
 
 use super::catalog::REQUESTS_MAX;
 use crate::error::Error;
@@ -28,14 +27,15 @@ pub(super) struct Waiting {
 impl Waiting {
     pub(super) async fn read(target: &Client, is_wanted: impl Fn(&str) -> bool) -> Result<Self, Error> {
         let admin = target.admin();
-        let mut topics = awaited_topics(target, None).await.map_err(Error::Target)?;
+        let mut topics = BTreeSet::from_iter(pending_topics(&admin, None).await.map_err(Error::Target)?);
         topics.retain(|name| is_wanted(name));
         if topics.is_empty() {
             return Ok(Self::default());
         }
         let groups = admin.list_groups().await.map_err(Error::Target)?;
         let consumers = stream::iter(&groups).map(async |group| {
-            let awaited = &awaited_topics(target, Some(&group.id)).await? & &topics;
+            let mut awaited = pending_topics(&admin, Some(&group.id)).await?;
+            awaited.retain(|name| topics.contains(name));
             let is_running = !awaited.is_empty()
                 && match admin.describe_group(&group.id).await {
                     Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => false,
@@ -100,18 +100,4 @@ pub(crate) async fn check_mirror(target: &Client, selection: &Selection) -> Resu
     let waiting = Waiting::read(target, |name| selection.has_topic(name)).await?;
     waiting.refuse(MIRROR_ADVICE)?;
     Ok(waiting.note("a mirror ends that wait", "keep them stopped until the mirror has caught up"))
-}
-
-/// The topics in which this group waits, or any group.
-async fn awaited_topics(target: &Client, group: Option<&str>) -> Result<BTreeSet<String>, sdk::Error> {
-    let pending_group_id = group.map(Into::into);
-    let request =
-        ExplainBrokerRequest { include_closed_topics: true, pending_group_id, ..Default::default() };
-    let refused = |code| sdk::Error::Refused { what: SUBJECT.to_owned(), code, message: None };
-    let judge = |response: &ExplainBrokerResponse| check(response.error_code, refused);
-    let closed = match ask_controller(target, &request, (0, 0), judge).await {
-        Err(sdk::Error::Unsupported { .. }) => Vec::new(),
-        response => response?.closed_topics,
-    };
-    Ok(closed.iter().filter(|it| it.has_pending_groups).map(|it| it.name.to_string()).collect())
 }

@@ -52,7 +52,7 @@ impl Admin {
                     _ => return Err(error),
                 },
             };
-            evidence.pending_topics = optional(pending_topics(self, id)).await.unwrap_or_default();
+            evidence.pending_topics = optional(pending_topics(self, Some(id))).await.unwrap_or_default();
             // Positions and offsets come before the ends of the logs, or they could be beyond them.
             self.gather_connections(&mut evidence).await;
             let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -58,12 +58,18 @@ fn groups_wait_until_an_interrupted_restore_is_finished() {
     assert!(told(&target, &["health"], 0).contains("wait for their committed offsets in t "));
     assert_eq!(["classic", "unrelated"].map(|group| is_waiting(&target, group)), [true, false]);
 
-    let consumers =
+    let mut consumers =
         [&["-g", "classic"][..], &["-g", "modern", "--group-protocol", "consumer"], &["--share", "queue"]]
             .map(|group| {
                 spawn(&target, &[&["consume", "t", "-n", "1", "--format", "{offset}"][..], group].concat())
             });
     await_stable_groups(&target, 3);
+    for consumer in &mut consumers {
+        let lines = lines_of(consumer.stderr.take());
+        wait_until(TIMEOUT, "the note", || {
+            lines.try_iter().find(|it| it.contains("waits for its offsets in topic t"))
+        });
+    }
     wait_until(TIMEOUT, "the reason among the recent errors", || {
         let errors = rows(&target, &["errors", "--group", "classic"]);
         errors.into_iter().find(|row| row["reason"].to_string().contains("until a restore or a migration"))
