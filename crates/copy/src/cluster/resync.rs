@@ -11,7 +11,7 @@ use super::copies::Action;
 use super::failback::{Archive, conflicts, saving};
 use super::opening::Fork;
 use super::target::{Described, STATUS_LEVEL, Target};
-use super::{catalog, source};
+use super::{catalog, source, waiting};
 use crate::error::Error;
 use crate::model::{Bounds, Topic};
 
@@ -44,6 +44,9 @@ pub fn resync<'a>(
         target.require_alter().await?;
         let bounds = target.brokers.bounds(&[copy.known()]).await?.remove(0);
         let (planned, _) = plan(&source, &target, &topic, &copy, &bounds).await?;
+        if planned.reason.is_some() {
+            waiting::check_claim(standby, |it| it == name).await?;
+        }
         let Some(archive) = archive.filter(|_| planned.reason.is_some()) else { return Ok(planned) };
 
         target.take(Action::Claim, vec![&mut copy]).await?;

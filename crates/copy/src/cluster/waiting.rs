@@ -101,3 +101,10 @@ pub(crate) async fn check_mirror(target: &Client, selection: &Selection) -> Resu
     waiting.refuse(MIRROR_ADVICE)?;
     Ok(waiting.note("a mirror ends that wait", "keep them stopped until the mirror has caught up"))
 }
+
+/// Fails if consumers wait in the copies that a resync or a failback is about to claim.
+pub(super) async fn check_claim(target: &Client, is_claimed: impl Fn(&str) -> bool) -> Result<(), Error> {
+    Waiting::read(target, is_claimed)
+        .await?
+        .refuse("stop these consumers until their offsets have been copied")
+}

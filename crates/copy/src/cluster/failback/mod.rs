@@ -118,6 +118,8 @@ pub fn fail_back<'a>(
             target
                 .require_level(DIFFERENCES_LEVEL, "following another standby without deleting the copies")
                 .await?;
+            let is_claimed = |name: &str| pairs.iter().any(|pair| pair.is_sibling && pair.old.name == name);
+            super::waiting::check_claim(old, is_claimed).await?;
         }
         let baseline = baseline::read(&Target::new(new), &target, &old_id, &former_ids, selection).await?;
         let bounds = if safekeeping.is_some() {

@@ -140,3 +140,27 @@ fn a_half_restored_topic_is_named_by_a_backup_and_refused_by_a_migration() {
     told(&target, &["restore", place], 0);
     assert!(!is_named());
 }
+
+#[test]
+fn a_resync_and_a_failback_are_refused_while_consumers_wait() {
+    let work = [(); 2].map(|()| tempfile::tempdir_in(work_directory()).expect("a directory"));
+    let [place, saved] = work.each_ref().map(|it| it.path().to_str().expect("a path"));
+    let (source, sibling, target) = (back_up(place), broker(), broker());
+    told(&sibling, &["restore", place], 0);
+    interrupt_restore(&target, place);
+    let mut consumer = spawn(&target, &["consume", "t", "-n", "1", "-g", "classic"]);
+    await_stable_groups(&target, 1);
+    said(&source, &["topic", "delete", "t", "--yes"]);
+    said(&source, &["topic", "create", "t"]);
+    for (from, action) in [
+        (&source, &["--resync", "t", "--save-to", saved][..]),
+        (&sibling, &["--failback", saved, "--finish"][..]),
+    ] {
+        let from = from.bootstrap();
+        let refusal = told(&target, &[&["migrate", "--from", &from, "--yes"][..], action].concat(), 5);
+        assert!(refusal.contains("(group classic in topic t)"), "{refusal}");
+        assert!(is_waiting(&target, "classic"));
+    }
+    told(&target, &["restore", place], 0);
+    assert_eq!(end_of(&mut consumer), Some(0));
+}
