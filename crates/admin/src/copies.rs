@@ -247,19 +247,20 @@ fn problem_warnings(problems: &[Problem], has_several_sources: bool) -> Vec<Stri
 }
 
 fn serialize_problems<S: Serializer>(problems: &[Problem], serializer: S) -> Result<S::Ok, S::Error> {
-    let has_loss = problems.iter().any(is_loss);
-    serializer.collect_seq(problems.iter().map(|problem| {
-        let mut row = problem_json(problem);
-        row["remedy"] = remedy(problem, has_loss).into();
-        row
-    }))
+    serializer.collect_seq(problems_json(problems))
 }
 
-pub fn problem_json(it: &Problem) -> serde_json::Value {
+/// The problems of one standby. Their remedies depend on whether a data loss is among them.
+pub fn problems_json(problems: &[Problem]) -> Vec<serde_json::Value> {
+    let has_loss = problems.iter().any(is_loss);
+    problems.iter().map(|problem| problem_json(problem, has_loss)).collect()
+}
+
+fn problem_json(it: &Problem, has_loss: bool) -> serde_json::Value {
     let group = it.group.as_ref().filter(|_| !it.is_of_cluster());
     json!({
         "topic": it.topic, "kind": it.kind.name(), "partition": it.partition, "group": group, "detail": it.detail,
-        "since_ms": it.since_ms, "holds_offsets": it.holds_offsets, "remedy": it.remedy(), "subject": it.subject(), "id": it.id(),
+        "since_ms": it.since_ms, "holds_offsets": it.holds_offsets, "remedy": remedy(it, has_loss), "subject": it.subject(), "id": it.id(),
     })
 }
 
@@ -294,6 +295,17 @@ mod tests {
             (restored.summary().as_str(), restored.warnings().len()),
             ("1 topic, 1 without a complete copy", 0)
         );
+    }
+
+    #[test]
+    fn json_remedies_advise_keeping_copies_after_a_data_loss() {
+        let problems = [
+            Problem::new("gone", ProblemKind::Deleted, "it was deleted", 0),
+            Problem::of_cluster(ottla_protocol::copies::LOSS_SUBJECT, ProblemKind::Lost, "it is empty", 0),
+        ];
+        let keeps =
+            |all: &[Problem]| problems_json(all)[0]["remedy"].to_string().contains("only remaining records");
+        assert_eq!([keeps(&problems[..1]), keeps(&problems)], [false, true]);
     }
 
     #[test]

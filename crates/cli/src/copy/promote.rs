@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use ottla_admin::copies::problem_json;
+use ottla_admin::copies::problems_json;
 use ottla_admin::units::duration_text;
 use ottla_client_sdk::Client;
 use ottla_copy::{PromotedTopic, Promotion, SKIPPED_SCHEMA_IDS, Transaction};
@@ -109,7 +109,7 @@ fn show(promotion: &Promotion, is_planned: bool, out: &mut OutputWriter) -> Resu
     let totals = json!({
         "kind": "summary", "topics": topics, "age_ms": age_ms, "aborted": aborted, "possibly_partial": partial, "quotas": quotas,
         "skipped_schema_ids": skipped, "notes": promotion.notes.len(), "is_dry_run": is_planned,
-        "not_promoted": promotion.left.len(), "problems": Vec::from_iter(promotion.problems.iter().map(problem_json)),
+        "not_promoted": promotion.left.len(), "problems": problems_json(&promotion.problems),
     });
     let sentence = format!(
         "topics {topics}, parts of transactions aborted {aborted}, possibly partial {partial}, quotas {quotas}, schema ids skipped {skipped}"
