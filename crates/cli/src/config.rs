@@ -1,6 +1,7 @@
 //! `ottla config`: shows and changes settings.
 
 mod change;
+mod dead_letters;
 mod losses;
 
 use std::process::ExitCode;

@@ -6,7 +6,8 @@ use ottla_client_sdk::{ConfigChange, ConfigEntry, Resource};
 use serde::Serialize;
 use serde_json::json;
 
-use super::confirm_losses;
+use super::{confirm_losses, dead_letters};
+use crate::output::remark;
 use crate::session::Session;
 
 /// What has become of one key. A value is `None` if there is none, or if it is not shown.
@@ -49,6 +50,9 @@ pub(super) async fn alter(
     session.out.done(&row, &format!("{resource}: altered"))?;
     for change in &changes {
         session.out.line(&format!("  {}", change.text()))?;
+    }
+    if let Some(warning) = dead_letters::warning(&admin, &wanted).await {
+        remark(&format!("warning: {warning}"));
     }
     Ok(())
 }

@@ -146,6 +146,22 @@ fn a_share_group_is_created_by_its_start_offsets_and_forgets_a_topic() {
 }
 
 #[test]
+fn a_dead_letter_topic_that_is_missing_or_not_enabled_causes_a_warning() {
+    let broker = Broker::start_default();
+    said(&broker, &["topic", "create", "dlq.plain"]);
+    said(&broker, &["topic", "create", "dlq.jobs", "--config", "errors.deadletterqueue.group.enable=true"]);
+    let warning = |topic: &str| {
+        let setting = format!("errors.deadletterqueue.topic.name={topic}");
+        let output = run(&broker, &["config", "set", "group", "g", &setting]);
+        assert!(output.status.success(), "{output:?}");
+        text(&output.stderr)
+    };
+    assert!(warning("dlq.typo").contains("dlq.typo does not exist"));
+    assert!(warning("dlq.plain").contains("dlq.plain is not enabled"));
+    assert_eq!([warning("dlq.jobs"), warning("")], ["", ""]);
+}
+
+#[test]
 fn the_settings_of_a_group_are_set_and_unset() {
     const KEY: &str = "consumer.session.timeout.ms";
     let broker = Broker::start_default();
