@@ -52,7 +52,7 @@ impl Break {
         let effect = match self.kind {
             BreakKind::Gap => "continue without these records",
             BreakKind::OtherTopic | BreakKind::Truncation => {
-                "keep all rows and add the records that the table lacks"
+                "keep all rows and continue after the last one that matches its record"
             }
         };
         let remedy = format!(
@@ -99,15 +99,25 @@ impl Survey {
         is_thorough: bool,
     ) -> Survey {
         let position = state.position.clone().unwrap_or_else(|| initial_position(topic));
-        let (is_same, notes) = (is_same_topic(&position, topic), Notes::of(&position));
+        let (is_same, mut notes) = (is_same_topic(&position, topic), Notes::of(&position));
         let mut survey = Survey { position, bounds: BTreeMap::new(), error: None, broken: None };
         let (mut unconfirmed, mut gaps) = (BTreeMap::new(), BTreeMap::new());
         for (index, bounds) in bounds {
             let log = topic.log(index);
             let Ok(bounds) = bounds.map_err(|error| survey.error = Some(error.into())) else { continue };
-            let first = if index < notes.initial_partitions { bounds.start } else { 0 };
-            let initial = PartitionPosition { first_offset: first, next_offset: first, ..Default::default() };
-            let at = survey.position.partitions.entry(index).or_insert(initial);
+            let at = survey.position.partitions.entry(index).or_insert_with(|| {
+                notes
+                    .initial_ends
+                    .extend((index < notes.initial_partitions).then_some((index, bounds.stable)));
+                PartitionPosition::default()
+            });
+            if let Some(&end) = notes.initial_ends.get(&index)
+                && at.last_row.is_none()
+                && at.next_offset < bounds.start.min(end)
+            {
+                let first = bounds.start.min(end);
+                *at = PartitionPosition { first_offset: first, next_offset: first, ..Default::default() };
+            }
             let evidence = match is_thorough || !is_same || bounds.stable != at.next_offset {
                 true => examine(source, log, at, bounds, is_same).await,
                 false => Ok((LastRecord::Unknown, None)),
@@ -120,7 +130,13 @@ impl Survey {
             let is_unconfirmed =
                 if is_same { finding == Finding::Truncated } else { last != LastRecord::Same };
             if let Some(row) = at.last_row.filter(|_| is_unconfirmed) {
-                unconfirmed.insert(index, format!("offset {row} of {log}"));
+                let deleted = match bounds.start {
+                    0 => String::new(),
+                    start => {
+                        format!(" (whose records before offset {start} were deleted and cannot be added)")
+                    }
+                };
+                unconfirmed.insert(index, format!("offset {row} of {log}{deleted}"));
             }
             match finding {
                 Finding::ContinuesAt(next) if is_same && next != at.next_offset => {
@@ -133,6 +149,7 @@ impl Survey {
                 Finding::ContinuesAt(_) | Finding::Truncated => {}
             }
         }
+        notes.store(&mut survey.position);
         let (kind, problem, partitions) = if !is_same {
             (BreakKind::OtherTopic, survey.describe_other_topic(topic, &unconfirmed), unconfirmed)
         } else if !unconfirmed.is_empty() {

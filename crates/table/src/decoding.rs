@@ -9,6 +9,8 @@ use crate::source::SourceRecord;
 pub struct Decoding {
     pub decoder: Decoder,
     pub plain_values: PlainValues,
+    /// Describes where schemas come from, without credentials. Tables store its checksum to notice a change.
+    pub schema_source: String,
 }
 
 /// A record with its schemas.
@@ -33,6 +35,7 @@ impl Decoding {
         check(&value, is_binary)?;
         let value = match (value, record.value) {
             (View::Undecodable(_), Some(bytes)) if is_binary => View::Plain(bytes),
+            (View::Typed(typed), Some(bytes)) if is_binary && typed.value().is_err() => View::Plain(bytes),
             (value, _) => value,
         };
         Ok(Resolved { record, key, value })
@@ -40,6 +43,10 @@ impl Decoding {
 }
 
 impl Resolved<'_> {
+    pub fn lacks_schema(&self, has_typed_columns: bool) -> bool {
+        matches!((&self.value, has_typed_columns), (View::Undecodable(_), _) | (View::Plain(_), true))
+    }
+
     pub fn decode<T>(&self, take: impl FnOnce(&Record<'_>) -> T) -> T {
         let decoded_key = if let View::Typed(typed) = &self.key { typed.value().ok() } else { None };
         let key_text = decoded_key.as_ref().map(|key| key.to_text());

@@ -19,8 +19,8 @@ const HEARTBEAT_MS: i64 = 15_000;
 /// A writer that has been silent for this long counts as stopped.
 pub(crate) const SILENCE_MS_MAX: i64 = 3 * HEARTBEAT_MS;
 pub(crate) const PUBLISH_INTERVAL: Duration = Duration::from_millis(500);
-/// Leaves room for escaping within the default of `offset.metadata.max.bytes`.
-const ERROR_BYTES_MAX: usize = 1000;
+/// Leaves room for two escaped errors within the default of `offset.metadata.max.bytes`.
+const ERROR_BYTES_MAX: usize = 950;
 /// Kafka writes the offsets of one request in one batch, whose size is limited.
 const OFFSETS_PER_REQUEST: usize = 400;
 
@@ -51,6 +51,8 @@ pub(crate) struct Heartbeat {
     pub seen_ms: i64,
     /// The last error and its time. It is current in the states `Retrying` and `Paused`.
     pub error: Option<(String, i64)>,
+    /// Why the last maintenance has failed.
+    pub maintenance_error: Option<String>,
 }
 
 impl Heartbeat {
@@ -68,9 +70,16 @@ pub(crate) struct Entry {
 
 impl Entry {
     pub fn set_error(&mut self, error: &str) {
-        self.heartbeat.error =
-            Some((error[..error.floor_char_boundary(ERROR_BYTES_MAX)].to_owned(), now_ms()));
+        self.heartbeat.error = Some((shortened(error), now_ms()));
     }
+
+    pub fn set_maintenance_error(&mut self, error: Option<&str>) {
+        self.heartbeat.maintenance_error = error.map(shortened);
+    }
+}
+
+fn shortened(error: &str) -> String {
+    error[..error.floor_char_boundary(ERROR_BYTES_MAX)].to_owned()
 }
 
 pub(crate) struct LagGroup {

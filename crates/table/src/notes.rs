@@ -1,5 +1,7 @@
 //! What a table's position stores besides offsets.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -14,6 +16,12 @@ pub(crate) struct Notes {
     pub bad_rows: u64,
     /// The number of partitions at the first commit. Partitions that were added later must be read from 0.
     pub initial_partitions: i32,
+    /// The end of the records that are older than the table, for each partition that has no row yet. If they
+    /// expire, the table simply begins later.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub initial_ends: BTreeMap<i32, i64>,
+    /// The checksum of the source of schemas that has last worked for this table.
+    pub schema_source: Option<u32>,
     /// The number of offsets that were deleted unread, and skipped with the user's consent.
     pub skipped_offsets: i64,
     /// Partition, first and last offset of rows from before the topic was recreated or truncated.

@@ -99,12 +99,14 @@ pub fn status<'a>(
 }
 
 fn add_writer(status: &mut Status, heartbeat: Option<Heartbeat>, now_ms: i64) {
-    let Some(Heartbeat { state, seen_ms, error }) = heartbeat else { return };
+    let Some(Heartbeat { state, seen_ms, error, maintenance_error }) = heartbeat else { return };
     status.state = if now_ms - seen_ms > SILENCE_MS_MAX { TableState::Stopped } else { state };
     status.writer_seen_ms = Some(seen_ms);
     (status.last_error, status.last_error_ms) = error.unzip();
     if matches!(status.state, TableState::Retrying | TableState::Paused) {
         status.error = status.last_error.clone();
+    } else {
+        status.error = maintenance_error;
     }
 }
 
@@ -133,7 +135,7 @@ async fn add_table(status: &mut Status, tables: &Tables, topic: &SourceTopic) ->
     {
         (status.retention, status.retention_left_ms) = retention(&settings, age_ms);
     }
-    Ok(())
+    table.check_manifests().await
 }
 
 /// The lag, and the greatest age of a partition's first unread record.

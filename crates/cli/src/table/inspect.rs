@@ -55,6 +55,8 @@ fn details(status: &Status) -> Vec<String> {
     }
     if status.state == TableState::Stopped && status.lag > Some(0) {
         lines.push(format!("no writer has been running since {}", time(status.writer_seen_ms)));
+    } else if status.state == TableState::Absent {
+        lines.push("the table does not exist; check the destination, --namespace and --table".to_owned());
     } else if status.state == TableState::Unknown && status.error.is_none() {
         lines.push(format!(
             "no writer has reported to group {}; if it uses another one, add --group",
@@ -89,6 +91,9 @@ pub async fn verify(target: &TargetArgs, values: &ValueArgs, session: &mut Sessi
 
 fn summary(result: &Verification) -> String {
     let Counts { matched, missing, duplicate, altered, unexpected, .. } = result.counts;
+    if result.error.is_some() && matched + missing + duplicate + altered + unexpected == 0 {
+        return format!("{}: FAILED", result.topic);
+    }
     let verdict = match (result.is_success(), result.counts.undecodable) {
         (true, 0) => "ok",
         (true, _) => "ok (incomplete)",

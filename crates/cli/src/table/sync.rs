@@ -157,7 +157,7 @@ impl Printer<'_> {
                         .line(&(written(rows, bad_rows) + if self.is_once { "" } else { " in this run" }))?;
                 }
                 if let Some(error) = error {
-                    remark(&format!("ottla: {about}incomplete: {error}"));
+                    remark(&format!("ottla: {about}{}{error}", if *complete { "" } else { "incomplete: " }));
                 }
             }
         }

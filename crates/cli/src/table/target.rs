@@ -1,12 +1,12 @@
 //! The arguments that select topics, locate their tables, and say how values are decoded.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
-use ottla_admin::schemas::Decoder;
+use ottla_admin::schemas::{Decoder, Registry};
 use ottla_client_sdk::Topic;
 use ottla_protocol::settings::typed;
 use ottla_table::{
@@ -19,6 +19,7 @@ use crate::login;
 use crate::patterns::{Patterns, is_internal};
 use crate::schema::local::SchemaFileArgs;
 use crate::session::Session;
+use crate::settings::read_text;
 use crate::settings::variable;
 
 #[derive(Debug, Args)]
@@ -131,6 +132,11 @@ impl TargetArgs {
         let tables =
             Tables::new(&session.client, warehouse, Selection { includes, table: self.table.clone() });
         let listing = tables.list().await?;
+        ensure!(
+            self.table.is_none() || listing.len() <= 1,
+            "--table requires a single topic, but {} are selected; sync that topic with a separate command",
+            listing.len()
+        );
         let found: Vec<&String> = listing.keys().collect();
         let has_unmatched = patterns("TOPIC", &self.topics)?.remark_on_unmatched(&self.topics, &found);
         Ok(Target { tables, listing, has_unmatched, destination, default_group })
@@ -150,11 +156,11 @@ impl CatalogArgs {
     fn options(&self) -> Result<RestOptions> {
         let auth = if let Some(path) = &self.catalog_token_file {
             // A wrong path is reported at the start, and not for each table.
-            login::read(path)?;
+            read_credential(path, "token")?;
             CatalogAuth::TokenFile(typed::path(path))
         } else if let Some(client_id) = self.catalog_client_id.clone() {
             let secret = match (&self.catalog_secret_file, variable("OTTLA_CATALOG_SECRET")) {
-                (Some(path), _) => login::read(path)?,
+                (Some(path), _) => read_credential(path, "secret")?,
                 (None, Some(secret)) => secret,
                 (None, None) => login::ask(&format!("secret for {client_id}: "))
                     .context("use --catalog-secret-file FILE, or set OTTLA_CATALOG_SECRET")?,
@@ -178,9 +184,23 @@ impl ValueArgs {
             ValueType::Text => PlainValues::Text,
             ValueType::Binary => PlainValues::Binary,
         };
-        let decoder = Decoder::new(session.registry()?).with_file(self.file.load()?);
-        Ok(Decoding { decoder: decoder.exhaustive(plain_values == PlainValues::Text), plain_values })
+        let (remote, file) = (session.remote()?, self.file.load()?);
+        let url = remote.as_ref().map(ToString::to_string).unwrap_or_default();
+        let schema_source = format!("{url} {}", file.is_some());
+        let decoder = Decoder::new(Registry::new(&session.client, remote.as_ref())).with_file(file);
+        Ok(Decoding {
+            decoder: decoder.exhaustive(plain_values == PlainValues::Text),
+            plain_values,
+            schema_source,
+        })
     }
+}
+
+/// Unlike a password, a generated credential does not begin or end with a space.
+fn read_credential(path: &Path, noun: &str) -> Result<String> {
+    let text = read_text(&typed::path(path))?;
+    ensure!(!text.trim().is_empty(), "{}: the file contains no {noun}", path.display());
+    Ok(text.trim().to_owned())
 }
 
 pub fn exit_code(is_success: bool, has_unmatched: bool) -> ExitCode {
@@ -202,5 +222,18 @@ fn table_name(text: &str) -> Result<String, String> {
     match sql_name(text) {
         name if name == text => Ok(name),
         name => Err(format!("use lower-case letters, digits and underscores, as in {name}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spaces_around_a_credential_are_ignored() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        assert!(read_credential(file.path(), "token").unwrap_err().to_string().ends_with("no token"));
+        std::fs::write(&file, "abc \r\n\n").unwrap();
+        assert_eq!(read_credential(file.path(), "secret").unwrap(), "abc");
     }
 }

@@ -8,9 +8,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use ottla_bucket::Entry;
 use serde_json::json;
 
 use super::{Catalog, Host, Store, TableError};
+use crate::commit::DAY_MS;
 use crate::commit::planted::Bug;
 use crate::iceberg::metadata::{Definition, METADATA_PATH, Metadata, PREVIOUS_VERSIONS_MAX};
 use crate::iceberg::update::Update;
@@ -34,8 +36,12 @@ impl Directory {
     }
 
     async fn versions(&self, name: &str) -> Result<BTreeSet<u64>, TableError> {
+        self.versions_in(name, &self.store.list(&self.metadata_directory(name)).await?)
+    }
+
+    fn versions_in(&self, name: &str, entries: &[Entry]) -> Result<BTreeSet<u64>, TableError> {
         let mut versions = BTreeSet::new();
-        for entry in self.store.list(&self.metadata_directory(name)).await? {
+        for entry in entries {
             let Some(stem) = entry.name.strip_suffix(".metadata.json").filter(|stem| !stem.starts_with('.'))
             else {
                 continue;
@@ -90,18 +96,31 @@ impl Directory {
         format!("{}/version-hint.text", self.metadata_directory(name))
     }
 
+    /// Whether this is the temporary file of a writer that was killed.
+    fn is_abandoned(&self, entry: &Entry) -> bool {
+        let Some((target, random)) = entry.name.strip_suffix(".tmp").and_then(|stem| stem.rsplit_once('.'))
+        else {
+            return false;
+        };
+        random.len() == 16
+            && (target.ends_with(".metadata.json") || target == "version-hint.text")
+            && (1..self.host.now_ms() - DAY_MS).contains(&entry.modified_ms)
+    }
+
     /// Points readers to the newest version, and deletes old versions.
     async fn publish(&self, name: &str, mut version: u64) -> Result<(), TableError> {
         for _ in 0..ATTEMPTS_MAX {
             self.store.write(&self.hint_url(name), version.to_string().into()).await?;
-            let versions = self.versions(name).await?;
+            let entries = self.store.list(&self.metadata_directory(name)).await?;
+            let versions = self.versions_in(name, &entries)?;
             // This write may have replaced the hint of a faster writer.
             if let Some(newer) = versions.last().filter(|newest| **newest > version) {
                 version = *newer;
                 continue;
             }
             let old = versions.range(..version.saturating_sub(PREVIOUS_VERSIONS_MAX as u64));
-            let old = Vec::from_iter(old.copied().map(version_name));
+            let mut old = Vec::from_iter(old.copied().map(version_name));
+            old.extend(entries.into_iter().filter(|it| self.is_abandoned(it)).map(|it| it.name));
             return self.store.delete(&self.metadata_directory(name), &old).await;
         }
         // The faster writer is still active, and replaces the hint with its next commit or reload.

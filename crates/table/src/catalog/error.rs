@@ -4,6 +4,9 @@ use std::fmt::Display;
 
 use ottla_protocol::text::printable;
 
+pub(super) const FILE_REMEDY: &str = "restore the file, start a new table with --table NAME, or, in a \
+                                      catalog, roll the table back to a snapshot from before the file";
+
 /// No message contains a secret or a control character.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum TableError {
@@ -27,13 +30,10 @@ impl TableError {
     }
 
     pub(crate) fn unreadable(path: &str, why: impl Display) -> Self {
-        Self::paused(
-            format!("cannot read {path}: {why}"),
-            "restore the file, or roll the table back to a snapshot that does not use it",
-        )
+        Self::paused(format!("cannot read {path}: {why}"), FILE_REMEDY)
     }
 
     pub(crate) fn contended() -> Self {
-        Self::retry("other writers keep changing the table")
+        Self::retry("commits keep conflicting; if the table has no other writer, check the catalog's log")
     }
 }

@@ -73,8 +73,10 @@ pub struct Warehouse {
     pub(crate) host: Arc<dyn Host>,
     pub(crate) format: Arc<dyn Format>,
     pub(crate) requests: Arc<Semaphore>,
-    /// Held while data files are in memory for a merge or a check of the position.
-    pub(crate) data_files: Arc<Semaphore>,
+    /// Held while data files are in memory for a merge.
+    pub(crate) merges: Arc<Semaphore>,
+    /// Held while offsets are read from data files. Commits wait for that, so it must not wait for a merge.
+    pub(crate) position_checks: Arc<Semaphore>,
 }
 
 impl Warehouse {
@@ -91,6 +93,12 @@ impl Warehouse {
     /// A directory or a prefix in a bucket, without a catalog. Sends no request.
     pub fn at(to: &str, namespace: Option<&str>, variables: Vec<(String, String)>) -> Result<Self, String> {
         let mut root = SharedPlace::url(to)?;
+        if root.contains(['#', '?']) {
+            return Err(format!(
+                "{} contains # or ?, so other engines could not read its tables",
+                printable(&root)
+            ));
+        }
         for level in namespace.map(levels).transpose()?.unwrap_or_default() {
             root = format!("{root}/{level}");
         }
@@ -107,8 +115,9 @@ impl Warehouse {
         host: Arc<dyn Host>,
         format: Arc<dyn Format>,
     ) -> Self {
-        let (requests, data_files) = (Arc::new(Semaphore::new(REQUESTS_MAX)), Arc::new(Semaphore::new(1)));
-        Self { shown: printable(shown).into(), catalog, host, format, requests, data_files }
+        let [requests, merges, position_checks] =
+            [REQUESTS_MAX, 1, 1].map(|permits| Arc::new(Semaphore::new(permits)));
+        Self { shown: printable(shown).into(), catalog, host, format, requests, merges, position_checks }
     }
 
     pub(crate) async fn load(&self, name: &str, is_writer: bool) -> Result<Option<Metadata>, TableError> {

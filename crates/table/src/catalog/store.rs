@@ -9,6 +9,7 @@ use bytes::Bytes;
 use ottla_bucket::{BucketError, Entry, PlaceError, SharedPlace};
 
 use super::TableError;
+use super::error::FILE_REMEDY;
 use super::vended::Vendor;
 
 /// Maximum size of a file that is read whole. Engines aim at 512 MiB when they compact.
@@ -30,8 +31,9 @@ pub(crate) trait Store: Send + Sync {
 
     /// Reads a file of a snapshot. If it is missing, another engine has probably just expired the snapshot.
     async fn require(&self, url: &str, range: Option<Range<u64>>) -> Result<Bytes, TableError> {
-        let remedy = "if this persists, restore the file or roll the table back";
-        self.read(url, range).await?.ok_or_else(|| TableError::retry(format!("{url} is missing; {remedy}")))
+        self.read(url, range)
+            .await?
+            .ok_or_else(|| TableError::retry(format!("{url} is missing; if this persists, {FILE_REMEDY}")))
     }
 }
 

@@ -150,6 +150,9 @@ async fn a_table_is_created_and_committed_below_the_prefix() {
     assert_eq!(commit["requirements"], requirements);
     assert_eq!(requests[8].matches("ottla.position").count(), 2);
     assert_eq!(directory.path().join("metadata").read_dir().unwrap().count(), 2);
+
+    server.script.lock().unwrap().responses.extend([loaded(), loaded()]);
+    assert!(table.commit(&append).await.unwrap_err().to_string().contains("returned the table without it"));
 }
 
 #[tokio::test]

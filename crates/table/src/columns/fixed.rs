@@ -73,8 +73,8 @@ impl Fixed {
                 fields[position].name, fields[position].kind
             ))),
             None if is_needed => Err(ColumnError(format!(
-                "the table has no column {name}. If it was dropped, add it again with the type {kind}; \
-                 otherwise sync to a new table"
+                "the table has no column {name}. Sync to a new table, or add it again with the type {kind}, \
+                 which leaves it null in the existing rows"
             ))),
             None => Ok(None),
         }

@@ -10,6 +10,7 @@ mod names;
 mod schema;
 mod shape;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_schema::typed;
@@ -155,6 +156,15 @@ impl Columns {
 
     pub(crate) fn has_typed_fields(&self) -> bool {
         !self.current.mapping.fields.is_empty()
+    }
+
+    /// The number of top-level columns for values that a user has dropped.
+    pub(crate) fn dropped_count(&self) -> u64 {
+        let State { schema, mapping, .. } = &*self.current;
+        let typed = mapping.fields.iter().filter(|binding| binding.parent == TOP_LEVEL);
+        let mut ids = BTreeSet::from_iter(typed.map(|binding| binding.id).chain(mapping.plain));
+        ids.retain(|id| schema.fields.iter().all(|field| field.id != *id));
+        ids.len() as u64
     }
 
     pub(crate) fn plain_column(&self) -> PlainColumn {

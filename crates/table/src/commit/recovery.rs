@@ -87,7 +87,7 @@ impl Table {
         position: &Position,
         stops_early: bool,
     ) -> Result<BTreeMap<i32, i64>, TableError> {
-        let _permit = self.warehouse.data_files.acquire().await;
+        let _permit = self.warehouse.position_checks.acquire().await;
         let highest = |file: &LiveFile| file.offsets.as_ref().map_or(i64::MAX, |offsets| *offsets.end());
         let mut files = self.live_files(state).await?;
         files.sort_by_key(|file| Reverse(highest(file)));

@@ -19,6 +19,7 @@ pub struct LiveFile {
     pub partitions: Option<RangeInclusive<i64>>,
     /// The bounds of `kafka_offset`.
     pub offsets: Option<RangeInclusive<i64>>,
+    rows: u64,
     deletes: Vec<Arc<DeleteFile>>,
 }
 
@@ -54,6 +55,20 @@ impl Table {
 
     pub async fn read(&self, file: &LiveFile) -> Result<Bytes, TableError> {
         self.store.require(&file.path, None).await
+    }
+
+    /// Fails if a manifest of the state's snapshot is missing, because no engine can then read the table.
+    pub async fn check_manifests(&self) -> Result<(), TableError> {
+        for manifest in self.manifests(&self.state).await? {
+            self.store.require(&manifest.path, Some(0..1)).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks that a file exists, and counts its rows without downloading it.
+    pub async fn count_rows(&self, file: &LiveFile) -> Result<u64, TableError> {
+        self.store.require(&file.path, Some(0..1)).await?;
+        Ok(file.rows.saturating_sub(self.deleted_rows(file).await?.len() as u64))
     }
 
     /// The sorted numbers of the rows that other engines have deleted from a file.
@@ -96,6 +111,7 @@ impl Table {
                     partitions: entry.file.integer_bounds(state.columns.partition_id()),
                     offsets: entry.file.integer_bounds(state.columns.offset_id()),
                     bytes: entry.file.bytes,
+                    rows: entry.file.rows,
                     path: entry.file.path,
                 });
             }

@@ -9,7 +9,7 @@ use crate::columns::{INITIAL_TIMESTAMP_ID, Schema};
 use crate::data::DataFile;
 use crate::iceberg::manifest::{Content, ContentFile};
 use crate::iceberg::metadata::{Definition, Metadata, PREVIOUS_VERSIONS_MAX};
-use crate::iceberg::update::Update;
+use crate::iceberg::update::{Action, Update};
 use crate::maintenance::Schedule;
 
 /// Maximum number of conflicts in one call. After that, the caller backs off.
@@ -162,6 +162,14 @@ impl Table {
             self.warehouse.catalog.update(&self.name, update).await
         };
         match response {
+            Ok(Some(metadata))
+                if matches!(update.action, Action::Add(_))
+                    && metadata.last_sequence_number <= self.state.last_sequence_number =>
+            {
+                Err(TableError::retry(
+                    "the catalog has confirmed a commit, but returned the table without it",
+                ))
+            }
             Ok(Some(metadata)) => self.adopt(metadata).await.map(|()| true),
             Ok(None) => Ok(false),
             Err(error @ TableError::Retry(_)) => Err(error),
@@ -178,7 +186,8 @@ impl Table {
     /// Loads the whole metadata. It can be large, so callers pass it to `adopt` before they wait again.
     pub(crate) async fn metadata(&self) -> Result<Metadata, TableError> {
         self.warehouse.load(&self.name, self.is_writer).await?.ok_or_else(|| {
-            let remedy = "restore it, restart this command with --table NEW_NAME, or restart it unchanged to create a new table";
+            let remedy = "restore it, exclude this topic and sync it separately with --table NEW_NAME, or \
+                          restart this command unchanged to create a new table";
             TableError::paused("the table has been dropped or renamed", remedy)
         })
     }

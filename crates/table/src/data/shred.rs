@@ -1,5 +1,7 @@
 //! Splits a typed value into the levels and values of its primitive columns.
 
+use std::ops::RangeInclusive;
+
 use ottla_schema::typed::{Decimal, Value};
 
 use super::batch::Column;
@@ -9,6 +11,8 @@ use crate::columns::{Plan, Primitive, StructPlan};
 /// The maximum number of values in the lists and maps of a row, including nulls. Without it, a long list of
 /// empty structs in a wide table would need gigabytes.
 pub(super) const ROW_VALUES_MAX: usize = 4_000_000;
+/// The years 1 to 9999. Some engines cannot read a table that contains another date.
+const DAYS: RangeInclusive<i32> = -719_162..=2_932_896;
 
 /// Why a value was not stored. The columns then hold a partial row, which the caller must roll back.
 pub(super) enum Rejection<'a> {
@@ -174,7 +178,7 @@ fn push_primitive(column: &mut Column, kind: Primitive, value: &Value<'_>) -> Op
         (Primitive::String, Value::Time(..)) => column.push_bytes(value.to_text().as_bytes()),
         (Primitive::Binary, Value::Bytes(bytes)) => column.push_bytes(bytes),
         (Primitive::Boolean, Value::Bool(value)) => column.numbers.push((*value).into()),
-        (Primitive::Date, Value::Date(days)) => column.numbers.push((*days).into()),
+        (Primitive::Date, Value::Date(days)) if DAYS.contains(days) => column.numbers.push((*days).into()),
         (Primitive::Int, _) => column.numbers.push(i32::try_from(unscaled(value, 0)?).ok()?.into()),
         (Primitive::Long, _) => column.numbers.push(unscaled(value, 0)?.try_into().ok()?),
         (Primitive::Decimal { precision, scale }, _) => {

@@ -51,11 +51,13 @@ impl Table {
                     replacement.outputs.push(output);
                     replacement.inputs.extend(group.files.into_iter().map(|(path, _)| path));
                 }
-                // A damaged file does not keep the other groups from being merged.
+                // A damaged or missing file does not keep the other groups from being merged.
                 Err(error @ TableError::Paused { .. }) => failure = Some(error),
                 Err(error @ TableError::Retry(_)) => {
                     failure = Some(error);
-                    break;
+                    if !self.has_missing_file(&group).await {
+                        break;
+                    }
                 }
             }
         }
@@ -124,8 +126,19 @@ impl Table {
         Ok(groups)
     }
 
+    /// False if the store is unavailable.
+    async fn has_missing_file(&self, group: &Group) -> bool {
+        for (path, _) in &group.files {
+            match self.store.read(path, Some(0..1)).await {
+                Ok(Some(_)) => {}
+                result => return result.is_ok(),
+            }
+        }
+        false
+    }
+
     async fn merge_files(&self, group: &Group) -> Result<StagedFile, TableError> {
-        let _permit = self.warehouse.data_files.acquire().await;
+        let _permit = self.warehouse.merges.acquire().await;
         let paths = Vec::from_iter(group.files.iter().map(|(path, _)| path.as_str()));
         let merged =
             self.warehouse.format.merge(&*self.store, &paths, group.day, &self.state.columns).await?;

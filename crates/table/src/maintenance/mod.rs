@@ -22,6 +22,8 @@ pub(crate) struct Schedule {
     examined: i64,
     /// Whether the last pass has left files to merge.
     has_backlog: bool,
+    /// After a lasting failure, the next pass repeats all parts, so that its success means a repair.
+    has_failed: bool,
     pass_ms: i64,
     /// A daily pass examines all files, and also merges the leftovers of past days.
     daily_pass_ms: i64,
@@ -34,7 +36,8 @@ impl Table {
         self.state.current.is_some()
             && (schedule.has_backlog
                 || self.state.last_sequence_number >= schedule.examined + PASS_COMMITS
-                || self.state.snapshots > 1 && now_ms >= schedule.pass_ms + PASS_INTERVAL_MS
+                || (self.state.snapshots > 1 || schedule.has_failed)
+                    && now_ms >= schedule.pass_ms + PASS_INTERVAL_MS
                 || now_ms >= schedule.daily_pass_ms + DAY_MS)
     }
 
@@ -47,11 +50,11 @@ impl Table {
         let (before, now_ms) = (*self.schedule(), self.warehouse.host.now_ms());
         let expired = self.expire_snapshots(now_ms).await;
         let examined = self.state.last_sequence_number;
-        let is_daily = now_ms >= before.daily_pass_ms + DAY_MS;
+        let is_daily = before.has_failed || now_ms >= before.daily_pass_ms + DAY_MS;
         let since = if is_daily || before.has_backlog { None } else { Some(before.examined) };
         let merged = self.merge(since, is_daily.then_some(now_ms / DAY_MS)).await;
         let mut deleted = Ok(());
-        if now_ms >= before.orphans_ms + DAY_MS {
+        if before.has_failed || now_ms >= before.orphans_ms + DAY_MS {
             deleted = self.delete_orphans(now_ms).await;
             if !matches!(deleted, Err(TableError::Retry(_))) {
                 self.schedule().orphans_ms = now_ms;
@@ -63,7 +66,14 @@ impl Table {
         if !matches!(result, Err(TableError::Retry(_))) {
             let daily_pass_ms = if is_daily && !has_backlog { now_ms } else { before.daily_pass_ms };
             let mut schedule = self.schedule();
-            *schedule = Schedule { examined, has_backlog, pass_ms: now_ms, daily_pass_ms, ..*schedule };
+            *schedule = Schedule {
+                examined,
+                has_backlog,
+                has_failed: result.is_err(),
+                pass_ms: now_ms,
+                daily_pass_ms,
+                ..*schedule
+            };
         }
         result
     }

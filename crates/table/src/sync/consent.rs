@@ -1,6 +1,8 @@
 //! Finds the position from which a table continues after the user has accepted a break.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+
+use ottla_protocol::text::counted;
 
 use super::Shared;
 use crate::catalog::TableError;
@@ -10,13 +12,28 @@ use crate::notes::Notes;
 use crate::source::{Bounds, SourceTopic};
 use crate::verify::comparison::Comparison;
 
+/// With this suffix, the id of a break also accepts that some records remain without a matching row.
+const PARTIAL: &str = "-partial";
+
+/// The id of a break, and why accepting it is not sufficient. It is kept because a comparison is expensive.
+pub(super) type Refusal = Option<(String, TableError)>;
+
 pub(super) async fn position_after(
     shared: &Shared,
     topic: &SourceTopic,
     table: &Table,
     survey: Survey,
     broken: &Break,
+    refusal: &mut Refusal,
 ) -> Result<Position, TableError> {
+    let partial_id = format!("{}{PARTIAL}", broken.id);
+    let allows_partial = shared.options.accepted.contains(&partial_id);
+    if !allows_partial && !shared.options.accepted.contains(&broken.id) {
+        return Err(broken.pause());
+    }
+    if let Some((_, error)) = refusal.as_ref().filter(|(id, _)| *id == broken.id) {
+        return Err(error.clone());
+    }
     let Survey { mut position, bounds, error, .. } = survey;
     let mut notes = Notes::of(&position);
     if broken.kind == BreakKind::Gap {
@@ -33,22 +50,57 @@ pub(super) async fn position_after(
 
     // The log may share a prefix with the table, as after the promotion of a standby that was behind. Only a
     // comparison of rows with records shows where that prefix ends.
-    let (mut last_shared, mut diverged) = (BTreeMap::new(), BTreeSet::new());
-    if !broken.partitions.is_empty() {
+    let (mut last_shared, mut diverged) = (BTreeMap::new(), BTreeMap::new());
+    let (mut scope, mut compared) = (position.clone(), BTreeMap::new());
+    let mut unconfirmed = broken.partitions.clone();
+    for (index, at) in &mut scope.partitions {
+        let Some(bounds) = bounds.get(index) else { continue };
+        let mut may_lack_rows = false;
+        if broken.kind == BreakKind::OtherTopic {
+            // A restore can bring back records whose rows are from before an earlier break.
+            let replaced = notes.replaced.iter().filter(|(partition, ..)| partition == index);
+            if let Some(end) = replaced.map(|(.., last)| last + 1).max().filter(|end| *end > at.next_offset) {
+                at.next_offset = end;
+                unconfirmed.insert(*index);
+            }
+            // Even if its last records match, the topic may have corrected ones, or some that were never read.
+            may_lack_rows = position.cluster_id == topic.cluster_id
+                || bounds.start < at.first_offset
+                || notes.skipped_offsets > 0;
+            at.first_offset = 0;
+        }
+        if unconfirmed.contains(index) || (may_lack_rows && !allows_partial) {
+            compared.insert(*index, *bounds);
+        }
+    }
+    if !compared.is_empty() {
         let _slot = shared.comparisons.acquire().await;
-        let mut compared = bounds.clone();
-        compared.retain(|index, _| broken.partitions.contains(index));
-        let mut comparison =
-            Comparison::new(&shared.tables.source, &shared.decoding, topic, table, &position);
+        let mut comparison = Comparison::new(&shared.tables.source, &shared.decoding, topic, table, &scope);
         comparison.run(table, &compared).await?;
+        // Adding these records could restore data that a user has deleted from the table on purpose.
+        if comparison.unmatched_earlier > 0 && !allows_partial {
+            let error = TableError::paused(
+                format!(
+                    "the table can only continue after its last matching rows, which would leave {} without \
+                     a matching row (see `ottla table verify`)",
+                    counted(comparison.unmatched_earlier, "earlier record")
+                ),
+                &format!(
+                    "to get all records, start a new table with --table NAME; to continue anyway, for \
+                     example because rows were deleted on purpose, use --accept {partial_id}"
+                ),
+            );
+            *refusal = Some((broken.id.clone(), error.clone()));
+            return Err(error);
+        }
         (last_shared, diverged) = (comparison.last_shared, comparison.diverged);
     }
     for (index, at) in &mut position.partitions {
         let old = *at;
-        if let Some(last_row) = old.last_row.filter(|_| !diverged.contains(index)) {
+        if let Some(last_row) = old.last_row.filter(|_| !diverged.contains_key(index)) {
             check_settled(topic, *index, last_row, bounds.get(index))?;
         }
-        if broken.partitions.contains(index) || !bounds.contains_key(index) {
+        if unconfirmed.contains(index) || !bounds.contains_key(index) {
             (at.last_row, at.checksum) = last_shared.get(index).copied().unzip();
         }
         // A gap before the log start remains, and needs its own consent.
@@ -57,12 +109,14 @@ pub(super) async fn position_after(
         (at.first_offset, at.leader_epoch) = (at.first_offset.min(at.next_offset), None);
         match old.last_row {
             Some(row) if row >= at.next_offset => notes.replaced.push((*index, at.next_offset, row)),
+            _ if at.last_row >= old.last_row => {}
             _ => (at.last_row, at.checksum) = (old.last_row, old.checksum),
         }
     }
     position.partitions.retain(|index, _| bounds.contains_key(index));
     position.reuses_offsets |= !notes.replaced.is_empty();
     (position.cluster_id, position.topic_id) = (topic.cluster_id.clone(), topic.metadata.id.to_string());
+    notes.initial_ends.clear();
     notes.initial_partitions = notes.initial_partitions.min(topic.metadata.partitions_count());
     notes.store(&mut position);
     Ok(position)

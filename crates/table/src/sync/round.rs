@@ -29,6 +29,8 @@ const TURN_MAX: Duration = Duration::from_secs(10);
 /// Other tasks get the thread after this many bytes of records.
 const YIELD_BYTES: usize = 256 << 10;
 const WRITE_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
+/// The value of `--accept` that confirms a source of schemas, although it lacks those of the next records.
+const UNKNOWN_SCHEMAS: &str = "unknown-schemas";
 
 /// A commit that is being prepared. Its position always covers exactly the rows of its files.
 pub(super) struct Round {
@@ -82,6 +84,10 @@ impl Round {
         }
         let mut notes = Notes::of(&self.append.position);
         notes.bad_rows += self.bad_rows;
+        notes.initial_ends.retain(|index, end| {
+            let at = self.append.position.partitions.get(index);
+            at.is_some_and(|at| at.last_row.is_none() && at.next_offset < *end)
+        });
         notes.store(&mut self.append.position);
     }
 }
@@ -101,6 +107,9 @@ struct Turn<'a> {
     bad_rows: u64,
     record_bytes: usize,
     first_bad_row: Option<String>,
+    /// Whether the schema of any value was found, or any value needs none.
+    has_known_value: bool,
+    has_unknown_schema: bool,
     /// An error of the writer, after which its rows cannot be used.
     failure: Option<TableError>,
 }
@@ -132,6 +141,8 @@ impl<'a> Turn<'a> {
             bad_rows: 0,
             record_bytes: 0,
             first_bad_row: None,
+            has_known_value: false,
+            has_unknown_schema: false,
             failure: None,
         }
     }
@@ -173,9 +184,32 @@ impl<'a> Turn<'a> {
         }
     }
 
+    /// Error rows are permanent, so a source of schemas that is new to the table must know at least one value.
+    fn check_schema_source(&mut self) -> Result<(), TableError> {
+        let source = Some(checksum(self.shared.decoding.schema_source.as_bytes()));
+        let mut notes = Notes::of(&self.position);
+        if notes.schema_source == source || !(self.has_known_value || self.has_unknown_schema) {
+            return Ok(());
+        }
+        if !self.has_known_value && !self.shared.options.accepted.iter().any(|id| id == UNKNOWN_SCHEMAS) {
+            let first = self.first_bad_row.as_deref().unwrap_or_default();
+            return Err(TableError::paused(
+                format!("no schema was found for any of the next records ({first})"),
+                &format!(
+                    "check --registry and --schema-file, or store the records as errors with \
+                     --accept {UNKNOWN_SCHEMAS}"
+                ),
+            ));
+        }
+        notes.schema_source = source;
+        notes.store(&mut self.position);
+        Ok(())
+    }
+
     /// Adds all of the turn's rows to the round, or none.
     async fn finish(mut self, table: &Table, round: &mut Round) -> Result<(), TableError> {
         self.failure.take().map_or(Ok(()), Err)?;
+        self.check_schema_source()?;
         let mut files = Vec::new();
         while let Some(file) = self.writer.take_file()? {
             let write = Box::pin(async {
@@ -205,7 +239,15 @@ impl Visitor for Turn<'_> {
     async fn record(&mut self, record: &SourceRecord<'_>) -> Result<Flow, TableError> {
         let lookup = self.shared.decoding.resolve(self.topic.name(), record);
         let held = self.writer.memory() + FETCH_BYTES + record.value.map_or(0, <[u8]>::len);
-        let pushed = self.slot.wait(held, lookup).await?.decode(|row| self.writer.push(row));
+        let pushed = {
+            let resolved = self.slot.wait(held, lookup).await?;
+            let pushed = resolved.decode(|row| self.writer.push(row));
+            let is_unknown = matches!(pushed, Ok(Some(_)))
+                && resolved.lacks_schema(self.writer.columns().has_typed_fields());
+            self.has_known_value |= record.value.is_some() && !is_unknown;
+            self.has_unknown_schema |= is_unknown;
+            pushed
+        };
         if let Some(error) = pushed.map_err(|error| self.failure.insert(error.into()).clone())? {
             let log = self.topic.log(record.partition);
             self.bad_rows += 1;

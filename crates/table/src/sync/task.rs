@@ -29,13 +29,17 @@ const DELETED_MAX: Duration = Duration::from_secs(600);
 const STOP_MAX: Duration = Duration::from_secs(20);
 /// How long a table retries after the stop signal.
 const STOP_RETRIES_MAX: Duration = Duration::from_secs(2);
+/// Maintenance counts as failed after a retry that follows each of these pauses.
+const MAINTENANCE_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
 
 pub(super) struct Task {
     shared: Arc<Shared>,
     topic: String,
     writer: TableWriter,
     /// Holds at most one task, which is aborted when this is dropped.
-    maintenance: JoinSet<()>,
+    maintenance: JoinSet<Option<String>>,
+    /// The result of the last of these tasks.
+    maintenance_error: Option<String>,
     failing_since: Option<Instant>,
     reported: Option<(TableState, String, Instant)>,
 }
@@ -49,6 +53,7 @@ impl Task {
             topic,
             writer,
             maintenance: JoinSet::new(),
+            maintenance_error: None,
             failing_since: None,
             reported: None,
         };
@@ -70,10 +75,14 @@ impl Task {
             shared.group.update(&task.topic, &|entry| entry.set_error(error));
         }
         let (rows, bad_rows, complete) = (task.writer.rows, task.writer.bad_rows, matches!(result, Ok(true)));
-        shared.emit(Some(&task.topic), EventKind::Result { rows, bad_rows, complete, error });
+        let error = error.or(task.maintenance_error.filter(|_| shared.options.is_once));
         // Stopping a service is not a failure just because one of its tables is paused.
-        let is_success =
-            if shared.options.is_once { complete } else { !matches!(result, Err(TableError::Retry(_))) };
+        let is_success = if shared.options.is_once {
+            complete && error.is_none()
+        } else {
+            !matches!(result, Err(TableError::Retry(_)))
+        };
+        shared.emit(Some(&task.topic), EventKind::Result { rows, bad_rows, complete, error });
         (task.topic, is_success)
     }
 
@@ -195,7 +204,7 @@ impl Task {
 
     fn start_maintenance(&mut self) {
         if let Some(ended) = self.maintenance.try_join_next() {
-            ended.expect("maintenance does not panic");
+            self.maintenance_error = ended.expect("maintenance does not panic");
         }
         if self.shared.options.has_maintenance
             && self.maintenance.is_empty()
@@ -208,27 +217,41 @@ impl Task {
 
     /// The current run may have begun before the last commit, so another one follows it.
     async fn finish_maintenance(&mut self) {
-        std::mem::take(&mut self.maintenance).join_all().await;
+        self.join_maintenance().await;
         self.start_maintenance();
-        std::mem::take(&mut self.maintenance).join_all().await;
+        self.join_maintenance().await;
+    }
+
+    async fn join_maintenance(&mut self) {
+        if let Some(ended) = self.maintenance.join_next().await {
+            self.maintenance_error = ended.expect("maintenance does not panic");
+        }
     }
 }
 
-async fn maintain(shared: Arc<Shared>, topic: String, mut table: Table) {
+/// Returns the error, if it has failed.
+async fn maintain(shared: Arc<Shared>, topic: String, mut table: Table) -> Option<String> {
+    let mut pauses = MAINTENANCE_PAUSES.into_iter();
     let error = loop {
-        let _slot = shared.maintenance.acquire().await;
-        match pause_on_panic(table.maintain().boxed()).await {
+        let slot = shared.maintenance.acquire().await;
+        let result = pause_on_panic(table.maintain().boxed()).await;
+        drop(slot);
+        match result {
             Ok(true) => {}
-            Ok(false) => return,
-            Err(error) => break format!("maintenance failed: {error}"),
+            Ok(false) => break None,
+            Err(error) => match pauses.next().filter(|_| matches!(error, TableError::Retry(_))) {
+                Some(pause) => sleep(pause).await,
+                None => break Some(format!("maintenance failed: {error}")),
+            },
         }
     };
-    shared.group.update(&topic, &|entry| entry.set_error(&error));
-    shared.note(&topic, error);
-    if !shared.options.is_once {
+    shared.group.update(&topic, &|entry| entry.set_maintenance_error(error.as_deref()));
+    if let Some(error) = error.clone().filter(|_| !shared.options.is_once) {
+        shared.note(&topic, error);
         // No other run starts until this one has ended.
         sleep(REPORT_INTERVAL).await;
     }
+    error
 }
 
 /// Keeps a defect that one table's records or files trigger from ending the other tables. `work` must be

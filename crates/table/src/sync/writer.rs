@@ -39,6 +39,7 @@ pub(super) struct TableWriter {
     /// A commit that has failed or whose outcome is unknown. It is repeated with the same data files, so
     /// that a lasting failure does not fill the store.
     pending: Option<Round>,
+    refusal: consent::Refusal,
     /// With `--once`, the end of each partition when it was first seen.
     ends: BTreeMap<i32, i64>,
     /// The partition with which the next round begins, so that a backlog starves none.
@@ -57,6 +58,7 @@ impl TableWriter {
             loaded_at: None,
             is_checked: false,
             pending: None,
+            refusal: None,
             ends: BTreeMap::new(),
             next_partition: 0,
             rows: 0,
@@ -117,11 +119,10 @@ impl TableWriter {
                 // Another writer may have advanced the table since it was loaded.
                 (self.loaded_at, self.is_checked) = (None, false);
                 return Ok(Step { has_more: true, ..Step::default() });
-            } else if !shared.options.accepted.contains(&broken.id) {
-                return Err(broken.pause());
             }
+            let (table, refusal) = (self.table().clone(), &mut self.refusal);
             let position =
-                consent::position_after(&shared, &topic, self.table(), survey, &broken).boxed().await?;
+                consent::position_after(&shared, &topic, &table, survey, &broken, refusal).boxed().await?;
             shared.note(name, format!("accepted {}: {}", broken.id, broken.problem));
             let round = Round::new(self.table(), position, VecDeque::new());
             return Ok(Step { has_more: true, ..self.commit(name, round).await? });

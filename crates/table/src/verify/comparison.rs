@@ -1,6 +1,6 @@
 //! Joins the rows of a snapshot with the records of its topic, one window of offsets at a time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla_client_sdk::internals::{self, Attempts};
@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::window::Window;
 use crate::catalog::TableError;
-use crate::commit::{Position, Table};
+use crate::commit::{LiveFile, Position, Table};
 use crate::data::{Row, Verdict, Verifier};
 use crate::decoding::Decoding;
 use crate::notes::Notes;
@@ -52,8 +52,10 @@ pub(crate) struct Comparison<'a> {
     pub counts: Counts,
     /// By partition, the offset and checksum of the last record that has its row.
     pub last_shared: BTreeMap<i32, (i64, u32)>,
-    /// The partitions whose last compared record has no matching row.
-    pub diverged: BTreeSet<i32>,
+    /// By partition, the number of records after `last_shared`, if there are any.
+    pub diverged: BTreeMap<i32, u64>,
+    /// The number of records before `last_shared` that have no matching row.
+    pub unmatched_earlier: u64,
 }
 
 impl<'a> Comparison<'a> {
@@ -76,13 +78,21 @@ impl<'a> Comparison<'a> {
             partition: 0,
             counts: Counts::default(),
             last_shared: BTreeMap::new(),
-            diverged: BTreeSet::new(),
+            diverged: BTreeMap::new(),
+            unmatched_earlier: 0,
         }
     }
 
     /// Ignores the topic's partitions that are not in `bounds`.
     pub async fn run(&mut self, table: &Table, bounds: &BTreeMap<i32, Bounds>) -> Result<(), TableError> {
-        let mut files = table.scan().await?;
+        let mut files = Vec::new();
+        for file in table.scan().await? {
+            if self.is_expired(&file, bounds) {
+                self.counts.not_retained += table.count_rows(&file).await?;
+            } else {
+                files.push(file);
+            }
+        }
         files.sort_unstable_by_key(|file| file.offsets.as_ref().map(|offsets| *offsets.start()));
         let mut next = Some(i64::MIN);
         while let Some(first) = next {
@@ -114,6 +124,16 @@ impl<'a> Comparison<'a> {
             self.rows = Vec::new();
         }
         Ok(())
+    }
+
+    /// Whether the file's bounds show that its rows precede all records to compare.
+    fn is_expired(&self, file: &LiveFile, bounds: &BTreeMap<i32, Bounds>) -> bool {
+        let (Some(partitions), Some(offsets)) = (&file.partitions, &file.offsets) else { return false };
+        *partitions.end() < i64::from(self.topic.metadata.partitions_count())
+            && bounds.iter().all(|(index, bounds)| {
+                let at = self.position.partitions[index];
+                !partitions.contains(&i64::from(*index)) || *offsets.end() < bounds.start.min(at.next_offset)
+            })
     }
 
     /// Follows leader changes and retention, because a comparison may take hours.
@@ -203,9 +223,9 @@ impl Visitor for Comparison<'_> {
         }
         if same + undecodable > 0 {
             self.last_shared.insert(record.partition, (record.offset, record.checksum()));
-            self.diverged.remove(&record.partition);
+            self.unmatched_earlier += self.diverged.remove(&record.partition).unwrap_or(0);
         } else {
-            self.diverged.insert(record.partition);
+            *self.diverged.entry(record.partition).or_default() += 1;
         }
         if self.notes.is_replaced(record.partition, record.offset) {
             self.counts.not_retained += std::mem::take(&mut others);

@@ -74,10 +74,12 @@ async fn compare(
     let mut comparison = Comparison::new(&tables.source, decoding, topic, &table, &survey.position);
     let compared = comparison.run(&table, &survey.bounds).await;
     result.counts = comparison.counts;
+    let mut earlier_offsets = 0;
     if survey.broken.as_ref().is_none_or(|broken| broken.kind == BreakKind::Gap) {
         for (index, bounds) in &survey.bounds {
-            let next = survey.position.partitions[index].next_offset;
-            result.pending_offsets += (bounds.stable - next.max(bounds.start)).max(0);
+            let at = survey.position.partitions[index];
+            result.pending_offsets += (bounds.stable - at.next_offset.max(bounds.start)).max(0);
+            earlier_offsets += (at.first_offset - bounds.start).max(0).unsigned_abs();
         }
     }
     for (count, noun, reason) in [
@@ -85,8 +87,10 @@ async fn compare(
         (
             result.counts.undecodable,
             "value",
-            "that can no longer be decoded; check the registry and --schema-file",
+            "that can no longer be decoded; check the registry, --schema-file and --value-type",
         ),
+        (table.state().columns.dropped_count(), "column", "dropped from the table"),
+        (earlier_offsets, "offset", "before the table's first row"),
         (result.pending_offsets.unsigned_abs(), "offset", "after the table's last commit"),
         (Notes::of(&survey.position).skipped_offsets.unsigned_abs(), "offset", "skipped with --accept"),
     ] {

@@ -3,6 +3,7 @@
 mod commits;
 mod continuity;
 mod isolation;
+mod maintenance;
 mod memory;
 mod registry;
 
@@ -181,6 +182,10 @@ fn unmatched_and_colliding_names_fail() {
     assert_eq!(fields(&lake.table("sync a.b typo --once", 3), "topic complete"), json!(["a.b", true]));
     lake.table("sync a-b --once", 1);
     lake.table("sync a.* --exclude-topic a.b --table other --once", 0);
+    assert_eq!(lake.table("sync a.* --table other", 2), Value::Null);
+    let location = format!("{}/a#b", lake.directory.path().display());
+    let output = run(&broker, &["table", "sync", "a.b", "--once", "--to", &location]);
+    assert!(text(&output.stderr).contains("contains # or ?"), "{output:?}");
 }
 
 #[test]
@@ -242,4 +247,21 @@ fn verify_finds_missing_duplicate_and_altered_rows() {
     }
     std::fs::remove_file(&files[0]).expect("a data file");
     assert!(lake.table("verify t", 1)["error"].to_string().contains(".parquet"));
+}
+
+#[test]
+fn verify_does_not_read_files_whose_records_have_expired() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create t -p 2 -c retention.ms=-1");
+    lake.produce("t -p 1 --timestamp 1700000000000", "a\nb\n");
+    lake.table("sync t --once", 0);
+    lake.ottla("topic purge t -p 1 --before 1");
+    lake.assert_exact("t", 1, 1);
+    lake.ottla("topic purge t -p 1");
+    let file = data_files(lake.directory.path()).remove(0);
+    std::fs::write(&file, "unreadable").expect("a data file");
+    lake.assert_exact("t", 0, 2);
+    std::fs::remove_file(file).expect("a data file");
+    lake.table("verify t", 1);
 }

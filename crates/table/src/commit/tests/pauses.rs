@@ -53,6 +53,23 @@ fn missing_last_rows_require_a_choice() {
 }
 
 #[test]
+fn a_check_of_the_position_does_not_wait_for_a_merge() {
+    let (world, mut table) = table_with(true, 4);
+    run_all(&world, &[Compact, Expire]);
+    let _merge = table.warehouse.merges.clone().try_acquire_owned().unwrap();
+    finish(table.refresh()).unwrap();
+}
+
+#[test]
+fn a_missing_manifest_is_found() {
+    let (world, table) = table_with(true, 2);
+    finish(table.check_manifests()).unwrap();
+    let path = finish(table.manifests(&table.state)).unwrap().pop().unwrap().path;
+    world.get().files.remove(&path);
+    assert!(finish(table.check_manifests()).unwrap_err().to_string().contains(&path));
+}
+
+#[test]
 fn a_cherry_picked_append_is_not_repeated() {
     let (world, _) = table_with(true, 2);
     let summary = serde_json::value::RawValue::from_string(r#"{"source-snapshot-id":"7"}"#.to_owned());
@@ -68,6 +85,8 @@ fn a_damaged_manifest_stops_all_deletions() {
     let path = finish(table.manifests(&table.state)).unwrap().pop().unwrap().path;
     world.get().put(&path, "Obj".into());
     let count = world.get().files.len();
+    assert_paused(finish(table.maintain()), &path);
+    world.get().now_ms += DAY_MS / 12;
     assert_paused(finish(table.maintain()), &path);
     assert_eq!(world.get().files.len(), count);
 }

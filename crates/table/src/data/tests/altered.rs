@@ -46,6 +46,7 @@ fn a_dropped_column_stays_dropped_until_a_user_adds_it() {
     table.alter(|fields| fields.retain(|field| !["b", "kafka_headers"].contains(&field.name.as_str())));
     table.push(&kind, r#"{"a":3,"b":4}"#);
     assert_eq!(table.rows(), ["a=1", "a=3"]);
+    assert_eq!(table.writer.columns().dropped_count(), 1);
     table.alter(|fields| fields.push(Field::optional(50, "b", Type::Primitive(Primitive::Int))));
     assert_eq!(table.rows(), ["a=1", "a=3"]);
     table.push(&kind, r#"{"a":5,"b":6}"#);

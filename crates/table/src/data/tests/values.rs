@@ -57,6 +57,14 @@ fn large_numbers_are_exact_or_errors() {
 }
 
 #[test]
+fn dates_outside_the_range_of_sql_are_errors() {
+    let (mut table, kind) = (Table::new(), avro(&[("day", r#"{"type":"int","logicalType":"date"}"#)]));
+    for (days, fits) in [(-719_163, false), (-719_162, true), (2_932_896, true), (i32::MAX, false)] {
+        assert_eq!(table.push(&kind, &format!(r#"{{"day":{days}}}"#)).is_none(), fits, "{days}");
+    }
+}
+
+#[test]
 fn the_raw_value_is_kept_if_columns_lose_a_part() {
     let kind = json_schema(r#""n":{"type":"number"},"at":{"type":"string","format":"date-time"}"#);
     for (json, is_lossy) in [

@@ -188,3 +188,78 @@ fn consent_waits_for_a_transaction_whose_records_may_have_rows() {
     });
     lake.assert_exact("t", 1, 0);
 }
+
+/// Creates the topic with records that are the same each time, as a restore does.
+fn load(lake: &Lake, lines: &str) {
+    lake.ottla("topic create t -c retention.ms=-1");
+    lake.produce("t --timestamp 1700000000000", lines);
+}
+
+#[test]
+fn rows_from_before_an_earlier_break_are_not_added_again() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    load(&lake, "a\nb\nc\n");
+    lake.table("sync t --once", 0);
+    for lines in ["other\n", "a\nb\nc\nd\n"] {
+        lake.ottla("topic delete t");
+        load(&lake, lines);
+        assert_eq!(lake.table(&expect_pause(&lake, "sync t --once", "recreated"), 0)["rows"], 1);
+    }
+    lake.assert_exact("t", 4, 1);
+}
+
+#[test]
+fn records_that_cannot_be_added_are_named() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    load(&lake, "a\nb\nc\n");
+    lake.ottla("topic purge t --before 2");
+    lake.table("sync t --once", 0);
+    lake.ottla("topic delete t");
+    load(&lake, "a\nb\nc\n");
+    let accept = expect_pause(&lake, &expect_pause(&lake, "sync t --once", "restored"), "2 earlier records");
+    lake.table(&format!("{accept}-partial"), 0);
+    assert!(
+        lake.table("verify t", 0)["notes"].to_string().contains("2 offsets before the table's first row")
+    );
+
+    lake.ottla("topic delete t");
+    load(&lake, "d\ne\n");
+    lake.ottla("topic purge t --before 1");
+    expect_pause(&lake, "sync t --once", "records before offset 1 were deleted");
+}
+
+#[test]
+fn differing_records_before_a_matching_one_need_further_consent() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    load(&lake, "a\nb\nc\n");
+    lake.table("sync t --once", 0);
+    let mut accept = String::new();
+    for lines in ["corrected\nb\ncorrected\n", "a\ncorrected\nc\nd\n"] {
+        lake.ottla("topic delete t");
+        load(&lake, lines);
+        accept = expect_pause(&lake, &expect_pause(&lake, "sync t --once", "recreated"), "1 earlier record");
+    }
+    assert_eq!(lake.table(&format!("{accept}-partial"), 0)["rows"], 1);
+    assert_eq!(fields(&lake.table("verify t", 1), "matched altered duplicate"), json!([3, 1, 0]));
+}
+
+#[test]
+fn records_older_than_the_table_may_expire_before_the_first_row() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create t");
+    // Without a registry, a schema id pauses both tables before their first row.
+    lake.produce("t", "\0\0\0\0\x01a\nb\n");
+    for command in ["sync t --once", "sync t --once --table late"] {
+        assert_eq!(lake.table(command, 1)["rows"], 0);
+    }
+    lake.produce("t", "c\n");
+    lake.ottla("topic purge t --before 1");
+    assert_eq!(lake.table("sync t --once", 0)["rows"], 2);
+    lake.assert_exact("t", 2, 0);
+    lake.ottla("topic purge t --before 3");
+    expect_pause(&lake, "sync t --once --table late", "offsets 2 to 2 of t-0");
+}

@@ -31,6 +31,43 @@ fn ids_in_headers_are_decoded_until_the_schema_is_deleted_permanently() {
 }
 
 #[test]
+fn registry_without_any_of_the_schemas_pauses_a_new_table() {
+    let broker = options().set("ottla.registry.listener", "127.0.0.1:0").start();
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create t");
+    lake.produce("t --exact", FRAMED);
+    assert!(lake.table("sync t --once", 1)["error"].to_string().contains("check --registry"));
+    assert!(data_files(lake.directory.path()).is_empty());
+    assert_eq!(lake.table("sync t --once --accept unknown-schemas", 0)["bad_rows"], 1);
+}
+
+#[test]
+fn forgotten_schema_file_makes_no_error_rows() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    let file = lake.directory.path().join("schema.json");
+    std::fs::write(&file, r#"{"type":"object","properties":{"n":{"type":"integer"}}}"#).expect("a file");
+    let command = format!("sync t --once --schema-file {}", file.display());
+    lake.ottla("topic create t");
+    lake.produce("t", r#"{"n":1}"#);
+    lake.table(&command, 0);
+    lake.produce("t", r#"{"n":2}"#);
+    assert!(lake.table("sync t --once", 1)["error"].to_string().contains("--schema-file"));
+    assert_eq!(fields(&lake.table(&command, 0), "rows bad_rows"), json!([1, 0]));
+}
+
+#[test]
+fn binary_values_may_begin_like_a_schema_id() {
+    let broker = options().set("ottla.registry.listener", "127.0.0.1:0").start();
+    let lake = Lake::new(&broker);
+    said_with(&broker, &words("schema register other-value -"), br#"{"type":"double"}"#);
+    lake.ottla("topic create t");
+    lake.produce("t --exact", FRAMED);
+    assert_eq!(fields(&lake.table("sync t --once --value-type binary", 0), "rows bad_rows"), json!([1, 0]));
+    lake.assert_exact("t --value-type binary", 1, 0);
+}
+
+#[test]
 fn silent_registry_delays_no_table_without_schemas() {
     let (broker, registry) = (options().start(), TcpListener::bind("127.0.0.1:0").expect("a port"));
     registry.set_nonblocking(true).expect("a socket");
