@@ -12,7 +12,7 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions have no leader: nobody can write to them or read them"
+          summary: "partitions that have no leader, and cannot be written or read: {{ $value }}"
           description: "A partition has no leader: all replicas that may lead are down, or the last in-sync one may have lost records and waits for an eligible one."
           runbook: docs/repair/no-leader.md
       - alert: OttlaNoBroker
@@ -42,7 +42,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions refuse acks=all for want of replicas in sync"
+          summary: "partitions with too few in-sync replicas for acks=all: {{ $value }}"
           description: "A partition has too few in-sync replicas. It refuses `acks=all`, and consumers see no new records."
           runbook: docs/repair/under-replicated.md
       - alert: OttlaWritesStalled
@@ -50,14 +50,14 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "writes to {{ $value }} partitions of {{ $labels.instance }} are waiting to be committed"
+          summary: "partitions of {{ $labels.instance }} whose writes are waiting to be committed: {{ $value }}"
           description: "A partition accepts writes but commits nothing, because an in-sync replica does not receive or sync them."
           runbook: docs/repair/broken-link.md#writes-wait-or-are-refused
       - alert: OttlaLogDirectoryOffline
         expr: ottla_log_dirs_offline > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} log directories of {{ $labels.instance }} have failed"
+          summary: "failed log directories of {{ $labels.instance }}: {{ $value }}"
           description: "A log directory has failed."
           runbook: docs/repair/failed-disk.md
       - alert: OttlaDiskAlmostFull
@@ -90,7 +90,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} registered brokers do not serve"
+          summary: "registered brokers that are offline: {{ $value }}"
           description: "A registered broker misses heartbeats or is recovering."
           runbook: docs/repair/node-down.md
       - alert: OttlaBrokerDegraded
@@ -131,7 +131,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} coordinators are in touch with the quorum, fewer than vote"
+          summary: "a voter is missing; coordinators in contact with the quorum: {{ $value }}"
           description: "A coordinator is down or unreachable. Another failure may cost the quorum its majority."
           runbook: docs/repair/node-down.md
       - alert: OttlaPartitionsUnderReplicated
@@ -139,7 +139,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions lack a replica in sync"
+          summary: "under-replicated partitions: {{ $value }}"
           description: "A replica is out of sync."
           runbook: docs/repair/under-replicated.md
       - alert: OttlaPartitionsOffline
@@ -147,7 +147,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.instance }} are offline: their logs cannot be used"
+          summary: "partitions of {{ $labels.instance }} that are offline because their logs cannot be used: {{ $value }}"
           description: "A broker cannot use a partition's log, because the disk has failed or the log is damaged."
           runbook: docs/repair/damaged-log.md
       - alert: OttlaReplicasComeAndGo
@@ -189,14 +189,14 @@ groups:
         expr: ottla_group_shards_failed > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot load {{ $value }} partitions of __consumer_offsets: their groups stand still"
+          summary: "{{ $labels.instance }} cannot load {{ $value }} of the partitions of __consumer_offsets: the affected groups are blocked"
           description: "A partition of `__consumer_offsets` is unreadable, so its groups are unavailable."
           runbook: docs/repair/damaged-log.md#an-internal-topic-cannot-be-loaded
       - alert: OttlaShareGroupsNotLoaded
         expr: ottla_share_shards_failed > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot load {{ $value }} partitions of __share_group_state: their share groups stand still"
+          summary: "{{ $labels.instance }} cannot load {{ $value }} of the partitions of __share_group_state: the affected share groups are blocked"
           description: "A partition of `__share_group_state` is unreadable, so its share groups are unavailable."
           runbook: docs/repair/damaged-log.md#an-internal-topic-cannot-be-loaded
       - alert: OttlaTransactionOpenTooLong
@@ -212,7 +212,7 @@ groups:
         expr: ottla_transaction_shards_failed > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot load {{ $value }} partitions of __transaction_state: their producers stand still"
+          summary: "{{ $labels.instance }} cannot load {{ $value }} of the partitions of __transaction_state: the affected producers are blocked"
           description: "A partition of `__transaction_state` is unreadable, so its transactional ids are unavailable."
           runbook: docs/repair/damaged-log.md#an-internal-topic-cannot-be-loaded
       - alert: OttlaLogsNotCompacted
@@ -220,7 +220,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} logs of {{ $labels.instance }} are not compacted any more, and grow"
+          summary: "logs of {{ $labels.instance }} that grow because they are no longer compacted: {{ $value }}"
           description: "The compaction of a log has failed or lacks disk space."
           runbook: docs/data/compaction.md#when-compaction-fails
       - alert: OttlaUploadsFallBehind
@@ -239,7 +239,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "an open transaction keeps {{ $value }} partitions of {{ $labels.instance }} from uploading: they fill the disk"
+          summary: "partitions of {{ $labels.instance }} that fill the disk because an open transaction blocks their uploads: {{ $value }}"
           description: "A transaction that has been open for 20 minutes blocks uploads to tiered storage."
           runbook: docs/repair/open-transaction.md
       - alert: OttlaTieringFails
@@ -266,7 +266,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has found missing or damaged files of {{ $value }} partitions in the bucket"
+          summary: "partitions for which {{ $labels.instance }} has found missing or damaged files in the bucket: {{ $value }}"
           description: "A file in the bucket of tiered storage is missing or damaged."
           runbook: docs/repair/tiering.md#records-are-unreadable
       - alert: OttlaStandbyStale
@@ -284,7 +284,7 @@ groups:
         for: 6h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} read-only topics have no complete copy yet"
+          summary: "read-only topics that have no complete copy yet: {{ $value }}"
           description: "A read-only topic has no complete copy yet."
           runbook: docs/repair/standby.md#the-copy-is-incomplete
       - alert: OttlaStandbyProblems
@@ -292,14 +292,14 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} topics of the standby differ from their source or are not being mirrored"
+          summary: "topics of the standby that differ from their source or are not being mirrored: {{ $value }}"
           description: "This standby's topics or access control differ from its source, something is not being mirrored, or the source has lost its data."
           runbook: docs/repair/standby.md#a-topic-has-a-problem
       - alert: OttlaStandbyMayLackTombstones
         expr: max by (namespace) (ottla_cluster_standby_topics_lacking_tombstones) > 0
         labels: {severity: warning}
         annotations:
-          summary: "in {{ $value }} topics of the standby, keys may live on that the source has deleted"
+          summary: "topics of the standby that may still have keys that the source has deleted: {{ $value }}"
           description: "The mirror has paused for so long that the source may have removed tombstones before they were copied."
           runbook: docs/repair/standby.md#the-copy-may-lack-tombstones
       - alert: OttlaRestarts
@@ -316,6 +316,14 @@ groups:
           summary: "the certificate in {{ $labels.keystore }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "A certificate expires in less than two weeks. Lower this threshold for short-lived certificates."
           runbook: docs/secure/tls.md#renew-a-certificate
+      - alert: OttlaKeysUnusable
+        expr: ottla_sasl_keys_unusable > 0 or ottla_tls_keys_unusable > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load the keys from {{ $labels.source }}"
+          description: "A node cannot reload its keys. Any previous keys stay in use, but after a restart it would fail to start or to authenticate clients."
+          runbook: docs/secure/authentication.md#keys-that-cannot-be-loaded
       - alert: OttlaAuditEventsLost
         # A loss in a crash is counted before the first scrape of the new process, where increase() can miss it.
         expr: >-
