@@ -1,6 +1,6 @@
 //! What a table's position stores besides offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -26,6 +26,13 @@ pub(crate) struct Notes {
     pub skipped_offsets: i64,
     /// Partition, first and last offset of rows from before the topic was recreated or truncated.
     pub replaced: Vec<(i32, i64, i64)>,
+    /// The partitions in which no other record has taken the place of those rows yet. If their records return,
+    /// the last row still matches.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub may_return: BTreeSet<i32>,
+    /// By partition, the offset from which the log was read without a break, and the highest timestamp of all
+    /// records that became rows.
+    pub newest: BTreeMap<i32, (i64, i64)>,
 }
 
 impl Notes {
@@ -35,6 +42,24 @@ impl Notes {
 
     pub fn store(&self, position: &mut Position) {
         position.notes.insert(KEY.to_owned(), json!(self));
+    }
+
+    /// The offset after a partition's last replaced row, or 0.
+    pub fn replaced_end(&self, partition: i32) -> i64 {
+        let ranges = self.replaced.iter().filter(|(index, ..)| *index == partition);
+        ranges.map(|(.., last)| last + 1).max().unwrap_or(0)
+    }
+
+    /// Records that rows were made from `first_offset` on, with timestamps up to `newest_ms`.
+    pub fn add_rows(&mut self, partition: i32, first_offset: i64, newest_ms: i64) {
+        let (_, known_ms) = self.newest.entry(partition).or_insert((first_offset, newest_ms));
+        *known_ms = newest_ms.max(*known_ms);
+        self.may_return.remove(&partition);
+    }
+
+    /// Records that the log below `offset` may have records that this table's writers have not seen.
+    pub fn resume_at(&mut self, partition: i32, offset: i64) {
+        self.newest.entry(partition).and_modify(|(first, _)| *first = offset);
     }
 
     pub fn is_replaced(&self, partition: i32, offset: i64) -> bool {

@@ -13,12 +13,10 @@ use crate::continuity::{BreakKind, Survey, check_complete};
 pub use crate::lag_group::TableState;
 use crate::lag_group::{Heartbeat, SILENCE_MS_MAX};
 use crate::notes::Notes;
-use crate::source::{Cursor, FirstRecord, Listing, SourceTopic};
+use crate::source::{Cursor, Listing, SourceTopic};
 use crate::tables::Tables;
 
 const CONCURRENT_TABLES: usize = 16;
-/// The sizes of the fetches that look for the first unread record. Offsets beyond them count as records.
-const PROBE_BYTES: [usize; 5] = [1 << 10, 1 << 20, 4 << 20, 4 << 20, 4 << 20];
 
 /// What limits the time for which the topic keeps unread records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
@@ -147,21 +145,12 @@ async fn measure_lag(
     survey.error.clone().map_or(Ok(()), Err)?;
     let (mut lag, mut age_ms) = (0, Some(0));
     for (index, bounds) in &survey.bounds {
-        let (log, mut first) = (topic.log(*index), FirstRecord::default());
         let mut cursor = Cursor::new(survey.position.partitions[index].next_offset..bounds.stable);
-        for bytes in PROBE_BYTES {
-            if first.found.is_none() && !cursor.is_at_end() {
-                tables
-                    .source
-                    .fetch(log, cursor.next, bytes)
-                    .await?
-                    .visit(log, &mut cursor, &mut first)
-                    .await?;
-            }
-        }
-        let unread = (cursor.end - cursor.next).max(0) + i64::from(first.found.is_some());
+        let first_ms = tables.source.search(topic.log(*index), &mut cursor, None).await?;
+        // Offsets that the search has not reached count as records.
+        let unread = (cursor.end - cursor.next).max(0) + i64::from(first_ms.is_some());
         if unread > 0 {
-            let timestamp_ms = first.found.map(|(timestamp_ms, _)| timestamp_ms).filter(|ms| *ms >= 0);
+            let timestamp_ms = first_ms.filter(|ms| *ms >= 0);
             age_ms =
                 age_ms.zip(timestamp_ms).map(|(age_ms, timestamp_ms)| (now_ms() - timestamp_ms).max(age_ms));
             lag += unread;

@@ -54,7 +54,13 @@ fn details(status: &Status) -> Vec<String> {
         lines.push(format!("last error, at {}: {error}", time(status.last_error_ms)));
     }
     if status.state == TableState::Stopped && status.lag > Some(0) {
-        lines.push(format!("no writer has been running since {}", time(status.writer_seen_ms)));
+        lines.push(format!(
+            "no writer has reported since {}; it has stopped, cannot reach the cluster, or has lost the Read \
+             permission on the topic or the group",
+            time(status.writer_seen_ms)
+        ));
+    } else if status.state == TableState::Running && status.lag > Some(0) {
+        lines.push(format!("the writer last reported its state at {}", time(status.writer_seen_ms)));
     } else if status.state == TableState::Absent {
         lines.push("the table does not exist; check the destination, --namespace and --table".to_owned());
     } else if status.state == TableState::Unknown && status.error.is_none() {

@@ -16,6 +16,7 @@ use ottla_table::{
 
 use crate::failure::{NOT_FOUND, UNHEALTHY};
 use crate::login;
+use crate::output::remark;
 use crate::patterns::{Patterns, is_internal};
 use crate::schema::local::SchemaFileArgs;
 use crate::session::Session;
@@ -139,6 +140,9 @@ impl TargetArgs {
         );
         let found: Vec<&String> = listing.keys().collect();
         let has_unmatched = patterns("TOPIC", &self.topics)?.remark_on_unmatched(&self.topics, &found);
+        if has_unmatched {
+            remark("ottla: if the topic exists, check that this user has the Read permission on it");
+        }
         Ok(Target { tables, listing, has_unmatched, destination, default_group })
     }
 

@@ -6,6 +6,7 @@
 
 mod fetch;
 mod records;
+mod search;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;

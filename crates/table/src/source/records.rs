@@ -73,10 +73,15 @@ pub(crate) struct FirstRecord {
     /// Its timestamp and checksum.
     pub found: Option<(i64, u32)>,
     pub has_skipped_hidden: bool,
+    /// Records with this timestamp or an earlier one are ignored.
+    pub after_ms: Option<i64>,
 }
 
 impl Visitor for FirstRecord {
     async fn record(&mut self, record: &SourceRecord<'_>) -> Result<Flow, TableError> {
+        if Some(record.timestamp_ms) <= self.after_ms {
+            return Ok(Flow::Continue);
+        }
         self.found = Some((record.timestamp_ms, record.checksum()));
         Ok(Flow::Stop)
     }

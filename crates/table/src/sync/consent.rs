@@ -56,13 +56,15 @@ pub(super) async fn position_after(
     for (index, at) in &mut scope.partitions {
         let Some(bounds) = bounds.get(index) else { continue };
         let mut may_lack_rows = false;
+        // A restore can bring back records whose rows are from before an earlier break.
+        let replaced_end = notes.replaced_end(*index);
+        if replaced_end > at.next_offset
+            && (broken.kind == BreakKind::OtherTopic || unconfirmed.contains(index))
+        {
+            at.next_offset = replaced_end;
+            unconfirmed.insert(*index);
+        }
         if broken.kind == BreakKind::OtherTopic {
-            // A restore can bring back records whose rows are from before an earlier break.
-            let replaced = notes.replaced.iter().filter(|(partition, ..)| partition == index);
-            if let Some(end) = replaced.map(|(.., last)| last + 1).max().filter(|end| *end > at.next_offset) {
-                at.next_offset = end;
-                unconfirmed.insert(*index);
-            }
             // Even if its last records match, the topic may have corrected ones, or some that were never read.
             may_lack_rows = position.cluster_id == topic.cluster_id
                 || bounds.start < at.first_offset
@@ -111,6 +113,12 @@ pub(super) async fn position_after(
             Some(row) if row >= at.next_offset => notes.replaced.push((*index, at.next_offset, row)),
             _ if at.last_row >= old.last_row => {}
             _ => (at.last_row, at.checksum) = (old.last_row, old.checksum),
+        }
+        notes.resume_at(*index, at.next_offset);
+        if diverged.contains_key(index) || notes.replaced_end(*index) <= at.next_offset {
+            notes.may_return.remove(index);
+        } else if unconfirmed.contains(index) || !bounds.contains_key(index) {
+            notes.may_return.insert(*index);
         }
     }
     position.partitions.retain(|index, _| bounds.contains_key(index));

@@ -100,6 +100,9 @@ struct Turn<'a> {
     bytes_max: usize,
     is_full: bool,
     position: Position,
+    notes: Notes,
+    /// The highest timestamp of the rows from the current fetch.
+    newest_ms: Option<i64>,
     /// The offset of the last row from the current fetch, and the input of its checksum.
     last_row: Option<i64>,
     last_contents: Vec<u8>,
@@ -135,6 +138,8 @@ impl<'a> Turn<'a> {
             bytes_max,
             is_full: false,
             position: position.clone(),
+            notes: Notes::of(position),
+            newest_ms: None,
             last_row: None,
             last_contents: Vec::new(),
             rows: 0,
@@ -171,6 +176,9 @@ impl<'a> Turn<'a> {
             if let Some(offset) = self.last_row.take() {
                 (at.last_row, at.checksum) = (Some(offset), Some(checksum(&self.last_contents)));
             }
+            if let Some(newest_ms) = self.newest_ms.take() {
+                self.notes.add_rows(partition, at.next_offset, newest_ms);
+            }
             if cursor.next > at.next_offset {
                 shared.progress.read.fetch_add(cursor.next.abs_diff(at.next_offset), Ordering::Relaxed);
                 (at.next_offset, at.leader_epoch) = (cursor.next, cursor.leader_epoch);
@@ -187,8 +195,7 @@ impl<'a> Turn<'a> {
     /// Error rows are permanent, so a source of schemas that is new to the table must know at least one value.
     fn check_schema_source(&mut self) -> Result<(), TableError> {
         let source = Some(checksum(self.shared.decoding.schema_source.as_bytes()));
-        let mut notes = Notes::of(&self.position);
-        if notes.schema_source == source || !(self.has_known_value || self.has_unknown_schema) {
+        if self.notes.schema_source == source || !(self.has_known_value || self.has_unknown_schema) {
             return Ok(());
         }
         if !self.has_known_value && !self.shared.options.accepted.iter().any(|id| id == UNKNOWN_SCHEMAS) {
@@ -201,8 +208,7 @@ impl<'a> Turn<'a> {
                 ),
             ));
         }
-        notes.schema_source = source;
-        notes.store(&mut self.position);
+        self.notes.schema_source = source;
         Ok(())
     }
 
@@ -225,6 +231,7 @@ impl<'a> Turn<'a> {
             round.file_bytes += file.bytes.len();
         }
         round.append.files.append(&mut files);
+        self.notes.store(&mut self.position);
         round.append.position = self.position;
         round.append.columns = self.writer.columns().change();
         round.rows += self.rows;
@@ -255,6 +262,7 @@ impl Visitor for Turn<'_> {
         }
         record.write_contents(&mut self.last_contents);
         self.last_row = Some(record.offset);
+        self.newest_ms = self.newest_ms.max(Some(record.timestamp_ms));
         self.rows += 1;
         self.record_bytes += self.last_contents.len();
         if self.record_bytes % YIELD_BYTES < self.last_contents.len() {

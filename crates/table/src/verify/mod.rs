@@ -27,7 +27,7 @@ pub struct Verification {
     pub counts: Counts,
     /// The offsets after the table's position.
     pub pending_offsets: i64,
-    /// What was not compared, and why.
+    /// What was not compared and why, and what to do about differences.
     pub notes: Vec<String>,
     /// Why the comparison is incomplete, or why the topic does not continue from the table.
     pub error: Option<String>,
@@ -53,6 +53,11 @@ pub fn verify<'a>(
         };
         result.error =
             compare(tables, decoding, topic, &mut result).await.err().map(|error| error.to_string());
+        if result.error.is_none() && !result.is_success() {
+            let remedy = "sync does not repair these differences; unless they are intended, write the topic to \
+                          a new table with `ottla table sync --table NAME`";
+            result.notes.push(remedy.to_owned());
+        }
         result
     })
 }

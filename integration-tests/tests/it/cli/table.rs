@@ -6,6 +6,7 @@ mod isolation;
 mod maintenance;
 mod memory;
 mod registry;
+mod rollback;
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -180,6 +181,7 @@ fn unmatched_and_colliding_names_fail() {
     lake.ottla("topic create a.b a-b");
     assert!(lake.table("sync a.* --once", 1)["error"].to_string().contains("both be written to table a_b"));
     assert_eq!(fields(&lake.table("sync a.b typo --once", 3), "topic complete"), json!(["a.b", true]));
+    assert!(text(&run(&broker, &lake.arguments("status typo")).stderr).contains("Read permission"));
     lake.table("sync a-b --once", 1);
     lake.table("sync a.* --exclude-topic a.b --table other --once", 0);
     assert_eq!(lake.table("sync a.* --table other", 2), Value::Null);
@@ -244,6 +246,7 @@ fn verify_finds_missing_duplicate_and_altered_rows() {
         std::fs::copy(&files[replacement], &files[0]).expect("a data file");
         let result = lake.table("verify t", 1);
         assert_eq!(fields(&result, "matched missing duplicate altered"), expected, "{result}");
+        assert!(result["notes"].to_string().contains("--table NAME"), "{result}");
     }
     std::fs::remove_file(&files[0]).expect("a data file");
     assert!(lake.table("verify t", 1)["error"].to_string().contains(".parquet"));

@@ -1,7 +1,5 @@
 //! Topics that no longer continue from their table's position.
 
-use std::process::Command;
-
 use ottla_integration_tests::cli::{Mirror, standby_health};
 
 use super::*;
@@ -13,7 +11,7 @@ fn accepting(message: &str) -> String {
 
 /// Expects `command` to pause the table, and returns the command that resumes it.
 #[track_caller]
-fn expect_pause(lake: &Lake, command: &str, part: &str) -> String {
+pub(super) fn expect_pause(lake: &Lake, command: &str, part: &str) -> String {
     let message = lake.table(command, 1)["error"].to_string();
     assert!(message.contains(part), "{message}");
     accepting(&message)
@@ -66,34 +64,6 @@ fn consent_to_a_gap_applies_once() {
     lake.produce("t -p 1", "f\ng\n");
     lake.ottla("topic purge t -p 1");
     expect_pause(&lake, &accept, "offsets 0 to 1 of t-1");
-}
-
-#[test]
-fn truncation_is_detected_even_after_the_log_has_grown() {
-    let mut broker = options().start();
-    let lake = Lake::new(&broker);
-    let snapshot = lake.directory.path().join("disk");
-    let copy = |from: &Path, to: &Path| {
-        assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp").success());
-    };
-    lake.ottla("topic create t");
-    lake.produce("t", "a\nb\n");
-    broker.stop();
-    copy(broker.directory(), &snapshot);
-    broker.start();
-    lake.produce("t", "lost\nlost\n");
-    let writer = lake.follow("t", "100ms");
-    writer.await_rows(4);
-    broker.kill();
-    std::fs::remove_dir_all(broker.directory()).expect("the broker's directory");
-    copy(&snapshot, broker.directory());
-    broker.start();
-    writer.await_problem("truncated");
-    drop(writer);
-
-    lake.produce("t", "c\nd\ne\n");
-    assert_eq!(lake.table(&expect_pause(&lake, "sync t --once", "offset 3 of t-0"), 0)["rows"], 3);
-    lake.assert_exact("t", 5, 2);
 }
 
 #[test]
@@ -207,6 +177,32 @@ fn rows_from_before_an_earlier_break_are_not_added_again() {
         assert_eq!(lake.table(&expect_pause(&lake, "sync t --once", "recreated"), 0)["rows"], 1);
     }
     lake.assert_exact("t", 4, 1);
+}
+
+#[test]
+fn restore_into_an_accepted_empty_topic_adds_no_duplicates() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    let backup = format!("{}/backup", lake.directory.path().display());
+    let recreate = || {
+        lake.ottla("topic delete t");
+        lake.ottla("topic create t");
+        lake.table(&expect_pause(&lake, "sync t --once", "recreated"), 0);
+    };
+    lake.ottla("topic create t");
+    lake.produce("t", "a\nb\n");
+    lake.table("sync t --once", 0);
+    lake.produce("t", "c\n");
+    said_with(&broker, &["backup", &backup, "--no-groups"], b"");
+    recreate();
+    said_with(&broker, &["restore", &backup, "-t", "t"], b"");
+    assert_eq!(lake.table(&expect_pause(&lake, "sync t --once", "may already have rows"), 0)["rows"], 1);
+    lake.assert_exact("t", 3, 0);
+
+    // Records that are newer than all rows need no further consent.
+    recreate();
+    lake.produce("t", "d\n");
+    assert_eq!(lake.table("sync t --once", 0)["rows"], 1);
 }
 
 #[test]

@@ -1,40 +1,27 @@
 //! Checks that a topic continues from a table's position. If it does not, only the user can decide to go on.
 
+mod partition;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client_sdk::Error;
 
+use self::partition::{Evidence, Finding, LastRecord, examine, judge};
 use crate::catalog::TableError;
 use crate::commit::{PartitionPosition, Position, State};
 use crate::notes::Notes;
-use crate::source::{Bounds, Cursor, FirstRecord, Log, Source, SourceTopic, checksum};
+use crate::source::{Bounds, Source, SourceTopic, checksum};
 
 /// Maximum number of partitions listed in a message.
 const LISTED_MAX: usize = 8;
-
-/// What the log has at the offset of the table's last row.
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum LastRecord {
-    Same,
-    Different,
-    /// There is no row, the log has nothing at that offset, or the record was not fetched.
-    Unknown,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Finding {
-    ContinuesAt(i64),
-    /// The log no longer has the records from which the last rows were made.
-    Truncated,
-    /// The log starts after the position.
-    Gap,
-}
 
 /// In the order in which they are reported.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum BreakKind {
     OtherTopic,
     Truncation,
+    /// Records that were gone at an earlier break may be back.
+    Return,
     Gap,
 }
 
@@ -43,7 +30,7 @@ pub(crate) struct Break {
     pub problem: String,
     /// The value of `--accept`. It depends on the position, which accepting changes, so it works only once.
     pub id: String,
-    /// The partitions with a gap, or else those whose last row is not known to be in the log.
+    /// The partitions with a gap, or else those whose rows must be compared with the log.
     pub partitions: BTreeSet<i32>,
 }
 
@@ -51,7 +38,7 @@ impl Break {
     pub fn pause(&self) -> TableError {
         let effect = match self.kind {
             BreakKind::Gap => "continue without these records",
-            BreakKind::OtherTopic | BreakKind::Truncation => {
+            BreakKind::OtherTopic | BreakKind::Truncation | BreakKind::Return => {
                 "keep all rows and continue after the last one that matches its record"
             }
         };
@@ -101,7 +88,7 @@ impl Survey {
         let position = state.position.clone().unwrap_or_else(|| initial_position(topic));
         let (is_same, mut notes) = (is_same_topic(&position, topic), Notes::of(&position));
         let mut survey = Survey { position, bounds: BTreeMap::new(), error: None, broken: None };
-        let (mut unconfirmed, mut gaps) = (BTreeMap::new(), BTreeMap::new());
+        let (mut unconfirmed, mut returned, mut gaps) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         for (index, bounds) in bounds {
             let log = topic.log(index);
             let Ok(bounds) = bounds.map_err(|error| survey.error = Some(error.into())) else { continue };
@@ -118,17 +105,21 @@ impl Survey {
                 let first = bounds.start.min(end);
                 *at = PartitionPosition { first_offset: first, next_offset: first, ..Default::default() };
             }
+            if let (Some(row), None) = (at.last_row, at.checksum) {
+                // The position was recovered from the rows, whose timestamps are unknown.
+                notes.resume_at(index, row + 1);
+            }
             let evidence = match is_thorough || !is_same || bounds.stable != at.next_offset {
-                true => examine(source, log, at, bounds, is_same).await,
-                false => Ok((LastRecord::Unknown, None)),
+                true => examine(source, log, at, &notes, bounds, is_same).await,
+                false => Ok(Evidence::default()),
             };
-            let Ok((last, epoch_end)) = evidence.map_err(|error| survey.error = Some(error)) else {
+            let Ok(evidence) = evidence.map_err(|error| survey.error = Some(error)) else {
                 continue;
             };
             survey.bounds.insert(index, bounds);
-            let finding = judge(at, bounds, last, epoch_end);
+            let finding = judge(at, bounds, evidence);
             let is_unconfirmed =
-                if is_same { finding == Finding::Truncated } else { last != LastRecord::Same };
+                if is_same { finding == Finding::Truncated } else { evidence.last != LastRecord::Same };
             if let Some(row) = at.last_row.filter(|_| is_unconfirmed) {
                 let deleted = match bounds.start {
                     0 => String::new(),
@@ -143,6 +134,9 @@ impl Survey {
                     (at.first_offset, at.next_offset, at.leader_epoch) =
                         (at.first_offset.min(next), next, None);
                 }
+                Finding::Returned => {
+                    returned.insert(index, log.to_string());
+                }
                 Finding::Gap => {
                     gaps.insert(index, format!("{} to {} of {log}", at.next_offset, bounds.start - 1));
                 }
@@ -155,6 +149,9 @@ impl Survey {
         } else if !unconfirmed.is_empty() {
             let problem = "the topic was truncated: it no longer has the record that the table has for";
             (BreakKind::Truncation, format!("{problem} {}", listed(&unconfirmed)), unconfirmed)
+        } else if !returned.is_empty() {
+            let problem = "may already have rows from before the topic was recreated or truncated";
+            (BreakKind::Return, format!("the next records of {} {problem}", listed(&returned)), returned)
         } else if !gaps.is_empty() {
             (BreakKind::Gap, format!("offsets {} were deleted before they were read", listed(&gaps)), gaps)
         } else {
@@ -191,47 +188,6 @@ fn initial_position(topic: &SourceTopic) -> Position {
     position
 }
 
-/// Compares the last row's record. After a leader change, also finds the end of the epoch that was read last,
-/// which reveals a truncation even if compaction or retention has removed that record.
-async fn examine(
-    source: &Source,
-    log: Log<'_>,
-    at: &PartitionPosition,
-    bounds: Bounds,
-    is_same_topic: bool,
-) -> Result<(LastRecord, Option<i64>), TableError> {
-    let mut first = FirstRecord::default();
-    if let Some(row) = at.last_row.filter(|row| (bounds.start..bounds.stable).contains(row)) {
-        source.fetch(log, row, 1).await?.visit(log, &mut Cursor::new(row..row + 1), &mut first).await?;
-    }
-    let last = match (first.found, at.checksum) {
-        (Some((_, found)), Some(expected)) if found == expected => LastRecord::Same,
-        (Some(_), Some(_)) => LastRecord::Different,
-        _ if first.has_skipped_hidden => LastRecord::Different,
-        _ => LastRecord::Unknown,
-    };
-    match at.leader_epoch.filter(|epoch| is_same_topic && *epoch != log.leader_epoch()) {
-        Some(epoch) => Ok((last, source.epoch_end(log, epoch).await?)),
-        None => Ok((last, None)),
-    }
-}
-
-fn judge(at: &PartitionPosition, bounds: Bounds, last: LastRecord, epoch_end: Option<i64>) -> Finding {
-    let intact_end = epoch_end.map_or(bounds.end, |end| end.min(bounds.end));
-    if last == LastRecord::Different || (last == LastRecord::Unknown && at.last_row >= Some(intact_end)) {
-        return Finding::Truncated;
-    }
-    let next = match intact_end < at.next_offset {
-        // Only offsets without rows were truncated. They may have been reused, so they are read again.
-        true => at.last_row.map_or(0, |row| row + 1).max(bounds.start.min(intact_end)),
-        false => at.next_offset,
-    };
-    match at.next_offset < bounds.start {
-        true => Finding::Gap,
-        false => Finding::ContinuesAt(next),
-    }
-}
-
 /// The log start is not part of the id, because retention keeps moving it while the user reads the message.
 fn consent_id(kind: BreakKind, state: &State, topic: &SourceTopic) -> String {
     let text =
@@ -244,33 +200,5 @@ fn listed(texts: &BTreeMap<i32, String>) -> String {
     match texts.len().saturating_sub(LISTED_MAX) {
         0 => shown,
         more => format!("{shown} and {more} more"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use Finding::{ContinuesAt, Gap, Truncated};
-    use LastRecord::{Different, Same, Unknown};
-
-    use super::*;
-
-    #[test]
-    fn only_lost_records_break_continuity() {
-        // Offsets 10 to 14 were markers and aborted records.
-        let at = PartitionPosition { next_offset: 15, last_row: Some(9), ..Default::default() };
-        for (case, start, end, last, epoch_end, expected) in [
-            ("new records", 0, 20, Same, None, ContinuesAt(15)),
-            ("clean election", 0, 20, Same, Some(15), ContinuesAt(15)),
-            ("retention up to the position", 15, 20, Unknown, None, ContinuesAt(15)),
-            ("retention beyond it", 16, 20, Unknown, None, Gap),
-            ("shorter log", 0, 9, Unknown, None, Truncated),
-            ("rewritten log", 0, 20, Different, None, Truncated),
-            ("rewritten and compacted log", 0, 20, Unknown, Some(7), Truncated),
-            ("truncated markers", 0, 12, Same, None, ContinuesAt(10)),
-            ("rewritten markers", 0, 20, Same, Some(12), ContinuesAt(10)),
-            ("rewritten markers after retention", 11, 20, Unknown, Some(12), ContinuesAt(11)),
-        ] {
-            assert_eq!(judge(&at, Bounds { start, stable: end, end }, last, epoch_end), expected, "{case}");
-        }
     }
 }
