@@ -2,14 +2,12 @@
 
 use ottla_schema::typed;
 
-use super::mapping::{Binding, Mapping, Source, TOP_LEVEL};
+use super::mapping::{Mapping, Slot, Source, TOP_LEVEL, Version};
 use super::shape::{Shape, needs_column};
 use super::{ColumnError, Field, Primitive, Type, names};
 
 /// No column is added after the table has assigned this many field ids, including nested and dropped ones.
 const COLUMNS_MAX: i32 = 1000;
-/// Limits the mapping, which also grows when fields are renamed.
-const BINDINGS_MAX: usize = 4000;
 
 /// How a value is stored in its column. A list or a map has the plan of its elements.
 pub(crate) enum Plan {
@@ -41,26 +39,29 @@ impl Evolution<'_> {
         record: &str,
         fields: &[typed::Field],
     ) -> Result<StructPlan, ColumnError> {
-        let sources: Vec<_> = fields.iter().map(|field| Source::new(record, field)).collect();
-        let found = self.mapping.resolve(parent, &sources);
-        let mut plan = StructPlan::default();
-        for (index, (field, source)) in fields.iter().zip(sources).enumerate() {
+        let (indexes, unstored): (Vec<_>, Vec<_>) =
+            (0..fields.len()).partition(|at| needs_column(&fields[*at]));
+        let sources: Vec<_> = indexes.iter().map(|at| Source::new(record, &fields[*at])).collect();
+        let stored = self.mapping.stored(parent, record, &sources);
+        let adds_version = stored.is_none() && (columns.is_empty() || !self.mapping.is_full());
+        let found = stored.unwrap_or_else(|| self.mapping.resolve(parent, record, &sources));
+        let (mut plan, mut slots) = (StructPlan { columns: Vec::new(), unstored }, Vec::new());
+        for ((index, source), known) in indexes.into_iter().zip(sources).zip(found) {
+            let field = &fields[index];
             let shape = Shape::of(&field.kind);
-            let known = found[index].map(|binding| &self.mapping.fields[binding]);
-            let is_bound = known.is_some_and(|binding| binding.source == source);
-            let is_full = self.mapping.fields.len() >= BINDINGS_MAX
-                || (known.is_none() && *self.last_id >= COLUMNS_MAX);
             // A new struct gets its first field even beyond the limits, since it must not be empty.
-            if !needs_column(field) || (is_full && !is_bound && !columns.is_empty()) {
-                plan.unstored.push(index);
-                continue;
-            }
-            let (id, restored) = match known {
-                Some(binding) => (binding.id, binding.restored),
-                None => (self.add_column(parent, columns, &field.name, shape), false),
+            let may_add = adds_version && (*self.last_id < COLUMNS_MAX || columns.is_empty());
+            let id = match known {
+                Some(id) => id,
+                None if may_add => self.add_column(parent, columns, &field.name, shape),
+                None => {
+                    slots.push(Slot::Unstored(field.name.clone()));
+                    plan.unstored.push(index);
+                    continue;
+                }
             };
-            if !is_bound {
-                self.mapping.fields.push(Binding { id, parent, source, restored });
+            if adds_version {
+                slots.push(Slot::Bound(self.mapping.bind(parent, id, source)));
             }
             let position = columns.iter().position(|column| column.id == id);
             let Some(position) = position.or_else(|| self.restore(parent, columns, id, field)) else {
@@ -76,6 +77,9 @@ impl Evolution<'_> {
             }
             plan.columns.resize_with(plan.columns.len().max(position + 1), || None);
             plan.columns[position] = Some((index, self.plan_column(column, &field.kind)?));
+        }
+        if adds_version {
+            self.mapping.versions.push(Version { parent, record: record.to_owned(), fields: slots });
         }
         Ok(plan)
     }

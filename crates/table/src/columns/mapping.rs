@@ -1,18 +1,23 @@
 //! Which record field is stored in which column. The table keeps this mapping as JSON in a property.
 //!
-//! Bindings are only appended, and the earliest exact match wins. A record type therefore keeps its columns,
+//! The columns of each version of a record type are chosen once and stored, so the version keeps them
 //! whichever schemas appear later. `verify` depends on this.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Not;
 
 use ottla_schema::typed;
 use serde::{Deserialize, Serialize};
 
+use super::identity;
 use super::shape::Shape;
 
 /// The parent of top-level columns.
 pub(super) const TOP_LEVEL: i32 = -1;
+/// Limits the bindings, which also grow when fields are renamed.
+const BINDINGS_MAX: usize = 4000;
+/// Limits the approximate size of the stored versions.
+const VERSIONS_BYTES_MAX: usize = 512 << 10;
 
 /// Unknown fields are rejected, because this version would remove them with its next commit.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -23,7 +28,27 @@ pub(super) struct Mapping {
     /// The id of the column for values without a schema.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plain: Option<i32>,
+    /// Bindings are only appended, because versions refer to them by index.
     pub fields: Vec<Binding>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub versions: Vec<Version>,
+}
+
+/// A version of a record type, as it is stored in one struct.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Version {
+    pub parent: i32,
+    pub record: String,
+    pub fields: Vec<Slot>,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(super) enum Slot {
+    /// The index of the field's binding.
+    Bound(usize),
+    /// The name of a field that got no column because of a limit.
+    Unstored(String),
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -38,11 +63,11 @@ pub(super) struct Binding {
     pub restored: bool,
 }
 
-/// The identity of a record field.
+/// A record field, as its schema declares it.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Source {
     name: String,
-    class: String,
+    pub class: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     aliases: Vec<String>,
     /// A Protobuf field number with its message, such as `shop.Order#3`.
@@ -59,37 +84,92 @@ impl Source {
             number: field.number.map(|number| format!("{record}#{number}")),
         }
     }
+
+    /// What identifies the field within its record type.
+    pub fn key(&self) -> &str {
+        self.number.as_deref().unwrap_or(&self.name)
+    }
+
+    pub fn former_names(&self) -> impl Iterator<Item = &str> {
+        self.aliases.iter().map(String::as_str).filter(move |alias| *alias != self.name)
+    }
 }
 
 impl Mapping {
-    /// For each field of a record, the index of the binding whose column it uses. No two get the same column.
-    pub fn resolve(&self, parent: i32, sources: &[Source]) -> Vec<Option<usize>> {
-        let rules: [fn(&Source, &Source) -> bool; 4] = [
-            |known, new| known == new,
-            |known, new| known.number.is_some() && known.number == new.number,
-            |known, new| known.name == new.name,
-            // Partitions are read in any order, so the schema with the alias may be seen first.
-            |known, new| {
-                known.aliases.contains(&new.name)
-                    || new.aliases.iter().any(|alias| *alias == known.name || known.aliases.contains(alias))
-            },
-        ];
-        let (mut found, mut taken) = (vec![None; sources.len()], Vec::new());
-        for rule in rules {
-            for (index, binding) in self.fields.iter().enumerate() {
-                if binding.parent != parent || taken.contains(&binding.id) {
-                    continue;
-                }
-                let matches = |new: &Source| rule(&binding.source, new) && binding.source.class == new.class;
-                if let Some(field) =
-                    (0..sources.len()).find(|at| found[*at].is_none() && matches(&sources[*at]))
-                {
-                    found[field] = Some(index);
-                    taken.push(binding.id);
-                }
-            }
+    pub fn parse(json: &str) -> Result<Mapping, String> {
+        let mapping: Mapping = serde_json::from_str(json).map_err(|error| error.to_string())?;
+        let is_missing = |slot: &Slot| matches!(slot, Slot::Bound(index) if *index >= mapping.fields.len());
+        if mapping.versions.iter().any(|version| version.fields.iter().any(is_missing)) {
+            return Err("a version refers to a field that is not listed".to_owned());
         }
+        Ok(mapping)
+    }
+
+    /// The column id of each field, if this version of the record type is stored.
+    pub fn stored(&self, parent: i32, record: &str, sources: &[Source]) -> Option<Vec<Option<i32>>> {
+        let is_same = |(slot, source): (&Slot, &Source)| match slot {
+            Slot::Bound(index) => self.fields[*index].source == *source,
+            Slot::Unstored(name) => *name == source.name,
+        };
+        let slots = self
+            .versions_of(parent, record)
+            .find(|slots| slots.len() == sources.len() && slots.iter().zip(sources).all(is_same))?;
+        Some(slots.iter().map(|slot| self.binding(slot).map(|binding| binding.id)).collect())
+    }
+
+    /// For each field of a new version, the id of the existing column that it uses. No two get the same one.
+    pub fn resolve(&self, parent: i32, record: &str, sources: &[Source]) -> Vec<Option<i32>> {
+        let mut known: Vec<Vec<&Binding>> = self
+            .versions_of(parent, record)
+            .map(|slots| slots.iter().filter_map(|slot| self.binding(slot)).collect())
+            .collect();
+        // A Protobuf message and an Avro record are different types, even if they have the same name.
+        let has_numbers = sources.iter().any(|source| source.number.is_some());
+        known.retain(|version| version.iter().all(|binding| binding.source.number.is_some() == has_numbers));
+        let mut found = identity::find_columns(&known, sources);
+        // A column of other record types is shared only under the name for which it was created.
+        let mut seen: BTreeSet<i32> = known.iter().flatten().map(|binding| binding.id).collect();
+        let mut shared = BTreeMap::new();
+        for binding in
+            self.fields.iter().filter(|binding| binding.parent == parent && seen.insert(binding.id))
+        {
+            shared.insert((&binding.source.name, &binding.source.class), binding.id);
+        }
+        identity::assign(&mut found, |at| shared.get(&(&sources[at].name, &sources[at].class)).copied());
         found
+    }
+
+    /// Returns the index of the field's binding to a column, which is added if necessary.
+    pub fn bind(&mut self, parent: i32, id: i32, source: Source) -> usize {
+        if let Some(index) =
+            self.fields.iter().position(|binding| binding.id == id && binding.source == source)
+        {
+            return index;
+        }
+        let restored = self.fields.iter().any(|binding| binding.id == id && binding.restored);
+        self.fields.push(Binding { id, parent, source, restored });
+        self.fields.len() - 1
+    }
+
+    /// A full mapping no longer changes, so `resolve` has a stable result for versions that are not stored.
+    pub fn is_full(&self) -> bool {
+        let slot_bytes = |slot: &Slot| if let Slot::Unstored(name) = slot { name.len() + 3 } else { 4 };
+        let bytes = |version: &Version| {
+            40 + version.record.len() + version.fields.iter().map(slot_bytes).sum::<usize>()
+        };
+        self.fields.len() >= BINDINGS_MAX
+            || self.versions.iter().map(bytes).sum::<usize>() >= VERSIONS_BYTES_MAX
+    }
+
+    fn versions_of(&self, parent: i32, record: &str) -> impl Iterator<Item = &[Slot]> {
+        self.versions
+            .iter()
+            .filter(move |version| version.parent == parent && version.record == record)
+            .map(|version| &version.fields[..])
+    }
+
+    fn binding(&self, slot: &Slot) -> Option<&Binding> {
+        if let Slot::Bound(index) = slot { Some(&self.fields[*index]) } else { None }
     }
 
     /// Whether the writer fills this column, as opposed to a column that a user has added.

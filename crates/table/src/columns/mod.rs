@@ -5,6 +5,7 @@
 
 mod evolution;
 mod fixed;
+mod identity;
 mod mapping;
 mod names;
 mod schema;
@@ -80,7 +81,7 @@ impl Columns {
     /// Takes the table's current schema, its `last-column-id`, and its [`MAPPING_PROPERTY`].
     pub fn open(schema: Schema, last_column_id: i32, mapping: Option<&str>) -> Result<Columns, ColumnError> {
         let has_stored_mapping = mapping.is_some();
-        let mut mapping = mapping.map_or_else(|| Ok(Mapping::default()), serde_json::from_str).map_err(|error| {
+        let mut mapping = mapping.map_or_else(|| Ok(Mapping::default()), Mapping::parse).map_err(|error| {
             ColumnError(format!(
                 "the table property {MAPPING_PROPERTY} cannot be read ({error}). If a newer version of Ottla wrote \
                  it, upgrade; otherwise restore it, or remove it to match columns by name"

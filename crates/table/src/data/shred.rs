@@ -11,8 +11,9 @@ use crate::columns::{Plan, Primitive, StructPlan};
 /// The maximum number of values in the lists and maps of a row, including nulls. Without it, a long list of
 /// empty structs in a wide table would need gigabytes.
 pub(super) const ROW_VALUES_MAX: usize = 4_000_000;
-/// The years 1 to 9999. Some engines cannot read a table that contains another date.
+/// The years 1 to 9999. Some engines cannot read a table that contains another date or timestamp.
 const DAYS: RangeInclusive<i32> = -719_162..=2_932_896;
+const DAY_MICROS: i64 = 86_400_000_000;
 
 /// Why a value was not stored. The columns then hold a partial row, which the caller must roll back.
 pub(super) enum Rejection<'a> {
@@ -200,7 +201,8 @@ fn push_primitive(column: &mut Column, kind: Primitive, value: &Value<'_>) -> Op
             return Some(is_short || significant_digits(text) == significant_digits(&format!("{double:e}")));
         }
         (Primitive::Timestamp | Primitive::Timestamptz, Value::Timestamp(timestamp)) => {
-            let micros = timestamp.micros()?;
+            let micros =
+                timestamp.micros().filter(|micros| DAYS.contains(&(micros.div_euclid(DAY_MICROS) as i32)))?;
             column.numbers.push(micros);
             return Some(i128::from(micros) * 1000 == timestamp.nanos);
         }

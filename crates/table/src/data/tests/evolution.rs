@@ -41,20 +41,6 @@ fn a_removed_field_returns_to_its_column_if_the_type_fits() {
 }
 
 #[test]
-fn aliases_apply_in_either_order() {
-    let (old, new) = (avro(&[("a", "int")]), avro(&[("b", r#""int","aliases":["a"]"#)]));
-    for (first, second, expected) in
-        [(&old, &new, ["a=1", "a=2", "a=4 b=3"]), (&new, &old, ["b=1", "b=2", "b=4 b_2=3"])]
-    {
-        let mut table = Table::new();
-        table.push_bytes(first, &[2]);
-        table.push_bytes(second, &[4]);
-        table.push(&avro(&[("b", "int"), ("a", "int")]), r#"{"b":3,"a":4}"#);
-        assert_eq!(table.rows(), expected);
-    }
-}
-
-#[test]
 fn protobuf_numbers_identify_fields_within_one_message() {
     let mut table = Table::new();
     table.push(&protobuf("message Order { int32 a = 1; int32 b = 2; }"), r#"{"a":1,"b":2}"#);

@@ -3,6 +3,7 @@
 mod altered;
 mod evolution;
 mod files;
+mod renames;
 mod values;
 mod verify;
 

@@ -65,6 +65,19 @@ fn dates_outside_the_range_of_sql_are_errors() {
 }
 
 #[test]
+fn timestamps_outside_the_range_of_sql_are_errors() {
+    let (first, last) = (-62_135_596_800_000_000, 253_402_300_799_999_999);
+    for logical in ["timestamp-micros", "local-timestamp-micros"] {
+        let kind = avro(&[("at", &format!(r#"{{"type":"long","logicalType":"{logical}"}}"#))]);
+        for (at, fits) in
+            [(first - 1, false), (first, true), (last, true), (last + 1, false), (i64::MAX, false)]
+        {
+            assert_eq!(Table::new().push(&kind, &format!(r#"{{"at":{at}}}"#)).is_none(), fits, "{at}");
+        }
+    }
+}
+
+#[test]
 fn the_raw_value_is_kept_if_columns_lose_a_part() {
     let kind = json_schema(r#""n":{"type":"number"},"at":{"type":"string","format":"date-time"}"#);
     for (json, is_lossy) in [
