@@ -62,6 +62,15 @@ impl Queue {
         ShareConsumer::new(client, id, self.topic_id)
     }
 
+    async fn delete_state(&self) {
+        let (client, topic_id) = (&self.broker.client, self.topic_id);
+        let partitions = vec![delete::PartitionData::default()];
+        let topics = vec![delete::DeleteStateData { topic_id, partitions, ..Default::default() }];
+        let request = DeleteShareGroupStateRequest { group_id: GROUP.into(), topics, ..Default::default() };
+        let response: DeleteShareGroupStateResponse = client.call(&request, 0).await.unwrap();
+        assert_eq!(response.results[0].partitions[0].error_code, NONE);
+    }
+
     /// The broker after a crash.
     async fn crashed(self, survival: Survival) -> Self {
         let files = self.broker.files.crash_image(self.broker.files.operation_count(), survival, 0);
@@ -160,13 +169,8 @@ async fn a_group_that_is_made_again_with_the_same_epoch_and_start_gets_all_recor
     assert_eq!(before.fetch(10).await, [(0..3, 1)]);
     assert_eq!(before.acknowledge(0..3, &[RELEASE, ACCEPT, ACCEPT]).await, ErrorCode::None);
 
-    let (client, topic_id) = (&queue.broker.client, queue.topic_id);
-    let partitions = vec![delete::PartitionData::default()];
-    let topics = vec![delete::DeleteStateData { topic_id, partitions, ..Default::default() }];
-    let request = DeleteShareGroupStateRequest { group_id: GROUP.into(), topics, ..Default::default() };
-    let response: DeleteShareGroupStateResponse = client.call(&request, 0).await.unwrap();
-    assert_eq!(response.results[0].partitions[0].error_code, NONE);
-    initialize(client, topic_id, 1, -1).await;
+    queue.delete_state().await;
+    initialize(&queue.broker.client, queue.topic_id, 1, -1).await;
     assert_eq!(queue.consumer("after").await.fetch(10).await, [(0..3, 1)]);
     queue.broker.stop().await;
 }
@@ -177,9 +181,12 @@ async fn a_session_that_stays_open_follows_offset_resets() {
     queue.produce(batch(3)).await;
     let mut consumer = queue.consumer("member").await;
     assert_eq!(consumer.fetch(10).await, [(0..3, 1)]);
-    // The first reset moves forwards. The second leaves no start offset, as after a deletion of the offsets.
+    // The first reset moves forwards. The second deletes the offsets, which leaves no start offset.
     for (state_epoch, start_offset, first) in [(2, 2, 2), (3, -1, 0)] {
         consumer.gets_nothing().await;
+        if start_offset < 0 {
+            queue.delete_state().await;
+        }
         initialize(&queue.broker.client, queue.topic_id, state_epoch, start_offset).await;
         assert_eq!(consumer.fetch(10).await, [(first..3, 1)]);
         assert_eq!(consumer.acknowledge(first..3, &[ACCEPT]).await, ErrorCode::None);
