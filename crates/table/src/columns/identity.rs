@@ -54,6 +54,9 @@ pub(super) fn find_columns(known: &[Vec<&Binding>], fields: &[Source]) -> Vec<Op
     let mut versions: Vec<Vec<&Source>> =
         known.iter().map(|version| version.iter().map(|binding| &binding.source).collect()).collect();
     versions.push(fields.iter().collect());
+    let unambiguous: Vec<_> =
+        versions.iter().map(|fields| without_ambiguous_aliases(fields, &versions)).collect();
+    let versions: Vec<Vec<&Source>> = unambiguous.iter().map(|fields| fields.iter().collect()).collect();
     // The second pass recognizes reused names in versions that no longer declare the alias.
     let renames = Renames::default().refine(&versions).refine(&versions);
     let mut columns = BTreeMap::new();
@@ -78,6 +81,23 @@ pub(super) fn find_columns(known: &[Vec<&Binding>], fields: &[Source]) -> Vec<Op
         ids.first().copied().filter(|_| ids.len() == 1)
     });
     found
+}
+
+/// If `b` has the alias `a`, and another version has both fields without that alias, their identity depends
+/// on which version is older: either `a` took the name of a removed `b`, or a new field reuses the name `a`.
+fn without_ambiguous_aliases(fields: &[&Source], versions: &[Vec<&Source>]) -> Vec<Source> {
+    let has_field = |fields: &[&Source], name: &str| fields.iter().any(|field| field.key() == name);
+    let has_alias = |field: &Source, alias: &str| field.former_names().any(|name| name == alias);
+    let is_ambiguous = |name: &str, alias: &str| {
+        // The version itself may show that a name is reused, as in a swap.
+        let is_explained = has_field(fields, alias) || fields.iter().any(|other| has_alias(other, name));
+        !is_explained
+            && versions.iter().any(|other| {
+                has_field(other, alias)
+                    && other.iter().any(|field| field.key() == name && !has_alias(field, alias))
+            })
+    };
+    fields.iter().map(|field| field.without_aliases(|alias| is_ambiguous(field.key(), alias))).collect()
 }
 
 /// Gives each field without a column its candidate, unless another field has or wants the same column.

@@ -90,6 +90,12 @@ impl Source {
         self.number.as_deref().unwrap_or(&self.name)
     }
 
+    pub fn without_aliases(&self, is_removed: impl Fn(&str) -> bool) -> Source {
+        let mut source = self.clone();
+        source.aliases.retain(|alias| !is_removed(alias));
+        source
+    }
+
     pub fn former_names(&self) -> impl Iterator<Item = &str> {
         self.aliases.iter().map(String::as_str).filter(move |alias| *alias != self.name)
     }

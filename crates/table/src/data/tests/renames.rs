@@ -63,8 +63,14 @@ fn each_field_has_its_own_column_in_any_order_of_versions() {
 
 #[test]
 fn a_rename_applies_to_versions_that_omit_the_alias() {
-    assert_eq!(write(&["R a=1", "R b<a=1", "R b=1", "R a=2 b=1"]), ["a=1", "a=1", "a=1", "a=1 a_2=2"]);
-    assert_eq!(write(&["R a=2 b=1", "R b<a=1", "R a=1"]), ["a=2 b=1", "b=1", "b=1"]);
+    assert_eq!(write(&["R a=1", "R b<a=1", "R b=1"]), ["a=1", "a=1", "a=1"]);
+    assert_eq!(write(&["R a=1", "R a=2 b<a=1", "R a=2 b=1"]), ["a=1", "a=1 a_2=2", "a=1 a_2=2"]);
+}
+
+#[test]
+fn an_alias_is_ignored_if_another_version_has_both_names() {
+    assert_eq!(write(&["R a=1", "R b<a=1", "R a=2 b=3"]), ["a=1", "a=1", "a_2=2 b=3"]);
+    assert_eq!(write(&["R a=2 b=3", "R b<a=1", "R a=1"]), ["a=2 b=3", "b=1", "a=1"]);
 }
 
 #[test]
