@@ -39,7 +39,7 @@ pub(super) struct Evidence {
     epoch_end: Option<i64>,
     /// Whether a committed record below the position cannot have been read.
     has_missed_record: bool,
-    /// Whether the record after the last row may be that of a replaced row.
+    /// Whether a record after the last row may be that of a replaced row.
     has_old_record: bool,
 }
 
@@ -80,13 +80,15 @@ pub(super) async fn examine(
         let newer = source.offset(log, LogPosition::Timestamp(newest_ms.saturating_add(1).max(0))).await?;
         // That offset may belong to a marker or an aborted record.
         let offsets = newer.max(from).max(bounds.start)..after_rows.min(read_end);
-        evidence.has_missed_record |= source.search_both_ends(log, offsets, Some(newest_ms)).await?.is_some();
+        evidence.has_missed_record |= source
+            .search_both_ends(log, offsets, Some(newest_ms.saturating_add(1)..=i64::MAX))
+            .await?
+            .is_some();
     }
     if notes.may_return.contains(&log.partition) {
         let offsets = after_rows..notes.replaced_end(log.partition).min(bounds.stable);
-        let found_ms = source.search_both_ends(log, offsets, None).await?;
-        evidence.has_old_record =
-            found_ms.is_some_and(|ms| newest.is_none_or(|(_, newest_ms)| ms <= newest_ms));
+        let times_ms = newest.map(|(_, newest_ms)| i64::MIN..=newest_ms);
+        evidence.has_old_record = source.search_both_ends(log, offsets, times_ms).await?.is_some();
     }
     Ok(evidence)
 }

@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 use ottla_protocol::generated::fetch::AbortedTransaction;
@@ -73,13 +73,13 @@ pub(crate) struct FirstRecord {
     /// Its timestamp and checksum.
     pub found: Option<(i64, u32)>,
     pub has_skipped_hidden: bool,
-    /// Records with this timestamp or an earlier one are ignored.
-    pub after_ms: Option<i64>,
+    /// If this is set, records with other timestamps are ignored.
+    pub times_ms: Option<RangeInclusive<i64>>,
 }
 
 impl Visitor for FirstRecord {
     async fn record(&mut self, record: &SourceRecord<'_>) -> Result<Flow, TableError> {
-        if Some(record.timestamp_ms) <= self.after_ms {
+        if self.times_ms.as_ref().is_some_and(|times| !times.contains(&record.timestamp_ms)) {
             return Ok(Flow::Continue);
         }
         self.found = Some((record.timestamp_ms, record.checksum()));

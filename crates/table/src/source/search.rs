@@ -1,6 +1,6 @@
 //! Searches for a committed record at a bounded cost.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use super::{Cursor, FirstRecord, Log, Source};
 use crate::catalog::TableError;
@@ -11,15 +11,15 @@ const SEARCH_BYTES: [usize; 5] = [1 << 10, 1 << 20, 4 << 20, 4 << 20, 4 << 20];
 const LAST_OFFSETS: i64 = 100;
 
 impl Source {
-    /// The timestamp of the first committed record, or of the first one that is newer than `after_ms`. The
+    /// The timestamp of the first committed record, or of the first one with a time in `times_ms`. The
     /// cursor stops after that record, or where the search was abandoned.
     pub async fn search(
         &self,
         log: Log<'_>,
         cursor: &mut Cursor,
-        after_ms: Option<i64>,
+        times_ms: Option<RangeInclusive<i64>>,
     ) -> Result<Option<i64>, TableError> {
-        let mut first = FirstRecord { after_ms, ..FirstRecord::default() };
+        let mut first = FirstRecord { times_ms, ..FirstRecord::default() };
         for bytes in SEARCH_BYTES {
             if first.found.is_none() && !cursor.is_at_end() {
                 self.fetch(log, cursor.next, bytes).await?.visit(log, cursor, &mut first).await?;
@@ -33,13 +33,13 @@ impl Source {
         &self,
         log: Log<'_>,
         offsets: Range<i64>,
-        after_ms: Option<i64>,
+        times_ms: Option<RangeInclusive<i64>>,
     ) -> Result<Option<i64>, TableError> {
         let mut cursor = Cursor::new(offsets);
-        if let Some(timestamp_ms) = self.search(log, &mut cursor, after_ms).await? {
+        if let Some(timestamp_ms) = self.search(log, &mut cursor, times_ms.clone()).await? {
             return Ok(Some(timestamp_ms));
         }
         cursor.next = cursor.next.max(cursor.end - LAST_OFFSETS);
-        self.search(log, &mut cursor, after_ms).await
+        self.search(log, &mut cursor, times_ms).await
     }
 }

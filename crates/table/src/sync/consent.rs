@@ -84,7 +84,7 @@ pub(super) async fn position_after(
             let error = TableError::paused(
                 format!(
                     "the table can only continue after its last matching rows, which would leave {} without \
-                     a matching row (see `ottla table verify`)",
+                     a matching row",
                     counted(comparison.unmatched_earlier, "earlier record")
                 ),
                 &format!(

@@ -88,7 +88,13 @@ impl<'a> Comparison<'a> {
         let mut files = Vec::new();
         for file in table.scan().await? {
             if self.is_expired(&file, bounds) {
-                self.counts.not_retained += table.count_rows(&file).await?;
+                let rows = table.count_rows(&file).await?;
+                // An unavailable partition may still have its records.
+                let is_available =
+                    |index| i32::try_from(index).is_ok_and(|index| bounds.contains_key(&index));
+                if file.partitions.into_iter().flatten().all(is_available) {
+                    self.counts.not_retained += rows;
+                }
             } else {
                 files.push(file);
             }

@@ -180,6 +180,24 @@ fn rows_from_before_an_earlier_break_are_not_added_again() {
 }
 
 #[test]
+fn restored_records_are_recognized_behind_one_with_a_later_timestamp() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    let backup = format!("{}/backup", lake.directory.path().display());
+    lake.ottla("topic create t -c retention.ms=-1");
+    lake.produce("t", "purged\n");
+    lake.produce("t --timestamp 1700000000000", "a\nb\n");
+    said_with(&broker, &["backup", &backup, "--no-groups"], b"");
+    lake.ottla("topic purge t --before 1 --yes");
+    lake.table("sync t --once", 0);
+    lake.ottla("topic delete t");
+    lake.ottla("topic create t -c retention.ms=-1");
+    lake.table(&expect_pause(&lake, "sync t --once", "recreated"), 0);
+    said_with(&broker, &["restore", &backup, "-t", "t"], b"");
+    expect_pause(&lake, &expect_pause(&lake, "sync t --once", "may already have rows"), "1 earlier record");
+}
+
+#[test]
 fn restore_into_an_accepted_empty_topic_adds_no_duplicates() {
     let broker = options().start();
     let lake = Lake::new(&broker);

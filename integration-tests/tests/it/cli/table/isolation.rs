@@ -46,6 +46,8 @@ fn offline_partition_delays_no_other() {
     writer.await_rows(1);
     lake.await_status("t", "lag", json!([0]));
     lake.assert_exact("t", 3, 0);
+    cluster.brokers[2].stop();
+    assert_eq!(fields(&lake.table("verify t", 1), "matched not_retained"), json!([2, 0]));
 }
 
 #[test]
