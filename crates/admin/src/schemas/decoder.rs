@@ -132,7 +132,7 @@ impl Decoder {
         payload: Option<&'r [u8]>,
     ) -> View<'r> {
         let Some(payload) = payload else { return View::Null };
-        if let Some(file) = self.file_for(part, header, payload) {
+        if let Some(file) = self.file_for(topic, part, header, payload).await {
             return View::Typed(Typed { reader: file.reader().clone(), body: payload });
         }
         let Some((id, body)) = named(header, payload) else {
@@ -178,7 +178,7 @@ impl Decoder {
 
     /// `header` is the value of the record's last one that is named [`Part::header`].
     pub async fn decode(&self, topic: &str, part: Part, header: Option<&[u8]>, payload: &[u8]) -> Decoded {
-        if let Some(file) = self.file_for(part, header, payload) {
+        if let Some(file) = self.file_for(topic, part, header, payload).await {
             return file.decode(payload);
         }
         let Some((id, body)) = named(header, payload) else { return Decoded::Plain };
@@ -224,8 +224,25 @@ impl Decoder {
         })
     }
 
-    fn file_for(&self, part: Part, header: Option<&[u8]>, payload: &[u8]) -> Option<&SchemaFile> {
-        self.file.as_ref().filter(|file| part == Part::Value && header.is_none() && file.applies_to(payload))
+    /// An Avro record that begins with nulls looks as if it had a schema id. The file decodes such a value
+    /// only if the registry is known to have no matching schema.
+    async fn file_for(
+        &self,
+        topic: &str,
+        part: Part,
+        header: Option<&[u8]>,
+        payload: &[u8],
+    ) -> Option<&SchemaFile> {
+        let file = self.file.as_ref().filter(|_| part == Part::Value && header.is_none())?;
+        let Some((id, body)) = named(None, payload).filter(|(id, _)| is_likely(*id)) else {
+            return Some(file);
+        };
+        file.reader().read(payload).ok()?;
+        let has_no_id = match self.schema((id, part.subject(topic)), true).await {
+            Ok(readers) => readers.schema().decode(&body).is_err(),
+            Err(error) => self.blames_file(part, header, &error),
+        };
+        has_no_id.then_some(file)
     }
 
     /// Whether a value that the schema file could not decode may only have looked as if it had a schema id.

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use ottla_client_sdk::registry::{is_likely, named};
-
 use super::typed::Reader;
 use super::{Decoded, Schema, SchemaType};
 
@@ -33,12 +31,6 @@ impl SchemaFile {
 
     pub fn reader(&self) -> &Arc<Reader> {
         &self.reader
-    }
-
-    /// An Avro record that begins with nulls looks as if it had a schema id. So the registry is only used for
-    /// a value that the file cannot decode.
-    pub(super) fn applies_to(&self, payload: &[u8]) -> bool {
-        !named(None, payload).is_some_and(|(id, _)| is_likely(id)) || self.reader.read(payload).is_ok()
     }
 
     pub(super) fn decode(&self, payload: &[u8]) -> Decoded {

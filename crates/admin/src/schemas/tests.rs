@@ -201,6 +201,8 @@ async fn a_schema_file_decodes_values_without_an_id() {
         // This double begins like the id 2.
         (&[0, 0, 0, 0, 2, 0, 0x30, 0x41], r#"{"f":1048578.0}"#),
         (&[0, 0, 0, 0, 2, 14], r#"{"f":7}"#),
+        // This value matches both schemas.
+        (&[0, 0, 0, 0, 2, 0x80, 0x80, 1], r#"{"f":8192}"#),
         (b"text", "unfit"),
     ] {
         assert_eq!(viewed(&decoder, None, payload).await, expected);
