@@ -30,6 +30,10 @@ pub(crate) struct Notes {
     /// the last row still matches.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub may_return: BTreeSet<i32>,
+    /// By partition, the highest timestamp of all rows when its last truncation was accepted. It identifies
+    /// records that return later, if the last row's record is gone and cannot be compared.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub truncated_ms: BTreeMap<i32, i64>,
     /// By partition, the offset from which the log was read without a break, and the highest timestamp of all
     /// records that became rows.
     pub newest: BTreeMap<i32, (i64, i64)>,

@@ -85,10 +85,16 @@ pub(super) async fn examine(
             .await?
             .is_some();
     }
-    if notes.may_return.contains(&log.partition) {
+    let old_until_ms = if notes.may_return.contains(&log.partition) {
+        Some(newest.map_or(i64::MAX, |(_, newest_ms)| newest_ms))
+    } else {
+        let is_last_record_gone = last == LastRecord::Unknown && at.last_row.is_some();
+        notes.truncated_ms.get(&log.partition).copied().filter(|_| is_last_record_gone)
+    };
+    if let Some(until_ms) = old_until_ms {
         let offsets = after_rows..notes.replaced_end(log.partition).min(bounds.stable);
-        let times_ms = newest.map(|(_, newest_ms)| i64::MIN..=newest_ms);
-        evidence.has_old_record = source.search_both_ends(log, offsets, times_ms).await?.is_some();
+        evidence.has_old_record =
+            source.search_both_ends(log, offsets, Some(i64::MIN..=until_ms)).await?.is_some();
     }
     Ok(evidence)
 }

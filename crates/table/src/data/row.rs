@@ -211,7 +211,7 @@ impl RowBuilder {
                     shredder.is_lossy.then_some("the value is not UTF-8 text")
                 }
                 PlainColumn::Dropped => None,
-                PlainColumn::Absent => Some("the value has no schema, unlike earlier records of the topic"),
+                PlainColumn::Absent => Some("the value has no schema, unlike other records of the topic"),
             },
             Body::Undecodable(reason) => Some(reason.as_str()),
             Body::Tombstone => None,

@@ -115,6 +115,12 @@ pub(super) async fn position_after(
             _ => (at.last_row, at.checksum) = (old.last_row, old.checksum),
         }
         notes.resume_at(*index, at.next_offset);
+        if unconfirmed.contains(index) {
+            match notes.newest.get(index).filter(|_| broken.kind == BreakKind::Truncation) {
+                Some((_, newest_ms)) => notes.truncated_ms.insert(*index, *newest_ms),
+                None => notes.truncated_ms.remove(index),
+            };
+        }
         if diverged.contains_key(index) || notes.replaced_end(*index) <= at.next_offset {
             notes.may_return.remove(index);
         } else if unconfirmed.contains(index) || !bounds.contains_key(index) {

@@ -101,3 +101,21 @@ fn records_that_return_with_the_newer_disk_are_not_added_again() {
     assert_eq!(lake.table(&expect_pause(&lake, &accept, "t-0 may already have rows"), 0)["rows"], 0);
     lake.assert_exact("t", 4, 1);
 }
+
+#[test]
+fn records_that_return_are_recognized_without_the_record_of_the_last_row() {
+    let mut broker = options().start();
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create t");
+    let older = copy_disk(&mut broker, &lake, "older");
+    lake.produce("t", "a\nb\nc\n");
+    lake.table("sync t --once", 0);
+    let newer = copy_disk(&mut broker, &lake, "newer");
+    start_from(&mut broker, &older);
+    lake.produce("t", "other\n");
+    assert_eq!(lake.table(&expect_pause(&lake, "sync t --once", "truncated"), 0)["rows"], 1);
+    start_from(&mut broker, &newer);
+    lake.ottla("topic purge t --before 1 --yes");
+    assert_eq!(lake.table(&expect_pause(&lake, "sync t --once", "may already have rows"), 0)["rows"], 0);
+    lake.assert_exact("t", 2, 2);
+}
