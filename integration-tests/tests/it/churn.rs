@@ -22,11 +22,14 @@ use ottla_test_support::by_tier;
 
 const TOPICS: usize = 24;
 const PARTITIONS: i32 = 32;
-/// With the metadata of their offsets, the groups of one round take 24 MiB.
-const GROUPS: usize = 200;
+/// With the metadata of their offsets, the groups of one round take 49 MiB. They are few and large, because the
+/// audit log remembers each group for up to ten minutes, which is longer than the test.
+const GROUPS: usize = 20;
+const TOPICS_PER_GROUP: usize = 20;
 const METADATA_BYTES: usize = 4000;
-/// Memory for caches, the stacks of threads, and pages that are partly in use.
-const MEMORY_TOLERANCE_BYTES: u64 = 16 << 20;
+/// Memory for the stacks of threads, pages that are partly in use, and bounded caches that fill during the
+/// test, such as recent metadata records and closed connections.
+const MEMORY_TOLERANCE_BYTES: u64 = 32 << 20;
 /// The journal, the checkpoints and the indexes of internal topics are created late. The tolerances do not
 /// grow with the rounds, so that one leak per topic or connection exceeds them.
 const FILES_TOLERANCE: usize = 45;
@@ -117,10 +120,12 @@ fn run_round(broker: &Broker, round: i64) -> Usage {
         assert_eq!(admin.produce(&topic, &Batch::of(&[&[7; 300_000]], 0).encode(), 9).error_code, 0);
     }
     let groups_names: Vec<Str> = (0..GROUPS).map(|number| format!("job-{round}-{number}").into()).collect();
-    let clients = groups_names.iter().step_by(10).map(|name| run_client(broker, name, &topic_names[0]));
+    let clients = groups_names.iter().map(|name| run_client(broker, name, &topic_names[0]));
     let _connections: Vec<Connection> = clients.collect();
     for group in &groups_names {
-        commit_all(&mut admin, group, &topic_names[0]);
+        for topic in &topic_names[..TOPICS_PER_GROUP] {
+            commit_all(&mut admin, group, topic);
+        }
     }
     let peak = Usage::of(broker);
     let groups: DeleteGroupsResponse =
