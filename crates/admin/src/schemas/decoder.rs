@@ -247,7 +247,11 @@ impl Decoder {
 
     /// Whether a value that the schema file could not decode may only have looked as if it had a schema id.
     fn blames_file(&self, part: Part, header: Option<&[u8]>, error: &RegistryError) -> bool {
-        let is_unknown = error.is_not_found() || matches!(error, RegistryError::Absent(_));
+        let is_unknown = match error {
+            // A 404 from a proxy or a wrong URL says nothing about the id.
+            RegistryError::Refused { status: 404, code, .. } => *code != 404,
+            error => matches!(error, RegistryError::Absent(_)),
+        };
         is_unknown && self.file.is_some() && part == Part::Value && header.is_none()
     }
 

@@ -192,8 +192,11 @@ async fn a_view_distinguishes_bad_records_from_registry_failures() {
 
 #[tokio::test]
 async fn a_schema_file_decodes_values_without_an_id() {
-    let (registry, _) =
-        serve(vec![("GET /schemas/ids/2?", 200, json!({"schema": record("A", "int")}))]).await;
+    let (registry, _) = serve(vec![
+        ("GET /schemas/ids/2?", 200, json!({"schema": record("A", "int")})),
+        ("GET /schemas/ids/3", 404, json!({"error_code": 40403, "message": "not found"})),
+    ])
+    .await;
     let schema = Schema::parse(SchemaType::Avro, &record("B", "double"), &[]).unwrap();
     let decoder = Decoder::new(registry).with_file(Some(SchemaFile::new(schema, None).unwrap()));
     for (payload, expected) in [
@@ -215,6 +218,10 @@ async fn a_schema_file_decodes_values_without_an_id() {
     ];
     assert!(problems.iter().all(|it| it.contains("the schema file")), "{problems:?}");
     assert!(matches!(decoder.view_of("t", Part::Key, None, Some(b"some key")).await, View::Plain(_)));
+    // The response for the id 4 is a proxy's page. Only the first value matches the file.
+    for payload in [&[0, 0, 0, 0, 4, 0x80, 0x80, 1][..], &[0, 0, 0, 0, 4, 14]] {
+        assert!(matches!(decoder.view_of("t", Part::Value, None, Some(payload)).await, View::Unavailable(_)));
+    }
 }
 
 #[tokio::test]
