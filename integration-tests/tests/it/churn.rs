@@ -22,15 +22,15 @@ use ottla_test_support::by_tier;
 
 const TOPICS: usize = 24;
 const PARTITIONS: i32 = 32;
-/// With the metadata of their offsets, the groups of one round take 49 MiB. They are few and large, because the
-/// audit log remembers each group for up to ten minutes, which is longer than the test.
-const GROUPS: usize = 20;
-const TOPICS_PER_GROUP: usize = 20;
+/// With the metadata of their offsets, the groups of one round take 24 MiB.
+const GROUPS: usize = 200;
 const METADATA_BYTES: usize = 4000;
-/// Memory for the stacks of threads, pages that are partly in use, and bounded caches that fill during the
-/// test, such as recent metadata records and closed connections.
-const MEMORY_TOLERANCE_BYTES: u64 = 32 << 20;
-/// The journal, the checkpoints and the indexes of internal topics are created late. The tolerances do not
+/// Memory for caches, the stacks of threads, and pages that are partly in use.
+const MEMORY_TOLERANCE_BYTES: u64 = 16 << 20;
+/// Added for each round after the second. The caches of repeated audit events, recent metadata records and
+/// closed connections are bounded, but are still filling during the test.
+const CACHE_GROWTH_BYTES: u64 = 2 << 20;
+/// The journal, the checkpoints and the indexes of internal topics are created late. These tolerances do not
 /// grow with the rounds, so that one leak per topic or connection exceeds them.
 const FILES_TOLERANCE: usize = 45;
 const DESCRIPTORS_TOLERANCE: usize = 18;
@@ -120,12 +120,10 @@ fn run_round(broker: &Broker, round: i64) -> Usage {
         assert_eq!(admin.produce(&topic, &Batch::of(&[&[7; 300_000]], 0).encode(), 9).error_code, 0);
     }
     let groups_names: Vec<Str> = (0..GROUPS).map(|number| format!("job-{round}-{number}").into()).collect();
-    let clients = groups_names.iter().map(|name| run_client(broker, name, &topic_names[0]));
+    let clients = groups_names.iter().step_by(10).map(|name| run_client(broker, name, &topic_names[0]));
     let _connections: Vec<Connection> = clients.collect();
     for group in &groups_names {
-        for topic in &topic_names[..TOPICS_PER_GROUP] {
-            commit_all(&mut admin, group, topic);
-        }
+        commit_all(&mut admin, group, &topic_names[0]);
     }
     let peak = Usage::of(broker);
     let groups: DeleteGroupsResponse =
@@ -152,8 +150,11 @@ fn memory_descriptors_and_files_return_to_their_baseline() {
     ]);
     // The internal topics belong to the baseline.
     run_client(&broker, &"first".into(), "none");
-    let baseline = Usage::of(&broker);
+    let mut baseline = Usage::of(&broker);
     for round in 0..by_tier(2, 8) {
+        if round >= 2 {
+            baseline.memory_bytes += CACHE_GROWTH_BYTES;
+        }
         let peak = run_round(&broker, round);
         assert_eq!(peak.exceeds(&baseline), [true; 3], "the round is too small: {peak:?}, {baseline:?}");
         wait_until(WAIT_MAX, &format!("{baseline:?} after round {round}"), || {
