@@ -331,9 +331,9 @@ fn answers_metadata(address: SocketAddr) -> bool {
     exchange().is_ok_and(|head| head[4..] == [0, 0, 0, 7])
 }
 
-/// The command for a broker in a mount namespace with its own file system at `directory`. Root needs no user namespace
+/// The command for a program in a mount namespace with its own file system at `directory`. Root needs no user namespace
 /// for that.
-fn on_disk(binary: &Path, bytes: u64, directory: &Path) -> Command {
+pub fn on_disk(binary: &Path, bytes: u64, directory: &Path) -> Command {
     fs::create_dir_all(directory).expect("a mount point");
     let mut command = Command::new("unshare");
     if !rustix::process::geteuid().is_root() {
@@ -349,7 +349,7 @@ fn on_disk(binary: &Path, bytes: u64, directory: &Path) -> Command {
         );
         command.args(as_root);
     }
-    // `$0` to `$2` are the size, the directory and the broker; the rest are its arguments. exec keeps the process's id.
+    // `$0` to `$2` are the size, the directory and the program; the rest are its arguments. exec keeps the process's id.
     let script = r#"mount -t tmpfs -o size="$0" tmpfs "$1" && binary=$2 && shift 2 && exec "$binary" "$@""#;
     command.args(["--mount", "sh", "-c", script]).arg(bytes.to_string()).arg(directory).arg(binary);
     command

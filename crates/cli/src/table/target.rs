@@ -127,7 +127,8 @@ impl TargetArgs {
             (patterns("TOPIC", &self.topics)?, patterns("--exclude-topic", &self.exclude_topic)?);
         let names = self.topics.clone();
         let includes = Box::new(move |topic: &Topic| {
-            let is_eligible = !is_internal(topic) || names.iter().any(|name| name == topic.name.as_str());
+            let must_be_named = is_internal(topic) || topic.name.as_str() == "_schemas";
+            let is_eligible = !must_be_named || names.iter().any(|name| name == topic.name.as_str());
             is_eligible && wanted.matches(&topic.name) && !excluded.matches(&topic.name)
         });
         let tables =

@@ -63,14 +63,16 @@ impl<'a> Slot<'a> {
         if let Some(output) = poll_immediate(&mut work).await {
             return (output, None);
         }
-        if let Ok(output) = timeout(STALL, &mut work).await {
-            return (output, None);
+        loop {
+            if let Ok(output) = timeout(STALL, &mut work).await {
+                return (output, None);
+            }
+            // It does not queue for the bytes, because a large request would block all smaller ones.
+            if let Ok(held) = self.pool.stalled.try_acquire_many((bytes >> 10) as u32 + 1) {
+                self.permit = None;
+                return (work.await, Some(held));
+            }
         }
-        let held = self.pool.stalled.try_acquire_many((bytes >> 10) as u32 + 1).ok();
-        if held.is_some() {
-            self.permit = None;
-        }
-        (work.await, held)
     }
 }
 
@@ -90,5 +92,16 @@ mod tests {
             assert!(pool.try_acquire().is_none());
             assert_eq!(pool.stalled.available_permits(), 1 << 10);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_table_releases_its_slot_when_the_budget_has_room_again() {
+        let pool = Pool::new(1, 1 << 20);
+        let stall = |count: u32| pool.run(600 << 10, sleep(STALL * count));
+        let other = async {
+            assert!(timeout(STALL * 3, pool.acquire()).await.is_err());
+            assert!(timeout(STALL * 3, pool.acquire()).await.is_ok());
+        };
+        tokio::join!(stall(4), stall(20), other);
     }
 }

@@ -182,6 +182,17 @@ fn assert_all_arrived(kafka: &String, target: &Broker, report: &Report) {
     report.assert_note("internal.segment.bytes");
 }
 
+/// `ottla table` with Kafka as the source. The topic `output` was written in transactions.
+fn assert_tables_are_exact(kafka: &String) {
+    let lake = tempfile::tempdir_in(work_directory()).expect("a directory");
+    for topic in ["input", "output"] {
+        let arguments = format!("{topic} --value-type binary --to {}", lake.path().display());
+        ottla(kafka, &format!("table sync {arguments} --once"));
+        let records = ottla(kafka, &format!("consume {topic}")).len();
+        assert_eq!(ottla(kafka, &format!("table verify {arguments}"))[0]["matched"], records);
+    }
+}
+
 #[test]
 fn kafka_streams_goes_on_exactly_once_and_everything_else_arrives() {
     let node = Kafka::start_briefly(&[&SMALL[..], &KAFKA_SETTINGS].concat());
@@ -208,6 +219,7 @@ fn kafka_streams_goes_on_exactly_once_and_everything_else_arrives() {
 
     assert_all_arrived(kafka, &target, &report);
     assert_eq!(before, state(kafka), "the source is only read");
+    assert_tables_are_exact(kafka);
     drop(node);
 
     let _streams = application(&target);

@@ -7,10 +7,11 @@ mod maintenance;
 mod memory;
 mod registry;
 mod rollback;
+mod storage;
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::Receiver;
 
 use ottla_integration_tests::cli::{
@@ -98,11 +99,7 @@ impl Lake {
 
     fn follow(&self, arguments: &str, interval: &str) -> Writer {
         let line = format!("sync {arguments} --commit-interval {interval}");
-        let mut child = command(&self.bootstrap, &self.arguments(&line))
-            .stderr(Stdio::inherit())
-            .spawn()
-            .expect("ottla starts");
-        Writer { events: lines_of(child.stdout.take()), child }
+        Writer::start(&mut command(&self.bootstrap, &self.arguments(&line)))
     }
 }
 
@@ -113,6 +110,12 @@ struct Writer {
 }
 
 impl Writer {
+    fn start(command: &mut Command) -> Writer {
+        let mut child =
+            command.stdout(Stdio::piped()).stderr(Stdio::inherit()).spawn().expect("ottla starts");
+        Writer { events: lines_of(child.stdout.take()), child }
+    }
+
     fn next(&self, kind: &str) -> Value {
         loop {
             let event: Value =
@@ -188,6 +191,22 @@ fn unmatched_and_colliding_names_fail() {
     let location = format!("{}/a#b", lake.directory.path().display());
     let output = run(&broker, &["table", "sync", "a.b", "--once", "--to", &location]);
     assert!(text(&output.stderr).contains("contains # or ?"), "{output:?}");
+}
+
+#[test]
+fn the_topic_of_the_registry_is_selected_only_by_its_name() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create _schemas _other");
+    let selected = |line| {
+        Vec::from_iter(
+            text(&run(&broker, &lake.arguments(line)).stdout)
+                .lines()
+                .map(|row| serde_json::from_str::<Value>(row).expect("JSON")["topic"].clone()),
+        )
+    };
+    assert_eq!(selected("status .*"), ["_other"]);
+    assert_eq!(selected("status .* _schemas"), ["_other", "_schemas"]);
 }
 
 #[test]

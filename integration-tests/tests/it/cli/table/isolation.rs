@@ -40,14 +40,32 @@ fn offline_partition_delays_no_other() {
     cluster.brokers[2].stop();
     let writer = lake.follow("t", "100ms");
     writer.await_rows(2);
-    assert_eq!(fields(&lake.table("status t", 1), "rows lag"), json!([2, null]));
-    lake.table("verify t", 1);
+    assert_eq!(fields(&lake.table("status t --timeout 2s", 1), "rows lag"), json!([2, null]));
+    let mut waiting = spawn(&cluster, &lake.arguments("verify t --timeout 1m"));
+    lake.table("verify t --timeout 2s", 1);
     cluster.brokers[2].start();
+    assert_eq!(end_of(&mut waiting), Some(0));
     writer.await_rows(1);
     lake.await_status("t", "lag", json!([0]));
     lake.assert_exact("t", 3, 0);
     cluster.brokers[2].stop();
-    assert_eq!(fields(&lake.table("verify t", 1), "matched not_retained"), json!([2, 0]));
+    assert_eq!(fields(&lake.table("verify t --timeout 2s", 1), "matched not_retained"), json!([2, 0]));
+}
+
+#[test]
+fn status_and_verify_wait_for_a_new_leader() {
+    let broker = options().set("ottla.faults.enable", true).start();
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create t");
+    lake.produce("t", "a\n");
+    lake.table("sync t --once", 0);
+    for requests in ["--api list-offsets --times 2", "--api fetch --times 1"] {
+        let fault = format!("fault add error NOT_LEADER_OR_FOLLOWER --topic t {requests}");
+        lake.ottla(&fault);
+        lake.assert_exact("t", 1, 0);
+        lake.ottla(&fault);
+        assert_eq!(lake.table("status t", 0)["lag"], 0);
+    }
 }
 
 #[test]

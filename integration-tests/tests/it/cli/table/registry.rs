@@ -36,7 +36,8 @@ fn registry_without_any_of_the_schemas_pauses_a_new_table() {
     let lake = Lake::new(&broker);
     lake.ottla("topic create t");
     lake.produce("t --exact", FRAMED);
-    assert!(lake.table("sync t --once", 1)["error"].to_string().contains("check --registry"));
+    let error = lake.table("sync t --once", 1)["error"].to_string();
+    assert!(error.contains("t-0: schema 1 was not found") && error.contains("check --registry"), "{error}");
     assert!(data_files(lake.directory.path()).is_empty());
     assert_eq!(lake.table("sync t --once --accept unknown-schemas", 0)["bad_rows"], 1);
 }
@@ -54,6 +55,21 @@ fn forgotten_schema_file_makes_no_error_rows() {
     lake.produce("t", r#"{"n":2}"#);
     assert!(lake.table("sync t --once", 1)["error"].to_string().contains("--schema-file"));
     assert_eq!(fields(&lake.table(&command, 0), "rows bad_rows"), json!([1, 0]));
+}
+
+#[test]
+fn schema_file_decodes_values_that_begin_like_a_schema_id_without_a_registry() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    let file = lake.directory.path().join("schema.avsc");
+    let longs = ["a", "b", "c", "d", "e", "f"].map(|name| json!({"name": name, "type": "long"}));
+    std::fs::write(&file, json!({"type": "record", "name": "R", "fields": longs}).to_string())
+        .expect("a file");
+    lake.ottla("topic create t");
+    lake.produce("t", &format!("{FRAMED}\n\0\0\0\0\0\0\n\0bbbbb\n"));
+    let arguments = format!("t --schema-file {}", file.display());
+    assert_eq!(fields(&lake.table(&format!("sync {arguments} --once"), 0), "rows bad_rows"), json!([3, 0]));
+    lake.assert_exact(&arguments, 3, 0);
 }
 
 #[test]
