@@ -139,7 +139,7 @@ test-packages: dist ## install and use the tarball, the .deb and the wheel; need
 	$(TIMED) "example for pytest" 1 scripts/examples/run pytest
 
 test-deployment: programs ## power cuts, clusters of containers, Kubernetes, Testcontainers; needs root, Docker and micromamba
-	$(SETUP) librdkafka kcat openssl python java go nextest
+	$(SETUP) librdkafka kcat openssl python java go nextest seaweedfs
 	$(TIMED) "lints" 5 cargo clippy --locked --quiet -p ottla-integration-tests --all-targets --features containers -- -D warnings
 	$(TIMED) "power cuts" 2 integration-tests/power-cuts.sh
 	$(TIMED) "containers" 15 scripts/test/containers containers:: --skip containers::soak
@@ -173,7 +173,7 @@ faults: tools ## test clusters of containers that are killed, paused, disconnect
 	scripts/test/containers $(or $(ARGS),containers:: --skip containers::soak)
 
 test-kubernetes: images ## install, update and grow the Helm chart's variants on a Kubernetes in containers; needs Docker and micromamba
-	$(SETUP) go openssl
+	$(SETUP) go openssl seaweedfs
 	integration-tests/kubernetes/run $(ARGS)
 
 soak: tools ## test a cluster of containers under load with random faults for MINUTES=n (60); SEED=n repeats a run

@@ -98,6 +98,8 @@ class Namespace:
         for name in self.items("statefulsets"):
             self.kubectl("rollout", "status", "statefulset", name)
             until(f"the DNS to have just the pods of {name}", partial(self._has_settled, name))
+        for name in self.items("deployments"):
+            self.kubectl("rollout", "status", "deployment", name)
         for name, pod in self.items("pods").items():
             assert pod["status"]["containerStatuses"][0]["restartCount"] == 0, f"{name} has crashed"
 
@@ -107,7 +109,7 @@ class Namespace:
         addresses = {
             pod["status"]["podIP"]
             for pod in pods
-            if pod["metadata"]["labels"]["controller-revision-hash"] == revision and is_ready(pod)
+            if pod["metadata"]["labels"].get("controller-revision-hash") == revision and is_ready(pod)
         }
         with suppress(OSError):
             found = set(socket.gethostbyname_ex(f"{name}.{self.name}.svc")[2])

@@ -4,9 +4,11 @@ import json
 import time
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 
 import pytest
 import requests
+from bucket import bucket
 from certificates import certificate_at, issue_certificate
 from confluent_kafka.admin import AdminClient
 from load import load
@@ -146,3 +148,35 @@ def test_one_node_becomes_three_and_one_again_with_its_records(namespace, tmp_pa
     ottla("cluster", "remove-voter", "2", "3")
     namespace.upgrade("brokers.replicas=1", "coordinators.shrunkTo=1")
     assert sorted(ottla("consume", "orders").split()) == ["first", "second"]
+
+
+def test_the_table_writer_copies_a_topic_to_a_bucket(
+    namespace: Namespace, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    issue_certificate(namespace, tmp_path)
+    namespace.install("single.yaml", "tls.secretName=ottla-tls")
+    ottla = partial(run, "ottla", "-b", f"ottla-broker.{namespace.name}.svc:9092", "--ca", tmp_path / "ca.crt")
+    until("the topic", lambda: "orders" in ottla("topic", "list"))
+    ottla("produce", "orders", text="first\nsecond\n")
+
+    def verified_rows() -> int:
+        # The command fails until the table exists.
+        with suppress(CommandError):
+            return json.loads(ottla("table", "verify", "orders", "--to=s3://lake/shop", "--output=json"))["matched"]
+        return 0
+
+    with bucket("lake", tmp_path) as variables:
+        for name, value in variables.items():
+            monkeypatch.setenv(name, value)
+        namespace.secret("ottla-tables", variables)
+        namespace.upgrade(
+            "tables.enabled=true",
+            "tables.topics={ord.*}",
+            "tables.to=s3://lake/shop",
+            "tables.secretName=ottla-tables",
+            "tables.extraArgs={--commit-interval=1s}",
+            "tables.resources.requests.cpu=100m",
+        )
+        until("both rows", lambda: verified_rows() == 2)
+        # This also checks that no pod has crashed.
+        namespace.await_rollout()
