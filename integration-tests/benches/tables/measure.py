@@ -37,6 +37,9 @@ BACKLOG, TOPICS, RECORDS_PER_TOPIC, COMMITS = 500_000, 1000, 1000, 10_000
 DISTINCT_RECORDS = 100_003
 # The cost of a commit is the mean of this many, which includes their share of maintenance.
 WINDOW = 100
+# The number of snapshots that a table keeps by default.
+SNAPSHOTS_MAX = 2000
+RETENTION = "history.expire.max-snapshot-age-ms"
 
 
 def orders(schema_id: int) -> Iterator[tuple[bytes, bytes]]:
@@ -172,8 +175,10 @@ def commit_costs(bench: Bench, count: int) -> tuple[float, float]:
     stopped = threading.Event()
 
     def feed() -> None:
-        while not stopped.wait(0.001):
-            bench.write("commits", 1)
+        # Without a broker, a flush would block for the producer's delivery timeout of five minutes.
+        while not stopped.wait(0.003):
+            bench.producer.produce("commits", *next(bench.records))
+            bench.producer.poll(0)
 
     command = [*bench.command, "table", "sync", "commits", f"--to={bench.home}", "--commit-interval=10ms"]
     feeder = threading.Thread(target=feed)
@@ -185,7 +190,8 @@ def commit_costs(bench: Bench, count: int) -> tuple[float, float]:
             clock = ~writer.pid << 3 | 2
             ms = [time.clock_gettime(clock) * 1000 for _ in itertools.islice(commit_events(writer.stdout), count)]
             writer.terminate()
-            assert (len(ms), writer.wait()) == (count, 0), "the writer has failed"
+            writer.communicate()
+            assert (len(ms), writer.returncode) == (count, 0), "the writer has failed"
     finally:
         stopped.set()
         feeder.join()
@@ -193,19 +199,31 @@ def commit_costs(bench: Bench, count: int) -> tuple[float, float]:
 
 
 def commits(bench: Bench) -> None:
-    def newest_metadata() -> Path:
-        return max(bench.home.glob("commits/metadata/v*.metadata.json"), key=lambda it: int(it.name[1:].split(".")[0]))
+    @contextmanager
+    def edited_metadata() -> Iterator[dict[str, Any]]:
+        path = max(bench.home.glob("commits/metadata/v*.metadata.json"), key=lambda it: int(it.name[1:].split(".")[0]))
+        metadata = json.loads(path.read_text())
+        yield metadata
+        path.write_text(json.dumps(metadata))
 
-    count = COMMITS // bench.divisor
+    count, first = COMMITS // bench.divisor, 100 + WINDOW // 2
+    last = max(first, SNAPSHOTS_MAX // bench.divisor)
     bench.ottla("topic", "create", "commits", "--partitions=1")
-    hundredth, unexpired = commit_costs(bench, count)
-    metadata = json.loads(newest_metadata().read_text())
-    for entry in metadata["snapshots"] + metadata["snapshot-log"]:
-        entry["timestamp-ms"] -= 2 * DAY_MS
-    newest_metadata().write_text(json.dumps(metadata))
-    expired, _ = commit_costs(bench, 100 + WINDOW // 2)
-    left = json.loads(newest_metadata().read_text())["snapshots"]
-    assert sum(it["timestamp-ms"] < time.time() * 1000 - DAY_MS for it in left) <= 1, "snapshots have not expired"
+    hundredth, _ = commit_costs(bench, first)
+    # Each commit rewrites the list of snapshots, so those that are not measured run with a short list.
+    with edited_metadata() as metadata:
+        metadata["properties"][RETENTION] = "1000"
+    commit_costs(bench, count - first - last)
+    with edited_metadata() as metadata:
+        del metadata["properties"][RETENTION]
+    _, unexpired = commit_costs(bench, last)
+    with edited_metadata() as metadata:
+        for entry in metadata["snapshots"] + metadata["snapshot-log"]:
+            entry["timestamp-ms"] -= 2 * DAY_MS
+    expired, _ = commit_costs(bench, first)
+    with edited_metadata() as final:
+        old = sum(it["timestamp-ms"] < time.time() * 1000 - DAY_MS for it in final["snapshots"])
+    assert old <= 1, "snapshots have not expired"
     for state, cost in (" and their expiry", expired), (f", with {len(metadata['snapshots']):,} snapshots", unexpired):
         other = f"{shown(hundredth, digits=2)}: the hundredth commit; ratio {cost / hundredth:.2f}"
         report(f"a commit after {count:,} commits{state}, CPU ms", shown(cost, digits=2), other)
