@@ -1,5 +1,7 @@
 //! The counts and bounds of a column, with which query engines skip files.
 
+use parquet::file::statistics::Statistics;
+
 use super::ColumnMetrics;
 use super::batch::Column;
 use super::layout::{Leaf, signed_size};
@@ -8,7 +10,7 @@ use crate::columns::Primitive;
 /// The length of a bound in characters or bytes, as in Iceberg's default metrics mode, `truncate(16)`.
 const BOUND_LENGTH_MAX: usize = 16;
 /// A prefix of this size tells whether a string has more than `BOUND_LENGTH_MAX` characters.
-const PREFIX_BYTES: usize = 4 * (BOUND_LENGTH_MAX + 1);
+pub(super) const PREFIX_BYTES: usize = 4 * (BOUND_LENGTH_MAX + 1);
 
 /// Only the range for the column's type is used.
 #[derive(Default)]
@@ -32,14 +34,18 @@ impl Bounds {
                 self.nans += values.clone().filter(|value| value.is_nan()).count();
                 self.doubles = values.fold(self.doubles, extend);
             }
-            Primitive::String | Primitive::Binary | Primitive::Uuid | Primitive::Fixed(_) => {
-                let known = self.prefixes.as_ref().map(|(lower, upper)| (&lower[..], &upper[..]));
-                let prefix = |value: &[u8]| value[..value.len().min(PREFIX_BYTES)].to_vec();
-                let range = indexes.map(|index| column.byte_value(index)).fold(known, extend);
-                self.prefixes = range.map(|(lower, upper)| (prefix(lower), prefix(upper)));
-            }
+            Primitive::String | Primitive::Binary | Primitive::Uuid | Primitive::Fixed(_) => {}
             _ => self.integers = indexes.map(|index| column.integer(kind, index)).fold(self.integers, extend),
         }
+    }
+
+    /// Strings are expensive to compare, so their range is taken from the statistics of each row group.
+    pub fn add_statistics(&mut self, statistics: Option<&Statistics>) {
+        let Some(Statistics::ByteArray(strings)) = statistics else { return };
+        let known = self.prefixes.as_ref().map(|(lower, upper)| (&lower[..], &upper[..]));
+        let prefix = |value: &[u8]| value[..value.len().min(PREFIX_BYTES)].to_vec();
+        let ends = [strings.min_bytes_opt(), strings.max_bytes_opt()].into_iter().flatten();
+        self.prefixes = ends.fold(known, extend).map(|(lower, upper)| (prefix(lower), prefix(upper)));
     }
 
     pub fn metrics(&self, leaf: &Leaf, size: i64) -> ColumnMetrics {

@@ -13,7 +13,7 @@ use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::SchemaDescriptor;
 
 use super::batch::{Batch, Column};
-use super::bounds::Bounds;
+use super::bounds::{Bounds, PREFIX_BYTES};
 use super::layout::{Layout, Leaf};
 use super::{DataError, DataFile};
 use crate::columns::Primitive;
@@ -49,7 +49,8 @@ impl OpenFile {
     pub fn memory(&self) -> usize {
         let compressed = self.output.as_ref().map_or(0, |output| {
             let chunks = (output.writer.flushed_row_groups().len() + 1) * self.layout.leaves.len();
-            output.writer.inner().capacity() + chunks * CHUNK_METADATA_BYTES
+            // Spare capacity is untouched. Counting it would end files so early that they need merging.
+            output.writer.bytes_written() + chunks * CHUNK_METADATA_BYTES
         });
         self.batch.memory + compressed
     }
@@ -96,7 +97,10 @@ impl OpenFile {
             write_column(writer.untyped(), leaf, &mut column)?;
             writer.close()?;
         }
-        group.close()?;
+        let written = group.close()?;
+        for (leaf, bounds) in &mut output.bounds {
+            bounds.add_statistics(written.column(*leaf).statistics());
+        }
         Ok(output)
     }
 }
@@ -107,6 +111,7 @@ impl Output {
             .set_compression(Compression::ZSTD(ZstdLevel::default()))
             .set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX)
             .set_statistics_enabled(EnabledStatistics::Chunk)
+            .set_statistics_truncate_length(Some(PREFIX_BYTES))
             .set_offset_index_disabled(true);
         // Parquet's statistics leave out NaN, so some readers would skip row groups that match a filter.
         for (leaf, column) in

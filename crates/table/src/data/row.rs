@@ -1,7 +1,7 @@
 //! The row of a record: its value, its `kafka_*` columns, and the error if the value cannot be stored.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use ottla_schema::typed::{self, Reader, Value};
@@ -61,7 +61,7 @@ impl<'a> Record<'a> {
 pub(super) struct RowBuilder {
     pub columns: Columns,
     /// By the id of the reader.
-    plans: HashMap<u64, StructPlan>,
+    plans: BTreeMap<u64, StructPlan>,
     /// By top-level position, whether a column is one of the `kafka_*` columns. Added columns are not.
     is_fixed: Vec<bool>,
 }
@@ -70,7 +70,7 @@ impl RowBuilder {
     pub fn new(columns: Columns) -> RowBuilder {
         let is_fixed =
             (0..columns.schema().fields.len()).map(|position| columns.fixed_at(position).is_some()).collect();
-        RowBuilder { columns, plans: HashMap::new(), is_fixed }
+        RowBuilder { columns, plans: BTreeMap::new(), is_fixed }
     }
 
     /// Evolves the columns for a record type. Returns whether the schema has changed.

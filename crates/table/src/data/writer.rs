@@ -66,7 +66,7 @@ impl Writer {
         Ok(error)
     }
 
-    /// The bytes that are allocated for rows.
+    /// The bytes of memory that the rows occupy.
     pub fn memory(&self) -> usize {
         self.memory
     }

@@ -54,6 +54,36 @@ fn truncated_bounds_enclose_the_value() {
 }
 
 #[test]
+fn bounds_enclose_strings_that_parquet_truncates() {
+    for letter in ["a", "\u{7f}", "€", "😀"] {
+        let (mut table, long) = (Table::new(), letter.repeat(100));
+        for value in [Some(long.as_bytes()), None, Some(&b""[..])] {
+            table.writer.push(&Record { value, ..PLAIN }).unwrap();
+        }
+        let found = table.merge().columns.pop().unwrap();
+        let upper = String::from_utf8(found.upper.unwrap()).unwrap();
+        assert!(found.lower.unwrap().is_empty() && upper > long && upper.chars().count() == 16, "{upper}");
+    }
+}
+
+#[test]
+fn compressed_rows_count_without_spare_capacity() {
+    let fields = [Field::required(1, "n", Type::Primitive(Primitive::Long))];
+    let (mut file, mut random) = (OpenFile::new(Arc::new(Layout::new(&fields).unwrap())), 1_i64);
+    for _ in 0..5 {
+        for _ in 0..10_000 {
+            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            file.batch.columns[0].push_levels(0, 0);
+            file.batch.columns[0].numbers.push(random);
+        }
+        file.batch.end_rows(10_000);
+        file.end_row_group().unwrap();
+    }
+    let (memory, size) = (file.memory(), file.finish(None).unwrap().bytes.len());
+    assert!(memory.abs_diff(size) < size / 20, "{memory} for {size}");
+}
+
+#[test]
 fn nested_metrics_count_null_parents_and_skip_lists() {
     let inner = avro_record("Inner", &[("n", "int"), ("list", r#"{"type":"array","items":"int"}"#)]);
     let found = metrics(&format!(r#"["null",{inner}]"#), &[vec![0], vec![2, 1, 0], vec![2, 6, 2, 100, 0]]);
