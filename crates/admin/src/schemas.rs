@@ -12,7 +12,7 @@ mod layout;
 mod tests;
 mod view;
 
-pub use decoder::{Decoded, Decoder};
+pub use decoder::{Decoded, Decoder, RecentSchema};
 pub use difference::{Line, difference};
 pub use encoder::Encoder;
 pub use file::SchemaFile;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use ottla_client_sdk::ConsumerRecord;
 use ottla_client_sdk::registry::{is_likely, named, references};
-use ottla_schema::typed::{Envelopes, Readers};
+use ottla_schema::typed::{Envelopes, Reader, Readers};
 
 use super::{Part, Registry, RegistryError, SchemaFile, SchemaId, SchemaType, Typed, View};
 
@@ -59,7 +59,7 @@ impl Decoded {
         match self {
             Decoded::Plain | Decoded::Json { .. } | Decoded::File { .. } => None,
             Decoded::UnfitForFile { reason } => Some(format!("it does not match the schema file: {reason}")),
-            Decoded::Unknown { id, error } => Some(format!("schema {id}: {error}")),
+            Decoded::Unknown { id, error } => Some(about_schema(*id, error.to_string())),
             Decoded::Unfit { id, reason } => Some(format!("it does not match schema {id}: {reason}")),
         }
     }
@@ -72,6 +72,14 @@ pub struct Decoder {
     envelopes: Envelopes,
     file: Option<SchemaFile>,
     is_exhaustive: bool,
+}
+
+/// The registered schema that was last found for the keys, or for the values, of one topic.
+#[derive(Default)]
+pub struct RecentSchema {
+    /// The schema id and any message indexes.
+    prefix: Vec<u8>,
+    reader: Option<Arc<Reader>>,
 }
 
 /// An id, and the subject that tells its context.
@@ -165,7 +173,33 @@ impl Decoder {
             Err(RegistryError::Unusable(reason)) => reason,
             Err(error) => return View::Unavailable(error),
         };
-        View::Undecodable(format!("schema {id}: {reason}"))
+        View::Undecodable(about_schema(id, reason))
+    }
+
+    /// Returns the same as [`Self::view_of`], but skips the shared caches while the schema stays the same.
+    pub async fn view_next<'r>(
+        &self,
+        recent: &mut RecentSchema,
+        topic: &str,
+        part: Part,
+        header: Option<&[u8]>,
+        payload: Option<&'r [u8]>,
+    ) -> View<'r> {
+        // With a header or a schema file, the first bytes alone do not determine the schema.
+        let framed = payload.filter(|_| header.is_none() && self.file.is_none());
+        if let Some(reader) = &recent.reader
+            && let Some(body) = framed.and_then(|bytes| bytes.strip_prefix(&recent.prefix[..]))
+        {
+            return View::Typed(Typed { reader: reader.clone(), body });
+        }
+        let view = self.view_of(topic, part, header, payload).await;
+        if let (View::Typed(typed), Some(bytes)) = (&view, framed)
+            && named(None, bytes).is_some()
+        {
+            bytes[..bytes.len() - typed.body.len()].clone_into(&mut recent.prefix);
+            recent.reader = Some(typed.reader.clone());
+        }
+        view
     }
 
     /// A part that is null is [`Decoded::Plain`].
@@ -332,6 +366,12 @@ impl Cache {
             }
         }
     }
+}
+
+/// Names the schema, unless the registry's message already begins with it.
+fn about_schema(id: SchemaId, reason: String) -> String {
+    let is_named = reason.to_ascii_lowercase().starts_with(&format!("schema {id} "));
+    if is_named { reason } else { format!("schema {id}: {reason}") }
 }
 
 /// A Protobuf body that we have written, without the varints that count and list its message indexes.

@@ -191,6 +191,33 @@ async fn a_view_distinguishes_bad_records_from_registry_failures() {
 }
 
 #[tokio::test]
+async fn the_recent_schema_does_not_change_a_view() {
+    let messages = "message A { optional int32 a = 1; } message B { optional int32 b = 1; }";
+    let records: [(Option<&[u8]>, &[u8]); 6] = [
+        (None, &[0, 0, 0, 0, 1, 0, 8, 7]),
+        (None, &[0, 0, 0, 0, 1, 2, 2, 8, 7]),
+        (None, &[0, 0, 0, 0, 2, 14]),
+        (None, &[0, 0, 0, 0, 2, 0, 0x30, 0x41]),
+        (Some(&[0, 0, 0, 0, 2]), &[0, 0, 0, 0, 2, 14]),
+        (None, br#"{"schema":{"type":"int8"},"payload":1}"#),
+    ];
+    let schema = Schema::parse(SchemaType::Avro, &record("B", "double"), &[]).unwrap();
+    for file in [None, Some(SchemaFile::new(schema, None).unwrap())] {
+        let (registry, _) = serve(vec![
+            ("GET /schemas/ids/1?", 200, json!({"schema": messages, "schemaType": "PROTOBUF"})),
+            ("GET /schemas/ids/2?", 200, json!({"schema": record("A", "int")})),
+        ])
+        .await;
+        let (decoder, mut recent) = (Decoder::new(registry).with_file(file), RecentSchema::default());
+        for (header, payload) in records.into_iter().flat_map(|record| [record; 2]) {
+            let view = decoder.view_next(&mut recent, "t", Part::Value, header, Some(payload)).await;
+            let found = view.value().map_or("unfit".to_owned(), |value| value.to_json());
+            assert_eq!(found, viewed(&decoder, header, payload).await, "{payload:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_schema_file_decodes_values_without_an_id() {
     let (registry, _) = serve(vec![
         ("GET /schemas/ids/2?", 200, json!({"schema": record("A", "int")})),
