@@ -1,6 +1,6 @@
 //! Looks up the schemas of a record, and decodes it for the `data` module.
 
-use ottla_admin::schemas::{Decoder, Part, RegistryError, View};
+use ottla_admin::schemas::{Decoder, Part, RecentSchema, RegistryError, View};
 
 use crate::catalog::TableError;
 use crate::data::{Content, DataError, PlainValues, Record};
@@ -13,6 +13,14 @@ pub struct Decoding {
     pub schema_source: String,
 }
 
+/// Looks up the schemas of one topic's records.
+pub(crate) struct Resolver<'a> {
+    decoding: &'a Decoding,
+    topic: &'a str,
+    keys: RecentSchema,
+    values: RecentSchema,
+}
+
 /// A record with its schemas.
 pub(crate) struct Resolved<'a> {
     record: &'a SourceRecord<'a>,
@@ -21,17 +29,21 @@ pub(crate) struct Resolved<'a> {
 }
 
 impl Decoding {
+    pub(crate) fn resolver<'a>(&'a self, topic: &'a str) -> Resolver<'a> {
+        Resolver { decoding: self, topic, keys: RecentSchema::default(), values: RecentSchema::default() }
+    }
+}
+
+impl Resolver<'_> {
     /// Fails while the registry is unavailable: an outage must not turn valid records into error rows.
-    pub(crate) async fn resolve<'a>(
-        &self,
-        topic: &str,
-        record: &'a SourceRecord<'a>,
-    ) -> Result<Resolved<'a>, TableError> {
-        let key = self.decoder.view_of(topic, Part::Key, header(record, Part::Key), record.key).await;
+    pub async fn resolve<'a>(&mut self, record: &'a SourceRecord<'a>) -> Result<Resolved<'a>, TableError> {
+        let Resolver { decoding: Decoding { decoder, plain_values, .. }, topic, keys, values } = self;
+        let key = decoder.view_next(keys, topic, Part::Key, header(record, Part::Key), record.key).await;
         // Binary data may begin like a schema id by chance, which is common for numeric keys.
         check(&key, true)?;
-        let value = self.decoder.view_of(topic, Part::Value, header(record, Part::Value), record.value).await;
-        let is_binary = self.plain_values == PlainValues::Binary;
+        let value =
+            decoder.view_next(values, topic, Part::Value, header(record, Part::Value), record.value).await;
+        let is_binary = *plain_values == PlainValues::Binary;
         check(&value, is_binary)?;
         let value = match (value, record.value) {
             (View::Undecodable(_), Some(bytes)) if is_binary => View::Plain(bytes),

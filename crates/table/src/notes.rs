@@ -1,17 +1,12 @@
 //! What a table's position stores besides offsets.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
-use crate::commit::Position;
-
-const KEY: &str = "sync";
-
-#[derive(Debug, Default, Deserialize, Serialize)]
-#[serde(default)]
-pub(crate) struct Notes {
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Notes {
     /// The number of rows that were written with `kafka_error`.
     pub bad_rows: u64,
     /// The number of partitions at the first commit. Partitions that were added later must be read from 0.
@@ -26,26 +21,27 @@ pub(crate) struct Notes {
     pub skipped_offsets: i64,
     /// Partition, first and last offset of rows from before the topic was recreated or truncated.
     pub replaced: Vec<(i32, i64, i64)>,
-    /// The partitions in which no other record has taken the place of those rows yet. If their records return,
-    /// the last row still matches.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub may_return: BTreeSet<i32>,
-    /// By partition, the highest timestamp of all rows when its last truncation was accepted. It identifies
-    /// records that return later, if the last row's record is gone and cannot be compared.
+    /// By partition, an upper bound of the timestamps of those rows.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub truncated_ms: BTreeMap<i32, i64>,
+    pub replaced_ms: BTreeMap<i32, i64>,
     /// By partition, the offset from which the log was read without a break, and the highest timestamp of all
     /// records that became rows.
     pub newest: BTreeMap<i32, (i64, i64)>,
 }
 
 impl Notes {
-    pub fn of(position: &Position) -> Notes {
-        position.notes.get(KEY).and_then(|notes| Notes::deserialize(notes).ok()).unwrap_or_default()
+    /// Records that the offsets `first..=last` will be read again, although they may have rows.
+    pub fn replace(&mut self, partition: i32, first: i64, last: i64) {
+        self.replaced.push((partition, first, last));
+        let newest_ms = self.newest.get(&partition).map_or(i64::MAX, |(_, newest_ms)| *newest_ms);
+        let bound_ms = self.replaced_ms.entry(partition).or_insert(newest_ms);
+        *bound_ms = newest_ms.max(*bound_ms);
     }
 
-    pub fn store(&self, position: &mut Position) {
-        position.notes.insert(KEY.to_owned(), json!(self));
+    /// Whether an unread record may have a row from before the topic was recreated or truncated.
+    pub fn may_have_row(&self, partition: i32, offset: i64, timestamp_ms: i64) -> bool {
+        self.replaced_ms.get(&partition).is_some_and(|bound_ms| timestamp_ms <= *bound_ms)
+            && offset < self.replaced_end(partition)
     }
 
     /// The offset after a partition's last replaced row, or 0.
@@ -58,7 +54,6 @@ impl Notes {
     pub fn add_rows(&mut self, partition: i32, first_offset: i64, newest_ms: i64) {
         let (_, known_ms) = self.newest.entry(partition).or_insert((first_offset, newest_ms));
         *known_ms = newest_ms.max(*known_ms);
-        self.may_return.remove(&partition);
     }
 
     /// Records that the log below `offset` may have records that this table's writers have not seen.

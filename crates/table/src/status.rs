@@ -12,7 +12,6 @@ use crate::commit::Table;
 use crate::continuity::{BreakKind, Survey, check_complete};
 pub use crate::lag_group::TableState;
 use crate::lag_group::{Heartbeat, SILENCE_MS_MAX};
-use crate::notes::Notes;
 use crate::source::{Cursor, Listing, SourceTopic};
 use crate::tables::Tables;
 
@@ -83,7 +82,15 @@ pub fn status<'a>(
                 Err(error) => status.error = Some(format!("the writer's state is unknown: {error}")),
             }
             async move {
-                if let Err(error) = add_table(&mut status, tables, topic).await {
+                let mut added = add_table(&mut status, tables, topic).await;
+                let is_table_loaded = status.location.is_some();
+                if is_table_loaded
+                    && matches!(added, Err(TableError::Retry(_)))
+                    && let Some(topic) = tables.await_leaders(name).await
+                {
+                    added = add_table(&mut status, tables, &topic).await;
+                }
+                if let Err(error) = added {
                     if matches!(error, TableError::Paused { .. }) {
                         status.state = TableState::Paused;
                     }
@@ -116,7 +123,7 @@ async fn add_table(status: &mut Status, tables: &Tables, topic: &SourceTopic) ->
     };
     let (source, state) = (&tables.source, table.state());
     let survey = Survey::take(source, topic, &state, source.bounds(&topic.metadata).await, true).await;
-    let notes = Notes::of(&survey.position);
+    let notes = &survey.position.notes;
     (status.rows, status.files, status.bytes) = (state.rows, state.files, state.bytes);
     (status.location, status.committed_ms) = (Some(state.location.clone()), state.committed_ms);
     (status.bad_rows, status.skipped_offsets) = (Some(notes.bad_rows), Some(notes.skipped_offsets));

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::catalog::TableError;
+use crate::notes::Notes;
 
 /// The key in a snapshot's summary and in the table's properties. Both copies are needed: another engine's
 /// compaction and expiry erase the summaries, and a rollback leaves the property ahead of the rows.
@@ -20,7 +20,7 @@ pub struct Position {
     /// Whether the table has continued with a recreated or truncated topic, so that rows may share an offset.
     pub reuses_offsets: bool,
     /// Small values that the writer commits together with the offsets.
-    pub notes: BTreeMap<String, Value>,
+    pub notes: Notes,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,7 +45,7 @@ struct Stored {
     topic_id: String,
     partitions: BTreeMap<i32, StoredPartition>,
     reuses_offsets: bool,
-    notes: BTreeMap<String, Value>,
+    notes: Notes,
 }
 
 impl Position {

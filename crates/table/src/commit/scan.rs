@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{State, Table};
 use crate::catalog::TableError;
-use crate::data::read_position_deletes;
+use crate::data::{Row, Verifier, read_position_deletes};
 use crate::iceberg::manifest::{self, Content, Entry};
 use crate::iceberg::manifest_list::{self, Manifest};
 
@@ -55,6 +55,22 @@ impl Table {
 
     pub async fn read(&self, file: &LiveFile) -> Result<Bytes, TableError> {
         self.store.require(&file.path, None).await
+    }
+
+    /// Calls `each` with the digest of every row of a file that has not been deleted.
+    pub async fn read_rows(
+        &self,
+        file: &LiveFile,
+        verifier: &Verifier,
+        each: &mut (dyn FnMut(Row) + Send),
+    ) -> Result<(), TableError> {
+        let (deleted, bytes) = (self.deleted_rows(file).await?, self.read(file).await?);
+        let read = verifier.read(bytes, &mut |number, row| {
+            if deleted.binary_search(&number.unsigned_abs()).is_err() {
+                each(row);
+            }
+        });
+        read.map_err(|error| TableError::Retry(format!("cannot read {}: {error}", file.path)))
     }
 
     /// Fails if a manifest of the state's snapshot is missing, because no engine can then read the table.

@@ -20,8 +20,6 @@ const LISTED_MAX: usize = 8;
 pub(crate) enum BreakKind {
     OtherTopic,
     Truncation,
-    /// Records that were gone at an earlier break may be back.
-    Return,
     Gap,
 }
 
@@ -38,7 +36,7 @@ impl Break {
     pub fn pause(&self) -> TableError {
         let effect = match self.kind {
             BreakKind::Gap => "continue without these records",
-            BreakKind::OtherTopic | BreakKind::Truncation | BreakKind::Return => {
+            BreakKind::OtherTopic | BreakKind::Truncation => {
                 "keep all rows and continue after the last one that matches its record"
             }
         };
@@ -86,9 +84,10 @@ impl Survey {
         is_thorough: bool,
     ) -> Survey {
         let position = state.position.clone().unwrap_or_else(|| initial_position(topic));
-        let (is_same, mut notes) = (is_same_topic(&position, topic), Notes::of(&position));
+        let is_same = is_same_topic(&position, topic);
         let mut survey = Survey { position, bounds: BTreeMap::new(), error: None, broken: None };
-        let (mut unconfirmed, mut returned, mut gaps) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let (mut unconfirmed, mut gaps) = (BTreeMap::new(), BTreeMap::new());
+        let notes = &mut survey.position.notes;
         for (index, bounds) in bounds {
             let log = topic.log(index);
             let Ok(bounds) = bounds.map_err(|error| survey.error = Some(error.into())) else { continue };
@@ -108,9 +107,10 @@ impl Survey {
             if let (Some(row), None) = (at.last_row, at.checksum) {
                 // The position was recovered from the rows, whose timestamps are unknown.
                 notes.resume_at(index, row + 1);
+                notes.replaced_ms.insert(index, i64::MAX);
             }
             let evidence = match is_thorough || !is_same || bounds.stable != at.next_offset {
-                true => examine(source, log, at, &notes, bounds, is_same).await,
+                true => examine(source, log, at, notes, bounds, is_same).await,
                 false => Ok(Evidence::default()),
             };
             let Ok(evidence) = evidence.map_err(|error| survey.error = Some(error)) else {
@@ -134,24 +134,17 @@ impl Survey {
                     (at.first_offset, at.next_offset, at.leader_epoch) =
                         (at.first_offset.min(next), next, None);
                 }
-                Finding::Returned => {
-                    returned.insert(index, log.to_string());
-                }
                 Finding::Gap => {
                     gaps.insert(index, format!("{} to {} of {log}", at.next_offset, bounds.start - 1));
                 }
                 Finding::ContinuesAt(_) | Finding::Truncated => {}
             }
         }
-        notes.store(&mut survey.position);
         let (kind, problem, partitions) = if !is_same {
             (BreakKind::OtherTopic, survey.describe_other_topic(topic, &unconfirmed), unconfirmed)
         } else if !unconfirmed.is_empty() {
             let problem = "the topic was truncated: it no longer has the record that the table has for";
             (BreakKind::Truncation, format!("{problem} {}", listed(&unconfirmed)), unconfirmed)
-        } else if !returned.is_empty() {
-            let problem = "may already have rows from before the topic was recreated or truncated";
-            (BreakKind::Return, format!("the next records of {} {problem}", listed(&returned)), returned)
         } else if !gaps.is_empty() {
             (BreakKind::Gap, format!("offsets {} were deleted before they were read", listed(&gaps)), gaps)
         } else {
@@ -183,9 +176,8 @@ impl Survey {
 
 fn initial_position(topic: &SourceTopic) -> Position {
     let (cluster_id, topic_id) = (topic.cluster_id.clone(), topic.metadata.id.to_string());
-    let mut position = Position { cluster_id, topic_id, ..Position::default() };
-    Notes { initial_partitions: topic.metadata.partitions_count(), ..Notes::default() }.store(&mut position);
-    position
+    let notes = Notes { initial_partitions: topic.metadata.partitions_count(), ..Notes::default() };
+    Position { cluster_id, topic_id, notes, ..Position::default() }
 }
 
 /// The log start is not part of the id, because retention keeps moving it while the user reads the message.

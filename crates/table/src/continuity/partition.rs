@@ -25,8 +25,6 @@ pub(super) enum Finding {
     ContinuesAt(i64),
     /// The log no longer has the records from which the last rows were made.
     Truncated,
-    /// The next records may already have rows.
-    Returned,
     /// The log starts after the position.
     Gap,
 }
@@ -39,8 +37,6 @@ pub(super) struct Evidence {
     epoch_end: Option<i64>,
     /// Whether a committed record below the position cannot have been read.
     has_missed_record: bool,
-    /// Whether a record after the last row may be that of a replaced row.
-    has_old_record: bool,
 }
 
 pub(super) async fn examine(
@@ -85,28 +81,15 @@ pub(super) async fn examine(
             .await?
             .is_some();
     }
-    let old_until_ms = if notes.may_return.contains(&log.partition) {
-        Some(newest.map_or(i64::MAX, |(_, newest_ms)| newest_ms))
-    } else {
-        let is_last_record_gone = last == LastRecord::Unknown && at.last_row.is_some();
-        notes.truncated_ms.get(&log.partition).copied().filter(|_| is_last_record_gone)
-    };
-    if let Some(until_ms) = old_until_ms {
-        let offsets = after_rows..notes.replaced_end(log.partition).min(bounds.stable);
-        evidence.has_old_record =
-            source.search_both_ends(log, offsets, Some(i64::MIN..=until_ms)).await?.is_some();
-    }
     Ok(evidence)
 }
 
 pub(super) fn judge(at: &PartitionPosition, bounds: Bounds, evidence: Evidence) -> Finding {
-    let Evidence { last, epoch_end, has_missed_record, has_old_record } = evidence;
+    let Evidence { last, epoch_end, has_missed_record } = evidence;
     let intact_end = epoch_end.map_or(bounds.end, |end| end.min(bounds.end));
     let is_last_row_in_doubt = at.last_row.is_some_and(|row| row >= intact_end || has_missed_record);
     if last == LastRecord::Different || (last == LastRecord::Unknown && is_last_row_in_doubt) {
         return Finding::Truncated;
-    } else if has_old_record {
-        return Finding::Returned;
     }
     let next = match intact_end < at.next_offset || has_missed_record {
         // Only offsets without rows were truncated. They may have been reused, so they are read again.
@@ -121,7 +104,7 @@ pub(super) fn judge(at: &PartitionPosition, bounds: Bounds, evidence: Evidence) 
 
 #[cfg(test)]
 mod tests {
-    use Finding::{ContinuesAt, Gap, Returned, Truncated};
+    use Finding::{ContinuesAt, Gap, Truncated};
     use LastRecord::{Different, Same, Unknown};
 
     use super::*;
@@ -145,10 +128,8 @@ mod tests {
             let evidence = Evidence { last, epoch_end, ..Evidence::default() };
             assert_eq!(judge(&at, Bounds { start, stable: end, end }, evidence), expected, "{case}");
         }
-        for (last, has_old_record, expected) in
-            [(Same, false, ContinuesAt(10)), (Unknown, false, Truncated), (Same, true, Returned)]
-        {
-            let evidence = Evidence { last, epoch_end: None, has_missed_record: true, has_old_record };
+        for (last, expected) in [(Same, ContinuesAt(10)), (Unknown, Truncated)] {
+            let evidence = Evidence { last, epoch_end: None, has_missed_record: true };
             assert_eq!(judge(&at, Bounds { start: 0, stable: 20, end: 20 }, evidence), expected);
         }
     }

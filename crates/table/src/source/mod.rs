@@ -129,15 +129,18 @@ impl Source {
         let found = |offsets: &Offsets| -> Vec<i32> {
             offsets.iter().filter(|(_, offset)| offset.is_ok()).map(|(index, _)| *index).collect()
         };
-        let stables = self.stable_offsets(topic).await;
+        // The end is requested first. Otherwise records that arrive in between would look like an open transaction.
+        let all: Vec<i32> = (0..topic.partitions_count()).collect();
+        let ends = self.offsets(topic, &all, Position::End, Isolation::Uncommitted).await;
+        let stables = self.offsets(topic, &found(&ends), Position::End, Isolation::Committed).await;
         let starts = self.offsets(topic, &found(&stables), Position::Beginning, Isolation::Uncommitted).await;
-        let ends = self.offsets(topic, &found(&starts), Position::End, Isolation::Uncommitted).await;
         let bounds = |index: i32| -> Result<Bounds, Error> {
-            let (stable, start) = (stables[&index].clone()?, starts[&index].clone()?);
-            let end = ends[&index].clone()?.max(start);
-            Ok(Bounds { start, stable: stable.clamp(start, end), end })
+            let (end, stable, start) =
+                (ends[&index].clone()?, stables[&index].clone()?, starts[&index].clone()?);
+            let stable = stable.max(start);
+            Ok(Bounds { start, stable, end: end.max(stable) })
         };
-        stables.keys().map(|&index| (index, bounds(index))).collect_map()
+        ends.keys().map(|&index| (index, bounds(index))).collect_map()
     }
 
     pub async fn offset(&self, log: Log<'_>, position: Position) -> Result<i64, Error> {

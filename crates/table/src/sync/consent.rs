@@ -8,7 +8,6 @@ use super::Shared;
 use crate::catalog::TableError;
 use crate::commit::{Position, Table};
 use crate::continuity::{Break, BreakKind, Survey};
-use crate::notes::Notes;
 use crate::source::{Bounds, SourceTopic};
 use crate::verify::comparison::Comparison;
 
@@ -35,15 +34,13 @@ pub(super) async fn position_after(
         return Err(error.clone());
     }
     let Survey { mut position, bounds, error, .. } = survey;
-    let mut notes = Notes::of(&position);
     if broken.kind == BreakKind::Gap {
         for (index, at) in
             position.partitions.iter_mut().filter(|(index, _)| broken.partitions.contains(index))
         {
-            notes.skipped_offsets += bounds[index].start - at.next_offset;
+            position.notes.skipped_offsets += bounds[index].start - at.next_offset;
             (at.next_offset, at.leader_epoch) = (bounds[index].start, None);
         }
-        notes.store(&mut position);
         return Ok(position);
     }
     error.map_or(Ok(()), Err)?;
@@ -53,6 +50,7 @@ pub(super) async fn position_after(
     let (mut last_shared, mut diverged) = (BTreeMap::new(), BTreeMap::new());
     let (mut scope, mut compared) = (position.clone(), BTreeMap::new());
     let mut unconfirmed = broken.partitions.clone();
+    let notes = &mut position.notes;
     for (index, at) in &mut scope.partitions {
         let Some(bounds) = bounds.get(index) else { continue };
         let mut may_lack_rows = false;
@@ -110,33 +108,21 @@ pub(super) async fn position_after(
         at.next_offset = at.last_row.map_or(0, |row| row + 1).max(start.min(at.next_offset));
         (at.first_offset, at.leader_epoch) = (at.first_offset.min(at.next_offset), None);
         match old.last_row {
-            Some(row) if row >= at.next_offset => notes.replaced.push((*index, at.next_offset, row)),
+            Some(row) if row >= at.next_offset => notes.replace(*index, at.next_offset, row),
             _ if at.last_row >= old.last_row => {}
             _ => (at.last_row, at.checksum) = (old.last_row, old.checksum),
         }
         notes.resume_at(*index, at.next_offset);
-        if unconfirmed.contains(index) {
-            match notes.newest.get(index).filter(|_| broken.kind == BreakKind::Truncation) {
-                Some((_, newest_ms)) => notes.truncated_ms.insert(*index, *newest_ms),
-                None => notes.truncated_ms.remove(index),
-            };
-        }
-        if diverged.contains_key(index) || notes.replaced_end(*index) <= at.next_offset {
-            notes.may_return.remove(index);
-        } else if unconfirmed.contains(index) || !bounds.contains_key(index) {
-            notes.may_return.insert(*index);
-        }
     }
     position.partitions.retain(|index, _| bounds.contains_key(index));
     position.reuses_offsets |= !notes.replaced.is_empty();
     (position.cluster_id, position.topic_id) = (topic.cluster_id.clone(), topic.metadata.id.to_string());
     notes.initial_ends.clear();
     notes.initial_partitions = notes.initial_partitions.min(topic.metadata.partitions_count());
-    notes.store(&mut position);
     Ok(position)
 }
 
-/// Fails if records that already have rows may still become readable, because they would be added again.
+/// Fails if the records of the last rows may still become readable, so that these rows are not yet replaced.
 fn check_settled(
     topic: &SourceTopic,
     partition: i32,

@@ -6,6 +6,7 @@
 
 mod budget;
 mod consent;
+mod replaced;
 mod round;
 mod task;
 mod writer;
@@ -155,9 +156,9 @@ pub fn run(
         progress,
         listing_wanted: Notify::new(),
         stop: watch::Sender::new(None),
-        // About 90 MiB for small turns and 100 for large ones. `Warehouse` limits metadata and merges.
+        // About 90 MiB for small turns and 200 for large ones. `Warehouse` limits metadata and merges.
         small: Pool::new(8, 48 << 20),
-        large: Pool::new(3, 0),
+        large: Pool::new(3, 100 << 20),
         maintenance: Pool::new(4, 0),
         comparisons: Pool::new(1, 0),
     });

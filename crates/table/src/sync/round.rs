@@ -12,10 +12,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Shared;
 use super::budget::Slot;
+use super::replaced::ReplacedRows;
 use crate::catalog::TableError;
 use crate::commit::{Append, Position, Table};
 use crate::data::Writer;
-use crate::notes::Notes;
+use crate::decoding::Resolver;
 use crate::source::{Cursor, Flow, SourceRecord, SourceTopic, Visitor, checksum};
 
 /// Limits of the rows that one slot buffers.
@@ -68,7 +69,10 @@ impl Round {
         let (began, mut has_backlog) = (Instant::now(), false);
         let mut writer = Writer::new(self.append.base.columns.clone(), shared.decoding.plain_values);
         while !self.remaining.is_empty() && !shared.is_out_of_time() {
-            let mut turn = Turn::begin(shared, topic, &mut writer, &self.append.position, has_backlog).await;
+            let position = &self.append.position;
+            let replaced_rows = ReplacedRows::new(table, position, &self.remaining);
+            let mut turn =
+                Turn::begin(shared, topic, &mut writer, position, replaced_rows, has_backlog).await;
             turn.read(&mut self.remaining, &mut self.error).await;
             if let Err(error) = turn.finish(table, self).await {
                 self.error = Some(error);
@@ -82,13 +86,12 @@ impl Round {
                 break;
             }
         }
-        let mut notes = Notes::of(&self.append.position);
+        let notes = &mut self.append.position.notes;
         notes.bad_rows += self.bad_rows;
         notes.initial_ends.retain(|index, end| {
             let at = self.append.position.partitions.get(index);
             at.is_some_and(|at| at.last_row.is_none() && at.next_offset < *end)
         });
-        notes.store(&mut self.append.position);
     }
 }
 
@@ -96,11 +99,14 @@ struct Turn<'a> {
     shared: &'a Shared,
     topic: &'a SourceTopic,
     writer: &'a mut Writer,
+    resolver: Resolver<'a>,
     slot: Slot<'a>,
     bytes_max: usize,
     is_full: bool,
     position: Position,
-    notes: Notes,
+    /// The turn stops reading at this time.
+    deadline: Instant,
+    replaced_rows: ReplacedRows<'a>,
     /// The highest timestamp of the rows from the current fetch.
     newest_ms: Option<i64>,
     /// The offset of the last row from the current fetch, and the input of its checksum.
@@ -123,6 +129,7 @@ impl<'a> Turn<'a> {
         topic: &'a SourceTopic,
         writer: &'a mut Writer,
         position: &Position,
+        replaced_rows: ReplacedRows<'a>,
         has_backlog: bool,
     ) -> Turn<'a> {
         let large = if has_backlog { timeout(TURN_MAX, shared.large.acquire()).await.ok() } else { None };
@@ -134,11 +141,13 @@ impl<'a> Turn<'a> {
             shared,
             topic,
             writer,
+            resolver: shared.decoding.resolver(topic.name()),
             slot,
             bytes_max,
             is_full: false,
             position: position.clone(),
-            notes: Notes::of(position),
+            deadline: Instant::now() + TURN_MAX,
+            replaced_rows,
             newest_ms: None,
             last_row: None,
             last_contents: Vec::new(),
@@ -154,10 +163,10 @@ impl<'a> Turn<'a> {
 
     /// Reads the partitions in rotation. One that fails is dropped from the round, and the others continue.
     async fn read(&mut self, remaining: &mut VecDeque<(i32, i64)>, error: &mut Option<TableError>) {
-        let (shared, topic, began) = (self.shared, self.topic, Instant::now());
+        let (shared, topic) = (self.shared, self.topic);
         while !self.is_full
             && self.failure.is_none()
-            && began.elapsed() < TURN_MAX
+            && Instant::now() < self.deadline
             && !shared.is_out_of_time()
         {
             let Some((partition, end)) = remaining.pop_front() else { break };
@@ -177,7 +186,7 @@ impl<'a> Turn<'a> {
                 (at.last_row, at.checksum) = (Some(offset), Some(checksum(&self.last_contents)));
             }
             if let Some(newest_ms) = self.newest_ms.take() {
-                self.notes.add_rows(partition, at.next_offset, newest_ms);
+                self.position.notes.add_rows(partition, at.next_offset, newest_ms);
             }
             if cursor.next > at.next_offset {
                 shared.progress.read.fetch_add(cursor.next.abs_diff(at.next_offset), Ordering::Relaxed);
@@ -192,10 +201,48 @@ impl<'a> Turn<'a> {
         }
     }
 
+    /// Whether the record got a row before the topic was recreated or truncated, and has since returned.
+    async fn has_row(&mut self, record: &SourceRecord<'_>) -> Result<bool, TableError> {
+        let (shared, began) = (self.shared, Instant::now());
+        let held = self.writer.memory() + FETCH_BYTES + ReplacedRows::BYTES_MAX;
+        if !self.replaced_rows.covers(record) {
+            let is_first = !self.replaced_rows.is_loaded();
+            let load = shared.comparisons.run(0, self.replaced_rows.load(record));
+            self.slot.wait(held, load).await?;
+            // Each turn loads its own rows, and must have time left to use them.
+            if is_first {
+                self.deadline += began.elapsed();
+            }
+        }
+        let resolved = self.slot.wait(held, self.resolver.resolve(record)).await?;
+        Ok(resolved.decode(|decoded| self.replaced_rows.contains(decoded))?)
+    }
+
+    async fn add_row(&mut self, record: &SourceRecord<'_>) -> Result<(), TableError> {
+        let lookup = self.resolver.resolve(record);
+        let held = self.writer.memory() + FETCH_BYTES + record.value.map_or(0, <[u8]>::len);
+        let pushed = {
+            let resolved = self.slot.wait(held, lookup).await?;
+            let pushed = resolved.decode(|row| self.writer.push(row));
+            let is_unknown = matches!(pushed, Ok(Some(_)))
+                && resolved.lacks_schema(self.writer.columns().has_typed_fields());
+            self.has_known_value |= record.value.is_some() && !is_unknown;
+            self.has_unknown_schema |= is_unknown;
+            pushed
+        };
+        if let Some(error) = pushed.map_err(|error| self.failure.insert(error.into()).clone())? {
+            let log = self.topic.log(record.partition);
+            self.bad_rows += 1;
+            self.first_bad_row.get_or_insert_with(|| format!("offset {} of {log}: {error}", record.offset));
+        }
+        self.rows += 1;
+        Ok(())
+    }
+
     /// Error rows are permanent, so a source of schemas that is new to the table must know at least one value.
     fn check_schema_source(&mut self) -> Result<(), TableError> {
         let source = Some(checksum(self.shared.decoding.schema_source.as_bytes()));
-        if self.notes.schema_source == source || !(self.has_known_value || self.has_unknown_schema) {
+        if self.position.notes.schema_source == source || !(self.has_known_value || self.has_unknown_schema) {
             return Ok(());
         }
         if !self.has_known_value && !self.shared.options.accepted.iter().any(|id| id == UNKNOWN_SCHEMAS) {
@@ -208,7 +255,7 @@ impl<'a> Turn<'a> {
                 ),
             ));
         }
-        self.notes.schema_source = source;
+        self.position.notes.schema_source = source;
         Ok(())
     }
 
@@ -231,7 +278,6 @@ impl<'a> Turn<'a> {
             round.file_bytes += file.bytes.len();
         }
         round.append.files.append(&mut files);
-        self.notes.store(&mut self.position);
         round.append.position = self.position;
         round.append.columns = self.writer.columns().change();
         round.rows += self.rows;
@@ -244,26 +290,14 @@ impl<'a> Turn<'a> {
 
 impl Visitor for Turn<'_> {
     async fn record(&mut self, record: &SourceRecord<'_>) -> Result<Flow, TableError> {
-        let lookup = self.shared.decoding.resolve(self.topic.name(), record);
-        let held = self.writer.memory() + FETCH_BYTES + record.value.map_or(0, <[u8]>::len);
-        let pushed = {
-            let resolved = self.slot.wait(held, lookup).await?;
-            let pushed = resolved.decode(|row| self.writer.push(row));
-            let is_unknown = matches!(pushed, Ok(Some(_)))
-                && resolved.lacks_schema(self.writer.columns().has_typed_fields());
-            self.has_known_value |= record.value.is_some() && !is_unknown;
-            self.has_unknown_schema |= is_unknown;
-            pushed
-        };
-        if let Some(error) = pushed.map_err(|error| self.failure.insert(error.into()).clone())? {
-            let log = self.topic.log(record.partition);
-            self.bad_rows += 1;
-            self.first_bad_row.get_or_insert_with(|| format!("offset {} of {log}: {error}", record.offset));
+        let may_have_row =
+            self.position.notes.may_have_row(record.partition, record.offset, record.timestamp_ms);
+        if !may_have_row || !Box::pin(self.has_row(record)).await? {
+            self.add_row(record).await?;
         }
         record.write_contents(&mut self.last_contents);
         self.last_row = Some(record.offset);
         self.newest_ms = self.newest_ms.max(Some(record.timestamp_ms));
-        self.rows += 1;
         self.record_bytes += self.last_contents.len();
         if self.record_bytes % YIELD_BYTES < self.last_contents.len() {
             tokio::task::yield_now().await;

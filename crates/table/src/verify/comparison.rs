@@ -11,8 +11,7 @@ use super::window::Window;
 use crate::catalog::TableError;
 use crate::commit::{LiveFile, Position, Table};
 use crate::data::{Row, Verdict, Verifier};
-use crate::decoding::Decoding;
-use crate::notes::Notes;
+use crate::decoding::{Decoding, Resolver};
 use crate::source::{Bounds, Cursor, Flow, Log, Source, SourceRecord, SourceTopic, Visitor};
 
 /// 96 MiB of row digests.
@@ -40,10 +39,9 @@ pub struct Counts {
 
 pub(crate) struct Comparison<'a> {
     source: &'a Source,
-    decoding: &'a Decoding,
+    resolver: Resolver<'a>,
     topic: &'a SourceTopic,
     position: &'a Position,
-    notes: Notes,
     verifier: Verifier,
     /// The window's rows by partition and offset, and how many of them have been counted.
     rows: Vec<Row>,
@@ -68,10 +66,9 @@ impl<'a> Comparison<'a> {
     ) -> Comparison<'a> {
         Comparison {
             source,
-            decoding,
+            resolver: decoding.resolver(topic.name()),
             topic,
             position,
-            notes: Notes::of(position),
             verifier: Verifier::new(table.state().columns.clone()),
             rows: Vec::new(),
             counted: 0,
@@ -107,15 +104,14 @@ impl<'a> Comparison<'a> {
                 if file.offsets.as_ref().is_some_and(|offsets| !window.overlaps(offsets)) {
                     continue;
                 }
-                let (deleted, bytes) = (table.deleted_rows(file).await?, table.read(file).await?);
-                let read = self.verifier.read(bytes, &mut |number, row| {
-                    let is_wanted = bounds.contains_key(&row.partition)
-                        || self.topic.metadata.partition(row.partition).is_none();
-                    if is_wanted && deleted.binary_search(&number.unsigned_abs()).is_err() {
+                let is_wanted =
+                    |index| bounds.contains_key(&index) || self.topic.metadata.partition(index).is_none();
+                let mut add = |row: Row| {
+                    if is_wanted(row.partition) {
                         window.add(row);
                     }
-                });
-                read.map_err(|error| TableError::Retry(format!("cannot read {}: {error}", file.path)))?;
+                };
+                table.read_rows(file, &self.verifier, &mut add).await?;
             }
             next = window.offsets.end().checked_add(1);
             (self.rows, self.counted) = (window.rows, 0);
@@ -188,7 +184,7 @@ impl<'a> Comparison<'a> {
             }
             let count = self.take_rows((partition, offset)).len() as u64;
             let at = self.position.partitions.get(&partition);
-            if self.notes.is_replaced(partition, offset) {
+            if self.position.notes.is_replaced(partition, offset) {
                 self.counts.not_retained += count;
             } else if is_hidden || at.is_none_or(|at| !(at.first_offset..at.next_offset).contains(&offset)) {
                 self.counts.unexpected += count;
@@ -216,7 +212,7 @@ impl<'a> Comparison<'a> {
 
 impl Visitor for Comparison<'_> {
     async fn record(&mut self, record: &SourceRecord<'_>) -> Result<Flow, TableError> {
-        let resolved = self.decoding.resolve(self.topic.name(), record).await?;
+        let resolved = self.resolver.resolve(record).await?;
         let place = (record.partition, record.offset);
         self.count_rows_without_record(Some(record.offset), false);
         let (mut same, mut undecodable, mut others, mut difference) = (0, 0, 0, "");
@@ -233,7 +229,7 @@ impl Visitor for Comparison<'_> {
         } else {
             *self.diverged.entry(record.partition).or_default() += 1;
         }
-        if self.notes.is_replaced(record.partition, record.offset) {
+        if self.position.notes.is_replaced(record.partition, record.offset) {
             self.counts.not_retained += std::mem::take(&mut others);
         }
         if same > 0 {

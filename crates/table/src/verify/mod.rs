@@ -2,7 +2,7 @@
 //! running writer does not affect the result.
 
 pub(crate) mod comparison;
-mod window;
+pub(crate) mod window;
 
 use futures_util::future::BoxFuture;
 use ottla_protocol::text::counted;
@@ -14,7 +14,6 @@ use crate::catalog::TableError;
 use crate::commit::Table;
 use crate::continuity::{BreakKind, Survey, check_complete};
 use crate::decoding::Decoding;
-use crate::notes::Notes;
 use crate::source::SourceTopic;
 use crate::tables::Tables;
 
@@ -46,13 +45,21 @@ pub fn verify<'a>(
     topic: &'a SourceTopic,
 ) -> BoxFuture<'a, Verification> {
     Box::pin(async move {
-        let mut result = Verification {
+        let empty = || Verification {
             topic: topic.name().to_owned(),
             table: tables.name_of(topic.name()),
             ..Default::default()
         };
-        result.error =
-            compare(tables, decoding, topic, &mut result).await.err().map(|error| error.to_string());
+        let mut result = empty();
+        let mut compared = compare(tables, decoding, topic, &mut result).await;
+        // A new leader may have another log, so the comparison starts again.
+        if matches!(compared, Err(TableError::Retry(_)))
+            && let Some(topic) = tables.await_leaders(topic.name()).await
+        {
+            result = empty();
+            compared = compare(tables, decoding, &topic, &mut result).await;
+        }
+        result.error = compared.err().map(|error| error.to_string());
         if result.error.is_none() && !result.is_success() {
             let remedy = "sync does not repair these differences; unless they are intended, write the topic to \
                           a new table with `ottla table sync --table NAME`";
@@ -97,7 +104,7 @@ async fn compare(
         (table.state().columns.dropped_count(), "column", "dropped from the table"),
         (earlier_offsets, "offset", "before the table's first row"),
         (result.pending_offsets.unsigned_abs(), "offset", "after the table's last commit"),
-        (Notes::of(&survey.position).skipped_offsets.unsigned_abs(), "offset", "skipped with --accept"),
+        (survey.position.notes.skipped_offsets.unsigned_abs(), "offset", "skipped with --accept"),
     ] {
         result.notes.extend((count > 0).then(|| format!("not compared: {} {reason}", counted(count, noun))));
     }

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 /// All rows that were added and whose offset is in `offsets`. The range shrinks when there are too many.
-pub(super) struct Window<T> {
+pub(crate) struct Window<T> {
     pub offsets: RangeInclusive<i64>,
     pub rows: Vec<T>,
     rows_max: usize,

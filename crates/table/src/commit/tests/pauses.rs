@@ -118,9 +118,14 @@ fn an_idle_table_gets_no_new_snapshots() {
 
 #[test]
 fn the_stored_position_is_stable() {
-    let text = r#"{"version":1,"cluster_id":"c","topic_id":"t","partitions":{"7":[1,9,2,8,5]},"reuses_offsets":false,"notes":{}}"#;
+    let text = concat!(
+        r#"{"version":1,"cluster_id":"c","topic_id":"t","partitions":{"7":[1,9,2,8,5]},"reuses_offsets":true,"#,
+        r#""notes":{"bad_rows":1,"initial_partitions":8,"initial_ends":{"6":3},"schema_source":4,"#,
+        r#""skipped_offsets":2,"replaced":[[7,3,20]],"replaced_ms":{"7":100},"newest":{"7":[3,200]}}}"#,
+    );
     let position = Position::decode(text).unwrap();
     assert_eq!((position.partitions[&7].next_offset, position.partitions[&7].last_row), (9, Some(8)));
     assert_eq!(position.encode(), text);
     assert_paused(Position::decode(&text.replacen('1', "2", 1)), "upgrade Ottla");
+    assert_paused(Position::decode(&text.replace("[[7,3,20]]", "7")), "cannot be read");
 }

@@ -179,6 +179,28 @@ fn rows_from_before_an_earlier_break_are_not_added_again() {
     lake.assert_exact("t", 4, 1);
 }
 
+/// There are more rows than the writer loads at a time.
+#[test]
+fn only_changed_records_of_a_large_reloaded_topic_are_added() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    let create = || lake.ottla("topic create t -p 2 -c retention.ms=-1");
+    let fill = |changed: &str| {
+        for (partition, thousands) in [(0, 120), (1, 15)] {
+            let lines = format!("{changed}\n{}", "same\n".repeat(999)).repeat(thousands);
+            lake.produce(&format!("t -p {partition} --timestamp 1700000000000"), &lines);
+        }
+    };
+    create();
+    fill("old");
+    lake.table("sync t --once", 0);
+    lake.ottla("topic delete t");
+    create();
+    lake.table(&expect_pause(&lake, "sync t --once", "recreated"), 0);
+    fill("new");
+    assert_eq!(lake.table("sync t --once", 0)["rows"], 135);
+}
+
 #[test]
 fn restored_records_are_recognized_behind_one_with_a_later_timestamp() {
     let broker = options().start();
@@ -194,7 +216,8 @@ fn restored_records_are_recognized_behind_one_with_a_later_timestamp() {
     lake.ottla("topic create t -c retention.ms=-1");
     lake.table(&expect_pause(&lake, "sync t --once", "recreated"), 0);
     said_with(&broker, &["restore", &backup, "-t", "t"], b"");
-    expect_pause(&lake, &expect_pause(&lake, "sync t --once", "may already have rows"), "1 earlier record");
+    assert_eq!(lake.table("sync t --once", 0)["rows"], 1);
+    lake.assert_exact("t", 3, 0);
 }
 
 #[test]
@@ -214,10 +237,9 @@ fn restore_into_an_accepted_empty_topic_adds_no_duplicates() {
     said_with(&broker, &["backup", &backup, "--no-groups"], b"");
     recreate();
     said_with(&broker, &["restore", &backup, "-t", "t"], b"");
-    assert_eq!(lake.table(&expect_pause(&lake, "sync t --once", "may already have rows"), 0)["rows"], 1);
+    assert_eq!(lake.table("sync t --once", 0)["rows"], 1);
     lake.assert_exact("t", 3, 0);
 
-    // Records that are newer than all rows need no further consent.
     recreate();
     lake.produce("t", "d\n");
     assert_eq!(lake.table("sync t --once", 0)["rows"], 1);

@@ -111,3 +111,19 @@ fn once_gives_up_on_a_lasting_failure() {
     lake.ottla("fault clear");
     assert_eq!(lake.table("sync t --once", 0)["rows"], 1);
 }
+
+#[test]
+fn records_that_arrive_during_status_are_not_reported_as_an_open_transaction() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create t");
+    lake.produce("t", "a\n");
+    lake.table("sync t --once", 0);
+    let mut producer = spawn(&broker, &words("bench produce t --size 10 --rate 2000 --duration 1m"));
+    wait_until(TIMEOUT, "lag", || {
+        (!run(&broker, &lake.arguments("status t")).status.success()).then_some(())
+    });
+    let unstable = [(); 10].map(|()| lake.table("status t", 1)["unstable_offsets"].as_i64());
+    producer.kill().and_then(|()| producer.wait()).expect("the producer is running");
+    assert_eq!(unstable, [Some(0); 10]);
+}

@@ -98,7 +98,7 @@ fn records_that_return_with_the_newer_disk_are_not_added_again() {
     assert_eq!(lake.table(&expect_pause(&lake, "sync t --once", "truncated"), 0)["rows"], 1);
     start_from(&mut broker, &newer);
     let accept = expect_pause(&lake, "sync t --once", "offset 0 of t-1");
-    assert_eq!(lake.table(&expect_pause(&lake, &accept, "t-0 may already have rows"), 0)["rows"], 0);
+    assert_eq!(lake.table(&accept, 0)["rows"], 0);
     lake.assert_exact("t", 4, 1);
 }
 
@@ -116,6 +116,29 @@ fn records_that_return_are_recognized_without_the_record_of_the_last_row() {
     assert_eq!(lake.table(&expect_pause(&lake, "sync t --once", "truncated"), 0)["rows"], 1);
     start_from(&mut broker, &newer);
     lake.ottla("topic purge t --before 1 --yes");
-    assert_eq!(lake.table(&expect_pause(&lake, "sync t --once", "may already have rows"), 0)["rows"], 0);
+    assert_eq!(lake.table("sync t --once", 0)["rows"], 0);
     lake.assert_exact("t", 2, 2);
+}
+
+#[test]
+fn records_that_return_after_several_disk_changes_and_a_gap_are_not_added_again() {
+    let mut broker = options().start();
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create t");
+    let empty = copy_disk(&mut broker, &lake, "empty");
+    lake.produce("t", "a\nb\n");
+    let older = copy_disk(&mut broker, &lake, "older");
+    lake.produce("t", "c\nd\ne\nf\n");
+    lake.table("sync t --once", 0);
+    lake.produce("t", "unread\n");
+    let newer = copy_disk(&mut broker, &lake, "newer");
+    start_from(&mut broker, &empty);
+    lake.table(&expect_pause(&lake, "sync t --once", "truncated"), 0);
+    start_from(&mut broker, &older);
+    lake.produce("t", "other\n");
+    assert_eq!(lake.table("sync t --once", 0)["rows"], 1);
+    start_from(&mut broker, &newer);
+    lake.ottla("topic purge t --before 4 --yes");
+    assert_eq!(lake.table(&expect_pause(&lake, "sync t --once", "offsets 3 to 3"), 0)["rows"], 1);
+    lake.assert_exact("t", 3, 5);
 }
