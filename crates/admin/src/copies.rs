@@ -176,7 +176,8 @@ impl Standby {
         let mut warnings = problem_warnings(&self.problems, self.has_several_sources);
         if let (true, Some(age_ms), Some(topic)) = (self.is_stale, self.age_ms, &self.oldest_topic) {
             warnings.push(format!(
-                "the copy of topic {topic} is {} old: check that the mirror (`ottla migrate --follow`) runs and reaches its source",
+                "the copy of topic {topic} is {} old: check that the mirror (`ottla migrate --follow`) runs and \
+                 reaches its source; {CLOCK_ADVICE}",
                 duration_text(age_ms)
             ));
         }
@@ -205,6 +206,10 @@ impl Standby {
     }
 }
 
+/// The times of a copy come from the mirror's clock, so a wrong clock looks like a stopped mirror.
+const CLOCK_ADVICE: &str =
+    "if the mirror is running, compare its clock with the standby's: run `ottla doctor` on its machine";
+
 fn is_loss(problem: &Problem) -> bool {
     problem.id().is_some_and(|id| id == LOSS_ID)
 }
@@ -214,7 +219,10 @@ fn remedy(problem: &Problem, has_loss: bool) -> String {
     if has_loss && matches!(problem.kind, ProblemKind::Deleted | ProblemKind::Recreated) {
         return "keep the copy, since it may have the only remaining records".to_owned();
     }
-    problem.remedy()
+    match problem.kind {
+        ProblemKind::Unattended => format!("{}; {CLOCK_ADVICE}", problem.remedy()),
+        _ => problem.remedy(),
+    }
 }
 
 /// The first problems of each kind in full, and the names of some others. A data loss comes first.
@@ -325,6 +333,7 @@ mod tests {
             let standby =
                 Standby::of(&topics, &[Problem::new("b", ProblemKind::Unattended, "", 0)], 0).unwrap();
             assert_eq!(standby.warnings()[0].contains("--failback"), is_former);
+            assert_eq!(standby.warnings()[0].contains("compare its clock"), !is_former);
         }
     }
 

@@ -4,6 +4,7 @@ mod acl;
 mod arguments;
 mod audit;
 mod bench;
+mod clock;
 mod cluster;
 mod config;
 mod console;

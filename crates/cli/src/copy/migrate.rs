@@ -58,6 +58,9 @@ pub struct MigrateArgs {
         "from", "from_profile", "from_command_config", "ending", "failback", "sync_acls", "quick", "group", "no_groups", "no_acls", "rate", "wait",
     ])]
     promote: bool,
+    /// With --promote: continues although the standby's clock is more than an hour ahead of this machine's
+    #[arg(long, conflicts_with_all = ["from", "from_profile", "from_command_config", "accept"])]
+    ignore_clock: bool,
     /// Accepts a deliberate difference between a standby and its source, by the id that `ottla health` shows;
     /// may be repeated. `all` accepts all current differences, `none` withdraws all acceptances, and
     /// `source-loss` confirms that the source's topics were deleted on purpose
@@ -113,7 +116,7 @@ pub async fn run(
         return accept::run(&connect(settings).await?, &args.accept, args.copy.dry_run, out).await;
     }
     if args.promote {
-        return promote::run(&connect(settings).await?, &args.copy, args.yes, out).await;
+        return promote::run(&connect(settings).await?, &args.copy, args.yes, args.ignore_clock, out).await;
     }
     if args.prune.is_some() && !args.follow {
         bail!("--prune can only be used with --follow");

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use ottla_admin::copies::problems_json;
+use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::units::duration_text;
 use ottla_client_sdk::Client;
 use ottla_copy::{PromotedTopic, Promotion, SKIPPED_SCHEMA_IDS, Transaction};
@@ -14,22 +15,35 @@ use serde_json::{Value, json};
 use super::matching::{self, Ending, Names};
 use super::reporter::Reporter;
 use super::{CopyArgs, failed, until_stopped};
+use crate::clock::ControllerClock;
 use crate::failure::UNHEALTHY;
 use crate::output::{Column, OutputWriter, remark};
 use crate::session::{demand_consent, interrupted};
 
 /// Transactions that people are shown. JSON has all.
 const SHOWN_MAX: usize = 50;
+/// A larger difference between the clocks is reported. Brokers use the same limit among themselves.
+const SKEW_MS_MAX: i64 = 5 * 60_000;
+/// A standby whose clock is further ahead is not promoted.
+const AHEAD_MS_MAX: i64 = 60 * 60_000;
 
 pub async fn run(
     standby: &Client,
     copy: &CopyArgs,
     is_agreed: bool,
+    ignores_clock: bool,
     out: &mut OutputWriter,
 ) -> Result<ExitCode> {
     let selection = copy.options(None, false)?.selection;
     let names = Names::of_cluster(standby, copy).await?;
     drop(Reporter::with_notes(out, &matching::check(copy, &names, Ending::Opening)?));
+    if let Some(clock) = briefly(PATIENCE, ControllerClock::read(&standby.admin())).await.flatten() {
+        match check_clock(&clock, ignores_clock) {
+            Ok(Some(warning)) => remark(&warning),
+            Ok(None) => {}
+            Err(refusal) => return failed(ottla_copy::Error::Refused(refusal)),
+        }
+    }
     if copy.dry_run || !is_agreed {
         let planned = match ottla_copy::promote(standby, &selection, true).await {
             Ok(planned) => planned,
@@ -51,6 +65,19 @@ pub async fn run(
             "the topics may still be read-only, and no longer mirrored: run the command again",
         )),
     }
+}
+
+/// Returns a warning, or fails with the reason to refuse. Retention begins with the promotion, when the standby
+/// may have the only copy of the records, and brokers cannot detect an error that their clocks share.
+fn check_clock(clock: &ControllerClock, ignores_clock: bool) -> Result<Option<String>, String> {
+    if clock.ahead_ms > AHEAD_MS_MAX && !ignores_clock {
+        return Err(format!(
+            "{clock}, so retention could delete records early after the promotion: correct the wrong clock, \
+             or use --ignore-clock if most brokers of the standby have the right time"
+        ));
+    }
+    Ok((clock.ahead_ms.abs() > SKEW_MS_MAX)
+        .then(|| format!("warning: {clock}, so the age of the copy may be wrong")))
 }
 
 fn exit_code(promotion: &Promotion) -> ExitCode {
@@ -165,4 +192,21 @@ fn show_transactions(transactions: &[Transaction], is_planned: bool, out: &mut O
         ))?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_clock_that_is_far_ahead_prevents_the_promotion() {
+        let check = |minutes: i64, ignores_clock| {
+            check_clock(&ControllerClock { node: 1, time_ms: 0, ahead_ms: minutes * 60_000 }, ignores_clock)
+        };
+        assert_eq!(check(5, false), Ok(None));
+        assert!(check(120, false).unwrap_err().contains("is 2h ahead of this machine's"));
+        for (minutes, ignores_clock) in [(6, false), (-120, false), (120, true)] {
+            assert!(check(minutes, ignores_clock).unwrap().unwrap().starts_with("warning: the clock"));
+        }
+    }
 }
