@@ -276,7 +276,12 @@ fn print(
         say(session, &format!("{place}: {} ({})", flaw.text, state(flaw.is_repairable)))?;
     }
     if *other_files > 0 && !is_repaired {
-        say(session, &format!("{place}: {other_files} files of another copy of this cluster are kept"))?;
+        let files = counted_as(
+            other_files,
+            "file is kept, because it belongs",
+            "files are kept, because they belong",
+        );
+        say(session, &format!("{place}: {files} to another copy of this cluster"))?;
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_protocol::text::counted;
 use ottla_storage::log::LogError;
 use thiserror::Error;
 
@@ -58,7 +59,7 @@ pub enum PartitionError {
         asked: Offset,
     },
     /// acks=all while the ISR is smaller than `min.insync.replicas`.
-    #[error("the ISR has {isr} members, {needed} are required")]
+    #[error("the ISR has {}, but min.insync.replicas requires {needed}", counted(.isr, "member"))]
     NotEnoughReplicas {
         /// Members of the ISR.
         isr: usize,
@@ -66,7 +67,10 @@ pub enum PartitionError {
         needed: usize,
     },
     /// The ISR became too small after the append: the records may be committed later, or never.
-    #[error("the ISR shrank to {isr} members before the records were committed, {needed} are required")]
+    #[error(
+        "the ISR shrank to {} before the records were committed, but min.insync.replicas requires {needed}",
+        counted(.isr, "member")
+    )]
     NotEnoughReplicasAfterAppend {
         /// Members of the ISR.
         isr: usize,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::LocalBoxFuture;
 use ottla_client_sdk::{Admin, BrokerCondition, Error, Topic, TopicPartition};
 use ottla_protocol::settings::typed;
+use ottla_protocol::text::counted;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
@@ -96,9 +97,9 @@ impl PlanFile {
                 )));
             }
             if let Some(paths) = log_dirs.as_ref().filter(|paths| paths.len() != replicas.len()) {
-                let (replicas, paths) = (replicas.len(), paths.len());
+                let (replicas, paths) = (counted(replicas.len(), "replica"), paths.len());
                 return Err(PlanError::Invalid(format!(
-                    "{place} has {replicas} replicas, but {paths} log_dirs: give a path or \"any\" for each"
+                    "{place} has {replicas}, but {paths} log_dirs: give a path or \"any\" for each"
                 )));
             }
         }

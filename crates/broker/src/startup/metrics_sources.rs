@@ -20,6 +20,7 @@ use ottla_cluster::limits::{QUOTAS_BYTES_MAX, SETTINGS_BYTES_MAX};
 use ottla_coordinator::CoordinatorHandle;
 use ottla_partition::PartitionKey;
 use ottla_protocol::ids::BrokerId;
+use ottla_protocol::text::counted_as;
 use ottla_transport::server::{Occupancy, Scarce, Server};
 
 /// Makes the process's health and metrics read the server, the groups, the transactions, the metadata, the logs and the coordinator.
@@ -195,7 +196,8 @@ fn connect_health(shell: &Shell, state: &State, handle: &CoordinatorHandle) {
         let image = images.borrow().clone();
         let behind = replicas_behind(&image, me);
         if behind > 0 {
-            return Some(format!("{behind} replicas on this broker are not in sync"));
+            let replicas = counted_as(behind, "replica on this broker is", "replicas on this broker are");
+            return Some(format!("{replicas} not in sync"));
         }
         let lacks = "the coordinator in this process lacks entries of the metadata log, or does not vote yet";
         (handle.is_local() && !handle.is_in_sync(true)).then(|| lacks.to_owned())

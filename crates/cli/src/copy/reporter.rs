@@ -11,6 +11,7 @@ use anyhow::Result;
 use indicatif::{ProgressBar, ProgressStyle};
 use ottla_admin::units::{bytes_text, duration_text};
 use ottla_copy::{Missing, Note, Observer, Progress, Stage, Summary, TopicSummary};
+use ottla_protocol::text::counted;
 use serde_json::{Value, json};
 
 use crate::failure::UNHEALTHY;
@@ -206,8 +207,10 @@ fn text(progress: &Progress) -> String {
     }
     let state = match progress.stage {
         Stage::Waiting => return "waiting for open transactions to end".to_owned(),
-        Stage::Following => format!("lag {left} offsets, {bytes} copied"),
-        Stage::Verifying | Stage::Copying | Stage::Comparing => format!("{bytes} done, {left} offsets left"),
+        Stage::Following => format!("lag {}, {bytes} copied", counted(left, "offset")),
+        Stage::Verifying | Stage::Copying | Stage::Comparing => {
+            format!("{bytes} done, {} left", counted(left, "offset"))
+        }
     };
     let time = progress.time_left.filter(|_| left > 0).map(|time| time.as_secs().max(2).saturating_mul(1000));
     let time = time.map_or_else(String::new, |ms| format!(", about {} left", duration_text(ms)));

@@ -181,8 +181,10 @@ async fn tell(
         }
         Err(Failure::Unknown(why)) => {
             remark(&format!("ottla: the commit was not acknowledged: {why}"));
+            let records =
+                if count == 1 { "1 record was".to_owned() } else { format!("all {count} records were") };
             let sentence = format!(
-                "all {count} records were written to {topic} or none, and it is unknown which: \
+                "{records} written to {topic} or none, and it is unknown which: \
                  `ottla transaction describe` shows how transaction {id} ends"
             );
             (ExitCode::from(UNHEALTHY), (0, count, "unknown", sentence))

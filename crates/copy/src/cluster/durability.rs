@@ -58,7 +58,7 @@ pub(super) async fn add_replicas(client: &Client, topics: &[&Topic]) -> Result<V
                 Note::new(
                     format!("topic {}", topic.name),
                     format!("it has fewer replicas than on the source, and adding them has failed: {error}"),
-                    "remove the cause, and add replicas with `ottla topic move --replicas COUNT`",
+                    "remove the cause, and add replicas with `ottla topic move TOPIC --to BROKERS --replicas COUNT`",
                 )
                 .unmirrored(),
             );
@@ -315,12 +315,12 @@ fn notes(shortfalls: BTreeSet<(Shortfall, String)>) -> Vec<Note> {
             Shortfall::BelowSource { source, target } => Note::new(
                 format!("topics with replication factor {source}"),
                 format!("their replication factor is reduced to {target} on the target: {names}"),
-                "start all brokers before the copy, or add replicas later with `ottla topic move --replicas COUNT`",
+                "start all brokers before the copy, or add replicas later with `ottla topic move TOPIC --to BROKERS --replicas COUNT`",
             ),
             Shortfall::BelowDefault { default, target } => Note::new(
                 format!("topics with replication factor {target}"),
                 format!("they have fewer replicas than the target's default.replication.factor={default}: {names}"),
-                format!("unless that is intended, add replicas with `ottla topic move --replicas {default}`"),
+                format!("unless that is intended, add replicas with `ottla topic move TOPIC --to BROKERS --replicas {default}`"),
             ),
             Shortfall::CatchingUp => Note::new(
                 "topics that are being reassigned",

@@ -96,7 +96,7 @@ pub(super) async fn extend(
     if !kinds.is_empty() {
         let kinds = Vec::from_iter(kinds).join(", ");
         catalog.notes.push(note(&format!("it is itself a standby, and has problems ({kinds})")).unmirrored());
-    } else if !topics.is_empty() {
+    } else if topics.iter().any(|it| it.round_time_ms.is_some()) {
         catalog.notes.push(note("it is itself a standby, so it may lack the latest records of its primary"));
     }
     let incomplete =

@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_protocol::ids::Uuid;
-use ottla_protocol::text::printable;
+use ottla_protocol::text::{counted, printable};
 use ottla_tier::{Lineage, Schemas, Stamp, Store, StoreError, TierError, TopicDescription, TopicPath};
 
 use super::PARALLEL_MAX;
@@ -110,8 +110,9 @@ async fn topic_paths(store: &impl Store, place: &str) -> Result<(String, Vec<Top
     let mut clusters: BTreeMap<_, _> = listed.buffered(PARALLEL_MAX).try_collect().await.map_err(failed)?;
     clusters.retain(|_, paths| !paths.is_empty());
     if clusters.len() > 1 {
-        let each =
-            clusters.iter().map(|(name, paths)| format!("{} ({} topics)", below(place, name), paths.len()));
+        let each = clusters
+            .iter()
+            .map(|(name, paths)| format!("{} ({})", below(place, name), counted(paths.len(), "topic")));
         return Err(Error::Refused(format!(
             "{place} has the tiered topics of {} clusters: restore from one of {}",
             clusters.len(),

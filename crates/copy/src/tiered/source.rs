@@ -9,7 +9,7 @@ use futures_util::{StreamExt, stream};
 use ottla_client_sdk::internals::CollectMap as _;
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::Batches;
-use ottla_protocol::text::printable;
+use ottla_protocol::text::{counted, printable};
 use ottla_tier::{Footer, ObjectEntry, Store, TierError, TopicDescription, TopicPath};
 
 use super::PARALLEL_MAX;
@@ -292,9 +292,9 @@ impl Stored {
         let logs = || self.logs.iter().enumerate();
         let mut absent = logs().filter(|(_, log)| log.cut.end == 0);
         let absent = absent.next().map(|(first, _)| {
-            let (count, all) = (absent.count() + 1, self.logs.len());
+            let (count, all) = (absent.count() + 1, counted(self.logs.len(), "partition"));
             note(
-                format!("nothing was uploaded of {count} of its {all} partitions, such as {first}: they begin again at offset 0"),
+                format!("nothing was uploaded of {count} of its {all}, such as {first}: they begin again at offset 0"),
                 "their records were only on the brokers' disks",
             )
         });

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use nom::bytes::complete::tag;
 use nom::number::complete::{be_i16, be_i32, be_i64, be_u8, be_u32};
 use nom::{IResult, Parser};
+use ottla_protocol::text::counted;
 
 use super::indexes::nodes;
 use super::read_small;
@@ -33,7 +34,7 @@ pub(super) fn show_bytes(bytes: &Bytes, printer: &mut Printer) -> io::Result<boo
         return Ok(false);
     };
     let computed = crc_fast::crc32_iscsi(&bytes[CRC_FROM..]);
-    printer.title(&format!("version {version}, {count} producers, checksum {crc}"))?;
+    printer.title(&format!("version {version}, {}, checksum {crc}", counted(count, "producer")))?;
     if version != 1 || computed != crc {
         let why = format!("version {version} (1 is known), checksum {crc} stored and {computed} computed");
         printer.failure(0, &why, bytes)?;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use ottla_protocol::copies::ProblemKind;
+use ottla_protocol::text::counted;
 use tokio::time::{Instant, sleep};
 
 use super::ends::Sight;
@@ -205,7 +206,8 @@ fn note_missed(lane: &Lane, count: i64, from: i64) -> bool {
     if is_news {
         lane.clear(ProblemKind::Missed);
         let what = format!(
-            "lacks at least {count} offsets from {from} on, which the source deleted before they were copied"
+            "lacks at least {} from {from} on, which the source deleted before they were copied",
+            counted(count, "offset")
         );
         lane.find(ProblemKind::Missed, &what);
     }

@@ -85,6 +85,7 @@ fn groups_wait_until_an_interrupted_restore_is_finished() {
         assert_eq!(end_of(&mut consumer), Some(0));
     }
     assert_eq!(standby_health(&target), Value::Null);
+    assert_eq!(rows(&target, &["errors", "--api", "AppendBatches"]), [Value::Null; 0]);
 
     said(&target, &["topic", "delete", "t", "--yes"]);
     interrupt_restore(&target, place);
