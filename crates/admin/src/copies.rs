@@ -128,7 +128,7 @@ impl Standby {
             problems.iter().filter(|it| it.kind == ProblemKind::Deleted).map(|it| &it.topic).collect();
         let followed = || topics.iter().filter(|topic| !deleted.contains(&topic.name));
         let oldest = followed().filter_map(|topic| Some((topic.round_time_ms?, &topic.name))).min();
-        let age_ms = oldest.map(|(time_ms, _)| now_ms.saturating_sub(time_ms).max(0));
+        let age_ms = oldest.and_then(|(time_ms, _)| age_ms(time_ms, now_ms));
         // Mirrors of different topics report the same problems of the cluster.
         let mut ids = BTreeSet::new();
         let distinct = problems.iter().filter(|it| it.id().is_none_or(|id| ids.insert(id)));
@@ -154,6 +154,8 @@ impl Standby {
         let mut text = format!("{} topic{}", self.topics, if self.topics == 1 { "" } else { "s" });
         if let (Some(age_ms), Some(topic)) = (self.age_ms, &self.oldest_topic) {
             text += &format!(", copy {} old (oldest: {topic})", duration_text(age_ms));
+        } else if self.oldest_topic.is_some() {
+            text += ", age unknown (the copy's time is in the future: check the clocks)";
         }
         if self.incomplete > 0 {
             text += &format!(", {} without a complete copy", self.incomplete);
@@ -204,6 +206,12 @@ impl Standby {
         }
         warnings
     }
+}
+
+/// The age of a copy that is complete until `time_ms`. `None` if that is so far in the future that a clock is wrong.
+pub fn age_ms(time_ms: i64, now_ms: i64) -> Option<i64> {
+    let age_ms = now_ms.saturating_sub(time_ms);
+    (age_ms >= -STALE_MS).then_some(age_ms.max(0))
 }
 
 /// The times of a copy come from the mirror's clock, so a wrong clock looks like a stopped mirror.
@@ -296,6 +304,7 @@ mod tests {
         let at = |now_ms| Standby::of(&topics, &[], now_ms).unwrap();
         assert_eq!(at(10_000).summary(), "3 topics, copy 2s old (oldest: b), 1 without a complete copy");
         assert_eq!(at(0).age_ms, Some(0), "this machine's clock may be behind");
+        assert!(at(-300_000).summary().starts_with("3 topics, age unknown"));
         assert_eq!(at(308_000).warnings(), [""; 0]);
         assert!(at(308_001).warnings()[0].starts_with("the copy of topic b is 5m old"));
         let restored = Standby::of(&topics[2..], &[], i64::MAX).unwrap();

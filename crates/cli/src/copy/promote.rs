@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use ottla_admin::copies::problems_json;
+use ottla_admin::copies::{self, problems_json};
 use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::units::duration_text;
 use ottla_client_sdk::Client;
@@ -90,7 +90,7 @@ fn exit_code(promotion: &Promotion) -> ExitCode {
 fn show(promotion: &Promotion, is_planned: bool, out: &mut OutputWriter) -> Result<()> {
     let is_planned = is_planned && !promotion.was_done;
     let now_ms = ottla_admin::times::now_ms();
-    let age_ms = |topic: &PromotedTopic| topic.complete_ms.map(|ms| now_ms.saturating_sub(ms).max(0));
+    let age_ms = |topic: &PromotedTopic| copies::age_ms(topic.complete_ms?, now_ms);
     let result = match (promotion.was_done, is_planned) {
         (true, _) => "promoted earlier",
         (false, true) => "would be promoted",
@@ -148,7 +148,7 @@ fn show(promotion: &Promotion, is_planned: bool, out: &mut OutputWriter) -> Resu
             duration_text(ms)
         ))?,
         None if promotion.topics.is_empty() => {}
-        None => out.line("the age of the copy is unknown: read the notes above")?,
+        None => out.line("the age of the copy is unknown: read the notes above, and check the clocks if a time is in the future")?,
     }
     out.line(match (is_planned, promotion.left.is_empty()) {
         (true, _) => "nothing has been changed",

@@ -12,6 +12,8 @@ use super::{ApplyError, CopyStage, MetadataImage, MetadataRecord, TopicImage};
 
 /// A mirror counts as stopped after this time without a heartbeat. One that waits takes over much sooner.
 const SILENCE_MS_MAX: i64 = 15_000;
+/// A heartbeat that is further in the future is from a clock that has since been corrected.
+const AHEAD_MS_MAX: i64 = 5 * 60_000;
 
 /// The default, unless the topic is being copied into.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,7 +59,9 @@ impl MetadataImage {
     #[must_use]
     pub fn copy_problems(&self, now_ms: i64) -> Vec<Problem> {
         let statuses = || self.topics().filter(|topic| topic.is_mirrored()).map(|topic| &topic.copy_status);
-        let is_recent = |status: &&CopyStatus| now_ms.saturating_sub(status.seen_ms) <= SILENCE_MS_MAX;
+        let is_recent = |status: &&CopyStatus| {
+            (-AHEAD_MS_MAX..=SILENCE_MS_MAX).contains(&now_ms.saturating_sub(status.seen_ms))
+        };
         let running: BTreeSet<i64> = statuses().filter(is_recent).map(|status| status.holder).collect();
         let stopped_ms = statuses().filter(|it| !running.contains(&it.holder)).map(|it| it.seen_ms).max();
         let mut all = Vec::new();

@@ -27,6 +27,8 @@ fn problems_outlast_their_mirror_and_end_with_the_opening() {
     s.run_copies("report b holder=7 time=0 problems=c");
     s.run_copies("heartbeat a holder=7 time=20000");
     assert_eq!(problems(&s, 30_000), ["c conflict"]);
+    assert_eq!(problems(&s, -200_000), ["c conflict"], "the clocks of brokers differ a little");
+    assert_eq!(problems(&s, -400_000), ["a unattended", "b unattended", "c conflict"]);
     assert_eq!(problems(&s, 40_000), ["a unattended", "b unattended", "c conflict"]);
 
     s.run_copies("claim a,b holder=-8 time=40000");
