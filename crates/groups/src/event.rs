@@ -134,8 +134,10 @@ impl fmt::Display for Event {
             }
             Self::Unassigned { group_id, count } => write!(
                 f,
-                "{count} partitions of group {} are not assigned: its members have as many as one can have, so it needs more members",
-                shown(group_id)
+                "{} of group {} {} not assigned: its members have as many as one can have, so it needs more members",
+                counted(count, "partition"),
+                shown(group_id),
+                if *count == 1 { "is" } else { "are" }
             ),
             Self::Stalled { group_id, error } => {
                 write!(

@@ -52,10 +52,10 @@ impl fmt::Display for Event {
         match self {
             Self::WriteMarkers(MarkerAttempt { transactional_id, marker, partitions, .. }) => write!(
                 f,
-                "writing the {} marker of transactional id {:?} to {} partitions",
+                "writing the {} marker of transactional id {:?} to {}",
                 if marker.is_commit { "commit" } else { "abort" },
                 shown(transactional_id),
-                partitions.values().map(|indexes| indexes.len()).sum::<usize>()
+                counted(partitions.values().map(|indexes| indexes.len()).sum::<usize>(), "partition")
             ),
             Self::Ended { is_commit: true, .. } => f.write_str("a transaction is committed"),
             Self::Ended { is_commit: false, .. } => f.write_str("a transaction is aborted"),

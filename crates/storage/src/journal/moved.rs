@@ -4,6 +4,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ottla_protocol::text::counted_as;
+
 use super::contents::{JournalContents, Run};
 use crate::checkpoint::{OffsetCheckpoint, RECOVERY_POINT_FILE};
 use crate::files::Files;
@@ -13,9 +15,9 @@ use crate::names::TopicPartition;
 /// A journal has records of partitions whose directories are in another log directory.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the journal of {} has acknowledged records of {count} partitions that were moved to another log directory, such as {}. Move their \
+    "the journal of {} has acknowledged records of {} moved to another log directory, such as {}. Move their \
      directories back, start the broker and stop it cleanly, and then move them again",
-    dir.display(), example.display()
+    dir.display(), counted_as(.count, "partition that was", "partitions that were"), example.display()
 )]
 pub struct MovedPartitions {
     dir: PathBuf,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_protocol::ids::{Offset, Uuid};
+use ottla_protocol::text::counted;
 
 use super::buffers::SPARED_BYTES;
 use super::contents::{EntryBytes, JournalContents, Run};
@@ -156,9 +157,11 @@ fn run(
     let unfinished = (!lacking.is_empty()).then_some(Unfinished { ends, segments, lacking });
     if let Some(Unfinished { ends, lacking, .. }) = &unfinished {
         generations.retain(|generation| ends.iter().all(|(end, _)| end.generation != *generation));
-        let (dir, count) = (dir.display(), lacking.len());
+        let (dir, count) = (dir.display(), counted(lacking.len(), "partition"));
         if deferred == Deferred::Ends {
-            warnings.push(format!("{dir} is nearly full: its journal keeps the last records of {count} partitions until there is room"));
+            warnings.push(format!(
+                "{dir} is nearly full: its journal keeps the last records of {count} until there is room"
+            ));
         }
     } else {
         marker::remove(files, dir)?;

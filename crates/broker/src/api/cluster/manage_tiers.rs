@@ -8,6 +8,7 @@ use ottla_drivers::tiering::{Flaw, Inspection, Report};
 use ottla_protocol::field_values::tier_operation::{CHECK, CLAIM, DESCRIBE, REPAIR};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::manage_tiers::{FoundTierFlaw, ManageTiersRequest, ManageTiersResponse};
+use ottla_protocol::text::counted_as;
 use ottla_protocol::wire::Str;
 
 /// Further flaws of a partition are only counted.
@@ -68,7 +69,7 @@ fn reported(Report { objects, bytes, other_files, mut flaws }: Report) -> Manage
     for is_repairable in [true, false] {
         let count = further.iter().filter(|flaw| flaw.is_repairable == is_repairable).count();
         flaws.extend((count > 0).then(|| Flaw {
-            text: format!("{count} more files are missing or damaged"),
+            text: format!("{} missing or damaged", counted_as(count, "more file is", "more files are")),
             is_repairable,
             offset: None,
         }));
