@@ -3,6 +3,7 @@
 use std::fmt;
 
 use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::text::counted;
 use ottla_protocol::wire::Str;
 
 use super::{MarkerAttempt, MemoryPart};
