@@ -268,12 +268,15 @@ impl Decoder {
         payload: &[u8],
     ) -> Option<&SchemaFile> {
         let file = self.file.as_ref().filter(|_| part == Part::Value && header.is_none())?;
-        let Some((id, body)) = named(None, payload).filter(|(id, _)| is_likely(*id)) else {
+        let Some((id, body)) = named(None, payload) else {
             return Some(file);
         };
         file.reader().read(payload).ok()?;
-        let has_no_id = match self.schema((id, part.subject(topic)), true).await {
+        let has_no_id = match self.schema((id, part.subject(topic)), is_likely(id)).await {
             Ok(readers) => readers.schema().decode(&body).is_err(),
+            // Older registries have no route for GUIDs.
+            Err(error) if error.is_not_found() && matches!(id, SchemaId::Guid(_)) => true,
+            Err(_) if !is_likely(id) && !self.is_exhaustive => true,
             Err(error) => self.blames_file(part, header, &error),
         };
         has_no_id.then_some(file)

@@ -221,6 +221,7 @@ async fn the_recent_schema_does_not_change_a_view() {
 async fn a_schema_file_decodes_values_without_an_id() {
     let (registry, _) = serve(vec![
         ("GET /schemas/ids/2?", 200, json!({"schema": record("A", "int")})),
+        ("GET /schemas/ids/1073741824?", 200, json!({"schema": record("A", "int")})),
         ("GET /schemas/ids/3", 404, json!({"error_code": 40403, "message": "not found"})),
     ])
     .await;
@@ -233,6 +234,8 @@ async fn a_schema_file_decodes_values_without_an_id() {
         (&[0, 0, 0, 0, 2, 14], r#"{"f":7}"#),
         // This value matches both schemas.
         (&[0, 0, 0, 0, 2, 0x80, 0x80, 1], r#"{"f":8192}"#),
+        (&[0, 0x40, 0, 0, 0, 0x80, 0x80, 1], r#"{"f":8192}"#),
+        (&[0, 0x40, 0, 0, 0, 14], r#"{"f":7}"#),
         (b"text", "unfit"),
     ] {
         assert_eq!(viewed(&decoder, None, payload).await, expected);
@@ -266,4 +269,35 @@ async fn exhaustive_decoder_looks_up_every_id() {
     assert!(!is_looked_up(0).await);
     decoder.forget_misses("t");
     assert!(is_looked_up(0).await);
+}
+
+#[tokio::test]
+async fn the_context_of_a_schema_is_not_guessed() {
+    let references = json!([{"name": "B", "subject": "B", "version": 1}]);
+    let top = json!({"schema": record("A", "B"), "references": references});
+    let (registry, _) = serve(vec![
+        ("GET /contexts", 200, json!([".", ".eu"])),
+        ("GET /subjects/B/", 200, version("B", record("B", "boolean"), json!([]))),
+        ("GET /subjects/%3A.eu%3AB/", 200, version("B", record("B", "int"), json!([]))),
+        // A proxy's page answers the request for id 1 with a subject, and that for the subjects of id 2.
+        ("GET /schemas/ids/1 ", 200, json!({"schema": record("A", "int")})),
+        ("GET /schemas/ids/2?", 200, top.clone()),
+        (
+            "GET /schemas/guids/01010101-0101-0101-0101-010101010101/ids",
+            200,
+            json!([{"context": ".", "id": 3}, {"context": ".eu", "id": 4}]),
+        ),
+        ("GET /schemas/guids/", 200, top),
+        ("GET /schemas/ids/3/subjects", 200, json!(["other-value"])),
+        ("GET /schemas/ids/4/subjects", 200, json!([":.eu:t-value"])),
+    ])
+    .await;
+    let decoder = Decoder::new(registry);
+    for payload in [[0, 0, 0, 0, 1, 0], [0, 0, 0, 0, 2, 0]] {
+        assert!(matches!(
+            decoder.view_of("t", Part::Value, None, Some(&payload)).await,
+            View::Unavailable(_)
+        ));
+    }
+    assert_eq!(viewed(&decoder, Some(&[1; 17]), &[0]).await, r#"{"f":{"f":0}}"#);
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt as _, stream};
+use ottla_schema::wire::Guid;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::{DeserializeOwned, Error as _, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -153,36 +154,69 @@ impl Registry {
         let Some(subject) = subject else { return self.get(&path).await };
         match self.get(&format!("{path}?subject={}", segment(subject)?)).await {
             // Some registries insist that the subject has it, which the record name strategies do not give.
-            Err(error) if error.is_not_found() && references::context(subject).is_empty() => {
+            // A 404 without the registry's error code is a proxy's, and says nothing about the subject.
+            Err(RegistryError::Refused { status: 404, code, .. })
+                if code != 404 && references::context(subject).is_empty() =>
+            {
                 self.get(&path).await
             }
             answer => answer,
         }
     }
 
-    /// The context in which [`Registry::source`] has found this schema, as it precedes a subject. A registry that cannot tell has none.
+    /// The context in which [`Registry::source`] has found this schema, as it precedes a subject.
     pub(super) async fn context_of(&self, id: SchemaId, subject: &str) -> Result<String> {
-        let path = match id {
-            SchemaId::Id(id) => {
-                format!("/schemas/ids/{id}/subjects?deleted=true&subject={}", segment(subject)?)
-            }
-            SchemaId::Guid(guid) => format!("/schemas/guids/{guid}/ids"),
+        let found = match id {
+            SchemaId::Id(id) => self.subjects_with(id, subject).await.map(|all| all.into_iter().next()),
+            SchemaId::Guid(guid) => self.context_of_guid(guid, subject).await,
         };
-        let places: Value = match self.get(&path).await {
-            Err(error) if error.is_general() => return Err(error),
-            places => places.unwrap_or_default(),
-        };
-        let subject = places[0]["context"].as_str().map(|name| format!(":{name}:"));
-        Ok(references::context(subject.as_deref().or(places[0].as_str()).unwrap_or_default()).to_owned())
+        match found {
+            Ok(subject) => Ok(references::context(&subject.unwrap_or_default()).to_owned()),
+            Err(error) if error.is_general() => Err(error),
+            // The subject lacks the id, so `source` has found it in the default context.
+            Err(RegistryError::Refused { status: 404, code, .. }) if code != 404 => Ok(String::new()),
+            // Some registries cannot tell. Assuming the default context is safe only if there is no other.
+            Err(error) => match self.get::<Vec<String>>("/contexts").await {
+                Ok(contexts) if contexts.iter().any(|name| name != ".") => Err(error),
+                Err(error) if error.is_general() => Err(error),
+                _ => Ok(String::new()),
+            },
+        }
     }
 
-    /// The subjects and versions that have this schema. `subject` tells in which context a number is meant.
-    pub async fn uses(&self, id: SchemaId, subject: Option<&str>) -> Result<Vec<(String, i32)>> {
+    /// The same text has the same GUID in every context, but its references may lead to different schemas.
+    /// Returns the first context in which `subject` has the schema, or else the first one.
+    async fn context_of_guid(&self, guid: Guid, subject: &str) -> Result<Option<String>> {
+        let places = self.places_of(guid).await?;
+        if places.len() > 1 {
+            for (id, context) in &places {
+                let qualified = format!("{}{subject}", references::context(context));
+                if self.subjects_with(*id, context).await?.iter().any(|it| *it == qualified || it == subject)
+                {
+                    return Ok(Some(context.clone()));
+                }
+            }
+        }
+        Ok(places.into_iter().next().map(|(_, context)| context))
+    }
+
+    async fn subjects_with(&self, id: i32, subject: &str) -> Result<Vec<String>> {
+        self.get(&format!("/schemas/ids/{id}/subjects?deleted=true&subject={}", segment(subject)?)).await
+    }
+
+    /// The id of a schema in each context that has it.
+    async fn places_of(&self, guid: Guid) -> Result<Vec<(i32, String)>> {
         #[derive(Deserialize)]
         struct Place {
             context: String,
             id: i32,
         }
+        let places: Vec<Place> = self.get(&format!("/schemas/guids/{guid}/ids")).await?;
+        Ok(places.into_iter().map(|place| (place.id, format!(":{}:", place.context))).collect())
+    }
+
+    /// The subjects and versions that have this schema. `subject` tells in which context a number is meant.
+    pub async fn uses(&self, id: SchemaId, subject: Option<&str>) -> Result<Vec<(String, i32)>> {
         #[derive(Deserialize)]
         struct Use {
             subject: String,
@@ -190,10 +224,7 @@ impl Registry {
         }
         let places = match id {
             SchemaId::Id(id) => vec![(id, references::context(subject.unwrap_or_default()).to_owned())],
-            SchemaId::Guid(guid) => {
-                let places: Vec<Place> = self.get(&format!("/schemas/guids/{guid}/ids")).await?;
-                places.into_iter().map(|place| (place.id, format!(":{}:", place.context))).collect()
-            }
+            SchemaId::Guid(guid) => self.places_of(guid).await?,
         };
         let mut uses = Vec::new();
         for (id, context) in places {
