@@ -77,7 +77,7 @@ fn check_clock(clock: &ControllerClock, ignores_clock: bool) -> Result<Option<St
         ));
     }
     Ok((clock.ahead_ms.abs() > SKEW_MS_MAX)
-        .then(|| format!("warning: {clock}, so the age of the copy may be wrong")))
+        .then(|| format!("warning: {clock}, which affects retention and the age of the copy")))
 }
 
 fn exit_code(promotion: &Promotion) -> ExitCode {
@@ -148,7 +148,9 @@ fn show(promotion: &Promotion, is_planned: bool, out: &mut OutputWriter) -> Resu
             duration_text(ms)
         ))?,
         None if promotion.topics.is_empty() => {}
-        None => out.line("the age of the copy is unknown: read the notes above, and check the clocks if a time is in the future")?,
+        None => {
+            out.line("the age of the copy is unknown: a first copy has not finished, or a clock was wrong")?
+        }
     }
     out.line(match (is_planned, promotion.left.is_empty()) {
         (true, _) => "nothing has been changed",
