@@ -119,9 +119,16 @@ impl Decoder {
         Decoder { is_exhaustive, ..self }
     }
 
-    /// Forgets the failed lookups of a topic, because their schemas may have been registered since.
-    pub fn forget_misses(&self, topic: &str) {
+    pub fn has_file(&self) -> bool {
+        self.file.is_some()
+    }
+
+    /// Forgets the lookups of a topic. Missing schemas may have been registered since, and a registry that was
+    /// restored may have given known ids to other schemas.
+    pub fn forget(&self, topic: &str) {
         let (subjects, mut cache) = ([Part::Key, Part::Value].map(|part| part.subject(topic)), self.cache());
+        let known = cache.schemas.extract_if(|(_, subject), _| subjects.contains(subject));
+        cache.bytes -= known.map(|(_, (_, bytes))| bytes).sum::<usize>();
         cache.misses.retain(|(_, subject), _| !subjects.contains(subject));
         cache.unlikely_misses.retain(|subject, _| !subjects.contains(subject));
     }

@@ -23,7 +23,7 @@ use parquet::errors::ParquetError;
 use crate::columns::ColumnError;
 pub use decode::{read_offsets, read_position_deletes};
 pub use merge::Merger;
-pub use verify::{Row, Verdict, Verifier};
+pub use verify::{Identity, Row, Verdict, Verifier};
 pub use writer::Writer;
 
 #[derive(Debug, thiserror::Error)]

@@ -34,6 +34,15 @@ pub enum Verdict {
     Unverifiable(String),
 }
 
+/// Whether a row was made from a record, possibly with another schema than the current one.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum Identity {
+    Different,
+    /// Everything except the value is equal, and the values cannot be compared.
+    Unknown,
+    Same,
+}
+
 /// Ignores columns that users have added, or have dropped and added again.
 pub struct Verifier {
     columns: Columns,
@@ -103,6 +112,35 @@ impl Verifier {
                 Verdict::Unverifiable(reason)
             }
             _ => Verdict::Differs("the value"),
+        })
+    }
+
+    /// Unlike a registered schema, a schema file may have changed since the row was written.
+    pub fn identify(
+        &mut self,
+        row: &Row,
+        record: &Record<'_>,
+        has_schema_file: bool,
+    ) -> Result<Identity, DataError> {
+        let verdict = self.compare(row, record)?;
+        if verdict == Verdict::Same {
+            return Ok(Identity::Same);
+        }
+        let Some(value) = record.value else { return Ok(Identity::Different) };
+        let original = self.row_of(record, &Body::Undecodable(String::new()))?.0;
+        // The bytes of any other key are part of the metadata.
+        let has_plain_key = record.key.is_none() || record.has_text_key();
+        if row.metadata != original.metadata || (has_plain_key && row.key != original.key) {
+            return Ok(Identity::Different);
+        }
+        Ok(if row.raw != 0 {
+            if row.raw == original.raw { Identity::Same } else { Identity::Different }
+        } else if row.value != 0 && row.value == self.row_of(record, &Body::Plain(value))?.0.value {
+            Identity::Same
+        } else if has_schema_file || matches!(verdict, Verdict::Unverifiable(_)) {
+            Identity::Unknown
+        } else {
+            Identity::Different
         })
     }
 

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Shared;
 use super::budget::Slot;
-use super::replaced::ReplacedRows;
+use super::replaced::{self, ReplacedRows};
 use crate::catalog::TableError;
 use crate::commit::{Append, Position, Table};
 use crate::data::Writer;
@@ -65,7 +65,7 @@ impl Round {
 
     pub async fn read(&mut self, shared: &Shared, topic: &SourceTopic, table: &Table) {
         // All records of this round exist by now, so a schema that is missing from here on is not merely late.
-        shared.decoding.decoder.forget_misses(topic.name());
+        shared.decoding.decoder.forget(topic.name());
         let (began, mut has_backlog) = (Instant::now(), false);
         let mut writer = Writer::new(self.append.base.columns.clone(), shared.decoding.plain_values);
         while !self.remaining.is_empty() && !shared.is_out_of_time() {
@@ -215,7 +215,9 @@ impl<'a> Turn<'a> {
             }
         }
         let resolved = self.slot.wait(held, self.resolver.resolve(record)).await?;
-        Ok(resolved.decode(|decoded| self.replaced_rows.contains(decoded))?)
+        let has_file = shared.decoding.decoder.has_file();
+        let identity = resolved.decode(|decoded| self.replaced_rows.identify(decoded, has_file))?;
+        replaced::has_row(identity, &shared.options.accepted, self.topic.log(record.partition), record.offset)
     }
 
     async fn add_row(&mut self, record: &SourceRecord<'_>) -> Result<(), TableError> {

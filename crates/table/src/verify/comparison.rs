@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::window::Window;
 use crate::catalog::TableError;
 use crate::commit::{LiveFile, Position, Table};
-use crate::data::{Row, Verdict, Verifier};
+use crate::data::{Identity, Row, Verdict, Verifier};
 use crate::decoding::{Decoding, Resolver};
 use crate::source::{Bounds, Cursor, Flow, Log, Source, SourceRecord, SourceTopic, Visitor};
 
@@ -216,14 +216,20 @@ impl Visitor for Comparison<'_> {
         let place = (record.partition, record.offset);
         self.count_rows_without_record(Some(record.offset), false);
         let (mut same, mut undecodable, mut others, mut difference) = (0, 0, 0, "");
-        for index in self.take_rows(place) {
+        let rows = self.take_rows(place);
+        for index in rows.clone() {
             match resolved.decode(|decoded| self.verifier.compare(&self.rows[index], decoded))? {
                 Verdict::Same => same += 1,
                 Verdict::Unverifiable(_) => undecodable += 1,
                 Verdict::Differs(part) => (others, difference) = (others + 1, part),
             }
         }
-        if same + undecodable > 0 {
+        let mut has_row = same > 0;
+        for row in &self.rows[rows] {
+            has_row = has_row
+                || resolved.decode(|decoded| self.verifier.identify(row, decoded, false))? == Identity::Same;
+        }
+        if has_row {
             self.last_shared.insert(record.partition, (record.offset, record.checksum()));
             self.unmatched_earlier += self.diverged.remove(&record.partition).unwrap_or(0);
         } else {
@@ -231,6 +237,9 @@ impl Visitor for Comparison<'_> {
         }
         if self.position.notes.is_replaced(record.partition, record.offset) {
             self.counts.not_retained += std::mem::take(&mut others);
+            if same > 0 {
+                self.counts.not_retained += std::mem::take(&mut undecodable);
+            }
         }
         if same > 0 {
             self.counts.matched += 1;

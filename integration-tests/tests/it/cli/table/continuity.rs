@@ -179,6 +179,35 @@ fn rows_from_before_an_earlier_break_are_not_added_again() {
     lake.assert_exact("t", 4, 1);
 }
 
+#[test]
+fn records_are_recognized_after_the_schema_file_has_changed() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    let with_field = |name: &str| {
+        let file = lake.directory.path().join(format!("{name}.json"));
+        let schema = json!({"type": "object", "properties": {name: {"type": "integer"}}});
+        std::fs::write(&file, schema.to_string()).expect("a file");
+        format!("sync t --once --schema-file {}", file.display())
+    };
+    // The rows have the value as text, in `kafka_raw`, and only in a typed column.
+    let lines = ["{\"b\":1}\n", "{\"a\":2,\"b\":2}\n", "{\"a\":3}\n"];
+    load(&lake, lines[0]);
+    lake.table("sync t --once", 0);
+    lake.produce("t --timestamp 1700000000000", &lines[1..].concat());
+    lake.table(&with_field("a"), 0);
+    for (answer, rows) in [("same-records", 0), ("new-records", 1)] {
+        lake.ottla("topic delete t");
+        lake.ottla("topic create t -c retention.ms=-1");
+        lake.table(&expect_pause(&lake, "sync t --once", "recreated"), 0);
+        lake.produce("t --timestamp 1700000000000", &lines.concat());
+        for command in [&with_field("b"), "sync t --once"] {
+            expect_pause(&lake, command, "offset 2 of t-0 has the key");
+        }
+        assert_eq!(lake.table(&format!("{} --accept {answer}", with_field("b")), 0)["rows"], rows);
+    }
+    assert_eq!(lake.table("status t", 0)["rows"], 4);
+}
+
 /// There are more rows than the writer loads at a time.
 #[test]
 fn only_changed_records_of_a_large_reloaded_topic_are_added() {

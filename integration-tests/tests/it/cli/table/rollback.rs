@@ -142,3 +142,25 @@ fn records_that_return_after_several_disk_changes_and_a_gap_are_not_added_again(
     assert_eq!(lake.table(&expect_pause(&lake, "sync t --once", "offsets 3 to 3"), 0)["rows"], 1);
     lake.assert_exact("t", 3, 5);
 }
+
+#[test]
+fn a_running_writer_notices_that_a_schema_id_was_reused() {
+    let mut broker = options().set("ottla.registry.listener", "127.0.0.1:0").start();
+    let lake = Lake::new(&broker);
+    let produce = |broker: &Broker, field: &str| {
+        let schema = json!({"type": "record", "name": "R", "fields": [{"name": field, "type": "long"}]});
+        said_with(broker, &words("schema register t-value -"), schema.to_string().as_bytes());
+        lake.produce("t --schema t-value", &json!({field: 1}).to_string());
+    };
+    lake.ottla("topic create t");
+    let older = copy_disk(&mut broker, &lake, "older");
+    produce(&broker, "price");
+    let writer = lake.follow("t", "100ms");
+    writer.await_rows(1);
+    start_from(&mut broker, &older);
+    writer.await_problem("truncated");
+    lake.table(&expect_pause(&lake, "sync t --once", "truncated"), 0);
+    produce(&broker, "age");
+    writer.await_rows(1);
+    lake.assert_exact("t", 1, 1);
+}
