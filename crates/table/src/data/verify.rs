@@ -102,13 +102,10 @@ impl Verifier {
         if has_original && (row.value == expected.value || (row.has_error && row.value == 0)) {
             return Ok(Verdict::Same);
         }
-        let lacks_schema = match record.content {
-            Content::Undecodable(_) => true,
-            Content::Plain => self.columns.has_typed_fields(),
-            Content::Typed { .. } => false,
-        };
         Ok(match error {
-            Some(reason) if lacks_schema && (row.raw == 0 || (has_original && row.value != 0)) => {
+            Some(reason)
+                if self.lacks_schema(record) && (row.raw == 0 || (has_original && row.value != 0)) =>
+            {
                 Verdict::Unverifiable(reason)
             }
             _ => Verdict::Differs("the value"),
@@ -122,8 +119,7 @@ impl Verifier {
         record: &Record<'_>,
         has_schema_file: bool,
     ) -> Result<Identity, DataError> {
-        let verdict = self.compare(row, record)?;
-        if verdict == Verdict::Same {
+        if self.compare(row, record)? == Verdict::Same {
             return Ok(Identity::Same);
         }
         let Some(value) = record.value else { return Ok(Identity::Different) };
@@ -137,11 +133,19 @@ impl Verifier {
             if row.raw == original.raw { Identity::Same } else { Identity::Different }
         } else if row.value != 0 && row.value == self.row_of(record, &Body::Plain(value))?.0.value {
             Identity::Same
-        } else if has_schema_file || matches!(verdict, Verdict::Unverifiable(_)) {
+        } else if has_schema_file || self.lacks_schema(record) {
             Identity::Unknown
         } else {
             Identity::Different
         })
+    }
+
+    fn lacks_schema(&self, record: &Record<'_>) -> bool {
+        match record.content {
+            Content::Undecodable(_) => true,
+            Content::Plain => self.columns.has_typed_fields(),
+            Content::Typed { .. } => false,
+        }
     }
 
     fn row_of(&mut self, record: &Record<'_>, body: &Body<'_>) -> Result<(Row, Option<String>), DataError> {
