@@ -85,10 +85,16 @@ pub struct RecentSchema {
 /// An id, and the subject that tells its context.
 type Key = (SchemaId, String);
 
+struct Cached {
+    readers: Arc<Readers>,
+    /// The size of the schema's texts.
+    bytes: usize,
+    is_stale: bool,
+}
+
 #[derive(Default)]
 struct Cache {
-    /// With the size of their texts.
-    schemas: HashMap<Key, (Arc<Readers>, usize)>,
+    schemas: HashMap<Key, Cached>,
     bytes: usize,
     misses: HashMap<Key, RegistryError>,
     /// By subject.
@@ -119,16 +125,13 @@ impl Decoder {
         Decoder { is_exhaustive, ..self }
     }
 
-    pub fn has_file(&self) -> bool {
-        self.file.is_some()
-    }
-
-    /// Forgets the lookups of a topic. Missing schemas may have been registered since, and a registry that was
-    /// restored may have given known ids to other schemas.
-    pub fn forget(&self, topic: &str) {
+    /// Has the schemas of a topic looked up again. Missing ones may have been registered since, and a restored
+    /// registry may have given known ids to other schemas. A schema that the registry no longer has is kept.
+    pub fn refresh(&self, topic: &str) {
         let (subjects, mut cache) = ([Part::Key, Part::Value].map(|part| part.subject(topic)), self.cache());
-        let known = cache.schemas.extract_if(|(_, subject), _| subjects.contains(subject));
-        cache.bytes -= known.map(|(_, (_, bytes))| bytes).sum::<usize>();
+        for ((_, subject), cached) in &mut cache.schemas {
+            cached.is_stale |= subjects.contains(subject);
+        }
         cache.misses.retain(|(_, subject), _| !subjects.contains(subject));
         cache.unlikely_misses.retain(|subject, _| !subjects.contains(subject));
     }
@@ -305,8 +308,7 @@ impl Decoder {
             return known;
         }
         let fetched = Box::pin(self.fetch(&key)).await;
-        self.cache().put(key, is_likely, &fetched, Instant::now());
-        fetched.map(|(schema, _)| schema)
+        self.cache().put(key, is_likely, &fetched, Instant::now())
     }
 
     async fn fetch(&self, (id, subject): &Key) -> Result<(Arc<Readers>, usize), RegistryError> {
@@ -328,9 +330,11 @@ impl Cache {
         is_likely: bool,
         now: Instant,
     ) -> Option<Result<Arc<Readers>, RegistryError>> {
-        if let Some((schema, _)) = self.schemas.get(key) {
-            return Some(Ok(schema.clone()));
+        let cached = self.schemas.get(key);
+        if let Some(cached) = cached.filter(|cached| !cached.is_stale) {
+            return Some(Ok(cached.readers.clone()));
         }
+        let is_likely = is_likely || cached.is_some();
         if self.misses_since.is_some_and(|since| now >= since + MISS_AGE_MAX)
             || self.misses.len() >= ENTRIES_MAX
         {
@@ -349,24 +353,31 @@ impl Cache {
         })
     }
 
+    /// Returns the schema to use.
     fn put(
         &mut self,
         key: Key,
         is_likely: bool,
         fetched: &Result<(Arc<Readers>, usize), RegistryError>,
         now: Instant,
-    ) {
+    ) -> Result<Arc<Readers>, RegistryError> {
+        if fetched.as_ref().is_err_and(RegistryError::is_not_found)
+            && let Some(cached) = self.schemas.get_mut(&key)
+        {
+            cached.is_stale = false;
+            return Ok(cached.readers.clone());
+        }
         match fetched {
             Ok((schema, bytes)) => {
                 // The order of a hash map is as good as random.
                 while (self.schemas.len() >= ENTRIES_MAX || self.bytes + bytes > BYTES_MAX)
                     && let Some(other) = self.schemas.keys().next().cloned()
                 {
-                    self.bytes -= self.schemas.remove(&other).map_or(0, |(_, bytes)| bytes);
+                    self.bytes -= self.schemas.remove(&other).map_or(0, |old| old.bytes);
                 }
                 self.bytes += bytes;
-                self.bytes -=
-                    self.schemas.insert(key, (schema.clone(), *bytes)).map_or(0, |(_, bytes)| bytes);
+                let cached = Cached { readers: schema.clone(), bytes: *bytes, is_stale: false };
+                self.bytes -= self.schemas.insert(key, cached).map_or(0, |old| old.bytes);
             }
             Err(error) if error.is_general() => self.failure = Some((now, error.clone())),
             Err(error) => {
@@ -375,6 +386,7 @@ impl Cache {
                 self.misses.insert(key, error.clone());
             }
         }
+        fetched.clone().map(|(schema, _)| schema)
     }
 }
 
@@ -406,14 +418,14 @@ mod tests {
         let miss = Err(RegistryError::Refused { status: 404, code: 40403, message: String::new() });
         for id in 0..UNLIKELY_MISSES_MAX as i32 {
             assert!(cache.get(&key(id), false, now).is_none());
-            cache.put(key(id), false, &miss, now);
+            assert!(cache.put(key(id), false, &miss, now).is_err());
         }
         assert!(cache.get(&key(0), true, now).is_some() && cache.get(&key(99), false, now).is_some());
         assert!(cache.get(&key(99), true, now).is_none(), "a likely id is still asked for");
         let later = now + MISS_AGE_MAX;
         assert!(cache.get(&key(0), false, later).is_none());
 
-        cache.put(key(1), true, &Err(RegistryError::Unreachable(String::new())), later);
+        assert!(cache.put(key(1), true, &Err(RegistryError::Unreachable(String::new())), later).is_err());
         assert!(cache.get(&key(2), true, later).is_some());
         assert!(cache.get(&key(1), true, later + FAILURE_AGE_MAX).is_none());
     }
@@ -431,7 +443,7 @@ mod tests {
         let schema = ottla_schema::Schema::parse(SchemaType::Avro, "\"int\"", &[]).unwrap();
         let large = Ok((Arc::new(Readers::new(schema)), BYTES_MAX / 3));
         for id in [1, 1, 2, 3, 4, 5] {
-            cache.put(key(id), true, &large, now);
+            assert!(cache.put(key(id), true, &large, now).is_ok());
             assert!(cache.get(&key(id), true, now).unwrap().is_ok());
         }
         assert_eq!((cache.schemas.len(), cache.bytes), (3, BYTES_MAX / 3 * 3));

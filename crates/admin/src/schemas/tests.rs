@@ -267,7 +267,7 @@ async fn exhaustive_decoder_looks_up_every_id() {
         assert!(is_looked_up(id).await);
     }
     assert!(!is_looked_up(0).await);
-    decoder.forget("t");
+    decoder.refresh("t");
     assert!(is_looked_up(0).await);
 }
 

@@ -112,13 +112,8 @@ impl Verifier {
         })
     }
 
-    /// Unlike a registered schema, a schema file may have changed since the row was written.
-    pub fn identify(
-        &mut self,
-        row: &Row,
-        record: &Record<'_>,
-        has_schema_file: bool,
-    ) -> Result<Identity, DataError> {
+    /// Typed values that differ prove nothing, because the schema may have changed since the row was written.
+    pub fn identify(&mut self, row: &Row, record: &Record<'_>) -> Result<Identity, DataError> {
         if self.compare(row, record)? == Verdict::Same {
             return Ok(Identity::Same);
         }
@@ -133,7 +128,7 @@ impl Verifier {
             if row.raw == original.raw { Identity::Same } else { Identity::Different }
         } else if row.value != 0 && row.value == self.row_of(record, &Body::Plain(value))?.0.value {
             Identity::Same
-        } else if has_schema_file || self.lacks_schema(record) {
+        } else if self.columns.has_typed_fields() {
             Identity::Unknown
         } else {
             Identity::Different

@@ -6,16 +6,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
+use super::Shared;
 use crate::catalog::TableError;
 use crate::commit::{LiveFile, Position, Table};
 use crate::data::{DataError, Identity, Record, Row, Verifier};
-use crate::source::{Log, SourceRecord};
+use crate::source::{SourceRecord, SourceTopic, checksum};
 use crate::verify::window::Window;
 
 const WINDOW_ROWS: usize = 128 << 10;
-/// The values of `--accept` for records that cannot be compared with their rows.
-const SAME_RECORDS: &str = "same-records";
-const NEW_RECORDS: &str = "new-records";
 
 /// A row, and the distance of its offset from the next unread one. Partitions are read in rotation, so the rows
 /// with the lowest distances are needed first.
@@ -98,39 +96,41 @@ impl<'a> ReplacedRows<'a> {
     }
 
     /// Whether any row was made from the record. The loaded rows must cover it.
-    pub fn identify(&mut self, record: &Record<'_>, has_schema_file: bool) -> Result<Identity, DataError> {
+    pub fn identify(&mut self, record: &Record<'_>) -> Result<Identity, DataError> {
         self.unread.entry(record.partition).and_modify(|offsets| offsets.start = record.offset + 1);
         let Loaded { verifier, rows, .. } = self.loaded.as_mut().expect("the caller has loaded the rows");
         let place = (record.partition, record.offset);
         let first = rows.partition_point(|(_, row)| (row.partition, row.offset) < place);
         let mut identity = Identity::Different;
         for (_, row) in rows[first..].iter().take_while(|(_, row)| (row.partition, row.offset) == place) {
-            identity = identity.max(verifier.identify(row, record, has_schema_file)?);
+            identity = identity.max(verifier.identify(row, record)?);
         }
         Ok(identity)
     }
 }
 
-/// Whether a record counts as having a row. If that is unknown, the user must have decided it.
-pub(super) fn has_row(
-    identity: Identity,
-    accepted: &[String],
-    log: Log<'_>,
-    offset: i64,
+/// Whether a record whose identity is unknown counts as having a row. A decision holds until the next break.
+pub(super) fn user_decision(
+    shared: &Shared,
+    topic: &SourceTopic,
+    position: &Position,
+    record: &SourceRecord<'_>,
 ) -> Result<bool, TableError> {
-    let is_accepted = |id| accepted.iter().any(|it| it == id);
-    match (identity, is_accepted(SAME_RECORDS), is_accepted(NEW_RECORDS)) {
-        (Identity::Same, ..) | (Identity::Unknown, true, false) => Ok(true),
-        (Identity::Different, ..) | (Identity::Unknown, false, true) => Ok(false),
-        (Identity::Unknown, ..) => Err(TableError::paused(
-            format!(
-                "the record at offset {offset} of {log} has the key, timestamp and headers of an older row, but \
-                 their values cannot be compared, because the schema is missing or may have changed"
-            ),
-            &format!(
-                "use the registry and the schema file with which the row was written; or run sync once with \
-                 either --accept {SAME_RECORDS} to skip such records, or --accept {NEW_RECORDS} to add them"
-            ),
-        )),
+    let id = checksum(format!("{} {:?}", position.topic_id, position.notes.replaced).as_bytes());
+    let [same, new] = ["same", "new"].map(|answer| format!("{id:08x}-{answer}"));
+    let is_same = shared.options.accepted.contains(&same);
+    if is_same != shared.options.accepted.contains(&new) {
+        return Ok(is_same);
     }
+    let (log, offset) = (topic.log(record.partition), record.offset);
+    Err(TableError::paused(
+        format!(
+            "the record at offset {offset} of {log} has the key, timestamp and headers of an older row, but \
+             its value or its schema is different"
+        ),
+        &format!(
+            "if only the schema has changed, restore it, or skip all such records with --accept {same}; if \
+             the values have changed, add them with --accept {new} instead"
+        ),
+    ))
 }

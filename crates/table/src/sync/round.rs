@@ -15,7 +15,7 @@ use super::budget::Slot;
 use super::replaced::{self, ReplacedRows};
 use crate::catalog::TableError;
 use crate::commit::{Append, Position, Table};
-use crate::data::Writer;
+use crate::data::{Identity, Writer};
 use crate::decoding::Resolver;
 use crate::source::{Cursor, Flow, SourceRecord, SourceTopic, Visitor, checksum};
 
@@ -65,7 +65,7 @@ impl Round {
 
     pub async fn read(&mut self, shared: &Shared, topic: &SourceTopic, table: &Table) {
         // All records of this round exist by now, so a schema that is missing from here on is not merely late.
-        shared.decoding.decoder.forget(topic.name());
+        shared.decoding.decoder.refresh(topic.name());
         let (began, mut has_backlog) = (Instant::now(), false);
         let mut writer = Writer::new(self.append.base.columns.clone(), shared.decoding.plain_values);
         while !self.remaining.is_empty() && !shared.is_out_of_time() {
@@ -215,9 +215,10 @@ impl<'a> Turn<'a> {
             }
         }
         let resolved = self.slot.wait(held, self.resolver.resolve(record)).await?;
-        let has_file = shared.decoding.decoder.has_file();
-        let identity = resolved.decode(|decoded| self.replaced_rows.identify(decoded, has_file))?;
-        replaced::has_row(identity, &shared.options.accepted, self.topic.log(record.partition), record.offset)
+        match resolved.decode(|decoded| self.replaced_rows.identify(decoded))? {
+            Identity::Unknown => replaced::user_decision(shared, self.topic, &self.position, record),
+            identity => Ok(identity == Identity::Same),
+        }
     }
 
     async fn add_row(&mut self, record: &SourceRecord<'_>) -> Result<(), TableError> {

@@ -226,8 +226,8 @@ impl Visitor for Comparison<'_> {
         }
         let mut has_row = same > 0;
         for row in &self.rows[rows] {
-            has_row = has_row
-                || resolved.decode(|decoded| self.verifier.identify(row, decoded, false))? == Identity::Same;
+            has_row =
+                has_row || resolved.decode(|decoded| self.verifier.identify(row, decoded))? == Identity::Same;
         }
         if has_row {
             self.last_shared.insert(record.partition, (record.offset, record.checksum()));

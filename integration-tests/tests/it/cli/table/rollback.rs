@@ -163,4 +163,10 @@ fn a_running_writer_notices_that_a_schema_id_was_reused() {
     produce(&broker, "age");
     writer.await_rows(1);
     lake.assert_exact("t", 1, 1);
+
+    // An application may still use the id of a schema that the registry has lost.
+    lake.ottla("schema delete t-value --yes");
+    lake.ottla("schema delete t-value --permanent --yes");
+    lake.produce("t --exact", "\0\0\0\0\x01\x02");
+    assert_eq!(fields(&writer.next("commit"), "rows bad_rows"), json!([1, 0]));
 }
