@@ -17,6 +17,8 @@ use crate::report::Note;
 
 /// How long the end of a copy waits for new replicas to catch up.
 const CATCH_UP_MAX: Duration = Duration::from_secs(10);
+/// How long it waits for a broker's metadata to show a reassignment that the controller has completed.
+const METADATA_LAG_MAX: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout for reading the defaults. A broker that has just failed is still listed.
 const DEFAULTS_MAX: Duration = Duration::from_secs(10);
@@ -70,11 +72,15 @@ pub(super) async fn add_replicas(client: &Client, topics: &[&Topic]) -> Result<V
 /// The notes on the replicas that the topics have in the end. A failure becomes a note, too, since it must
 /// not keep the topics closed.
 pub(super) async fn verify(client: &Client, topics: &[Topic]) -> Vec<Note> {
-    let (topics, deadline) = (Vec::from_iter(topics), Instant::now() + CATCH_UP_MAX);
+    let (topics, began) = (Vec::from_iter(topics), Instant::now());
     let found = async {
         loop {
             let layout = Layout::read(client, &topics).await.map_err(Error::Target)?;
-            if !topics.iter().any(|topic| layout.is_catching_up(topic)) || Instant::now() >= deadline {
+            let is_pending = |topic: &&Topic| {
+                layout.is_catching_up(topic)
+                    || (began.elapsed() < METADATA_LAG_MAX && !layout.moves(topic).is_empty())
+            };
+            if !topics.iter().any(is_pending) || began.elapsed() >= CATCH_UP_MAX {
                 return shortfalls(client, &topics, &layout, false).await;
             }
             sleep(POLL_INTERVAL).await;
