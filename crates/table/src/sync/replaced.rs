@@ -107,30 +107,34 @@ impl<'a> ReplacedRows<'a> {
         }
         Ok(identity)
     }
-}
 
-/// Whether a record whose identity is unknown counts as having a row. A decision holds until the next break.
-pub(super) fn user_decision(
-    shared: &Shared,
-    topic: &SourceTopic,
-    position: &Position,
-    record: &SourceRecord<'_>,
-) -> Result<bool, TableError> {
-    let id = checksum(format!("{} {:?}", position.topic_id, position.notes.replaced).as_bytes());
-    let [same, new] = ["same", "new"].map(|answer| format!("{id:08x}-{answer}"));
-    let is_same = shared.options.accepted.contains(&same);
-    if is_same != shared.options.accepted.contains(&new) {
-        return Ok(is_same);
+    /// Whether a record whose identity is unknown counts as having a row, until this table's next break.
+    pub fn user_decision(
+        &self,
+        shared: &Shared,
+        topic: &SourceTopic,
+        position: &Position,
+        record: &SourceRecord<'_>,
+    ) -> Result<bool, TableError> {
+        let incident =
+            format!("{} {} {:?}", self.table.state().uuid, position.topic_id, position.notes.replaced);
+        let id = checksum(incident.as_bytes());
+        let [same, new] = ["same", "new"].map(|answer| format!("{id:08x}-{answer}"));
+        let is_same = shared.options.accepted.contains(&same);
+        if is_same != shared.options.accepted.contains(&new) {
+            return Ok(is_same);
+        }
+        let (log, offset) = (topic.log(record.partition), record.offset);
+        Err(TableError::paused(
+            format!(
+                "the record at offset {offset} of {log} has the key, timestamp and headers of an older row, but \
+                 its value or its schema is different"
+            ),
+            &format!(
+                "if only the schema has changed, restore it, or skip all such records with --accept {same}; if \
+                 the values have changed, add them with --accept {new}; if both have changed, start a new \
+                 table with --table NAME"
+            ),
+        ))
     }
-    let (log, offset) = (topic.log(record.partition), record.offset);
-    Err(TableError::paused(
-        format!(
-            "the record at offset {offset} of {log} has the key, timestamp and headers of an older row, but \
-             its value or its schema is different"
-        ),
-        &format!(
-            "if only the schema has changed, restore it, or skip all such records with --accept {same}; if \
-             the values have changed, add them with --accept {new} instead"
-        ),
-    ))
 }

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Shared;
 use super::budget::Slot;
-use super::replaced::{self, ReplacedRows};
+use super::replaced::ReplacedRows;
 use crate::catalog::TableError;
 use crate::commit::{Append, Position, Table};
 use crate::data::{Identity, Writer};
@@ -38,6 +38,8 @@ pub(super) struct Round {
     pub append: Append,
     pub rows: u64,
     pub bad_rows: u64,
+    /// The number of records that already had a row.
+    pub skipped: u64,
     /// The size of the records before they were encoded.
     pub record_bytes: usize,
     /// The location and the error of the first bad row.
@@ -55,6 +57,7 @@ impl Round {
             append: Append { base: table.state(), files: Vec::new(), position, columns: None },
             rows: 0,
             bad_rows: 0,
+            skipped: 0,
             record_bytes: 0,
             first_bad_row: None,
             error: None,
@@ -114,6 +117,7 @@ struct Turn<'a> {
     last_contents: Vec<u8>,
     rows: u64,
     bad_rows: u64,
+    skipped: u64,
     record_bytes: usize,
     first_bad_row: Option<String>,
     /// Whether the schema of any value was found, or any value needs none.
@@ -153,6 +157,7 @@ impl<'a> Turn<'a> {
             last_contents: Vec::new(),
             rows: 0,
             bad_rows: 0,
+            skipped: 0,
             record_bytes: 0,
             first_bad_row: None,
             has_known_value: false,
@@ -216,7 +221,7 @@ impl<'a> Turn<'a> {
         }
         let resolved = self.slot.wait(held, self.resolver.resolve(record)).await?;
         match resolved.decode(|decoded| self.replaced_rows.identify(decoded))? {
-            Identity::Unknown => replaced::user_decision(shared, self.topic, &self.position, record),
+            Identity::Unknown => self.replaced_rows.user_decision(shared, self.topic, &self.position, record),
             identity => Ok(identity == Identity::Same),
         }
     }
@@ -285,6 +290,7 @@ impl<'a> Turn<'a> {
         round.append.columns = self.writer.columns().change();
         round.rows += self.rows;
         round.bad_rows += self.bad_rows;
+        round.skipped += self.skipped;
         round.record_bytes += self.record_bytes;
         round.first_bad_row = round.first_bad_row.take().or(self.first_bad_row);
         Ok(())
@@ -295,7 +301,9 @@ impl Visitor for Turn<'_> {
     async fn record(&mut self, record: &SourceRecord<'_>) -> Result<Flow, TableError> {
         let may_have_row =
             self.position.notes.may_have_row(record.partition, record.offset, record.timestamp_ms);
-        if !may_have_row || !Box::pin(self.has_row(record)).await? {
+        if may_have_row && Box::pin(self.has_row(record)).await? {
+            self.skipped += 1;
+        } else {
             self.add_row(record).await?;
         }
         record.write_contents(&mut self.last_contents);

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use ottla_protocol::text::counted;
 use tokio::time::Instant;
 
 use super::round::{FETCH_BYTES, Round};
@@ -223,6 +224,10 @@ impl TableWriter {
                     "undecodable records are stored in kafka_error and kafka_raw; the first is at {first}"
                 ),
             );
+        }
+        if round.skipped > 0 {
+            let records = counted(round.skipped, "record");
+            self.shared.note(topic, format!("skipped {records} for which the table already has a row"));
         }
         self.rows += rows;
         self.bad_rows += bad_rows;

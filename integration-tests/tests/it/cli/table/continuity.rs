@@ -210,14 +210,34 @@ fn records_are_recognized_after_the_schema_file_has_changed() {
     assert_eq!(lake.table("status t", 0)["rows"], 4);
 }
 
-/// There are more rows than the writer loads at a time.
+#[test]
+fn an_answer_about_changed_values_applies_to_one_table() {
+    let broker = options().start();
+    let lakes = [Lake::new(&broker), Lake::new(&broker)];
+    let envelope = |n: i32| json!({"schema": {"type": "int32"}, "payload": n}).to_string();
+    load(&lakes[0], &envelope(1));
+    for lake in &lakes {
+        lake.table("sync t --once", 0);
+    }
+    lakes[0].ottla("topic delete t");
+    load(&lakes[0], &envelope(2));
+    let [first, second] = lakes.each_ref().map(|lake| {
+        expect_pause(lake, &expect_pause(lake, "sync t --once", "recreated"), "has the key") + "-new"
+    });
+    expect_pause(&lakes[1], &first, "has the key");
+    assert_eq!(lakes[1].table(&second, 0)["rows"], 1);
+    lakes[1].assert_exact("t", 1, 1);
+}
+
+/// In the deep tier, there are more rows than the writer loads at a time.
 #[test]
 fn only_changed_records_of_a_large_reloaded_topic_are_added() {
     let broker = options().start();
     let lake = Lake::new(&broker);
     let create = || lake.ottla("topic create t -p 2 -c retention.ms=-1");
+    let thousands = ottla_test_support::by_tier([2, 1], [120, 15]);
     let fill = |changed: &str| {
-        for (partition, thousands) in [(0, 120), (1, 15)] {
+        for (partition, thousands) in thousands.into_iter().enumerate() {
             let lines = format!("{changed}\n{}", "same\n".repeat(999)).repeat(thousands);
             lake.produce(&format!("t -p {partition} --timestamp 1700000000000"), &lines);
         }
@@ -229,7 +249,7 @@ fn only_changed_records_of_a_large_reloaded_topic_are_added() {
     create();
     lake.table(&expect_pause(&lake, "sync t --once", "recreated"), 0);
     fill("new");
-    assert_eq!(lake.table("sync t --once", 0)["rows"], 135);
+    assert_eq!(lake.table("sync t --once", 0)["rows"], thousands.iter().sum::<usize>());
 }
 
 #[test]
@@ -247,7 +267,7 @@ fn restored_records_are_recognized_behind_one_with_a_later_timestamp() {
     lake.ottla("topic create t -c retention.ms=-1");
     lake.table(&expect_pause(&lake, "sync t --once", "recreated"), 0);
     said_with(&broker, &["restore", &backup, "-t", "t"], b"");
-    assert_eq!(lake.table("sync t --once", 0)["rows"], 1);
+    assert!(said_with(&broker, &lake.arguments("sync t --once"), b"").contains("skipped 2 records"));
     lake.assert_exact("t", 3, 0);
 }
 
