@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Result;
 use ottla_admin::copies::{self, problems_json};
-use ottla_admin::lookups::{PATIENCE, briefly};
+use ottla_admin::lookups::checked;
 use ottla_admin::units::duration_text;
 use ottla_client_sdk::Client;
 use ottla_copy::{PromotedTopic, Promotion, SKIPPED_SCHEMA_IDS, Transaction};
@@ -26,6 +27,8 @@ const SHOWN_MAX: usize = 50;
 const SKEW_MS_MAX: i64 = 5 * 60_000;
 /// A standby whose clock is further ahead is not promoted.
 const AHEAD_MS_MAX: i64 = 60 * 60_000;
+/// Long enough for the election of a controller, which the promotion has to wait for anyway.
+const CLOCK_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub async fn run(
     standby: &Client,
@@ -37,12 +40,11 @@ pub async fn run(
     let selection = copy.options(None, false)?.selection;
     let names = Names::of_cluster(standby, copy).await?;
     drop(Reporter::with_notes(out, &matching::check(copy, &names, Ending::Opening)?));
-    if let Some(clock) = briefly(PATIENCE, ControllerClock::read(&standby.admin())).await.flatten() {
-        match check_clock(&clock, ignores_clock) {
-            Ok(Some(warning)) => remark(&warning),
-            Ok(None) => {}
-            Err(refusal) => return failed(ottla_copy::Error::Refused(refusal)),
-        }
+    let clock = checked("the standby's clock", CLOCK_TIMEOUT, ControllerClock::read(&standby.admin())).await;
+    match check_clock(clock, ignores_clock) {
+        Ok(Some(warning)) => remark(&warning),
+        Ok(None) => {}
+        Err(refusal) => return failed(ottla_copy::Error::Refused(refusal)),
     }
     if copy.dry_run || !is_agreed {
         let planned = match ottla_copy::promote(standby, &selection, true).await {
@@ -69,7 +71,21 @@ pub async fn run(
 
 /// Returns a warning, or fails with the reason to refuse. Retention begins with the promotion, when the standby
 /// may have the only copy of the records, and brokers cannot detect an error that their clocks share.
-fn check_clock(clock: &ControllerClock, ignores_clock: bool) -> Result<Option<String>, String> {
+///
+/// A clock that cannot be read is only a warning, so that the check itself does not prevent a failover.
+fn check_clock(
+    clock: Result<Option<ControllerClock>, String>,
+    ignores_clock: bool,
+) -> Result<Option<String>, String> {
+    let unreported = || "the standby's controller does not report its time".to_owned();
+    let clock = match clock.and_then(|clock| clock.ok_or_else(unreported)) {
+        Ok(clock) => clock,
+        Err(reason) => {
+            return Ok(Some(format!(
+                "warning: {reason}; if the brokers' clocks are ahead, retention deletes records early after the promotion"
+            )));
+        }
+    };
     if clock.ahead_ms > AHEAD_MS_MAX && !ignores_clock {
         return Err(format!(
             "{clock}, so retention could delete records early after the promotion: correct the wrong clock, \
@@ -203,12 +219,24 @@ mod tests {
     #[test]
     fn only_a_clock_that_is_far_ahead_prevents_the_promotion() {
         let check = |minutes: i64, ignores_clock| {
-            check_clock(&ControllerClock { node: 1, time_ms: 0, ahead_ms: minutes * 60_000 }, ignores_clock)
+            check_clock(
+                Ok(Some(ControllerClock { node: 1, time_ms: 0, ahead_ms: minutes * 60_000 })),
+                ignores_clock,
+            )
         };
         assert_eq!(check(5, false), Ok(None));
         assert!(check(120, false).unwrap_err().contains("is 2h ahead of this machine's"));
         for (minutes, ignores_clock) in [(6, false), (-120, false), (120, true)] {
             assert!(check(minutes, ignores_clock).unwrap().unwrap().starts_with("warning: the clock"));
+        }
+    }
+
+    #[test]
+    fn a_clock_that_cannot_be_read_causes_a_warning() {
+        for (clock, reason) in [(Err("access is denied".to_owned()), "denied"), (Ok(None), "does not report")]
+        {
+            let warning = check_clock(clock, false).unwrap().unwrap();
+            assert!(warning.starts_with("warning: ") && warning.contains(reason), "{warning}");
         }
     }
 }
