@@ -15,7 +15,7 @@ use tokio::sync::OnceCell;
 
 use super::auth::{Authenticator, CatalogAuth};
 use super::http::{self, Response};
-use super::store::{Files, Places, Variables};
+use super::store::{Files, Location, Places, Variables};
 use super::vended::{Grant, Vendor};
 use super::{Catalog, Store, TableError, levels};
 use crate::iceberg::metadata::{Definition, Metadata};
@@ -52,6 +52,7 @@ struct Config {
 #[serde(rename_all = "kebab-case")]
 struct Loaded {
     metadata: Metadata,
+    metadata_location: Option<String>,
     config: Option<Map<String, Value>>,
     storage_credentials: Option<Vec<Value>>,
 }
@@ -166,7 +167,12 @@ impl Catalog for Rest {
         if response.status == 404 && response.is_protocol_error {
             return Ok(None);
         }
-        Ok(Some(parse(&response.success(CHECK_ADDRESS)?)?.metadata))
+        let Loaded { metadata, metadata_location, .. } = parse(&response.success(CHECK_ADDRESS)?)?;
+        // Writers need no access to files outside of the table, or to the catalog's own disk.
+        let bucket_file = metadata_location.filter(|url| {
+            url.starts_with(&metadata.location) && matches!(Location::parse(url), Ok(Location::Bucket { .. }))
+        });
+        Ok(Some(Metadata { bucket_file, ..metadata }))
     }
 
     async fn create(&self, name: &str, definition: &Definition) -> Result<(), TableError> {

@@ -106,19 +106,22 @@ fn error(status: u16) -> (u16, Value) {
     (status, json!({"error": {"message": "rejected hunter2", "type": "Exception", "code": status}}))
 }
 
+fn empty_table(location: &str) -> (u16, Value) {
+    let definition = Definition {
+        schema: Schema::initial().to_json(),
+        last_column_id: 13,
+        timestamp_id: INITIAL_TIMESTAMP_ID,
+        properties: [("ottla.topic".to_owned(), "t".to_owned())].into(),
+    };
+    let metadata = Metadata::new(&definition, "ab".to_owned(), location.to_owned(), 0);
+    (200, json!({"metadata": metadata, "metadata-location": format!("{location}/metadata/0.json")}))
+}
+
 #[tokio::test]
 async fn a_table_is_created_and_committed_below_the_prefix() {
     let directory = tempfile::tempdir().unwrap();
-    let (schema, properties) = (Schema::initial(), [("ottla.topic".to_owned(), "t".to_owned())].into());
-    let definition = Definition {
-        schema: schema.to_json(),
-        last_column_id: 13,
-        timestamp_id: INITIAL_TIMESTAMP_ID,
-        properties,
-    };
     let location = format!("file:{}", directory.path().display());
-    let loaded =
-        || (200, json!({"metadata": Metadata::new(&definition, "ab".to_owned(), location.clone(), 0)}));
+    let loaded = || empty_table(&location);
     let config = json!({"defaults": {"prefix": "no"}, "overrides": {"prefix": "w%3A1/x"}});
     let script =
         [(200, config), error(404), error(409), error(403), ok(), loaded(), error(409), loaded(), error(500)];
@@ -274,6 +277,15 @@ async fn own_credentials_stay_at_the_own_endpoint() {
     // Without an endpoint of the user, the settings are refused before any client exists.
     let refusal = vended::amazon(&|name| (name == "s3.endpoint").then_some(other.url.as_str()), &Vec::new());
     assert!(refusal.unwrap_err().contains("set AWS_ENDPOINT_URL"));
+}
+
+#[tokio::test]
+async fn a_new_table_is_not_written_to_a_server_without_its_metadata() {
+    let (table, missing) = (empty_table("s3://b/t"), (404, json!("<Error><Code>NoSuchKey</Code></Error>")));
+    let server = Server::start(None, &[ok(), table.clone(), table, missing]).await;
+    let error = Table::open(&server.warehouse(CatalogAuth::None), "t", "t", None).await.err().unwrap();
+    assert!(error.to_string().contains("the same storage server as the catalog"), "{error}");
+    server.expect(&["config", "tables/t", "vended-credentials", "GET /b/t/metadata/0.json"]);
 }
 
 #[tokio::test]

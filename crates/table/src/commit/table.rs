@@ -51,8 +51,20 @@ impl Table {
         }
         let taken =
             || TableError::retry("the table cannot be created or loaded; a view may have the same name");
-        let mut table = Table::new(warehouse, name, topic, metadata.ok_or_else(taken)?, true)?;
+        let mut metadata = metadata.ok_or_else(taken)?;
+        let bucket_file = metadata.bucket_file.take();
+        let mut table = Table::new(warehouse, name, topic, metadata, true)?;
         table.state.check_partitioning()?;
+        // Later commits read the previous manifest list, so only the first could succeed on another server.
+        if table.state.snapshot_id().is_none()
+            && let Some(url) = bucket_file
+            && table.store.read(&url, Some(0..1)).await?.is_none()
+        {
+            return Err(TableError::paused(
+                format!("the catalog's metadata file {url} was not found"),
+                "use the same storage server as the catalog, for example with AWS_ENDPOINT_URL",
+            ));
+        }
         if let Some(doubt) = table.doubt_about_position(&table.state).await? {
             table.recover(recovery.ok_or(doubt)?).await?;
         }

@@ -40,6 +40,9 @@ pub struct Metadata {
     pub snapshots: Vec<Snapshot>,
     pub snapshot_log: Vec<LogEntry>,
     pub metadata_log: Vec<Value>,
+    /// The URL of the file in a bucket in which a REST catalog has stored this metadata.
+    #[serde(skip)]
+    pub bucket_file: Option<String>,
 }
 
 #[derive(Clone, Deserialize, Serialize)]
