@@ -19,7 +19,7 @@ use crate::client::{Producer, Workload};
 use crate::env::CLIENTS_FROM;
 use crate::link_faults::{Blocked, NetworkFault};
 use crate::message::{Address, ControlRequest, Tp};
-use crate::world::{LONG_LAG_MS, QUIET_US, World};
+use crate::world::{LONG_LAG_MS, World};
 
 /// Shorter than the lag limit of half of the runs, so that evicting followers for their lag is not enough.
 const WRITE_GAP_US_MAX: u64 = LONG_LAG_MS.unsigned_abs() * 1000 - 500_000;
@@ -36,7 +36,7 @@ const PRODUCER_ID: ProducerId = ProducerId(1 << 40);
 impl World {
     /// To be called after [`World::finish`].
     pub(crate) fn run_with_lasting_fault(&mut self) {
-        self.env.now_us += QUIET_US;
+        self.env.now_us = self.quiet_until_us;
         let broker = self.any_broker();
         let fault = NetworkFault::draw(&mut self.env.random, broker, self.config.brokers);
         self.start_producers(crate::TOPIC);
