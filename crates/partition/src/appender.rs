@@ -8,6 +8,7 @@ use ottla_storage::producers::{Duplicate, SequenceCheck};
 
 use crate::append::{Acks, Appended};
 use crate::context::PartitionContext;
+use crate::copied::empty_batch;
 use crate::error::PartitionError;
 use crate::guard::{SyncRequest, SyncingGuard};
 use crate::partition::SyncUrgency;
@@ -126,17 +127,26 @@ impl<'a> Appender<'a> {
         now_ms: i64,
     ) -> Result<(), PartitionError> {
         self.core.slot.check_room()?;
+        let log = self.core.slot.usable_log()?;
+        let before = log.end_offset();
+        // Followers and recovery take an epoch to begin with its first batch. If a gap preceded that, they would count it to the
+        // previous epoch, and as leaders let a returning replica keep the uncommitted records that it has there.
+        let begins_epoch = log.epochs().epoch_at(before.plus(-1)) != Some(epoch);
+        // Without compaction, a gap before the very first batch lies below the source's start, where all replicas delete their records.
+        let covers_gap = begins_epoch && (before > Offset(0) || log.config().compact_enabled);
+        // With the next batch's timestamp, the segment is rolled and compacted at the same times as without the empty batch.
+        let next = batches.first().filter(|_| covers_gap).map(Batch::header);
+        let gap = next.and_then(|next| empty_batch(before..next.base_offset, next.max_timestamp));
         // The checksum does not cover the epoch.
-        let stamped: Vec<_> = batches
+        let stamped: Vec<_> = gap
             .iter()
+            .chain(batches)
             .map(|batch| {
                 let header = BatchHeader { partition_leader_epoch: epoch, ..batch.header().clone() };
                 Batch::from_parts(header, batch.payload())
             })
             .collect();
-        let size_bytes: usize = batches.iter().map(|batch| batch.header().size_bytes()).sum();
-        let log = self.core.slot.usable_log()?;
-        let before = log.end_offset();
+        let size_bytes: usize = stamped.iter().map(|batch| batch.header().size_bytes()).sum();
         let written =
             self.context.writing(|| log.append_fetched(Acknowledged::BeforeSync, &stamped, before, now_ms));
         let end = log.end_offset();

@@ -4,12 +4,13 @@
 #[cfg(test)]
 mod tests;
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_cluster::planted::{Bug, planted};
 use ottla_cluster::tiering::TierRequest;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
-use ottla_protocol::records::{Batch, BatchHeader, Batches, emptied};
+use ottla_protocol::records::{Batch, BatchHeader, Batches, NO_TIMESTAMP, emptied};
 use ottla_storage::log::LogConfig;
 pub use ottla_storage::log::{COPIED_OFFSET_MAX, CopyState};
 use ottla_storage::producers::{EndMarker, PRODUCERS_MAX};
@@ -19,6 +20,9 @@ use crate::appender::Appender;
 use crate::error::PartitionError;
 use crate::guard::SyncingGuard;
 use crate::partition::{Inner, Partition};
+
+/// Well below the 31 bits of a batch's offset delta.
+const EMPTY_OFFSETS_MAX: i32 = 1 << 30;
 
 /// Whole batches of another log, with correct checksums and ascending offsets.
 #[derive(Debug)]
@@ -79,6 +83,20 @@ fn fault_of(batch: &Batch<'_>, end: Offset) -> Option<String> {
     }
     // Recovery would take it for damage.
     EndMarker::of(header, batch.payload()).err().map(|error| format!("has an invalid marker: {error}"))
+}
+
+/// A batch without records that covers these offsets, or the first [`EMPTY_OFFSETS_MAX`] of them; `None` if there are none.
+pub(crate) fn empty_batch(offsets: Range<Offset>, max_timestamp: i64) -> Option<Batch<'static>> {
+    (!offsets.is_empty()).then(|| {
+        let count = i32::try_from(offsets.end.0 - offsets.start.0).unwrap_or(i32::MAX).min(EMPTY_OFFSETS_MAX);
+        let header = BatchHeader {
+            base_offset: offsets.start,
+            last_offset_delta: count - 1,
+            max_timestamp,
+            ..BatchHeader::default()
+        };
+        Batch::from_parts(emptied(&header), &[])
+    })
 }
 
 /// The partition's part in a copy, and who may write because of it.
@@ -332,8 +350,8 @@ impl Partition {
         if inner.copy.state == CopyState::None || !self.state().log(inner, now_ms)?.is_below_mark() {
             return Ok(());
         }
-        let base_offset = inner.copy.state.mark().plus(-1);
-        let empty = emptied(&BatchHeader { base_offset, last_offset_delta: 0, ..BatchHeader::default() });
-        Appender::of(self.context(), inner).write_at_offsets(&[Batch::from_parts(empty, &[])], epoch, now_ms)
+        let mark = inner.copy.state.mark();
+        let empty = empty_batch(mark.plus(-1)..mark, NO_TIMESTAMP);
+        Appender::of(self.context(), inner).write_at_offsets(empty.as_slice(), epoch, now_ms)
     }
 }

@@ -35,6 +35,7 @@ const NEEDED: &[&str] = &[
     "failbacks",
     "files deleted from the bucket",
     "flipped files",
+    "gaps at the start of an epoch",
     "group loads",
     "heavy groups",
     "isr changes",

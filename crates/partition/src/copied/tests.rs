@@ -395,3 +395,40 @@ fn one_producer_id_serves_both_clusters_in_turn_whatever_its_epochs() {
     node = restarted(node, CopyState::Opened { mark: Offset(8) }, 6);
     assert_eq!((aborted(&node), node.bounds()), ([(0, 1), (4, 5), (6, 7)].into(), (0, 10)));
 }
+
+#[test]
+fn a_returning_replica_drops_its_records_in_the_gap_before_the_next_epoch() {
+    for next in [3, 10, 1 << 40] {
+        let (returning, leader) = closed_pair();
+        returning.copy(0, &[plain(0, 2)]).unwrap();
+        replicate(&returning, &leader);
+        returning.copy(2, &[plain(2, 1)]).unwrap();
+        leader.lead(5, 5, &[2], 1);
+        leader.copy(2, &[plain(next, 1)]).unwrap();
+        leader.partition.flush_now();
+        // Like a follower, recovery learns the epochs from the batches.
+        let leader = leader.crashed();
+        leader.change(|spec| spec.copy = CLOSED);
+        leader.lead(6, 6, &[2], 1);
+        returning.follow(2, 6);
+        replicate(&leader, &returning);
+        assert_eq!(returning.bounds(), (0, next + 1));
+        let epoch = returning.partition.with_open_log(|log| log.epochs().epoch_at(Offset(2)));
+        assert_eq!(epoch.flatten(), Some(LeaderEpoch(5)), "the next batch is at {next}");
+    }
+}
+
+#[test]
+fn only_a_compacted_copy_covers_the_gap_before_its_first_batch() {
+    for (compact_enabled, expected) in [(true, vec![(0, 0, 1), (10, 1, 1)]), (false, vec![(10, 1, 1)])] {
+        let node = closed(LogConfig { compact_enabled, ..LogConfig::default() });
+        node.copy(0, &[plain(10, 1)]).unwrap();
+        node.partition.flush_now();
+        let segments = node.segments();
+        let headers = Batches::new(&segments).map_while(Result::ok).map(|batch| batch.header().clone());
+        assert_eq!(
+            Vec::from_iter(headers.map(|it| (it.base_offset.0, it.records_count, it.max_timestamp))),
+            expected
+        );
+    }
+}

@@ -656,12 +656,13 @@ fn a_consumer_gets_what_compaction_has_emptied_only_where_it_may_see_no_records_
     let options = compacted(&partition, 6);
     partition.change_log_in_test(Log::roll).unwrap().unwrap();
     partition.flush_now();
-    // Records without a key go. The last batch of each segment stays.
+    // Records without a key go. The first batch of the epoch and the last of each segment stay.
     partition.cleaner().clean(&options, &mut |_| true).unwrap().unwrap();
     let sizes = || [0, 7, 10, 29].map(|offset| read(&partition, offset).unwrap());
-    assert_eq!(sizes(), [HEADER_BYTES; 4], "nothing follows");
+    let emptied = [2, 1, 1, 1].map(|batches| batches * HEADER_BYTES);
+    assert_eq!(sizes(), emptied, "nothing follows");
     append(&partition, Acks::Leader).unwrap();
-    assert_eq!(sizes(), [HEADER_BYTES; 4], "what follows is not on disk");
+    assert_eq!(sizes(), emptied, "what follows is not on disk");
     partition.flush_now();
     let whole = read(&partition, 30).unwrap();
     assert!(whole > HEADER_BYTES);

@@ -1,13 +1,13 @@
 //! Invariants: a copy begins with all batches of its source, at their offsets, and has no others before its topic is opened. What the
 //! copier is told to be there is committed. A promoted copy has the source's batches up to its fork, and behind that only a marker that
 //! aborts each open transaction. However a replica is compacted, it has the values that the source has committed there, and no others.
-//! All that holds again for a log that is reclaimed, from its end on.
+//! All that holds again for a log that is reclaimed, from its end on. If a leader epoch begins with a gap, an empty batch covers it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ottla_cluster::image::CopyStage;
 use ottla_protocol::ids::{Offset, ProducerId};
-use ottla_protocol::records::{Batch, Batches, DecompressLimit};
+use ottla_protocol::records::{Batch, BatchHeader, Batches, DecompressLimit, emptied};
 use ottla_storage::producers::EndMarker;
 
 use super::{BatchSummary, History};
@@ -111,10 +111,26 @@ impl History {
     fn commit_next_copied(&mut self, env: &mut Env, tp: Tp, batch: &BatchSummary) -> Option<BatchSummary> {
         let committed = self.committed.get_or_default(tp);
         let end = committed.end();
+        let begins_epoch = committed.batches.last().is_some_and(|last| last.epoch != batch.epoch);
         committed.batches.push(*batch);
         let (bytes, shift) = if self.copying.fork.is_none_or(|fork| end < fork) {
-            env.trace.count("copied batches");
-            (self.copying.source.pop_front()?, 0)
+            let BatchHeader { base_offset: next, max_timestamp, .. } =
+                BatchHeader::parse(self.copying.source.front()?).ok()?;
+            // A leader whose log is empty may cover a gap, too.
+            if next > end && (begins_epoch || batch.base == end) {
+                env.trace.count("gaps at the start of an epoch");
+                let last_offset_delta = i32::try_from(next.0 - end.0 - 1).ok()?;
+                let header = BatchHeader {
+                    base_offset: end,
+                    last_offset_delta,
+                    max_timestamp,
+                    ..BatchHeader::default()
+                };
+                (emptied(&header).encode().to_vec(), 0)
+            } else {
+                env.trace.count("copied batches");
+                (self.copying.source.pop_front()?, 0)
+            }
         } else {
             env.trace.count("transactions aborted by a promotion");
             let (id, _) = self.copying.open.iter().min_by_key(|(_, bases)| bases[0])?;

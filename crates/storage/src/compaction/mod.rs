@@ -252,12 +252,15 @@ impl Cleaning {
         for (index, source) in group.iter().enumerate() {
             let mut batches =
                 SegmentBatches::new(source, self.io_bytes).map_err(|e| error_in(plan, source, e))?;
+            let mut epochs_begun = plan.epoch_changes.partition_point(|start| *start < source.base_offset);
             loop {
                 let batch = batches.next_batch().map_err(|error| error_in(plan, source, error))?;
                 let Some(batch) = batch else { break };
                 let before = writer.size_bytes();
                 let ends_group = batch.is_last && Some(index) == last_with_data;
-                let changes_epoch = plan.epoch_changes.binary_search(&batch.header.base_offset).is_ok();
+                // An epoch may also begin in the gap before its first batch, or inside it if the log starts there.
+                let begun = plan.epoch_changes.partition_point(|start| *start <= batch.header.last_offset());
+                let changes_epoch = std::mem::replace(&mut epochs_begun, begun) < begun;
                 let bytes_max = room + batch.bytes.len() as u64;
                 let retention = filter.judge(&batch, ends_group || changes_epoch, bytes_max)?;
                 is_changed |= !matches!(retention, BatchRetention::Unchanged);

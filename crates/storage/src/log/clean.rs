@@ -115,8 +115,9 @@ pub struct CleaningPlan {
     pub(crate) end: Offset,
     /// Each producer's epoch, and the last offset of its last batch.
     pub(crate) last_batches: HashMap<ProducerId, (i16, Option<Offset>)>,
-    /// Where one leader epoch follows another, ascending. The batches there stay, without records if need be: a new replica learns
-    /// from them where the earlier epoch ends, and as leader has others truncate there.
+    /// Where the leader epochs above 0 begin, ascending. The first batch of each stays, without records if need be: a new replica
+    /// learns from it where the earlier epochs end, and as leader has others truncate there. That includes the log's first epoch,
+    /// since another replica may have uncommitted records of an earlier one.
     pub(crate) epoch_changes: Vec<Offset>,
     /// See [`CleaningPlan::keep_markers`].
     pub(crate) keeps_markers: bool,
@@ -336,7 +337,7 @@ impl CleaningPlanner<'_> {
                 .current()
                 .entries()
                 .iter()
-                .skip(1)
+                .filter(|epoch| epoch.epoch.0 > 0)
                 .map(|epoch| epoch.start_offset)
                 .collect(),
             keeps_markers: false,

@@ -560,5 +560,5 @@ fn the_batch_that_begins_a_leader_epoch_stays() {
     let bytes = ottla_storage::checkpoint::read_whole(&driver.files, &segment).unwrap().unwrap();
     let headers = Batches::new(&bytes).map(|batch| batch.unwrap().header().clone());
     let left: Vec<_> = headers.map(|header| (header.base_offset.0, header.records_count)).collect();
-    assert_eq!(left, [(2, 0), (4, 1)]);
+    assert_eq!(left, [(0, 0), (2, 0), (4, 1)]);
 }

@@ -70,13 +70,18 @@ pub(in crate::cluster) async fn true_fork(
             let found = theirs.binary_search_by_key(&header.base_offset, |it| it.base_offset);
             if found.is_ok_and(|index| is_same(header, &theirs[index], is_compacted)) {
                 common_end = header.next_offset().0;
-            } else if may_have_tail {
+            } else if may_have_tail && !covers_gap(header) {
                 at = end;
                 break;
             }
         }
     }
     Ok(Fork { aborted: fork.aborted, ..Fork::at(common_end) })
+}
+
+/// Whether the batch may be one by which a copy covers a gap. Other copies of the same log need not have it.
+fn covers_gap(header: &BatchHeader) -> bool {
+    header.records_count == 0 && header.producer_id.0 < 0
 }
 
 /// The headers of some batches from `from` on, and where to read on.

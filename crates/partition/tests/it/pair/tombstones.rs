@@ -364,3 +364,17 @@ fn a_tombstone_stays_while_expiry_is_paused() {
         assert_eq!(deleted_key(&leader), expected);
     }
 }
+
+#[test]
+fn a_record_from_before_the_first_epoch_of_a_compacted_log_is_truncated() {
+    let [returning, compacting, late] = [1, 2, 3].map(node);
+    returning.lead(0, 0, &[1, 2], 1);
+    write(&returning, "deleted", Some("uncommitted"));
+    lead(&compacting, 1, &[&late]);
+    (0..3).for_each(|_| write(&compacting, "live", Some("v")));
+    compact(&compacting);
+    compacting.catch_up(&late);
+    lead(&late, 2, &[&returning]);
+    late.catch_up(&returning);
+    assert_eq!((returning.bounds(), deleted_key(&returning)), ((0, 3), None));
+}
