@@ -98,11 +98,20 @@ impl Disk {
             for path in self.files.paths() {
                 let (file, mut found) = (self.files.open(&path, Open::Read), vec![0; around.len()]);
                 let read = file.and_then(|file| file.read_at(&mut found, (at - ROT_AROUND) as u64));
-                if read.is_ok_and(|len| found[..len] == around) {
+                // An intact batch can have the same bytes there, if it differs from the original only in that bit.
+                if read.is_ok_and(|len| found[..len] == around) && !self.is_in_intact_batch(&path, at) {
                     self.files.rot(&path, at as u64, mask).expect("the byte was just read");
                 }
             }
         }
+    }
+
+    fn is_in_intact_batch(&self, path: &Path, position: usize) -> bool {
+        let (bytes, mut end) = (read(&self.files, path).unwrap_or_default(), 0);
+        Batches::new(&bytes).verifying().map_while(Result::ok).any(|batch| {
+            end += batch.header().size_bytes();
+            end > position
+        })
     }
 
     /// Inverts a bit in a file whose name has this suffix. Returns the file, if there is one.
