@@ -11,7 +11,8 @@ use crate::outcomes::is_commit;
 /// Keys that are remembered, in about 50 bytes each. Beyond that, further records that the copy lacks are taken to be replaced.
 const KEYS_MAX: usize = 1 << 20;
 
-/// The records of the source that the copy lacks, and that nothing has replaced so far.
+/// The records of the source that the copy lacks, and that nothing has replaced so far. With the two sides exchanged, it finds
+/// keys whose tombstones the copy has missed.
 #[derive(Default)]
 pub(super) struct Lacking {
     hasher: RandomState,

@@ -22,30 +22,61 @@ pub(super) struct Stretch<'a> {
     pub until: i64,
 }
 
-pub(super) async fn compare(link: &Link<'_>, stretches: &[Stretch<'_>]) -> Result<(), Error> {
+/// The records of a compacted log that one side lacks, and that nothing has replaced so far.
+struct Unmatched {
+    copy_lacks: Lacking,
+    /// `None` if the source may have replaced records with later ones that are not copied yet.
+    source_lacks: Option<Lacking>,
+}
+
+impl Unmatched {
+    /// Takes the batches of both sides at one offset. Returns whether the records that both have are the same.
+    fn compare(&mut self, original: Option<&Batch<'_>>, copy: Option<&Batch<'_>>) -> bool {
+        let compare = |lacking: &mut Lacking, one: Option<&Batch<'_>>, other: Option<&Batch<'_>>| match one {
+            Some(one) => lacking.compare(one, other).unwrap_or(false),
+            None => other.is_some_and(|other| lacking.pass(other).is_ok()),
+        };
+        compare(&mut self.copy_lacks, original, copy)
+            && self.source_lacks.as_mut().is_none_or(|lacking| compare(lacking, copy, original))
+    }
+
+    fn describe_first(&self) -> Option<String> {
+        if let Some(offset) = self.copy_lacks.first_offset() {
+            return Some(format!(
+                "lacks the source's record at offset {offset}, which no later one replaces"
+            ));
+        }
+        let offset = self.source_lacks.as_ref()?.first_offset()?;
+        Some(format!("has a record at offset {offset} whose key the source no longer has"))
+    }
+}
+
+/// `is_caught_up` says that the source is no longer written, and that all of it has been copied.
+pub(super) async fn compare(
+    link: &Link<'_>,
+    stretches: &[Stretch<'_>],
+    is_caught_up: bool,
+) -> Result<(), Error> {
     stream::iter(stretches)
         .map(Ok)
-        .try_for_each_concurrent(PARTITIONS_AT_ONCE, |stretch| compare_one(link, stretch))
+        .try_for_each_concurrent(PARTITIONS_AT_ONCE, |stretch| compare_one(link, stretch, is_caught_up))
         .await
 }
 
-async fn compare_one(link: &Link<'_>, stretch: &Stretch<'_>) -> Result<(), Error> {
+async fn compare_one(link: &Link<'_>, stretch: &Stretch<'_>, is_caught_up: bool) -> Result<(), Error> {
     let &Stretch { partition, log, until, .. } = stretch;
-    let mut lacking = partition.topic.is_compacted().then(Lacking::default);
-    let mut difference = find_difference(link, stretch, lacking.as_mut()).await?;
-    let first_lacking = |lacking: &Option<Lacking>| lacking.as_ref().and_then(Lacking::first_offset);
-    if difference.is_none() && first_lacking(&lacking).is_some() {
+    let mut unmatched = partition.topic.is_compacted().then(|| Unmatched {
+        copy_lacks: Lacking::default(),
+        source_lacks: is_caught_up.then(Lacking::default),
+    });
+    let mut difference = find_difference(link, stretch, unmatched.as_mut()).await?;
+    if difference.is_none() && unmatched.as_ref().and_then(Unmatched::describe_first).is_some() {
         // The records that replace them may come later.
         let rest = Stretch { partition, log, from: until, until: log.end.get() };
-        difference = find_difference(link, &rest, lacking.as_mut()).await?;
+        difference = find_difference(link, &rest, unmatched.as_mut()).await?;
     }
-    let what = match (difference, first_lacking(&lacking)) {
-        (Some(offset), _) => format!("differs from the source at offset {offset}"),
-        (None, Some(offset)) => {
-            format!("lacks the source's record at offset {offset}, which no later one replaces")
-        }
-        (None, None) => return Ok(()),
-    };
+    let difference = difference.map(|offset| format!("differs from the source at offset {offset}"));
+    let Some(what) = difference.or_else(|| unmatched?.describe_first()) else { return Ok(()) };
     Err(differs(link.sink, partition, &what))
 }
 
@@ -70,7 +101,7 @@ pub(super) async fn missing_start(
 async fn find_difference(
     link: &Link<'_>,
     stretch: &Stretch<'_>,
-    mut lacking: Option<&mut Lacking>,
+    mut unmatched: Option<&mut Unmatched>,
 ) -> Result<Option<i64>, Error> {
     let &Stretch { partition, log, from: mut at, until } = stretch;
     let mut original = Run { next: at, ..Run::default() };
@@ -87,7 +118,7 @@ async fn find_difference(
         let limit = if next == until { i64::MAX } else { next };
         let (originals, original_bytes) = between(&original.batches, start, limit);
         let (copies, copy_bytes) = between(&copy.batches, start, limit);
-        if let Some(offset) = first_difference(&originals, &copies, lacking.as_deref_mut()) {
+        if let Some(offset) = first_difference(&originals, &copies, unmatched.as_deref_mut()) {
             return Ok(Some(offset));
         }
         original.batches.advance(original_bytes);
@@ -113,11 +144,11 @@ fn between(bytes: &[u8], start: i64, limit: i64) -> (Vec<Batch<'_>>, usize) {
     (batches, size)
 }
 
-/// `lacking` is for a compacted log, in which either side may lack batches.
+/// `unmatched` is for a compacted log, in which either side may lack batches.
 fn first_difference(
     originals: &[Batch<'_>],
     copies: &[Batch<'_>],
-    mut lacking: Option<&mut Lacking>,
+    mut unmatched: Option<&mut Unmatched>,
 ) -> Option<i64> {
     let identity = |header: &BatchHeader| (header.base_offset, header.last_offset_delta, header.producer_id);
     let offset_of = |batch: &Batch<'_>| batch.header().base_offset.0;
@@ -126,14 +157,13 @@ fn first_difference(
         let offset = originals.peek().into_iter().chain(copies.peek()).map(|batch| offset_of(batch)).min()?;
         let original = originals.next_if(|batch| offset_of(batch) == offset);
         let copy = copies.next_if(|batch| offset_of(batch) == offset);
-        let is_same = match (original, copy, lacking.as_deref_mut()) {
+        let is_same = match (original, copy, unmatched.as_deref_mut()) {
             (Some(original), Some(copy), _) if identity(original.header()) != identity(copy.header()) => {
                 false
             }
             (Some(original), Some(copy), None) => original.header().crc == copy.header().crc,
-            (Some(original), copy, Some(lacking)) => lacking.compare(original, copy).unwrap_or(false),
-            (None, Some(copy), Some(lacking)) => lacking.pass(copy).is_ok(),
-            (None, _, _) | (_, None, _) => false,
+            (original, copy, Some(unmatched)) => unmatched.compare(original, copy),
+            (None, _, None) | (_, None, None) => false,
         };
         if !is_same {
             return Some(offset);

@@ -204,7 +204,7 @@ async fn copy_and_compare(
         }
     }
     link.meter.begin(Stage::Comparing, stretches.iter().map(|all| all.log.work(all.from, all.until)).sum());
-    compare(link, &stretches).await
+    compare(link, &stretches, ledger.mode == Mode::Finish).await
 }
 
 async fn copy(link: &Link<'_>, jobs: &[Job<'_>]) -> Result<(), Error> {

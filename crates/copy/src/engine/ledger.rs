@@ -284,7 +284,7 @@ impl Ledger {
                 }
             }
         }
-        compare(link, &seams).await?;
+        compare(link, &seams, false).await?;
         if !link.sink.is_continued() && fixed.is_none() {
             let is_dated = |partition: Partition<'_>| {
                 link.sink.round_ms(partition.topic).is_some() || self.logs.contains_key(&partition.topic.name)

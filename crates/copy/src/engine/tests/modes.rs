@@ -160,6 +160,8 @@ async fn the_comparison_tolerates_retention_and_only_in_compacted_topics_the_cle
         let source = MemorySource { is_compacted, ..source(&[("a", &[log(&[Plain(1); 30])])]) };
         let stored = followed(&source).await;
         edit(&source, 0, |log| {
+            // This replaces the records that the cleaner removes.
+            log.push(Plain(1), 0);
             log.batches.remove(&50);
             log.empty(52);
             let batch = &log.batches[&58];
@@ -255,6 +257,22 @@ async fn a_gap_after_a_pause_beyond_delete_retention_is_remembered() {
             heard.notes.borrow().iter().any(|note| note.problem.contains("delete.retention.ms")),
             is_missed
         );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_with_a_key_that_the_source_has_deleted_is_not_finished() {
+    for is_replaced in [true, false] {
+        let source = MemorySource { is_compacted: true, ..source(&[("a", &[log(&[Keyed(1), Keyed(2)])])]) };
+        let stored = followed(&source).await;
+        edit(&source, 0, |log| {
+            let [later, _] = [Keyed(1), Keyed(3)].map(|entry| log.push(entry, 0));
+            log.batches.retain(|offset, _| *offset != 0 && (is_replaced || *offset != later));
+        });
+        let error = copy(&source, &stored, Mode::Finish).await.err().map(|error| error.to_string());
+        let names_record = error.map(|it| it.contains("offset 0 whose key the source no longer has"));
+        assert_eq!(names_record, (!is_replaced).then_some(true));
+        assert_eq!(stored.borrow().opened.contains_key("a"), is_replaced);
     }
 }
 
