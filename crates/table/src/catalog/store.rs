@@ -31,9 +31,11 @@ pub(crate) trait Store: Send + Sync {
 
     /// Reads a file of a snapshot. If it is missing, another engine has probably just expired the snapshot.
     async fn require(&self, url: &str, range: Option<Range<u64>>) -> Result<Bytes, TableError> {
-        self.read(url, range)
-            .await?
-            .ok_or_else(|| TableError::retry(format!("{url} is missing; if this persists, {FILE_REMEDY}")))
+        self.read(url, range).await?.ok_or_else(|| {
+            TableError::retry(format!(
+                "{url} is missing; if this persists and the storage endpoint is right, {FILE_REMEDY}"
+            ))
+        })
     }
 }
 

@@ -22,6 +22,9 @@ const EXAMPLES_MAX: usize = 10;
 #[derive(Debug, Default, Serialize)]
 pub struct Counts {
     pub matched: u64,
+    /// The matching rows that are not tombstones.
+    #[serde(skip)]
+    pub matched_values: u64,
     /// Records without a row.
     pub missing: u64,
     /// Rows beyond the first for an offset.
@@ -243,6 +246,7 @@ impl Visitor for Comparison<'_> {
         }
         if same > 0 {
             self.counts.matched += 1;
+            self.counts.matched_values += u64::from(record.value.is_some());
         } else if undecodable > 0 {
             self.counts.undecodable += 1;
         } else if others > 0 {

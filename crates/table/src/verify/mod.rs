@@ -64,8 +64,9 @@ pub fn verify<'a>(
             let remedy = "sync does not repair these differences; unless they are intended, write the topic to \
                           a new table with `ottla table sync --table NAME`";
             result.notes.push(remedy.to_owned());
-        } else if result.error.is_none() && result.counts.matched == 0 && result.counts.undecodable > 0 {
-            result.error = Some("no row could be compared with its record".to_owned());
+        } else if result.error.is_none() && result.counts.matched_values == 0 && result.counts.undecodable > 0
+        {
+            result.error = Some("no value could be compared".to_owned());
         }
         result
     })

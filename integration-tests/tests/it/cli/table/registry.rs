@@ -26,9 +26,11 @@ fn ids_in_headers_are_decoded_until_the_schema_is_deleted_permanently() {
     assert_eq!(append(), json!([2, 0]));
     lake.assert_exact("t", 4, 0);
     lake.ottla("schema delete t-value --permanent --yes");
-    assert_eq!(fields(&lake.table("verify t", 1), "matched undecodable"), json!([0, 4]));
+    lake.produce("t --json", r#"{"key":"deleted","value":null}"#);
+    lake.table("sync t --once", 0);
+    assert_eq!(fields(&lake.table("verify t", 1), "matched undecodable"), json!([1, 4]));
     assert_eq!(append(), json!([2, 2]));
-    assert_eq!(fields(&lake.table("verify t", 0), "matched undecodable"), json!([2, 4]));
+    assert_eq!(fields(&lake.table("verify t", 0), "matched undecodable"), json!([3, 4]));
 }
 
 #[test]
