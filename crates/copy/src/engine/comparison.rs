@@ -40,14 +40,9 @@ impl Unmatched {
             && self.source_lacks.as_mut().is_none_or(|lacking| compare(lacking, copy, original))
     }
 
-    fn describe_first(&self) -> Option<String> {
-        if let Some(offset) = self.copy_lacks.first_offset() {
-            return Some(format!(
-                "lacks the source's record at offset {offset}, which no later one replaces"
-            ));
-        }
-        let offset = self.source_lacks.as_ref()?.first_offset()?;
-        Some(format!("has a record at offset {offset} whose key the source no longer has"))
+    /// The first offset that the copy lacks, and the first that the source lacks.
+    fn first_offsets(&self) -> (Option<i64>, Option<i64>) {
+        (self.copy_lacks.first_offset(), self.source_lacks.as_ref().and_then(Lacking::first_offset))
     }
 }
 
@@ -70,13 +65,26 @@ async fn compare_one(link: &Link<'_>, stretch: &Stretch<'_>, is_caught_up: bool)
         source_lacks: is_caught_up.then(Lacking::default),
     });
     let mut difference = find_difference(link, stretch, unmatched.as_mut()).await?;
-    if difference.is_none() && unmatched.as_ref().and_then(Unmatched::describe_first).is_some() {
+    if difference.is_none() && unmatched.as_ref().is_some_and(|it| it.first_offsets() != (None, None)) {
         // The records that replace them may come later.
         let rest = Stretch { partition, log, from: until, until: log.end.get() };
         difference = find_difference(link, &rest, unmatched.as_mut()).await?;
     }
-    let difference = difference.map(|offset| format!("differs from the source at offset {offset}"));
-    let Some(what) = difference.or_else(|| unmatched?.describe_first()) else { return Ok(()) };
+    let what = match (difference, unmatched.as_ref().map(Unmatched::first_offsets).unwrap_or_default()) {
+        (Some(offset), _) => format!("differs from the source at offset {offset}"),
+        (None, (Some(offset), _)) => {
+            format!("lacks the source's record at offset {offset}, which no later one replaces")
+        }
+        // A resync would keep this copy, unless a mirror has noticed the pause.
+        (None, (None, Some(offset))) => {
+            return Err(Error::Differs(format!(
+                "the copy of {partition} has a record at offset {offset} whose key the source no longer has: if the key was \
+                 deleted on purpose, delete topic {} on the target and copy it again; to keep the record, add --quick",
+                partition.topic.name
+            )));
+        }
+        (None, (None, None)) => return Ok(()),
+    };
     Err(differs(link.sink, partition, &what))
 }
 

@@ -43,6 +43,7 @@ pub(crate) fn missed(topic: &str) -> Note {
         format!("topic {topic}"),
         "its copy was behind for longer than its delete.retention.ms, and the source has compacted it meanwhile: keys that \
          were deleted there may still exist in the copy",
-        "while the source is available, delete the topic on the target or use --resync, so that it is copied again",
+        "while the source is available and the copy is read-only, delete the topic on the target or use --resync, so that it is \
+         copied again",
     )
 }

@@ -270,7 +270,8 @@ async fn a_copy_with_a_key_that_the_source_has_deleted_is_not_finished() {
             log.batches.retain(|offset, _| *offset != 0 && (is_replaced || *offset != later));
         });
         let error = copy(&source, &stored, Mode::Finish).await.err().map(|error| error.to_string());
-        let names_record = error.map(|it| it.contains("offset 0 whose key the source no longer has"));
+        let names_record = error
+            .map(|it| it.contains("offset 0 whose key the source no longer has: if the key was deleted"));
         assert_eq!(names_record, (!is_replaced).then_some(true));
         assert_eq!(stored.borrow().opened.contains_key("a"), is_replaced);
     }
