@@ -284,6 +284,12 @@ fn a_program_that_hangs_is_found() {
 fn checks_name_the_nodes_that_they_could_not_check() {
     let mut cluster = Cluster::start(&[("ottla.audit.topic.enable", "true")]);
     wait_until(TIMEOUT, "the audit topic", || run(&cluster, &["audit"]).status.success().then_some(()));
+    // The first broker creates the topic, and the brokers that register later get their replicas by a reassignment.
+    wait_until(TIMEOUT, "three replicas in sync", || {
+        let output = run(&cluster, &["topic", "describe", "__ottla_audit", "--output", "json"]);
+        let partition: Value = serde_json::from_slice(&output.stdout).ok()?;
+        (partition["in_sync_replicas"].as_array()?.len() == 3).then_some(())
+    });
     cluster.brokers[2].stop();
     let address = cluster.brokers[0].address();
     let offline = "broker 3 could not be checked: it is offline";
