@@ -545,20 +545,32 @@ fn a_silent_producer_goes_on_at_a_replica_that_was_filled_from_the_cleaned_log()
 /// A new replica learns the epochs from the batches. If one began later there, its followers would keep what was never committed.
 #[test]
 fn the_batch_that_begins_a_leader_epoch_stays() {
+    assert_eq!(compacted_epochs(Offset(0)), [(0, 0), (4, 0), (8, 1)]);
+}
+
+#[test]
+fn the_batch_that_begins_a_leader_epoch_stays_if_the_log_starts_inside_it() {
+    assert_eq!(compacted_epochs(Offset(5)), [(4, 0), (8, 1)]);
+}
+
+/// Compacts a log with one key, whose epochs begin at offsets 0 and 4. Returns the base offset and record count of each remaining batch.
+fn compacted_epochs(start: Offset) -> Vec<(i64, i32)> {
     let mut driver = Driver::new(0, config(), 1 << 20);
     for epoch in [1, 1, 2, 2, 2] {
         let builder = Builder::new(Compression::None).base_offset(driver.log.end_offset());
         let mut builder = builder.leader_epoch(LeaderEpoch(epoch));
-        builder.append(START_MS, Some(b"key"), Some(b"value"), &[]).unwrap();
+        for _ in 0..2 {
+            builder.append(START_MS, Some(b"key"), Some(b"value"), &[]).unwrap();
+        }
         let bytes = builder.finish().unwrap();
         driver.log.append(&BatchHeader::parse(&bytes).unwrap(), &bytes[HEADER_BYTES..], START_MS).unwrap();
     }
     driver.log.roll().unwrap();
     driver.log.sync().unwrap();
+    driver.log.retention().advance_start_offset(start, START_MS).unwrap();
     compaction_run::clean(&mut driver.log, &driver.options).unwrap().unwrap();
     let segment = dir().join("00000000000000000000.log");
     let bytes = ottla_storage::checkpoint::read_whole(&driver.files, &segment).unwrap().unwrap();
     let headers = Batches::new(&bytes).map(|batch| batch.unwrap().header().clone());
-    let left: Vec<_> = headers.map(|header| (header.base_offset.0, header.records_count)).collect();
-    assert_eq!(left, [(0, 0), (2, 0), (4, 1)]);
+    headers.map(|header| (header.base_offset.0, header.records_count)).collect()
 }
