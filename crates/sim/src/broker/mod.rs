@@ -51,6 +51,7 @@ use ottla_storage::compaction::KeyHash;
 use ottla_storage::directory::{CLEAN_SHUTDOWN_FILE, DirectoryError, Identity, LogDirectory};
 use ottla_storage::files::faulty::Survival;
 use ottla_storage::journal::DROPPED_RECORDS_PHRASE;
+use ottla_storage::names::TopicPartition;
 
 use crate::disk::Disk;
 use crate::env::Env;
@@ -181,6 +182,9 @@ pub(crate) struct Process {
     pub is_fenced: bool,
     /// Whether it has read its own registration, and acts on the metadata.
     is_active: bool,
+    /// Partitions found after an unclean stop that have not been assigned to this process. Their logs are not recovered, so the next stop
+    /// is not clean either.
+    unassigned: BTreeSet<TopicPartition>,
     wants_to_stop: bool,
     may_stop: bool,
     /// Whether the controller has registered another process of this broker.
@@ -285,10 +289,12 @@ impl Broker {
         env.timer(self.address(), self.lives, after_us, Timer::Start);
     }
 
-    fn open_directories(&self) -> Result<Vec<LogDirectory>, DirectoryError> {
+    /// Also returns the partitions that need recovery.
+    fn open_directories(&self) -> Result<(Vec<LogDirectory>, BTreeSet<TopicPartition>), DirectoryError> {
         if let Some(journal) = self.config.journal {
             self.disk.files.set_pacer(journal.pacer());
         }
+        let mut unrecovered = BTreeSet::new();
         let open = |(number, path): (u8, &str)| {
             let mut id = self.next_directory;
             id[0] ^= number;
@@ -298,9 +304,14 @@ impl Broker {
             let (directory, found) = opened?;
             let dropped = found.warnings.iter().find(|warning| warning.contains(DROPPED_RECORDS_PHRASE));
             assert_eq!(dropped, None, "every entry has its place, unless somebody changes the files");
+            if !directory.was_clean() {
+                unrecovered.extend(found.partitions);
+            }
             Ok(directory)
         };
-        (0u8..).zip(DIRECTORIES).take(self.config.directories).map(open).collect()
+        let directories: Result<Vec<LogDirectory>, DirectoryError> =
+            (0u8..).zip(DIRECTORIES).take(self.config.directories).map(open).collect();
+        Ok((directories?, unrecovered))
     }
 
     /// Spoils a small file, if that is due.
@@ -324,9 +335,8 @@ impl Broker {
             return;
         }
         self.spoil_file(env);
-        let opened = self.open_directories();
-        let directories = match opened {
-            Ok(directories) => directories,
+        let (directories, unassigned) = match self.open_directories() {
+            Ok(opened) => opened,
             Err(error) => {
                 let is_spoiled = self.disk.restore_spoiled(&error.to_string());
                 assert!(is_spoiled || self.disk.files.has_device_fault(), "broker {}: {error}", self.id);
@@ -352,6 +362,7 @@ impl Broker {
             epoch: -1,
             is_fenced: true,
             is_active: false,
+            unassigned,
             wants_to_stop: false,
             may_stop: false,
             is_replaced: false,

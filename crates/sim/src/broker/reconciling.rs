@@ -98,6 +98,7 @@ impl Host for Applying<'_> {
         let partition =
             Partition::new(key, process.id, settings, process.owner.clone(), process.owner.clone());
         partition.set_lag_limit(process.config.lag_ms_max);
+        process.unassigned.remove(&name_of(&partition));
         process.settle_duplicates(&name_of(&partition), tp);
         process.partitions.insert(tp, partition.clone());
         if let Some(tier) = topic.tier(tp.1) {
