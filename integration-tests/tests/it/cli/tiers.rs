@@ -106,6 +106,12 @@ fn restored_disks_keep_their_records_and_claim_the_bucket_beside_the_other_histo
     original.start();
     said_with(&original, &["produce", "t"], b"other\nother\n");
     until_uploaded(&original, 3);
+    // While the snapshot's manifest exists, the files of one further revision look like an interrupted upload, and not like another history.
+    wait_until(TIMEOUT, "the removal of the old manifest", || {
+        let mut find = std::process::Command::new("find");
+        let found = find.args(["bucket", "-name", "*.manifest"]).current_dir(work.path()).output();
+        (text(&found.expect("find is there").stdout).lines().count() == 1).then_some(())
+    });
     original.stop();
 
     let restored = start("snapshot");
