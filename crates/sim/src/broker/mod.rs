@@ -182,9 +182,9 @@ pub(crate) struct Process {
     pub is_fenced: bool,
     /// Whether it has read its own registration, and acts on the metadata.
     is_active: bool,
-    /// Partitions found after an unclean stop that have not been assigned to this process. Their logs are not recovered, so the next stop
-    /// is not clean either.
-    unassigned: BTreeSet<TopicPartition>,
+    /// For each directory, the partitions found at the start that have been neither assigned to this process nor set aside. Their logs
+    /// are not recovered, so after an unclean stop the next one is not clean either.
+    unassigned: Vec<Vec<TopicPartition>>,
     wants_to_stop: bool,
     may_stop: bool,
     /// Whether the controller has registered another process of this broker.
@@ -289,12 +289,11 @@ impl Broker {
         env.timer(self.address(), self.lives, after_us, Timer::Start);
     }
 
-    /// Also returns the partitions that need recovery.
-    fn open_directories(&self) -> Result<(Vec<LogDirectory>, BTreeSet<TopicPartition>), DirectoryError> {
+    /// Also returns the partitions in each directory.
+    fn open_directories(&self) -> Result<(Vec<LogDirectory>, Vec<Vec<TopicPartition>>), DirectoryError> {
         if let Some(journal) = self.config.journal {
             self.disk.files.set_pacer(journal.pacer());
         }
-        let mut unrecovered = BTreeSet::new();
         let open = |(number, path): (u8, &str)| {
             let mut id = self.next_directory;
             id[0] ^= number;
@@ -304,14 +303,9 @@ impl Broker {
             let (directory, found) = opened?;
             let dropped = found.warnings.iter().find(|warning| warning.contains(DROPPED_RECORDS_PHRASE));
             assert_eq!(dropped, None, "every entry has its place, unless somebody changes the files");
-            if !directory.was_clean() {
-                unrecovered.extend(found.partitions);
-            }
-            Ok(directory)
+            Ok((directory, found.partitions))
         };
-        let directories: Result<Vec<LogDirectory>, DirectoryError> =
-            (0u8..).zip(DIRECTORIES).take(self.config.directories).map(open).collect();
-        Ok((directories?, unrecovered))
+        (0u8..).zip(DIRECTORIES).take(self.config.directories).map(open).collect()
     }
 
     /// Spoils a small file, if that is due.

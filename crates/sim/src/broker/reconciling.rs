@@ -35,6 +35,19 @@ impl Process {
         reconcile(&mut Applying { process: self, env, history }, view, delta);
         self.follow_all(env);
     }
+
+    /// Sets aside the logs of replicas that were removed while the broker was down, as a real broker does when it starts.
+    pub(super) fn set_aside_strays(&mut self, env: &mut Env) {
+        let directories = self.owner.directories.iter().zip(&mut self.unassigned);
+        for (directory, strays) in directories.filter(|(_, strays)| !strays.is_empty()) {
+            let moved = directory.set_aside(strays);
+            env.trace.tell(|| format!("broker {} sets {strays:?} aside: {moved:?}", self.id));
+            if moved.is_ok() {
+                env.trace.count("stray logs set aside");
+                strays.clear();
+            }
+        }
+    }
 }
 
 fn tp(key: &PartitionKey) -> Tp {
@@ -98,8 +111,9 @@ impl Host for Applying<'_> {
         let partition =
             Partition::new(key, process.id, settings, process.owner.clone(), process.owner.clone());
         partition.set_lag_limit(process.config.lag_ms_max);
-        process.unassigned.remove(&name_of(&partition));
-        process.settle_duplicates(&name_of(&partition), tp);
+        let name = name_of(&partition);
+        process.unassigned.iter_mut().for_each(|names| names.retain(|other| *other != name));
+        process.settle_duplicates(&name, tp);
         process.partitions.insert(tp, partition.clone());
         if let Some(tier) = topic.tier(tp.1) {
             process.begin_tiering(tp, &partition, &tier);

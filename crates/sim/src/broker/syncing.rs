@@ -127,12 +127,11 @@ impl Process {
     pub(super) fn close(mut self, env: &mut Env) -> bool {
         self.finish_flushes(env, |_| true);
         let mut is_clean = true;
-        for directory in &self.owner.directories {
+        for (directory, unassigned) in self.owner.directories.iter().zip(&self.unassigned) {
             let logs = self.logs_in(directory);
             logs.write_resume_points(RESUME_THRESHOLD, &mut |_, _| {});
             let are_open = logs.partitions.iter().all(|partition| partition.published_bounds().is_some());
-            let is_recovered =
-                directory.was_clean() || (self.is_active && are_open && self.unassigned.is_empty());
+            let is_recovered = directory.was_clean() || (self.is_active && are_open && unassigned.is_empty());
             let closing = Closing { directory, is_recovered, is_staged: env.random.one_in(2) };
             if let Err(why) = logs.close(&closing, self.epoch) {
                 env.trace.tell(|| format!("broker {} does not stop cleanly: {why}", self.id));
