@@ -1,10 +1,10 @@
 //! Compares the copy of a compacted log with its source. Both are cleaned, each at its own times, so the copy may lack what a cleaner
 //! removes: a record that a later one of its key replaces, one without a key, an aborted one, a tombstone, a marker.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
 
-use ottla_protocol::records::{Batch, BatchError, DecompressLimit};
+use ottla_protocol::records::{Batch, BatchError, DecompressLimit, Record};
 
 use crate::outcomes::is_commit;
 
@@ -16,16 +16,19 @@ const KEYS_MAX: usize = 1 << 20;
 #[derive(Default)]
 pub(super) struct Lacking {
     hasher: RandomState,
-    /// By the hash of the key.
-    offsets: HashMap<u64, i64>,
-    /// Those of open transactions, by producer.
+    /// The hash of each record's key, and its offset.
+    records: BTreeSet<(u64, i64)>,
+    /// The records of open transactions that are lacking or would replace a lacking one, by producer.
     undecided: HashMap<i64, Vec<(u64, i64)>>,
     undecided_count: usize,
 }
 
 impl Lacking {
+    /// A transaction whose marker has not been seen counts as committed, since the marker may lie beyond the compared offsets.
     pub(super) fn first_offset(&self) -> Option<i64> {
-        self.offsets.values().min().copied()
+        let undecided: BTreeSet<(u64, i64)> = self.undecided.values().flatten().copied().collect();
+        let remains = |key, offset| undecided.range((key, offset + 1)..=(key, i64::MAX)).next().is_none();
+        self.records.iter().filter_map(|&(key, offset)| remains(key, offset).then_some(offset)).min()
     }
 
     /// Takes the source's next batch, and the copy's at its offset. Returns whether the records that both have are the same.
@@ -54,14 +57,11 @@ impl Lacking {
             {
                 ours = Some((record.offset_delta, self.content(copy, &record)));
             }
-            let offset = header.offset_of_delta(theirs.offset_delta).0;
-            let key = theirs.key.map(|key| self.hasher.hash_one(key));
-            key.into_iter().for_each(|key| self.replace(key, offset));
-            match (ours.filter(|(delta, _)| *delta == theirs.offset_delta), key) {
-                (Some((_, content)), _) if content != self.content(original, &theirs) => return Ok(false),
-                (None, Some(key)) if theirs.value.is_some() => self.lack(original, key, offset),
-                _ => {}
+            let copied = ours.filter(|(delta, _)| *delta == theirs.offset_delta);
+            if copied.is_some_and(|(_, content)| content != self.content(original, &theirs)) {
+                return Ok(false);
             }
+            self.track(original, &theirs, copied.is_none() && theirs.value.is_some());
         }
         copy.map_or(Ok(()), |copy| self.pass(copy)).map(|()| true)
     }
@@ -70,36 +70,41 @@ impl Lacking {
     pub(super) fn pass(&mut self, batch: &Batch<'_>) -> Result<(), BatchError> {
         if batch.header().attributes.is_control() {
             self.end_transaction(batch);
-        } else if !self.offsets.is_empty() {
+        } else if !self.records.is_empty() {
             let mut records = batch.records(DecompressLimit::STORED)?;
             while let Some(record) = records.next_record()? {
-                let offset = batch.header().offset_of_delta(record.offset_delta).0;
-                record.key.into_iter().for_each(|key| self.replace(self.hasher.hash_one(key), offset));
+                self.track(batch, &record, false);
             }
         }
         Ok(())
     }
 
-    fn content(&self, batch: &Batch<'_>, record: &ottla_protocol::records::Record<'_>) -> u64 {
+    fn content(&self, batch: &Batch<'_>, record: &Record<'_>) -> u64 {
         let headers: Vec<_> = record.headers().map(|header| (header.key, header.value)).collect();
         let timestamp = batch.header().timestamp_of_delta(record.timestamp_delta);
         self.hasher.hash_one((record.key, record.value, headers, timestamp))
     }
 
-    fn replace(&mut self, key: u64, offset: i64) {
-        if self.offsets.get(&key).is_some_and(|lacking| *lacking < offset) {
-            self.offsets.remove(&key);
+    /// Remembers a lacking record. Any record replaces the earlier ones of its key, but in a transaction only once that commits.
+    fn track(&mut self, batch: &Batch<'_>, record: &Record<'_>, is_lacking: bool) {
+        let Some(key) = record.key.map(|key| self.hasher.hash_one(key)) else { return };
+        let header = batch.header();
+        let offset = header.offset_of_delta(record.offset_delta).0;
+        let has_room = self.records.len().max(self.undecided_count) < KEYS_MAX;
+        if is_lacking && has_room {
+            self.records.insert((key, offset));
+        }
+        if !header.attributes.is_transactional() || !has_room {
+            self.replace(key, offset);
+        } else if self.records.range((key, i64::MIN)..=(key, offset)).next().is_some() {
+            self.undecided.entry(header.producer_id.0).or_default().push((key, offset));
+            self.undecided_count += 1;
         }
     }
 
-    fn lack(&mut self, batch: &Batch<'_>, key: u64, offset: i64) {
-        if self.offsets.len().max(self.undecided_count) >= KEYS_MAX {
-            return;
-        }
-        self.offsets.insert(key, offset);
-        if batch.header().attributes.is_transactional() {
-            self.undecided.entry(batch.header().producer_id.0).or_default().push((key, offset));
-            self.undecided_count += 1;
+    fn replace(&mut self, key: u64, offset: i64) {
+        while let Some(&earlier) = self.records.range((key, i64::MIN)..(key, offset)).next() {
+            self.records.remove(&earlier);
         }
     }
 
@@ -107,8 +112,12 @@ impl Lacking {
         let Some(is_commit) = is_commit(marker) else { return };
         let records = self.undecided.remove(&marker.header().producer_id.0).unwrap_or_default();
         self.undecided_count -= records.len();
-        for (key, offset) in records.into_iter().filter(|_| !is_commit) {
-            self.replace(key, offset + 1);
+        for (key, offset) in records {
+            if is_commit {
+                self.replace(key, offset);
+            } else {
+                self.records.remove(&(key, offset));
+            }
         }
     }
 }

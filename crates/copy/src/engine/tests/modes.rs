@@ -278,6 +278,27 @@ async fn a_copy_with_a_key_that_the_source_has_deleted_is_not_finished() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_aborted_record_does_not_hide_a_deleted_key() {
+    // All these batches have the key of the first, which the source has removed.
+    let cases: [(&[_], &[i64], _); 6] = [
+        (&[Plain(1), Data(7, 0), Abort(7, 0)], &[0], false),
+        (&[Plain(1), Data(7, 0), Abort(7, 0)], &[0, 2, 4], false),
+        (&[Plain(1), Data(7, 0), Commit(7, 0)], &[0], true),
+        (&[Plain(1), Data(7, 0), Plain(1), Abort(7, 0)], &[0, 2], true),
+        (&[Plain(1), Data(7, 0), Plain(1), Commit(7, 0)], &[0, 2], true),
+        (&[Plain(1), Data(7, 0), Data(8, 0), Commit(8, 0), Abort(7, 0)], &[0], true),
+    ];
+    for (entries, removed, is_replaced) in cases {
+        let source = MemorySource { is_compacted: true, ..source(&[("a", &[log(entries)])]) };
+        let stored = followed(&source).await;
+        edit(&source, 0, |log| log.batches.retain(|offset, _| !removed.contains(offset)));
+        let error = copy(&source, &stored, Mode::Finish).await.err().map(|error| error.to_string());
+        let names_record = error.map(|it| it.contains("offset 0 whose key the source no longer has"));
+        assert_eq!(names_record, (!is_replaced).then_some(true), "{entries:?} without {removed:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_transaction_whose_marker_the_cleaner_may_have_removed_is_not_continued() {
     let source = MemorySource { is_compacted: true, ..source(&[("a", &[log(&[Data(7, 0), Plain(1)])])]) };
     let stored = followed(&source).await;
