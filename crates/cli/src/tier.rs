@@ -175,7 +175,8 @@ async fn claim(bucket: &TierBucket, broker: i32, is_agreed: bool, session: &mut 
     }
     demand_consent(&format!("Claim {location}?"), is_agreed)?;
     let claims = admin.claim_bucket(broker).await?.claims;
-    let sentence = format!("claimed {location}; waiting for the leaders to rebuild their manifests");
+    let sentence =
+        format!("claimed {location}; waiting for the leaders to rebuild their manifests for claim {claims}");
     session.out.done(&json!({"location": location, "result": "claimed", "claim": claims}), &sentence)?;
     session.out.flush()?;
     let repaired = pass(&partitions, TierCheck::Listing, true, session).await?;

@@ -127,7 +127,8 @@ fn restored_disks_keep_their_records_and_claim_the_bucket_beside_the_other_histo
     assert_eq!(refused.map(|words| code(&restored, words)), [1, 2, 3, 5]);
     assert_eq!(local_start(&restored), 1);
 
-    assert!(said(&restored, &["tier", "claim", "--yes"]).contains("--before-claim 1"));
+    let claimed = said(&restored, &["tier", "claim", "--yes"]);
+    assert!(claimed.contains("for claim 1") && claimed.contains("--before-claim 1"), "{claimed}");
     until_uploaded(&restored, 2);
     assert_eq!(said(&restored, &["consume", "t"]), "shared\nown\n");
     assert_eq!([code(&restored, &["tier", "verify"]), code(&restored, &["health"])], [0, 0]);
