@@ -51,7 +51,7 @@ pub fn figures(options: &Options, report: &mut Report) {
 pub fn sustained(options: &Options, report: &mut Report) {
     let mut rate = [Measured::default()];
     for turn in 0..TURNS_MAX {
-        let pair = start(options, &[]);
+        let pair = start(options, &[Role::Baseline]);
         if !pair.is_kafka_warm {
             pair.warm(WARM_MS, |side, length| load::flood(side, TOPIC, length));
         }
