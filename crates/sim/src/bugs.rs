@@ -97,8 +97,8 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
     (
         |it| it.copy,
         &[
-            (Cluster(cluster::Bug::TombstonesRemovedAlone), 187),
-            (Storage(storage::Bug::CopiedProducersKept), 25),
+            (Cluster(cluster::Bug::TombstonesRemovedAlone), 26),
+            (Storage(storage::Bug::CopiedProducersKept), 7),
             (Cluster(cluster::Bug::RepeatedCopyAnsweredEarly), 7),
         ],
     ),

@@ -232,7 +232,7 @@ impl Process {
             self.update_standing(env);
         }
         if self.is_active && !was_active {
-            self.set_aside_strays(env);
+            self.set_aside_strays(env, history);
             for partition in self.partitions.values().filter(|p| !self.directory_of(p).was_clean()) {
                 // A log that cannot be opened reports that itself.
                 drop(partition.open_now(self.wall_ms(env)));

@@ -37,7 +37,12 @@ impl Process {
     }
 
     /// Sets aside the logs of replicas that were removed while the broker was down, as a real broker does when it starts.
-    pub(super) fn set_aside_strays(&mut self, env: &mut Env) {
+    pub(super) fn set_aside_strays(&mut self, env: &mut Env, history: &mut History) {
+        for name in self.unassigned.iter().flatten() {
+            if let Some(topic) = self.image.topic_by_name(&name.topic) {
+                history.gone(self.address(), (topic.id, name.partition));
+            }
+        }
         let directories = self.owner.directories.iter().zip(&mut self.unassigned);
         for (directory, strays) in directories.filter(|(_, strays)| !strays.is_empty()) {
             let moved = directory.set_aside(strays);
