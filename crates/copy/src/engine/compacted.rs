@@ -24,6 +24,11 @@ pub(super) struct Lacking {
 }
 
 impl Lacking {
+    /// Whether later batches no longer matter: all lacking records are replaced, and none by a transaction that is still open.
+    pub(super) fn is_settled(&self) -> bool {
+        self.records.is_empty()
+    }
+
     /// A transaction whose marker has not been seen counts as committed, since the marker may lie beyond the compared offsets.
     pub(super) fn first_offset(&self) -> Option<i64> {
         let undecided: BTreeSet<(u64, i64)> = self.undecided.values().flatten().copied().collect();

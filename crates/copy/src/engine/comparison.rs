@@ -40,6 +40,10 @@ impl Unmatched {
             && self.source_lacks.as_mut().is_none_or(|lacking| compare(lacking, copy, original))
     }
 
+    fn is_settled(&self) -> bool {
+        self.copy_lacks.is_settled() && self.source_lacks.as_ref().is_none_or(Lacking::is_settled)
+    }
+
     /// The first offset that the copy lacks, and the first that the source lacks.
     fn first_offsets(&self) -> (Option<i64>, Option<i64>) {
         (self.copy_lacks.first_offset(), self.source_lacks.as_ref().and_then(Lacking::first_offset))
@@ -65,8 +69,8 @@ async fn compare_one(link: &Link<'_>, stretch: &Stretch<'_>, is_caught_up: bool)
         source_lacks: is_caught_up.then(Lacking::default),
     });
     let mut difference = find_difference(link, stretch, unmatched.as_mut()).await?;
-    if difference.is_none() && unmatched.as_ref().is_some_and(|it| it.first_offsets() != (None, None)) {
-        // The records that replace them may come later.
+    if difference.is_none() && unmatched.as_ref().is_some_and(|it| !it.is_settled()) {
+        // The records that replace them may come later, and so may the markers of those records.
         let rest = Stretch { partition, log, from: until, until: log.end.get() };
         difference = find_difference(link, &rest, unmatched.as_mut()).await?;
     }

@@ -196,8 +196,10 @@ async fn copy_and_compare(
             {
                 return Err(differs(link.sink, partition, &what));
             }
+            // The comparison needs the outcome of every transaction. Markers beyond the cut make `Finish` choose another cut.
+            let is_deferred = ledger.mode == Mode::Finish && !cut.tail.is_empty();
             // What this run has copied, the sink has verified by checksums.
-            let inherited_end = if options.is_quick { 0 } else { log.inherited_end.take() };
+            let inherited_end = if options.is_quick || is_deferred { 0 } else { log.inherited_end.take() };
             for (from, until) in [(start, inherited_end), (inherited_end.max(start).max(end - 1), end)] {
                 stretches.extend((from < until).then_some(Stretch { partition, log, from, until }));
             }

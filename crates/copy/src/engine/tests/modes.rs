@@ -299,6 +299,29 @@ async fn an_aborted_record_does_not_hide_a_deleted_key() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_marker_that_is_not_copied_yet_decides_whether_a_deleted_key_is_replaced() {
+    for (marker, is_replaced) in [(Abort(7, 0), false), (Commit(7, 0), true)] {
+        for ends_during_finish in [false, true] {
+            let entries = [Plain(1), Data(7, 0)];
+            let source = MemorySource { is_compacted: true, ..source(&[("a", &[log(&entries)])]) };
+            let stored = followed(&source).await;
+            edit(&source, 0, |log| log.batches.remove(&0));
+            let end_transaction = async {
+                if ends_during_finish {
+                    simulate(10 * SECOND).await;
+                }
+                edit(&source, 0, |log| log.push(marker, 1000));
+            };
+            let ((), result) = tokio::join!(biased; end_transaction, copy(&source, &stored, Mode::Finish));
+            let names_record =
+                result.err().map(|it| it.to_string().contains("offset 0 whose key the source no longer has"));
+            assert_eq!(names_record, (!is_replaced).then_some(true), "{marker:?}, {ends_during_finish}");
+            assert_eq!(stored.borrow().opened.contains_key("a"), is_replaced);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_transaction_whose_marker_the_cleaner_may_have_removed_is_not_continued() {
     let source = MemorySource { is_compacted: true, ..source(&[("a", &[log(&[Data(7, 0), Plain(1)])])]) };
     let stored = followed(&source).await;
