@@ -176,7 +176,7 @@ async fn claim(bucket: &TierBucket, broker: i32, is_agreed: bool, session: &mut 
     demand_consent(&format!("Claim {location}?"), is_agreed)?;
     let claims = admin.claim_bucket(broker).await?.claims;
     let sentence =
-        format!("claimed {location}; waiting for the leaders to rebuild their manifests for claim {claims}");
+        format!("claimed {location} (claim {claims}); waiting for the leaders to rebuild their manifests");
     session.out.done(&json!({"location": location, "result": "claimed", "claim": claims}), &sentence)?;
     session.out.flush()?;
     let repaired = pass(&partitions, TierCheck::Listing, true, session).await?;
@@ -185,7 +185,13 @@ async fn claim(bucket: &TierBucket, broker: i32, is_agreed: bool, session: &mut 
             "ottla restore {} --before-claim {claims} --topic NAME --rename NAME=NEW",
             shell_word(location)
         );
-        say(session, &format!("`{restore}` restores a topic as the other copy had it"))?;
+        say(session, &format!("`{restore}` restores a topic as it was in the bucket before this claim"))?;
+        if claims > 1 {
+            say(
+                session,
+                "If an earlier claim took the bucket from the other copy, use that claim's number.",
+            )?;
+        }
     }
     Ok(!repaired.has_lasting_flaw)
 }

@@ -7,7 +7,9 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::text::{counted, printable};
-use ottla_tier::{Lineage, Schemas, Stamp, Store, StoreError, TierError, TopicDescription, TopicPath};
+use ottla_tier::{
+    Lineage, OwnerMark, Schemas, Stamp, Store, StoreError, TierError, TopicDescription, TopicPath,
+};
 
 use super::PARALLEL_MAX;
 use crate::cluster::schemas::StoredSchemas;
@@ -56,6 +58,22 @@ impl<S: Store> Shelf<S> {
 
     pub(super) fn names(&self) -> Vec<String> {
         self.topics.keys().cloned().collect()
+    }
+
+    /// Hides what was written from a claim on. The number is checked only if the owner mark can be read, which a restore does not need.
+    pub(super) async fn rewind(&mut self, claim: i64) -> Result<(), Error> {
+        if let Ok(Some(mark)) = OwnerMark::read(&self.store, &self.cluster_id).await
+            && claim > mark.claims
+        {
+            return Err(Error::NotFound(match mark.claims {
+                0 => format!("{} has never been claimed: omit --before-claim", self.place),
+                last => {
+                    format!("{} has no claim {claim}: the number of its last claim is {last}", self.place)
+                }
+            }));
+        }
+        self.store.before_claim = Some(claim);
+        Ok(())
     }
 
     /// They are not found from the directory of one topic.
@@ -162,7 +180,7 @@ pub(super) struct Within<S> {
     store: S,
     above: String,
     /// What was written from this claim on is hidden.
-    pub before_claim: Option<i64>,
+    before_claim: Option<i64>,
 }
 
 impl<S> Within<S> {

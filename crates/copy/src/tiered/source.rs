@@ -65,7 +65,9 @@ impl<S: Store> TieredSource<S> {
                 "this location has tiered topics, and no backups: omit --backup".to_owned(),
             ));
         }
-        shelf.store.before_claim = restore.before_claim;
+        if let Some(claim) = restore.before_claim {
+            shelf.rewind(claim).await?;
+        }
         let (mut catalog, mut damage) = (Catalog::default(), Vec::new());
         for error in &shelf.unnamed {
             let flaw = shelf.flaw(error.clone())?;

@@ -128,12 +128,17 @@ fn restored_disks_keep_their_records_and_claim_the_bucket_beside_the_other_histo
     assert_eq!(local_start(&restored), 1);
 
     let claimed = said(&restored, &["tier", "claim", "--yes"]);
-    assert!(claimed.contains("for claim 1") && claimed.contains("--before-claim 1"), "{claimed}");
+    assert!(claimed.contains("(claim 1)") && claimed.contains("--before-claim 1"), "{claimed}");
     until_uploaded(&restored, 2);
     assert_eq!(said(&restored, &["consume", "t"]), "shared\nown\n");
     assert_eq!([code(&restored, &["tier", "verify"]), code(&restored, &["health"])], [0, 0]);
     let target = Broker::start_default();
     said(&target, &["restore", &place]);
+    let mistyped = run(&target, &["restore", &place, "--before-claim", "2", "--rename", "t=u"]);
+    assert_eq!(mistyped.status.code(), Some(3));
+    assert!(text(&mistyped.stderr).contains("the number of its last claim is 1"));
+    let repeated = said(&restored, &["tier", "claim", "--yes"]);
+    assert!(repeated.contains("(claim 2)") && repeated.contains("If an earlier claim"), "{repeated}");
     said(&target, &["restore", &place, "--before-claim", "1", "--rename", "t=u"]);
     assert_eq!(
         ["t", "u"].map(|topic| said(&target, &["consume", topic])),
