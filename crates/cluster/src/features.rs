@@ -16,7 +16,7 @@ pub const OTTLA_FEATURE: &str = "ottla.version";
 /// The lowest level that this program can work with.
 pub const OTTLA_FEATURE_LEVEL_MIN: i16 = 1;
 /// The level that a new cluster begins with, and the highest that this program knows.
-pub const OTTLA_FEATURE_LEVEL: i16 = 12;
+pub const OTTLA_FEATURE_LEVEL: i16 = 13;
 /// From this level on the controller maintains eligible leader replicas (KIP-966). A controller that does not know them would leave them
 /// unchanged while it decides, and its successor would rely on replicas that lack records.
 pub const ELIGIBLE_LEADERS_LEVEL: i16 = 2;
@@ -72,6 +72,9 @@ pub const BROKEN_LINKS_LEVEL: i16 = 12;
 /// From this level on a copy lists the groups that wait for their offsets. A node that does not know the field
 /// would let them start, and drop it from its snapshots.
 pub const PENDING_GROUPS_LEVEL: i16 = 12;
+/// From this level on a leader that is alive hands a partition over itself, once a successor has its log. A leader that does not know the
+/// request would keep leading, and a controller that does not know it would drop it from its snapshots.
+pub const HANDOVER_LEVEL: i16 = 13;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized, and brokers of earlier releases do
 /// not list it.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";
