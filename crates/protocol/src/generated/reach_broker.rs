@@ -19,6 +19,8 @@ pub struct ReachBrokerRequest {
     pub broker_epoch: i64,
     /// If not empty, no connection is made, and the response returns these bytes. This tests a link with large packets. (versions 0+, tag 0)
     pub echo: Bytes,
+    /// If true, no connection is made, and the broker writes and syncs a small file in each log directory. A broker whose own disk hangs asks this. (versions 0+, tag 1)
+    pub check_disks: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -33,6 +35,7 @@ impl ReachBrokerRequest {
         let unknown = r.tags(|r, tag| {
             match tag {
                 0 => out.echo = r.bytes(),
+                1 => out.check_disks = r.bool(),
                 _ => return false,
             }
             true
@@ -50,6 +53,11 @@ impl ReachBrokerRequest {
             if !self.echo.is_empty() {
                 w.tag(0, |w| {
                     w.bytes(&self.echo);
+                });
+            }
+            if self.check_disks {
+                w.tag(1, |w| {
+                    w.bool(self.check_disks);
                 });
             }
         });
@@ -84,6 +92,8 @@ pub struct ReachBrokerResponse {
     pub error_message: Option<Str>,
     /// The bytes of the request. (versions 0+, tag 0)
     pub echo: Bytes,
+    /// With CheckDisks: whether all online log directories have completed the write. (versions 0+, tag 1)
+    pub disks_respond: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -99,6 +109,7 @@ impl ReachBrokerResponse {
         let unknown = r.tags(|r, tag| {
             match tag {
                 0 => out.echo = r.bytes(),
+                1 => out.disks_respond = r.bool(),
                 _ => return false,
             }
             true
@@ -117,6 +128,11 @@ impl ReachBrokerResponse {
             if !self.echo.is_empty() {
                 w.tag(0, |w| {
                     w.bytes(&self.echo);
+                });
+            }
+            if self.disks_respond {
+                w.tag(1, |w| {
+                    w.bool(self.disks_respond);
                 });
             }
         });

@@ -14,6 +14,7 @@ fields: &[
 FieldSchema::new("BrokerId", Type::Int32, 0, i16::MAX).is("brokerId").about("Broker to connect to, at its registered address on the inter-broker listener."),
 FieldSchema::new("BrokerEpoch", Type::Int64, 0, i16::MAX).about("Epoch of that broker's registration."),
 FieldSchema::new("Echo", Type::Bytes, 0, i16::MAX).tag(0, 0, i16::MAX).about("If not empty, no connection is made, and the response returns these bytes. This tests a link with large packets."),
+FieldSchema::new("CheckDisks", Type::Bool, 0, i16::MAX).tag(1, 0, i16::MAX).about("If true, no connection is made, and the broker writes and syncs a small file in each log directory. A broker whose own disk hangs asks this."),
 ],
 recode: recode::<crate::generated::reach_broker::ReachBrokerRequest>,
 decode: decode::<crate::generated::reach_broker::ReachBrokerRequest>,
@@ -39,6 +40,9 @@ pub(super) static REACH_BROKER_RESPONSE: Schema = Schema {
         FieldSchema::new("Echo", Type::Bytes, 0, i16::MAX)
             .tag(0, 0, i16::MAX)
             .about("The bytes of the request."),
+        FieldSchema::new("DisksRespond", Type::Bool, 0, i16::MAX)
+            .tag(1, 0, i16::MAX)
+            .about("With CheckDisks: whether all online log directories have completed the write."),
     ],
     recode: recode::<crate::generated::reach_broker::ReachBrokerResponse>,
     decode: decode::<crate::generated::reach_broker::ReachBrokerResponse>,
