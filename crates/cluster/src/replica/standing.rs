@@ -3,6 +3,27 @@
 //! A broker whose heartbeats get no response cannot tell from that alone whether the quorum is lost, in which
 //! case it has to continue, or whether it was fenced. So it asks the other brokers. Their silence and the
 //! controller's are measured side by side, so that the timeouts do not add up.
+//!
+//! A process that was stalled (SIGSTOP, a paused container) may have been replaced meanwhile, and finds requests
+//! waiting when it resumes. So acknowledgements with `acks=1` need a *lease*, which each update extends a little.
+//! After a stall it stays expired until the controller has responded and its metadata is applied. If the
+//! controller does not respond promptly, a majority of the brokers confirms the standing instead, so that a
+//! cluster without a quorum continues. `acks=all` needs no lease, since the followers confirm each write.
+//!
+//! A driver calls the detector in this order, with times from one monotonic clock:
+//!
+//! 1. [`StandingDetector::update`] several times a second, and whenever it has applied metadata. It passes the
+//!    standing to the partitions. If [`StandingDetector::stalled_ms`] has changed, it sends a heartbeat and asks
+//!    the other brokers immediately.
+//! 2. `handle_heartbeat_sent` for each heartbeat. For its response, `handle_heartbeat_response` and then
+//!    `handle_controller_confirmation`.
+//! 3. While `asks_peers`, `handle_peer_response` for each response of another broker, and then
+//!    `handle_peer_confirmation` if it says that this broker is not fenced.
+//! 4. For a write with `acks=1`, it reads [`StandingDetector::lease_end_ms`] before the append, and acknowledges
+//!    if that time has not passed after the append. Otherwise the write waits until a later update has extended the
+//!    lease beyond the present, or the standing is [`Standing::Replaced`]. If `stalled_ms` is then later than the
+//!    lease that was read, the write is acknowledged only if the partition still has the same leader epoch, and the
+//!    standing does not affect it. A partition that no other replica can lead needs none of this.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +38,13 @@ const ASK_DIVISOR: i64 = 4;
 const ISOLATION_DIVISOR: i64 = 2;
 /// At most this much time counts between two updates. In a longer gap, this process itself was stalled.
 const STEP_MS_MAX: i64 = 1000;
+/// A lease lasts half a session, but at most [`STEP_MS_MAX`]: a broker can also lose its leadership before its
+/// session ends, because its followers report that it does not respond. It lasts at least this long, which has to
+/// exceed the time between two updates.
+const LEASE_MS_MIN: i64 = 400;
+/// After a stall, other brokers can confirm the standing only when the controller has had this long to respond.
+/// They know whether this broker is fenced, but not whether it has lost partitions in another way.
+const CONTROLLER_PRIORITY_MS: i64 = 250;
 
 /// Whether a broker can rely on the leaderships in its metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -62,6 +90,18 @@ pub struct StandingDetector {
     /// Whether that response said that this broker is fenced.
     is_fenced: bool,
     standing: Standing,
+    lease_end_ms: i64,
+    stalled_ms: i64,
+    /// Set from a stall until the standing is confirmed.
+    confirmations: Option<Confirmations>,
+}
+
+/// Who has responded to a request that was sent after the last stall.
+#[derive(Debug, Default)]
+struct Confirmations {
+    has_controller: bool,
+    /// The brokers according to which this one is not fenced.
+    peers: BTreeSet<BrokerId>,
 }
 
 /// What has happened since the first heartbeat without a response.
@@ -86,6 +126,9 @@ impl StandingDetector {
             answered_index: -1,
             is_fenced: false,
             standing: Standing::Trusted,
+            lease_end_ms: i64::MAX,
+            stalled_ms: i64::MIN,
+            confirmations: None,
         }
     }
 
@@ -115,10 +158,47 @@ impl StandingDetector {
         }
     }
 
+    /// The controller has responded to a heartbeat that was sent at `sent_ms`.
+    pub fn handle_controller_confirmation(&mut self, sent_ms: i64) {
+        if let Some(confirmations) = self.confirmations.as_mut().filter(|_| sent_ms >= self.stalled_ms) {
+            confirmations.has_controller = true;
+        }
+    }
+
+    /// Another broker has responded to a request that was sent at `sent_ms` that this one is not fenced.
+    pub fn handle_peer_confirmation(&mut self, id: BrokerId, sent_ms: i64) {
+        if let Some(confirmations) = self.confirmations.as_mut().filter(|_| sent_ms >= self.stalled_ms) {
+            confirmations.peers.insert(id);
+        }
+    }
+
+    /// The last time at which a write with `acks=1` may be acknowledged, unless an update extends the lease.
+    #[must_use]
+    pub fn lease_end_ms(&self) -> i64 {
+        self.lease_end_ms
+    }
+
+    /// When the last stall was noticed; `i64::MIN` if there was none. It is later than the end of every lease from
+    /// before that stall, and earlier than the end of every later one.
+    #[must_use]
+    pub fn stalled_ms(&self) -> i64 {
+        self.stalled_ms
+    }
+
+    /// Whether writes wait for the outcome of a stall. More frequent updates shorten that wait.
+    #[must_use]
+    pub fn is_confirming(&self) -> bool {
+        self.confirmations.is_some() && self.standing != Standing::Replaced
+    }
+
     /// Whether the other brokers have to be asked, several times per session timeout.
     #[must_use]
     pub fn asks_peers(&self) -> bool {
-        self.silence.as_ref().is_some_and(|silence| silence.duration_ms > self.session_ms / ASK_DIVISOR)
+        self.confirmations.is_some()
+            || self
+                .silence
+                .as_ref()
+                .is_some_and(|silence| silence.duration_ms > self.session_ms / ASK_DIVISOR)
     }
 
     /// Whether no heartbeat has had a response for the session timeout.
@@ -129,8 +209,8 @@ impl StandingDetector {
 
     /// Returns the standing with the applied metadata `image`. To be called several times a second.
     pub fn update(&mut self, now_ms: i64, image: &MetadataImage) -> &Standing {
-        let step_ms =
-            self.updated_ms.replace(now_ms).map_or(0, |before_ms| now_ms - before_ms).min(STEP_MS_MAX);
+        let gap_ms = self.updated_ms.replace(now_ms).map_or(0, |before_ms| now_ms - before_ms);
+        let step_ms = gap_ms.min(STEP_MS_MAX);
         self.running_ms += step_ms;
         if let Some(silence) = &mut self.silence {
             silence.duration_ms += step_ms;
@@ -149,7 +229,40 @@ impl StandingDetector {
             // A response alone ends no suspicion: the heartbeat may just have unfenced this broker.
             self.standing = Standing::Trusted;
         }
+        self.update_lease(now_ms, gap_ms, image);
         &self.standing
+    }
+
+    /// `gap_ms` is the time since the previous update.
+    fn update_lease(&mut self, now_ms: i64, gap_ms: i64, image: &MetadataImage) {
+        let lease_ms = (self.session_ms / 2).clamp(LEASE_MS_MIN, STEP_MS_MAX);
+        if image.brokers().all(|broker| broker.id == self.me) {
+            (self.confirmations, self.lease_end_ms) = (None, i64::MAX);
+        } else if gap_ms > lease_ms {
+            (self.confirmations, self.stalled_ms) = (Some(Confirmations::default()), now_ms);
+            self.lease_end_ms = self.lease_end_ms.min(now_ms - 1);
+        } else if self.confirmations.as_ref().is_none_or(|it| self.is_confirmed(it, now_ms, image)) {
+            (self.confirmations, self.lease_end_ms) = (None, now_ms + lease_ms);
+        }
+    }
+
+    /// Whether the standing and the metadata account for what has happened during the last stall, as far as this
+    /// broker can find out.
+    fn is_confirmed(&self, confirmations: &Confirmations, now_ms: i64, image: &MetadataImage) -> bool {
+        let waited_ms = now_ms - self.stalled_ms;
+        // A fenced broker may have much older metadata than this one.
+        let serving = || image.brokers().filter(|broker| broker.id == self.me || !broker.fenced);
+        let agreeing = serving().filter(|it| it.id == self.me || confirmations.peers.contains(&it.id));
+        let is_known_from_peers = match self.standing {
+            // The partitions may not have been told yet.
+            Standing::Replaced => return false,
+            Standing::Isolated { .. } => true,
+            Standing::Trusted => agreeing.count() * 2 > serving().count(),
+        };
+        let is_known =
+            confirmations.has_controller || (is_known_from_peers && waited_ms > CONTROLLER_PRIORITY_MS);
+        // After a whole session, this broker knows as much as one that was never stalled.
+        (is_known && image.index() >= self.answered_index) || waited_ms > self.session_ms
     }
 
     fn standing_among_peers(&self, silence: &Silence, image: &MetadataImage) -> Standing {
@@ -207,6 +320,25 @@ mod tests {
             }
             self.detector.update(self.now_ms, &self.image).clone()
         }
+
+        /// Lets a minute pass without an update, and then notices that.
+        fn stall(&mut self) {
+            let lease_end_ms = self.detector.lease_end_ms();
+            self.now_ms += 60_000;
+            assert!(lease_end_ms < self.now_ms, "the lease ends without an update");
+            assert!(!self.has_lease_after(0));
+            assert!(self.detector.stalled_ms() > lease_end_ms && self.detector.asks_peers());
+        }
+
+        fn has_lease_after(&mut self, duration_ms: i64) -> bool {
+            self.after(duration_ms, &[]);
+            self.detector.lease_end_ms() >= self.now_ms
+        }
+
+        fn hear_controller(&mut self, index: i64, is_fenced: bool, sent_ms: i64) {
+            self.detector.handle_heartbeat_response(index, is_fenced);
+            self.detector.handle_controller_confirmation(sent_ms);
+        }
     }
 
     fn isolated_from(ids: &[i32]) -> Standing {
@@ -246,6 +378,72 @@ mod tests {
         let mut broker = Broker::one_of(3, false);
         broker.now_ms += 60_000;
         assert_eq!(broker.after(100, &[]), Standing::Trusted);
+    }
+
+    #[test]
+    fn the_lease_lasts_while_the_process_runs_and_forever_on_a_single_broker() {
+        assert!(Broker::one_of(3, false).has_lease_after(60_000));
+        let mut single = Broker::one_of(1, false);
+        assert_eq!(single.detector.lease_end_ms(), i64::MAX);
+        single.now_ms += 60_000;
+        assert!(single.has_lease_after(0));
+    }
+
+    #[test]
+    fn a_stall_needs_a_later_heartbeat_and_the_metadata_of_its_response() {
+        let mut broker = Broker::one_of(3, false);
+        broker.stall();
+        broker.hear_controller(10, false, 0);
+        assert!(!broker.has_lease_after(0), "this response has waited during the stall");
+        broker.hear_controller(12, false, broker.now_ms);
+        broker.detector.handle_peer_confirmation(BrokerId(2), broker.now_ms);
+        assert!(!broker.has_lease_after(1000), "it may have been fenced and unfenced");
+        broker.image.set_index(12);
+        assert!(broker.has_lease_after(0) && !broker.detector.is_confirming());
+        assert!(broker.detector.stalled_ms() < broker.detector.lease_end_ms());
+        broker.stall();
+        broker.hear_controller(12, false, broker.now_ms);
+        assert!(broker.has_lease_after(0));
+    }
+
+    #[test]
+    fn without_a_controller_a_majority_of_brokers_confirms_the_standing() {
+        let mut broker = Broker::one_of(5, false);
+        broker.stall();
+        broker.detector.handle_peer_confirmation(BrokerId(2), broker.now_ms);
+        broker.detector.handle_peer_confirmation(BrokerId(3), 0);
+        assert!(!broker.has_lease_after(1000));
+        broker.detector.handle_peer_confirmation(BrokerId(3), broker.now_ms);
+        assert!(broker.has_lease_after(0));
+
+        let mut broker = Broker::one_of(3, false);
+        broker.stall();
+        broker.detector.handle_peer_confirmation(BrokerId(2), broker.now_ms);
+        assert!(!broker.has_lease_after(200), "the controller may still respond");
+        assert!(broker.has_lease_after(100));
+    }
+
+    #[test]
+    fn a_broker_that_was_replaced_during_a_stall_gets_no_lease() {
+        let mut broker = Broker::one_of(3, false);
+        broker.stall();
+        broker.detector.handle_peer_response(BrokerId(2), true);
+        broker.detector.handle_peer_confirmation(BrokerId(3), broker.now_ms);
+        assert!(!broker.has_lease_after(60_000) && !broker.detector.is_confirming());
+        broker.hear_controller(11, false, broker.now_ms);
+        broker.image.set_index(11);
+        assert!(broker.has_lease_after(0));
+    }
+
+    #[test]
+    fn a_stall_without_any_response_ends_in_isolation() {
+        let mut broker = Broker::one_of(3, false);
+        broker.stall();
+        assert!(!broker.has_lease_after(SESSION_MS - STEP_MS_MAX));
+        assert!(broker.has_lease_after(100));
+        assert_eq!(broker.after(0, &[]), isolated_from(&[2, 3]));
+        broker.stall();
+        assert!(broker.has_lease_after(300), "an isolated broker does not wait for a whole session again");
     }
 
     #[test]
