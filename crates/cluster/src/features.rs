@@ -75,6 +75,12 @@ pub const PENDING_GROUPS_LEVEL: i16 = 12;
 /// From this level on a leader that is alive hands a partition over itself, once a successor has its log. A leader that does not know the
 /// request would keep leading, and a controller that does not know it would drop it from its snapshots.
 pub const HANDOVER_LEVEL: i16 = 13;
+/// From this level on a broker whose disk hangs asks other brokers to test their disks. A broker that does not know the request would never
+/// count as able to take over.
+pub const PEER_DISK_CHECKS_LEVEL: i16 = 13;
+/// From this level on brokers store their doubts about a clock, and delay deletion for a peer whose clock is behind. A broker that does not
+/// know this would leave the file outdated, and delete that peer's records early.
+pub const CLOCK_DELAYS_LEVEL: i16 = 13;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized, and brokers of earlier releases do
 /// not list it.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";

@@ -22,21 +22,22 @@ pub(super) fn is_deleted(deleted: &DeletedTopics, topic: &Str, topic_id: Uuid) -
 #[derive(Debug, Default)]
 struct CleanupTasks {
     deleted: DeletedTopics,
-    expires: bool,
+    /// `None` unless offsets are to expire.
+    expiry_delay_ms: Option<i64>,
     forgets: bool,
 }
 
 impl CleanupTasks {
     fn is_empty(&self) -> bool {
-        self.deleted.is_empty() && !self.expires && !self.forgets
+        self.deleted.is_empty() && self.expiry_delay_ms.is_none() && !self.forgets
     }
 
     fn apply(&self, group: &mut Group, cx: &mut Context<'_>) {
         if !self.deleted.is_empty() {
             group.core.delete_topics(cx, &self.deleted);
         }
-        if self.expires {
-            group.expire_offsets(cx);
+        if let Some(delay_ms) = self.expiry_delay_ms {
+            group.expire_offsets(cx, delay_ms);
         }
         let is_unchanged = group.core.state_since_ms.is_none_or(|ms| cx.now.wall_ms - ms >= HISTORY_KEPT_MS);
         if self.forgets && is_unchanged && group.kind.members_count() == 0 {
@@ -68,9 +69,9 @@ impl Cleanup {
 }
 
 impl GroupShard {
-    /// Lets [`Self::tick`] remove expired offsets, and groups without members and offsets.
-    pub fn expire_offsets(&mut self) {
-        self.cleanup.next.expires = true;
+    /// Lets [`Self::tick`] remove expired offsets, and groups without members and offsets. Offsets are kept `delay_ms` longer than usual.
+    pub fn expire_offsets(&mut self, delay_ms: i64) {
+        self.cleanup.next.expiry_delay_ms = Some(delay_ms);
     }
 
     /// Lets [`Self::tick`] drop the events and owners of groups that have long been without members. Consumers with random group ids leave

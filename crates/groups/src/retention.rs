@@ -29,12 +29,12 @@ enum AgeSince {
 
 impl Group {
     /// Writes tombstones for expired offsets, and for the group when nothing is left of it.
-    pub(super) fn expire_offsets(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn expire_offsets(&mut self, cx: &mut Context<'_>, delay_ms: i64) {
         if self.kind.is_dead() || !self.kind.has_offsets() {
             return;
         }
         self.start_missing_retention(cx.now.wall_ms);
-        let expired = self.expired_offsets(cx);
+        let expired = self.expired_offsets(cx, cx.now.wall_ms - delay_ms);
         let all = expired.len() == self.core.offsets.len() && !self.core.offsets.has_pending();
         let has_pending = self.kind.classic().is_some_and(|classic| !classic.pending.is_empty());
         let in_use = !self.kind.can_change() || has_pending || self.core.stores_count > 0;
@@ -62,7 +62,7 @@ impl Group {
         }
     }
 
-    fn expired_offsets(&self, cx: &Context<'_>) -> Vec<OffsetKey> {
+    fn expired_offsets(&self, cx: &Context<'_>, expiry_ms: i64) -> Vec<OffsetKey> {
         let empty = AgeSince::Empty(self.core.state_since_ms);
         let since = match self.kind.classic() {
             None if self.kind.members_count() == 0 => empty,
@@ -79,11 +79,11 @@ impl Group {
         };
         let is_expired = |offset: &CommittedOffset| {
             let since_ms = match (offset.expire_timestamp_ms, since) {
-                (Some(at_ms), _) => return cx.now.wall_ms >= at_ms,
+                (Some(at_ms), _) => return expiry_ms >= at_ms,
                 (None, AgeSince::Empty(Some(since_ms))) => since_ms.max(offset.commit_timestamp_ms),
                 (None, AgeSince::Empty(None) | AgeSince::Commit) => offset.commit_timestamp_ms,
             };
-            cx.now.wall_ms - since_ms >= cx.config.offsets_retention_ms
+            expiry_ms - since_ms >= cx.config.offsets_retention_ms
         };
         self.core
             .offsets

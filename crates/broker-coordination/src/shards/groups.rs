@@ -184,12 +184,12 @@ impl Groups {
     /// Deletes the offsets of groups that have had no members for `offsets.retention.minutes`, and groups that have nothing left.
     pub fn expire(&self) {
         let GroupHost { config, memory, .. } = &self.context.host;
-        let may_expire = self.logs.clock.read().may_expire_state();
+        let time = self.logs.clock.read();
         let is_short = memory.held_bytes() > config.bytes_max / GROUP_HISTORIES_SHARE;
         for shard in self.all() {
             shard.schedule(|machine| {
-                if may_expire {
-                    machine.expire_offsets();
+                if time.may_expire_state() {
+                    machine.expire_offsets(time.delay_ms(config.machine.offsets_retention_ms));
                 }
                 if is_short {
                     machine.forget_histories();

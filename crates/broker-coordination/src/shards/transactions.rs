@@ -63,7 +63,7 @@ impl Host for TransactionHost {
     fn machine(&self, epoch: LeaderEpoch) -> TransactionShard {
         TransactionShard::new(self.config.machine.clone(), epoch.0)
             .within(self.memory.clone())
-            .with_known_time(self.clock.read().is_known)
+            .with_known_time(self.clock.read().knows_ages(self.config.machine.id_expiration_ms))
     }
 
     fn tell(&self, _: &Arc<Partition>, event: &Event, _: Option<&Client>) {

@@ -1,8 +1,10 @@
 //! Periodic work: retention, checkpoints, compaction, `flush.ms`. There are a few timers for the whole broker and none per partition. A
 //! broker without data does nothing.
 
+pub mod clock_file;
+
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use ottla_broker_clients::clock::now_ms;
@@ -34,14 +36,15 @@ const JOURNAL_AGE: Duration = Duration::from_secs(60);
 /// The write buffer of a partition that has been idle for one or two of these is written to its segment.
 const SYNCS_TICK: Duration = Duration::from_secs(2);
 
-/// Starts the timers; they end when `stop` is cancelled.
+/// Restores the clock guard and starts the timers; they end when `stop` is cancelled.
 // Inlined so that the tasks are compiled with the broker's startup, which `make run` does not optimize.
 #[inline]
 pub fn start(partitions: &Arc<Partitions>, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
+    clock_file::restore(&partitions.logs);
     let (config, producers) = (&partitions.config, Arc::new(AtomicU64::new(0)));
     let level = |count: &AtomicU64| Level::of(count.load(Ordering::Relaxed), PRODUCERS_MAX as u64);
     partitions.metrics.budgets.watch_part(Limit::PRODUCERS, &producers, level);
-    let recovered = partitions.clone();
+    let (recovered, removed_at_ms) = (partitions.clone(), AtomicI64::new(now_ms()));
     vec![
         // A second crash should not have to read again what this start has read.
         tokio::task::spawn_blocking(move || advance_resume_points(&recovered)),
@@ -52,13 +55,14 @@ pub fn start(partitions: &Arc<Partitions>, stop: &CancellationToken) -> Vec<Join
         }),
         every(JOURNAL_AGE, partitions, stop, |partitions| partitions.observer.syncs.expire_entries()),
         tokio::spawn(tick_syncs(partitions.clone(), stop.clone())),
-        every(REMOVAL_CHECK, partitions, stop, remove_deleted),
+        every(REMOVAL_CHECK, partitions, stop, move |partitions| remove_deleted(partitions, &removed_at_ms)),
         every(config.producer_id_expiration_check_interval, partitions, stop, expire_producers),
         every(REMOVAL_CHECK, partitions, stop, move |partitions| {
             producers.store(bound_producers(partitions, PRODUCERS_MAX) as u64, Ordering::Relaxed);
         }),
         tokio::spawn(flush_by_time(partitions.clone(), stop.clone())),
         tokio::spawn(flush_noted(partitions.clone(), stop.clone())),
+        tokio::spawn(clock_file::run(partitions.clone(), stop.clone())),
         tokio::spawn(cleaner::run(partitions.clone(), stop.clone())),
         tokio::spawn(repair::run(partitions.clone(), stop.clone())),
         tokio::spawn(scrubber::run(partitions.clone(), stop.clone())),
@@ -110,7 +114,13 @@ pub fn retain(partitions: &Partitions) {
             }
             let before = partition.published_bounds();
             let time = partitions.logs.clock.read();
-            match partition.retention().maintain_guarded(time.now_ms, time.may_expire_records()) {
+            // The local retention of a tiered topic needs no delay, since it removes only what is uploaded.
+            let delay_ms = if topic.tiering.is_some() {
+                0
+            } else {
+                topic.delay_ms(time, topic.settings.log.retention_ms)
+            };
+            match partition.retention().maintain_guarded(time.now_ms - delay_ms, time.may_expire_records()) {
                 Ok(done) => {
                     start_moved |= done.start_moved;
                     if done.start_moved {
@@ -145,12 +155,16 @@ pub(super) fn tell_start(partitions: &Partitions, partition: &Arc<Partition>) {
     }
 }
 
-/// Removes the files of segments that retention, DeleteRecords or compaction released `file.delete.delay.ms` ago.
-pub(crate) fn remove_deleted(partitions: &Partitions) {
+/// Removes the files of segments that retention, DeleteRecords or compaction released `file.delete.delay.ms` ago. `last_run_ms` is the
+/// time of the previous call.
+pub fn remove_deleted(partitions: &Partitions, last_run_ms: &AtomicI64) {
+    // If the clock was set back, the delays have begun by a later time, and the files would stay until the clock reaches it.
     let now_ms = now_ms();
+    let was_set_back = last_run_ms.swap(now_ms, Ordering::Relaxed) > now_ms;
+    let due_ms = if was_set_back { i64::MAX } else { now_ms };
     for topic in partitions.topics.all() {
         for (_, partition) in topic.partitions() {
-            if let Err(error) = partition.retention().remove_deleted(now_ms) {
+            if let Err(error) = partition.retention().remove_deleted(due_ms) {
                 tracing::error!(partition = %partition.key(), %error, "removing segments failed");
             }
             // Unsynced files stay open. After a sync, logs without new writes release them when descriptors are scarce.
@@ -183,7 +197,7 @@ pub fn expire_producers(partitions: &Partitions) {
     }
     for topic in partitions.topics.all() {
         for (_, partition) in topic.partitions() {
-            partition.retention().expire_producers(time.now_ms, silent_ms);
+            partition.retention().expire_producers(time.now_ms - time.delay_ms(silent_ms), silent_ms);
         }
     }
 }
@@ -275,8 +289,9 @@ async fn flush_by_time(partitions: Arc<Partitions>, stop: CancellationToken) {
         }
         for topic in partitions.topics.with_flush_ms.all() {
             for (_, partition) in topic.partitions() {
-                if partition.unsynced_for_ms(now_ms()).is_some_and(|for_ms| for_ms >= topic.settings.flush_ms)
-                {
+                // The time is negative if the clock was set back.
+                let is_due = |for_ms| !(0..topic.settings.flush_ms).contains(&for_ms);
+                if partition.unsynced_for_ms(now_ms()).is_some_and(is_due) {
                     partitions.observer.syncs.request(partition, SyncUrgency::Soon);
                 }
             }

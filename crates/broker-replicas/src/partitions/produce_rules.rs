@@ -7,6 +7,7 @@ use ottla_protocol::records::{Compression, DecompressLimit, TimestampType, Valid
 #[derive(Clone, Debug, Default)]
 pub struct ProduceRules {
     options: ValidateOptions,
+    pub(crate) takes_dead_letters: bool,
     /// `None` for a topic that validates no schemas.
     pub schemas: Option<Box<SchemaValidation>>,
 }
@@ -41,7 +42,11 @@ impl ProduceRules {
                 ..DecompressLimit::default()
             },
         };
-        Self { options, schemas: config.schema_validation.clone().map(Box::new) }
+        Self {
+            options,
+            takes_dead_letters: config.takes_dead_letters,
+            schemas: config.schema_validation.clone().map(Box::new),
+        }
     }
 
     /// The options of one validation.

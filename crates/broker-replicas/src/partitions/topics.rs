@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use dashmap::DashMap;
+use ottla_cluster::clock_guard::GuardedTime;
+use ottla_cluster::topic_name::is_internal;
 use ottla_partition::{Partition, TopicSettings};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::Uuid;
@@ -43,6 +45,16 @@ impl ServedTopic {
             Some(None) => Err(ErrorCode::NotLeaderOrFollower),
             None => Err(ErrorCode::UnknownTopicOrPartition),
         }
+    }
+
+    /// Whether brokers, and not producers, give its records their timestamps.
+    pub(crate) fn has_broker_timestamps(&self) -> bool {
+        self.rules.is_log_append_time() || self.rules.takes_dead_letters || is_internal(&self.name)
+    }
+
+    /// How much longer than `period_ms` its records are kept, because the clock of a broker was behind.
+    pub(crate) fn delay_ms(&self, time: GuardedTime, period_ms: i64) -> i64 {
+        if self.has_broker_timestamps() { time.delay_ms(period_ms) } else { 0 }
     }
 
     /// The partitions that have a replica here.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Why a broker's wall clock needs attention. `ahead_ms` is negative for a clock that is behind.
+/// Why a broker's system clock needs attention. `ahead_ms` is negative for a clock that is behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClockProblem {
     /// Most brokers agree on another time.
@@ -11,7 +11,7 @@ pub enum ClockProblem {
     Unconfirmed { ahead_ms: i64 },
     /// The broker relies on a clock that may be ahead, but keeps its records for another `left_ms`.
     InGrace { ahead_ms: i64, left_ms: i64 },
-    /// The clock may be behind, so the broker keeps the later time for another `left_ms`.
+    /// The broker relies on a clock that may be behind. For another `left_ms`, what it writes ages from the later time.
     Behind { ahead_ms: i64, left_ms: i64 },
     /// The broker relies on its clock, although that of a peer differs.
     Disputed { ahead_ms: i64 },
@@ -58,14 +58,13 @@ impl fmt::Display for ClockProblem {
             Self::InGrace { left_ms, .. } => write!(
                 f,
                 "the system clock is {skew} ahead of the expected time; time-based retention resumes in {}. \
-                 If the clock is wrong, correct it before then, and before restarting the broker",
+                 If the clock is wrong, correct it before then",
                 rounded(left_ms)
             ),
             Self::Behind { left_ms, .. } => write!(
                 f,
-                "the system clock is {skew} behind the expected time; for another {}, timestamps use the \
-                 expected time, and time-based retention and expiry are paused. Correct the clock, or \
-                 restart the broker if the clocks of all brokers are right",
+                "the system clock is {skew} behind the expected time, and the broker uses it. If the clock is \
+                 wrong, correct it within {}, so that nothing expires early. If it is right, no action is needed",
                 rounded(left_ms)
             ),
             Self::Disputed { .. } => write!(

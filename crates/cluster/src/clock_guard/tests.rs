@@ -3,8 +3,10 @@
 use super::*;
 
 const BOOTED_MS: i64 = 1_700_000_000_000;
-const DAY: i64 = 86_400_000;
+const HOUR: i64 = 3_600_000;
+const DAY: i64 = 24 * HOUR;
 const YEAR: i64 = 365 * DAY;
+const HEARTBEAT_MS: i64 = 2000;
 const RIGHT: Peer = Peer::Ahead(0);
 /// Whether state and records may expire.
 const ALL: (bool, bool) = (true, true);
@@ -20,16 +22,22 @@ enum Peer {
     Offline,
 }
 
+#[derive(Clone)]
 struct Node {
     guard: ClockGuard,
-    boot_ms: i64,
+    /// The true time since `BOOTED_MS`.
+    elapsed_ms: i64,
+    rebooted_at_ms: i64,
     error_ms: i64,
+    peer_count: usize,
+    peers_delay_deletion: bool,
 }
 
 impl Node {
     fn started(error_ms: i64, peer_count: usize) -> Self {
         let clocks = SystemClocks { wall_ms: BOOTED_MS + error_ms, boot_ms: 0 };
-        Self { guard: ClockGuard::new(clocks, peer_count, SKEW_MS_MAX), boot_ms: 0, error_ms }
+        let guard = ClockGuard::new(clocks, peer_count, SKEW_MS_MAX);
+        Self { guard, elapsed_ms: 0, rebooted_at_ms: 0, error_ms, peer_count, peers_delay_deletion: true }
     }
 
     /// A node whose clock was confirmed, and has then jumped.
@@ -37,64 +45,104 @@ impl Node {
         let mut node = Self::started(0, peer_count);
         node.compare(&vec![RIGHT; peer_count]);
         assert_eq!(node.state(), (0, ALL));
-        Self { error_ms, ..node }
+        node.set_clock(error_ms);
+        node
+    }
+
+    fn set_clock(&mut self, error_ms: i64) {
+        self.error_ms = error_ms;
+        self.read();
+    }
+
+    fn reboot(&mut self, downtime_ms: i64, error_ms: i64) {
+        let text = self.saved().map(SavedGuard::encode);
+        self.elapsed_ms += downtime_ms;
+        (self.rebooted_at_ms, self.error_ms) = (self.elapsed_ms, error_ms);
+        self.guard = ClockGuard::new(self.clocks(), self.peer_count, SKEW_MS_MAX);
+        if let Some(text) = text {
+            self.guard.restore(self.clocks(), SavedGuard::decode(&text).unwrap());
+        }
+    }
+
+    fn saved(&mut self) -> Option<SavedGuard> {
+        self.guard.save(self.clocks())
     }
 
     fn clocks(&self) -> SystemClocks {
-        SystemClocks { wall_ms: BOOTED_MS + self.boot_ms + self.error_ms, boot_ms: self.boot_ms }
+        let wall_ms = BOOTED_MS + self.elapsed_ms + self.error_ms;
+        SystemClocks { wall_ms, boot_ms: self.elapsed_ms - self.rebooted_at_ms }
     }
 
     fn compare(&mut self, peers: &[Peer]) {
-        self.boot_ms += 2000;
+        self.elapsed_ms += HEARTBEAT_MS;
         let times = peers.iter().map(|peer| match peer {
-            Peer::Ahead(error_ms) => BOOTED_MS + self.boot_ms + error_ms,
-            Peer::Confirmed => BOOTED_MS + self.boot_ms,
+            Peer::Ahead(error_ms) => BOOTED_MS + self.elapsed_ms + error_ms,
+            Peer::Confirmed => BOOTED_MS + self.elapsed_ms,
             Peer::Unknown => PEER_UNKNOWN,
             Peer::Offline => PEER_OFFLINE,
         });
         let times: Vec<_> = times.collect();
         let confirmed = peers.iter().position(|peer| matches!(peer, Peer::Confirmed));
-        self.guard.compare(self.clocks(), &times, confirmed.map_or(0, |index| times[index]));
+        let confirmed_ms = confirmed.map_or(0, |index| times[index]);
+        let delay_deletion = self.peers_delay_deletion;
+        self.guard.compare(self.clocks(), PeerTimes { system_ms: &times, confirmed_ms, delay_deletion });
     }
 
     fn compare_for(&mut self, duration_ms: i64, peers: &[Peer]) {
-        (0..duration_ms / 2000).for_each(|_| self.compare(peers));
+        (0..duration_ms / HEARTBEAT_MS).for_each(|_| self.compare(peers));
     }
 
     fn read(&mut self) -> GuardedTime {
         self.guard.read(self.clocks())
     }
 
-    /// The error of the guarded time, and what may expire.
+    /// The error of the broker's time, and what may expire.
     fn state(&mut self) -> (i64, (bool, bool)) {
         let time = self.read();
-        (time.now_ms - BOOTED_MS - self.boot_ms, (time.may_expire_state(), time.may_expire_records()))
+        assert_eq!(time.now_ms, self.clocks().now_ms(time.held_offset_ms, SKEW_MS_MAX));
+        (time.now_ms - BOOTED_MS - self.elapsed_ms, (time.may_expire_state(), time.may_expire_records()))
+    }
+
+    /// Whether a record with this timestamp and a retention time of a week is deleted.
+    fn deletes(&mut self, timestamp_ms: i64) -> bool {
+        let time = self.read();
+        time.record_expiry_ms().is_some_and(|ms| ms - time.delay_ms(7 * DAY) - timestamp_ms > 7 * DAY)
+    }
+
+    /// Asserts that a record that was just written is kept for its retention time, and that no delay remains then.
+    fn assert_keeps_for_a_week(&mut self, timestamp_ms: i64) {
+        assert!(!self.deletes(timestamp_ms));
+        self.elapsed_ms += 7 * DAY - HOUR;
+        assert!(!self.deletes(timestamp_ms));
+        self.elapsed_ms += 2 * HOUR;
+        assert!(self.deletes(timestamp_ms));
+        assert_eq!(self.read().delay_ms(7 * DAY), 0);
     }
 }
 
 #[test]
-fn a_jump_on_one_of_three_brokers_changes_no_timestamp_and_expires_nothing() {
+fn a_jump_on_a_minority_of_brokers_changes_no_timestamp_and_expires_nothing() {
     for (error_ms, text) in [(YEAR, "365 days ahead of"), (-DAY, "24 hours behind")] {
-        let mut node = Node::jumped(error_ms, 2);
-        assert_eq!(node.state(), (0, NOTHING));
-        node.compare(&[RIGHT, RIGHT]);
-        node.compare_for(2 * UNDECIDED_MS_MAX, &[RIGHT, Peer::Offline]);
-        assert_eq!(node.state(), (0, NOTHING));
-        let problem = node.read().problem.unwrap();
-        assert!(problem.is_certain() && problem.to_string().contains(text), "{problem}");
-        node.error_ms = 0;
-        assert_eq!(node.state(), (0, NOTHING));
-        node.compare(&[RIGHT, RIGHT]);
-        assert_eq!((node.state(), node.read().problem), ((0, ALL), None));
+        for peers in [&[RIGHT; 2][..], &[Peer::Ahead(error_ms), RIGHT, RIGHT, RIGHT]] {
+            let mut node = Node::jumped(error_ms, peers.len());
+            assert_eq!(node.state(), (0, NOTHING));
+            node.compare(peers);
+            node.compare_for(2 * IMPASSE_MS_MAX, &[RIGHT, Peer::Offline]);
+            assert_eq!(node.state(), (0, NOTHING));
+            let problem = node.read().problem.unwrap();
+            assert!(problem.is_certain() && problem.to_string().contains(text), "{problem}");
+            node.set_clock(0);
+            assert_eq!((node.state(), node.read().problem, node.saved()), ((0, ALL), None, None));
+        }
     }
 }
 
 #[test]
 fn the_wrong_clock_of_a_peer_has_no_effect() {
     let mut node = Node::jumped(0, 2);
-    for other in [RIGHT, Peer::Unknown] {
-        node.compare(&[Peer::Ahead(YEAR), other]);
-        assert_eq!((node.state(), node.read().problem), ((0, ALL), None));
+    for (error_ms, other) in [(YEAR, RIGHT), (YEAR, Peer::Unknown), (-YEAR, Peer::Offline)] {
+        node.compare(&[Peer::Ahead(error_ms), other]);
+        assert_eq!((node.state(), node.read().problem, node.saved()), ((0, ALL), None, None));
     }
 }
 
@@ -109,17 +157,15 @@ fn a_clock_that_drifts_away_in_small_steps_is_outvoted() {
 }
 
 #[test]
-fn a_broker_that_starts_behind_makes_nothing_expire_early() {
+fn a_broker_that_starts_behind_a_majority_only_delays_the_expiry_of_producers() {
     let mut node = Node::started(-YEAR, 2);
-    node.compare(&[RIGHT, Peer::Offline]);
-    assert_eq!((node.read().is_known, node.state()), (false, (0, NOTHING)));
-    assert_eq!((node.read().confirmed_ms, node.read().skew_ms), (0, -YEAR));
+    assert!(!node.read().is_known && !node.read().knows_ages(DAY));
     node.compare(&[RIGHT, RIGHT]);
-    assert_eq!(node.state(), (0, NOTHING));
-    node.error_ms = 0;
-    node.compare(&[RIGHT, RIGHT]);
+    assert_eq!((node.state(), node.read().knows_ages(DAY)), ((0, NOTHING), true));
+    node.set_clock(0);
+    assert_eq!((node.state(), node.saved()), ((0, ALL), None));
     assert!(!node.read().may_expire_producers(DAY));
-    node.boot_ms += DAY;
+    node.elapsed_ms += DAY;
     assert!(node.read().may_expire_producers(DAY));
 }
 
@@ -144,26 +190,159 @@ fn only_brokers_that_are_online_count_towards_the_majority() {
 }
 
 #[test]
+fn a_corrected_clock_is_used_at_once_by_a_single_broker_and_delays_nothing() {
+    let mut node = Node::started(2 * HOUR, 0);
+    node.set_clock(0);
+    assert_eq!((node.state(), node.read().delay_ms(DAY)), ((0, ALL), 0));
+    assert_eq!(node.read().problem, Some(ClockProblem::Behind { ahead_ms: -2 * HOUR, left_ms: GRACE_MS }));
+    node.elapsed_ms += GRACE_MS;
+    assert_eq!((node.state(), node.read().problem, node.read().delay_ms(DAY)), ((0, ALL), None, 0));
+    node.elapsed_ms += DAY + 1;
+    node.guard.forget_backdating(node.clocks(), DAY);
+    assert_eq!(node.saved(), None);
+}
+
+#[test]
+fn without_a_majority_a_corrected_clock_is_used_after_the_hold() {
+    let was = Peer::Ahead(2 * HOUR);
+    for (before, after) in
+        [(&[was][..], &[was][..]), (&[was], &[Peer::Offline]), (&[was; 2], &[Peer::Unknown; 2])]
+    {
+        let mut node = Node::started(2 * HOUR, before.len());
+        node.compare(before);
+        node.set_clock(0);
+        assert_eq!(node.state(), (2 * HOUR, NOTHING));
+        node.compare_for(HOLD_MS, after);
+        assert_eq!(node.state().0, 0);
+        node.compare(&vec![RIGHT; before.len()]);
+        assert_eq!((node.state(), node.read().problem, node.saved()), ((0, ALL), None, None));
+    }
+}
+
+#[test]
+fn what_a_single_broker_writes_after_a_backward_jump_ages_from_the_later_time() {
+    let corrections: [fn(&mut Node); 5] = [
+        |node| node.set_clock(0),
+        |node| node.reboot(60_000, 0),
+        |node| {
+            node.reboot(60_000, node.error_ms);
+            node.set_clock(0);
+        },
+        |node| {
+            node.set_clock(0);
+            node.reboot(60_000, 0);
+        },
+        // The clock stays behind.
+        |_| {},
+    ];
+    for (error_ms, correct) in [-YEAR, -2 * HOUR].into_iter().flat_map(|ms| corrections.map(|it| (ms, it))) {
+        let mut node = Node::jumped(error_ms, 0);
+        node.elapsed_ms += HOUR;
+        assert_eq!(node.state(), (error_ms, ALL));
+        let timestamp_ms = node.read().now_ms;
+        correct(&mut node);
+        assert_eq!(node.read().problem.is_some(), node.error_ms != 0);
+        assert_eq!(node.read().knows_ages(DAY), node.error_ms != 0);
+        node.assert_keeps_for_a_week(timestamp_ms);
+    }
+}
+
+#[test]
+fn both_of_two_brokers_keep_what_the_one_that_is_behind_writes() {
+    let started = [(Node::started(-YEAR, 1), RIGHT), (Node::started(0, 1), Peer::Ahead(-YEAR))];
+    let jumped = [(Node::jumped(-YEAR, 1), Peer::Confirmed), (Node::jumped(0, 1), Peer::Ahead(-YEAR))];
+    for (mut node, peer) in started.into_iter().chain(jumped) {
+        node.compare_for(2 * GRACE_MS, &[peer]);
+        assert_eq!(node.state().0, node.error_ms);
+        let timestamp_ms = BOOTED_MS + node.elapsed_ms - YEAR;
+        assert!(!node.deletes(timestamp_ms));
+        node.set_clock(0);
+        node.compare(&[RIGHT]);
+        assert_eq!((node.state(), node.read().problem), ((0, ALL), None));
+        node.assert_keeps_for_a_week(timestamp_ms);
+    }
+}
+
+#[test]
 fn a_single_broker_keeps_its_records_for_a_bounded_time() {
     let mut node = Node::jumped(YEAR, 0);
     assert_eq!(node.state(), (YEAR, ONLY_STATE));
-    node.error_ms = 0;
-    assert_eq!(node.state(), (0, ALL));
-    node.error_ms = DAY;
+    node.set_clock(0);
+    assert_eq!((node.state(), node.saved()), ((0, ALL), None));
+    node.set_clock(DAY);
     assert_eq!(node.read().problem, Some(ClockProblem::InGrace { ahead_ms: DAY, left_ms: GRACE_MS }));
-    (node.boot_ms, node.error_ms) = (node.boot_ms + GRACE_MS - 1, YEAR);
+    (node.elapsed_ms, node.error_ms) = (node.elapsed_ms + GRACE_MS - 1, YEAR);
     assert_eq!(node.state(), (YEAR, ONLY_STATE));
-    node.boot_ms += 1;
-    assert_eq!((node.state(), node.read().problem), ((YEAR, ALL), None));
+    node.elapsed_ms += 1;
+    assert_eq!((node.state(), node.read().problem, node.saved()), ((YEAR, ALL), None, None));
+}
+
+#[test]
+fn a_forward_jump_after_a_correction_gets_a_whole_grace_period() {
+    let mut node = Node::started(YEAR, 0);
+    node.set_clock(0);
+    node.elapsed_ms += HOUR;
+    node.set_clock(30 * DAY);
+    assert_eq!(node.read().problem, Some(ClockProblem::InGrace { ahead_ms: 30 * DAY, left_ms: GRACE_MS }));
+}
+
+#[test]
+fn restarts_neither_end_nor_extend_the_grace_period() {
+    let mut node = Node::jumped(YEAR, 0);
+    for hours in 1..6 {
+        node.reboot(HOUR, YEAR);
+        let problem = ClockProblem::InGrace { ahead_ms: YEAR, left_ms: GRACE_MS - hours * HOUR };
+        assert_eq!((node.state(), node.read().problem), ((YEAR, ONLY_STATE), Some(problem)));
+    }
+    for (downtime_ms, error_ms) in [(HOUR, YEAR), (60_000, 0)] {
+        let mut node = node.clone();
+        node.reboot(downtime_ms, error_ms);
+        assert_eq!((node.state(), node.read().problem, node.saved()), ((error_ms, ALL), None, None));
+    }
+}
+
+#[test]
+fn a_broker_whose_peers_are_down_remembers_a_jump_across_a_restart() {
+    let mut node = Node::jumped(YEAR, 2);
+    node.reboot(60_000, YEAR);
+    node.compare_for(2 * IMPASSE_MS_MAX, &[Peer::Offline; 2]);
+    assert_eq!(node.state(), (YEAR, ONLY_STATE));
+}
+
+#[test]
+fn a_saved_grace_period_does_not_override_a_majority() {
+    let saved = Node::jumped(YEAR, 0).saved().unwrap();
+    for (peer_ms, expected) in [(YEAR, ALL), (DAY, NOTHING)] {
+        let mut node = Node::started(YEAR, 2);
+        node.compare(&[Peer::Ahead(peer_ms); 2]);
+        node.guard.restore(node.clocks(), saved);
+        assert_eq!(node.state(), (peer_ms, expected));
+    }
+}
+
+#[test]
+fn a_saved_guard_is_renewed_after_a_minute_or_a_jump_and_rejected_if_malformed() {
+    let mut node = Node::jumped(YEAR, 0);
+    let stored = node.saved().unwrap();
+    for (passed_ms, jump_ms, expected) in [(59_000, 0, false), (60_000, 0, true), (0, -DAY, true)] {
+        let mut node =
+            Node { elapsed_ms: node.elapsed_ms + passed_ms, error_ms: YEAR + jump_ms, ..node.clone() };
+        assert_eq!(node.saved().unwrap().supersedes(stored), expected);
+    }
+    assert!(SavedGuard::decode("0\n1\n2\n3\n4\n5\n6\n").is_some());
+    let huge = format!("0\n{}\n2\n3\n4\n5\n6\n", i64::MIN);
+    for text in ["", "0\n1\n2\n3\n4\n5\n6", "1\n1\n2\n3\n4\n5\n6\n", "0\n1\n2\n99999999\n4\n5\n6\n", &huge] {
+        assert_eq!(SavedGuard::decode(text), None, "{text:?}");
+    }
 }
 
 #[test]
 fn of_two_brokers_the_one_that_is_ahead_keeps_its_records_for_a_bounded_time() {
     for mut node in [Node::started(YEAR, 1), Node::jumped(YEAR, 1)] {
-        node.compare(&[Peer::Unknown]);
+        node.compare_for(HOLD_MS, &[Peer::Unknown]);
         assert_eq!(node.state().1, NOTHING);
         node.compare(&[RIGHT]);
-        assert_eq!(node.state(), (YEAR, ONLY_STATE));
+        assert_eq!((node.state(), node.read().confirmed_ms), ((YEAR, ONLY_STATE), 0));
         node.compare_for(GRACE_MS, &[RIGHT]);
         assert_eq!(node.state(), (YEAR, ALL));
         assert_eq!(node.read().problem, Some(ClockProblem::Disputed { ahead_ms: YEAR }));
@@ -173,63 +352,77 @@ fn of_two_brokers_the_one_that_is_ahead_keeps_its_records_for_a_bounded_time() {
 #[test]
 fn isolation_does_not_use_up_the_wait_for_a_majority() {
     let mut node = Node::jumped(YEAR, 2);
-    assert_eq!(node.read().problem, None);
-    node.boot_ms += DAY;
     node.compare(&[Peer::Unknown; 2]);
-    assert_eq!(node.state(), (0, NOTHING));
+    assert_eq!(node.read().problem, None);
+    node.elapsed_ms += DAY;
+    node.compare(&[Peer::Unknown; 2]);
+    assert_eq!((node.state(), node.read().knows_ages(DAY)), ((YEAR, NOTHING), false));
     assert_eq!(node.read().problem, Some(ClockProblem::Unconfirmed { ahead_ms: YEAR }));
-    node.compare_for(UNDECIDED_MS_MAX, &[Peer::Unknown; 2]);
+    node.compare_for(IMPASSE_MS_MAX, &[Peer::Unknown; 2]);
     assert_eq!(node.state(), (YEAR, ONLY_STATE));
 }
 
 #[test]
 fn retention_continues_beside_releases_that_send_no_times() {
-    for (wait_ms, peers) in [(2000, &[][..]), (UNDECIDED_MS_MAX, &[Peer::Unknown; 2])] {
+    for (wait_ms, peers) in [(0, &[][..]), (IMPASSE_MS_MAX, &[Peer::Unknown; 2])] {
         let mut node = Node::started(0, 2);
-        node.compare_for(wait_ms, peers);
+        node.compare_for(wait_ms + HEARTBEAT_MS, peers);
         assert_eq!((node.state(), node.read().problem), ((0, ALL), None));
     }
 }
 
 #[test]
-fn without_a_majority_a_broker_takes_the_confirmed_time_of_a_peer() {
-    for error_ms in [YEAR, -YEAR] {
-        for mut node in [Node::started(error_ms, 2), Node::jumped(error_ms, 2)] {
-            for duration_ms in [2000, 2 * GRACE_MS] {
-                node.compare_for(duration_ms, &[Peer::Confirmed, Peer::Offline]);
-                assert_eq!((node.state(), node.read().skew_ms), ((0, NOTHING), error_ms));
-                assert_eq!(node.read().confirmed_ms, BOOTED_MS + node.boot_ms);
+fn the_time_of_an_earlier_majority_outvotes_a_clock_unless_there_are_only_two_brokers() {
+    let (two, three) = (&[Peer::Confirmed][..], &[Peer::Confirmed, Peer::Offline][..]);
+    // A single peer of release 0.1.3 would delete what a clock that is behind has written.
+    for (peers, peers_delay_deletion, outvotes) in
+        [(three, true, true), (two, true, false), (two, false, true)]
+    {
+        for error_ms in [YEAR, -YEAR] {
+            for node in [Node::started(error_ms, peers.len()), Node::jumped(error_ms, peers.len())] {
+                let mut node = Node { peers_delay_deletion, ..node };
+                node.compare_for(2 * GRACE_MS, peers);
+                assert_eq!(node.state(), (if outvotes { 0 } else { error_ms }, NOTHING));
+                let time = node.read();
+                assert_eq!((time.skew_ms, time.confirmed_ms), (error_ms, BOOTED_MS + node.elapsed_ms));
+                assert_eq!(time.problem.map(ClockProblem::is_certain), Some(outvotes));
             }
         }
     }
 }
 
+/// Also runs the guard's own assertions in all of these states.
 #[test]
-fn a_time_that_a_broker_has_chosen_alone_is_not_confirmed() {
-    let mut node = Node::jumped(YEAR, 1);
-    node.compare(&[RIGHT]);
-    assert_eq!((node.state().0, node.read().confirmed_ms), (YEAR, 0));
-}
-
-#[test]
-fn a_backward_jump_of_a_single_broker_is_reported_and_its_correction_is_not() {
-    for first_error_ms in [0, YEAR] {
-        let mut node = Node::jumped(first_error_ms, 0);
-        assert_eq!(node.state().0, first_error_ms);
-        node.error_ms = -YEAR;
-        assert_eq!(node.state(), (0, NOTHING));
-        assert_eq!(node.read().problem, Some(ClockProblem::Behind { ahead_ms: -YEAR, left_ms: GRACE_MS }));
-        node.error_ms = 0;
-        assert_eq!((node.state(), node.read().problem), ((0, ALL), None));
+fn after_any_four_events_a_majority_for_the_clock_ends_all_doubt() {
+    fn explore(node: &Node, depth: usize) {
+        let events: [fn(&mut Node); 12] = [
+            |node| node.set_clock(0),
+            |node| node.set_clock(YEAR),
+            |node| node.set_clock(-DAY),
+            |node| node.set_clock(node.error_ms + SKEW_MS_MAX),
+            |node| node.elapsed_ms += GRACE_MS,
+            |node| node.reboot(HOUR, node.error_ms),
+            |node| node.reboot(0, 0),
+            |node| node.compare(&[]),
+            |node| node.compare(&[Peer::Confirmed]),
+            |node| node.compare(&[Peer::Ahead(-YEAR)]),
+            |node| node.compare(&[RIGHT, RIGHT]),
+            |node| node.compare(&[Peer::Confirmed, Peer::Offline]),
+        ];
+        for event in events {
+            let mut node = node.clone();
+            event(&mut node);
+            let is_systems = node.state().0 == node.error_ms;
+            assert!(is_systems || node.read().confirmed_ms > 0, "only a majority replaces the system clock");
+            if depth > 1 {
+                explore(&node, depth - 1);
+            }
+            node.set_clock(0);
+            node.compare(&[RIGHT, RIGHT]);
+            assert_eq!((node.state(), node.read().problem), ((0, ALL), None));
+        }
     }
-}
-
-#[test]
-fn without_a_majority_a_clock_that_is_behind_is_accepted_after_a_bounded_time() {
-    for (mut node, peers) in [(Node::jumped(-YEAR, 0), &[][..]), (Node::started(-YEAR, 1), &[RIGHT])] {
-        node.compare_for(GRACE_MS, peers);
-        assert_eq!(node.state(), (0, NOTHING));
-        node.compare(peers);
-        assert_eq!(node.state(), (-YEAR, ALL));
+    for peer_count in [0, 2] {
+        explore(&Node::started(0, peer_count), 4);
     }
 }

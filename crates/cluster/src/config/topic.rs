@@ -83,6 +83,8 @@ pub struct TopicConfig {
     pub max_message_bytes: i32,
     /// `message.timestamp.type` is LogAppendTime
     pub log_append_time: bool,
+    /// `errors.deadletterqueue.group.enable`
+    pub takes_dead_letters: bool,
     /// `message.timestamp.before.max.ms`
     pub timestamp_before_max_ms: Option<i64>,
     /// `message.timestamp.after.max.ms`
@@ -131,6 +133,7 @@ impl TopicConfig {
             max_decompressed_message_bytes: layers.get(topic::MAX_DECOMPRESSED_MESSAGE_BYTES),
             max_message_bytes: layers.get(topic::MAX_MESSAGE_BYTES),
             log_append_time: layers.get(topic::MESSAGE_TIMESTAMP_TYPE) == "LogAppendTime",
+            takes_dead_letters: layers.get(DEAD_LETTERS),
             timestamp_before_max_ms: not_endless(layers.get(topic::MESSAGE_TIMESTAMP_BEFORE_MAX_MS)),
             timestamp_after_max_ms: not_endless(layers.get(topic::MESSAGE_TIMESTAMP_AFTER_MAX_MS)),
             min_insync_replicas: layers.get(topic::MIN_INSYNC_REPLICAS),

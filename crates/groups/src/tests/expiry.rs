@@ -33,6 +33,24 @@ fn offsets_of_clients_without_a_group_go_by_their_age() {
 }
 
 #[test]
+fn a_delay_keeps_offsets_that_much_longer() {
+    check(
+        "
+        > set retention=1000
+        > commit g of=t-0:1
+        store g t-0:1
+        #1 commit t-0:NONE
+        > at 1499
+        > expire delay=500
+        > at 1500
+        > expire delay=500
+        store g t-0 gone
+        store g gone
+        ",
+    );
+}
+
+#[test]
 fn offsets_of_an_empty_group_go_when_it_has_been_empty_for_so_long() {
     check(
         "

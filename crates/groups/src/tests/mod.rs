@@ -147,7 +147,7 @@ impl Script {
                 self.take(actions, out);
             }
             "expire" => {
-                self.shard.expire_offsets();
+                self.shard.expire_offsets(words.number("delay", 0));
                 self.tick(out);
             }
             "delete-topics" => {

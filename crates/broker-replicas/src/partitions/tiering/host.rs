@@ -76,7 +76,13 @@ impl Host for BrokerHost {
     }
 
     fn expiry_ms(&self) -> Option<i64> {
-        self.partitions.logs.clock.read().record_expiry_ms()
+        let time = self.partitions.logs.clock.read();
+        // The time is the same for all topics, so the longest delay applies. Usually there is none to look for.
+        let delayed =
+            if time.delay_ms(i64::MAX) > 0 { self.partitions.topics.tiered.all() } else { Vec::new() };
+        let delay_ms =
+            delayed.iter().map(|topic| topic.delay_ms(time, topic.settings.log.retention_ms)).max();
+        Some(time.record_expiry_ms()? - delay_ms.unwrap_or(0))
     }
 
     fn nonce(&self) -> i64 {

@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use ottla_broker_clients::clock::now_ms;
 use ottla_broker_clients::metrics::tiering::Backlog;
 use ottla_cluster::replica::Following;
-use ottla_drivers::tiering::{Job, Look, Permit, Round, Upkeep, UpkeepError};
+use ottla_drivers::tiering::{Host as _, Job, Look, Permit, Round, Upkeep, UpkeepError};
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::Uuid;
@@ -283,7 +283,7 @@ impl Scheduler {
     /// Brings a replica's metrics up to date, and has it wait for the rounds that are due, if it `may_wait`.
     fn look(&mut self, key: Key, may_wait: bool) {
         let Some((job, mut slot)) = self.take_slot(key) else { return };
-        let expiry_ms = self.host.partitions.logs.clock.read().record_expiry_ms();
+        let expiry_ms = self.host.expiry_ms();
         let looked = slot.look(&job, self.host.remote.store.permit(), expiry_ms);
         let (all, rest) = looked.as_ref().copied().unwrap_or_default();
         if let Err(error) = looked {

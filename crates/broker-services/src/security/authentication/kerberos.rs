@@ -1,9 +1,10 @@
 //! Authentication by GSSAPI: gives `ottla_kerberos` a listener's keys, the time and the broker's replay cache.
 
 use std::sync::Mutex;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
+use ottla_broker_clients::clock::now_ms;
 use ottla_kerberos::{Clock, Negotiation, Refusal, ReplayCache};
 use ottla_process::config::{KerberosConfig, SaslConfig};
 
@@ -60,7 +61,7 @@ impl Kerberos {
         let user = service.rules.user(&request.client, &service.default_realm).map_err(|why| (why, None))?;
         let mut random = [0; 32];
         aws_lc_rs::rand::fill(&mut random).expect("the system has random numbers");
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or(Duration::ZERO);
+        let now = Duration::from_millis(u64::try_from(now_ms()).unwrap_or(0));
         match request.accept(&self.replays, Clock { now, uptime: self.started.elapsed() }, random) {
             Ok((negotiation, answer)) => Ok(Accepted { user, negotiation, answer }),
             Err(why) => Err((why, Some(user))),

@@ -76,11 +76,14 @@ impl KeySet {
     /// # Errors
     /// Why the token is refused. It quotes nothing of the token.
     pub(super) fn verify(&self, token: &str, config: &OAuthConfig) -> Result<Bearer, &'static str> {
-        let (header, now_ms) = (header(token)?, u64::try_from(now_ms()).unwrap_or(0));
+        self.verify_at(token, config, u64::try_from(now_ms()).unwrap_or(0))
+    }
+
+    fn verify_at(&self, token: &str, config: &OAuthConfig, now_ms: u64) -> Result<Bearer, &'static str> {
+        let header = header(token)?;
         let mut validation = Validation::new(header.alg);
-        // The library subtracts it from the time.
-        validation.leeway = config.clock_skew.as_secs().min(now_ms / 1000);
-        validation.validate_nbf = true;
+        // The library would use the system clock, even if most brokers contradict it. It still requires the claim.
+        (validation.validate_exp, validation.validate_nbf) = (false, false);
         validation.validate_aud = !config.audiences.is_empty();
         if validation.validate_aud {
             validation.set_audience(&config.audiences);
@@ -155,6 +158,21 @@ fn header(token: &str) -> Result<Header, &'static str> {
 }
 
 fn bearer(claims: &Value, config: &OAuthConfig, now_ms: u64) -> Result<Bearer, &'static str> {
+    // The conversion saturates.
+    let time_ms = |claim: &Value| claim.as_f64().filter(|s| *s >= 0.0).map(|s| (s * 1000.0) as u64);
+    let expires_ms = time_ms(&claims["exp"]).ok_or("it has no valid claim exp")?;
+    let begins_ms = match &claims["nbf"] {
+        Value::Null => 0,
+        claim => time_ms(claim).ok_or("it has a malformed claim")?,
+    };
+    // Claims are in whole seconds.
+    let (now_s, skew_s) = (now_ms / 1000, config.clock_skew.as_secs());
+    if expires_ms / 1000 < now_s.saturating_sub(skew_s) {
+        return Err("it has expired");
+    }
+    if begins_ms / 1000 > now_s.saturating_add(skew_s) {
+        return Err("it is not valid yet");
+    }
     let user = claims[&config.user_claim].as_str();
     let user = user.filter(|user| !user.trim().is_empty() && user.len() <= NAME_BYTES_MAX);
     let user = user.ok_or("it has no user name in the claim that sasl.oauthbearer.sub.claim.name names")?;
@@ -164,8 +182,6 @@ fn bearer(claims: &Value, config: &OAuthConfig, now_ms: u64) -> Result<Bearer, &
         .map(|name| group_claim::principals(claims, name))
         .transpose()?
         .unwrap_or_default();
-    // The conversion saturates.
-    let expires_ms = (claims["exp"].as_f64().unwrap_or(0.0) * 1000.0) as u64;
     let left = Duration::from_millis(expires_ms.saturating_sub(now_ms));
     let subject = claims["sub"].as_str().map(str::to_owned);
     Ok(Bearer {
@@ -178,8 +194,6 @@ fn bearer(claims: &Value, config: &OAuthConfig, now_ms: u64) -> Result<Bearer, &
 
 fn reason(error: &ErrorKind) -> &'static str {
     match error {
-        ErrorKind::ExpiredSignature => "it has expired",
-        ErrorKind::ImmatureSignature => "it is not valid yet",
         ErrorKind::InvalidIssuer => "its issuer is not sasl.oauthbearer.expected.issuer",
         ErrorKind::InvalidAudience => "its audience is not in sasl.oauthbearer.expected.audience",
         ErrorKind::MissingRequiredClaim(claim) | ErrorKind::InvalidClaimFormat(claim) => match claim.as_str()
@@ -235,6 +249,7 @@ mod tests {
             (json!({"exp": null}), "claim exp"),
             (json!({"exp": "never"}), "claim exp"),
             (json!({"nbf": now + 900}), "not valid yet"),
+            (json!({"nbf": "soon"}), "malformed claim"),
             (json!({"iss": "idp/"}), "its issuer"),
             (json!({"iss": null}), "claim iss"),
             (json!({"aud": "mail"}), "its audience"),
@@ -256,6 +271,15 @@ mod tests {
             |exp: u64| keys.verify(&signer.token(json!({"exp": exp})), &config()).unwrap().lifetime;
         assert!((800..=1000).contains(&lifetime(now + 1000).as_secs()));
         assert_eq!((lifetime(now - 100), lifetime(u64::MAX)), (TOKEN_SESSION_MIN, TOKEN_SESSION_MAX));
+    }
+
+    #[test]
+    fn a_token_is_valid_by_the_brokers_time_and_not_by_the_system_clock() {
+        let signer = Signer::new("one");
+        let (keys, token) = (set(&[signer.jwk()]).unwrap(), signer.token(json!({"nbf": 1000, "exp": 2000})));
+        let refusal = |now_s: u64| keys.verify_at(&token, &config(), now_s * 1000).err();
+        let expected = [Some("it is not valid yet"), None, None, Some("it has expired")];
+        assert_eq!([699, 700, 2300, 2301].map(refusal), expected);
     }
 
     #[test]
