@@ -226,7 +226,7 @@ async fn ask(
     address: String,
     request: &QuorumHelloRequest,
 ) -> Result<QuorumHelloResponse, String> {
-    let client = connect(local_node, address).await.map_err(|error| error.to_string())?;
+    let client = connect(local_node, address, None).await.map_err(|error| error.to_string())?;
     client.call(request, 0).await.map_err(|error| error.to_string())
 }
 

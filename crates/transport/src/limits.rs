@@ -212,6 +212,28 @@ pub const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// A frame that a client receives gets up to this much address space when it begins. The buffer of a longer one grows as bytes arrive.
 pub const FRAME_RESERVE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
+/// How long a connection to another node waits for the name server before it tries the last known address. Also the pause between
+/// lookups during that attempt.
+pub const LOOKUP_PATIENCE: Duration = Duration::from_millis(250);
+
+/// A lookup that has not ended after this time is repeated.
+pub const LOOKUP_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Concurrent lookups of one node's host name, each of which has a thread.
+pub const HOST_LOOKUPS_MAX: usize = 4;
+
+/// How often the host name of another node is resolved if no connection needs it.
+pub const HOST_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Like [`HOST_REFRESH_INTERVAL`], for a name that has never resolved.
+pub const UNKNOWN_HOST_REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Host names of other nodes whose addresses are remembered. The one that was unused for longest is forgotten first.
+pub const REMEMBERED_HOSTS_MAX: usize = 4096;
+
+/// Addresses that are remembered from one lookup.
+pub const HOST_ADDRESSES_MAX: usize = 16;
+
 /// Most bytes of an identity provider's keys, or of its response with a token.
 pub const DOCUMENT_BYTES_MAX: usize = 1024 * 1024;
 

@@ -17,7 +17,7 @@ use ottla_protocol::generated::broker_registration::{BrokerRegistrationRequest, 
 use ottla_protocol::generated::reach_broker::{ReachBrokerRequest, ReachBrokerResponse};
 use ottla_protocol::generated::unregister_broker::UnregisterBrokerRequest;
 use ottla_protocol::ids::BrokerId;
-use ottla_transport::client::{Client, ClientError, ClientOptions, Credentials};
+use ottla_transport::client::{Client, ClientError, ClientOptions, Credentials, ExpectedNode};
 use tokio::net::{TcpStream, ToSocketAddrs, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -118,6 +118,7 @@ async fn look_up(host: &str, port: u16) -> io::Result<()> {
 /// Some brokers have tried, and none could connect. If none could try, there is only a warning.
 pub async fn ask_others(
     image: &MetadataImage,
+    cluster_id: &str,
     (me, epoch): (BrokerId, i64),
     inter_broker: &str,
     credentials: &Credentials,
@@ -135,7 +136,8 @@ pub async fn ask_others(
         for other in image.brokers().filter(|broker| broker.id != me && !broker.fenced).take(ASKED_MAX) {
             let Some(endpoint) = other.endpoint(inter_broker) else { continue };
             let (at, credentials, id) = (endpoint.address(), credentials.clone(), other.id.0);
-            asked.spawn(async move { (id, ask(at, me, epoch, &credentials).await) });
+            let node = ExpectedNode::broker(cluster_id.to_owned(), id);
+            asked.spawn(async move { (id, ask(at, node, me, epoch, &credentials).await) });
         }
         let mut refused = None;
         while let Some(answer) = asked.join_next().await {
@@ -175,6 +177,7 @@ enum Reachability {
 
 async fn ask(
     at: String,
+    node: ExpectedNode,
     me: BrokerId,
     epoch: i64,
     credentials: &Credentials,
@@ -183,6 +186,7 @@ async fn ask(
         client_id: Some(format!("broker-{}-joining", me.0)),
         connect_max: CONNECT_MAX,
         request_max: ANSWER_MAX,
+        node: Some(node),
         ..ClientOptions::default()
     };
     let client = Client::connect_with(at, options.with(credentials)).await?;

@@ -84,6 +84,7 @@ impl ConditionMonitor {
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         let (mut probes, mut ends) = (FuturesUnordered::new(), BTreeMap::new());
         loop {
+            self.partitions.replication.refresh_addresses();
             let peers = self.choose_peers();
             ends.retain(|id, _| peers.contains(id));
             for id in peers {

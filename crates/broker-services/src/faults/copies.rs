@@ -1,6 +1,7 @@
 //! What brokers ask each other about faults, all by ManageFaults, and how their copies of the rules stay the same.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_broker_coordination::peers::Item;
 use ottla_cluster::image::MetadataImage;
@@ -8,7 +9,7 @@ use ottla_protocol::field_values::fault_operation::{EVENT, STORE};
 use ottla_protocol::generated::manage_faults::{FaultState, ManageFaultsRequest, ManageFaultsResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::BrokerId;
-use ottla_transport::client::Client;
+use ottla_transport::client::{Client, ClientError};
 use tokio::time::timeout;
 
 use super::book::Book;
@@ -110,9 +111,10 @@ impl Faults {
         }
         let mut alive = Vec::new();
         for broker in shared.silent {
-            if let Some((address, options)) =
-                self.partitions.replication.way_to(broker, Question::PURPOSE, FAULT_COPY_WAIT_MAX)
-                && Client::connect_with(address, options).await.is_ok()
+            // A broker that hangs accepts the connection, but does not confirm its identity. It has been waited for already.
+            let way = self.partitions.replication.way_to(broker, Question::PURPOSE, Duration::ZERO);
+            if let Some((address, options)) = way
+                && let Ok(_) | Err(ClientError::Timeout(_)) = Client::connect_with(address, options).await
             {
                 alive.push(broker);
             }

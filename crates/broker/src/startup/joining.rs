@@ -198,7 +198,15 @@ pub(crate) async fn join(
     let mut fits = check_place(config, followed.image());
     if fits.is_ok() && !is_reached {
         let (image, credentials) = (followed.image(), credentials(config)?);
-        fits = reachable::ask_others(image, (me, epoch), inter_broker, &credentials, OTHERS_REACH_MAX).await;
+        fits = reachable::ask_others(
+            image,
+            &cluster_id,
+            (me, epoch),
+            inter_broker,
+            &credentials,
+            OTHERS_REACH_MAX,
+        )
+        .await;
     }
     if let Err(refused) = fits {
         reachable::withdraw(&handle, followed.image(), me).await;

@@ -19,7 +19,6 @@ use crate::limits::PEER_SILENCE_MAX;
 use crate::links::LinkError;
 
 /// The connections to one other node.
-#[derive(Default)]
 pub(super) struct PeerConnections {
     /// For votes, heartbeats and ordinary entries.
     pub(super) small: SharedConnection,
@@ -30,6 +29,11 @@ pub(super) struct PeerConnections {
 }
 
 impl PeerConnections {
+    pub(super) fn new(node_id: i32) -> Self {
+        let connection = || SharedConnection { node_id, kept: Mutex::default() };
+        Self { small: connection(), large: connection(), is_vote_overdue: AtomicBool::new(false) }
+    }
+
     /// Drops the connections, so that the next request makes new ones.
     pub(super) fn reset(&self) {
         *self.small.lock() = None;
@@ -38,8 +42,10 @@ impl PeerConnections {
 }
 
 /// A connection with concurrent users, made on demand.
-#[derive(Default)]
-pub(super) struct SharedConnection(Mutex<Option<Connection>>);
+pub(super) struct SharedConnection {
+    node_id: i32,
+    kept: Mutex<Option<Connection>>,
+}
 
 /// The future client of a connection in progress.
 type Connecting = Shared<BoxFuture<'static, Result<Arc<Client>, LinkError>>>;
@@ -56,7 +62,7 @@ struct Connection {
 impl SharedConnection {
     /// The lock is only held briefly.
     fn lock(&self) -> MutexGuard<'_, Option<Connection>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Waits until there is a connection to `address`. Cancel-safe: connecting continues.
@@ -112,8 +118,8 @@ impl SharedConnection {
         if let Some(connection) = kept.as_ref().filter(is_good) {
             return connection.client.clone();
         }
-        let (local_node, to) = (local_node.clone(), address.clone());
-        let client = async move { connect(&local_node, to).await.map(Arc::new) }.boxed().shared();
+        let (local_node, to, node_id) = (local_node.clone(), address.clone(), Some(self.node_id));
+        let client = async move { connect(&local_node, to, node_id).await.map(Arc::new) }.boxed().shared();
         let connecting = AbortOnDropHandle::new(tokio::spawn(client.clone()));
         let heard_at = Instant::now();
         *kept = Some(Connection { address, client: client.clone(), _connecting: connecting, heard_at });

@@ -19,7 +19,7 @@ use ottla_protocol::generated::raft_append::RaftAppendResponse;
 use ottla_protocol::generated::raft_snapshot::{RaftSnapshotRequest, RaftSnapshotResponse};
 use ottla_protocol::generated::raft_vote::{RaftVoteRequest, RaftVoteResponse};
 use ottla_protocol::wire::{Message, Str};
-use ottla_transport::client::{Client, ClientOptions};
+use ottla_transport::client::{Client, ClientOptions, ExpectedNode};
 
 use super::acknowledged::Acknowledged;
 use super::connections::{PeerConnections, SharedConnection};
@@ -57,7 +57,7 @@ impl Peers {
             // Connections to live nodes are made again.
             connections.clear();
         }
-        connections.entry(target).or_default().clone()
+        connections.entry(target).or_insert_with(|| Arc::new(PeerConnections::new(target.id))).clone()
     }
 }
 
@@ -89,17 +89,23 @@ fn unreachable(error: &dyn std::fmt::Display) -> Unreachable<TypeConfig> {
     Unreachable::new(&AnyError::error(error.to_string()))
 }
 
-/// Connects this node to another one of the quorum.
+/// Connects this node to another one of the quorum. Without `node_id`, any coordinator of the cluster may answer.
 ///
 /// # Errors
 /// When the node cannot be reached.
-pub(crate) async fn connect(local_node: &LocalNode, address: String) -> Result<Client, LinkError> {
+pub(crate) async fn connect(
+    local_node: &LocalNode,
+    address: String,
+    node_id: Option<i32>,
+) -> Result<Client, LinkError> {
+    let cluster_id = local_node.cluster_id().borrow().clone();
     let options = ClientOptions {
         client_id: Some("coordinator".to_owned()),
         connect_max: CONNECT_MAX,
         request_max: PEER_REQUEST_MAX,
         unacknowledged_max: Some(UNACKNOWLEDGED_MAX),
         network: local_node.network.clone(),
+        node: Some(ExpectedNode::coordinator(cluster_id, node_id)),
         ..ClientOptions::default()
     };
     Client::connect_with(address, options.with(&local_node.credentials)).await.map_err(LinkError::from)

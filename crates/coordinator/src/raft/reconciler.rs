@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics};
+use ottla_transport::client::AddressBook;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -117,6 +118,7 @@ impl MembershipReconciler {
                 () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
             }
             let Some(raft) = self.local_node.raft() else { continue };
+            self.refresh_addresses();
             if stop.run_until_cancelled(self.step(&raft)).await.is_none() {
                 return;
             }
@@ -153,6 +155,20 @@ impl MembershipReconciler {
         }
         if let Ok(changed) = answer.await {
             self.log_result(&change, changed);
+        }
+    }
+
+    /// Keeps the addresses of all members known. Followers do not connect to each other until there is an election, when their names may
+    /// not resolve.
+    fn refresh_addresses(&self) {
+        let local_node = &self.local_node;
+        if local_node.network.is_some() {
+            return;
+        }
+        for (id, node) in local_node.view().members.nodes().filter(|(id, _)| **id != local_node.me) {
+            if let Some(endpoint) = local_node.endpoint(*id, node) {
+                AddressBook::system().refresh(&endpoint.to_string());
+            }
         }
     }
 

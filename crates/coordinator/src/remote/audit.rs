@@ -5,6 +5,7 @@ use std::time::Duration;
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::fetch_metadata::{AuditRecord, FetchMetadataRequest, FetchMetadataResponse};
 use ottla_protocol::wire::{Message as _, Str};
+use ottla_transport::client::ExpectedNode;
 
 use super::QuorumClient;
 use super::connection::SharedConnection;
@@ -14,6 +15,7 @@ use crate::limits::REPEATABLE_MS_MAX;
 #[derive(Debug)]
 pub struct AuditSource {
     address: String,
+    node: ExpectedNode,
     connection: SharedConnection,
     request: FetchMetadataRequest,
 }
@@ -31,7 +33,12 @@ impl QuorumClient {
                     ..self.fetch_request()
                 };
                 let connection = SharedConnection::new(self.options.clone());
-                sources.push(AuditSource { address: address.clone(), connection, request });
+                sources.push(AuditSource {
+                    address: address.clone(),
+                    node: state.node_at(address),
+                    connection,
+                    request,
+                });
             }
         }
     }
@@ -45,7 +52,10 @@ impl AuditSource {
             tokio::time::sleep(Duration::from_millis(REPEATABLE_MS_MAX)).await;
             "no response in time"
         };
-        let fetched = self.connection.call(&self.address, ApiKey::FetchMetadata, &body, timeout).await;
+        let fetched = self
+            .connection
+            .call(&self.address, self.node.clone(), ApiKey::FetchMetadata, &body, timeout)
+            .await;
         fetched.map(|response: FetchMetadataResponse| response.audit_records).unwrap_or_else(|error| {
             tracing::debug!(address = self.address, %error, "cannot fetch the audit events of a coordinator");
             Vec::new()

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ottla_cluster::links::LinkFault;
 use ottla_protocol::generated::{ApiKey, ResponseHeader};
 use ottla_protocol::wire::{DecodeError, Message, Reader};
-use ottla_transport::client::{Client, ClientOptions, PendingResponse};
+use ottla_transport::client::{Client, ClientOptions, ExpectedNode, PendingResponse};
 use tokio::sync::Mutex;
 
 use super::RemoteOptions;
@@ -39,10 +39,11 @@ impl SharedConnection {
         Self { options, client: Mutex::new(None) }
     }
 
-    /// Sends an encoded request in version 0 to `address` and waits for the response, until `given_up` returns a reason to stop.
+    /// Sends an encoded request in version 0 to `node` at `address` and waits for the response, until `given_up` returns a reason to stop.
     pub(super) async fn call<R: Message>(
         &self,
         address: &str,
+        node: ExpectedNode,
         api_key: ApiKey,
         body: &[u8],
         given_up: impl Future<Output = &'static str>,
@@ -51,7 +52,7 @@ impl SharedConnection {
         let client = tokio::select! {
             biased;
             // This includes waiting for another user who is connecting.
-            client = self.client(address) => client.map_err(CallError::Unsent)?,
+            client = self.client(address, node) => client.map_err(CallError::Unsent)?,
             why = &mut given_up => return Err(CallError::Unsent(why)),
         };
         let answered = async {
@@ -73,7 +74,7 @@ impl SharedConnection {
         answered
     }
 
-    async fn client(&self, address: &str) -> Result<Arc<Client>, LinkError> {
+    async fn client(&self, address: &str, node: ExpectedNode) -> Result<Arc<Client>, LinkError> {
         let mut kept = self.client.lock().await;
         if let Some((to, client)) = &*kept
             && to == address
@@ -82,7 +83,7 @@ impl SharedConnection {
             return Ok(client.clone());
         }
         *kept = None;
-        let client = Arc::new(connect(address, &self.options, None).await?);
+        let client = Arc::new(connect(address, node, &self.options, None).await?);
         *kept = Some((address.to_owned(), client.clone()));
         Ok(client)
     }
@@ -107,12 +108,14 @@ impl SharedConnection {
 /// Connects with a timeout.
 pub(super) async fn connect(
     address: &str,
+    node: ExpectedNode,
     options: &RemoteOptions,
     silence_max: Option<Duration>,
 ) -> Result<Client, LinkError> {
     let client_options = ClientOptions {
         client_id: Some(options.client_id.clone()),
         network: options.network.clone(),
+        node: Some(node),
         connect_max: Duration::from_millis(CONNECT_MS_MAX),
         // Callers have their own deadlines.
         request_max: Duration::from_secs(3600),
@@ -146,12 +149,13 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let connection = SharedConnection::new(RemoteOptions::new(Vec::new(), "test".to_owned()));
+        let client = || connection.client(&address, ExpectedNode::coordinator(None, None));
         for _ in 0..2 {
-            let first = connection.client(&address).await.unwrap();
-            assert!(Arc::ptr_eq(&first, &connection.client(&address).await.unwrap()));
+            let first = client().await.unwrap();
+            assert!(Arc::ptr_eq(&first, &client().await.unwrap()));
             drop(listener.accept().await.unwrap());
             first.ended().await;
-            assert!(connection.client(&address).await.unwrap().closed().is_none());
+            assert!(client().await.unwrap().closed().is_none());
             drop(listener.accept().await.unwrap());
             connection.ended().await;
             assert!(connection.client.lock().await.is_none(), "its end is told once");

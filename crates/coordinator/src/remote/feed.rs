@@ -155,7 +155,8 @@ impl RemoteFeed {
         let address = leader.or_else(|| self.remote.next_in_turn()).ok_or("no coordinator is known")?;
         let silence_max = Duration::from_millis(u64::from(FEED_WAIT_MS.unsigned_abs()) + FEED_ANSWER_MS_MAX);
         let began = Instant::now();
-        match connect(&address, &self.remote.options, Some(silence_max)).await {
+        match connect(&address, self.remote.node_at(&address), &self.remote.options, Some(silence_max)).await
+        {
             Ok(client) => self.connection = Some(FeedConnection { address, client, pending: None }),
             Err(error) => {
                 self.remote.note_link(&address, Traffic::Control, began, Some(error.fault));
@@ -181,7 +182,10 @@ impl RemoteFeed {
     }
 
     /// The entries of a response that are complete and new.
-    async fn take(&mut self, response: FetchMetadataResponse) -> Result<Vec<Arc<FeedEntry>>, FeedError> {
+    pub(super) async fn take(
+        &mut self,
+        response: FetchMetadataResponse,
+    ) -> Result<Vec<Arc<FeedEntry>>, FeedError> {
         let address =
             self.connection.as_ref().map_or_else(String::new, |connection| connection.address.clone());
         let own_id = self.remote.state().own_id;
@@ -191,7 +195,16 @@ impl RemoteFeed {
             return Ok(Vec::new());
         }
         if let Err(own) = self.remote.learn_from(&response) {
-            return Err(FeedError::OtherCluster { address, found: response.cluster_id.to_string(), own });
+            let error = FeedError::OtherCluster {
+                address: address.clone(),
+                found: response.cluster_id.to_string(),
+                own,
+            };
+            if !self.remote.skips_other_cluster(&address, &error.to_string()) {
+                return Err(error);
+            }
+            self.lost(&error.to_string()).await;
+            return Ok(Vec::new());
         }
         if response.error_code != ErrorCode::None.code() {
             let text = response.error_message.as_ref().map_or_else(String::new, ToString::to_string);

@@ -16,7 +16,7 @@ use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::fetch_metadata::{FetchMetadataRequest, FetchMetadataResponse};
 use ottla_protocol::generated::forward::{ForwardRequest, ForwardResponse};
 use ottla_protocol::wire::{Message, Str};
-use ottla_transport::client::Credentials;
+use ottla_transport::client::{AddressBook, Credentials, ExpectedNode};
 use ottla_transport::network::Network;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
@@ -113,8 +113,10 @@ struct State {
     next: usize,
     /// Coordinators that have not answered, with the time of the last attempt.
     silent: BTreeMap<String, Instant>,
-    /// The addresses that were logged as unreachable.
+    /// The addresses that were logged as unreachable, or as leading to another cluster.
     logged: BTreeSet<String>,
+    /// The addresses at which another cluster has answered since this one last did.
+    foreign: BTreeSet<String>,
     /// `node.id` by advertised address.
     ids: BTreeMap<String, i32>,
     /// `node.id` of the coordinator in this process, which is never asked over the network.
@@ -128,6 +130,11 @@ struct State {
 }
 
 impl State {
+    /// The coordinator that is expected at an address.
+    fn node_at(&self, address: &str) -> ExpectedNode {
+        ExpectedNode::coordinator(self.cluster_id.clone(), self.ids.get(address).copied())
+    }
+
     fn is_own(&self, address: &str) -> bool {
         self.ids.get(address).is_some_and(|id| Some(*id) == self.own_id)
     }
@@ -178,6 +185,10 @@ impl QuorumClient {
         if is_broken && self.state().logged.insert(address.to_owned()) {
             tracing::warn!(%address, %error, "cannot reach a coordinator to register this broker; retrying");
         }
+    }
+
+    fn node_at(&self, address: &str) -> ExpectedNode {
+        self.state().node_at(address)
     }
 
     fn note_link(&self, address: &str, traffic: Traffic, began: Instant, fault: Option<LinkFault>) {
@@ -283,11 +294,15 @@ impl QuorumClient {
         let began = Instant::now();
         let given_up = self.given_up(&address, deadline.min(began + wait), Q::RULES.may_repeat);
         let answered: Result<ForwardResponse, _> =
-            connection.call(&address, ApiKey::Forward, &body, given_up).await;
+            connection.call(&address, self.node_at(&address), ApiKey::Forward, &body, given_up).await;
         let is_registration = Q::KEY == Some(ApiKey::BrokerRegistration.code());
         if Q::RULES.is_heartbeat || is_registration {
-            let fault =
-                answered.as_ref().err().map(|(CallError::Unsent(it) | CallError::Unanswered(it))| it.fault);
+            let fault = match &answered {
+                Ok(response) => {
+                    (response.failure == Failure::OtherCluster as i8).then_some(LinkFault::NoRoute)
+                }
+                Err(CallError::Unsent(error) | CallError::Unanswered(error)) => Some(error.fault),
+            };
             self.note_link(&address, Traffic::Control, began, fault);
         }
         match answered {
@@ -401,11 +416,32 @@ impl QuorumClient {
                 Attempt::Done(Err(RequestError::LeadershipLost))
             }
             Some(Failure::NoSpace) => Attempt::Done(Err(RequestError::NoSpace)),
+            Some(Failure::OtherCluster) if self.skips_other_cluster(asked, &text) => {
+                Attempt::Retry { at_once: false }
+            }
             Some(Failure::OtherCluster) => Attempt::Done(Err(RequestError::OtherCluster(text))),
             Some(Failure::Unwritable | Failure::Unreadable) | None => {
                 Attempt::Done(Err(RequestError::Unwritable(text)))
             }
         }
+    }
+
+    /// Handles a response from another cluster. Returns whether to continue with the other coordinators, since a name may still point to
+    /// an address that was reused. It is an error if this node has never found its cluster, or all configured addresses lead to others.
+    fn skips_other_cluster(&self, address: &str, error: &str) -> bool {
+        let mut state = self.state();
+        state.foreign.insert(address.to_owned());
+        let has_others = self.options.bootstrap.iter().any(|other| !state.foreign.contains(other));
+        if state.ids.is_empty() || !has_others && state.own_id.is_none() {
+            return false;
+        }
+        let is_news = state.logged.insert(address.to_owned());
+        drop(state);
+        if is_news {
+            tracing::warn!(%address, error, "a coordinator's address leads to another cluster; trying the other coordinators");
+        }
+        self.avoid(address);
+        true
     }
 
     /// The cluster's id, from the first coordinator that answers.
@@ -422,8 +458,10 @@ impl QuorumClient {
                 };
                 let until = deadline.min(Instant::now() + Duration::from_millis(REPEATABLE_MS_MAX));
                 let given_up = self.given_up(&address, until, true);
-                let answered: Result<FetchMetadataResponse, _> =
-                    self.requests.call(&address, ApiKey::FetchMetadata, &body, given_up).await;
+                let answered: Result<FetchMetadataResponse, _> = self
+                    .requests
+                    .call(&address, self.node_at(&address), ApiKey::FetchMetadata, &body, given_up)
+                    .await;
                 match answered {
                     // The coordinator has not joined a cluster yet.
                     Ok(response) if response.cluster_id.is_empty() => {}
@@ -479,13 +517,19 @@ impl QuorumClient {
         let mut state = self.state();
         let mut nodes = self.options.bootstrap.clone();
         state.ids.clear();
+        state.foreign.clear();
         for (id, address) in addresses {
             state.ids.insert(address.clone(), id);
             if !nodes.contains(&address) {
                 nodes.push(address);
             }
         }
-        state.nodes = nodes;
+        state.nodes.clone_from(&nodes);
+        drop(state);
+        if self.options.network.is_none() {
+            // Any of them may lead next, at a time when its name does not resolve.
+            nodes.iter().for_each(|address| AddressBook::system().refresh(address));
+        }
     }
 
     /// Ignores leaders of lower terms, which are named by nodes that do not know the newest leader yet.

@@ -104,3 +104,26 @@ fn a_coordinator_of_another_cluster_names_no_leader() {
     }
     assert_eq!(remote.target().as_deref(), Some("ours:1"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn another_cluster_is_skipped_until_all_configured_addresses_lead_there() {
+    let nodes = ["127.0.0.1:1", "127.0.0.1:2"].map(str::to_owned);
+    let options = RemoteOptions::new(nodes.to_vec(), "test".to_owned());
+    let remote =
+        Arc::new(QuorumClient::new(RemoteOptions { cluster_id: Some("ours".to_owned()), ..options }));
+    let is_retried = |address: &str| {
+        let response = ForwardResponse { failure: Failure::OtherCluster as i8, ..ForwardResponse::default() };
+        matches!(remote.take::<CreateTopicsResponse>(address, response, false, 0), Attempt::Retry { .. })
+    };
+    let mut feed = feed::RemoteFeed::new(remote.clone(), 0);
+    let theirs = FetchMetadataResponse { cluster_id: "theirs".into(), ..FetchMetadataResponse::default() };
+    assert!(!is_retried(&nodes[0]), "the own cluster was never found");
+    for _ in 0..2 {
+        remote.learn_nodes((1..).zip(nodes.clone()));
+        assert!(is_retried(&nodes[1]));
+        assert_eq!(remote.target().as_ref(), Some(&nodes[0]));
+        assert!(feed.take(theirs.clone()).await.unwrap().is_empty());
+        assert!(!is_retried(&nodes[0]));
+        feed.take(theirs.clone()).await.unwrap_err();
+    }
+}

@@ -1,6 +1,7 @@
 //! A client connection.
 
 use super::ClientError;
+use super::node::{self, ExpectedNode};
 use super::silence::{self, Watched};
 use crate::limits::{FRAME_RESERVE_BYTES_MAX, LENGTH_PREFIX_BYTES, RESPONSE_BYTES_MAX};
 use crate::network::{Established, Network};
@@ -50,6 +51,9 @@ pub struct ClientOptions {
     pub tls: Option<Arc<ClientTls>>,
     /// What establishes the connection, if not the operating system.
     pub network: Option<Arc<dyn Network>>,
+    /// The node that must answer, for connections between the nodes of a cluster. These use the last known address while the host
+    /// name does not resolve. Ignored if there is a `network`.
+    pub node: Option<ExpectedNode>,
 }
 
 /// How a client proves its identity, and verifies the broker's.
@@ -82,6 +86,7 @@ impl Default for ClientOptions {
             login: None,
             tls: None,
             network: None,
+            node: None,
         }
     }
 }
@@ -150,15 +155,22 @@ impl Client {
         options: ClientOptions,
     ) -> Result<Client, ClientError> {
         let name = address.to_string();
-        let (connect_max, login) = (options.connect_max, options.login.clone());
+        if let Some(node) = options.node.clone().filter(|_| options.network.is_none()) {
+            return node::connect(name, node, options).await;
+        }
+        let connect_max = options.connect_max;
         let connected = tokio::time::timeout(connect_max, Client::establish(address, &name, options)).await;
         let mut client =
             connected.unwrap_or_else(|_| Err(unreachable(&name, io::ErrorKind::TimedOut.into())))?;
-        if let Some(login) = login {
-            let logged_in = tokio::time::timeout(connect_max, client.log_in(&login)).await;
-            logged_in.unwrap_or(Err(ClientError::Timeout(connect_max)))?;
-        }
+        client.log_in_as_configured().await?;
         Ok(client)
+    }
+
+    /// Logs in if the options say so.
+    pub(super) async fn log_in_as_configured(&mut self) -> Result<(), ClientError> {
+        let Some(login) = self.options.login.clone() else { return Ok(()) };
+        let limit = self.options.connect_max;
+        tokio::time::timeout(limit, self.log_in(&login)).await.unwrap_or(Err(ClientError::Timeout(limit)))
     }
 
     /// Establishes the connection, with TLS if the options say so. `name` is `host:port`.
@@ -180,6 +192,16 @@ impl Client {
             };
         }
         let stream = connect_any(address, options.connect_max).await.map_err(failed)?;
+        Client::from_socket(stream, name, options).await
+    }
+
+    /// A client on a connected socket, with TLS if the options say so. `name` is `host:port`.
+    pub(super) async fn from_socket(
+        stream: TcpStream,
+        name: &str,
+        options: ClientOptions,
+    ) -> Result<Client, ClientError> {
+        let failed = |error| unreachable(name, error);
         stream.set_nodelay(true).map_err(failed)?;
         if let Some(Err(error)) =
             options.unacknowledged_max.map(|it| silence::limit_unacknowledged(&stream, it))
@@ -382,7 +404,7 @@ impl Drop for Client {
     }
 }
 
-fn unreachable(name: &str, error: io::Error) -> ClientError {
+pub(super) fn unreachable(name: &str, error: io::Error) -> ClientError {
     ClientError::Connect { address: name.to_owned(), source: Arc::new(error) }
 }
 

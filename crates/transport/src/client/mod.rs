@@ -1,13 +1,17 @@
 //! The client: one connection, many requests in flight, responses matched by correlation id.
 
+mod address_book;
 mod connection;
 mod login;
+mod node;
 #[cfg(feature = "testing")]
 mod raw;
 mod silence;
 
+pub use address_book::AddressBook;
 pub use connection::{Client, ClientOptions, Credentials, PendingResponse};
 pub use login::{TOKEN_USER, nonce};
+pub use node::ExpectedNode;
 #[cfg(feature = "testing")]
 pub use raw::RawConnection;
 

@@ -27,6 +27,7 @@ struct Material {
     servers: Arc<Servers>,
     /// This client's own certificates, if it has any.
     chain: Vec<CertificateDer<'static>>,
+    checks_host: bool,
 }
 
 impl ClientTls {
@@ -44,6 +45,11 @@ impl ClientTls {
     /// As [`ClientTls::new`]; then the previous options stay in use.
     pub fn change(&self, options: TlsOptions) -> Result<bool, TlsError> {
         self.material.change(options)
+    }
+
+    /// Whether a server's certificate must contain the requested host. Must be called inside a tokio runtime.
+    pub(crate) fn checks_host(&self) -> bool {
+        self.material.latest().checks_host
     }
 
     /// Why a client like this one would refuse this one's own certificate from a server at `host`, whichever authorities it trusts
@@ -104,5 +110,5 @@ fn make(options: &TlsOptions) -> Result<Material, TlsError> {
             (own.cert.clone(), builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))))
         }
     };
-    Ok(Material { config: Arc::new(config), servers, chain })
+    Ok(Material { config: Arc::new(config), servers, chain, checks_host: options.checks_host })
 }

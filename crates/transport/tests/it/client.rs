@@ -10,7 +10,7 @@ use ottla_transport::client::{Client, ClientError, ClientOptions};
 use ottla_transport::server::{Answer, Reply, ReplyFrame, ServerOptions};
 use std::time::Duration;
 
-fn header_of(frame: &Bytes) -> RequestHeader {
+pub fn header_of(frame: &Bytes) -> RequestHeader {
     let key = i16::from_be_bytes([frame[0], frame[1]]);
     let version = i16::from_be_bytes([frame[2], frame[3]]);
     let header_version = ApiKey::from_i16(key).expect("known").request_header_version(version);
@@ -18,7 +18,7 @@ fn header_of(frame: &Bytes) -> RequestHeader {
 }
 
 /// A response frame with this message behind its header.
-fn respond<R: Message>(request: &RequestHeader, message: &R) -> Bytes {
+pub fn respond<R: Message>(request: &RequestHeader, message: &R) -> Bytes {
     let version = request.request_api_version;
     let key = ApiKey::from_i16(request.request_api_key).expect("known");
     let mut writer = Writer::new();

@@ -14,6 +14,7 @@ mod corpus;
 mod limits;
 mod memory;
 mod mute;
+mod nodes;
 mod order;
 mod sent_files;
 mod stop;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ottla_protocol::generated::{ApiKey, ResponseHeader};
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::{Message, Reader, Writer};
-use ottla_transport::client::{Client, ClientError, ClientOptions};
+use ottla_transport::client::{AddressBook, Client, ClientError, ClientOptions, ExpectedNode};
 use tokio::time::Instant;
 
 use super::{Replication, Shared};
@@ -26,6 +26,16 @@ impl Replication {
     ) -> Option<(String, ClientOptions)> {
         self.shared.way_to(id, purpose, request_max)
     }
+
+    /// Keeps the addresses of all serving brokers known. Any of them may become a leader or follower at a time when its name does not
+    /// resolve.
+    pub(crate) fn refresh_addresses(&self) {
+        let image = self.shared.image.borrow().clone();
+        let others = image.brokers().filter(|broker| !broker.fenced && broker.id != self.shared.me);
+        for endpoint in others.filter_map(|broker| broker.endpoint(&self.shared.listener)) {
+            AddressBook::system().refresh(&endpoint.address());
+        }
+    }
 }
 
 impl Shared {
@@ -36,11 +46,13 @@ impl Shared {
         request_max: Duration,
     ) -> Option<(String, ClientOptions)> {
         let address = self.image.borrow().broker(id)?.endpoint(&self.listener)?.address();
+        let cluster_id = self.observer.logs.opened_directories().next()?.meta().cluster_id.clone();
         let options = ClientOptions {
             client_id: Some(format!("broker-{}-{purpose}", self.me)),
             connect_max: self.config.request_max.min(CONNECT_MAX),
             request_max,
             unacknowledged_max: Some(UNACKNOWLEDGED_MAX),
+            node: Some(ExpectedNode::broker(cluster_id, id.0)),
             ..ClientOptions::default()
         };
         Some((address, options.with(&self.credentials)))

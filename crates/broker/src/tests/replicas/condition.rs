@@ -5,7 +5,9 @@ use std::time::Duration;
 use ottla_broker_replicas::partitions::condition::ConditionMonitor;
 use ottla_cluster::features::{BROKEN_LINKS_LEVEL, BROKER_CONDITIONS_LEVEL};
 use ottla_cluster::links::LinkFault;
+use ottla_protocol::ids::BrokerId;
 use ottla_test_support::InTime as _;
+use ottla_transport::client::Client;
 use tokio_util::sync::CancellationToken;
 
 use crate::tests::replicas::cluster::Cluster;
@@ -50,5 +52,18 @@ async fn an_idle_broker_reports_a_peer_that_accepts_connections_but_never_respon
     assert!(links.iter().map(|it| (it.node_id, it.fault)).eq([(3, LinkFault::Stalled)]), "{links:?}");
     stop.cancel();
     probing.await.unwrap();
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_refuses_a_connection_that_is_meant_for_another_one() {
+    let cluster = Cluster::start(3).await;
+    let node = &cluster.nodes[&1];
+    node.catch_up(&cluster.metadata).await;
+    let way_to = |id| node.state.partitions.replication.way_to(BrokerId(id), "test", Duration::from_secs(30));
+    let ((address, options), (other_address, _)) = (way_to(2).unwrap(), way_to(3).unwrap());
+    Client::connect_with(address, options.clone()).await.unwrap();
+    let error = Client::connect_with(other_address, options).await.unwrap_err().to_string();
+    assert!(error.ends_with("is not broker 2 of cluster replicas"), "{error}");
     cluster.stop().await;
 }

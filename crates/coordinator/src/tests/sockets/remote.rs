@@ -8,6 +8,7 @@ use ottla_protocol::generated::create_topics::CreateTopicsResponse;
 use ottla_protocol::generated::fetch_metadata::{FetchMetadataRequest, FetchMetadataResponse};
 use ottla_protocol::wire::{Message, Reader, Writer};
 use ottla_test_support::{InTime as _, TimedOut};
+use ottla_transport::client::{AddressBook, Client, ClientOptions, ExpectedNode};
 use tokio::task::JoinHandle;
 
 use super::*;
@@ -460,7 +461,7 @@ async fn a_leader_of_an_earlier_release_is_asked_in_a_version_that_it_knows() {
 async fn nobody_is_sent_away_while_the_log_is_read_for_it() {
     let cluster = Cluster::alone(|_| {});
     let node = &cluster.nodes[0];
-    let client = connect(&node.local_node, node.address.to_string()).await.unwrap();
+    let client = connect(&node.local_node, node.address.to_string(), None).await.unwrap();
     let request =
         FetchMetadataRequest { from_index: 0, max_wait_ms: 0, max_bytes: 1000, ..Default::default() };
     let hanging = node.files.hang();
@@ -470,6 +471,32 @@ async fn nobody_is_sent_away_while_the_log_is_read_for_it() {
     drop(hanging);
     let entries = asked.await.unwrap().entries;
     assert_eq!(entries.first().map(|entry| entry.index), Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_coordinator_confirms_its_identity_at_a_remembered_address() {
+    let cluster = Cluster::alone(|_| {});
+    let (node, resolves) = (&cluster.nodes[0], AtomicBool::new(true));
+    let (address, cluster_id) = (node.address, node.running.as_ref().unwrap().1.cluster_id().await.unwrap());
+    let addresses =
+        AddressBook::new(move |_| match resolves.swap(false, std::sync::atomic::Ordering::Relaxed) {
+            true => Ok(vec![address]),
+            false => Err(std::io::Error::other("unknown name")),
+        });
+    let connect = |cluster_id: &str, node_id| {
+        let node = ExpectedNode::coordinator(Some(cluster_id.to_owned()), Some(node_id));
+        let options =
+            ClientOptions { node: Some(node.with_addresses(addresses.clone())), ..Default::default() };
+        Client::connect_with(format!("db1.test:{}", address.port()), options)
+    };
+    for _ in 0..2 {
+        connect(&cluster_id, node.id).await.unwrap();
+    }
+    for (cluster_id, node_id, text) in [("another", node.id, "of cluster another"), (&cluster_id, 7, "not 7")]
+    {
+        let error = connect(cluster_id, node_id).await.unwrap_err().to_string();
+        assert!(error.ends_with(text), "{error}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
