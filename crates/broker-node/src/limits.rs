@@ -35,11 +35,14 @@ pub(crate) const HEARTBEAT_NOTICE_INTERVAL: Duration = Duration::from_secs(60);
 /// How often a broker checks whether others have replaced it.
 pub(crate) const STANDING_INTERVAL: Duration = Duration::from_millis(200);
 
+/// The same while writes wait for the outcome of a stall.
+pub(crate) const STANDING_INTERVAL_AFTER_STALL: Duration = Duration::from_millis(10);
+
 /// How long the response to a heartbeat may be overdue before this broker doubts that it still leads.
 pub(crate) const HEARTBEAT_SLACK: Duration = Duration::from_millis(1500);
 
-/// How long a fetch from beyond the end of a log waits for the controller to confirm the leader. Within this time, a broker that has lost
-/// the controller notices that itself.
+/// How long a fetch from beyond the end of a log, or a write after a stall, waits for the controller to confirm the leader. Within this
+/// time, a broker that has lost the controller notices that itself.
 pub(crate) const CONFIRM_MAX: Duration = Duration::from_secs(8);
 
 /// Pause between attempts to get from the coordinators what a broker needs to start.

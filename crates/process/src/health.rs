@@ -34,6 +34,8 @@ pub enum State {
     Degraded(String),
     /// Running, but not for clients: the controller does not receive this process's heartbeats, or has not admitted it again.
     Fenced,
+    /// Running and readable, but it refuses writes: it reaches too few other nodes to know whether they have replaced it.
+    Isolated,
     /// Running, but nothing can be decided: the metadata quorum has no leader, or this node cannot reach it.
     Leaderless,
     /// Running, but other brokers cannot replicate from this one. The text says why.
@@ -51,6 +53,7 @@ impl State {
             State::Starting
             | State::Waiting(_)
             | State::Fenced
+            | State::Isolated
             | State::Leaderless
             | State::Unreplicable(_)
             | State::Stopping => false,
@@ -64,8 +67,10 @@ pub enum Membership {
     /// It may serve. So may a process that no controller decides about.
     #[default]
     Admitted,
-    /// Other brokers serve in its place.
+    /// The controller has excluded it.
     Fenced,
+    /// Neither a coordinator nor a majority of the brokers responds, so that it may have been fenced.
+    Isolated,
     /// No coordinator responds. Earlier decisions stay valid, so this process continues to serve.
     Disconnected,
 }
@@ -180,7 +185,14 @@ impl Health {
             }
             (State::Degraded(_), true) => *current = State::Ready,
             (State::Ready, true)
-            | (State::Fenced | State::Leaderless | State::Unreplicable(_) | State::Stopping, _) => {}
+            | (
+                State::Fenced
+                | State::Isolated
+                | State::Leaderless
+                | State::Unreplicable(_)
+                | State::Stopping,
+                _,
+            ) => {}
         }
     }
 
@@ -204,6 +216,7 @@ impl Health {
         }
         match (self.membership(), state) {
             (Membership::Fenced, _) => State::Fenced,
+            (Membership::Isolated, _) => State::Isolated,
             (Membership::Disconnected, State::Degraded(why)) => {
                 State::Degraded(format!("{DISCONNECTED}; {why}"))
             }
@@ -223,7 +236,11 @@ impl std::fmt::Display for State {
             State::Waiting(what) => write!(f, "starting: {what}"),
             State::Ready => f.write_str("ready"),
             State::Degraded(why) => write!(f, "degraded: {why}"),
-            State::Fenced => f.write_str("fenced: the controller has excluded this process, others serve"),
+            State::Fenced => f.write_str("fenced: the controller has excluded this broker until it receives its heartbeats again"),
+            State::Isolated => f.write_str(
+                "isolated: this broker reaches neither a controller nor a majority of the brokers, and cannot tell whether they are \
+                 down or it is cut off from them; it serves reads, but refuses writes to partitions that they could lead",
+            ),
             State::Leaderless => {
                 f.write_str("no leader: most coordinators are down, or this one cannot reach them")
             }
@@ -336,6 +353,8 @@ mod tests {
         assert_eq!(health.state(), State::Degraded("x".to_owned()));
         health.set_membership(Membership::Fenced);
         assert_eq!(health.state(), State::Fenced);
+        health.set_membership(Membership::Isolated);
+        assert_eq!(health.state(), State::Isolated);
         health.set_membership(Membership::Disconnected);
         assert_eq!(health.state(), State::Degraded(format!("{DISCONNECTED}; x")), "it serves as before");
         health.set_membership(Membership::Admitted);

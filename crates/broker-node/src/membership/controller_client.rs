@@ -28,6 +28,7 @@ use ottla_transport::server::LogGate;
 use tokio::sync::watch;
 
 use crate::limits::{IMPLICIT_LEADER_WAIT_MAX, LEADER_WAIT_MAX, LEADER_WAIT_MIN, REFUSED_TOPIC_LINES_MAX};
+use crate::membership::lease::Leases;
 use crate::membership::lifecycle::Lifecycle;
 use ottla_coordinator::ErrorResponse;
 use ottla_process::shutdown::{Reason, Shutdown};
@@ -87,6 +88,18 @@ impl ControllerClient {
     /// Notes that another broker has fetched from this one.
     pub fn note_follower(&self, id: BrokerId) {
         self.lifecycle.detector().handle_contact(id);
+    }
+
+    /// See [`Lifecycle::leases`].
+    #[inline]
+    #[must_use]
+    pub fn leases(&self) -> &Leases {
+        self.lifecycle.leases()
+    }
+
+    /// See [`Lifecycle::await_lease`].
+    pub async fn await_lease(&self) -> bool {
+        self.lifecycle.await_lease().await
     }
 
     /// See [`Lifecycle::is_replaced`].

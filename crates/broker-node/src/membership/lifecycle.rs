@@ -22,8 +22,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::limits::{
     CONFIRM_MAX, CONTROLLED_SHUTDOWN_MAX, HEARTBEAT_NOTICE_INTERVAL, HEARTBEAT_SLACK, RESIGN_MAX,
-    STANDING_INTERVAL, STOPPING_HEARTBEAT_INTERVAL,
+    STANDING_INTERVAL, STANDING_INTERVAL_AFTER_STALL, STOPPING_HEARTBEAT_INTERVAL,
 };
+use crate::membership::lease::Leases;
 use crate::membership::registration;
 use ottla_process::health;
 
@@ -51,7 +52,9 @@ enum BrokerState {
     Disconnected,
     /// The metadata shows that it was fenced after its last heartbeat. The next one may unfence it.
     Expired,
-    /// No coordinator responds, and others may lead.
+    /// No coordinator responds, and other nodes have reported that it was replaced.
+    Replaced,
+    /// Neither a coordinator nor a majority of the brokers responds. They may be down, or may have replaced it.
     Isolated,
     /// It leads nothing, and all brokers know.
     MayStop,
@@ -72,6 +75,7 @@ pub struct Lifecycle {
     /// Guards nothing else.
     detector: Mutex<StandingDetector>,
     standing: watch::Sender<Standing>,
+    leases: Leases,
     is_starting: AtomicBool,
 }
 
@@ -147,6 +151,7 @@ impl Lifecycle {
             current_dirs,
             detector,
             standing,
+            leases: Leases::new(),
             is_starting: AtomicBool::new(true),
         })
     }
@@ -179,10 +184,32 @@ impl Lifecycle {
         self.standing.subscribe()
     }
 
+    /// The lease that acknowledgements with `acks=1` need.
+    #[inline]
+    #[must_use]
+    pub fn leases(&self) -> &Leases {
+        &self.leases
+    }
+
+    /// Waits until this broker has a lease again. Returns false if it was replaced instead, and after a timeout. Cancel-safe.
+    pub async fn await_lease(&self) -> bool {
+        let mut updates = self.leases.updates();
+        let has_lease = || !self.leases.has_ended(self.leases.current(), Instant::now());
+        let is_decided = async {
+            while !has_lease() && !self.is_replaced() {
+                updates.changed().await.expect("the sender is a part of `self`");
+            }
+        };
+        // After a timeout there is still no lease.
+        tokio::time::timeout(CONFIRM_MAX, is_decided).await.ok();
+        has_lease()
+    }
+
     /// Whether other brokers have replaced this one, or may have, and its metadata may not say so.
     #[must_use]
     pub fn is_isolated(&self) -> bool {
-        *self.state.borrow() == BrokerState::Isolated || *self.standing.borrow() != Standing::Trusted
+        matches!(*self.state.borrow(), BrokerState::Replaced | BrokerState::Isolated)
+            || *self.standing.borrow() != Standing::Trusted
     }
 
     /// Whether this broker is known to be fenced, although its metadata says otherwise.
@@ -199,7 +226,9 @@ impl Lifecycle {
         match *self.state.borrow() {
             // Before the first response it leads nothing, unless it is alone with the controller in its process: then it leads as soon as
             // it is registered.
-            BrokerState::Fenced | BrokerState::Expired | BrokerState::Isolated => answered_index >= 0,
+            BrokerState::Fenced | BrokerState::Expired | BrokerState::Replaced | BrokerState::Isolated => {
+                answered_index >= 0
+            }
             BrokerState::Serving => {
                 image.index() < answered_index || self.last_heartbeat.borrow().next_by < Instant::now()
             }
@@ -212,7 +241,9 @@ impl Lifecycle {
     pub async fn confirm_leadership(&self, mut image: watch::Receiver<Arc<MetadataImage>>) {
         let (asked, mut heard, mut state) =
             (Instant::now(), self.last_heartbeat.subscribe(), self.state.subscribe());
-        let is_replaced = |state: &BrokerState| matches!(state, BrokerState::Fenced | BrokerState::Isolated);
+        let is_replaced = |state: &BrokerState| {
+            matches!(state, BrokerState::Fenced | BrokerState::Replaced | BrokerState::Isolated)
+        };
         // The senders exist as long as `self`, and that of the images as long as the server.
         let is_heard = tokio::select! {
             heard = heard.wait_for(|heard| heard.sent > asked) => heard.is_ok(),
@@ -299,10 +330,13 @@ impl Lifecycle {
         *self.detector() = StandingDetector::new(self.id, as_ms(context.session));
         let both = async { tokio::join!(self.send_heartbeats(&context), self.watch_standing(&context)) };
         stop.run_until_cancelled(both).await;
+        // Nothing would extend the lease any more.
+        self.leases.set_end(i64::MAX);
     }
 
     async fn send_heartbeats(&self, context: &HeartbeatContext) {
         let (mut target, mut registration) = (self.target.subscribe(), context.registration.clone());
+        let mut stalls = self.leases.stalls();
         // When failing heartbeats were last logged; `None` after a successful one.
         let mut told: Option<Instant> = None;
         loop {
@@ -328,6 +362,7 @@ impl Lifecycle {
                 () = tokio::time::sleep(pause) => {}
                 () = context.handle.control_connection_ended() => {}
                 _ = target.changed() => {}
+                _ = stalls.changed() => {}
                 Ok(()) = registration.changed() => {}
             }
         }
@@ -372,6 +407,7 @@ impl Lifecycle {
                 }
                 self.detector()
                     .handle_heartbeat_response(index, response.is_fenced && !response.should_shut_down);
+                self.detector().handle_controller_confirmation(self.leases.time_ms(sent));
                 self.handle_response(context, &response, target);
                 self.last_heartbeat
                     .send_replace(LastHeartbeat { sent, next_by: sent + context.interval + HEARTBEAT_SLACK });
@@ -404,18 +440,26 @@ impl Lifecycle {
 
     /// Runs beside the heartbeats, so that it never waits for the timeout of one.
     async fn watch_standing(&self, context: &HeartbeatContext) {
-        let (started, mut images) = (Instant::now(), context.image.clone());
+        let mut images = context.image.clone();
         loop {
             let image = images.borrow_and_update().clone();
-            let standing = self.detector().update(as_ms(started.elapsed()), &image).clone();
+            let standing = self.detector().update(self.leases.time_ms(Instant::now()), &image).clone();
             self.infer_state(context, &image, &standing);
             if *self.standing.borrow() != standing {
                 log_standing(&standing);
                 self.standing.send_replace(standing);
             }
+            let has_stalled = self.leases.publish(&self.detector());
+            if has_stalled {
+                tracing::info!(
+                    "this process was stalled: writes with acks=1 wait until other nodes confirm that it still leads"
+                );
+            }
+            let is_confirming = self.detector().is_confirming();
+            let pause = if is_confirming { STANDING_INTERVAL_AFTER_STALL } else { STANDING_INTERVAL };
             // Both branches are cancel-safe.
             tokio::select! {
-                () = tokio::time::sleep(STANDING_INTERVAL) => {}
+                () = tokio::time::sleep(pause) => {}
                 Ok(()) = images.changed() => {}
             }
         }
@@ -430,11 +474,14 @@ impl Lifecycle {
         let is_newer = image.index() > self.answered_index.load(Ordering::Relaxed);
         let is_disconnected = self.detector().is_disconnected();
         if is_disconnected {
-            let is_isolated = is_fenced || self.is_affected(image, standing) || (context.has_stale_leaders)();
-            self.set_state(
-                context,
-                if is_isolated { BrokerState::Isolated } else { BrokerState::Disconnected },
-            );
+            let state = if is_fenced || *standing == Standing::Replaced || (context.has_stale_leaders)() {
+                BrokerState::Replaced
+            } else if self.is_affected(image, standing) {
+                BrokerState::Isolated
+            } else {
+                BrokerState::Disconnected
+            };
+            self.set_state(context, state);
         } else if is_fenced && is_newer && *self.target.borrow() == TargetState::Serving {
             self.set_state(context, BrokerState::Expired);
         }
@@ -462,12 +509,14 @@ impl Lifecycle {
                 tracing::warn!("no coordinator responds: this broker continues with the last known metadata");
                 (context.on_membership)(health::Membership::Disconnected);
             }
-            BrokerState::Fenced | BrokerState::Expired | BrokerState::Isolated => {
-                if matches!(before, BrokerState::Expired | BrokerState::Isolated) {
+            // `log_standing` logs it.
+            BrokerState::Isolated => (context.on_membership)(health::Membership::Isolated),
+            BrokerState::Fenced | BrokerState::Expired | BrokerState::Replaced => {
+                if matches!(before, BrokerState::Expired | BrokerState::Replaced) {
                     return;
                 }
                 tracing::warn!(
-                    "this broker is fenced: others lead its partitions until the controller receives its heartbeats again"
+                    "this broker is fenced: it leads no partitions until the controller receives its heartbeats again"
                 );
                 (context.on_membership)(health::Membership::Fenced);
             }
@@ -520,8 +569,8 @@ fn log_standing(standing: &Standing) {
         Standing::Trusted => tracing::info!("this broker relies on its metadata again"),
         Standing::Isolated { unreachable } => tracing::warn!(
             unreachable = ?unreachable.iter().map(|id| id.0).collect::<Vec<_>>(),
-            "this broker reaches neither the controller nor a majority of the brokers: \
-             partitions that an unreachable broker could lead refuse writes"
+            "this broker reaches neither the controller nor a majority of the brokers, and cannot tell whether they are down or \
+             have replaced it: it serves reads, but partitions that an unreachable broker could lead refuse writes"
         ),
         Standing::Replaced => tracing::warn!(
             "this broker was replaced and its metadata is out of date: it sends clients to other brokers"

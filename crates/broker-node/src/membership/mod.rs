@@ -1,6 +1,7 @@
 //! This broker and the controller: registration, heartbeats and requests.
 
 pub mod controller_client;
+pub mod lease;
 pub mod lifecycle;
 pub mod producer_ids;
 pub mod reachable;

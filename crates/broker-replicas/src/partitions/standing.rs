@@ -1,5 +1,5 @@
-//! Asks other brokers whether this one is fenced while the controller does not respond, and applies the
-//! resulting [`Standing`] to the partitions. `ottla_cluster::replica::StandingDetector` makes the decisions.
+//! Asks other brokers whether this one is fenced while the controller does not respond or after a stall, and applies
+//! the resulting [`Standing`] to the partitions. `ottla_cluster::replica::StandingDetector` makes the decisions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use ottla_cluster::replica::Standing;
 use ottla_protocol::generated::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 use ottla_protocol::ids::BrokerId;
 use ottla_transport::client::{Client, ClientError};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::partitions::Partitions;
@@ -58,9 +59,11 @@ async fn ask_peers(partitions: &Partitions, lifecycle: &Lifecycle) {
         image.brokers().map(|broker| broker.id).filter(|id| *id != me).collect()
     };
     let pause = partitions.config.session_timeout / REQUESTS_PER_SESSION;
+    let mut stalls = lifecycle.leases().stalls();
     loop {
-        tokio::time::sleep(pause).await;
         if !lifecycle.detector().asks_peers() {
+            // The wait ends after the pause, or earlier after a stall.
+            tokio::time::timeout(pause, stalls.changed()).await.ok();
             continue;
         }
         let peers = peers_in(&partitions.image());
@@ -75,8 +78,9 @@ async fn ask_peers(partitions: &Partitions, lifecycle: &Lifecycle) {
         };
         // Cancelling the requests only closes their connections.
         tokio::select! {
-            _ = join_all(peers.iter().map(|id| keep_asking(partitions, lifecycle, *id, pause))) => {}
+            _ = join_all(peers.iter().map(|id| keep_asking(partitions, lifecycle, *id, pause))), if !peers.is_empty() => {}
             () = needed => {}
+            _ = stalls.changed() => {}
         }
     }
 }
@@ -104,12 +108,17 @@ async fn ask(
     let client = Client::connect_with(address, options).await?;
     let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
     loop {
+        let sent_ms = lifecycle.leases().time_ms(Instant::now());
         let response: DescribeClusterResponse = client.call(&request, DESCRIBE_CLUSTER_VERSION).await?;
         // A fenced broker may have much older metadata than this one, so it is no witness.
         let is_witness = partitions.image().broker(peer).is_some_and(|peer| !peer.fenced);
         let own = response.brokers.iter().find(|broker| broker.broker_id == config.node_id);
         if let Some(own) = own.filter(|own| is_witness || !own.is_fenced) {
-            lifecycle.detector().handle_peer_response(peer, own.is_fenced);
+            let mut detector = lifecycle.detector();
+            detector.handle_peer_response(peer, own.is_fenced);
+            if !own.is_fenced {
+                detector.handle_peer_confirmation(peer, sent_ms);
+            }
         }
         tokio::time::sleep(pause).await;
     }

@@ -7,6 +7,7 @@ pub mod list_offsets;
 pub mod produce;
 mod produce_audit;
 pub mod produce_guard;
+mod produce_lease;
 pub mod produce_old;
 mod produce_schemas;
 mod produce_transactional;

@@ -17,7 +17,8 @@
 //!    replayed before any log is recovered. A producer that waits for each response may have the `Flush` run
 //!    on its connection's thread (`SyncBatch::sync_here`).
 //! 4. `ProduceReply::answer` replies immediately (acks=1), or when `Partition::committed` allows it
-//!    (acks=all).
+//!    (acks=all). After a stall of the process, acks=1 waits until the broker knows that it still leads
+//!    (`produce_lease`).
 
 use std::cell::Cell;
 use std::future::Future;
@@ -29,6 +30,7 @@ use std::time::{Duration, Instant};
 use ottla_broker_clients::clock::now_ms;
 use ottla_broker_clients::observations::history::Traffic;
 use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_node::membership::lease::Lease;
 use ottla_broker_replicas::disks::logs::Logs;
 use ottla_broker_replicas::disks::slow::{ReadTurn, write_turn};
 use ottla_broker_replicas::disks::syncs::SyncBatch;
@@ -56,6 +58,7 @@ use crate::api::call::{Call, Delivery};
 use crate::api::leaders::CurrentLeaders;
 use crate::api::records::produce_audit;
 use crate::api::records::produce_guard;
+use crate::api::records::produce_lease::{self, UnconfirmedWrites};
 use crate::api::records::produce_old;
 use crate::api::records::produce_schemas::{self, Inspector, Lack, Lookup};
 use crate::api::records::produce_transactional::{self, Verified};
@@ -92,8 +95,19 @@ pub enum ProduceReply {
     Now(ProduceResponse),
     /// Answer when committed.
     Later(AwaitCommit),
+    /// acks=1: answer when the broker has a lease again.
+    Unconfirmed(UnconfirmedWrites),
     /// acks=0: no response is sent, but an error in it closes the connection.
     NoAnswer(ProduceResponse),
+}
+
+/// How a request has arrived.
+#[derive(Clone, Copy)]
+pub struct Arrival {
+    pub connection_id: u64,
+    pub received: Instant,
+    /// The connection has nothing else to do until it gets the response; see [`SyncBatch::sync_here`].
+    pub may_sync_here: bool,
 }
 
 /// Where batches are checked, and how much work that may take.
@@ -107,6 +121,8 @@ enum CheckMode {
 
 /// What a request has to wait for before its next batch.
 enum Obstacle {
+    /// A new lease, before the first batch.
+    Lease,
     /// The coordinator of its transaction.
     Verification(HandlerResponse<Verified>),
     /// A turn to check the batch, which takes more work than a connection's thread may do.
@@ -135,6 +151,10 @@ struct ProduceProgress {
     request: ProduceRequest,
     version: i16,
     acks: Acks,
+    /// With acks=1, the lease before the first append.
+    lease: Option<Lease>,
+    /// The metadata at that time, if the request has waited for the lease. Otherwise `image` is.
+    image_of_lease: Option<Arc<MetadataImage>>,
     verified: Verified,
     /// Whether the schema registry has caught up since the request arrived, once that was tried; the error is the client's text.
     caught_up: Option<Result<(), String>>,
@@ -184,7 +204,8 @@ pub fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     };
     // A request quota would be charged with the time of the sync.
     let may_sync_here = !connection.is_pipelining() && call.meter.is_none();
-    Ok(match handle(state, connection.id(), image, request, call.version, rest, may_sync_here) {
+    let arrival = Arrival { connection_id: connection.id(), received: call.received, may_sync_here };
+    Ok(match handle(state, arrival, image, request, call.version, rest) {
         Ok(produced) => produced.answer(call, connection),
         Err(deferred) => {
             let (client, connection) = (connection.client(), connection.clone());
@@ -194,19 +215,17 @@ pub fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
 }
 
 /// Handles Produce up to the append. `image` is the metadata by which the client's rights were checked: newer metadata may contain topics
-/// for which they were not. `rest` completes the response. With `may_sync_here`, the connection has nothing else to do until it gets
-/// the response; see [`SyncBatch::sync_here`].
+/// for which they were not. `rest` completes the response.
 ///
 /// # Errors
 /// The remaining part of the request. Its future must hold back the connection's next requests.
 pub fn handle(
     state: &Arc<State>,
-    connection_id: u64,
+    Arrival { connection_id, received, may_sync_here }: Arrival,
     image: Arc<MetadataImage>,
     request: ProduceRequest,
     version: i16,
     rest: Option<ResponseCompletion<ProduceResponse>>,
-    may_sync_here: bool,
 ) -> Result<ProduceReply, Box<DeferredProduce>> {
     let acks = match request.acks {
         // A commit promises that all of the transaction's records are kept.
@@ -217,6 +236,7 @@ pub fn handle(
             return Ok(ProduceReply::Now(response).completed(rest));
         }
     };
+    let lease = (acks == Acks::Leader && request.acks == 1).then(|| state.controller.leases().current());
     let mut progress = ProduceProgress {
         connection_id,
         written: Cell::default(),
@@ -225,6 +245,8 @@ pub fn handle(
         request,
         version,
         acks,
+        lease,
+        image_of_lease: None,
         verified: Verified::NoId,
         caught_up: None,
         response: ProduceResponse::default(),
@@ -234,6 +256,11 @@ pub fn handle(
         faults_left: RECORD_FAULTS_MAX,
         rest,
     };
+    if lease.is_some_and(|lease| produce_lease::has_ended(state, lease, received))
+        && produce_lease::has_other_candidates(state, &progress.image, &progress.request, version)
+    {
+        return Err(Box::new(DeferredProduce { state: state.clone(), progress, obstacle: Obstacle::Lease }));
+    }
     if let Some(id) = &progress.request.transactional_id {
         match produce_transactional::verify(state, &progress.image, &progress.request, id, version) {
             HandlerResponse::Now(verified) => progress.verified = verified,
@@ -263,6 +290,13 @@ impl DeferredProduce {
         let inline = CheckMode::Inline(REQUEST_INLINE_BYTES_MAX);
         loop {
             let advanced = match obstacle {
+                Obstacle::Lease => {
+                    // Without a lease, the partitions refuse the batches, or else `UnconfirmedWrites` does.
+                    state.controller.await_lease().await;
+                    progress.lease = Some(state.controller.leases().current());
+                    progress.image_of_lease = Some(state.image());
+                    progress.advance(&state, inline)
+                }
                 Obstacle::Verification(verifying) => {
                     progress.verified = verifying.ready().await;
                     progress.advance(&state, inline)
@@ -495,9 +529,15 @@ impl ProduceProgress {
 
     fn finish(self, state: &State) -> ProduceReply {
         state.tallies().client(self.connection_id, self.written.get());
-        let Self { request, response, commits, wait_max, rest, .. } = self;
+        let Self { request, response, commits, wait_max, rest, lease, image, image_of_lease, .. } = self;
         let produced = if request.acks == 0 {
             ProduceReply::NoAnswer(response)
+        } else if let Some(lease) = lease.filter(|it| produce_lease::has_ended(state, *it, Instant::now())) {
+            ProduceReply::Unconfirmed(UnconfirmedWrites {
+                response,
+                lease,
+                image: image_of_lease.unwrap_or(image),
+            })
         } else if commits.is_empty() {
             ProduceReply::Now(response)
         } else {
@@ -571,7 +611,7 @@ pub fn note_injected(state: &State, topic: &TopicProduceData, version: i16, code
 /// Response for an appended batch. With acks=all also the commit to wait for, and the batch's producer.
 type AppendedPartition = (PartitionProduceResponse, Option<(PendingCommit, ProducerId)>);
 
-fn failed(code: ErrorCode, message: Option<&str>) -> PartitionProduceResponse {
+pub(super) fn failed(code: ErrorCode, message: Option<&str>) -> PartitionProduceResponse {
     PartitionProduceResponse {
         error_code: code.code(),
         base_offset: -1,
@@ -741,6 +781,7 @@ impl ProduceReply {
                 Self::Now(response) | Self::NoAnswer(response) => response,
                 // The indexes in `commits` stay valid, since this only appends.
                 Self::Later(commit) => &mut commit.response,
+                Self::Unconfirmed(writes) => &mut writes.response,
             });
         }
         self
@@ -748,8 +789,10 @@ impl ProduceReply {
 
     /// Turns the outcome into the connection's reply.
     pub fn answer(self, call: Call, connection: &Arc<ConnectionInfo>) -> Reply {
-        let (Self::Now(response) | Self::NoAnswer(response) | Self::Later(AwaitCommit { response, .. })) =
-            &self;
+        let (Self::Now(response)
+        | Self::NoAnswer(response)
+        | Self::Later(AwaitCommit { response, .. })
+        | Self::Unconfirmed(UnconfirmedWrites { response, .. })) = &self;
         note_writer(&call, response);
         match self {
             Self::Now(response) => frame(&call, connection, response).into(),
@@ -757,6 +800,13 @@ impl ProduceReply {
                 let (connection, is_small) = (connection.clone(), commit.is_small());
                 let reply = async move { frame(&call, &connection, commit.await) };
                 if is_small { Reply::acknowledgement(reply) } else { Reply::later(reply) }
+            }
+            Self::Unconfirmed(writes) => {
+                let connection = connection.clone();
+                Reply::later(async move {
+                    let response = writes.confirm(&call.state).await;
+                    frame(&call, &connection, response)
+                })
             }
             Self::NoAnswer(response) => {
                 call.note_errors(&response, Delivery::Dropped);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ottla_broker_clients::limits::DESCRIPTIONS_MAX;
 use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_broker_records::api::records::produce;
-use ottla_broker_records::api::records::produce::ProduceReply;
+use ottla_broker_records::api::records::produce::{Arrival, ProduceReply};
 use ottla_broker_records::api::request::Context;
 use ottla_broker_records::limits::{DECOMPRESSED_INLINE_BYTES, REQUEST_INLINE_BYTES_MAX};
 use ottla_groups::Client;
@@ -38,6 +38,10 @@ fn batches(topic_id: Uuid, count: usize) -> ProduceRequest {
     ProduceRequest { acks: 1, topic_data: vec![topic], ..Default::default() }
 }
 
+fn arrival() -> Arrival {
+    Arrival { connection_id: 0, received: std::time::Instant::now(), may_sync_here: false }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn of_many_compressed_batches_few_are_checked_on_the_connections_thread() {
     let cluster = Cluster::start(1).await;
@@ -47,7 +51,7 @@ async fn of_many_compressed_batches_few_are_checked_on_the_connections_thread() 
     let handle = |topic: &'static str, count| {
         let mut request = batches(Uuid::ZERO, count);
         request.topic_data[0].name = topic.into();
-        produce::handle(state, 0, state.image(), request, 12, None, false)
+        produce::handle(state, arrival(), state.image(), request, 12, None)
     };
     let few = usize::try_from(REQUEST_INLINE_BYTES_MAX / DECOMPRESSED_INLINE_BYTES.start()).unwrap();
     // These are decompressed, and refused for lack of a key. Appends would also be deferred if a busy machine makes the disk look slow.
@@ -145,7 +149,7 @@ async fn topics_are_looked_up_where_rights_were_judged() {
     until("the topic", || with.image().topic_by_name("t").is_some()).await;
     let topic_id = with.image().topic_by_name("t").unwrap().id;
 
-    let produced = produce::handle(with, 0, without.image(), batches(topic_id, 1), 13, None, false);
+    let produced = produce::handle(with, arrival(), without.image(), batches(topic_id, 1), 13, None);
     let Ok(ProduceReply::Now(response)) = produced else { panic!("acks=1 waits for nobody") };
     let answer = &response.responses[0].partition_responses[0];
     assert_eq!(answer.error_code, ErrorCode::UnknownTopicId.code(), "nobody has judged a right to it");
