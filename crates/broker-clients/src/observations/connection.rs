@@ -132,6 +132,11 @@ impl Connection {
         self.software = (cut(name).into(), cut(version).into());
     }
 
+    pub(super) fn is_librdkafka(&self) -> bool {
+        // Bindings have their own names, such as `rdkafka-ruby` and `confluent-kafka-go`.
+        ["rdkafka", "confluent-kafka"].iter().any(|name| self.software.0.contains(name))
+    }
+
     pub(super) fn throttled(&mut self, kind: QuotaKind, pause: Duration, now: Instant) {
         self.produces |= kind == QuotaKind::Produce;
         self.throttle = Some((kind, pause, now));

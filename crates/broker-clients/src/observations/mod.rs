@@ -83,6 +83,11 @@ impl Observations {
         self.change(id, |connection| connection.software(name, version));
     }
 
+    /// Whether the client has named librdkafka or one of its bindings as its software.
+    pub fn is_librdkafka(&self, id: u64) -> bool {
+        self.connections.get(&id).is_some_and(|connection| connection.is_librdkafka())
+    }
+
     /// Notes that the client looks for a group's coordinator, or joins the group.
     pub fn group(&self, id: u64, group_id: &str) {
         self.change(id, |connection| connection.group(group_id, Instant::now()));

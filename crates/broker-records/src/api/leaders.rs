@@ -21,7 +21,7 @@ pub struct LeaderView<'a> {
     image: &'a MetadataImage,
     own: BrokerId,
     lost: Vec<BrokerId>,
-    hides_isolated: bool,
+    isolated_leader: Option<i32>,
 }
 
 impl<'a> LeaderView<'a> {
@@ -31,14 +31,14 @@ impl<'a> LeaderView<'a> {
             image,
             own: BrokerId(state.config.node_id),
             lost: state.partitions.observer.outbox.lost(Instant::now()),
-            hides_isolated: false,
+            isolated_leader: None,
         }
     }
 
-    /// With `hides_isolated`, no leader is shown for partitions that are only readable here.
+    /// Shows another leader, or -1 for none, for the partitions that are only readable here.
     #[must_use]
-    pub fn hiding_isolated(self, hides_isolated: bool) -> Self {
-        Self { hides_isolated, ..self }
+    pub fn with_isolated_leader(self, isolated_leader: Option<i32>) -> Self {
+        Self { isolated_leader, ..self }
     }
 
     /// `served` is this broker's side of the topic. If the leader's log is known to have failed, no leader is shown.
@@ -51,7 +51,10 @@ impl<'a> LeaderView<'a> {
     ) -> MetadataResponsePartition {
         let replica = served.and_then(|served| served.partition(index).ok());
         let is_offline = partition.is_leader_offline || self.is_gone(partition.leader, replica);
-        let leader_id = if is_offline { -1 } else { partition.leader.0 };
+        let is_isolated =
+            |_: &i32| partition.leader == self.own && replica.is_some_and(|it| it.is_isolated());
+        let shown = self.isolated_leader.filter(is_isolated).unwrap_or(partition.leader.0);
+        let leader_id = if is_offline { -1 } else { shown };
         let mut offline_replicas: ShortArray<i32> =
             self.image.offline_replicas(partition).map(|id| id.0).collect();
         if replica.is_some_and(|replica| replica.has_failed()) && !offline_replicas.contains(&self.own.0) {
@@ -95,11 +98,7 @@ impl<'a> LeaderView<'a> {
     /// controller needs half a second to notice a death, and librdkafka then asks again only after a second.
     fn is_gone(&self, leader: BrokerId, replica: Option<&Arc<Partition>>) -> bool {
         if leader == self.own {
-            replica.is_some_and(|replica| {
-                replica.has_failed()
-                    || replica.is_stale_leader()
-                    || (self.hides_isolated && replica.is_isolated())
-            })
+            replica.is_some_and(|replica| replica.has_failed() || replica.is_stale_leader())
         } else {
             self.lost.contains(&leader)
         }

@@ -8,13 +8,24 @@
 //! 3. The Metadata request after that closes the connection.
 //!
 //! If the other brokers are down, the client returns on a new connection, and can read here again.
+//!
+//! librdkafka reports that all brokers are down when it loses its last connection, and programs such as kcat then
+//! exit. So while the other brokers may be down, its connection stays open, and step 2 names one of them as the
+//! leader instead (a *detour*). If that broker runs, the client gets current metadata from it. Otherwise the client
+//! asks here again, and continues to read. Other clients get no detours, since some of them would never ask the
+//! broker that they were sent to for metadata.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher as _;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use ottla_broker_replicas::partitions::standing::has_stale_leaders;
+use ottla_cluster::replica::Standing;
+
 use crate::api::call::Call;
+use crate::api::state::NodeEndpoint;
 
 /// How long a consumer gets empty responses. They let it detect the end of a partition.
 const IDLE_MAX: Duration = Duration::from_secs(1);
@@ -24,10 +35,12 @@ const STEP_AGE_MAX: Duration = Duration::from_secs(60);
 const STEPS_MAX: usize = 100_000;
 
 /// How to handle a Metadata request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Redirect {
     /// Respond without a leader for isolated partitions.
     HideLeaders,
+    /// Respond with this broker as the leader of isolated partitions.
+    Detour(NodeEndpoint),
     /// Close the connection.
     Close,
 }
@@ -50,6 +63,8 @@ enum Step {
 pub struct Redirects {
     /// When each step was reached. Guards nothing else.
     steps: Mutex<HashMap<Step, Instant>>,
+    /// Counts the detours, so that they lead to each unreachable broker in turn.
+    detours: AtomicUsize,
 }
 
 impl Redirects {
@@ -77,10 +92,30 @@ impl Redirects {
         if steps.remove(&hidden).as_ref().is_some_and(is_recent) {
             return Some(Redirect::Close);
         }
-        refusals.iter().flatten().any(is_recent).then(|| {
-            steps.insert(hidden, Instant::now());
-            Redirect::HideLeaders
+        drop(steps);
+        refusals.iter().flatten().any(is_recent).then(|| match self.detour(call) {
+            Some(broker) => Redirect::Detour(broker),
+            None => {
+                self.steps().insert(hidden, Instant::now());
+                Redirect::HideLeaders
+            }
         })
+    }
+
+    /// The broker to which this client is sent for isolated partitions; `None` if its connection may be closed instead.
+    pub fn detour(&self, call: &Call) -> Option<NodeEndpoint> {
+        let Call { state, connection, .. } = call;
+        let Standing::Isolated { unreachable } = state.controller.standing() else { return None };
+        if !state.observations.is_librdkafka(connection.id()) || has_stale_leaders(&state.partitions.topics) {
+            return None;
+        }
+        let mut brokers = state.all_endpoints(&state.image(), connection.listener());
+        brokers.retain(|broker| unreachable.contains(&broker.id));
+        if brokers.iter().any(|broker| !broker.fenced) {
+            brokers.retain(|broker| !broker.fenced);
+        }
+        let turn = self.detours.fetch_add(1, Ordering::Relaxed).checked_rem(brokers.len())?;
+        Some(brokers.swap_remove(turn))
     }
 
     fn steps(&self) -> MutexGuard<'_, HashMap<Step, Instant>> {

@@ -35,6 +35,9 @@ const SHARE: i8 = 2;
 type Placement = (&'static str, fn(&TopicImage, &str) -> i32);
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
+    if let Some(detour) = raw.state.redirects.detour(&raw.call) {
+        return raw.respond(move |context, request| handle_with(context, request, Some(detour)));
+    }
     raw.check_not_stale(|state| {
         has_stale_leaders(&state.partitions.topics)
             || state.groups.are_isolated()
@@ -49,6 +52,15 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
 pub(crate) fn handle(
     context: &Context,
     request: FindCoordinatorRequest,
+) -> HandlerResponse<FindCoordinatorResponse> {
+    handle_with(context, request, None)
+}
+
+/// `detour` is named instead of this broker where that is isolated.
+fn handle_with(
+    context: &Context,
+    request: FindCoordinatorRequest,
+    detour: Option<NodeEndpoint>,
 ) -> HandlerResponse<FindCoordinatorResponse> {
     let (state, connection, version) = (&context.state, &context.connection, context.version);
     let placement: Placement = match request.key_type {
@@ -72,8 +84,12 @@ pub(crate) fn handle(
     let connection = connection.clone();
     with_internal_topic(state, &context.connection, ApiKey::FindCoordinator, placement.0, move |state| {
         let image = state.image();
-        let endpoints = state.endpoints(&image, connection.listener());
-        HandlerResponse::Now(answer(request, version, |key| find(state, &image, &endpoints, placement, key)))
+        let leaders = LeaderView::new(state, &image).with_isolated_leader(detour.as_ref().map(|it| it.id.0));
+        let mut endpoints = state.endpoints(&image, connection.listener());
+        endpoints.extend(detour);
+        HandlerResponse::Now(answer(request, version, |key| {
+            find(state, &image, &leaders, &endpoints, placement, key)
+        }))
     })
 }
 
@@ -129,6 +145,7 @@ fn answer(
 fn find(
     state: &State,
     image: &MetadataImage,
+    leaders: &LeaderView<'_>,
     endpoints: &[NodeEndpoint],
     (topic, partition_in): Placement,
     key: Str,
@@ -145,7 +162,7 @@ fn find(
     let number = partition_in(topic, &key);
     let Some(partition) = topic.partition(number) else { return unavailable(key) };
     let served = state.partitions.topics.get(topic.id);
-    let leader = LeaderView::new(state, image).partition(served.as_deref(), number, partition).leader_id;
+    let leader = leaders.partition(served.as_deref(), number, partition).leader_id;
     match endpoints.iter().find(|endpoint| endpoint.id.0 == leader) {
         Some(endpoint) => Coordinator {
             key,

@@ -22,7 +22,12 @@ pub(crate) fn handle(
         for asked in &topic.partitions {
             let (epoch, current) = (LeaderEpoch(asked.leader_epoch), LeaderEpoch(asked.current_leader_epoch));
             let partition = state.partitions.partition_by_name(&image, &topic.topic, asked.partition);
-            let partition = partition.and_then(|found| state.controller.check_ends(&found).map(|()| found));
+            let partition = partition.and_then(|found| {
+                // A consumer that knows no later epoch than this leader's has read nothing from a successor. It has to validate its
+                // position before it can continue to read here.
+                let is_own_reader = found.is_isolated() && (LeaderEpoch(0)..=current).contains(&epoch);
+                if is_own_reader { Ok(found) } else { state.controller.check_ends(&found).map(|()| found) }
+            });
             let end =
                 partition.and_then(|it| LogReader::end_of_epoch(&it, epoch, current).map_err(|e| e.code()));
             let end = end.map(|end| match end {

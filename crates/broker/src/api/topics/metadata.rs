@@ -50,9 +50,9 @@ fn is_made_on_use(name: &str) -> bool {
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let is_isolated = raw.state.controller.is_isolated();
     let redirect = is_isolated.then(|| raw.state.redirects.handle_metadata(&raw.call)).flatten();
-    match redirect {
+    match &redirect {
         None => raw.check_not_stale(|state| has_stale_leaders(&state.partitions.topics))?,
-        Some(Redirect::HideLeaders) => {}
+        Some(Redirect::HideLeaders | Redirect::Detour(_)) => {}
         Some(Redirect::Close) => return Err(STALE.to_owned()),
     }
     let (image, context, amending) = (raw.state.image(), raw.context(), raw.context());
@@ -109,8 +109,19 @@ fn describe(
     redirect: Option<Redirect>,
 ) -> MetadataResponse {
     let Context { ref state, ref connection, version, .. } = *context;
-    let leaders = LeaderView::new(state, image).hiding_isolated(redirect.is_some());
-    let brokers = state.endpoints(image, connection.listener());
+    let mut brokers = state.endpoints(image, connection.listener());
+    let isolated_leader = redirect.map(|redirect| match redirect {
+        Redirect::HideLeaders | Redirect::Close => -1,
+        Redirect::Detour(broker) => {
+            let id = broker.id;
+            // A broker that is fenced according to this metadata may have returned.
+            if let Err(place) = brokers.binary_search_by_key(&id, |listed| listed.id) {
+                brokers.insert(place, broker);
+            }
+            id.0
+        }
+    });
+    let leaders = LeaderView::new(state, image).with_isolated_leader(isolated_leader);
     let unreachable = match version {
         LISTENER_NOT_FOUND_SINCE.. => ErrorCode::ListenerNotFound,
         _ => ErrorCode::LeaderNotAvailable,
