@@ -7,9 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use ottla_client_sdk::{
-    Admin, BudgetUsage, ErrorCode, LogDirectory, Partition, Resource, StorageProblem, Topic,
-};
+use ottla_client_sdk::{Admin, BudgetUsage, LogDirectory, Partition, Resource, StorageProblem, Topic};
 use tokio::time::timeout;
 
 pub use self::availability::{BlockedPartition, BlockedWrites, BrokenLink};
@@ -209,16 +207,9 @@ impl<'a> Health<'a> {
                 troubled(admin, topics, patience),
                 Standby::read(admin),
             );
-            match &quorum {
-                Ok(Ok(quorum)) => survey.add_quorum(quorum),
-                Ok(Err(error)) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
-                    survey.note_not_authorized()
-                }
-                Ok(Err(_)) | Err(_) => {}
-            }
+            let controller = survey.add_controller(quorum.ok());
             let standby = survey.or_incomplete(standby);
-            survey.mark_refusing(&mut troubled);
-            let controller = quorum.ok().and_then(|it| brokers::controller_by(&it, &survey.cluster));
+            survey.mark_troubled(topics, &mut troubled);
             Health { controller, survey, troubled, standby }
         })
     }
@@ -247,7 +238,8 @@ impl<'a> Health<'a> {
         if self.survey.cluster.brokers.is_empty() {
             complaints.push((true, "no broker is online".to_owned()));
         }
-        if is_silent {
+        complaints.extend(self.survey.unresponsive_brokers.iter().map(|it| (true, it.unresponsive_text())));
+        if is_silent && self.survey.unresponsive_brokers.is_empty() {
             complaints.push((false, "a leader is not responding at its advertised address".to_owned()));
         }
         for (trouble, is_grave, text) in [

@@ -11,6 +11,7 @@ pub mod topic;
 use ottla_client_sdk::TopicPartition;
 use ottla_protocol::settings::typed::{distance, letters};
 
+use crate::health::Survey;
 use crate::times::ago;
 
 const EVIDENCE_LINES_MAX: usize = 6;
@@ -40,6 +41,18 @@ impl Finding {
             evidence.push(format!("and {more} more"));
         }
         Finding { cause, text, evidence, remedy, topic: None, is_hint: false, record: None }
+    }
+
+    /// `None` unless the survey has found that the quorum is lost.
+    fn no_controller(survey: &Survey) -> Option<Finding> {
+        let text = "No controller is available: a majority of the metadata quorum is down or unreachable. Leaders that have failed are not \
+                    replaced, and new idempotent producers cannot start.";
+        let remedy = "Start the nodes that are down. If they are running, check the network between the nodes. `ottla cluster quorum` \
+                      lists the voters.";
+        let evidence = survey.lost_quorum_evidence();
+        survey
+            .is_quorum_lost
+            .then(|| Finding::new("no-controller", text.to_owned(), evidence, remedy.to_owned()))
     }
 
     fn hint(self) -> Finding {

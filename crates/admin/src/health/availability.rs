@@ -54,6 +54,17 @@ impl BrokenLink {
     }
 }
 
+impl BrokenLink {
+    /// Describes a link whose peer does not respond to this client either.
+    pub fn unresponsive_text(&self) -> String {
+        let Self { node, role, peer, address, fault, duration_ms, .. } = self;
+        format!(
+            "broker {peer} is down or cut off: it responds neither to this client nor to {role} {node} ({address}: {fault} for {})",
+            duration(*duration_ms)
+        )
+    }
+}
+
 impl fmt::Display for BrokenLink {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { node, role, peer, peer_role, address, fault, duration_ms } = self;

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use ottla_client_sdk::internals::{BrokerHealth, explain_health, pinned};
 use ottla_client_sdk::{
-    Admin, Broker, BrokerCondition, BudgetUsage, ClusterInfo, Error, ErrorCode, Quorum, StorageProblem,
+    Admin, Broker, BrokerCondition, BudgetUsage, ClusterInfo, Error, ErrorCode, Quorum, StorageProblem, Topic,
 };
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -39,8 +39,15 @@ pub struct Survey {
     pub storage_warnings: Vec<StorageProblem>,
     /// Links to brokers that are down are left out.
     pub broken_links: Vec<BrokenLink>,
-    /// The links from the quorum's leader to separate coordinators. They are warnings: those may just be down.
+    /// The links to separate coordinators from the quorum's leader, or from a broker if there is no controller. They are warnings:
+    /// those coordinators may just be down.
     pub unreachable_coordinators: Vec<BrokenLink>,
+    /// Whether the cluster was asked for its controller, and has none.
+    pub is_quorum_lost: bool,
+    /// One link to each broker that responds neither here nor to another broker, and that no controller can fence.
+    pub unresponsive_brokers: Vec<BrokenLink>,
+    /// The brokers that are online according to the metadata, but have not responded.
+    silent_brokers: Vec<i32>,
     pub blocked_writes: Vec<BlockedWrites>,
     /// A saturated disk does not make the cluster unhealthy.
     pub disks: Vec<DiskActivity>,
@@ -149,6 +156,7 @@ impl Survey {
                 }
                 Answer::Missing if is_online => {
                     self.incomplete.push(format!("broker {id} did not report its state"));
+                    self.silent_brokers.push(id);
                     continue;
                 }
                 Answer::Missing => {
@@ -185,9 +193,54 @@ impl Survey {
         }
     }
 
+    /// Asks for the quorum if links are broken. That shows which of them lead to nodes that are down.
+    pub async fn check_quorum(&mut self, admin: &Admin) {
+        if !self.broken_links.is_empty() {
+            let admin = self.best_informed.as_ref().unwrap_or(admin);
+            let described = timeout(PATIENCE, admin.describe_quorum()).await.ok();
+            self.add_controller(described);
+        }
+    }
+
+    /// Takes the result of DescribeQuorum, or `None` after a timeout. Returns the controller.
+    pub(super) fn add_controller(&mut self, described: Option<Result<Quorum, Error>>) -> Option<i32> {
+        let controller = described.as_ref().and_then(|it| brokers::controller_by(it, &self.cluster));
+        match described {
+            Some(Err(error)) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+                self.note_not_authorized();
+            }
+            _ if controller.is_none() => self.add_lost_quorum(),
+            Some(Ok(quorum)) => self.add_quorum(&quorum),
+            Some(Err(_)) | None => {}
+        }
+        controller
+    }
+
+    /// Without a controller, nobody fences a broker that is down, and nobody knows which coordinators run. So a link counts as broken
+    /// only if its peer has responded here.
+    fn add_lost_quorum(&mut self) {
+        self.is_quorum_lost = true;
+        for link in std::mem::take(&mut self.broken_links) {
+            if self.silent_brokers.contains(&link.peer) {
+                if !self.is_unresponsive(link.peer) {
+                    self.unresponsive_brokers.push(link);
+                }
+            } else if self.registered().any(|it| it.id == link.peer) {
+                self.broken_links.push(link);
+            } else if self.unreachable_coordinators.iter().all(|it| it.address != link.address) {
+                self.unreachable_coordinators.push(link);
+            }
+        }
+    }
+
+    /// Whether the broker is among [`Survey::unresponsive_brokers`].
+    pub fn is_unresponsive(&self, id: i32) -> bool {
+        self.unresponsive_brokers.iter().any(|it| it.peer == id)
+    }
+
     /// Adds the separate coordinators that the quorum's leader cannot reach. They are probably down, so the
     /// online brokers' links to them are left out.
-    pub fn add_quorum(&mut self, quorum: &Quorum) {
+    fn add_quorum(&mut self, quorum: &Quorum) {
         let now_ms = quorum.voters.iter().map(|it| it.last_fetch_ms).max().unwrap_or(0);
         let brokers: Vec<i32> = self.registered().map(|it| it.id).collect();
         if let Some(leader) = quorum.leader {
@@ -203,18 +256,66 @@ impl Survey {
         });
     }
 
+    /// Completes the troubled partitions of `topics` with what their metadata does not show.
+    pub fn mark_troubled<'a>(&self, topics: &'a [Topic], troubled: &mut Vec<Troubled<'a>>) {
+        if !self.unresponsive_brokers.is_empty() {
+            self.mark_unresponsive(topics, troubled);
+        }
+        self.mark_refusing(troubled);
+    }
+
+    fn mark_unresponsive<'a>(&self, topics: &'a [Topic], troubled: &mut Vec<Troubled<'a>>) {
+        let mut known: BTreeMap<_, _> =
+            troubled.drain(..).map(|one| ((one.topic, one.partition.index), one)).collect();
+        for topic in topics {
+            for partition in &topic.partitions {
+                let mut one = known.remove(&(topic.name.as_str(), partition.index));
+                if partition.in_sync_replicas.iter().any(|id| self.is_unresponsive(*id)) {
+                    let is_offline = partition.leader.is_some_and(|id| self.is_unresponsive(id));
+                    let trouble = if is_offline { Trouble::NoLeader } else { Trouble::UnderReplicated };
+                    let one = one.get_or_insert_with(|| Troubled {
+                        trouble,
+                        topic: &topic.name,
+                        is_internal: topic.is_internal,
+                        partition,
+                        replicas: partition.replicas.clone(),
+                        min_isr: None,
+                    });
+                    one.trouble = one.trouble.min(trouble);
+                }
+                troubled.extend(one);
+            }
+        }
+        troubled.sort_by_key(|one| one.is_internal);
+    }
+
     /// Marks the partitions whose leaders refuse writes, which `min.insync.replicas` alone does not show.
-    pub fn mark_refusing(&self, troubled: &mut [Troubled<'_>]) {
+    fn mark_refusing(&self, troubled: &mut [Troubled<'_>]) {
         for one in troubled {
             if self.blocked_writes.iter().any(|it| it.refuses(one.topic, one.partition.index)) {
-                one.trouble = one.trouble.min(Trouble::UnderMinIsr);
+                // An isolated leader hides itself from a client that it has just refused, although it serves reads.
+                let known = if self.is_quorum_lost { Trouble::UnderMinIsr } else { one.trouble };
+                one.trouble = known.min(Trouble::UnderMinIsr);
             }
         }
     }
 
+    /// Why there is no controller, as far as that is known: a line for each node that does not respond.
+    pub fn lost_quorum_evidence(&self) -> Vec<String> {
+        let offline = self.offline_brokers.iter().map(|it| format!("broker {} is offline", it.id));
+        let unresponsive = self.unresponsive_brokers.iter().map(BrokenLink::unresponsive_text);
+        unresponsive
+            .chain(offline)
+            .chain(self.unreachable_coordinators.iter().map(ToString::to_string))
+            .collect()
+    }
+
     /// Whether a broker reports something that makes the cluster unhealthy.
     pub fn has_problems(&self) -> bool {
-        !(self.storage_problems.is_empty() && self.broken_links.is_empty() && self.blocked_writes.is_empty())
+        self.is_quorum_lost
+            || !(self.storage_problems.is_empty()
+                && self.broken_links.is_empty()
+                && self.blocked_writes.is_empty())
     }
 }
 
@@ -316,6 +417,47 @@ mod tests {
         survey.add_quorum(&quorum);
         assert_eq!(survey.unreachable_coordinators.iter().map(|it| it.peer).collect::<Vec<_>>(), [12]);
         assert_eq!(survey.broken_links.iter().map(|it| it.peer).collect::<Vec<_>>(), [2, 11]);
+    }
+
+    #[test]
+    fn without_a_controller_only_links_to_responding_nodes_are_broken() {
+        let peers = |links: &[BrokenLink]| links.iter().map(|it| it.peer).collect::<Vec<_>>();
+        let mut survey = surveyed([report(9, &[11, 12]), report(9, &[1, 11, 12]), Answer::Missing]);
+        assert_eq!(survey.add_controller(None), None);
+        assert_eq!(
+            (peers(&survey.broken_links), peers(&survey.unreachable_coordinators)),
+            (vec![1], vec![11, 12])
+        );
+
+        let mut survey = surveyed([report(9, &[2, 3]), Answer::Missing, Answer::Missing]);
+        survey.add_controller(Some(Ok(Quorum::default())));
+        assert!(survey.broken_links.is_empty() && survey.has_problems());
+        let expected = [
+            "broker 2 is down or cut off: it responds neither to this client nor to broker 1 (n2:9092: timeouts for 12 s)",
+            "broker 3 is offline",
+        ];
+        assert_eq!(survey.lost_quorum_evidence(), expected);
+
+        let mut survey = surveyed([report(9, &[]), Answer::Missing, Answer::Missing]);
+        survey.add_controller(None);
+        assert!(!survey.is_unresponsive(2), "only this client cannot reach it");
+    }
+
+    #[test]
+    fn partitions_of_an_unresponsive_leader_are_offline() {
+        let mut survey = surveyed([report(9, &[2]), Answer::Missing, Answer::Missing]);
+        survey.add_controller(None);
+        let mut topic = Topic::default();
+        for (index, replicas) in (0..).zip([vec![2, 1], vec![1, 2], vec![1]]) {
+            let mut partition = Partition::default();
+            (partition.index, partition.leader) = (index, Some(replicas[0]));
+            (partition.in_sync_replicas, partition.replicas) = (replicas.clone(), replicas);
+            topic.partitions.push(partition);
+        }
+        let (topics, mut troubled) = ([topic], Vec::new());
+        survey.mark_troubled(&topics, &mut troubled);
+        let found: Vec<_> = troubled.iter().map(|it| (it.partition.index, it.trouble)).collect();
+        assert_eq!(found, [(0, Trouble::NoLeader), (1, Trouble::UnderReplicated)]);
     }
 
     #[test]

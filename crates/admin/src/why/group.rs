@@ -3,11 +3,14 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::{BoxFuture, join_all};
-use ottla_client_sdk::{Admin, Client, Error};
+use ottla_client_sdk::{Admin, Client, Error, Operation};
 
 use super::Finding;
 use super::progress::Why;
 use super::topic::{self, Evidence};
+use crate::brokers;
+use crate::health::Survey;
+use crate::lookups::{PATIENCE, briefly};
 use crate::refusals::{Related, Subject};
 
 /// The most topics of a group that are examined, and whose writers are looked up.
@@ -17,9 +20,32 @@ const WRITTEN_TOPICS_MAX: usize = 100;
 /// The findings on the present state of a group, the most pressing first; [`Why::revise`] adds those of its history. It need not exist.
 ///
 /// # Errors
-/// The lack of the right to describe the group; errors that keep its coordinator from answering.
+/// The lack of the right to describe the group; errors that keep its coordinator from answering, unless a lost quorum explains them.
 pub async fn findings(admin: &Admin, id: &str) -> Result<Vec<Finding>, Error> {
-    Ok(admin.diagnose_group(id).await?.into_iter().map(Finding::from).collect())
+    match tokio::join!(admin.diagnose_group(id), no_controller(admin)) {
+        (Err(_), Some(no_controller)) => Ok(vec![no_controller]),
+        (found, no_controller) => {
+            Ok(no_controller.into_iter().chain(found?.into_iter().map(Finding::from)).collect())
+        }
+    }
+}
+
+/// The brokers are surveyed only if no controller responds. It is a hint unless brokers have failed too, since a group needs no controller.
+fn no_controller(admin: &Admin) -> BoxFuture<'_, Option<Finding>> {
+    Box::pin(async move {
+        // Asking without the permission would add to the errors that brokers remember.
+        briefly(PATIENCE, admin.cluster_authorized_operations())
+            .await
+            .filter(|it| it.contains(&Operation::Describe))?;
+        let cluster = briefly(PATIENCE, admin.describe_cluster()).await?;
+        if brokers::controller(admin, &cluster, PATIENCE).await.is_some() {
+            return None;
+        }
+        let mut survey = Survey::of(admin, cluster, None).await;
+        survey.check_quorum(admin).await;
+        let is_hint = survey.unresponsive_brokers.is_empty() && survey.blocked_writes.is_empty();
+        Some(Finding { is_hint, ..Finding::no_controller(&survey)? })
+    })
 }
 
 /// What is wrong around a group.

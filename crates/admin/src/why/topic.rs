@@ -78,7 +78,9 @@ async fn survey(admin: &Admin, topic: &str) -> Survey {
     let mut empty = Survey::default();
     match (admin.describe_cluster().await, briefly(PATIENCE, admin.cluster_authorized_operations()).await) {
         (Ok(cluster), Some(allowed)) if allowed.contains(&Operation::Describe) => {
-            return Survey::of(admin, cluster, Some(topic)).await;
+            let mut survey = Survey::of(admin, cluster, Some(topic)).await;
+            survey.check_quorum(admin).await;
+            return survey;
         }
         (Ok(_), Some(_)) => empty.note_not_authorized(),
         _ => empty.incomplete.push("the links and disks of the brokers could not be checked".to_owned()),
@@ -115,6 +117,7 @@ pub(super) struct Evidence {
     writers: Option<Vec<TopicWriter>>,
     written_ms: Option<i64>,
     closure: Option<copies::Closure>,
+    no_controller: Option<Finding>,
     /// Partitions that take no records, each with a line of evidence.
     troubled: Vec<(Trouble, String)>,
     /// A line of evidence for each slow broker with replicas, and whether writes still wait for it.
@@ -164,6 +167,7 @@ impl Evidence {
             let admin = client.admin();
             let mut evidence = Evidence { name: name.to_owned(), now_ms: now_ms(), ..Evidence::default() };
             let survey = survey.unwrap_or_default();
+            evidence.no_controller = Finding::no_controller(&survey);
             let informed = survey.best_informed.clone().unwrap_or_else(|| admin.clone());
             match informed.describe_topic(name).await {
                 Ok(topic) => evidence.gather_topic(client, &informed, topic, survey).await,
@@ -192,7 +196,7 @@ impl Evidence {
             health::troubled(informed, &topics, PATIENCE),
             brokers::conditions(informed),
         );
-        survey.mark_refusing(&mut troubled);
+        survey.mark_troubled(&topics, &mut troubled);
         let has_replica = |id| topics[0].partitions.iter().any(|it| it.replicas.contains(&id));
         let links = survey
             .broken_links
@@ -212,8 +216,11 @@ impl Evidence {
                 .filter(|count| *count > in_sync.len())
                 .map(|count| format!(", and needs {count}"))
                 .unwrap_or_default();
+            let silent = one.partition.leader.filter(|_| one.trouble == Trouble::NoLeader);
+            let silent =
+                silent.map(|id| format!("; its leader, broker {id}, does not respond")).unwrap_or_default();
             let line = format!(
-                "{}-{index} has replicas on brokers {:?}, in sync on {in_sync:?}{needed}",
+                "{}-{index} has replicas on brokers {:?}, in sync on {in_sync:?}{needed}{silent}",
                 one.topic, one.replicas
             );
             self.troubled.push((one.trouble, line));

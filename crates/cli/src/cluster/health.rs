@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use ottla_admin::brokers;
 use ottla_admin::health::{self, Health, Survey, Trouble, Troubled};
-use ottla_admin::lookups::{PATIENCE, briefly, checked};
+use ottla_admin::lookups::{PATIENCE, checked};
 use ottla_admin::reach::{Reach, UnreachableBroker};
 use ottla_client_sdk::internals::counted;
 use ottla_client_sdk::{BudgetUsage, LogDirectory, StorageProblem};
@@ -56,8 +56,10 @@ impl<'a> UnhealthyPartition<'a> {
     }
 }
 
-fn remark_on_unreachable(brokers: &[UnreachableBroker]) {
-    for UnreachableBroker { broker, address, reason } in brokers {
+/// The advertised address of a broker is not in question if other brokers cannot reach it either.
+fn remark_on_unreachable(brokers: &[UnreachableBroker], survey: &Survey) {
+    let brokers: Vec<_> = brokers.iter().filter(|it| !survey.is_unresponsive(it.broker)).collect();
+    for UnreachableBroker { broker, address, reason } in &brokers {
         remark(&format!("broker {broker} cannot be reached at its advertised address {address}: {reason}"));
     }
     if !brokers.is_empty() {
@@ -71,12 +73,8 @@ pub(super) async fn of_partitions(session: &mut Session) -> Result<ExitCode> {
     let topics = admin.list_topics().await?;
     // Only `--timeout` limits it: without the list of moves, their new replicas would count as behind.
     let mut troubled = health::troubled(&admin, &topics, Duration::MAX).await;
-    survey.mark_refusing(&mut troubled);
-    if !survey.broken_links.is_empty()
-        && let Some(quorum) = briefly(PATIENCE, admin.describe_quorum()).await
-    {
-        survey.add_quorum(&quorum);
-    }
+    survey.check_quorum(&admin).await;
+    survey.mark_troubled(&topics, &mut troubled);
     survey.incomplete.extend(survey.offline_brokers.iter().map(brokers::offline_gap));
     let directories = survey.or_incomplete(match unreachable.is_empty() {
         true => checked("the log directories", PATIENCE, session.admin().describe_log_directories()).await,
@@ -96,6 +94,8 @@ pub(super) async fn of_partitions(session: &mut Session) -> Result<ExitCode> {
     let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     let state = if !survey.blocked_writes.is_empty() {
         "in sync, but writes are blocked"
+    } else if survey.is_quorum_lost {
+        "in sync, but no controller is available"
     } else if !unreachable.is_empty() {
         "healthy, but not every broker can be reached"
     } else if !survey.broken_links.is_empty() {
@@ -111,7 +111,7 @@ pub(super) async fn of_partitions(session: &mut Session) -> Result<ExitCode> {
     };
     session.out.rows(&columns, &rows, &summary)?;
     session.out.flush()?;
-    remark_on_unreachable(&unreachable);
+    remark_on_unreachable(&unreachable, &survey);
     survey.conditions.iter().filter_map(brokers::degradation_text).for_each(|text| remark(&text));
     remark_on_survey(&survey, 0);
     let offline = remark_on_offline(&directories);
@@ -120,6 +120,10 @@ pub(super) async fn of_partitions(session: &mut Session) -> Result<ExitCode> {
 
 /// Lists the broken links only if there are more than `links_in_line_max`.
 fn remark_on_survey(survey: &Survey, links_in_line_max: usize) {
+    if survey.is_quorum_lost {
+        remark("no controller is available: a majority of the metadata quorum is down or unreachable");
+    }
+    survey.unresponsive_brokers.iter().for_each(|link| remark(&link.unresponsive_text()));
     if survey.broken_links.len() > links_in_line_max {
         survey.broken_links.iter().for_each(|link| remark(&link.to_string()));
     }
@@ -158,9 +162,10 @@ fn availability_summary(survey: &Survey, under_min_isr: usize) -> Vec<String> {
         ..=LINKS_IN_LINE_MAX => parts.extend(survey.broken_links.iter().map(|link| format!(", {link}"))),
         count => parts.push(format!(", {count} broken links")),
     }
-    parts.extend(
-        survey.unreachable_coordinators.iter().map(|link| format!(", coordinator {} unreachable", link.peer)),
-    );
+    parts.extend(survey.unreachable_coordinators.iter().map(|link| match link.peer {
+        ..0 => format!(", coordinator at {} unreachable", link.address),
+        id => format!(", coordinator {id} unreachable"),
+    }));
     parts
 }
 
@@ -193,7 +198,7 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
         (true, false) => "healthy (incomplete)",
         (false, _) => "unhealthy",
     };
-    let brokers = survey.cluster.brokers.len();
+    let brokers = survey.cluster.brokers.len() - survey.unresponsive_brokers.len();
     let budgets = survey.nearly_full_budgets.iter().map(|BudgetUsage { broker, name, setting, used, limit, fullness, .. }| {
         json!({"broker": broker, "budget": name, "setting": setting, "used": used, "limit": limit, "fullness": fullness})
     });
@@ -228,6 +233,7 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
         "cordoned_brokers": cordoned,
         "broken_links": survey.broken_links,
         "unreachable_coordinators": survey.unreachable_coordinators,
+        "unresponsive_brokers": survey.unresponsive_brokers,
         "blocked_writes": survey.blocked_writes,
         "incomplete": survey.incomplete,
     });
@@ -257,7 +263,7 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
         ),
     )?;
     session.out.flush()?;
-    remark_on_unreachable(&unreachable);
+    remark_on_unreachable(&unreachable, survey);
     remark_on_survey(survey, LINKS_IN_LINE_MAX);
     for warning in health.standby.iter().flat_map(|standby| standby.warnings()) {
         remark(&format!("warning: {warning}"));

@@ -20,6 +20,7 @@ impl Evidence {
         let found = [
             self.topic_missing(),
             self.closed_by_copy(),
+            self.no_controller.clone(),
             self.no_leader(),
             self.too_few_replicas(),
             self.writes_stalled(),
@@ -110,6 +111,13 @@ impl Evidence {
     fn too_few_replicas(&self) -> Option<Finding> {
         let (mut lines, some) = self.troubled(Trouble::UnderMinIsr)?;
         lines.extend(self.refusals());
+        if self.no_controller.is_some() {
+            let text =
+                format!("Too few replicas are available in {some}: writes with acks=all are rejected.");
+            let remedy =
+                format!("Restore the metadata quorum, and start the missing brokers. {BROKERS_REMEDY}");
+            return Some(self.finding("too-few-replicas", text, lines, remedy));
+        }
         let remedy = if self.broken_links.is_empty() {
             "Start the missing brokers, or lower `min.insync.replicas`."
         } else {

@@ -97,9 +97,12 @@ fn blocked_writes(
 /// Why a partition refuses `acks=all`, given its topic's `min.insync.replicas`.
 fn refusal(partition: &PartitionImage, min_isr: usize, standing: &Standing) -> Option<&'static str> {
     if standing.affects(partition.isr.iter().chain(&partition.eligible)) {
-        Some(
-            "it is cut off from the controller and may have been replaced, so it refuses all other writes too",
-        )
+        Some(if *standing == Standing::Replaced {
+            "it is cut off from the controller and was replaced, so it refuses all other writes too"
+        } else {
+            "it reaches neither a controller nor a majority of the brokers, and cannot tell whether they are down or have replaced it, \
+             so it refuses all other writes too"
+        })
     } else if Leadership::of(partition, min_isr).has_enough_replicas() {
         None
     } else if partition.isr.len() < min_isr.min(partition.replication_factor()) {
@@ -139,6 +142,8 @@ mod tests {
         records.iter().for_each(|record| image.apply(record, &mut MetadataDelta::default()).unwrap());
         let alone = PartitionImage::clone(image.partition(topic_id, 0).unwrap());
         assert!(refusal(&alone, 1, &Standing::Replaced).unwrap().contains("cut off"));
+        let isolated = Standing::Isolated { unreachable: [BrokerId(1)].into() };
+        assert!(refusal(&alone, 1, &isolated).unwrap().contains("cannot tell"));
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
         let reason = |min_isr, degraded: &[i32], eligible: &[i32]| {
             refusal(
