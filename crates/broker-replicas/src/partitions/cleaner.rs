@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -132,7 +133,13 @@ impl Cleaner {
         let started = Instant::now();
         let mut throttle = Throttle { bytes_per_second: config.bytes_per_second, started, bytes: 0 };
         let mut pace = |bytes| throttle.spend(bytes, &partition, partitions, stop);
-        let cleaned = partition.cleaner().clean_guarded(&options, may_expire, &mut pace);
+        // Records that cause a panic are on all replicas, so that it would otherwise end compaction on all of their brokers.
+        let clean = AssertUnwindSafe(|| partition.cleaner().clean_guarded(&options, may_expire, &mut pace));
+        let Ok(cleaned) = catch_unwind(clean) else {
+            self.served.insert(partition.key().clone());
+            self.uncleanable.extend(set_aside(&partition, &"the cleaning panicked"));
+            return ControlFlow::Break(());
+        };
         let metrics = &partitions.metrics.cleaner;
         match cleaned {
             Ok(Some(cleaned)) => {

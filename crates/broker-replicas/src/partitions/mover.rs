@@ -12,6 +12,7 @@
 //!    with it.
 
 use std::ops::ControlFlow;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -57,7 +58,11 @@ pub async fn run(
             continue;
         };
         let moved = tokio::task::spawn_blocking(move || {
-            mover.carry_out(&key, &wanted);
+            if catch_unwind(AssertUnwindSafe(|| mover.carry_out(&key, &wanted))).is_err()
+                && mover.partitions.logs.give_up_move(&key, &wanted.future)
+            {
+                tracing::error!(partition = %key, "gave up the move of a replica after a panic: it stays in its log directory");
+            }
             mover
         });
         match moved.await {

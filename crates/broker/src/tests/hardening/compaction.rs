@@ -1,6 +1,7 @@
 //! Compaction by the running broker: what a consumer sees, what is refused, and what each setting changes.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use ottla_broker_clients::clock::now_ms;
 use ottla_protocol::generated::ErrorCode::InvalidRecord;
@@ -10,6 +11,7 @@ use ottla_storage::checkpoint::OffsetCheckpoint;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation};
 use ottla_storage::files::{Files as _, Open};
 
+use crate::tests::hardening::gates::GatedFiles;
 use crate::tests::hardening::support::{NONE, TestBroker, code, until};
 
 /// Quick to look again, however little is dirty, and no wait for deleted files.
@@ -439,6 +441,23 @@ async fn a_log_that_cannot_be_cleaned_now_does_not_hold_up_the_others() {
     witness(&broker, &mut feed).await;
     assert_eq!(offsets(&broker, "t").await, [0, 1, 2, 3]);
     broker.files.heal();
+    until_left(&broker, "t", &[2, 3]).await;
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compaction_continues_after_a_panic() {
+    let files = FaultyFiles::new();
+    let gated = GatedFiles::new(files.clone());
+    let broker = TestBroker::start_on(&files, Arc::new(gated.clone()), &QUICK).await;
+    let settings = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "1")];
+    assert_eq!(broker.create("t", 1, &settings).await, NONE);
+    gated.panic_once(".log.cleaned");
+    let mut feed = TestProducer::new();
+    feed.fill(&broker, "t").await;
+    broker.configure("t", "min.cleanable.dirty.ratio", "0").await;
+    until("it is set aside", async || uncleanable(&broker) == 1).await;
+    witness(&broker, &mut feed).await;
     until_left(&broker, "t", &[2, 3]).await;
     broker.stop().await;
 }

@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_protocol::generated::ErrorCode;
@@ -13,6 +14,7 @@ use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation, Survival};
 use ottla_transport::client::Client;
 
+use crate::tests::hardening::gates::GatedFiles;
 use crate::tests::hardening::support::{NONE, TestBroker, batch, code, numbered, until};
 
 const SETTINGS: [&str; 2] = ["log.dirs=/a,/b,/c", "metadata.log.dir=/meta"];
@@ -156,6 +158,21 @@ async fn a_move_into_a_full_or_failing_directory_is_given_up_and_nothing_goes_of
     assert_eq!(broker.health(), healthy);
     assert_eq!(move_to(&broker.client, "/b").await, NONE);
     settles(&broker, &["/b"]).await;
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_that_panics_is_given_up_and_can_be_repeated() {
+    let files = FaultyFiles::new();
+    let gated = GatedFiles::new(files.clone());
+    let broker = TestBroker::start_on(&files, Arc::new(gated.clone()), &SETTINGS).await;
+    assert_eq!(broker.create("t", 1, &[]).await, NONE);
+    assert_eq!(broker.produce("t", batch(100), -1).await.0, NONE);
+    gated.panic_once("-future/00000000000000000000.log");
+    for expected in ["/a", "/b"] {
+        assert_eq!(move_to(&broker.client, "/b").await, NONE);
+        settles(&broker, &[expected]).await;
+    }
     broker.stop().await;
 }
 

@@ -35,6 +35,8 @@ struct Closed {
     what: Mutex<Option<(Gate, String)>>,
     opened: Condvar,
     is_reached: AtomicBool,
+    /// The next write to a path that contains this panics.
+    panics_at: Mutex<Option<String>>,
 }
 
 /// A file system with a gate. Clones share it.
@@ -59,6 +61,11 @@ impl GatedFiles {
     /// From now on `gate` waits on paths that contain `part`.
     pub fn close(&self, gate: Gate, part: &str) {
         *self.closed.what.lock().unwrap() = Some((gate, part.to_owned()));
+    }
+
+    /// Makes the next write to a path that contains `part` panic, as a defect would.
+    pub fn panic_once(&self, part: &str) {
+        *self.closed.panics_at.lock().unwrap() = Some(part.to_owned());
     }
 
     /// Whether somebody has come to the closed gate.
@@ -115,6 +122,9 @@ impl File for GatedFile {
     }
 
     fn write_all_at(&self, parts: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
+        let is_here = |part: &mut String| self.path.to_string_lossy().contains(part.as_str());
+        let part = self.closed.panics_at.lock().unwrap().take_if(is_here);
+        assert_eq!(part, None, "the test has asked for this panic");
         self.pass(Gate::Write);
         self.file.write_all_at(parts, position)
     }
