@@ -16,6 +16,7 @@ pub mod healthy;
 pub mod http;
 pub mod identity_provider;
 pub mod kafka;
+pub mod memory_bucket;
 pub mod process;
 pub mod program;
 pub mod random;

@@ -1,17 +1,19 @@
 //! What a release leaves in `fixtures/releases`, and every later version must find there: a data directory with all kinds of state, a
-//! backup and a bucket. The release's own programs write them.
+//! backup, a bucket and Iceberg tables. The release's own programs write them.
 
 use std::io::Write as _;
 use std::path::Path;
 use std::process::Output;
 
+use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_copies::{
     AlterCopiesRequest, AlterCopiesResponse, WantedCopy, WantedProblem,
 };
 use ottla_protocol::generated::call_registry::{CallRegistryRequest, CallRegistryResponse};
 use serde_json::{Value, json};
 
-use crate::cli::{TIMEOUT, command, finish, interrupt, rows, said, said_with, text};
+use crate::cli::{ClusterAddress, TIMEOUT, command, finish, interrupt, rows, said, said_with, text};
+use crate::memory_bucket::MemoryBucket;
 use crate::wire::Connection;
 use crate::{Broker, BrokerOptions, reference_data, wait_until};
 
@@ -21,11 +23,17 @@ const BUCKET_LEVEL: i64 = 9;
 const STANDBY_LEVEL: i64 = 10;
 /// The `ottla.version` that has brought checksums of small files, cordoned brokers and a standby's problems.
 const DISK_CHECKS_LEVEL: i64 = 11;
+/// The `ottla.version` that has brought groups that wait for a restore, and more kinds of a standby's problems. Its release also has
+/// Iceberg tables, and the security settings in backups.
+const PENDING_GROUPS_LEVEL: i64 = 12;
 /// Records of 1,000 bytes that make a segment large enough for a resume point.
 const LONG_RECORDS: usize = 300;
 const ORDER_SCHEMA: &str = r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]}"#;
 const GROUPS: [&str; 2] = ["--group shipping --group-protocol consumer", "--share workers"];
 const PROBLEM_DETAIL: &str = "reported before the upgrade";
+const WAITING_GROUP: &str = "waiting";
+/// The action of AlterCopies that closes a topic for a copy.
+const CLAIM: i8 = 1;
 const TIERED_RECORDS: &str = "cold 0\ncold 1\n";
 
 /// A broker with its data and bucket in `place`. Nothing expires, since the fixtures are opened for years.
@@ -122,6 +130,12 @@ pub fn write(level: i64, place: &Path) -> Broker {
         let guid = ask_registry(&broker, "GET", &format!("/schemas/ids/{id}"), "")["guid"].take();
         std::fs::write(place.join("guid"), guid.as_str().expect("a GUID")).expect("a file");
     }
+    if level >= PENDING_GROUPS_LEVEL {
+        write_unfinished_restore(&mut connection);
+        let lake = MemoryBucket::start(|_| None);
+        table(&lake, &broker, "sync orders typed --once --no-maintenance");
+        lake.save(&place.join("lake"));
+    }
     // Small writes to many partitions go through the journal, which a kill leaves behind.
     run("topic create wide --partitions 8 --config retention.ms=-1", "");
     for _ in 0..2 {
@@ -139,7 +153,6 @@ pub fn write(level: i64, place: &Path) -> Broker {
 
 /// Creates the topic `mirrored` as a mirror does, completes a round of it long ago, and reports a problem.
 fn write_standby(level: i64, connection: &mut Connection) {
-    const CLAIM: i8 = 1;
     const ROUND: i8 = 5;
     const REPORT: i8 = 9;
     let topic_id = connection.create_topic("mirrored", 1, &[]).id;
@@ -154,13 +167,40 @@ fn write_standby(level: i64, connection: &mut Connection) {
         since_ms: 1000,
         ..Default::default()
     };
-    let reported = WantedCopy { round_time_ms: 1000, holder: 7, problems: vec![problem], ..claimed.clone() };
+    let access =
+        (level >= PENDING_GROUPS_LEVEL).then(|| WantedProblem { kind: "access".into(), ..problem.clone() });
+    let problems = [problem].into_iter().chain(access).collect();
+    let reported = WantedCopy { round_time_ms: 1000, holder: 7, problems, ..claimed.clone() };
     let report = (level >= DISK_CHECKS_LEVEL).then_some((REPORT, reported));
     for (action, topic) in [(CLAIM, claimed), (ROUND, copied)].into_iter().chain(report) {
-        let request = AlterCopiesRequest { action, topics: vec![topic], ..Default::default() };
-        let reply: AlterCopiesResponse = connection.ask(&request, 0);
-        assert_eq!((reply.error_code, reply.error_message), (0, None));
+        alter_copy(connection, action, topic);
     }
+}
+
+/// Creates the topic `restoring` as a restore does, with a group that waits for its offsets.
+fn write_unfinished_restore(connection: &mut Connection) {
+    let topic_id = connection.create_topic("restoring", 1, &[]).id;
+    let origin = format!("backup/{topic_id}").into();
+    let pending_groups = vec![crc_fast::crc32_iscsi(WAITING_GROUP.as_bytes()).cast_signed()];
+    alter_copy(
+        connection,
+        CLAIM,
+        WantedCopy { topic_id, origin, holder: -7, pending_groups, ..Default::default() },
+    );
+}
+
+fn alter_copy(connection: &mut Connection, action: i8, topic: WantedCopy) {
+    let request = AlterCopiesRequest { action, topics: vec![topic], ..Default::default() };
+    let reply: AlterCopiesResponse = connection.ask(&request, 0);
+    assert_eq!((reply.error_code, reply.error_message), (0, None));
+}
+
+/// Runs `ottla table`, which has to succeed, and returns the lines of its output. A table stores its absolute location, so the tables are
+/// in a bucket: a directory would have another path in each test.
+fn table(lake: &MemoryBucket, broker: &Broker, words: &str) -> Vec<Value> {
+    let output = finish(&mut lake.table_command(broker, words), b"");
+    assert!(output.status.success(), "ottla table {words}: {output:?}");
+    text(&output.stdout).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
 /// Checks that this version finds in `place` all that `write` has put there: at the release's level, and again after the newest level
@@ -200,12 +240,30 @@ pub fn check(level: i64, place: &Path) {
         );
     }
     said_with(&broker, &words("produce orders --transaction --transactional-id billing"), b"new\n");
+    if level >= PENDING_GROUPS_LEVEL {
+        said_with(&broker, &words("produce typed --schema typed-value"), br#"{"id":8}"#);
+        check_tables(&broker, place);
+    }
 
     // This version continues the release's backup.
     run_in(place, &broker, "backup backup --topic orders", "");
     let target = options(&place.join("restored-again"), level).start();
     run_in(place, &target, "restore backup", "");
     assert_eq!(said(&target, &words("consume orders")), "read\nunread\nnew\n");
+}
+
+/// Continues the release's tables. Each of their topics has got one record since.
+fn check_tables(broker: &Broker, place: &Path) {
+    let lake = MemoryBucket::start(|_| None);
+    lake.load(&place.join("lake"));
+    for (topic, rows) in [("orders", 2), ("typed", 1)] {
+        let matched = || table(&lake, broker, &format!("verify {topic}"))[0]["matched"].take();
+        assert_eq!(matched(), rows, "the release's rows of {topic}");
+        let events = table(&lake, broker, &format!("sync {topic} --once --no-maintenance"));
+        let commits = events.iter().filter(|event| event["kind"] == "commit");
+        assert_eq!(commits.filter_map(|commit| commit["rows"].as_u64()).sum::<u64>(), 1, "{events:?}");
+        assert_eq!(matched(), rows + 1, "{topic}");
+    }
 }
 
 fn check_restores(level: i64, place: &Path) {
@@ -239,10 +297,20 @@ fn check_state(broker: &Broker, level: i64, before: i32) {
         // The exit code is not 0: the broker has another port than the release had, and so may be a clone.
         let health = crate::cli::run(broker, &words("health --output json")).stdout;
         let standby = serde_json::from_slice::<Value>(&health).expect("a report")["standby"].take();
-        assert_eq!(standby["incomplete"], 0, "{standby}");
+        let has_restore = level >= PENDING_GROUPS_LEVEL;
+        assert_eq!(standby["incomplete"], u8::from(has_restore), "{standby}");
+        assert_eq!(standby["pending_offsets"], json!(has_restore.then_some(["restoring"])), "{standby}");
         assert_eq!(standby["may_lack_tombstones"], json!(["mirrored"]), "{standby}");
         let has_problem = standby["problems"].to_string().contains(PROBLEM_DETAIL);
         assert_eq!(has_problem, level >= DISK_CHECKS_LEVEL, "{standby}");
+        let has_new_kind = standby["problems"].to_string().contains(r#""kind":"access""#);
+        assert_eq!(has_new_kind, level >= PENDING_GROUPS_LEVEL, "{standby}");
+    }
+    if level >= PENDING_GROUPS_LEVEL {
+        let mut connection = Connection::open(broker.address());
+        assert_eq!(connection.committed("shipping", "restoring", 1), Ok(vec![-1]));
+        let waits = Err(ErrorCode::UnstableOffsetCommit.code());
+        assert_eq!(connection.committed(WAITING_GROUP, "restoring", 1), waits);
     }
     assert_eq!(is_cordoned(broker), level >= DISK_CHECKS_LEVEL);
 }
@@ -251,8 +319,9 @@ fn is_cordoned(broker: &Broker) -> bool {
     rows(broker, &["cluster"]).iter().any(|row| row["is_cordoned"] == true)
 }
 
-fn finalized_level(broker: &Broker) -> i64 {
-    let features = rows(broker, &["cluster", "features"]);
+/// The cluster's `ottla.version`.
+pub fn finalized_level(cluster: &impl ClusterAddress) -> i64 {
+    let features = rows(cluster, &["cluster", "features"]);
     let row = features.iter().find(|row| row["feature"] == "ottla.version").expect("Ottla's feature");
     row["finalized"].as_i64().expect("a level")
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use ottla_integration_tests::cluster::Node;
 use ottla_integration_tests::program::Program;
-use ottla_integration_tests::release_data::highest_level;
+use ottla_integration_tests::release_data::{finalized_level, highest_level};
 use ottla_integration_tests::{
     Broker, BrokerOptions, Cluster, broker, cli, http, reference_data, wait_until, work_directory,
 };
@@ -79,13 +79,27 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
         readers.wait_for_progress();
         upload(cluster);
     };
+    // The broker's partitions get other leaders, and it rejoins their ISRs after its restart.
+    let crash = |cluster: &mut Cluster, index: usize| {
+        let node = &mut cluster.brokers[index];
+        node.kill();
+        history.wait_for_progress();
+        node.start();
+        node.wait_in_sync();
+        history.wait_for_full_isrs();
+        readers.wait_for_progress();
+    };
     (0..5).for_each(|index| replace(&mut cluster, index, &present));
+    // Failover works at the release's level, from a broker of either version.
+    crash(&mut cluster, 0);
+    crash(&mut cluster, 2);
     let upgraded = cluster.brokers[0].address();
     history::create_topic(&bootstrap, "orders");
     assert_serves_transactions(&upgraded, "orders");
     set_quota(&upgraded).expect("a quota");
     protect(&upgraded, "orders").expect("the release knows deletion protection");
-    let has_new_level = highest_level(&present) > highest_level(&released);
+    let (old_level, new_level) = (highest_level(&released), highest_level(&present));
+    let has_new_level = new_level > old_level;
     assert_eq!(finalize(&upgraded).is_err(), has_new_level, "only a level that all nodes know is finalized");
     // There is a way back, for a coordinator and for a broker.
     replace(&mut cluster, 0, &released);
@@ -94,8 +108,11 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
     replace(&mut cluster, 5, &present);
     replace(&mut cluster, 4, &present);
     replace(&mut cluster, 0, &present);
+    assert_eq!(finalized_level(&cluster), old_level, "the level does not rise by itself");
     // The controller may have yet to hear of the last node's levels.
     wait_until(WAIT_MAX, "the level", || finalize(&upgraded).ok());
+    wait_until(WAIT_MAX, "the new level", || (finalized_level(&cluster) == new_level).then_some(()));
+    crash(&mut cluster, 1);
     assert_is_protected(&upgraded, "orders");
     let is_marked = || {
         bucket.path().read_dir().expect("a bucket").flatten().any(|it| it.path().join("owner.json").exists())

@@ -46,3 +46,8 @@ fn the_data_standby_and_rule_sets_of_15119d36_open() {
 fn the_data_checksums_and_cordon_of_bfa16178_open() {
     opens("bfa16178", 11);
 }
+
+#[test]
+fn the_data_waiting_groups_and_tables_of_f07b7eb5_open() {
+    opens("f07b7eb5", 12);
+}
