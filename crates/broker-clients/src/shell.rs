@@ -1,6 +1,7 @@
 //! What a broker needs of its process.
 
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use ottla_process::health::Health;
@@ -15,6 +16,8 @@ pub struct Shell {
     pub metrics: Arc<Metrics>,
     /// State behind `/healthz` and `/readyz`.
     pub health: Arc<Health>,
+    /// Set while a write or sync in a log directory has not returned for a while.
+    pub is_disk_stalled: Arc<AtomicBool>,
     /// Small runtime for control traffic (metadata feed, heartbeats, consensus, HTTP). Spawn there what must continue while disk writes
     /// block the main runtime's threads.
     pub control: tokio::runtime::Handle,
@@ -30,6 +33,7 @@ impl Shell {
         Shell {
             metrics: Arc::new(Metrics::new()),
             health: Arc::default(),
+            is_disk_stalled: Arc::default(),
             control,
             shutdown: Shutdown::new(),
             registry_address: Arc::default(),

@@ -227,6 +227,13 @@ impl CoordinatorHandle {
         }
     }
 
+    /// The fault to report while the disk of the coordinator in this process hangs.
+    #[must_use]
+    pub fn disk_hang(&self) -> Option<String> {
+        let Backend::Local { driver, .. } = &self.backend else { return None };
+        driver.local_node.is_disk_hanging().then(|| "the disk of the metadata log hangs".to_owned())
+    }
+
     /// Committed entries from `from` on. With 0 they bring an empty [`crate::ImageReplica`] up to date; to continue from an image, pass
     /// `image.index() + 1`.
     #[must_use]

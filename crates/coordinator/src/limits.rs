@@ -157,9 +157,12 @@ pub const TRANSFER_MAX: Duration = Duration::from_millis(1500);
 /// How long a leader with a full or stalled disk, or with stalled transfers, continues
 /// to lead before it hands over leadership again.
 pub const FAULTY_LEADS_MIN: Duration = Duration::from_secs(60);
-/// How long a leader that most brokers cannot reach continues to lead before it hands over again, unless
-/// another coordinator is known to be reached by more of them.
-pub const CUT_OFF_LEADS_MIN_MS: i64 = 300_000;
+/// How long a node that has handed the quorum over for a fault refrains from doing so again, unless a gain is known.
+pub const HANDOVER_PAUSE_MIN: Duration = Duration::from_secs(60);
+/// The most handovers in that time. The successor may fail to be elected, so that the same node leads again and again.
+pub const HANDOVERS_PER_PAUSE_MAX: u32 = 3;
+/// That time doubles up to this one while such handovers repeat.
+pub const HANDOVER_PAUSE_MAX: Duration = Duration::from_secs(16 * 60);
 /// How long a coordinator reports a heartbeat that has not reached the leader.
 pub const SEARCH_REPORTED_FOR: Duration = Duration::from_secs(2);
 /// Maximum number of brokers in such a report.
@@ -176,9 +179,7 @@ pub const DISK_STALL_MAX: Duration = Duration::from_secs(2);
 pub const COMMIT_MAX: Duration = Duration::from_secs(15);
 /// A disk that has not answered for this long is hanging.
 pub const DISK_HANG_MAX: Duration = Duration::from_secs(10);
-/// How long writing the metadata log is retried while the process has no file descriptor left. Well below [`DISK_HANG_MAX`].
-pub const DESCRIPTOR_WAIT_MAX: Duration = Duration::from_secs(3);
-/// Pause between these retries.
+/// Pause between attempts to write the metadata log while the process has no file descriptor left.
 pub const DESCRIPTOR_PAUSE: Duration = Duration::from_millis(50);
 /// How long a stopping node waits for a majority.
 pub const STOP_WAITS_MAX: Duration = Duration::from_secs(1);

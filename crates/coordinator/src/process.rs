@@ -145,6 +145,8 @@ async fn run(config: CoordinatorConfig, started: Instant) -> anyhow::Result<()> 
     let content = http::Content {
         program: PROGRAM,
         health: health.clone(),
+        // The coordinator's runtime leaves the disk to other threads.
+        is_disk_stalled: Arc::default(),
         metrics: {
             let metrics = metrics.clone();
             Arc::new(move || exposition::text(&metrics))
@@ -165,7 +167,12 @@ async fn run(config: CoordinatorConfig, started: Instant) -> anyhow::Result<()> 
                 let lacks = "this node lacks entries of the metadata log, or does not vote yet";
                 (!asked.is_in_sync(false)).then(|| lacks.to_owned())
             });
-            let disk_space = disk_space::watch(Arc::new(RealFiles), config.metadata_log_dir.clone(), &health);
+            let disk_space = disk_space::watch(
+                Arc::new(RealFiles),
+                config.metadata_log_dir.clone(),
+                || handle.disk_hang(),
+                &health,
+            );
             // This is cancel-safe: the disk check can be dropped at any point.
             let done = tokio::select! {
                 done = live(&config, &handle, locked, &health, &shutdown, started) => done,

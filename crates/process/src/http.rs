@@ -8,6 +8,7 @@ mod scrapes;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -39,6 +40,9 @@ use scrapes::ScrapeResponses;
 /// How long a scrape waits for the previous one: less than Prometheus waits for a response.
 const SCRAPE_WAIT_MAX: Duration = Duration::from_secs(5);
 
+/// How often `/healthz` checks for a stalled disk while it waits for the workers.
+const STALL_CHECK: Duration = Duration::from_millis(100);
+
 /// The running listener.
 #[derive(Debug)]
 pub struct HttpServer {
@@ -64,6 +68,8 @@ pub struct Content {
     pub program: &'static str,
     /// State behind `/healthz` and `/readyz`.
     pub health: Arc<Health>,
+    /// Set while the workers may be waiting for a disk. A restart would not help them.
+    pub is_disk_stalled: Arc<AtomicBool>,
     /// Creates the text of `/metrics` in OpenMetrics format, on a thread that may block.
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
 }
@@ -177,8 +183,19 @@ async fn index(State(shared): State<Shared>) -> String {
 
 /// 200 as long as the process makes progress, with its state in the body; 503 if only a restart helps.
 async fn healthz(State(shared): State<Shared>) -> (StatusCode, String) {
-    let health = &shared.content.health;
-    unless_stuck(health, STUCK_AFTER, format!("{}\n", health.state())).await
+    let Content { health, is_disk_stalled, .. } = &shared.content;
+    // A probe's timeout may be shorter than the wait for the workers, and the stall may be detected during that wait.
+    let stalled = async {
+        while !is_disk_stalled.load(Ordering::Relaxed) {
+            tokio::time::sleep(STALL_CHECK).await;
+        }
+    };
+    // Both branches are cancel-safe.
+    tokio::select! {
+        biased;
+        () = stalled => (StatusCode::OK, format!("{}; waiting for a disk\n", health.state())),
+        answer = unless_stuck(health, STUCK_AFTER, format!("{}\n", health.state())) => answer,
+    }
 }
 
 /// 200 when requests are served, otherwise 503.
@@ -237,7 +254,12 @@ mod tests {
     use crate::health;
 
     fn content(metrics: impl Fn() -> String + Send + Sync + 'static) -> Content {
-        Content { program: "test", health: Arc::new(Health::default()), metrics: Arc::new(metrics) }
+        Content {
+            program: "test",
+            health: Arc::default(),
+            is_disk_stalled: Arc::default(),
+            metrics: Arc::new(metrics),
+        }
     }
 
     fn anywhere(explicit: bool) -> HttpListener {
@@ -325,6 +347,7 @@ mod tests {
         let content = content(String::new);
         content.health.set_workers(workers.handle().clone());
         content.health.set_started();
+        let is_disk_stalled = content.is_disk_stalled.clone();
         control.block_on(async {
             let server = start(anywhere(true), content).unwrap().unwrap();
             assert!(get(&server, "/healthz").await.0.starts_with("http/1.1 200"));
@@ -336,6 +359,11 @@ mod tests {
             for (head, body) in [lives, ready, in_sync] {
                 assert!(head.starts_with("http/1.1 503") && body.starts_with("stuck"), "{head} {body}");
             }
+            is_disk_stalled.store(true, Ordering::Relaxed);
+            let (head, body) = get(&server, "/healthz").await;
+            assert!(head.starts_with("http/1.1 200"), "a restart does not help workers that wait for a disk");
+            assert_eq!(body, "ready; waiting for a disk\n");
+            is_disk_stalled.store(false, Ordering::Relaxed);
             release.send(()).unwrap();
             stuck.await.unwrap().unwrap();
             assert!(get(&server, "/healthz").await.0.starts_with("http/1.1 200"));

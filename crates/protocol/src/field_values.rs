@@ -60,6 +60,7 @@ pub mod group_event {
 /// The kinds of problems that ExplainBroker reports.
 pub mod broker_problem {
     pub const DISK_FULL: &str = "disk-full";
+    pub const DISK_HANGS: &str = "disk-hangs";
     pub const DAMAGED_LOG: &str = "damaged-log";
     pub const BUCKET: &str = "bucket";
     pub const TIERED_RECORDS: &str = "tiered-records";

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use ottla_partition::{Partition, PartitionKey};
+use tokio::sync::watch;
 
 use crate::disks::lock;
 use crate::limits::DISK_BYTES_PER_SECOND_MIN;
@@ -14,6 +15,21 @@ pub(super) struct HangWatch {
     pub flushes: Mutex<Vec<RunningFlush>>,
     /// Partitions that are written to. Taken while a partition's lock is held, so no partition's lock may be taken under it.
     written: Mutex<Vec<WriteWatch>>,
+    /// The result of the last check. Receivers are notified of each check during a stall, and of its end.
+    pub stall: watch::Sender<Option<DiskStall>>,
+    /// Held while the disks are tested for another broker, so that a hanging disk blocks only one thread for that.
+    pub testing: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// A write or sync that has not returned for a while.
+#[derive(Clone, Debug)]
+pub(crate) struct DiskStall {
+    /// The partition that it is for.
+    pub key: PartitionKey,
+    /// Since when the process has been running without interruption.
+    pub awake_since: Instant,
+    /// The description for operators, once the stall has lasted so long that the disk counts as hanging.
+    pub hang: Option<String>,
 }
 
 pub(super) struct RunningFlush {

@@ -1,7 +1,7 @@
 //! Log directories and the logs in them.
 
 pub mod directories;
-mod hangs;
+pub(crate) mod hangs;
 pub mod logs;
 pub mod observer;
 pub mod outbox;

@@ -15,13 +15,15 @@ use ottla_protocol::ids::Offset;
 use ottla_storage::directory::LogDirectory;
 use ottla_storage::journal::Journal;
 use ottla_storage::log::RecoveryReport;
+use tokio::sync::watch;
 
-use crate::disks::hangs::{HangWatch, RunningFlush};
+use crate::disks::hangs::{DiskStall, HangWatch, RunningFlush};
 use crate::disks::lock;
 use crate::disks::logs::Logs;
 use crate::disks::outbox::Outbox;
 use crate::disks::slow::blocking;
 use crate::disks::syncs::Syncs;
+use crate::limits::DISK_CHECK_MAX;
 
 pub struct LogObserver {
     pub logs: Arc<Logs>,
@@ -42,6 +44,57 @@ impl LogObserver {
     /// See [`Logs::fence_hung`]. Time before `awake_since` does not count.
     pub fn fence_hung(&self, limit: Duration, awake_since: Instant) -> Option<String> {
         self.logs.fence_hung(&self.hangs.late(limit, awake_since, self.logs.excused().as_ref())?, limit)
+    }
+
+    /// Checks for a write or sync that has taken longer than `stall_min`, and returns whether there is one. After `hang_max` its disk counts
+    /// as hanging. Time before `awake_since` does not count.
+    pub(crate) fn look_for_stall(
+        &self,
+        stall_min: Duration,
+        hang_max: Duration,
+        awake_since: Instant,
+    ) -> bool {
+        let late = |limit| self.hangs.late(limit, awake_since, self.logs.excused().as_ref());
+        let Some(stalled) = late(stall_min) else {
+            self.hangs.stall.send_if_modified(|stall| stall.take().is_some());
+            return false;
+        };
+        let hanging = late(hang_max);
+        let hang = hanging.as_ref().and_then(|key| self.logs.describe_hang(key, hang_max));
+        let key = hanging.unwrap_or(stalled);
+        // A directory otherwise counts as slow only after a slow write has returned. Until then, each further write would block a worker.
+        let now = Instant::now();
+        if let Some((directory, began)) = self.logs.directory(&key).zip(now.checked_sub(stall_min)) {
+            directory.pace().note(began, now);
+        }
+        self.hangs.stall.send_replace(Some(DiskStall { key, awake_since, hang }));
+        true
+    }
+
+    /// The results of [`LogObserver::look_for_stall`].
+    pub(crate) fn stalls(&self) -> watch::Receiver<Option<DiskStall>> {
+        self.hangs.stall.subscribe()
+    }
+
+    /// Describes the log directory that was hanging at the last check, if any.
+    #[must_use]
+    pub fn hang(&self) -> Option<String> {
+        self.hangs.stall.borrow().as_ref()?.hang.clone()
+    }
+
+    /// Whether no log directory is stalled, and all that are online complete a write and a sync in time. Cancel-safe.
+    pub async fn disks_respond(&self) -> bool {
+        let test = async {
+            let (only_test, logs) = (self.hangs.testing.clone().lock_owned().await, self.logs.clone());
+            let tested = tokio::task::spawn_blocking(move || {
+                let _only_test = only_test;
+                logs.test_disks()
+            });
+            // A panic has been logged already.
+            tested.await.unwrap_or(false)
+        };
+        let is_stalled = self.hangs.stall.borrow().is_some();
+        !is_stalled && tokio::time::timeout(DISK_CHECK_MAX, test).await.unwrap_or(false)
     }
 }
 

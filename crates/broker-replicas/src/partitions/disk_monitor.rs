@@ -2,19 +2,19 @@
 //! space, and ends the process when nothing can be served any more. Sleeps until a directory has a problem, and polls only while there is
 //! one.
 //!
-//! As in Kafka, the broker stops when the metadata's directory or all log directories have failed. It also stops when one of them hangs:
-//! what waits for that disk holds locks and threads that all others need.
+//! As in Kafka, the broker stops when the metadata's directory or all log directories have failed.
+//! [`super::hanging_disks`] reacts to a directory that hangs.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ottla_broker_clients::shell::Shell;
+use ottla_coordinator::CoordinatorHandle;
 use ottla_process::shutdown::Reason;
 use ottla_protocol::text::counted_as;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::DISK_HANG_MAX;
 use crate::partitions::Partitions;
 use crate::partitions::directory_assignments::DirectoryAssignments;
 use crate::partitions::maintenance;
@@ -23,10 +23,6 @@ use crate::partitions::maintenance;
 const ROOM_CHECK: Duration = Duration::from_millis(500);
 /// How often faults that need an operator are checked for their end.
 const FAULTS_CHECK: Duration = Duration::from_secs(1);
-/// How often disks are checked for hanging.
-const HANG_CHECK: Duration = Duration::from_secs(1);
-/// A check that is this late shows that the process was stopped, or its machine suspended.
-const STOOD_STILL: Duration = Duration::from_secs(3);
 /// How often the existence of the directories is checked.
 const PRESENCE_CHECK: Duration = Duration::from_secs(1);
 /// How often segments whose deletion delay is over are removed while a directory is full.
@@ -38,18 +34,19 @@ const RETAIN_WHILE_FULL: Duration = Duration::from_secs(5);
 pub fn start(
     partitions: &Arc<Partitions>,
     assignments: &Arc<DirectoryAssignments>,
+    handle: &CoordinatorHandle,
     shell: &Shell,
     stop: &CancellationToken,
-) -> [JoinHandle<()>; 3] {
-    let watched = watch(partitions.clone(), assignments.clone(), shell.clone(), stop.clone());
-    let hung = stop_when_hung(partitions.clone(), shell.clone(), stop.clone());
+) -> [JoinHandle<()>; 2] {
+    let watched = watch(partitions.clone(), assignments.clone(), handle.clone(), shell.clone(), stop.clone());
     let removed = fence_removed(partitions.clone(), stop.clone());
-    [shell.control.spawn(watched), shell.control.spawn(hung), shell.control.spawn(removed)]
+    [shell.control.spawn(watched), shell.control.spawn(removed)]
 }
 
 async fn watch(
     partitions: Arc<Partitions>,
     assignments: Arc<DirectoryAssignments>,
+    handle: CoordinatorHandle,
     shell: Shell,
     stop: CancellationToken,
 ) {
@@ -67,7 +64,8 @@ async fn watch(
         if retain {
             retained = Instant::now();
         }
-        let (partitions, assignments, shell) = (partitions.clone(), assignments.clone(), shell.clone());
+        let (partitions, assignments, handle, shell) =
+            (partitions.clone(), assignments.clone(), handle.clone(), shell.clone());
         let looked = tokio::task::spawn_blocking(move || {
             if is_in_trouble {
                 look_after(&partitions, &assignments, &shell);
@@ -75,7 +73,7 @@ async fn watch(
             if retain {
                 maintenance::retain(&partitions);
             }
-            tell(&partitions, &shell)
+            tell(&partitions, &handle, &shell)
         });
         match looked.await {
             Ok(found) => has_faults = found,
@@ -93,47 +91,6 @@ fn look_after(partitions: &Partitions, assignments: &DirectoryAssignments, shell
         assignments.look_for_shortage(|| partitions.image());
     }
     partitions.logs.look_for_room();
-}
-
-/// Ends the process when a disk hangs.
-async fn stop_when_hung(partitions: Arc<Partitions>, shell: Shell, stop: CancellationToken) {
-    if let Some(why) = stop.run_until_cancelled(hung(&partitions)).await {
-        shell.shutdown.request(Reason::Fatal(why));
-    }
-}
-
-/// Waits until a disk hangs, and describes it. Never waits for a partition, whose lock may be held by something that waits for that disk.
-/// Cancel-safe.
-pub async fn hung(partitions: &Partitions) -> String {
-    let mut detector = StallDetector::new(Instant::now());
-    loop {
-        tokio::time::sleep(HANG_CHECK).await;
-        let awake_since = detector.running_since(Instant::now());
-        if let Some(why) = partitions.observer.fence_hung(DISK_HANG_MAX, awake_since) {
-            return why;
-        }
-    }
-}
-
-/// Tracks since when the process has been running without interruption. While it was suspended, unfinished writes are not the disk's fault.
-struct StallDetector {
-    since: Instant,
-    looked: Instant,
-}
-
-impl StallDetector {
-    fn new(now: Instant) -> Self {
-        Self { since: now, looked: now }
-    }
-
-    /// Notes a check, and returns since when the process has been running.
-    fn running_since(&mut self, now: Instant) -> Instant {
-        if now.duration_since(self.looked) >= STOOD_STILL {
-            self.since = now;
-        }
-        self.looked = now;
-        self.since
-    }
 }
 
 /// Takes directories offline that no longer exist.
@@ -160,9 +117,9 @@ fn take_offline(partitions: &Partitions) {
     }
 }
 
-/// Reports faults to health. Returns whether any of them needs an operator.
-fn tell(partitions: &Partitions, shell: &Shell) -> bool {
-    let mut faults = Vec::new();
+/// Reports faults to health. Returns whether any of them needs an operator. Never waits for a disk.
+pub(super) fn tell(partitions: &Partitions, handle: &CoordinatorHandle, shell: &Shell) -> bool {
+    let mut faults = Vec::from_iter(partitions.observer.hang().into_iter().chain(handle.disk_hang()));
     let offline: Vec<_> = partitions.logs.offline().collect();
     for (_, path, why) in &offline {
         faults.push(format!("log directory {} is offline: {why}", path.display()));
@@ -197,19 +154,5 @@ fn stop_if_unusable(partitions: &Partitions, shell: &Shell) {
         shell.shutdown.request(Reason::Fatal(format!(
             "log directory {path}, which contains the metadata log, has failed: {why}"
         )));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn time_in_which_the_process_stood_still_does_not_count() {
-        let began = Instant::now();
-        let at = |seconds| began + Duration::from_secs(seconds);
-        let mut detector = StallDetector::new(began);
-        assert_eq!([1, 2, 4].map(|seconds| detector.running_since(at(seconds))), [began; 3]);
-        assert_eq!([19, 20, 22].map(|seconds| detector.running_since(at(seconds))), [at(19); 3]);
     }
 }

@@ -4,6 +4,7 @@ pub mod cleaner;
 pub mod condition;
 pub mod directory_assignments;
 pub mod disk_monitor;
+pub mod hanging_disks;
 pub mod maintenance;
 pub mod mover;
 pub mod produce_rules;
@@ -15,6 +16,7 @@ pub mod replication;
 pub mod scrubber;
 pub mod stalls;
 pub mod standing;
+pub mod takeover;
 pub mod tiering;
 pub mod topics;
 

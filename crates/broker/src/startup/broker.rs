@@ -50,7 +50,9 @@ use ottla_broker_replicas::partitions::stalls::{STALL_SAMPLE_PERIOD, Stalls};
 use ottla_broker_replicas::partitions::tiering::Remote;
 use ottla_broker_replicas::partitions::tiering::reads::TieredReads;
 use ottla_broker_replicas::partitions::topics::Topics;
-use ottla_broker_replicas::partitions::{disk_monitor, maintenance, mover, recovery, standing, tiering};
+use ottla_broker_replicas::partitions::{
+    disk_monitor, hanging_disks, maintenance, mover, recovery, standing, tiering,
+};
 use ottla_broker_services::audit_topic::AuditTopic;
 use ottla_broker_services::faults::Faults;
 use ottla_broker_services::registry::SchemaRegistry;
@@ -263,7 +265,7 @@ impl Broker {
         // Both branches are cancel-safe: the task continues until its runtime ends.
         tokio::select! {
             stopped = main.spawn(self.stop()) => stopped.context("the stop of the broker panicked"),
-            why = disk_monitor::hung(&partitions) => anyhow::bail!(why),
+            why = hanging_disks::hung(&partitions) => anyhow::bail!(why),
         }
     }
 
@@ -448,7 +450,15 @@ fn start_disk_tasks(
     lifecycle: &Arc<Lifecycle>,
     stop: &CancellationToken,
 ) -> Vec<JoinHandle<()>> {
-    let mut tasks = Vec::from_iter(disk_monitor::start(&state.partitions, assignments, shell, stop));
+    let mut tasks = Vec::from_iter(disk_monitor::start(&state.partitions, assignments, handle, shell, stop));
+    let hangs = hanging_disks::run(
+        state.partitions.clone(),
+        lifecycle.clone(),
+        handle.clone(),
+        shell.clone(),
+        stop.clone(),
+    );
+    tasks.push(shell.control.spawn(hangs));
     tasks.push(tokio::spawn(mover::run(state.partitions.clone(), assignments.clone(), stop.clone())));
     tasks.push(shell.control.spawn(assignments.clone().run(handle.clone(), lifecycle.clone(), stop.clone())));
     tasks

@@ -1,6 +1,7 @@
 //! Connects the metrics with the parts of the broker that they read at a scrape.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use ottla_broker_clients::clock::now_ms;
 use ottla_broker_clients::limits::METRICS_SERIES_MAX;
@@ -192,7 +193,11 @@ fn connect_budgets(state: &Arc<State>, server: &Server) {
 fn connect_health(shell: &Shell, state: &State, handle: &CoordinatorHandle) {
     let (images, me, handle) =
         (state.partitions.images.clone(), BrokerId(state.config.node_id), handle.clone());
+    let is_disk_stalled = shell.is_disk_stalled.clone();
     shell.health.set_sync_probe(move || {
+        if is_disk_stalled.load(Ordering::Relaxed) {
+            return Some("a write or sync in a log directory is stalled".to_owned());
+        }
         let image = images.borrow().clone();
         let behind = replicas_behind(&image, me);
         if behind > 0 {

@@ -134,6 +134,7 @@ async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::
     let content = http::Content {
         program: PROGRAM,
         health: shell.health.clone(),
+        is_disk_stalled: shell.is_disk_stalled.clone(),
         metrics: Arc::new(move || exposition::text(&metrics)),
     };
     let http = http::start(config.http_listener, content)?;

@@ -27,9 +27,7 @@ use super::{Entry, EntryId, TypeConfig, Vote, from_log_entry, to_i64, to_log_ent
 use crate::entry::LogEntry;
 use crate::feed::PublishedMetadata;
 use crate::hard_state::{EntryPlace, HardState, HardStateError};
-use crate::limits::{
-    DESCRIPTOR_PAUSE, DESCRIPTOR_WAIT_MAX, RECENT_BYTES_MAX, RECENT_ENTRIES_MAX, ROOM_BYTES_MIN,
-};
+use crate::limits::{DESCRIPTOR_PAUSE, RECENT_BYTES_MAX, RECENT_ENTRIES_MAX, ROOM_BYTES_MIN};
 use crate::metadata_log::MetadataLog;
 use crate::reserve::Reserve;
 
@@ -75,6 +73,8 @@ pub(crate) struct LogView {
     pub(crate) purged: Option<EntryId>,
     /// Why nothing is written any more.
     pub(crate) fenced: Option<String>,
+    /// Whether the current request has taken so long that the disk counts as hanging.
+    pub(crate) is_hanging: bool,
     /// The entries that the members of the quorum are known to have had.
     pub(crate) acknowledged: Acknowledged,
     recent: RecentEntries,
@@ -232,6 +232,14 @@ impl DiskHandle {
         }
     }
 
+    /// Completes when the request that is being processed now has finished. Cancel-safe.
+    pub(crate) async fn responds(&self) {
+        let seen = self.turns.load(Ordering::Relaxed);
+        while seen % 2 == 1 && self.turns.load(Ordering::Relaxed) == seen {
+            tokio::time::sleep(HANG_CHECK).await;
+        }
+    }
+
     /// Ends the thread without closing the log. Blocks until nothing is written any more.
     pub(crate) fn abandon(&self) {
         let (ends, ended) = mpsc::channel();
@@ -281,15 +289,21 @@ impl DiskHandle {
 }
 
 /// Retries an operation while the process has no file descriptor left for it. That is no fault of the disk, connections release
-/// descriptors when they end, and a node that cannot write its vote drops out of the quorum.
+/// descriptors when they end, and a node that cannot write its vote drops out of the quorum. A long wait is handled like a
+/// disk that hangs.
 fn retry_while_out_of_files<T, E>(
     mut act: impl FnMut() -> Result<T, E>,
     is_out_of_files: fn(&E) -> bool,
 ) -> Result<T, E> {
-    let began = Instant::now();
+    let mut has_warned = false;
     loop {
         match act() {
-            Err(error) if is_out_of_files(&error) && began.elapsed() < DESCRIPTOR_WAIT_MAX => {
+            Err(error) if is_out_of_files(&error) => {
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(
+                        "cannot write the metadata log, because too many files are open; retrying. Raise the limit (ulimit -Hn)"
+                    );
+                }
                 std::thread::sleep(DESCRIPTOR_PAUSE);
             }
             outcome => return outcome,
@@ -617,6 +631,12 @@ mod tests {
             "another error stays"
         );
         assert_eq!(fail(0, true), Ok(5));
+    }
+
+    #[test]
+    fn a_lack_of_file_descriptors_for_seconds_is_no_failure() {
+        let mut failures = 0..Duration::from_secs(4).as_millis() / DESCRIPTOR_PAUSE.as_millis();
+        assert_eq!(retry_while_out_of_files(|| failures.next().map_or(Ok(()), Err), |_| true), Ok(()));
     }
 
     #[test]

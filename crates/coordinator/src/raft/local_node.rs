@@ -304,6 +304,12 @@ impl LocalNode {
         disk.send(DiskRequest::StoreAcknowledged).ok();
     }
 
+    /// Whether the disk of the metadata log hangs.
+    pub(crate) fn is_disk_hanging(&self) -> bool {
+        let disk = self.state().running.as_ref().map(|(_, disk)| disk.clone());
+        disk.is_some_and(|disk| disk.view().is_hanging)
+    }
+
     /// The last entry of this node's log, while it runs.
     pub(crate) fn last_entry(&self) -> Option<EntryId> {
         let (_, disk) = self.state().running.clone()?;
@@ -431,9 +437,9 @@ impl LocalNode {
     }
 
     /// Whether this node votes and has applied all entries that it knows to be committed. With `may_listen` it need not vote if it is a
-    /// spare node.
+    /// spare node. False while its disk hangs.
     pub(crate) fn is_in_sync(&self, may_listen: bool) -> bool {
-        let Some(raft) = self.raft() else { return false };
+        let Some(raft) = self.raft().filter(|_| !self.is_disk_hanging()) else { return false };
         let metrics = raft.metrics();
         let metrics = metrics.borrow_watched();
         // A node that has just started does not know how far the others are; the leader always does.

@@ -371,22 +371,35 @@ impl Quorum {
         }
     }
 
-    /// Completes when the disk has been hanging for so long that this node has to stop and let another lead. A node that is the only
-    /// voter continues to wait: nobody could take over, and the disk may just be busy.
+    /// Reacts to a disk that hangs: the node gives up its leadership, and waits. Exiting would not help, since the other voters need nothing
+    /// of this one if they are a majority, and need its disk if they are not. Completes only when the node has to stop while its disk hangs.
     pub(crate) fn disk_hangs(&self) -> impl Future<Output = RequestError> + use<> {
-        let (disk, raft, me) = (self.disk.clone(), self.raft.clone(), self.me);
+        let (disk, raft, me, stop) = (self.disk.clone(), self.raft.clone(), self.me, self.stop.clone());
         async move {
-            let has_others = || raft.metrics().borrow_watched().membership_config.voter_ids().count() > 1;
-            disk.hangs(DISK_HANG_MAX).await;
-            while !has_others() {
-                disk.hangs(DISK_HANG_MAX).await;
-            }
             let why = format!(
                 "the disk of the metadata log hangs: a request has not finished within {DISK_HANG_MAX:?}"
             );
-            tracing::error!("{why}");
-            transfer_leadership(&raft, me, &[]).await;
-            RequestError::Fenced(why)
+            // A stalled leader has usually handed over by now, unless it had done so shortly before or no other voter responded.
+            let keep_yielding = || async {
+                loop {
+                    transfer_leadership(&raft, me, &[]).await;
+                    tokio::time::sleep(TRANSFER_MAX).await;
+                }
+            };
+            loop {
+                disk.hangs(DISK_HANG_MAX).await;
+                tracing::error!("{why}; this coordinator waits for it");
+                disk.view().is_hanging = true;
+                // All branches are cancel-safe.
+                tokio::select! {
+                    biased;
+                    () = disk.responds() => {}
+                    () = stop.cancelled() => return RequestError::Fenced(why),
+                    () = keep_yielding() => {}
+                }
+                disk.view().is_hanging = false;
+                tracing::info!("the disk of the metadata log responds again");
+            }
         }
     }
 

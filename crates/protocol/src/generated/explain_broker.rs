@@ -695,7 +695,7 @@ impl ClosedTopic {
 /// Part of `ExplainBrokerResponse`.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ExplainedProblem {
-    /// `disk-full`, `damaged-log`, `bucket`, `tiered-records` or `clock`. (versions 0+)
+    /// `disk-full`, `disk-hangs`, `damaged-log`, `bucket`, `tiered-records` or `clock`. (versions 0+)
     pub kind: Str,
     /// (versions 0+)
     pub text: Str,

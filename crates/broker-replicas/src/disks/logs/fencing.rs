@@ -1,12 +1,14 @@
 //! Detects log directories that must not be written to although no write has failed: those that hang, and those that were removed. Also
 //! detects full ones, whose partitions other brokers have to lead.
 
+use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ottla_partition::PartitionKey;
 use ottla_protocol::ids::Uuid;
 use ottla_storage::directory::LogDirectory;
+use ottla_storage::files::{Open, is_passing};
 use ottla_storage::meta::META_PROPERTIES_FILE;
 
 use super::{DirectoryState, Logs};
@@ -15,6 +17,8 @@ use crate::disks::lock;
 /// How long a full directory must have had space again before others rely on its partitions. Otherwise all of them would change their
 /// leaders whenever a few bytes become free.
 const ROOM_LASTS_MIN: Duration = Duration::from_secs(10);
+/// The file with which a log directory is tested. It exists only during the test.
+const DISK_TEST_FILE: &str = ".ottla-disk-test";
 
 impl Logs {
     /// The directories that are not offline.
@@ -64,15 +68,36 @@ impl Logs {
     /// Takes the directory of a partition offline in which a write or sync has not returned for `limit`, and returns the reason. A leader
     /// that cannot write must not lead, and it may never be known what is on a disk that hangs.
     pub(in crate::disks) fn fence_hung(&self, key: &PartitionKey, limit: Duration) -> Option<String> {
-        let directory = self.directory(key)?;
-        let (path, seconds) = (directory.path().display(), limit.as_secs());
+        let why = self.describe_hang(key, limit)?;
+        self.directory(key)?.fence(&why);
+        Some(why)
+    }
+
+    pub(in crate::disks) fn describe_hang(&self, key: &PartitionKey, limit: Duration) -> Option<String> {
+        let (path, seconds) = (self.directory(key)?.path().display(), limit.as_secs());
         let or_target = self.ending_in(key).map(|to| format!(" or {}, the target of a move,", to.display()));
         let or_target = or_target.unwrap_or_default();
-        let why = format!(
+        Some(format!(
             "log directory {path}{or_target} hangs: a write or sync of {key} has not finished within {seconds} s"
-        );
-        directory.fence(&why);
-        Some(why)
+        ))
+    }
+
+    /// Writes and syncs a small file in each online directory, and returns whether none has failed. Blocks while a disk hangs.
+    pub(in crate::disks) fn test_disks(&self) -> bool {
+        let test = |directory: &LogDirectory| -> io::Result<()> {
+            let path = directory.path().join(DISK_TEST_FILE);
+            let file = directory.files().open(&path, Open::Create)?;
+            let synced = file.write_all_at(&mut [IoSlice::new(b"\n")], 0).and_then(|()| file.sync_data());
+            synced.and(directory.files().remove_file(&path))
+        };
+        self.online().all(|directory| match test(directory) {
+            Err(error) if !is_passing(&error) => {
+                tracing::warn!(directory = %directory.path().display(), %error, "a test write has failed");
+                false
+            }
+            // A full disk has responded, too. The metadata shows which of its replicas are still in sync.
+            Ok(()) | Err(_) => true,
+        })
     }
 
     /// Takes directories offline that were removed, renamed or unmounted: writes to open files would be acknowledged, but lost when the

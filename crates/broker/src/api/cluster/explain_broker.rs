@@ -104,6 +104,7 @@ fn problems(partitions: &Partitions, view: &View) -> Vec<ExplainedProblem> {
         .full()
         .map(|path| format!("the log directory {} is full, and refuses writes", path.display()));
     let mut problems: Vec<_> = full.map(|text| (broker_problem::DISK_FULL, text)).collect();
+    problems.extend(partitions.observer.hang().map(|text| (broker_problem::DISK_HANGS, text)));
     problems.extend(
         repair::problem(partitions, |topic| view.sees_topic(topic))
             .map(|text| (broker_problem::DAMAGED_LOG, text)),

@@ -1,5 +1,6 @@
 //! ReachBroker: tests a connection to another broker, which has just registered and cannot reach itself. Only addresses in the metadata are
-//! tried, so that the API cannot be used to scan the network. It also echoes the large probes of other brokers.
+//! tried, so that the API cannot be used to scan the network. It also echoes the large probes of other brokers, and tests the disks
+//! for a broker whose own disk hangs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +35,10 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
 pub(crate) async fn handle(state: Arc<State>, request: ReachBrokerRequest) -> ReachBrokerResponse {
     if !request.echo.is_empty() {
         return ReachBrokerResponse { echo: request.echo, ..ReachBrokerResponse::default() };
+    }
+    if request.check_disks {
+        let disks_respond = state.partitions.observer.disks_respond().await;
+        return ReachBrokerResponse { disks_respond, ..ReachBrokerResponse::default() };
     }
     let (id, mut images) = (BrokerId(request.broker_id), state.controller.images());
     let is_known = |image: &Arc<MetadataImage>| {

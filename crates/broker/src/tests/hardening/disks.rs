@@ -2,37 +2,32 @@
 
 use std::io::ErrorKind;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_process::shutdown::Reason;
 use ottla_protocol::generated::ErrorCode::{
     CoordinatorLoadInProgress, KafkaStorageError, LeaderNotAvailable, NotLeaderOrFollower,
 };
-use ottla_protocol::generated::create_topics::{
-    CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest, CreateTopicsResponse,
-};
 use ottla_protocol::generated::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use ottla_storage::directory::{CLEAN_SHUTDOWN_FILE, RESERVE_FILE};
 use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation, Survival};
 
-use crate::tests::hardening::gates::{Gate, GatedFiles};
 use crate::tests::hardening::support::{NONE, TestBroker, batch, code, until};
 
 const TWO_DIRS_PATHS: [&str; 2] = ["/data", "/more"];
-const TWO_DIRS: [&str; 2] = ["log.dirs=/data,/more", "metadata.log.dir=/meta"];
+pub(super) const TWO_DIRS: [&str; 2] = ["log.dirs=/data,/more", "metadata.log.dir=/meta"];
 
 fn fault(operation: Operation, path_suffix: &str, error: ErrorKind) -> Fault {
     Fault { operation, path_suffix: path_suffix.to_owned(), after: 0, error, written_bytes: 7 }
 }
 
-fn exists(files: &FaultyFiles, path: &str) -> bool {
+pub(super) fn exists(files: &FaultyFiles, path: &str) -> bool {
     files.exists(Path::new(path)).unwrap()
 }
 
 /// In which of the two directories a partition lies.
-fn place(files: &FaultyFiles, partition: &str) -> &'static str {
+pub(super) fn place(files: &FaultyFiles, partition: &str) -> &'static str {
     ["/data", "/more"].into_iter().find(|dir| exists(files, &format!("{dir}/{partition}"))).unwrap()
 }
 
@@ -131,97 +126,12 @@ async fn a_directory_that_is_removed_or_unmounted_is_offline() {
 }
 
 /// What the broker cannot go on for. The deadline is kept where no disk holds it up.
-async fn why_it_ends(broker: &TestBroker) -> String {
+pub(super) async fn why_it_ends(broker: &TestBroker) -> String {
     let shutdown = broker.shell.shutdown.clone();
     let asked = async move { tokio::time::timeout(Duration::from_secs(60), shutdown.requested()).await };
     let reason = broker.shell.control.spawn(asked).await.unwrap();
     let Ok(Reason::Fatal(why)) = reason else { panic!("{reason:?}") };
     why
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_broker_stops_when_one_of_its_disks_hangs() {
-    let files = FaultyFiles::new();
-    let gated = GatedFiles::new(files.clone());
-    let broker = Arc::new(TestBroker::start_on(&files, Arc::new(gated.clone()), &TWO_DIRS).await);
-    assert_eq!(broker.create("t", 8, &[]).await, NONE);
-    for index in 0..8 {
-        assert_eq!(broker.try_produce(("t", index), batch(1), -1).await.unwrap().error_code, NONE);
-    }
-    let bad = place(&files, "t-0");
-    gated.close(Gate::Sync, bad);
-    // More partitions than there are threads that sync, which the other directory needs as well.
-    let produced = (0..8).map(|index| {
-        let broker = broker.clone();
-        tokio::spawn(async move { broker.try_produce(("t", index), batch(1), -1).await })
-    });
-    let produced: Vec<_> = produced.collect();
-    let why = why_it_ends(&broker).await;
-    assert!(why.contains(&format!("log directory {bad} hangs")), "{why}");
-    gated.open();
-    for answer in produced {
-        answer.await.unwrap().unwrap();
-    }
-    Arc::into_inner(broker).unwrap().stop().await;
-    assert!(!exists(&files, &format!("{bad}/{CLEAN_SHUTDOWN_FILE}")), "the next start recovers it");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_broker_stops_when_a_write_hangs_and_no_sync_is_due() {
-    let files = FaultyFiles::new();
-    let gated = GatedFiles::new(files.clone());
-    let broker = Arc::new(TestBroker::start_on(&files, Arc::new(gated.clone()), &TWO_DIRS).await);
-    assert_eq!(broker.create("t", 1, &[("ottla.durability", "replicated")]).await, NONE);
-    assert_eq!(broker.produce("t", batch(1), -1).await, (NONE, 0));
-    until("the one sync, by which a new log gets its name", || async {
-        broker.shell.metrics.fdatasync.count() > 0
-    })
-    .await;
-    let bad = place(&files, "t-0");
-    gated.close(Gate::Write, "t-0");
-    let writer = broker.clone();
-    let produced = tokio::spawn(async move { writer.try_produce(("t", 0), batch(1), -1).await });
-    let why = why_it_ends(&broker).await;
-    assert!(why.contains(&format!("log directory {bad} hangs: a write or sync of t-0")), "{why}");
-    gated.open();
-    produced.await.unwrap().unwrap();
-    Arc::into_inner(broker).unwrap().stop().await;
-    assert!(!exists(&files, &format!("{bad}/{CLEAN_SHUTDOWN_FILE}")), "the next start recovers it");
-}
-
-/// In one process, as they are here, the other needs threads that do not wait for that disk.
-#[tokio::test(flavor = "multi_thread", worker_threads = 8)]
-async fn another_broker_leads_while_the_disk_of_a_leader_hangs() {
-    let other = TestBroker::combined(1, "").await;
-    let quorum = format!("controller.quorum.bootstrap.servers={}", other.coordinator().await);
-    let settings = ["log.dirs=/data", "node.id=2", "process.roles=broker", &quorum];
-    let files = FaultyFiles::new();
-    let gated = GatedFiles::new(files.clone());
-    let leader = Arc::new(TestBroker::start_on(&files, Arc::new(gated.clone()), &settings).await);
-    let replicas = CreatableReplicaAssignment { broker_ids: vec![2, 1], ..Default::default() };
-    let topic = CreatableTopic {
-        name: "t".into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments: vec![replicas],
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-    let made: CreateTopicsResponse = other.client.call(&request, 7).await.unwrap();
-    assert_eq!(made.topics[0].error_code, NONE);
-    until("it leads", || async { leader.produce("t", batch(1), -1).await.0 == NONE }).await;
-    gated.close(Gate::Sync, "t-0");
-    let writer = leader.clone();
-    let produced = tokio::spawn(async move { writer.try_produce(("t", 0), batch(1), -1).await });
-    let why = why_it_ends(&leader).await;
-    assert!(why.contains("log directory /data hangs"), "{why}");
-    // As the process does then.
-    leader.broker.resign().await;
-    until("the other leads", || async { other.produce("t", batch(1), -1).await.0 == NONE }).await;
-    gated.open();
-    produced.await.unwrap().unwrap();
-    Arc::into_inner(leader).unwrap().stop().await;
-    other.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -24,6 +24,7 @@ mod group_keys;
 mod group_principals;
 mod group_requests;
 mod groups;
+mod hanging_disks;
 pub mod history;
 mod journal;
 mod kerberos;

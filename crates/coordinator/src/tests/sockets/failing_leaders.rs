@@ -21,7 +21,7 @@ async fn founded(topics: &[&str]) -> (Cluster, i32) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_whose_disk_hangs_ends_and_another_leads() {
+async fn a_leader_whose_disk_hangs_hands_over_and_can_be_stopped() {
     let (mut cluster, leader) = founded(&["a"]).await;
     let files = cluster.node(leader).files.clone();
     let (coordinator, handle) = cluster.node(leader).running.take().expect("it runs");
@@ -36,6 +36,33 @@ async fn a_leader_whose_disk_hangs_ends_and_another_leads() {
     assert!(matches!(&ended, Err(RequestError::Fenced(why)) if why.contains("hangs")), "{ended:?}");
     asked.abort();
     drop(hanging);
+    cluster.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn coordinators_whose_disks_all_hang_wait_and_resume() {
+    let (mut cluster, leader) = founded(&["a"]).await;
+    let files = [1, 2, 3].map(|id| cluster.node(id).files.clone());
+    let handle = cluster.node(leader).handle().clone();
+    let hanging = files.each_ref().map(FaultyFiles::hang);
+    let asking = handle.clone();
+    let asked = tokio::spawn(async move { asking.create_topics(creation("b", 1)).await });
+    let until_hanging = async |is_hanging| {
+        let waiting = async {
+            while handle.disk_hang().is_some() != is_hanging {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(DEADLINE, waiting).await.in_time("the report about the disk");
+    };
+    until_hanging(true).await;
+    assert!(!handle.is_in_sync(true));
+    drop(hanging);
+    until_hanging(false).await;
+    // The outcome of a request to a leader that has handed over is unknown.
+    drop(asked.await.unwrap());
+    cluster.create("c").await;
+    cluster.sync_becomes(leader, true).await;
     cluster.stop();
 }
 

@@ -152,7 +152,7 @@ static EXPLAINED_PROBLEM: StructSchema = StructSchema {
     name: "ExplainedProblem",
     fields: &[
         FieldSchema::new("Kind", Type::Str, 0, i16::MAX)
-            .about("`disk-full`, `damaged-log`, `bucket`, `tiered-records` or `clock`."),
+            .about("`disk-full`, `disk-hangs`, `damaged-log`, `bucket`, `tiered-records` or `clock`."),
         FieldSchema::new("Text", Type::Str, 0, i16::MAX),
     ],
 };
