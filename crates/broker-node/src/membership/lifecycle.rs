@@ -445,11 +445,14 @@ impl Lifecycle {
             let image = images.borrow_and_update().clone();
             let standing = self.detector().update(self.leases.time_ms(Instant::now()), &image).clone();
             self.infer_state(context, &image, &standing);
-            if *self.standing.borrow() != standing {
+            let is_new = *self.standing.borrow() != standing;
+            // Writes that wait after a stall must not resume before the partitions have learned of the isolation.
+            let defers_lease = is_new && matches!(standing, Standing::Isolated { .. });
+            if is_new {
                 log_standing(&standing);
                 self.standing.send_replace(standing);
             }
-            let has_stalled = self.leases.publish(&self.detector());
+            let has_stalled = !defers_lease && self.leases.publish(&self.detector());
             if has_stalled {
                 tracing::info!(
                     "this process was stalled: writes with acks=1 wait until other nodes confirm that it still leads"

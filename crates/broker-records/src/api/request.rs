@@ -13,7 +13,7 @@ use crate::api::call::Call;
 use crate::api::state::State;
 
 /// Why [`RawRequest::check_not_stale`] closes a connection.
-pub const STALE: &str = "this broker is isolated, and its metadata is out of date";
+pub const STALE: &str = "this broker is isolated, and its metadata may be out of date";
 
 /// The way from a request to its API's handler.
 pub type Serve = fn(RawRequest<'_>) -> Result<Reply, String>;

@@ -151,9 +151,9 @@ struct ProduceProgress {
     request: ProduceRequest,
     version: i16,
     acks: Acks,
-    /// With acks=1, the lease before the first append.
+    /// With acks=1, the lease when the request arrived.
     lease: Option<Lease>,
-    /// The metadata at that time, if the request has waited for the lease. Otherwise `image` is.
+    /// The metadata before the first append, if the request has waited for a new lease. Otherwise that is `image`.
     image_of_lease: Option<Arc<MetadataImage>>,
     verified: Verified,
     /// Whether the schema registry has caught up since the request arrived, once that was tried; the error is the client's text.
@@ -291,9 +291,8 @@ impl DeferredProduce {
         loop {
             let advanced = match obstacle {
                 Obstacle::Lease => {
-                    // Without a lease, the partitions refuse the batches, or else `UnconfirmedWrites` does.
+                    // The request keeps the lease that has ended, so that `UnconfirmedWrites` checks its partitions in any case.
                     state.controller.await_lease().await;
-                    progress.lease = Some(state.controller.leases().current());
                     progress.image_of_lease = Some(state.image());
                     progress.advance(&state, inline)
                 }
