@@ -50,6 +50,18 @@ impl fmt::Display for Denied {
 
 impl std::error::Error for Denied {}
 
+/// The cluster cannot respond for a known reason, so that no hint about the connection applies.
+#[derive(Debug)]
+pub struct Unavailable(pub String);
+
+impl fmt::Display for Unavailable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Unavailable {}
+
 /// The context of errors that concern the source of a migration, to which the usual options and their hints do not apply.
 #[derive(Debug)]
 pub struct OfSource;
@@ -86,6 +98,9 @@ pub fn exit_code(error: &anyhow::Error) -> u8 {
     }
     if error.is::<Denied>() {
         return REFUSED;
+    }
+    if error.is::<Unavailable>() {
+        return UNREACHABLE;
     }
     if let Some(error) = error.downcast_ref() {
         return of_registry(error);

@@ -12,6 +12,7 @@ use ottla_protocol::phrases::{MEMBER, REPLACED};
 use ottla_protocol::text::counted;
 use serde::Serialize;
 
+use crate::failure::{self, UNREACHABLE, Unavailable};
 use crate::output::{Column, Highlight, remark};
 use crate::session::Session;
 use crate::{errors, findings};
@@ -87,6 +88,13 @@ pub async fn run(id: &str, session: &mut Session) -> Result<()> {
         session.out.line("")?;
     }
     errors::show_related(&around.errors, &mut session.out)?;
+    let is_quorum_lost = found.iter().any(|it| it.cause == "no-controller" && !it.is_hint);
+    if is_quorum_lost && why.as_ref().is_err_and(|error| failure::of_cluster(error) == UNREACHABLE) {
+        let text = format!(
+            "cannot describe group {id}: a broker that it needs is unavailable, and the quorum is lost"
+        );
+        return Err(Unavailable(text).into());
+    }
     let why = why?;
     let status = why.status();
     headline(&why.group, why.explanation.as_ref(), session)?;
