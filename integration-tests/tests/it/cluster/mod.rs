@@ -1,7 +1,10 @@
-//! Clusters of processes: what they refuse at the start, their schema registry, a standby, and a node that is restored from a copy.
+//! Clusters of processes: what they refuse at the start, their schema registry, a standby, a node that is restored from a copy,
+//! a leader that is stalled, and a lost quorum.
 
+mod lost_quorum;
 mod random_standby;
 mod refusals;
 mod registry;
 mod restored;
+mod stalled_leader;
 mod standby;
