@@ -8,7 +8,7 @@
 //! | complete | it has the controller fence it, takes the directory offline, and exits | |
 //!
 //! Nothing is irreversible before the controller has committed the fencing, which also shows that the quorum can write. Shared storage does
-//! not return to all nodes at the same moment, so a takeover must have been possible for [`DISK_HANG_MAX`] after a failed check.
+//! not return to all nodes at the same moment, so the weakest result of the checks in the last [`DISK_HANG_MAX`] counts.
 //!
 //! This runs on the control runtime, and never waits for a partition, whose lock may be held by something that waits for the disk.
 
@@ -114,26 +114,26 @@ async fn watch_workers(partitions: &Partitions, shell: &Shell, are_waiting: &Ato
 /// Reacts to one stall after the other, until the process has to exit. Returns the reason.
 async fn react(partitions: &Partitions, lifecycle: &Lifecycle, handle: &CoordinatorHandle) -> String {
     let mut stalls = partitions.observer.stalls();
-    let (mut resigns_from, mut has_resigned) = (Instant::now(), false);
+    let (mut checks, mut has_resigned) = (RecentChecks::default(), false);
     loop {
         let stall = stalls.borrow_and_update().clone();
         if let Some(stall) = stall {
             let voters = handle.quorum().map(|quorum| quorum.voters);
             let takeover = takeover::assess(partitions, &stall.key, voters).await;
-            if takeover == Takeover::Impossible {
-                resigns_from = Instant::now() + DISK_HANG_MAX;
-            } else if partitions.observer.hang().is_some() && Instant::now() >= resigns_from {
+            let takeover = checks.add(takeover, Instant::now());
+            if takeover != Takeover::Impossible && partitions.observer.hang().is_some() {
                 if !resign(partitions, lifecycle).await {
                     tracing::warn!("the controller has not elected other leaders: waiting for the disk");
                     ask_to_serve(partitions, lifecycle);
-                    (resigns_from, has_resigned) = (Instant::now() + DISK_HANG_MAX, false);
+                    checks.add(Takeover::Impossible, Instant::now());
+                    has_resigned = false;
                 } else if takeover == Takeover::Complete
                     && let Some(why) = partitions.observer.fence_hung(DISK_HANG_MAX, stall.awake_since)
                 {
                     return why;
                 } else if !std::mem::replace(&mut has_resigned, true) {
                     tracing::warn!(
-                        "other brokers lead now; waiting for the disk, because some partitions need this broker"
+                        "other brokers lead now; waiting for the disk, because some partitions may need this broker"
                     );
                 }
             }
@@ -164,6 +164,32 @@ fn ask_to_serve(partitions: &Partitions, lifecycle: &Lifecycle) {
     lifecycle.serve(partitions.images.clone()).now_or_never();
 }
 
+/// When the checks of other brokers have last shown less than a complete takeover.
+#[derive(Default)]
+struct RecentChecks {
+    impossible_at: Option<Instant>,
+    partial_at: Option<Instant>,
+}
+
+impl RecentChecks {
+    /// Adds a result, and returns the weakest one of the last [`DISK_HANG_MAX`].
+    fn add(&mut self, takeover: Takeover, now: Instant) -> Takeover {
+        match takeover {
+            Takeover::Impossible => self.impossible_at = Some(now),
+            Takeover::Partial => self.partial_at = Some(now),
+            Takeover::Complete => {}
+        }
+        let is_recent = |at: Option<Instant>| at.is_some_and(|at| now.duration_since(at) < DISK_HANG_MAX);
+        if is_recent(self.impossible_at) {
+            Takeover::Impossible
+        } else if is_recent(self.partial_at) {
+            Takeover::Partial
+        } else {
+            Takeover::Complete
+        }
+    }
+}
+
 /// Tracks since when the process has been running without interruption. While it was suspended, unfinished writes are not the disk's fault.
 struct StallDetector {
     since: Instant,
@@ -188,6 +214,16 @@ impl StallDetector {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_broker_gets_more_time_when_storage_returns_to_the_others_first() {
+        use Takeover::{Complete, Impossible, Partial};
+        let (began, mut checks) = (Instant::now(), RecentChecks::default());
+        let mut add = |(seconds, takeover)| checks.add(takeover, began + Duration::from_secs(seconds));
+        assert_eq!(add((0, Complete)), Complete);
+        let results = [(15, Impossible), (18, Partial), (24, Complete), (25, Complete), (28, Complete)];
+        assert_eq!(results.map(add), [Impossible, Impossible, Impossible, Partial, Complete]);
+    }
 
     #[test]
     fn time_in_which_the_process_stood_still_does_not_count() {
