@@ -121,8 +121,9 @@ impl Cleaner {
             // A cleaning stores the times at which tombstones expire.
             return ControlFlow::Break(());
         }
-        let may_expire = time.may_expire_records();
         let Some(partition) = self.dirtiest(partitions, config, time) else { return ControlFlow::Break(()) };
+        let delay_ms = partition.with_open_log(|log| time.delay_ms(log.config().delete_retention_ms));
+        let may_expire = time.may_expire_records() && delay_ms == Some(0);
         let options = CleaningOptions {
             dedupe_buffer_bytes: config.dedupe_buffer_bytes,
             load_factor: config.load_factor,
@@ -183,7 +184,8 @@ impl Cleaner {
         let (mut still_uncleanable, mut without_room, mut short) = (BTreeMap::new(), 0, BTreeSet::new());
         let mut damaged = 0;
         for topic in partitions.topics.compacted.all() {
-            if topic.settings.log.min_compaction_lag_ms > 0 && !time.may_expire_records() {
+            let lag_ms = topic.settings.log.min_compaction_lag_ms;
+            if lag_ms > 0 && (!time.may_expire_records() || topic.delay_ms(time, lag_ms) > 0) {
                 continue;
             }
             for (_, partition) in topic.partitions() {
