@@ -12,11 +12,12 @@ from http.client import HTTPConnection
 from pathlib import Path
 from typing import Optional
 
-from cases import COMBINED, Case, Fault, Link, Port
+from cases import Case, Fault, Link, Port
 from hosts import Host, create_bridge
 
 HTTP_PORT = 9095
-BROKER_IDS = (1, 2, 3)
+# Separate coordinators have the ids from this one on, and brokers those from 1.
+FIRST_COORDINATOR_ID = 11
 PACKET_BYTES_MAX = 1200
 # The deadline for steps that are not under test, such as the start of a node.
 WAIT_S = 90
@@ -42,12 +43,13 @@ def program(name: str) -> Path:
 class Node:
     def __init__(self, node_id: int, home: Path, round_trip_s: float) -> None:
         self.id, self.directory, self.log = node_id, home / f"node-{node_id}", home / f"node-{node_id}.log"
+        self.is_broker = node_id < FIRST_COORDINATOR_ID
         self.directory.mkdir()
         self.host = Host(node_id, self.directory, round_trip_s)
 
-    def configure(self, voters: list["Node"], durability: str) -> None:
+    def configure(self, voters: list["Node"], case: Case) -> None:
         listeners = {}
-        if self.id in BROKER_IDS:
+        if self.is_broker:
             listeners["broker"] = f"PLAINTEXT://{self.address(Port.DATA)}"
         if self in voters:
             listeners["controller"] = f"CONTROLLER://{self.address(Port.QUORUM)}"
@@ -58,10 +60,11 @@ class Node:
             "controller.listener.names": "CONTROLLER",
             "controller.quorum.voters": ",".join(f"{node.id}@{node.address(Port.QUORUM)}" for node in voters),
             "log.dirs": self.directory / "data",
-            "min.insync.replicas": 2,
-            "offsets.topic.num.partitions": len(BROKER_IDS),
+            "min.insync.replicas": case.min_insync_replicas,
+            "offsets.topic.num.partitions": 3,
+            "offsets.topic.replication.factor": case.layout.replication_factor,
             "group.initial.rebalance.delay.ms": 0,
-            "ottla.durability": durability,
+            "ottla.durability": case.durability,
             "ottla.http.listener": self.address(HTTP_PORT),
         }
         (self.directory / "properties").write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
@@ -70,7 +73,7 @@ class Node:
         return f"{self.host.ip}:{port:d}"
 
     def start(self) -> None:
-        path = program("ottla-broker" if self.id in BROKER_IDS else "ottla-coordinator")
+        path = program("ottla-broker" if self.is_broker else "ottla-coordinator")
         with self.log.open("ab") as output:
             self.process = subprocess.Popen(
                 [*self.host.command_prefix, path, self.directory / "properties"], stdout=output, stderr=output
@@ -106,27 +109,40 @@ class Cluster:
     def __init__(self, case: Case, home: Path) -> None:
         create_bridge()
         self.layout = case.layout
-        self.brokers = [Node(number, home, case.round_trip_s if number == 1 else 0) for number in BROKER_IDS]
-        self.voters = self.brokers if case.layout == COMBINED else [Node(number, home, 0) for number in (11, 12, 13)]
+        ids = {role: number for number, role in enumerate(case.layout.voters, FIRST_COORDINATOR_ID)}
+        ids.update((role, number) for number, role in enumerate(case.layout.brokers, 1))
+        self.roles = {role: Node(number, home, case.round_trip_s if number == 1 else 0) for role, number in ids.items()}
+        self.brokers = [self.roles[role] for role in case.layout.brokers]
+        self.voters = [self.roles[role] for role in case.layout.voters]
         self.nodes = list(dict.fromkeys(self.voters + self.brokers))
         self.bootstrap = ",".join(node.address(Port.DATA) for node in self.brokers)
-        self.roles: dict[str, Node] = {}
         for node in self.nodes:
-            node.configure(self.voters, case.durability)
+            node.configure(self.voters, case)
             node.start()
         self.wait_until_ready()
 
     def wait_until_ready(self) -> None:
         wait_for("all nodes to be ready", lambda: all(node.is_ready() for node in self.nodes))
 
+    def restart(self, node: Node) -> None:
+        log(f"restarting node {node.id}")
+        node.stop()
+        node.start()
+        wait_for(f"node {node.id} to be ready", node.is_ready)
+
     def controller(self) -> Optional[Node]:
         leaders = {term: node for node in self.voters if (term := node.leader_term())}
         return leaders[max(leaders)] if leaders else None
 
     def assign_roles(self) -> None:
-        controller = self.controller()
-        assert controller, "the cluster has no controller"
-        self.roles = dict(zip(self.layout.roles(), sorted(self.nodes, key=lambda node: node is not controller)))
+        controller, planned = self.controller(), self.roles["controller"]
+        if controller and controller.is_broker != planned.is_broker:
+            # The tie-breaker leads, and hands over when it stops.
+            self.restart(controller)
+            controller = self.controller()
+        assert controller and controller.is_broker == planned.is_broker, "the cluster has no suitable controller"
+        swapped = {controller: planned, planned: controller}
+        self.roles = {role: swapped.get(node, node) for role, node in self.roles.items()}
         log(", ".join(f"{role} is node {node.id}" for role, node in self.roles.items()))
 
     def inject(self, fault: Fault, links: tuple[Link, ...]) -> None:

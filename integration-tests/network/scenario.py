@@ -32,7 +32,7 @@ class Scenario:
         self.case, self.gaps_s = case, gaps_s
         self.cluster = Cluster(case, home)
         record_bytes = 3 * PACKET_BYTES_MAX if case.fault == Fault.LARGE_PACKETS else 10
-        self.workload = Workload(self.cluster.bootstrap, record_bytes)
+        self.workload = Workload(self.cluster.bootstrap, record_bytes, case)
 
     def run(self) -> None:
         wait_for("a healthy cluster at the start", self.is_healthy)
@@ -54,6 +54,9 @@ class Scenario:
             wait_for("`ottla health` to report the fault while idle", self.is_fault_reported, RECOVERY_S)
             self.workload.is_writing = True
         self.require_stable_progress(measured_since=time.monotonic())
+        if role := self.case.restarts_in_fault:
+            self.cluster.restart(self.cluster.roles[role])
+            self.require_stable_progress(measured_since=time.monotonic())
         if fault != Fault.FORGOTTEN:
             wait_for("`ottla health` to report the fault", self.is_fault_reported, STABLE_S)
             self.cluster.repair()
@@ -63,8 +66,7 @@ class Scenario:
         began = time.monotonic()
         if self.case.restarts_nodes:
             for node in self.cluster.nodes:
-                node.stop()
-                node.start()
+                self.cluster.restart(node)
                 self.cluster.wait_until_ready()
                 wait_for(f"a healthy cluster after the restart of node {node.id}", self.is_healthy)
         self.require_stable_progress(measured_since=began)

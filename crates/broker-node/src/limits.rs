@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+pub(crate) use ottla_cluster::timeouts::{
+    CONFIRM_MAX, CONTROLLED_SHUTDOWN_MAX, HEARTBEAT_SLACK, STANDING_INTERVAL, STANDING_INTERVAL_AFTER_STALL,
+};
+
 /// Memory for the fetch sessions of all consumers together: enough for half a million partitions. Beyond it, consumers are served without a
 /// session. Grows with `queued.max.request.bytes`.
 pub const FETCH_SESSIONS_BYTES_MAX: usize = 128 * 1024 * 1024;
@@ -20,9 +24,6 @@ pub(crate) const REFUSED_TOPIC_LINES_MAX: u32 = 5;
 /// Memory for the stored state of share partitions, beyond which no new ones are initialized, if `ottla.groups.bytes.max` is not more.
 pub(crate) const SHARE_STATE_BYTES_MAX: usize = 256 << 20;
 
-/// How long a controlled shutdown waits for other brokers to lead this broker's partitions.
-pub(crate) const CONTROLLED_SHUTDOWN_MAX: Duration = Duration::from_secs(20);
-
 /// How long a broker with a fatal error waits for the controller to elect other leaders.
 pub(crate) const RESIGN_MAX: Duration = Duration::from_secs(1);
 
@@ -31,19 +32,6 @@ pub(crate) const STOPPING_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(5
 
 /// How often a broker logs that its heartbeats fail, while all of them do.
 pub(crate) const HEARTBEAT_NOTICE_INTERVAL: Duration = Duration::from_secs(60);
-
-/// How often a broker checks whether others have replaced it.
-pub(crate) const STANDING_INTERVAL: Duration = Duration::from_millis(200);
-
-/// The same while writes wait for the outcome of a stall.
-pub(crate) const STANDING_INTERVAL_AFTER_STALL: Duration = Duration::from_millis(10);
-
-/// How long the response to a heartbeat may be overdue before this broker doubts that it still leads.
-pub(crate) const HEARTBEAT_SLACK: Duration = Duration::from_millis(1500);
-
-/// How long a fetch from beyond the end of a log, or a write after a stall, waits for the controller to confirm the leader. Within this
-/// time, a broker that has lost the controller notices that itself.
-pub(crate) const CONFIRM_MAX: Duration = Duration::from_secs(8);
 
 /// Pause between attempts to get from the coordinators what a broker needs to start.
 pub const START_RETRY_PAUSE: Duration = Duration::from_millis(100);

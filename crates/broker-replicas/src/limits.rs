@@ -2,22 +2,10 @@
 
 use std::time::Duration;
 
+pub(crate) use ottla_cluster::timeouts::{DISK_CHECK_MAX, DISK_HANG_MAX, DISK_STALL_MIN, FENCING_MAX};
+
 /// Appends that wait for one slow log directory simultaneously, each on a thread. As many fetches and acknowledgements may wait for them.
 pub const SLOW_DISK_TURNS: usize = 8;
-
-/// A log directory hangs when a write or sync takes longer than this; other brokers then lead its partitions, if they can. Far above the
-/// longest time seen on a healthy disk under the heaviest load.
-pub(crate) const DISK_HANG_MAX: Duration = Duration::from_secs(10);
-
-/// A log directory is stalled when a write or sync takes longer than this. A stall is detected before the liveness probe considers the
-/// workers that wait for the disk to be stuck.
-pub(crate) const DISK_STALL_MIN: Duration = Duration::from_secs(2);
-
-/// How long a broker may take to show that its disks work.
-pub(crate) const DISK_CHECK_MAX: Duration = Duration::from_secs(3);
-
-/// How long a broker whose disk hangs waits for the controller to fence it. The quorum may have to change its leader first.
-pub(crate) const FENCING_MAX: Duration = Duration::from_secs(5);
 
 /// Lowest disk throughput that is supported. A write or sync may exceed [`DISK_HANG_MAX`] by the time that such a disk needs for all bytes
 /// being synced.

@@ -50,7 +50,11 @@ impl LatencyWindow {
         let (last, _) = self.samples.back().filter(|_| self.samples.len() >= SAMPLES_MIN)?;
         let mut times: Vec<Duration> = self.samples.iter().map(|(_, took)| *took).collect();
         times.sort_unstable();
-        let median = times[(times.len() - 1) / 2];
+        let mut median = times[(times.len() - 1) / 2];
+        // Two short stalls among the few operations of an idle broker are no evidence that it is slow.
+        if times.len() == SAMPLES_MIN && median < WINDOW / 2 {
+            median = times[0];
+        }
         (now <= *last + WINDOW + median).then(|| i32::try_from(median.as_micros()).unwrap_or(i32::MAX).max(1))
     }
 }
@@ -131,6 +135,12 @@ mod tests {
         assert_eq!(median_ms(&samples[..2], 400), None);
         assert_eq!([600, 3000].map(|now_ms| median_ms(&samples[..3], now_ms)), [Some(200), None]);
         assert_eq!(median_ms(&samples, 9000), None);
+    }
+
+    #[test]
+    fn two_short_stalls_of_an_idle_broker_do_not_count() {
+        assert_eq!(median_ms(&[(0, 1), (900, 50), (1800, 50)], 1900), Some(1));
+        assert_eq!(median_ms(&[(0, 1), (600, 50), (1200, 50), (1800, 50)], 1900), Some(50));
     }
 
     #[test]

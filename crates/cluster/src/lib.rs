@@ -20,6 +20,7 @@ pub mod replica;
 pub mod share;
 pub mod state_record;
 pub mod tiering;
+pub mod timeouts;
 pub mod timers;
 pub mod topic_name;
 pub mod transactions;

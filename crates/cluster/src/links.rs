@@ -7,9 +7,24 @@ use std::fmt;
 use ottla_protocol::generated::broker_heartbeat::UnreachedBroker;
 use ottla_protocol::ids::BrokerId;
 
-/// A connection is silent if a response is due, and no byte arrives for this long. A link is broken if all
-/// attempts have failed for this long.
-pub const SILENCE_MS: i64 = 2000;
+pub use crate::timeouts::SILENCE_MS;
+
+/// The connections that one broker opens to the inter-broker listener of another. A follower needs the link to its leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Link {
+    /// The broker that connects.
+    pub from: BrokerId,
+    /// The broker that accepts the connections.
+    pub to: BrokerId,
+}
+
+impl Link {
+    /// The other end, if `id` is one of the two.
+    #[must_use]
+    pub fn peer_of(self, id: BrokerId) -> Option<BrokerId> {
+        (self.from == id).then_some(self.to).or((self.to == id).then_some(self.from))
+    }
+}
 
 /// How an attempt to reach another node has failed. The numbers are sent in responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,10 +76,16 @@ pub struct Outage {
 }
 
 impl Outage {
-    /// The outage after another failed attempt. `silence_ms` is [`SILENCE_MS`], except in the simulation.
+    /// The outage after another attempt, which began at `began_ms` and has just failed. `silence_ms` is [`SILENCE_MS`], except in the
+    /// simulation.
     #[must_use]
-    pub fn after(before: Option<Self>, fault: LinkFault, silence_ms: i64, now_ms: i64) -> Self {
-        let began_ms = if fault.follows_silence() { now_ms - silence_ms } else { now_ms };
+    pub fn after(
+        before: Option<Self>,
+        fault: LinkFault,
+        began_ms: i64,
+        silence_ms: i64,
+        now_ms: i64,
+    ) -> Self {
         let since_ms = before.map_or(began_ms, |it| it.since_ms);
         Self { since_ms, fault, is_lasting: before.is_some() && now_ms - since_ms >= silence_ms }
     }
@@ -118,7 +139,9 @@ impl BrokerLinks {
     pub fn handle_failure(&mut self, id: BrokerId, traffic: Traffic, fault: LinkFault, now_ms: i64) {
         if self.serving.contains_key(&id) {
             let before = self.outages.get(&(id, traffic)).copied();
-            self.outages.insert((id, traffic), Outage::after(before, fault, self.silence_ms, now_ms));
+            let began_ms = if fault.follows_silence() { now_ms - self.silence_ms } else { now_ms };
+            self.outages
+                .insert((id, traffic), Outage::after(before, fault, began_ms, self.silence_ms, now_ms));
         }
     }
 

@@ -101,6 +101,10 @@ pub enum Bug {
     BrokenLinksIgnored,
     /// A leader that knows that it was replaced keeps accepting writes, and naming itself as leader.
     ReplacedLeaderServes,
+    /// A leader names its successor although that lacks records which were acknowledged with `acks=1`.
+    HandoverIgnoresLogs,
+    /// A leader that was stalled acknowledges `acks=1` before it has confirmed that it still leads.
+    StalledLeaderAcknowledges,
     /// A broker follows a jump of its wall clock until the next comparison with the other brokers.
     ClockJumpTrusted,
 }

@@ -13,7 +13,7 @@ use ottla_protocol::generated::alter_partition::{
 };
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 
-use super::partition_change::has_directory;
+use super::partition_change::{NO_LEADER, has_directory};
 use super::placement::is_active;
 use super::{Controller, Outcome};
 
@@ -26,7 +26,8 @@ impl Controller<'_> {
     /// Changes the ISR of each partition independently, if the sender still leads it and every member may be in the ISR. A reassignment
     /// is complete when all added replicas are in sync; a leader that is thereby removed gets NEW_LEADER_ELECTED.
     ///
-    /// So does a leader that proposes an ISR of only one other replica: it has found that this follower has records that it lacks.
+    /// So does a leader that proposes an ISR of only one other replica: it has found that this follower has records that it lacks. And so does
+    /// one that names its successor in a handover.
     pub fn alter_partition(&mut self, request: &AlterPartitionRequest) -> Outcome<AlterPartitionResponse> {
         let id = BrokerId(request.broker_id);
         if let Err(error) = self.broker_of_epoch(id, request.broker_epoch) {
@@ -71,15 +72,23 @@ impl Controller<'_> {
         // Borrowed, not cloned: with a second owner, each change would copy the topic's partitions.
         let topic = self.image.topic_by_id(&topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let partition = topic.partition(number).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let isr = wanted_isr(asked);
-        self.check_isr(id, partition, asked, &isr)?;
+        check_leader(id, partition, asked)?;
         let mut change = self.change_of(topic, number, partition);
         change.set_election(self.election_for(topic));
-        change.set_isr(isr.iter().map(|member| BrokerId(member.broker_id)).collect());
-        if isr.iter().all(|member| member.broker_id != id.0) {
-            change.mark_suspect(id);
+        let next_leader = BrokerId(asked.next_leader);
+        if next_leader == NO_LEADER {
+            let isr = wanted_isr(asked);
+            self.check_isr(id, partition, asked, &isr)?;
+            change.set_isr(isr.iter().map(|member| BrokerId(member.broker_id)).collect());
+            if isr.iter().all(|member| member.broker_id != id.0) {
+                change.mark_suspect(id);
+            }
+            change.set_recovering(asked.leader_recovery_state == RECOVERING);
+        } else if next_leader == id || partition.handover.successors.contains(&next_leader) {
+            change.answer_handover(next_leader);
+        } else {
+            return Err(ErrorCode::IneligibleReplica);
         }
-        change.set_recovering(asked.leader_recovery_state == RECOVERING);
         if INTERNAL_TOPICS.contains(&&*topic.name) && self.settings.leader_rebalance_ms.is_some() {
             // The controller itself has added these replicas. Until now one broker led all partitions of the topic.
             change.elect_preferred_when_moved();
@@ -111,20 +120,6 @@ impl Controller<'_> {
         asked: &RequestPartitionData,
         isr: &[BrokerState],
     ) -> Result<(), ErrorCode> {
-        let epoch = LeaderEpoch(asked.leader_epoch);
-        // The leader has a newer epoch than this controller, so that another controller must have replaced this one.
-        if epoch > partition.leader_epoch || asked.partition_epoch > partition.partition_epoch {
-            return Err(ErrorCode::NotController);
-        }
-        if epoch < partition.leader_epoch {
-            return Err(ErrorCode::FencedLeaderEpoch);
-        }
-        if partition.leader != id {
-            return Err(ErrorCode::InvalidRequest);
-        }
-        if asked.partition_epoch < partition.partition_epoch && !planted(Bug::StaleIsrEpoch) {
-            return Err(ErrorCode::InvalidUpdateVersion);
-        }
         let mut members: Vec<i32> = isr.iter().map(|member| member.broker_id).collect();
         members.sort_unstable();
         let distinct = members.windows(2).all(|pair| pair[0] != pair[1]);
@@ -151,6 +146,29 @@ impl Controller<'_> {
         let has_directory = has_directory(&self.image, id, partition.directory_on(id));
         same_life && is_active(&self.image, id) && has_directory
     }
+}
+
+/// Checks that the sender leads the partition, and knows its present state.
+fn check_leader(
+    id: BrokerId,
+    partition: &PartitionImage,
+    asked: &RequestPartitionData,
+) -> Result<(), ErrorCode> {
+    let epoch = LeaderEpoch(asked.leader_epoch);
+    // The leader has a newer epoch than this controller, so that another controller must have replaced this one.
+    if epoch > partition.leader_epoch || asked.partition_epoch > partition.partition_epoch {
+        return Err(ErrorCode::NotController);
+    }
+    if epoch < partition.leader_epoch {
+        return Err(ErrorCode::FencedLeaderEpoch);
+    }
+    if partition.leader != id {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    if asked.partition_epoch < partition.partition_epoch && !planted(Bug::StaleIsrEpoch) {
+        return Err(ErrorCode::InvalidUpdateVersion);
+    }
+    Ok(())
 }
 
 /// The requested members: version 3 contains their epochs, version 2 does not.

@@ -45,13 +45,16 @@ impl Controller<'_> {
                 return Outcome { records: Vec::new(), response };
             }
         };
-        soft_state.stragglers.handle_heartbeat(&self.image, request, now_ms);
+        soft_state.reactions.handle_heartbeat(&self.image, request, now_ms);
         soft_state.touch(id, broker.epoch, request.current_metadata_offset, now_ms);
         let mut records = self.directories_offline(&broker, &request.offline_log_dirs);
         if let Some(cordoned) = &request.cordoned_log_dirs {
             records.extend(self.directories_cordoned(id, cordoned));
         }
         let is_stale = soft_state.judge_metadata(request, broker.fenced, context.index - 1, now_ms);
+        if broker.in_controlled_shutdown {
+            soft_state.handle_handing_over(id, self.leads_any(id), context.index - 1);
+        }
         let next = self.next_state(&broker, request, is_stale, soft_state);
         match next {
             ControlState::Fenced | ControlState::ShutdownNow if !broker.fenced => {
@@ -64,6 +67,7 @@ impl Controller<'_> {
             ControlState::ControlledShutdown if !broker.in_controlled_shutdown => {
                 soft_state.handle_moved_away(id, context.index);
                 records.extend(self.begin_controlled_shutdown(&broker));
+                soft_state.handle_handing_over(id, self.leads_any(id), context.index);
             }
             ControlState::Fenced
             | ControlState::ShutdownNow
@@ -137,7 +141,7 @@ impl Controller<'_> {
         records
     }
 
-    fn unfence(&mut self, broker: &BrokerImage) -> Vec<MetadataRecord> {
+    pub(super) fn unfence(&mut self, broker: &BrokerImage) -> Vec<MetadataRecord> {
         let unfenced = BrokerRegistrationChangeRecord { fenced: NO, ..registration_of(broker) };
         let mut records = vec![unfenced.into()];
         self.apply_records(&records);

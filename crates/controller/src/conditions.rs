@@ -1,55 +1,22 @@
-//! Degrades and cordons brokers, and ends that. `stragglers` decides who is degraded, and `partition_change` what follows for each partition.
+//! Records the conditions of brokers. `reactions` decides who is degraded, and `partition_change` what follows for each partition.
 
-use ottla_cluster::config::EMPTY_CONFIG;
-use ottla_cluster::config::keys::broker::{
-    CORDONED_LOG_DIRS, MIN_INSYNC_REPLICAS, OTTLA_SLOW_BROKER_DETECTION_ENABLE,
-};
+use ottla_cluster::config::keys::broker::CORDONED_LOG_DIRS;
 use ottla_cluster::features::{BROKER_CONDITIONS_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{ALL_LOG_DIRS, BrokerCondition, MetadataRecord, PartitionImage};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{BrokerId, Uuid};
 
-use super::stragglers::Stragglers;
-use super::{Controller, Outcome, Refusal, TickEvent};
+use super::{Controller, Refusal};
 
 impl Controller<'_> {
-    /// Degrades brokers that are slow or have broken links, and restores those that have recovered.
-    pub(super) fn route_around_stragglers(
-        &mut self,
-        stragglers: &mut Stragglers,
-        now_ms: i64,
-    ) -> Outcome<Vec<TickEvent>> {
-        let is_enabled =
-            self.has_conditions() && self.topic_layers(&EMPTY_CONFIG).get(OTTLA_SLOW_BROKER_DETECTION_ENABLE);
-        let own_min_isr = MIN_INSYNC_REPLICAS.value_in(&self.settings.fixed).unwrap_or(1);
-        let (mut records, mut response) = (Vec::new(), Vec::new());
-        for (id, degradation) in stragglers.judge(&self.image, is_enabled, own_min_isr, now_ms) {
-            records.extend(self.change_condition(id, |condition| condition.degradation = degradation));
-            response
-                .push(degradation.map_or(TickEvent::Restored(id), |it| TickEvent::Degraded(id, it.cause)));
-        }
-        // New partitions begin with all replicas in their ISRs.
-        let may_have_new = self.image.degraded_brokers().next().is_some()
-            && stragglers.settled_index != Some(self.image.index());
-        if may_have_new || !records.is_empty() {
-            records.extend(self.apply_conditions());
-            stragglers.settled_index = records.is_empty().then(|| self.image.index());
-        }
-        Outcome { records, response }
-    }
-
-    /// The broker `gone` has failed or is about to stop, which ends its own degradation and those of slow
-    /// brokers. The returned records are applied already.
-    pub(super) fn end_degradations(&mut self, gone: BrokerId) -> Vec<MetadataRecord> {
-        let ending =
-            self.image.degraded_brokers().filter(|(broker, it)| broker.id == gone || !it.cause.is_link());
-        let degraded: Vec<BrokerId> = ending.map(|(broker, _)| broker.id).collect();
-        let mut records = Vec::new();
-        for id in degraded {
-            records.extend(self.change_condition(id, |condition| condition.degradation = None));
-        }
-        records.extend(self.apply_conditions());
-        records
+    /// The broker `gone` has failed or is about to stop, which ends its degradation. Replicas on other degraded brokers
+    /// return to the ISRs that need them now. The returned records are applied already.
+    pub(super) fn end_degradation(&mut self, gone: BrokerId) -> Vec<MetadataRecord> {
+        let record = self.change_condition(gone, |condition| {
+            condition.degradation = None;
+            condition.broken_links.clear();
+        });
+        record.into_iter().chain(self.apply_conditions()).collect()
     }
 
     /// A broker reports which of its log directories are cordoned (KIP-1066).
@@ -84,7 +51,8 @@ impl Controller<'_> {
             self.image.brokers().map(|broker| broker.id).filter(is_avoided).collect();
         let concerns = |partition: &PartitionImage| {
             partition.lacks_slow_replica()
-                || avoided.iter().any(|id| partition.isr.contains(id) || partition.eligible.contains(id))
+                || !partition.handover.successors.is_empty()
+                || avoided.iter().any(|id| partition.replicas.contains(id))
         };
         self.change_partitions(concerns, |_| ())
     }
@@ -94,13 +62,13 @@ impl Controller<'_> {
     }
 
     /// The applied record; `None` if nothing changes.
-    fn change_condition(
+    pub(super) fn change_condition(
         &mut self,
         id: BrokerId,
         edit: impl FnOnce(&mut BrokerCondition),
     ) -> Option<MetadataRecord> {
         let broker = self.image.broker(id)?;
-        let mut condition = broker.condition;
+        let mut condition = broker.condition.clone();
         edit(&mut condition);
         let record = (condition != broker.condition).then(|| condition.record(broker))?;
         self.apply_records(std::slice::from_ref(&record));

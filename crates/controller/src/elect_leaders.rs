@@ -16,7 +16,8 @@ use super::{Controller, Outcome, Refusal};
 pub const NEXT_IN_SYNC: i8 = i8::MAX;
 
 impl Controller<'_> {
-    /// Elects leaders of the named partitions, or of all that need it.
+    /// Elects leaders of the named partitions, or of all that need it. A preferred leader takes over only when the present one has
+    /// handed over, which the sender has to wait for.
     pub fn elect_leaders(&mut self, request: &ElectLeadersRequest) -> Outcome<ElectLeadersResponse> {
         let election = match request.election_type {
             PREFERRED => Election::Preferred,
@@ -46,7 +47,7 @@ impl Controller<'_> {
                     continue;
                 }
                 let said = elected.map(|(record, said)| {
-                    records.push(record);
+                    records.extend(record);
                     said
                 });
                 answers.push(answer(number, said));
@@ -69,7 +70,7 @@ impl Controller<'_> {
         topic: &str,
         number: i32,
         election: Election,
-    ) -> Result<(MetadataRecord, Option<Str>), Refusal> {
+    ) -> Result<(Option<MetadataRecord>, Option<Str>), Refusal> {
         let unknown = |what: String| (ErrorCode::UnknownTopicOrPartition, what);
         let found = self.image.topic_by_name(topic);
         let image = found.ok_or_else(|| unknown(format!("No such topic as {topic}")))?;
@@ -80,7 +81,7 @@ impl Controller<'_> {
         let (needed, unavailable) = match election {
             Election::Preferred => (!is_preferred, ErrorCode::PreferredLeaderNotAvailable),
             Election::Next => (true, ErrorCode::EligibleLeadersNotAvailable),
-            Election::Clean | Election::Unclean | Election::Forced => (
+            Election::Clean | Election::Unclean | Election::Forced | Election::Successor(_) => (
                 partition.leader == NO_LEADER || partition.is_leader_offline,
                 ErrorCode::EligibleLeadersNotAvailable,
             ),
@@ -90,6 +91,11 @@ impl Controller<'_> {
                 ErrorCode::ElectionNotNeeded,
                 "Leader election not needed for topic partition.".into(),
             ));
+        }
+        if election == Election::Preferred
+            && partition.handover.successors.first() == partition.replicas.first()
+        {
+            return Ok((None, None));
         }
         let mut change = self.change_of(image, number, partition);
         change.set_election(election);
@@ -110,7 +116,7 @@ impl Controller<'_> {
             (election == Election::Next).then(|| moved(topic, number, partition.leader.0, record.leader));
         let record = MetadataRecord::from(record);
         self.apply_records(std::slice::from_ref(&record));
-        Ok((record, said))
+        Ok((Some(record), said))
     }
 }
 

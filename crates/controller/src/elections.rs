@@ -42,13 +42,13 @@ impl Controller<'_> {
     }
 
     /// Removes a broker from every ISR of which it is not the last member, and moves its leaderships to others. The broker must already
-    /// be marked as one that may not lead. Slow brokers return, since the cluster cannot spare them any more.
+    /// be marked as one that may not lead.
     pub(super) fn leave_isrs(&mut self, id: BrokerId) -> Vec<MetadataRecord> {
         let mut records = self.change_partitions(
             |partition| partition.leader == id || partition.isr.contains(&id),
             |change| change.leave_isr(id),
         );
-        records.extend(self.end_degradations(id));
+        records.extend(self.end_degradation(id));
         records
     }
 
@@ -183,7 +183,7 @@ impl Controller<'_> {
         partition.min_isr(self.min_insync(topic))
     }
 
-    fn min_insync(&self, topic: &str) -> usize {
+    pub(super) fn min_insync(&self, topic: &str) -> usize {
         usize::try_from(self.topic_value(topic, topic::MIN_INSYNC_REPLICAS)).expect("the key is at least 1")
     }
 

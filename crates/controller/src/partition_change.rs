@@ -13,21 +13,24 @@
 //! * A new leader begins a new leader epoch. So does the removal of a replica, whose late requests are thereby refused.
 //! * An unclean election is an accepted loss. So is the crash of the last replica that had all records in memory. The record then has the
 //!   first leader epoch after the loss, so that followers do not object to their leader's shorter log.
-//! * A degraded or cordoned broker leads only if no other member of the ISR can. The exception is a broker that
-//!   cannot reach the others: where it has to stay in the ISR, it leads, since it could not follow.
-//! * A leader that others cannot reach, and that has too few replicas left to commit, yields to an eligible one.
-//! * A degraded broker is kept out of an ISR for as long as that has enough other members. Until it is back, or would have left anyway
-//!   because it has failed, the partition needs two in-sync replicas: routing around it must not leave records with a single copy.
+//! * Of the replicas that may lead, only those with the best rank do (`reactions::routes`). A leader that cannot commit because of broken
+//!   links yields to an eligible replica with a better rank.
+//! * A slow replica, or one that cannot reach the leader, is kept out of the ISR for as long as that has enough other members. Until it is
+//!   back, or would have left anyway, the partition needs two in-sync replicas: routing around it must not leave records with a single copy.
+//! * A leader that is alive names its successor itself ([`handover`]).
 //! * Every record begins a new partition epoch.
 
-use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
-use ottla_cluster::image::{BrokerImage, DegradationCause, LOST_DIRECTORY, MetadataImage, PartitionImage};
+mod handover;
+
+use ottla_cluster::features::{DISK_CHECKS_LEVEL, HANDOVER_LEVEL, OTTLA_FEATURE};
+use ottla_cluster::image::{BrokerImage, LOST_DIRECTORY, MetadataImage, PartitionImage};
 use ottla_cluster::limits::DEGRADED_ISR_MIN;
 use ottla_cluster::planted::{Bug, planted};
 use ottla_protocol::generated::records::PartitionChangeRecord;
 use ottla_protocol::ids::{BrokerId, Uuid};
 
-use super::placement::{directory, is_active, leader_rank};
+use super::placement::{directory, is_active};
+use super::reactions::routes::{LeaderRank, Routes};
 use super::reassignment::Reassignment;
 
 /// The leader of a partition that has none.
@@ -53,6 +56,8 @@ pub(super) enum Election {
     Preferred,
     /// The replica in the ISR that follows the leader, round the list of replicas; else as `Clean`.
     Next,
+    /// The replica that the leader has named in a handover.
+    Successor(BrokerId),
     /// As `Clean`, then from all other replicas, provided that one is intact: records may be lost.
     Unclean,
     /// As `Unclean`, even if all replicas are damaged or have lost their directories: everything may be lost.
@@ -82,6 +87,11 @@ pub(super) struct PartitionChange<'a> {
     is_leader_offline: bool,
     begins_epoch: bool,
     elects_preferred_when_moved: bool,
+    /// The present leader, until the election.
+    leader: BrokerId,
+    /// Whether the leader stays although another replica should lead, because it has yet to hand over.
+    keeps_leader: bool,
+    is_handover_declined: bool,
 }
 
 impl<'a> PartitionChange<'a> {
@@ -111,6 +121,9 @@ impl<'a> PartitionChange<'a> {
             is_leader_offline: partition.is_leader_offline,
             begins_epoch: false,
             elects_preferred_when_moved: false,
+            leader: partition.leader,
+            keeps_leader: false,
+            is_handover_declined: false,
         }
     }
 
@@ -208,23 +221,34 @@ impl<'a> PartitionChange<'a> {
         self.elects_preferred_when_moved = true;
     }
 
-    /// The record; `None` when nothing changes.
-    pub(super) fn record(mut self) -> Option<PartitionChangeRecord> {
+    /// Elects the leader, and makes the ISR final.
+    fn settle(&mut self) -> ElectionResult {
         self.complete_reassignment();
-        self.remove_degraded_from_isr();
-        self.replace_unreachable_leader();
-        self.fill_isr();
-        let old = self.partition;
-        let unchanged = self.record.clone();
-        let elected = self.elect();
-        if elected.leader != old.leader || elected.unclean {
-            self.record.leader = elected.leader.0;
+        if let Some(successor) = self.eligible_successor().filter(|_| !self.keeps_leader) {
+            let is_for_links = self.image.degradation(self.leader).is_some_and(|it| it.cause.is_link());
+            self.slow.extend(is_for_links.then_some(self.leader));
+            self.isr = vec![successor];
         }
+        self.fill_isr();
+        let elected = self.elect();
+        self.leader = elected.leader;
         if elected.unclean || (elected.leader != NO_LEADER && !self.isr.contains(&elected.leader)) {
             self.isr = vec![elected.leader];
         }
+        // A replica that cannot reach the present leader may well be its best successor.
+        if !self.keeps_leader || self.is_handover_declined {
+            self.remove_hindering_replicas();
+        }
+        elected
+    }
+
+    fn finish(mut self, elected: &ElectionResult) -> PartitionChangeRecord {
+        let old = self.partition;
+        if elected.leader != old.leader || elected.unclean {
+            self.record.leader = elected.leader.0;
+        }
         self.set_slow_replicas();
-        self.set_eligible(&elected);
+        self.set_eligible(elected);
         if elected.unclean {
             self.recovering = true;
             // Replicas on lost disks are no longer waited for either: they start empty in the directories that their brokers have now.
@@ -242,73 +266,87 @@ impl<'a> PartitionChange<'a> {
         if wants_epoch && self.record.leader == NO_LEADER_CHANGE {
             self.record.leader = old.leader.0;
         }
-        self.set_loss_epoch(&elected);
+        self.set_loss_epoch(elected);
         self.set_assignment();
         if self.recovering != old.recovering {
             self.record.leader_recovery_state = i8::from(self.recovering);
         }
         let is_offline = self.is_leader_offline && elected.leader == old.leader && self.isr == [old.leader];
         self.record.leader_offline = i8::from(is_offline) - i8::from(old.is_leader_offline);
-        (self.record != unchanged).then_some(self.record)
+        self.record
     }
 
-    /// Whether a replica's broker is degraded, and the partition can do without it. Replicas that are being added do not count, since a
-    /// cancellation removes them.
+    fn routes(&self) -> Routes<'a> {
+        let online = self.replicas.iter().filter(|(id, _)| self.can_lead(*id));
+        let factor = self.replicas.iter().filter(|(id, _)| !self.adding.contains(id)).count();
+        Routes {
+            online: online.filter_map(|(id, _)| Some((*id, &self.image.broker(*id)?.condition))).collect(),
+            min_isr: self.requirements.min_insync_replicas.min(factor),
+        }
+    }
+
+    fn ranking(&self) -> impl Fn(BrokerId) -> LeaderRank {
+        let routes = self.routes();
+        move |id| routes.rank(id, &self.isr, self.image.is_cordoned(id))
+    }
+
+    /// The members that the ISR can rely on. Replicas that are being added do not count, since a cancellation removes them.
+    fn lasting_members(&self) -> Vec<BrokerId> {
+        self.isr.iter().copied().filter(|id| !self.adding.contains(id) && self.may_lead(*id)).collect()
+    }
+
     fn is_kept_out(&self, id: BrokerId) -> bool {
-        let Some(degradation) = self.image.degradation(id) else { return false };
-        // Of two brokers with broken links, the one whose link does not concern this partition can stand in.
-        let is_concerned = |id: BrokerId| match self.cause_of(id) {
-            Some(DegradationCause::UnreachableFrom(peer) | DegradationCause::CannotReach(peer)) => {
-                self.is_replica(peer)
-            }
-            Some(DegradationCause::Slow(_)) => true,
-            None => false,
-        };
-        let counts = |other: BrokerId| {
-            let is_fit = self.cause_of(other).is_none() || (is_concerned(id) && !is_concerned(other));
-            is_fit && !self.adding.contains(&other) && self.may_lead(other)
-        };
-        let others = self.isr.iter().filter(|id| counts(**id)).count();
-        let isr_min = usize::try_from(degradation.isr_min).unwrap_or(0).max(DEGRADED_ISR_MIN);
-        let needed = if planted(Bug::DegradedBelowTwo) { 1 } else { isr_min };
-        others >= needed.max(self.requirements.min_insync_replicas) && !self.reassignment().awaits(id)
+        self.routes().is_kept_out(id, self.leader, &self.lasting_members()) && !self.reassignment().awaits(id)
     }
 
-    fn remove_degraded_from_isr(&mut self) {
-        let leaving: Vec<BrokerId> = self.isr.iter().copied().filter(|id| self.is_kept_out(*id)).collect();
+    /// A leader that has just been replaced for its links leaves as well, but may return at once. Nobody has tested its link to the new
+    /// leader with records, and writes must not wait for that test.
+    fn remove_hindering_replicas(&mut self) {
+        if self.replicas.iter().all(|(id, _)| self.image.degradation(*id).is_none()) {
+            return;
+        }
+        let mut leaving: Vec<BrokerId> =
+            self.isr.iter().copied().filter(|id| self.is_kept_out(*id)).collect();
         self.isr.retain(|id| !leaving.contains(id));
+        let former = self.partition.leader;
+        if former != self.leader
+            && self.isr.contains(&former)
+            && self.image.degradation(former).is_some_and(|it| it.cause.is_link())
+            && self.routes().can_spare(former, self.leader, &self.lasting_members())
+            && !self.reassignment().awaits(former)
+        {
+            self.leave_isr(former);
+            leaving.push(former);
+        }
         self.slow.extend(leaving);
     }
 
-    /// Makes an eligible replica the whole ISR, in place of a leader that the others cannot catch up with. This
-    /// is what fencing that leader would do.
-    fn replace_unreachable_leader(&mut self) {
-        let leader = self.partition.leader;
-        if self.isr != [leader] || !self.can_follow(leader) {
-            return;
+    /// The eligible replica that has to become the whole ISR: the leader has named it, or the others cannot catch up with any member of the
+    /// ISR. This is what fencing the leader would do.
+    fn eligible_successor(&self) -> Option<BrokerId> {
+        let mut eligible = self.eligible().into_iter().filter(|id| self.can_lead(*id));
+        if let Election::Successor(named) = self.election {
+            return eligible.find(|id| *id == named);
         }
-        let is_unreachable = matches!(self.cause_of(leader), Some(DegradationCause::UnreachableFrom(_)));
-        let has_follower =
-            self.replicas.iter().any(|&(id, _)| id != leader && self.can_lead(id) && self.can_follow(id));
-        let is_better = |id: BrokerId| !has_follower || (is_unreachable && self.cause_of(id).is_none());
-        if let Some(successor) = self.eligible().into_iter().find(|id| self.can_lead(*id) && is_better(*id)) {
-            self.isr = vec![successor];
-            self.slow.extend(is_unreachable.then_some(leader));
-        }
+        let rank = self.ranking();
+        let best_member = self.isr.iter().filter(|id| self.may_lead(**id)).map(|id| rank(*id)).min()?;
+        let successor = eligible.min_by_key(|id| rank(*id)).filter(|_| best_member.cannot_commit)?;
+        let merit = |rank: LeaderRank| (rank.cannot_commit, rank.is_degraded);
+        (merit(rank(successor)) < merit(best_member)).then_some(successor)
     }
 
-    fn can_follow(&self, id: BrokerId) -> bool {
-        !matches!(self.cause_of(id), Some(DegradationCause::CannotReach(_)))
-    }
-
-    fn cause_of(&self, id: BrokerId) -> Option<DegradationCause> {
-        self.image.degradation(id).map(|it| it.cause)
-    }
-
-    /// The replicas that would be in the wanted ISR if their brokers had not been degraded.
+    /// The replicas that would be in the wanted ISR if no broker had been degraded. One that the ISR needs, but that is known not to reach
+    /// the leader, would have been removed for its lag.
     fn slow_replicas(&self) -> impl Iterator<Item = BrokerId> {
+        let would_lag = |id: BrokerId| {
+            self.image.feature(OTTLA_FEATURE) >= HANDOVER_LEVEL
+                && self.routes().is_cut_off(id, self.leader)
+                && !self.routes().is_kept_out(id, self.leader, &self.isr)
+        };
         let replicas = self.replicas.iter().map(|(id, _)| *id);
-        replicas.filter(|id| self.slow.contains(id) && !self.isr.contains(id) && self.can_lead(*id))
+        replicas.filter(move |id| {
+            self.slow.contains(id) && !self.isr.contains(id) && self.can_lead(*id) && !would_lag(*id)
+        })
     }
 
     /// To be called when the ISR is final.
@@ -460,6 +498,9 @@ impl<'a> PartitionChange<'a> {
         if self.partition.leader == NO_LEADER && self.eligible().iter().any(goes) {
             return;
         }
+        if self.keeps_leader && goes(&self.partition.leader) {
+            return;
+        }
         if let Some((replicas, isr)) =
             self.reassignment().completed().filter(|(staying, _)| !self.needs_others_than(staying))
         {
@@ -473,9 +514,12 @@ impl<'a> PartitionChange<'a> {
 
     fn elect(&self) -> ElectionResult {
         let clean = |leader| ElectionResult { leader, unclean: false };
+        if self.keeps_leader {
+            return clean(self.partition.leader);
+        }
         let replicas = || self.replicas.iter().map(|(id, _)| *id);
-        let rank =
-            |id: BrokerId| self.may_lead(id).then(|| (self.can_follow(id), leader_rank(self.image, id)));
+        let ranking = self.ranking();
+        let rank = |id: BrokerId| self.may_lead(id).then(|| ranking(id));
         let best = self.isr.iter().copied().filter_map(rank).min();
         let is_candidate = |id: BrokerId| best.is_some() && rank(id) == best;
         let stays = |id: BrokerId| (id != NO_LEADER && is_candidate(id)).then_some(id);
@@ -486,6 +530,7 @@ impl<'a> PartitionChange<'a> {
                 let from_leader = replicas().skip_while(|id| *id != self.partition.leader);
                 from_leader.skip(1).chain(replicas()).find(|id| is_candidate(*id))
             }
+            Election::Successor(id) => Some(id).filter(|id| self.may_lead(*id)),
             Election::Clean | Election::Unclean | Election::Forced => stays(self.partition.leader),
         };
         let in_sync = in_sync.or_else(|| replicas().find(|id| is_candidate(*id)));
@@ -493,7 +538,7 @@ impl<'a> PartitionChange<'a> {
             return clean(leader);
         }
         let unclean = match self.election {
-            Election::Clean | Election::Preferred | Election::Next => None,
+            Election::Clean | Election::Preferred | Election::Next | Election::Successor(_) => None,
             Election::Unclean if !replicas().any(|id| self.can_lead(id)) => None,
             Election::Unclean | Election::Forced => self.unclean_leader(),
         };

@@ -156,7 +156,7 @@ impl Controller<'_> {
             },
         ));
         if before.is_some_and(|before| !before.fenced) {
-            records.extend(self.end_degradations(id));
+            records.extend(self.end_degradation(id));
         }
         let response = BrokerRegistrationResponse { broker_epoch, ..BrokerRegistrationResponse::default() };
         Outcome { records, response }

@@ -3,24 +3,20 @@
 //! previous leader.
 
 mod clocks;
-mod cut_off;
 mod stale_metadata;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_cluster::image::MetadataImage;
+use ottla_cluster::image::{BrokerImage, MetadataImage};
 use ottla_cluster::limits::BROKER_CONNECTIONS_MAX;
+use ottla_cluster::timeouts::{CONTROLLER_STALL_MS, RECONNECT_MS};
 use ottla_protocol::ids::BrokerId;
 
 use super::Settings;
-use super::stragglers::Stragglers;
-pub use cut_off::CutOff;
+use super::overdue_handovers::OpenHandovers;
+use super::reactions::Reactions;
 use stale_metadata::Stall;
 
-/// How long a broker may take to open another control connection after its last one was reset.
-pub const RECONNECT_MS: i64 = 500;
-/// If a tick comes this much too late, the controller's own process was stalled. Brokers then get this much time to be heard from.
-const STALL_MS: i64 = 1000;
 /// Interval between checks for missing replicas of `__consumer_offsets`, for eligible replicas and for reassignments.
 const RAISE_INTERVAL_MS: i64 = 10_000;
 
@@ -31,11 +27,10 @@ pub struct SoftState {
     rebalance_ms: Option<i64>,
     began_ms: i64,
     sessions: BTreeMap<BrokerId, BrokerSession>,
-    /// When brokers have last reached each other coordinator, since their last heartbeat to this one.
-    searching: BTreeMap<BrokerId, BTreeMap<i32, i64>>,
     pub(super) rebalance_due_ms: Option<i64>,
     pub(super) raise_due_ms: i64,
-    pub(super) stragglers: Stragglers,
+    pub(super) reactions: Reactions,
+    pub(super) open_handovers: OpenHandovers,
     /// The latest time at which the driver should call next.
     expected_ms: Option<i64>,
 }
@@ -60,6 +55,8 @@ struct BrokerSession {
     reset_ms: Option<i64>,
     /// Index of the entry that moved leadership away from it for its controlled shutdown.
     shutdown_index: Option<i64>,
+    /// Whether it still led a partition at its last heartbeat in controlled shutdown.
+    is_handing_over: bool,
 }
 
 impl BrokerSession {
@@ -76,6 +73,7 @@ impl BrokerSession {
             connections: BTreeSet::new(),
             reset_ms: None,
             shutdown_index: None,
+            is_handing_over: false,
         }
     }
 
@@ -95,10 +93,10 @@ impl SoftState {
             rebalance_ms,
             began_ms: now_ms,
             sessions: BTreeMap::new(),
-            searching: BTreeMap::new(),
             rebalance_due_ms: rebalance_ms.map(|every| now_ms + every),
             raise_due_ms: now_ms,
-            stragglers: Stragglers::new(settings.straggler_timing, settings.broker_session_ms),
+            reactions: Reactions::new(settings.straggler_timing, settings.broker_session_ms),
+            open_handovers: OpenHandovers::new(),
             expected_ms: None,
         };
         soft_state.add_sessions(image, now_ms);
@@ -106,8 +104,8 @@ impl SoftState {
     }
 
     /// Counts the time without a leader before this term towards the sessions, so that a session does not
-    /// start over after an election. Brokers keep enough time to find the new leader, and for
-    /// [`Self::cut_off`]. After a long outage they keep a whole session, since they retry less often by then.
+    /// start over after an election. Brokers keep enough time to find the new leader, or to be
+    /// reported by other coordinators. After a long outage they keep a whole session, since they retry less often by then.
     pub fn count_election(&mut self, leaderless_ms: i64) {
         if leaderless_ms < self.session_ms {
             let heard_ms = self.began_ms - leaderless_ms.min(self.session_ms / 4 + self.session_ms / 8);
@@ -146,11 +144,13 @@ impl SoftState {
     /// When [`super::Controller::tick`] has to be called next.
     #[must_use]
     pub fn next_deadline_ms(&self) -> i64 {
+        self.reactions.due_ms.into_iter().fold(self.scheduled_ms(), i64::min)
+    }
+
+    /// The same without reactions, which may be due for what another coordinator has seen seconds ago.
+    fn scheduled_ms(&self) -> i64 {
         let sessions = self.sessions.values().map(|session| session.deadline_ms(self.session_ms));
-        sessions
-            .chain(self.rebalance_due_ms)
-            .chain(self.stragglers.due_ms())
-            .fold(self.raise_due_ms, i64::min)
+        sessions.chain(self.rebalance_due_ms).fold(self.raise_due_ms, i64::min)
     }
 
     /// Whether a broker's session under this registration is still valid.
@@ -167,8 +167,36 @@ impl SoftState {
         }
         session.heard_ms = session.heard_ms.max(now_ms);
         session.metadata_index = session.metadata_index.max(metadata_index);
-        self.searching.remove(&id);
         self.expect_tick();
+    }
+
+    /// When a broker's last heartbeat arrived, but not before this term.
+    pub(super) fn silent_since_ms(&self, id: BrokerId) -> i64 {
+        self.sessions.get(&id).map_or(self.began_ms, |it| it.heard_ms.max(self.began_ms))
+    }
+
+    /// The unfenced brokers that have sent no heartbeat for half a session.
+    pub(super) fn silent_brokers(&self, image: &MetadataImage, now_ms: i64) -> BTreeSet<BrokerId> {
+        let unfenced = image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id);
+        unfenced.filter(|id| self.silent_since_ms(*id) <= now_ms - self.session_ms / 2).collect()
+    }
+
+    /// A broker is known to be running, although its control connection may have ended.
+    pub(super) fn forgive_reset(&mut self, id: BrokerId) {
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.reset_ms = None;
+        }
+        self.expect_tick();
+    }
+
+    /// Lets a session run from `from_ms` without a heartbeat; `None` withdraws that.
+    pub(super) fn extend_session(&mut self, broker: &BrokerImage, from_ms: Option<i64>) {
+        if from_ms.is_some() {
+            self.sessions.entry(broker.id).or_insert_with(|| BrokerSession::new(broker.epoch, self.began_ms));
+        }
+        if let Some(session) = self.sessions.get_mut(&broker.id) {
+            session.extended_ms = from_ms;
+        }
     }
 
     /// Ends a broker's session.
@@ -179,6 +207,15 @@ impl SoftState {
     /// The entry at `index` moved leadership away from a broker for its controlled shutdown.
     pub(super) fn handle_moved_away(&mut self, id: BrokerId, index: i64) {
         if let Some(session) = self.sessions.get_mut(&id) {
+            session.shutdown_index = Some(index);
+        }
+    }
+
+    /// Notes whether a broker in controlled shutdown still leads a partition in the metadata at `index`.
+    pub(super) fn handle_handing_over(&mut self, id: BrokerId, leads: bool, index: i64) {
+        if let Some(session) = self.sessions.get_mut(&id)
+            && std::mem::replace(&mut session.is_handing_over, leads)
+        {
             session.shutdown_index = Some(index);
         }
     }
@@ -196,8 +233,8 @@ impl SoftState {
     /// then brokers get a little longer.
     pub(super) fn expired(&mut self, image: &MetadataImage, now_ms: i64) -> Vec<BrokerId> {
         let late_ms = self.expected_ms.map_or(0, |expected| now_ms - expected);
-        if late_ms > STALL_MS {
-            let least_ms = now_ms - self.session_ms + STALL_MS.min(self.session_ms);
+        if late_ms > CONTROLLER_STALL_MS {
+            let least_ms = now_ms - self.session_ms + CONTROLLER_STALL_MS.min(self.session_ms);
             for session in self.sessions.values_mut() {
                 session.heard_ms = session.heard_ms.max(least_ms);
                 session.reset_ms = session.reset_ms.map(|_| now_ms);
@@ -245,6 +282,6 @@ impl SoftState {
     }
 
     fn expect_tick(&mut self) {
-        self.expected_ms = Some(self.next_deadline_ms());
+        self.expected_ms = Some(self.scheduled_ms());
     }
 }

@@ -1,6 +1,7 @@
-//! What the controller does without a request: it fences silent brokers, degrades slow ones, returns leadership to preferred leaders,
+//! What the controller does without a request: it fences silent brokers, reacts to slow ones and broken links, returns leadership to preferred leaders,
 //! raises internal topics to their replication factor, and re-evaluates eligible replicas and reassignments.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use ottla_cluster::image::{DegradationCause, MetadataImage, MetadataRecord, PartitionImage};
@@ -11,6 +12,9 @@ use super::reassignment::{is_in_progress, start};
 use super::soft_state::SoftState;
 use super::{Context, Controller, Outcome};
 
+/// Interval between checks for overdue handovers, while some are open.
+const HANDOVER_CHECK_MS: i64 = 1000;
+
 /// Something that a tick has done, for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TickEvent {
@@ -20,6 +24,17 @@ pub enum TickEvent {
     Degraded(BrokerId, DegradationCause),
     /// The broker is no longer degraded.
     Restored(BrokerId),
+    /// The fenced broker serves again although it does not reach the controller, since its partitions need it.
+    Readmitted(BrokerId),
+    /// The broker has not answered the request to hand over this many partitions, and was replaced.
+    HandoverForced(BrokerId, usize),
+    /// The driver has to let one of these coordinators lead the quorum.
+    QuorumHandover {
+        /// Their `node.id`.
+        successors: Vec<i32>,
+        /// The brokers that do not reach this controller. If there are none, its own broker is degraded.
+        cut_off: BTreeSet<BrokerId>,
+    },
     /// This many partitions are led by their preferred leader again.
     Rebalanced(usize),
     /// This many partitions of an internal topic get more replicas.
@@ -32,6 +47,23 @@ impl fmt::Display for TickEvent {
             Self::Fenced(id) => write!(f, "broker {id} is fenced: its session expired"),
             Self::Degraded(id, cause) => write!(f, "broker {id} is degraded: {cause}"),
             Self::Restored(id) => write!(f, "broker {id} is no longer degraded"),
+            Self::Readmitted(id) => {
+                write!(
+                    f,
+                    "broker {id} is unfenced although it cannot reach the controller: its partitions need it"
+                )
+            }
+            Self::HandoverForced(id, count) => write!(
+                f,
+                "broker {id} did not hand over {count} partition(s) in time and is replaced; its last records with acks=0 or acks=1 may be lost"
+            ),
+            Self::QuorumHandover { cut_off, .. } if cut_off.is_empty() => {
+                f.write_str("the broker in its process is degraded")
+            }
+            Self::QuorumHandover { cut_off, .. } => {
+                let ids: Vec<i32> = cut_off.iter().map(|id| id.0).collect();
+                write!(f, "brokers {ids:?} are running, but cannot reach its controller listener")
+            }
             Self::Rebalanced(count) => write!(f, "{count} partition(s) return to their preferred leader"),
             Self::Raised(topic, count) => write!(f, "{count} partition(s) of {topic} get more replicas"),
         }
@@ -47,6 +79,11 @@ impl Controller<'_> {
         context: &mut Context<'_>,
     ) -> Outcome<Vec<TickEvent>> {
         let (mut records, mut response) = (Vec::new(), Vec::new());
+        // This comes first, since it may extend sessions.
+        let is_reaction_due = soft_state.reactions.due_ms.is_some_and(|due| due <= now_ms);
+        if is_reaction_due {
+            Outcome { records, response } = self.react(soft_state, now_ms);
+        }
         for id in soft_state.expired(&self.image, now_ms) {
             if let Some(broker) = self.image.broker(id).cloned() {
                 records.extend(self.fence(&broker));
@@ -54,8 +91,8 @@ impl Controller<'_> {
                 response.push(TickEvent::Fenced(id));
             }
         }
-        if soft_state.stragglers.due_ms().is_some_and(|due| due <= now_ms) {
-            let outcome = self.route_around_stragglers(&mut soft_state.stragglers, now_ms);
+        if is_reaction_due || soft_state.raise_due_ms <= now_ms {
+            let outcome = self.end_overdue_handovers(&mut soft_state.open_handovers, now_ms);
             records.extend(outcome.records);
             response.extend(outcome.response);
         }
@@ -74,6 +111,8 @@ impl Controller<'_> {
             let is_open =
                 |partition: &PartitionImage| !partition.eligible.is_empty() || is_in_progress(partition);
             records.extend(self.change_partitions(is_open, |_| ()));
+            // A leader may have handed over to a cordoned broker, if only that had its records.
+            records.extend(self.apply_conditions());
             for (name, settings) in self.internal_topics().into_iter().chain(self.service_topics()) {
                 let new = self.raise_topic(name, settings.replication_factor, context);
                 if !new.is_empty() {
@@ -81,6 +120,9 @@ impl Controller<'_> {
                 }
                 records.extend(new);
             }
+        }
+        if !soft_state.open_handovers.is_empty() {
+            soft_state.reactions.react_at(now_ms + HANDOVER_CHECK_MS);
         }
         soft_state.schedule(now_ms, rebalance_again);
         Outcome { records, response }

@@ -47,7 +47,7 @@ impl Controller<'_> {
             },
         ));
         if !broker.fenced {
-            records.extend(self.end_degradations(id));
+            records.extend(self.end_degradation(id));
         }
         Outcome { records, response: UnregisterBrokerResponse::default() }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_cluster::features::COORDINATOR_FEATURE;
 use ottla_cluster::image::{MetadataImage, MetadataRecord, RecordError};
-use ottla_controller::{Context, Controller, RECONNECT_MS, Settings, SoftState};
+use ottla_controller::{Context, Controller, RECONNECT_MS, Settings, SoftState, TickEvent};
 use ottla_protocol::generated::broker_heartbeat::BrokerHeartbeatRequest;
 use tokio::sync::{mpsc, oneshot};
 
@@ -18,18 +18,14 @@ use crate::driver_handle::{ClosedConnections, DriverHandle};
 use crate::error::RequestError;
 use crate::feed::{FeedEntry, FeedError, PublishedMetadata};
 use crate::leadership::Leadership;
-use crate::limits::{
-    CUT_OFF_LEADS_MIN_MS, DEAD_BROKER_CHECK_MS, ENTRY_BYTES_MAX, GROUP_BYTES_MAX, GROUP_MS_MAX, HEARTBEAT_MS,
-};
-use crate::raft::handover::{hand_over, hand_over_when_faulty};
+use crate::limits::{DEAD_BROKER_CHECK_MS, ENTRY_BYTES_MAX, GROUP_BYTES_MAX, GROUP_MS_MAX, HEARTBEAT_MS};
+use crate::raft::handover::{self, hand_over_when_faulty};
 use crate::raft::local_node::LocalNode;
 use crate::raft::plan::MembershipChange;
 use crate::raft::quorum::Quorum;
 
 /// Delay before a leader that cannot commit anything tries again.
 const UNABLE_PAUSE_MS: i64 = 100;
-/// Interval between the attempts of a degraded node to hand over its leadership. Nothing is decided during an attempt.
-const TRANSFER_PAUSE_MS: i64 = 10_000;
 
 /// Passes its outcome to a waiting request; `Ok` contains the index from which on the metadata contains its effect.
 pub(crate) type CommitCallback = Box<dyn FnOnce(Result<i64, RequestError>) + Send>;
@@ -105,8 +101,6 @@ pub(crate) struct Driver {
     local_broker: Option<LocalBroker>,
     /// The whole metadata as one entry, as long as a feed still holds it.
     whole: Weak<FeedEntry>,
-    /// When this node last handed over because most brokers could not reach it.
-    cut_off_ms: Option<i64>,
 }
 
 /// The driver's state for a term in which this node leads.
@@ -115,8 +109,6 @@ pub(crate) struct LeaderState {
     soft_state: SoftState,
     /// When to check, once, for nodes that died together with the previous leader.
     dead_broker_check_ms: Option<i64>,
-    /// The earliest time at which this node hands over its leadership if it is degraded.
-    transfer_ms: i64,
     /// When to ask the other coordinators whether a broker whose connection has ended has turned to them.
     inquiry_ms: Option<i64>,
     /// The leader that handed over to this one. It is alive, even if this node cannot reach it.
@@ -205,7 +197,6 @@ impl Driver {
             leader_state: None,
             local_broker: None,
             whole: Weak::new(),
-            cut_off_ms: None,
         }
     }
 
@@ -229,9 +220,7 @@ impl Driver {
             self.published.set_leadership(leadership);
             self.update_leader_state();
             self.note_closed_connections();
-            if self.note_searching_brokers() && self.hand_over_if_cut_off().await {
-                continue;
-            }
+            self.note_searching_brokers();
             let is_able = self.is_able();
             let wait = match &self.leader_state {
                 Some(leader_state) if is_able => Some(leader_state.next_deadline_ms() - (self.monotonic)()),
@@ -268,7 +257,6 @@ impl Driver {
             }
             if is_due {
                 self.tick().await;
-                self.hand_over_if_degraded().await;
             }
         }
         // A Raft task that panicked leaves no reason.
@@ -281,64 +269,16 @@ impl Driver {
         failure.map_or(stopped, |why| Err(RequestError::Fenced(why)))
     }
 
-    /// Lets another voter lead if the broker in this process is degraded. This node stays a voter.
-    async fn hand_over_if_degraded(&mut self) {
-        let (image, now_ms) = (self.published.image(), (self.monotonic)());
-        let Some(leader_state) = self.leader_state.as_mut().filter(|it| it.transfer_ms <= now_ms) else {
-            return;
-        };
-        let degraded = degraded_nodes(&image);
-        if degraded.contains(&self.local_node.me.id) {
-            leader_state.transfer_ms = now_ms + TRANSFER_PAUSE_MS;
-            hand_over(&self.local_node, &degraded, None, "the broker in its process is degraded").await;
-        }
-    }
-
-    /// Processes the reports of other coordinators. Returns whether there were any.
-    fn note_searching_brokers(&mut self) -> bool {
+    /// Processes the reports of other coordinators.
+    fn note_searching_brokers(&mut self) {
         let reports = self.local_node.searching.take_reports();
-        let Some(leader_state) = self.leader_state.as_mut().filter(|_| !reports.is_empty()) else {
-            return false;
-        };
+        let Some(leader_state) = self.leader_state.as_mut().filter(|_| !reports.is_empty()) else { return };
         let (image, now_ms) = (self.published.image(), (self.monotonic)());
-        for ((id, coordinator), contact) in reports {
+        for ((_, coordinator), contact) in reports {
             // Rounding must not move a contact after the heartbeat that followed it.
             let at_ms = now_ms - elapsed_ms(contact.at) - 1;
-            leader_state.soft_state.handle_searching(&image, id, contact.epoch, coordinator, at_ms);
+            leader_state.soft_state.handle_searching(&image, &contact.heartbeat, coordinator, at_ms);
         }
-        true
-    }
-
-    /// Lets another voter lead if half of the brokers reach other coordinators, but not this one.
-    /// Returns whether it did.
-    async fn hand_over_if_cut_off(&mut self) -> bool {
-        let (now_ms, me) = ((self.monotonic)(), self.local_node.me.id);
-        // Heartbeats that wait in the queue have reached this node.
-        let leader_state =
-            self.leader_state.as_ref().filter(|_| self.queue.heartbeats.is_empty() && self.next.is_none());
-        let Some(cut_off) = leader_state.and_then(|it| it.soft_state.cut_off(now_ms)) else { return false };
-        let (image, members) = (self.published.image(), self.local_node.view().members);
-        let degraded = degraded_nodes(&image);
-        let candidates = members.voter_ids().map(|it| it.id).filter(|id| *id != me && !degraded.contains(id));
-        let best = candidates.map(|id| (cut_off.reached.get(&id).copied().unwrap_or(0), id)).max();
-        let Some((reached, successor)) = best else { return false };
-        // The broker in this process reaches every coordinator that this one does.
-        let has_broker =
-            image.brokers().any(|it| it.id.0 == me && it.features.contains_key(COORDINATOR_FEATURE));
-        let is_better = reached + usize::from(has_broker) > cut_off.others;
-        // Handovers that gain brokers cannot go round in circles, but others could.
-        if !is_better && self.cut_off_ms.is_some_and(|at_ms| now_ms - at_ms < CUT_OFF_LEADS_MIN_MS) {
-            return false;
-        }
-        let ids: Vec<i32> = cut_off.brokers.iter().map(|id| id.0).collect();
-        let why = format!("brokers {ids:?} are running, but cannot reach its controller listener");
-        let has_yielded = hand_over(&self.local_node, &[me], Some(successor), &why).await;
-        if has_yielded {
-            self.cut_off_ms = Some(now_ms);
-        } else if let Some(leader_state) = &mut self.leader_state {
-            leader_state.soft_state.extend_sessions(&cut_off, now_ms);
-        }
-        has_yielded
     }
 
     /// Processes ended control connections. Their brokers have a moment to reconnect.
@@ -386,7 +326,6 @@ impl Driver {
                 term,
                 soft_state,
                 dead_broker_check_ms: Some(now_ms + DEAD_BROKER_CHECK_MS),
-                transfer_ms: now_ms,
                 inquiry_ms: None,
                 predecessor: self.local_node.handover.predecessor(term),
             }
@@ -492,6 +431,7 @@ impl Driver {
             self.quorum.send_heartbeats().await;
         }
         leader_state.find_dead_brokers(&self.quorum, &image, now_ms);
+        leader_state.soft_state.set_voters(handover::voters(&self.local_node));
         let mut scope = DecisionScope {
             controller: Controller::new(image, &self.settings),
             context: Context { index, entropy: &mut self.entropy },
@@ -505,15 +445,23 @@ impl Driver {
         records.extend(outcome.records);
         let term = leader_state.term;
         self.leader_state = Some(leader_state);
-        let events = outcome.response;
+        let mut events = outcome.response;
+        let quorum_handover =
+            events.extract_if(.., |it| matches!(it, TickEvent::QuorumHandover { .. })).next();
         let told: CommitCallback = Box::new(move |result| match result {
-            Ok(_) => events.iter().for_each(|event| tracing::info!("{event}")),
+            Ok(_) => events.iter().for_each(|event| match event {
+                TickEvent::HandoverForced(..) => tracing::warn!("{event}"),
+                _ => tracing::info!("{event}"),
+            }),
             Err(error) => tracing::warn!(%error, ?events, "the controller could not commit its decisions"),
         });
         // The tick may use the reserve: even on a full disk, other brokers have to replace a failed leader.
         let mut decided = DecidedGroup { index, frees_space: true, ..DecidedGroup::default() };
         decided.add(&records, told);
         self.commit(term, decided).await;
+        if let Some(event @ TickEvent::QuorumHandover { successors, .. }) = &quorum_handover {
+            handover::hand_over(&self.local_node, successors, &event.to_string()).await;
+        }
     }
 
     async fn propose(
@@ -524,6 +472,9 @@ impl Driver {
         frees_space: bool,
     ) -> Result<i64, RequestError> {
         let proposed = self.quorum.propose(term, index, frames, frees_space).await;
+        if proposed == Err(RequestError::NoSpace) && handover::hand_over_when_full(&self.local_node).await {
+            return Err(RequestError::NotLeader);
+        }
         if proposed == Err(RequestError::LeadershipLost) {
             // The entry may still be committed. Until that is known, nothing may be decided on an image that may lack it, not even while
             // this node stops.
@@ -558,13 +509,6 @@ impl Driver {
         self.whole = Arc::downgrade(&whole);
         whole
     }
-}
-
-/// The ids of the coordinators that share their process with a degraded broker.
-fn degraded_nodes(image: &MetadataImage) -> Vec<i32> {
-    let combined =
-        image.degraded_brokers().filter(|(broker, _)| broker.features.contains_key(COORDINATOR_FEATURE));
-    combined.map(|(broker, _)| broker.id.0).collect()
 }
 
 fn elapsed_ms(since: tokio::time::Instant) -> i64 {

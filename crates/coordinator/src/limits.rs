@@ -3,6 +3,11 @@
 use std::time::Duration;
 
 use ottla_cluster::limits::REQUEST_RECORDS_BYTES_MAX;
+pub use ottla_cluster::timeouts::{
+    DEAD_BROKER_CHECK_MS, DISK_HANG_MAX, DISK_STALL_MAX, ELECTION_TIMEOUT_MS_MAX, ELECTION_TIMEOUT_MS_MIN,
+    HANDOVER_PAUSE_MAX, HANDOVER_PAUSE_MIN, HEARTBEAT_ANSWER_MS_MAX, HEARTBEAT_MS, LEADER_LIVES,
+    LINK_UNTRIED_MAX, NODE_LIVES, PEER_SILENCE_MAX, SEARCH_REPORTED_FOR, UNACKNOWLEDGED_MAX,
+};
 
 /// Requests in the driver's queue; further ones wait in their senders.
 pub const QUEUE_REQUESTS_MAX: usize = 4096;
@@ -51,17 +56,8 @@ pub const SNAPSHOT_BYTES: u64 = 20 * 1024 * 1024;
 pub const RECENT_ENTRIES_MAX: usize = 64;
 /// Size of these entries. The newest one may exceed this by itself.
 pub const RECENT_BYTES_MAX: usize = 1024 * 1024;
-/// The shortest election timeout: how long a follower hears no leader before it asks for votes. If it were shorter, leaders would be
-/// replaced on a busy machine.
-pub const ELECTION_TIMEOUT_MS_MIN: u64 = 500;
-/// The longest election timeout. For this time after they have heard a leader, nodes vote for no other. So a crashed leader is replaced
-/// within twice this time, or three times if two nodes ask for votes simultaneously.
-pub const ELECTION_TIMEOUT_MS_MAX: u64 = 1000;
 /// How often a restarted candidate leaves the election to a voter with a longer log. That voter may be unable to win.
 pub const FIRST_ELECTION_DEFERRALS_MAX: u32 = 5;
-/// Interval of a leader's heartbeats, and how long it waits for the answer. That is twice the latency to the most distant coordinator,
-/// with some reserve for a busy machine.
-pub const HEARTBEAT_MS: u64 = 300;
 /// Size of one batch of records in a snapshot.
 pub const SNAPSHOT_BATCH_BYTES: usize = 256 * 1024;
 /// Default timeout of a request in milliseconds: Kafka's `request.timeout.ms`.
@@ -70,8 +66,6 @@ pub const REQUEST_TIMEOUT_MS: u64 = 30_000;
 pub const CONNECT_MS_MAX: u64 = 1000;
 /// How long a caller waits for one coordinator's answer to a request that it may repeat.
 pub const REPEATABLE_MS_MAX: u64 = 3000;
-/// How long a caller waits for one coordinator's answer to a heartbeat.
-pub const HEARTBEAT_ANSWER_MS_MAX: u64 = 1000;
 /// How long a caller waits for the answer of a replaced leader to a request that it may not repeat: the answer may be on its way.
 pub const REPLACED_ANSWER_MS_MAX: u64 = 300;
 /// How long a coordinator that has not answered is tried last. If it was the leader, another one leads by then.
@@ -114,8 +108,6 @@ pub const DRAIN_MAX: Duration = Duration::from_millis(200);
 pub const CONNECT_MAX: Duration = Duration::from_secs(2);
 /// Size of the entries that are sent to another coordinator on the connection of the heartbeats.
 pub const SMALL_ENTRIES_BYTES_MAX: usize = 64 * 1024;
-/// How long another coordinator may take to answer these, and how long a silent connection to it is used.
-pub const PEER_SILENCE_MAX: Duration = Duration::from_secs(2);
 /// How long it may take to answer larger requests and pieces of snapshots.
 pub const PEER_REQUEST_MAX: Duration = Duration::from_secs(30);
 /// Pause after another coordinator could not be reached.
@@ -136,49 +128,26 @@ pub const HELLO_MAX: Duration = Duration::from_millis(1500);
 pub const HELLO_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest interval between the leader's checks whether the quorum has to change.
 pub const RECONCILE_INTERVAL: Duration = Duration::from_millis(250);
-/// A node that was heard within this time is alive.
-pub const NODE_LIVES: Duration = Duration::from_millis(1500);
-/// A leader that was heard within this time is still the leader: nodes that no longer hear it ask for votes by then.
-pub const LEADER_LIVES: Duration = Duration::from_millis(2 * ELECTION_TIMEOUT_MS_MAX);
 /// A node that has not heard its leader for this long no longer names it to others, since another one may lead.
 pub const LEADER_NAMED: Duration = Duration::from_millis(ELECTION_TIMEOUT_MS_MAX);
 /// A learner that has been silent for this long is removed.
 pub const LEARNER_GONE: Duration = Duration::from_secs(60);
 /// A node that lacks at most this many entries has caught up.
 pub const CAUGHT_UP_ENTRIES: u64 = 64;
-/// When a new leader has not heard a node for this long, which is two heartbeats, it also counts the broker in that node as failed.
-pub const DEAD_BROKER_CHECK_MS: i64 = 2 * HEARTBEAT_MS as i64;
 /// How long one change of the quorum may delay others.
 pub const QUORUM_CHANGE_MAX: Duration = Duration::from_secs(5);
 /// Timeout of RemoveRaftVoter, whose request contains none.
 pub const VOTER_REMOVAL_MAX: Duration = Duration::from_secs(10);
 /// How long a stopping leader waits for its successor.
 pub const TRANSFER_MAX: Duration = Duration::from_millis(1500);
-/// How long a leader with a full or stalled disk, or with stalled transfers, continues
-/// to lead before it hands over leadership again.
-pub const FAULTY_LEADS_MIN: Duration = Duration::from_secs(60);
-/// How long a node that has handed the quorum over for a fault refrains from doing so again, unless a gain is known.
-pub const HANDOVER_PAUSE_MIN: Duration = Duration::from_secs(60);
-/// The most handovers in that time. The successor may fail to be elected, so that the same node leads again and again.
+/// The most handovers of the quorum within one pause. The successor may fail to be elected, so that the same node leads again and again.
 pub const HANDOVERS_PER_PAUSE_MAX: u32 = 3;
-/// That time doubles up to this one while such handovers repeat.
-pub const HANDOVER_PAUSE_MAX: Duration = Duration::from_secs(16 * 60);
-/// How long a coordinator reports a heartbeat that has not reached the leader.
-pub const SEARCH_REPORTED_FOR: Duration = Duration::from_secs(2);
 /// Maximum number of brokers in such a report.
 pub const SEARCHING_BROKERS_MAX: usize = 4096;
 /// How long the coordinator in a broker's process may be behind before the broker asks another for metadata.
 pub const FALLBACK_CHECK: Duration = Duration::from_millis(HEARTBEAT_MS);
-/// A connection to a coordinator is closed when its host acknowledges no packet for this long.
-pub const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(3);
-/// A link is no longer reported as broken when no attempt has failed for this long.
-pub const LINK_UNTRIED_MAX: Duration = Duration::from_secs(5);
-/// A leader whose disk has not answered for this long hands over its leadership.
-pub const DISK_STALL_MAX: Duration = Duration::from_secs(2);
 /// How long a leader waits until a majority that answers it has written an entry.
 pub const COMMIT_MAX: Duration = Duration::from_secs(15);
-/// A disk that has not answered for this long is hanging.
-pub const DISK_HANG_MAX: Duration = Duration::from_secs(10);
 /// Pause between attempts to write the metadata log while the process has no file descriptor left.
 pub const DESCRIPTOR_PAUSE: Duration = Duration::from_millis(50);
 /// How long a stopping node waits for a majority.

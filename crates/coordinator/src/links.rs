@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use ottla_cluster::links::{BrokenLink, LinkFault, SILENCE_MS};
+use ottla_cluster::links::{BrokenLink, LinkFault, Outage, SILENCE_MS};
 use ottla_process::links::fault_of;
 use ottla_transport::client::ClientError;
 use tokio::time::Instant;
@@ -40,17 +40,24 @@ pub(crate) enum Traffic {
 }
 
 /// The failing links by address. The lock is only held briefly.
-#[derive(Debug, Default)]
-pub(crate) struct Links(Mutex<BTreeMap<(String, Traffic), Failures>>);
-
-/// Failed attempts without a success in between. Unlike in an `Outage`, their timeouts differ widely.
 #[derive(Debug)]
-struct Failures {
+pub(crate) struct Links {
+    /// The origin of the times in the outages.
+    started: Instant,
+    failing: Mutex<BTreeMap<(String, Traffic), FailingLink>>,
+}
+
+#[derive(Debug)]
+struct FailingLink {
     node_id: i32,
-    fault: LinkFault,
-    since: Instant,
-    last: Instant,
-    is_repeated: bool,
+    outage: Outage,
+    last_tried: Instant,
+}
+
+impl Default for Links {
+    fn default() -> Self {
+        Self { started: Instant::now(), failing: Mutex::default() }
+    }
 }
 
 /// An attempt in progress. Dropping it counts as a timeout: the Raft library cancels late requests.
@@ -79,10 +86,14 @@ impl Drop for LinkAttempt<'_> {
 
 impl Links {
     /// Also forgets the links that are no longer tried.
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(String, Traffic), Failures>> {
-        let mut links = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        links.retain(|_, it| it.last.elapsed() < LINK_UNTRIED_MAX);
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(String, Traffic), FailingLink>> {
+        let mut links = self.failing.lock().unwrap_or_else(PoisonError::into_inner);
+        links.retain(|_, it| it.last_tried.elapsed() < LINK_UNTRIED_MAX);
         links
+    }
+
+    fn ms(&self, at: Instant) -> i64 {
+        i64::try_from((at - self.started).as_millis()).unwrap_or(i64::MAX)
     }
 
     pub(crate) fn begin<'a>(&'a self, node_id: i32, address: &'a str) -> LinkAttempt<'a> {
@@ -107,24 +118,21 @@ impl Links {
         let is_stalled = traffic == Traffic::Metadata && fault == LinkFault::Timeout;
         let fault = if is_stalled { LinkFault::Stalled } else { fault };
         let key = (address.to_owned(), traffic);
-        let before = links.get(&key).map(|it| it.since);
-        let (since, is_repeated) = (before.unwrap_or(began), before.is_some());
-        links.insert(key, Failures { node_id, fault, since, last: Instant::now(), is_repeated });
+        let (before, now) = (links.get(&key).map(|it| it.outage), Instant::now());
+        let outage = Outage::after(before, fault, self.ms(began), SILENCE_MS, self.ms(now));
+        links.insert(key, FailingLink { node_id, outage, last_tried: now });
     }
 
-    /// The links on which this traffic has failed repeatedly, for at least [`SILENCE_MS`].
+    /// The links on which this traffic has a lasting outage.
     pub(crate) fn broken_for(&self, traffic: Traffic) -> Vec<BrokenLink> {
-        let ms = |from: Instant, to: Instant| i64::try_from((to - from).as_millis()).unwrap_or(i64::MAX);
         self.lock()
             .iter()
-            .filter(|((_, kind), it)| {
-                *kind == traffic && it.is_repeated && ms(it.since, it.last) >= SILENCE_MS
-            })
+            .filter(|((_, kind), it)| *kind == traffic && it.outage.is_lasting)
             .map(|((address, _), it)| BrokenLink {
                 node_id: it.node_id,
                 address: address.clone(),
-                fault: it.fault,
-                duration_ms: ms(it.since, Instant::now()),
+                fault: it.outage.fault,
+                duration_ms: self.ms(Instant::now()) - it.outage.since_ms,
             })
             .collect()
     }

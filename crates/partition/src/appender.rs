@@ -111,6 +111,7 @@ impl<'a> Appender<'a> {
         self.core.unsynced.add_bytes(header.size_bytes(), header.attributes.is_control());
         if acks == Acks::Leader {
             self.core.unsynced.note_acknowledged(header.next_offset());
+            self.core.replica.handle_acknowledged(header.next_offset());
         }
         self.core.waiters.release_ended(header.next_offset());
         self.after_progress(acks == Acks::All, now_ms);

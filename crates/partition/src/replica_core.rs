@@ -121,6 +121,9 @@ impl ReplicaCore {
             let needed = leadership.min_insync_replicas;
             return Err(PartitionError::NotEnoughReplicas { isr: leadership.isr.len(), needed });
         }
+        if acks == Acks::Leader && self.replica.is_handing_over() {
+            return Err(PartitionError::NotLeader);
+        }
         Ok(epoch)
     }
 

@@ -76,13 +76,12 @@ impl Ticks {
     /// Whether a follower lacks something, or has not fetched yet.
     fn are_needed(&self, replica: &Replica) -> bool {
         // This is checked with each append: a partition without followers is done here.
-        if replica.leadership().is_none_or(|leadership| leadership.replicas.len() < 2) {
-            return false;
-        }
+        let Some(leadership) = replica.leadership().filter(|it| it.replicas.len() > 1) else { return false };
+        let is_asked_to_leave = !leadership.handover.successors.is_empty() || replica.is_handing_over();
         let is_behind = replica.high_watermark() < replica.local().end;
         let is_awaited =
             replica.next_deadline_ms().is_some() || replica.is_being_joined() || replica.is_comparing();
-        self.awaits_first || is_behind || is_awaited
+        self.awaits_first || is_behind || is_awaited || is_asked_to_leave
     }
 
     /// Asks the owner for ticks, once, when a time limit applies to a follower.

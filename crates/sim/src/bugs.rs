@@ -105,8 +105,13 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
     (|it| it.copy && it.promotion, &[(Cluster(cluster::Bug::FencedCopyAppends), 18)]),
     (
         |it| it.lasting_fault,
-        &[(Cluster(cluster::Bug::BrokenLinksIgnored), 9), (Cluster(cluster::Bug::ReplacedLeaderServes), 12)],
+        &[
+            (Cluster(cluster::Bug::BrokenLinksIgnored), 9),
+            (Cluster(cluster::Bug::ReplacedLeaderServes), 12),
+            (Cluster(cluster::Bug::HandoverIgnoresLogs), 0),
+        ],
     ),
+    (|it| it.many_producers, &[(Cluster(cluster::Bug::StalledLeaderAcknowledges), 0)]),
     (|it| it.moves, &[(Storage(storage::Bug::MovedUnsynced), 8)]),
     (
         |it| it.slow_nodes,

@@ -77,11 +77,15 @@ pub(crate) struct Env {
     correlations: u64,
     /// Paused nodes, with the end of the pause.
     pub paused: BTreeMap<Address, u64>,
+    /// When the last pause of each node began.
+    paused_since_us: BTreeMap<Address, u64>,
     /// Brokers that do not compact their logs.
     pub stalled_cleaners: BTreeSet<Address>,
 }
 
 pub(crate) const CLIENTS_FROM: Address = 1001;
+/// Longer than the lease of a leader.
+const NOTICED_STALL_US: u64 = 1_100_000;
 /// Time limit for answers.
 pub(crate) const ANSWER_TIMEOUT_US: u64 = 1_500_000;
 /// Maximum delay of a duplicated message.
@@ -102,12 +106,35 @@ impl Env {
             queue: Queue::default(),
             correlations: 0,
             paused: BTreeMap::new(),
+            paused_since_us: BTreeMap::new(),
             stalled_cleaners: BTreeSet::new(),
         }
     }
 
     pub(crate) fn now_ms(&self) -> i64 {
         i64::try_from(self.now_us / 1000).unwrap_or(i64::MAX)
+    }
+
+    /// Stalls the whole process of a node, as SIGSTOP does.
+    pub(crate) fn pause(&mut self, node: Address, duration_us: u64) {
+        if self.paused.insert(node, self.now_us + duration_us).is_none_or(|until_us| until_us <= self.now_us)
+        {
+            self.paused_since_us.insert(node, self.now_us);
+        }
+    }
+
+    /// Whether a node has been paused for so long that it will notice that.
+    pub(crate) fn is_stalled_for_long(&self, node: Address) -> bool {
+        let is_paused = self.paused.get(&node).is_some_and(|until_us| *until_us > self.now_us);
+        is_paused && self.now_us - self.paused_since_us[&node] > NOTICED_STALL_US
+    }
+
+    /// Whether every message arrives promptly.
+    pub(crate) fn is_network_whole(&self) -> bool {
+        self.net.cuts.is_empty()
+            && self.net.faults.is_empty()
+            && self.net.loss_odds == 0
+            && self.net.delay_us_max == 0
     }
 
     /// A new number for a request.

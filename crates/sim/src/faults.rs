@@ -276,8 +276,8 @@ impl World {
                 }
             }
             "pause" => {
-                let until_us = self.env.now_us + self.env.random.between(50_000, 8_000_000);
-                self.env.paused.insert(victim, until_us);
+                let duration_us = self.env.random.between(50_000, 8_000_000);
+                self.env.pause(victim, duration_us);
             }
             "cut one way" | "cut off" | "isolate" => self.cut(kind, victim),
             "broken link" => {
@@ -622,7 +622,7 @@ impl World {
             if partition.replicas.contains(&broker.id) {
                 broker.stop();
             } else {
-                self.env.paused.insert(broker.address(), self.env.now_us + 300_000);
+                self.env.pause(broker.address(), 300_000);
             }
         }
         self.ask_to_move(crate::TOPIC, number, Some(target));

@@ -3,9 +3,12 @@
 //!
 //! * A partition with enough replicas in the healthy part of the cluster never goes longer than
 //!   [`WRITE_GAP_US_MAX`] without acknowledging a write with acks=all. If it has no producer, it ends up with an
-//!   ISR that could commit one.
+//!   ISR that could commit one. The exception is a leader that nobody can fetch from and that may commit alone:
+//!   it keeps its `acks=1` records, and has the lag limit in addition.
 //! * A leader that was replaced stops acknowledging writes with acks=1 (`history::replaced`).
 //! * Once the controller routes around a blocked link, it continues to do so.
+//! * In half of the runs, a second broker then stops for good. The partitions that still have enough healthy
+//!   replicas resume within the same time, including those that need the broker with the fault.
 
 use ottla_cluster::image::PartitionImage;
 use ottla_controller::NEXT_IN_SYNC;
@@ -14,12 +17,13 @@ use ottla_protocol::generated::create_topics::{
 };
 use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
 use ottla_protocol::ids::{BrokerId, ProducerId};
+use ottla_storage::files::faulty::Survival;
 
 use crate::client::{Producer, Workload};
 use crate::env::CLIENTS_FROM;
 use crate::link_faults::{Blocked, NetworkFault};
 use crate::message::{Address, ControlRequest, Tp};
-use crate::world::{LONG_LAG_MS, World};
+use crate::world::{LONG_LAG_MS, QUIET_US, World};
 
 /// Shorter than the lag limit of half of the runs, so that evicting followers for their lag is not enough.
 const WRITE_GAP_US_MAX: u64 = LONG_LAG_MS.unsigned_abs() * 1000 - 500_000;
@@ -33,10 +37,17 @@ const STEP_US: u64 = 500_000;
 const PRODUCERS_FROM: Address = CLIENTS_FROM + 500;
 const PRODUCER_ID: ProducerId = ProducerId(1 << 40);
 
+/// The lasting fault, and the broker that has stopped since.
+#[derive(Debug)]
+struct Outage<'a> {
+    fault: &'a NetworkFault,
+    down: Option<BrokerId>,
+}
+
 impl World {
     /// To be called after [`World::finish`].
     pub(crate) fn run_with_lasting_fault(&mut self) {
-        self.env.now_us = self.quiet_until_us;
+        self.env.now_us += QUIET_US;
         let broker = self.any_broker();
         let fault = NetworkFault::draw(&mut self.env.random, broker, self.config.brokers);
         self.start_producers(crate::TOPIC);
@@ -58,11 +69,35 @@ impl World {
                 topic_partitions: None,
                 ..Default::default()
             };
+            self.history.note_forced_election(&self.env);
             self.control(ControlRequest::Elect(request));
         }
-        if let Err(what) = self.await_writes(&fault).and_then(|()| self.check_isrs(&fault)) {
-            self.history.violate(&self.env, format!("liveness: with {fault:?}, {what}"));
+        self.check_liveness(&Outage { fault: &fault, down: None });
+        if self.history.violations.is_empty() && self.env.random.one_in(2) {
+            let down = self.stop_another_broker(broker);
+            self.check_liveness(&Outage { fault: &fault, down: Some(down) });
         }
+    }
+
+    fn check_liveness(&mut self, outage: &Outage<'_>) {
+        if let Err(what) = self.await_writes(outage).and_then(|()| self.check_isrs(outage)) {
+            self.history.violate(&self.env, format!("liveness: with {outage:?}, {what}"));
+        }
+    }
+
+    /// Kills or stalls a broker other than `spared` for the rest of the run.
+    fn stop_another_broker(&mut self, spared: Address) -> BrokerId {
+        let others: Vec<Address> = self.brokers.keys().copied().filter(|it| *it != spared).collect();
+        let victim = *self.env.random.pick(&others).expect("there are other brokers");
+        self.env.trace.count("second faults");
+        self.env.trace.tell(|| format!("second fault: broker {victim} stops"));
+        let broker = self.brokers.get_mut(&victim).expect("brokers do not go");
+        if self.env.random.one_in(2) {
+            broker.crash(&mut self.env, Survival::All);
+        } else {
+            self.env.pause(victim, 3_600_000_000);
+        }
+        broker.id
     }
 
     fn create_paired_topic(&mut self, fault: &NetworkFault) {
@@ -92,11 +127,11 @@ impl World {
     }
 
     /// Runs for the longest allowed gap, and then until no partition that can commit is in a gap.
-    fn await_writes(&mut self, fault: &NetworkFault) -> Result<(), String> {
+    fn await_writes(&mut self, outage: &Outage<'_>) -> Result<(), String> {
         let (began_us, mut was_degraded) = (self.env.now_us, false);
         // Small responses may hide the loss of large ones for longer than the simulation's short recovery time.
-        let is_always_reported =
-            matches!(fault.blocked, Blocked::Inbound | Blocked::Outbound | Blocked::Both);
+        let is_always_reported = outage.down.is_none()
+            && matches!(outage.fault.blocked, Blocked::Inbound | Blocked::Outbound | Blocked::Both);
         while self.history.violations.is_empty() {
             self.run_until(self.env.now_us + STEP_US);
             let is_degraded = self.quorum.image().degraded_brokers().any(|(_, it)| it.cause.is_link());
@@ -106,8 +141,14 @@ impl World {
             was_degraded = is_degraded;
             let with_acks_all = self.clients.values().step_by(2).map(|client| &client.workload);
             let expected =
-                with_acks_all.filter(|it| self.has_healthy_replicas(fault, self.partition(it.tp())));
-            let oldest = expected.map(|it| (it.served_us().max(began_us), it.tp())).min();
+                with_acks_all.filter(|it| self.has_healthy_replicas(outage, self.partition(it.tp())));
+            let since_us = |tp: Tp| {
+                let waits_for_lag = self.keeps_records(outage, self.partition(tp));
+                began_us + if waits_for_lag { 1000 * self.config.lag_ms_max.unsigned_abs() } else { 0 }
+            };
+            let oldest = expected
+                .map(|it| (it.served_us().max(since_us(it.tp()).min(self.env.now_us)), it.tp()))
+                .min();
             match oldest {
                 Some((served_us, tp)) if self.env.now_us - served_us >= WRITE_GAP_US_MAX => {
                     let served_s = served_us as f64 / 1e6;
@@ -124,18 +165,20 @@ impl World {
     }
 
     /// Covers the partitions without producers, such as those of internal topics.
-    fn check_isrs(&self, fault: &NetworkFault) -> Result<(), String> {
+    fn check_isrs(&self, outage: &Outage<'_>) -> Result<(), String> {
         // Only writes reveal the loss of large messages.
-        if fault.blocked == Blocked::LargeMessages || !self.history.violations.is_empty() {
+        if outage.fault.blocked == Blocked::LargeMessages || !self.history.violations.is_empty() {
             return Ok(());
         }
         let can_commit = |it: &PartitionImage| {
             it.isr.contains(&it.leader)
                 && it.isr.len() >= it.min_isr(self.config.min_insync_replicas)
-                && it.isr.iter().all(|id| can_replicate(fault, *id, it.leader))
+                && it.isr.iter().all(|id| can_replicate(outage, *id, it.leader))
         };
         let mut partitions = self.quorum.image().topics().flat_map(|topic| topic.partitions());
-        match partitions.find(|(_, it)| self.has_healthy_replicas(fault, it) && !can_commit(it)) {
+        match partitions.find(|(_, it)| {
+            self.has_healthy_replicas(outage, it) && !can_commit(it) && !self.keeps_records(outage, it)
+        }) {
             Some((_, partition)) => Err(format!("a partition cannot commit: {partition:?}")),
             None => Ok(()),
         }
@@ -145,17 +188,38 @@ impl World {
         self.quorum.image().partition(tp.0, tp.1).expect("the topics of this phase are not deleted")
     }
 
+    /// Whether the leader may commit alone, and nobody can fetch from it.
+    fn keeps_records(&self, outage: &Outage<'_>, partition: &PartitionImage) -> bool {
+        let can_fetch =
+            |id: &BrokerId| *id != partition.leader && can_replicate(outage, *id, partition.leader);
+        self.config.min_insync_replicas == 1
+            && !outage.fault.blocks_metadata()
+            && outage.down != Some(partition.leader)
+            && !partition.isr.iter().any(can_fetch)
+    }
+
     /// Whether some replica could lead with enough others in sync. Fencing may leave a single in-sync replica,
     /// but routing around a link keeps two.
-    fn has_healthy_replicas(&self, fault: &NetworkFault, partition: &PartitionImage) -> bool {
-        let needed = if fault.blocks_metadata() { self.config.min_insync_replicas } else { 2 };
+    fn has_healthy_replicas(&self, outage: &Outage<'_>, partition: &PartitionImage) -> bool {
+        let needed = if outage.fault.blocks_metadata() { self.config.min_insync_replicas } else { 2 };
         let replicas = || partition.replicas.iter().copied();
-        replicas().any(|leader| replicas().filter(|id| can_replicate(fault, *id, leader)).count() >= needed)
+        // After the second fault, a replica may have no way to fetch the committed records that it lacks.
+        let can_catch_up = |id: &BrokerId| {
+            let complete = || partition.isr.iter().chain(&partition.eligible);
+            outage.down.is_none() || complete().any(|other| can_replicate(outage, *id, *other))
+        };
+        replicas()
+            .filter(can_catch_up)
+            .any(|leader| replicas().filter(|id| can_replicate(outage, *id, leader)).count() >= needed)
     }
 }
 
 /// Whether a replica can stay in sync with a leader, which may be itself.
-fn can_replicate(fault: &NetworkFault, replica: BrokerId, leader: BrokerId) -> bool {
+fn can_replicate(outage: &Outage<'_>, replica: BrokerId, leader: BrokerId) -> bool {
+    let Outage { fault, down } = *outage;
+    if down.is_some_and(|down| [replica, leader].contains(&down)) {
+        return false;
+    }
     let (replica, leader) = (replica.0.cast_unsigned(), leader.0.cast_unsigned());
     let is_fenced = fault.blocks_metadata() && [replica, leader].contains(&fault.broker);
     !is_fenced && !fault.blocks_link(replica, leader)

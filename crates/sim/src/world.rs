@@ -30,9 +30,7 @@ use crate::{accidents, bucket};
 /// How long a run lasts, without its lasting fault.
 pub(crate) const END_US: u64 = 60_000_000;
 /// After that, the replicas have this long to become equal.
-const QUIET_US: u64 = 3_000_000;
-/// The time for which a degraded broker has to be fast after many relapses.
-const RECOVERY_US_MAX: u64 = 32 * crate::slow_nodes::TIMING.recovery_ms.unsigned_abs() * 1000;
+pub(crate) const QUIET_US: u64 = 3_000_000;
 /// `replica.lag.time.max.ms` in half of the runs.
 pub(crate) const LONG_LAG_MS: i64 = 10_000;
 /// All clients must be served within this time before the end.
@@ -68,8 +66,6 @@ pub(crate) struct World {
     pub(crate) clients: BTreeMap<Address, Client>,
     /// The id of the recreated topic that has clients, which are the last two.
     recreated: Option<Uuid>,
-    /// How far the last comparison of replicas has run the cluster, beyond the time of `env`.
-    pub(crate) quiet_until_us: u64,
     entries_seen: usize,
     is_created: bool,
     events: u64,
@@ -153,7 +149,6 @@ impl World {
             changed_settings: ChangedSettings::default(),
             clients: BTreeMap::new(),
             recreated: None,
-            quiet_until_us: 0,
             entries_seen: 0,
             is_created: false,
             events: 0,
@@ -356,10 +351,6 @@ impl World {
         self.start_clients(CLIENTS_FROM, workloads);
     }
 
-    fn has_slow_broker(&self) -> bool {
-        self.quorum.image().degraded_brokers().any(|(_, it)| !it.cause.is_link())
-    }
-
     /// Checks that after healing all clients are served.
     fn check_served(&mut self) {
         if self.clients.is_empty() {
@@ -393,14 +384,10 @@ impl World {
         self.clients.clear();
         let leader = |tp: Tp| self.replica(self.quorum.image().partition(tp.0, tp.1)?.leader, tp);
         let backlogs = self.history.backlogs(&self.env, leader);
-        let (end_us, was_slow) = (self.env.now_us, self.has_slow_broker());
-        self.quiet_until_us = end_us + QUIET_US;
-        while let Some(event) = self.env.next(self.quiet_until_us) {
+        let (end_us, until_us) = (self.env.now_us, self.env.now_us + QUIET_US);
+        while let Some(event) = self.env.next(until_us) {
             self.handle(event);
-            // Single syncs still stall, and among the few of an idle broker, two can make it count as slow. It gets time to return.
-            if self.hear_decided() && !was_slow && self.has_slow_broker() {
-                self.quiet_until_us = end_us + 2 * QUIET_US + RECOVERY_US_MAX;
-            }
+            self.hear_decided();
         }
         // Damage that no node has read is not the cluster's fault.
         self.brokers.values_mut().for_each(|broker| broker.disk.restore());

@@ -159,6 +159,8 @@ pub struct ReplicationMetrics {
     pub follower_throttled_bytes: Counter,
     /// Times that this broker became the leader of a partition, also if it led the partition before.
     pub leaderships: Counter,
+    /// Uncommitted records that the successor lacked when this broker had to hand a partition over.
+    pub handover_lost_records: Counter,
 }
 
 impl ReplicationMetrics {
@@ -196,6 +198,8 @@ pub(super) fn encode(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(),
     let help =
         "Bytes of records fetched from leaders that count against `follower.replication.throttled.rate`";
     counter(e, "follower_throttled_bytes", help, m.follower_throttled_bytes.get())?;
+    let help = "Records that were lost because this leader had to hand over to a replica that could not fetch them; none of them was acknowledged with `acks=all`";
+    counter(e, "handover_lost_records", help, m.handover_lost_records.get())?;
     counter(e, "leaderships", "Times that this broker became a partition's leader", m.leaderships.get())
 }
 

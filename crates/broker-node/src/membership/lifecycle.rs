@@ -258,6 +258,11 @@ impl Lifecycle {
         }
     }
 
+    /// Makes the heartbeats ask the controller to fence this broker, or to let it serve again. Does not wait for that.
+    pub fn set_resigning(&self, is_resigning: bool) {
+        self.target.send_replace(if is_resigning { TargetState::Resigning } else { TargetState::Serving });
+    }
+
     /// Asks the controller to admit this broker, and waits until it has and this broker has applied that. Cancel-safe.
     pub async fn serve(&self, mut image: watch::Receiver<Arc<MetadataImage>>) {
         self.target.send_replace(TargetState::Serving);

@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use futures_util::FutureExt as _;
 use ottla_broker_clients::shell::Shell;
 use ottla_broker_node::membership::lifecycle::Lifecycle;
 use ottla_coordinator::CoordinatorHandle;
@@ -124,7 +123,7 @@ async fn react(partitions: &Partitions, lifecycle: &Lifecycle, handle: &Coordina
             if takeover != Takeover::Impossible && partitions.observer.hang().is_some() {
                 if !resign(partitions, lifecycle).await {
                     tracing::warn!("the controller has not elected other leaders: waiting for the disk");
-                    ask_to_serve(partitions, lifecycle);
+                    lifecycle.set_resigning(false);
                     checks.add(Takeover::Impossible, Instant::now());
                     has_resigned = false;
                 } else if takeover == Takeover::Complete
@@ -138,7 +137,7 @@ async fn react(partitions: &Partitions, lifecycle: &Lifecycle, handle: &Coordina
                 }
             }
         } else if std::mem::take(&mut has_resigned) {
-            ask_to_serve(partitions, lifecycle);
+            lifecycle.set_resigning(false);
         }
         stalls.changed().await.expect("the observer has the sender");
     }
@@ -146,8 +145,7 @@ async fn react(partitions: &Partitions, lifecycle: &Lifecycle, handle: &Coordina
 
 /// Makes the heartbeats request fencing, and returns whether the controller has fenced this broker in time.
 async fn resign(partitions: &Partitions, lifecycle: &Lifecycle) -> bool {
-    // The first poll changes the request. The wait that follows it is meant for a broker that stops in any case.
-    lifecycle.resign(&partitions.image()).now_or_never();
+    lifecycle.set_resigning(true);
     let me = BrokerId(partitions.config.node_id);
     // The metadata may not be applied while the disk hangs. The standing shows what the controller has responded.
     let is_fenced = || lifecycle.is_replaced() || partitions.image().broker(me).is_none_or(|own| own.fenced);
@@ -157,11 +155,6 @@ async fn resign(partitions: &Partitions, lifecycle: &Lifecycle) -> bool {
         }
     };
     timeout(FENCING_MAX, fenced).await.is_ok()
-}
-
-/// Undoes [`resign`], without waiting for the controller.
-fn ask_to_serve(partitions: &Partitions, lifecycle: &Lifecycle) {
-    lifecycle.serve(partitions.images.clone()).now_or_never();
 }
 
 /// When the checks of other brokers have last shown less than a complete takeover.

@@ -10,7 +10,7 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 
 use super::usage::{copy_bytes, setting_bytes, settings_bytes};
 use super::{
-    BrokerCondition, BrokerImage, CopyRound, CopyStatus, Endpoint, MetadataDelta, MetadataImage,
+    BrokerCondition, BrokerImage, CopyRound, CopyStatus, Endpoint, Handover, MetadataDelta, MetadataImage,
     MetadataRecord, PartitionImage, Resource, TopicImage, collision_key,
 };
 
@@ -111,7 +111,7 @@ impl MetadataImage {
             rack: record.rack.as_ref().map(|rack| rack.as_str().to_owned()),
             fenced: record.fenced,
             in_controlled_shutdown: record.in_controlled_shutdown,
-            condition: same_process.map(|known| known.condition).unwrap_or_default(),
+            condition: same_process.map(|known| known.condition.clone()).unwrap_or_default(),
             log_dirs: record.log_dirs.clone(),
             directory_epochs: record
                 .directory_epochs
@@ -211,6 +211,10 @@ impl MetadataImage {
             recovering: record.leader_recovery_state == RECOVERING,
             loss_epoch: LeaderEpoch(record.loss_epoch),
             is_leader_offline: record.leader_offline,
+            handover: Handover {
+                successors: brokers(&record.successors),
+                is_required: record.handover_required,
+            },
         });
         let place = usize::try_from(record.partition_id).unwrap_or(usize::MAX);
         let (owner, count, now) = (topic.owner.clone(), topic.partitions.len(), partition.clone());
@@ -339,6 +343,10 @@ fn change(partition: &mut PartitionImage, record: &PartitionChangeRecord) {
     }
     if let Some(returning) = &record.returning_replicas {
         partition.returning = brokers(returning);
+    }
+    if let Some(successors) = &record.successors {
+        partition.handover =
+            Handover { successors: brokers(successors), is_required: record.handover_required };
     }
     if let Some(replicas) = &record.replicas {
         partition.replicas = brokers(replicas);

@@ -1,6 +1,7 @@
 //! Why work is kept away from a broker that is online: an operator has cordoned it, or the controller has degraded it for being slow
 //! or having a broken link.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use ottla_protocol::generated::records::BrokerConditionRecord;
@@ -9,17 +10,21 @@ use ottla_protocol::ids::BrokerId;
 use super::{ApplyError, BrokerImage, MetadataImage, MetadataRecord, Resource};
 use crate::config::keys::broker::CORDONED_LOG_DIRS;
 use crate::features::{BROKER_CONDITIONS_LEVEL, OTTLA_FEATURE};
+use crate::links::Link;
 
 /// The entry of `cordoned.log.dirs` that stands for all log directories.
 pub const ALL_LOG_DIRS: &str = "*";
 
 /// The condition of a broker under its present registration.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BrokerCondition {
     /// What its heartbeats say. Decisions use [`MetadataImage::is_cordoned`].
     pub are_all_dirs_cordoned: bool,
     /// `None` unless it is degraded.
     pub degradation: Option<Degradation>,
+    /// The broken links of a degraded broker. Below [`HANDOVER_LEVEL`](crate::features::HANDOVER_LEVEL) this is empty, and only the
+    /// cause names one of them.
+    pub broken_links: BTreeSet<Link>,
 }
 
 /// The controller's decision to route around a broker.
@@ -64,6 +69,15 @@ impl DegradationCause {
     #[must_use]
     pub fn is_link(self) -> bool {
         self.slowness().is_none()
+    }
+
+    /// The other end of the broken link.
+    #[must_use]
+    pub fn peer(self) -> Option<BrokerId> {
+        match self {
+            Self::Slow(_) => None,
+            Self::UnreachableFrom(peer) | Self::CannotReach(peer) => Some(peer),
+        }
     }
 
     /// The word for it in metrics.
@@ -145,11 +159,29 @@ impl BrokerCondition {
             }
         };
         let degradation = cause.map(|cause| Degradation { since_ms, cause, recovery_ms, isr_min });
-        Ok(Self { are_all_dirs_cordoned: record.all_dirs_cordoned, degradation })
+        let me = BrokerId(record.broker_id);
+        let outbound = record.unreached_brokers.iter().map(|to| Link { from: me, to: BrokerId(*to) });
+        let inbound = record.unreachable_from.iter().map(|from| Link { from: BrokerId(*from), to: me });
+        let broken_links = outbound.chain(inbound).collect();
+        Ok(Self { are_all_dirs_cordoned: record.all_dirs_cordoned, degradation, broken_links })
+    }
+
+    /// Whether a link of the broker `me`, which has this condition, counts as broken. If the broken links are not known individually,
+    /// all do that the cause does not rule out.
+    #[must_use]
+    pub fn breaks(&self, me: BrokerId, link: Link) -> bool {
+        if !self.broken_links.is_empty() {
+            return self.broken_links.contains(&link);
+        }
+        match self.degradation.map(|it| it.cause) {
+            Some(DegradationCause::UnreachableFrom(_)) => link.peer_of(me).is_some(),
+            Some(DegradationCause::CannotReach(_)) => link.from == me,
+            Some(DegradationCause::Slow(_)) | None => false,
+        }
     }
 
     /// The record that gives `broker` this condition.
-    pub fn record(self, broker: &BrokerImage) -> MetadataRecord {
+    pub fn record(&self, broker: &BrokerImage) -> MetadataRecord {
         let healthy = BrokerConditionRecord {
             broker_id: broker.id.0,
             broker_epoch: broker.epoch,
@@ -159,7 +191,15 @@ impl BrokerCondition {
         let Some(Degradation { since_ms, cause, recovery_ms, isr_min }) = self.degradation else {
             return healthy.into();
         };
-        let degraded = BrokerConditionRecord { since_ms, recovery_ms, isr_min, ..healthy };
+        let links = || self.broken_links.iter();
+        let degraded = BrokerConditionRecord {
+            since_ms,
+            recovery_ms,
+            isr_min,
+            unreached_brokers: links().filter(|it| it.from == broker.id).map(|it| it.to.0).collect(),
+            unreachable_from: links().filter(|it| it.to == broker.id).map(|it| it.from.0).collect(),
+            ..healthy
+        };
         match cause {
             DegradationCause::Slow(Slowness { kind, latency_us, peer_latency_us }) => {
                 BrokerConditionRecord { degraded_by: kind as i8, latency_us, peer_latency_us, ..degraded }
@@ -182,7 +222,7 @@ impl MetadataImage {
         self.broker(id)?.condition.degradation
     }
 
-    /// The degraded brokers: either slow ones of one rack, or those with broken links.
+    /// The degraded brokers.
     pub fn degraded_brokers(&self) -> impl Iterator<Item = (&BrokerImage, Degradation)> {
         self.brokers().filter_map(|broker| Some((&**broker, broker.condition.degradation?)))
     }

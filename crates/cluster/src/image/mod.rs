@@ -174,7 +174,7 @@ pub struct PartitionImage {
     pub eligible: Vec<BrokerId>,
     /// Replicas that were eligible and may have lost records since.
     pub last_eligible: Vec<BrokerId>,
-    /// Replicas that are kept out of the ISR because their brokers are degraded.
+    /// Replicas that are kept out of the ISR because their brokers are degraded, or the link to a degraded leader is broken.
     pub degraded: Vec<BrokerId>,
     /// Replicas that were kept out, and may rejoin the ISR but have not yet.
     pub returning: Vec<BrokerId>,
@@ -196,6 +196,17 @@ pub struct PartitionImage {
     /// Whether the leader is the only in-sync replica, and cannot open its log. It stays the leader, so that it can continue after a
     /// repair, but an operator may replace it by an unclean election.
     pub is_leader_offline: bool,
+    /// The controller's request that the leader hand over.
+    pub handover: Handover,
+}
+
+/// A request to the leader of a partition to name its successor. The default is no request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Handover {
+    /// The replicas that it may name, the best one first. They are in sync or eligible.
+    pub successors: Vec<BrokerId>,
+    /// Whether it has to name one even if that lacks records which were acknowledged with `acks=1`.
+    pub is_required: bool,
 }
 
 impl PartitionImage {

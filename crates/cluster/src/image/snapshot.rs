@@ -178,6 +178,8 @@ fn partition_record(topic_id: Uuid, partition_id: i32, partition: &PartitionImag
         last_known_elr: some(&partition.last_eligible),
         loss_epoch: partition.loss_epoch.0,
         leader_offline: partition.is_leader_offline,
+        successors: ids(&partition.handover.successors),
+        handover_required: partition.handover.is_required,
         ..PartitionRecord::default()
     };
     record.into()
@@ -258,6 +260,8 @@ mod tests {
             last_known_elr: Some(vec![3]),
             loss_epoch: 3,
             leader_offline: true,
+            successors: vec![2],
+            handover_required: true,
             ..PartitionRecord::default()
         };
         record.into()

@@ -1,5 +1,6 @@
 //! The leader's side: followers' progress, the resulting high watermark, and the ISR that the leader proposes.
 
+mod handover;
 mod invariants;
 mod yielding;
 
@@ -7,10 +8,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 
+use crate::image::Handover;
 use crate::invariants::ARE_CHECKED;
 use crate::planted::{Bug, planted};
 
 use super::{EpochEnd, Leadership, Measure, Objection, Progress, Replica, Role, Serving, Standing};
+pub use handover::HandoverAnswer;
+use handover::HandoverState;
 use yielding::Comparison;
 
 /// A follower outside the ISR that had caught up this recently is about to join, and the high watermark waits for it. Under load the
@@ -101,6 +105,8 @@ pub struct Proposal {
     pub partition_epoch: i32,
     /// The members with the epochs of their brokers; -1 where unknown.
     pub isr: Vec<(BrokerId, i64)>,
+    /// Set if this answers a request to hand over. The ISR is then the present one.
+    pub handover: Option<HandoverAnswer>,
 }
 
 /// The controller's answer to a proposal.
@@ -137,6 +143,8 @@ struct Follower {
     matches: bool,
     /// The last time at which it had everything that the leader had then; `None` when never.
     caught_up_ms: Option<i64>,
+    /// The last time at which its log was found to have grown.
+    advanced_ms: Option<i64>,
     /// Whether it lacked records at the last update.
     lags: bool,
     /// Whether it is outside the ISR and about to be proposed.
@@ -165,6 +173,7 @@ pub(super) struct LeaderState {
     comparison: Comparison,
     has_had_objection: bool,
     suspicion: Option<Suspicion>,
+    handover: HandoverState,
 }
 
 /// The [`Standing`] of a broker, for a leadership that it affects.
@@ -188,6 +197,7 @@ impl LeaderState {
             comparison: Comparison::None,
             has_had_objection: false,
             suspicion: None,
+            handover: HandoverState::new(epoch_start),
         }
     }
 
@@ -202,11 +212,12 @@ impl LeaderState {
     /// Sets the log's end once the log has been opened.
     pub(super) fn begin_at(&mut self, epoch_start: Offset) {
         self.epoch_start = epoch_start;
+        self.handover.begin_at(epoch_start);
     }
 
     /// Forgets what followers had of the log before it began anew.
     pub(super) fn restart_at(&mut self, start: Offset) {
-        self.epoch_start = start;
+        self.begin_at(start);
         self.followers.clear();
         self.ends.clear();
     }
@@ -280,6 +291,7 @@ impl LeaderState {
             log_start: Offset(-1),
             matches: false,
             caught_up_ms,
+            advanced_ms: None,
             lags: true,
             joins: false,
             has_left: false,
@@ -379,9 +391,13 @@ impl LeaderState {
         (!wanted.clone().eq(isr)).then(|| wanted.copied().collect())
     }
 
-    fn propose(&mut self, now_ms: i64, high_watermark: Offset, context: &LagContext<'_>) -> Option<Action> {
+    fn may_propose(&self, now_ms: i64) -> bool {
         let is_early = self.no_proposal_before_ms.is_some_and(|before| now_ms < before);
-        if self.proposal.is_some() || is_early || self.is_comparing() {
+        self.proposal.is_none() && !is_early && !self.is_comparing()
+    }
+
+    fn propose(&mut self, now_ms: i64, high_watermark: Offset, context: &LagContext<'_>) -> Option<Action> {
+        if !self.may_propose(now_ms) || self.handover.is_draining() {
             return None;
         }
         let isr = self.wanted_isr(now_ms, high_watermark, context)?;
@@ -394,6 +410,7 @@ impl LeaderState {
             leader_epoch: self.leadership.epoch,
             partition_epoch: self.leadership.partition_epoch,
             isr: isr.into_iter().map(|id| (id, epoch_of(id))).collect(),
+            handover: None,
         };
         if ARE_CHECKED {
             self.assert_may_propose(&proposal, high_watermark, context.measure);
@@ -472,6 +489,9 @@ impl Replica {
             return FetchAnswer::OutOfRange;
         }
         let offset = fetch.offset;
+        if offset > follower.progress.end {
+            follower.advanced_ms = Some(now_ms);
+        }
         if fetch.broker_epoch < 0 {
             // The broker may have restarted and lost records.
             follower.progress.end = offset;
@@ -547,7 +567,9 @@ impl Replica {
         // What it wrote since its last fetch came from this leader, too. Reports may arrive out of order.
         let durable = report.durable.min(end);
         follower.progress.durable = follower.progress.durable.max(durable);
-        follower.progress.end = follower.progress.end.max(durable);
+        if durable > follower.progress.end {
+            (follower.progress.end, follower.advanced_ms) = (durable, Some(now_ms));
+        }
         Ok(self.update_isr(now_ms, serving))
     }
 
@@ -635,9 +657,11 @@ impl Replica {
                 if in_flight {
                     state.proposal = None;
                 }
-                if answer.partition_epoch >= state.leadership.partition_epoch {
-                    let ProposalAnswer { partition_epoch, isr, .. } = answer;
-                    state.renew(Leadership { partition_epoch, isr, ..state.leadership.clone() });
+                if answer.partition_epoch > state.leadership.partition_epoch {
+                    // Only the metadata says whether a handover is still requested.
+                    let (ProposalAnswer { partition_epoch, isr, .. }, handover) =
+                        (answer, Handover::default());
+                    state.renew(Leadership { partition_epoch, isr, handover, ..state.leadership.clone() });
                 }
             }
             Err(ProposalError::Unknown) if in_flight => return vec![Action::Propose(proposal.clone())],
@@ -645,6 +669,7 @@ impl Replica {
                 state.proposal = None;
                 state.no_proposal_before_ms = Some(now_ms + REFUSED_MS);
             }
+            Err(ProposalError::Stale) if in_flight => state.handover.handle_stale_answer(),
             Ok(_) | Err(ProposalError::Unknown | ProposalError::Refused | ProposalError::Stale) => {}
         }
         self.update_isr(now_ms, serving)
@@ -666,7 +691,8 @@ impl Replica {
         state.update_comparison(now_ms, serving);
         self.is_log_confirmed |= !state.is_comparing();
         state.update_lags(now_ms, &context);
-        let proposed = state.propose(now_ms, self.high_watermark, &context);
+        let answer = state.hand_over(now_ms, self.high_watermark);
+        let proposed = answer.or_else(|| state.propose(now_ms, self.high_watermark, &context));
         let committed = self.advance().then_some(Action::Committed(self.high_watermark));
         committed.into_iter().chain(proposed).collect()
     }

@@ -9,7 +9,9 @@
 //!
 //! * `acks=all` means that the records are on disk (fdatasynced) on every member of the ISR, which has at
 //!   least `min.insync.replicas` members. Records acknowledged this way are never lost, never reordered, and
-//!   never duplicated for an idempotent producer. `acks=1` and `acks=0` promise nothing across a failover.
+//!   never duplicated for an idempotent producer.
+//! * `acks=1` and `acks=0` promise nothing if the leader fails. A leader that is alive hands over only to a
+//!   replica that has these records, unless none can fetch them and it cannot stay (`leader::handover`).
 //! * The high watermark follows what is on disk, so that records that a consumer has read cannot vanish
 //!   either. It never goes back, and does not advance while the ISR is smaller than `min.insync.replicas`.
 //! * A topic with `ottla.durability=replicated` has Kafka's rule instead: records are acknowledged once they
@@ -25,7 +27,7 @@
 //!   loss that explains the truncation, it objects, and a leader that has committed nothing of its own yields
 //!   to it (`objection`). Otherwise it sets them aside.
 //! * A degraded broker only leaves an ISR that keeps two members and `min.insync.replicas`. Until it is back
-//!   or has failed, that partition needs two in-sync replicas to commit (`PartitionImage::min_isr`).
+//!   or cannot come back, that partition needs two in-sync replicas to commit (`PartitionImage::min_isr`).
 //! * A replica is eligible (KIP-966) if it has left an ISR with fewer members than `min.insync.replicas`:
 //!   nothing more is committed then, so that it has everything committed.
 
@@ -37,16 +39,18 @@ mod standing;
 
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 
-use crate::image::PartitionImage;
+use crate::image::{Handover, PartitionImage};
 use crate::invariants::ARE_CHECKED;
 use crate::planted::{Bug, planted};
+use crate::timeouts::LAG_MS_MAX;
 use follower::FollowerState;
 use leader::LeaderState;
 
 pub use compaction::{CatchUp, CompactionProgress, CompactionReport, FollowerLog};
 pub use follower::{Fetched, FollowerAction, Following};
 pub use leader::{
-    Action, DurableReport, FetchAnswer, FetchRefusal, FollowerFetch, Proposal, ProposalAnswer, ProposalError,
+    Action, DurableReport, FetchAnswer, FetchRefusal, FollowerFetch, HandoverAnswer, Proposal,
+    ProposalAnswer, ProposalError,
 };
 pub use objection::{Objection, Truncation};
 pub use standing::{Standing, StandingDetector};
@@ -124,6 +128,8 @@ pub struct Leadership {
     /// A follower may object to a truncation if its last record has at least this epoch: see [`PartitionImage::loss_epoch`]. `None` while
     /// the cluster's feature level does not let a leader yield.
     pub yields_from: Option<LeaderEpoch>,
+    /// The controller's request to hand over.
+    pub handover: Handover,
 }
 
 impl Leadership {
@@ -141,6 +147,7 @@ impl Leadership {
             kept_out: partition.replicas.iter().copied().filter(is_kept_out).collect(),
             eligible: partition.eligible.clone(),
             yields_from: None,
+            handover: partition.handover.clone(),
         };
         if planted(Bug::CommitsAloneWhenDegraded)
             && min_insync_replicas == 1
@@ -169,9 +176,6 @@ impl Leadership {
 
 /// Returns the epoch of a broker that is registered and serves: neither fenced nor about to stop.
 pub type Serving<'a> = &'a dyn Fn(BrokerId) -> Option<i64>;
-
-/// Default of `replica.lag.time.max.ms`.
-const LAG_MS_MAX: i64 = 30_000;
 
 /// State of one replica.
 #[derive(Debug)]

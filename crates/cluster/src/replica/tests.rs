@@ -13,6 +13,7 @@ fn leadership(isr: &[i32], min_insync_replicas: usize) -> Leadership {
         kept_out: Vec::new(),
         eligible: Vec::new(),
         yields_from: None,
+        handover: Default::default(),
     }
 }
 
@@ -65,6 +66,7 @@ fn a_partition_asks_for_no_more_replicas_than_it_has() {
             recovering: false,
             loss_epoch: LeaderEpoch(0),
             is_leader_offline: false,
+            handover: Default::default(),
         };
         Leadership::of(&partition, 2).min_insync_replicas
     };
@@ -174,5 +176,6 @@ fn who_leaves_an_earlier_leadership_late_follows_this_one() {
 }
 
 mod following;
+mod handover;
 mod leading;
 mod yielding;

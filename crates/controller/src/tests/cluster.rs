@@ -220,13 +220,17 @@ impl Cluster {
                 let (eligible, last) = (("eligible", &p.eligible), ("last eligible", &p.last_eligible));
                 let (adding, removing) = (("adding", &p.adding), ("removing", &p.removing));
                 let (degraded, returning) = (("degraded", &p.degraded), ("returning", &p.returning));
+                let successors = ("successors", &p.handover.successors);
                 let (replicas, isr) = (("of", &p.replicas), ("isr", &p.isr));
-                for (what, ids) in [replicas, isr, eligible, last, adding, removing, degraded, returning] {
+                for (what, ids) in
+                    [replicas, isr, eligible, last, adding, removing, degraded, returning, successors]
+                {
                     let ids: Vec<_> = ids.iter().map(ToString::to_string).collect();
                     if !ids.is_empty() {
                         write!(text, " {what} {}", ids.join(",")).unwrap();
                     }
                 }
+                text.push_str(if p.handover.is_required { " required" } else { "" });
                 writeln!(text, "{}", if p.recovering { " recovering" } else { "" }).unwrap();
             }
         }
@@ -240,11 +244,11 @@ impl Cluster {
 
     /// Finalizes the level from which on there are eligible leader replicas.
     pub(super) fn keep_eligible(&mut self) {
-        let level = FeatureLevelRecord {
-            name: OTTLA_FEATURE.into(),
-            feature_level: ELIGIBLE_LEADERS_LEVEL,
-            ..FeatureLevelRecord::default()
-        };
+        self.set_level(ELIGIBLE_LEADERS_LEVEL);
+    }
+
+    fn set_level(&mut self, feature_level: i16) {
+        let level = FeatureLevelRecord { name: OTTLA_FEATURE.into(), feature_level, ..Default::default() };
         self.script.commit(vec![level.into()]);
     }
 
@@ -263,6 +267,8 @@ mod clocks;
 mod conditions;
 mod elections;
 mod eligible;
+mod handovers;
+mod layouts;
 mod links;
 mod losses;
 mod placement;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use openraft::RaftMetrics;
 use openraft::async_runtime::watch::WatchReceiver;
+use ottla_controller::Voters;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
@@ -17,7 +18,9 @@ use super::disk::DiskHandle;
 use super::local_node::LocalNode;
 use super::reconciler::silence;
 use super::{Raft, TypeConfig, VoterId, leader};
-use crate::limits::{DISK_STALL_MAX, FAULTY_LEADS_MIN, NODE_LIVES, TRANSFER_MAX};
+use crate::limits::{
+    DISK_STALL_MAX, HANDOVER_PAUSE_MAX, HANDOVER_PAUSE_MIN, HANDOVERS_PER_PAUSE_MAX, NODE_LIVES, TRANSFER_MAX,
+};
 use crate::links::Traffic;
 
 /// This node's part in transfers of the leadership.
@@ -27,8 +30,19 @@ pub(crate) struct Handover {
     yielded: watch::Sender<Option<i32>>,
     /// The term and `node.id` of the last other leader that handed over. The lock is only held briefly.
     predecessor: Mutex<Option<(i32, i32)>>,
+    /// The pause after this node's last handover for a fault. The lock is only held briefly.
+    pause: Mutex<Option<Pause>>,
     /// Notified when the broker in this process has a fatal error.
     pub(crate) broker_failed: Notify,
+}
+
+/// Without a pause between handovers, the leadership would move in circles if all nodes had the same fault.
+#[derive(Clone, Copy)]
+struct Pause {
+    began: Instant,
+    length: Duration,
+    /// The first one, and those for a known gain since.
+    handovers: u32,
 }
 
 impl Handover {
@@ -52,6 +66,23 @@ impl Handover {
         self.yielded.subscribe().wait_for(Option::is_some).await.ok();
     }
 
+    /// The number of handovers in the present pause; 0 if there is no pause.
+    fn recent_handovers(&self) -> u32 {
+        let pause = *self.pause.lock().unwrap_or_else(PoisonError::into_inner);
+        pause.filter(|it| it.began.elapsed() < it.length).map_or(0, |it| it.handovers)
+    }
+
+    /// Begins a pause, unless one is running. It is twice as long as the last one if that has just ended.
+    fn count_handover(&self) {
+        let mut last = self.pause.lock().unwrap_or_else(PoisonError::into_inner);
+        let new = |length: Duration| Pause { began: Instant::now(), length, handovers: 1 };
+        *last = Some(match *last {
+            Some(it) if it.began.elapsed() < it.length => Pause { handovers: it.handovers + 1, ..it },
+            Some(it) if it.began.elapsed() < 2 * it.length => new((2 * it.length).min(HANDOVER_PAUSE_MAX)),
+            Some(_) | None => new(HANDOVER_PAUSE_MIN),
+        });
+    }
+
     pub(crate) fn note_predecessor(&self, term: i32, id: i32) {
         *self.predecessor.lock().unwrap_or_else(PoisonError::into_inner) = Some((term, id));
     }
@@ -68,11 +99,11 @@ pub(crate) async fn hand_over_when_faulty(
     local_node: Arc<LocalNode>,
     disk: DiskHandle,
 ) -> std::convert::Infallible {
-    let mut allowed_at = Instant::now();
     loop {
         let stalled = async {
-            // Without this pause, the leadership would move in circles if all nodes had the fault.
-            tokio::time::sleep_until(allowed_at).await;
+            while local_node.handover.recent_handovers() > 0 {
+                sleep(NODE_LIVES).await;
+            }
             tokio::select! {
                 () = disk.hangs(DISK_STALL_MAX) => "the disk of its metadata log is stalled",
                 () = entries_stall(&local_node) => "its entries do not reach a majority of the voters",
@@ -83,10 +114,14 @@ pub(crate) async fn hand_over_when_faulty(
             why = stalled => why,
             () = local_node.handover.broker_failed.notified() => "the broker in its process has failed",
         };
-        if hand_over(&local_node, &[local_node.me.id], None, why).await {
-            allowed_at = Instant::now() + FAULTY_LEADS_MIN;
-        }
+        hand_over(&local_node, &voters(&local_node).electable, why).await;
     }
+}
+
+/// Another voter may have space for the request that this leader cannot write. Returns whether one leads now.
+pub(crate) async fn hand_over_when_full(local_node: &LocalNode) -> bool {
+    local_node.handover.recent_handovers() == 0
+        && hand_over(local_node, &voters(local_node).electable, "the disk of its metadata log is full").await
 }
 
 /// Completes when so many voters accept connections but no entries that nothing can be committed.
@@ -101,30 +136,32 @@ async fn entries_stall(local_node: &LocalNode) {
     }
 }
 
-/// Hands over to the `preferred` voter, or else to any that is not `faulty`, if the other voters that respond
-/// are a majority. Otherwise the successor would need a faulty node's vote, which may take longer than its
-/// election lasts. Returns whether this node has given up its leadership.
-pub(crate) async fn hand_over(
-    local_node: &LocalNode,
-    faulty: &[i32],
-    preferred: Option<i32>,
-    why: &str,
-) -> bool {
-    let Some(raft) = local_node.raft().filter(|_| !local_node.handover.has_yielded()) else { return false };
-    let metrics = raft.metrics().borrow_watched().clone();
-    let silence = silence(&metrics);
-    let voters = metrics.membership_config.voter_ids();
-    let voters: Vec<_> = voters.map(|voter| (voter.id, silence.get(&voter).copied())).collect();
-    if leader(&metrics) != Some(local_node.me) || !has_majority_without(faulty, &voters) {
-        return false;
-    }
+/// The voters that could take over from this node. There are none unless it leads, and those that respond are a majority
+/// without it: its own vote may take longer than an election lasts.
+pub(crate) fn voters(local_node: &LocalNode) -> Voters {
+    let me = local_node.me;
+    let recent = local_node.handover.recent_handovers();
+    let raft =
+        local_node.raft().filter(|_| !local_node.handover.has_yielded() && recent < HANDOVERS_PER_PAUSE_MAX);
+    let electable = raft.map_or_else(Vec::new, |raft| {
+        let metrics = raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let silence = silence(&metrics);
+        let voters = metrics.membership_config.voter_ids().filter(|_| leader(&metrics) == Some(me));
+        electable(me.id, &voters.map(|voter| (voter.id, silence.get(&voter).copied())).collect::<Vec<_>>())
+    });
+    Voters { me: me.id, electable, may_assume_links: recent == 0 }
+}
+
+/// Hands over to one of `successors`, if there are any. Returns whether another node leads now.
+pub(crate) async fn hand_over(local_node: &LocalNode, successors: &[i32], why: &str) -> bool {
+    let Some(raft) = local_node.raft().filter(|_| !successors.is_empty()) else { return false };
     tracing::warn!("this node hands over the leadership of the metadata quorum: {why}");
-    let (chosen, others): (Vec<_>, Vec<_>) = voters
-        .into_iter()
-        .partition(|(id, ago)| Some(*id) == preferred && ago.is_some_and(|it| it < NODE_LIVES));
-    let others: Vec<i32> = others.into_iter().map(|(id, _)| id).collect();
-    transfer_leadership(&raft, local_node.me, if chosen.is_empty() { faulty } else { &others }).await;
-    true
+    local_node.handover.count_handover();
+    let members = local_node.view().members;
+    let others: Vec<i32> =
+        members.voter_ids().map(|it| it.id).filter(|id| !successors.contains(id)).collect();
+    transfer_leadership(&raft, local_node.me, &others).await
 }
 
 /// Hands over leadership to the most advanced voter, so that no election timeout has to pass. Returns whether another node leads now.
@@ -162,11 +199,11 @@ pub(super) async fn transfer_leadership(raft: &Raft, me: VoterId, excluded: &[i3
 }
 
 /// `voters` has the id of each voter, and the time since its last response.
-fn has_majority_without(slow: &[i32], voters: &[(i32, Option<Duration>)]) -> bool {
-    let healthy = voters
-        .iter()
-        .filter(|(id, silence)| !slow.contains(id) && silence.is_some_and(|ago| ago < NODE_LIVES));
-    healthy.count() > voters.len() / 2
+fn electable(me: i32, voters: &[(i32, Option<Duration>)]) -> Vec<i32> {
+    let others =
+        voters.iter().filter(|(id, silence)| *id != me && silence.is_some_and(|ago| ago < NODE_LIVES));
+    let others: Vec<i32> = others.map(|(id, _)| *id).collect();
+    if others.len() > voters.len() / 2 { others } else { Vec::new() }
 }
 
 #[cfg(test)]
@@ -176,8 +213,8 @@ mod tests {
     #[test]
     fn a_slow_leader_is_dispensable_only_while_the_other_voters_respond() {
         let recently = Some(Duration::ZERO);
-        for (third, expected) in [(recently, true), (Some(NODE_LIVES), false), (None, false)] {
-            assert_eq!(has_majority_without(&[1], &[(1, recently), (2, recently), (3, third)]), expected);
+        for (third, expected) in [(recently, &[2, 3][..]), (Some(NODE_LIVES), &[]), (None, &[])] {
+            assert_eq!(electable(1, &[(1, recently), (2, recently), (3, third)]), expected);
         }
     }
 }

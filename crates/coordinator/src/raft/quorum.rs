@@ -30,9 +30,7 @@ use super::{EntryId, Raft, TypeConfig, VoterId, alias, config, is_alone, leader,
 use crate::entry::{EntryKind, LogEntry};
 use crate::error::{OpenError, RequestError};
 use crate::feed::{FeedEntry, FeedError};
-use crate::limits::{
-    COMMIT_MAX, DISK_HANG_MAX, FAULTY_LEADS_MIN, QUORUM_CHANGE_MAX, STOP_WAITS_MAX, TRANSFER_MAX,
-};
+use crate::limits::{COMMIT_MAX, DISK_HANG_MAX, QUORUM_CHANGE_MAX, STOP_WAITS_MAX, TRANSFER_MAX};
 
 /// How long a quorum of one may take to elect its leader, which needs a few syncs.
 const LEAD_DEADLINE: Duration = Duration::from_secs(60);
@@ -71,8 +69,6 @@ pub(crate) struct Quorum {
     stop_expired: AtomicBool,
     /// The pending answer to an abandoned proposal. The lock is only held briefly.
     open_proposal: Mutex<Option<oneshot::Receiver<ClientWriteResult<TypeConfig>>>>,
-    /// When this node gave up leadership because its disk was full. The lock is only held briefly.
-    yielded_at: Mutex<Option<tokio::time::Instant>>,
 }
 
 /// Notifies of changes of leadership.
@@ -146,7 +142,6 @@ impl Quorum {
             stop: CancellationToken::new(),
             stop_expired: AtomicBool::new(false),
             open_proposal: Mutex::new(None),
-            yielded_at: Mutex::new(None),
         })
     }
 
@@ -261,7 +256,7 @@ impl Quorum {
         let staged = self.disk.ask(|reply| DiskRequest::Stage(entry, frees_space, reply)).await;
         match staged.map_err(|error| self.why(&error))? {
             Ok(()) => {}
-            Err(LogError::NoSpace) => return Err(self.yield_leadership().await),
+            Err(LogError::NoSpace) => return Err(RequestError::NoSpace),
             Err(error) if self.fenced().is_none() => return Err(RequestError::Unwritable(error.to_string())),
             Err(error) => return Err(self.why(&error)),
         }
@@ -348,26 +343,6 @@ impl Quorum {
             }
             Some(Ok(Err(error))) => Err(RequestError::Unwritable(error.to_string())),
             Some(Err(_)) | None => Err(RequestError::LeadershipLost),
-        }
-    }
-
-    /// Handles a request that cannot be written because the disk is full. Another voter may have space: it becomes the leader, and gets
-    /// the request. This is not repeated soon, since leadership would move in circles if all disks were full.
-    async fn yield_leadership(&self) -> RequestError {
-        {
-            let mut yielded_at = self.yielded_at.lock().unwrap_or_else(PoisonError::into_inner);
-            if yielded_at.is_some_and(|at| at.elapsed() < FAULTY_LEADS_MIN) {
-                return RequestError::NoSpace;
-            }
-            *yielded_at = Some(tokio::time::Instant::now());
-        }
-        tracing::warn!(
-            "the disk of the metadata log is full: transferring the leadership to another coordinator"
-        );
-        if transfer_leadership(&self.raft, self.me, &[]).await {
-            RequestError::NotLeader
-        } else {
-            RequestError::NoSpace
         }
     }
 

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ottla_protocol::generated::broker_heartbeat::BrokerHeartbeatRequest;
-use ottla_protocol::generated::raft_append::SearchingBroker;
+use ottla_protocol::generated::broker_heartbeat::{BrokerHeartbeatRequest, UnreachedBroker};
+use ottla_protocol::generated::raft_append::{SearchingBroker, SearchingBrokerOutage};
 use ottla_protocol::ids::BrokerId;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -15,9 +15,10 @@ use tokio::time::Instant;
 use crate::limits::{SEARCH_REPORTED_FOR, SEARCHING_BROKERS_MAX};
 
 /// The last heartbeat of a broker at a coordinator that does not lead.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Contact {
-    pub(crate) epoch: i64,
+    /// In a report, only its id, epoch and unreached brokers are set.
+    pub(crate) heartbeat: BrokerHeartbeatRequest,
     pub(crate) at: Instant,
 }
 
@@ -45,7 +46,7 @@ impl SearchingBrokers {
     pub(crate) fn note(&self, heartbeat: &BrokerHeartbeatRequest) {
         let mut state = self.state();
         if !heartbeat.want_fence && !heartbeat.want_shut_down && state.own.len() < SEARCHING_BROKERS_MAX {
-            let contact = Contact { epoch: heartbeat.broker_epoch, at: Instant::now() };
+            let contact = Contact { heartbeat: heartbeat.clone(), at: Instant::now() };
             state.own.insert(BrokerId(heartbeat.broker_id), contact);
         }
     }
@@ -54,9 +55,15 @@ impl SearchingBrokers {
     pub(crate) fn report(&self) -> Vec<SearchingBroker> {
         let mut state = self.state();
         state.own.retain(|_, it| it.at.elapsed() < SEARCH_REPORTED_FOR);
+        let outage = |it: &UnreachedBroker| SearchingBrokerOutage {
+            broker_id: it.broker_id,
+            duration_ms: it.duration_ms,
+            ..Default::default()
+        };
         let brokers = state.own.iter().map(|(id, it)| SearchingBroker {
             broker_id: id.0,
-            broker_epoch: it.epoch,
+            broker_epoch: it.heartbeat.broker_epoch,
+            outages: it.heartbeat.unreached_brokers.iter().map(outage).collect(),
             age_ms: i32::try_from(it.at.elapsed().as_millis() + 1).unwrap_or(i32::MAX),
             ..SearchingBroker::default()
         });
@@ -69,7 +76,18 @@ impl SearchingBrokers {
         for broker in brokers.iter().take(SEARCHING_BROKERS_MAX) {
             if let Some(at) = asked_at.checked_sub(Duration::from_millis(broker.age_ms.unsigned_abs().into()))
             {
-                let contact = Contact { epoch: broker.broker_epoch, at };
+                let unreached = |it: &SearchingBrokerOutage| UnreachedBroker {
+                    broker_id: it.broker_id,
+                    duration_ms: it.duration_ms,
+                    ..Default::default()
+                };
+                let heartbeat = BrokerHeartbeatRequest {
+                    broker_id: broker.broker_id,
+                    broker_epoch: broker.broker_epoch,
+                    unreached_brokers: broker.outages.iter().map(unreached).collect(),
+                    ..BrokerHeartbeatRequest::default()
+                };
+                let contact = Contact { heartbeat, at };
                 self.state().reports.insert((BrokerId(broker.broker_id), coordinator), contact);
                 self.reported.notify_one();
             }

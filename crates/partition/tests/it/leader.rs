@@ -575,6 +575,7 @@ fn a_replica_that_has_room_again_is_looked_at_although_nothing_is_written() {
             kept_out: full.iter().copied().map(BrokerId).collect(),
             eligible: Vec::new(),
             yields_from: None,
+            handover: Default::default(),
         };
         change(&partition, |spec| spec.role = Role::Leader(leadership));
         owner.take()
@@ -597,6 +598,7 @@ fn who_is_eligible_could_lead_in_the_place_of_the_only_one_in_sync() {
         min_insync_replicas: 1,
         eligible: vec![BrokerId(2)],
         yields_from: None,
+        handover: Default::default(),
         ..Leadership::default()
     };
     change(&partition, |spec| spec.role = Role::Leader(leadership));

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
-/// A worker that is busy with one task for this long is stuck. A hanging disk does not keep one busy for so long, since the process ends
-/// before that.
+/// A worker that is busy with one task for this long is stuck. While a disk is stalled, the liveness probe does not count that
+/// as a failure.
 const WORKER_BUSY_MAX: Duration = Duration::from_secs(30);
 
 /// The threads of a runtime.

@@ -114,7 +114,7 @@ impl BrokerState {
 }
 
 /// Part of `AlterPartitionRequest`.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct RequestPartitionData {
     /// (versions 0+)
     pub partition_index: i32,
@@ -128,8 +128,25 @@ pub struct RequestPartitionData {
     pub leader_recovery_state: i8,
     /// Increases with each change of the partition. (versions 0+)
     pub partition_epoch: i32,
+    /// Ottla only: the leader's answer to a request to hand over. It is one of the successors, or the leader itself if it declines. The ISR is ignored then. -1 for a change of the ISR. (versions 0+, tag 10000)
+    pub next_leader: i32,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
+}
+
+impl Default for RequestPartitionData {
+    fn default() -> Self {
+        Self {
+            partition_index: 0,
+            leader_epoch: 0,
+            new_isr: Vec::new(),
+            new_isr_with_epochs: Vec::new(),
+            leader_recovery_state: 0,
+            partition_epoch: 0,
+            next_leader: -1,
+            unknown_tags: Tags::default(),
+        }
+    }
 }
 
 impl RequestPartitionData {
@@ -146,7 +163,14 @@ impl RequestPartitionData {
         }
         out.leader_recovery_state = r.i8();
         out.partition_epoch = r.i32();
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                10000 => out.next_leader = r.i32(),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -168,7 +192,13 @@ impl RequestPartitionData {
         }
         w.i8(self.leader_recovery_state);
         w.i32(self.partition_epoch);
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if self.next_leader != -1 {
+                w.tag(10000, |w| {
+                    w.i32(self.next_leader);
+                });
+            }
+        });
     }
 }
 

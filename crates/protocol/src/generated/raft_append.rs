@@ -365,24 +365,21 @@ impl crate::wire::Message for RaftAppendResponse {
 
 /// Part of `RaftAppendResponse`.
 #[derive(Clone, Debug, PartialEq, Default)]
-pub struct SearchingBroker {
+pub struct SearchingBrokerOutage {
     /// (versions 0+)
     pub broker_id: i32,
-    /// (versions 0+)
-    pub broker_epoch: i64,
-    /// Time since the last such heartbeat. (versions 0+)
-    pub age_ms: i32,
+    /// How long all attempts had failed. (versions 0+)
+    pub duration_ms: i64,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
 
-impl SearchingBroker {
+impl SearchingBrokerOutage {
     /// Decodes the struct in `version`. The reader keeps the first error.
     pub fn read(r: &mut Reader, _version: i16) -> Self {
         let mut out = Self::default();
         out.broker_id = r.i32();
-        out.broker_epoch = r.i64();
-        out.age_ms = r.i32();
+        out.duration_ms = r.i64();
         out.unknown_tags = r.unknown_tags();
         out
     }
@@ -390,8 +387,55 @@ impl SearchingBroker {
     /// Encodes the struct in `version`. The writer keeps the first error.
     pub fn write(&self, w: &mut Writer, _version: i16) {
         w.i32(self.broker_id);
+        w.i64(self.duration_ms);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `RaftAppendResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct SearchingBroker {
+    /// (versions 0+)
+    pub broker_id: i32,
+    /// (versions 0+)
+    pub broker_epoch: i64,
+    /// Time since the last such heartbeat. (versions 0+)
+    pub age_ms: i32,
+    /// The brokers that it could not reach according to that heartbeat. (versions 0+, tag 0)
+    pub outages: Vec<SearchingBrokerOutage>,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl SearchingBroker {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, version: i16) -> Self {
+        let mut out = Self::default();
+        out.broker_id = r.i32();
+        out.broker_epoch = r.i64();
+        out.age_ms = r.i32();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                0 => out.outages = r.array(13, |r| SearchingBrokerOutage::read(r, version)),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, version: i16) {
+        w.i32(self.broker_id);
         w.i64(self.broker_epoch);
         w.i32(self.age_ms);
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if !self.outages.is_empty() {
+                w.tag(0, |w| {
+                    w.array(&self.outages, |w, x| x.write(w, version));
+                });
+            }
+        });
     }
 }

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_cluster::replica::{Proposal, ProposalAnswer, ProposalError};
+use ottla_cluster::planted::{Bug, planted};
+use ottla_cluster::replica::{Proposal, ProposalAnswer, ProposalError, StandingDetector};
 use ottla_partition::append::{Acks, Appended};
 use ottla_partition::copied::CopiedBatches;
 use ottla_partition::read::{ReadFrom, ReadLimits};
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::ids::Offset;
+use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::{BatchHeader, HEADER_BYTES};
 use ottla_storage::log::LogSlice;
 
@@ -39,6 +40,8 @@ pub(super) struct ParkedProduce {
 pub(super) enum Written {
     /// A batch with this checksum.
     Batch(u32),
+    /// The same with `acks=1`, and the leader's lease before the append. It waits only if that has ended.
+    Unreplicated { crc: u32, lease_end_ms: i64 },
     /// A transactional batch or a marker.
     InTransaction,
     /// Batches of the copy with this epoch.
@@ -68,8 +71,9 @@ impl Process {
                         return self.park(env, asker, tp, appended, Written::Batch(header.crc));
                     }
                     Ok(appended) => {
-                        history.check_not_replaced(env, self.address(), tp, appended.epoch);
-                        ClientAnswer::Produced(header.crc, Ok(appended.base_offset))
+                        let lease_end_ms = self.detector.lease_end_ms();
+                        let kind = Written::Unreplicated { crc: header.crc, lease_end_ms };
+                        return self.park(env, asker, tp, appended, kind);
                     }
                     Err(error) => ClientAnswer::Produced(header.crc, Err(failure(&error))),
                 }
@@ -188,15 +192,19 @@ impl Process {
 
     pub(super) fn answer_produces(&mut self, env: &mut Env, history: &mut History) {
         let (me, now_ms) = (self.address(), self.wall_ms(env));
-        let partitions = &self.partitions;
+        let (partitions, detector, life, steady_ms) =
+            (&self.partitions, &self.detector, self.life, self.steady_ms(env));
         self.produces.retain(|parked| {
             let Some(partition) = partitions.get(&parked.tp) else { return false };
             let (upto, epoch) = (parked.appended.next_offset, parked.appended.epoch);
-            let answer = match if parked.appended.is_committed {
-                Ok(true)
-            } else {
-                partition.is_committed(upto, epoch)
-            } {
+            let is_done = match parked.kind {
+                Written::Unreplicated { lease_end_ms, .. } => {
+                    may_acknowledge(detector, partition, epoch, lease_end_ms, steady_ms)
+                }
+                _ if parked.appended.is_committed => Ok(true),
+                _ => partition.is_committed(upto, epoch),
+            };
+            let answer = match is_done {
                 Ok(true) => Ok(parked.appended.base_offset),
                 Ok(false) if env.now_us < parked.until_us => return true,
                 Ok(false) | Err(_) => Err(Failure::Unknown),
@@ -204,12 +212,17 @@ impl Process {
             if let (Written::Batch(crc), Ok(base)) = (parked.kind, answer) {
                 history.acknowledge(env, me, (parked.tp, epoch), base, crc);
             }
+            if let (Written::Unreplicated { .. }, Ok(_)) = (parked.kind, answer) {
+                history.acknowledge_unreplicated(env, (me, life), (parked.tp, epoch), upto);
+            }
             let answer = match parked.kind {
                 Written::Copy(copy_epoch) => ClientAnswer::Copied(answer.and_then(|_| {
                     let finished = partition.finish_copied(copy_epoch, &parked.appended, Offset(0), now_ms);
                     finished.map_err(|error| failure(&error))
                 })),
-                Written::Batch(crc) => ClientAnswer::Produced(crc, answer),
+                Written::Batch(crc) | Written::Unreplicated { crc, .. } => {
+                    ClientAnswer::Produced(crc, answer)
+                }
                 Written::InTransaction => {
                     ClientAnswer::Written(answer.map(drop).map_err(|_| ErrorCode::RequestTimedOut))
                 }
@@ -255,6 +268,23 @@ impl Process {
             // An error will occur again with the next write.
             drop(directory.has_room_again(4096));
         }
+    }
+}
+
+/// Whether a write with `acks=1` may be acknowledged now. It was appended in `epoch`, under a lease that ends at `lease_end_ms`.
+fn may_acknowledge(
+    detector: &StandingDetector,
+    partition: &Partition,
+    epoch: LeaderEpoch,
+    lease_end_ms: i64,
+    now_ms: i64,
+) -> Result<bool, PartitionError> {
+    if now_ms <= lease_end_ms || partition.is_led_alone() || planted(Bug::StalledLeaderAcknowledges) {
+        Ok(true)
+    } else if !partition.has_led_since(epoch) || partition.is_isolated() || partition.is_stale_leader() {
+        Err(PartitionError::NotLeader)
+    } else {
+        Ok(now_ms <= detector.lease_end_ms())
     }
 }
 

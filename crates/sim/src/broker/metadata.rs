@@ -94,8 +94,8 @@ impl Process {
     }
 
     pub(super) fn heartbeat(&mut self, env: &mut Env) {
-        if self.controls.values().any(|control| matches!(control, PendingControl::Heartbeat)) {
-            self.controls.retain(|_, control| !matches!(control, PendingControl::Heartbeat));
+        if self.controls.values().any(|control| matches!(control, PendingControl::Heartbeat(_))) {
+            self.controls.retain(|_, control| !matches!(control, PendingControl::Heartbeat(_)));
             self.other_controller(env, self.controller);
         }
         let offline = self.owner.directories.iter().filter(|directory| directory.fenced().is_some());
@@ -120,7 +120,7 @@ impl Process {
         self.heartbeat = self.ask_controller(
             env,
             ControlRequest::Heartbeat(request, self.life),
-            PendingControl::Heartbeat,
+            PendingControl::Heartbeat(self.steady_ms(env)),
         );
         let after_us = if self.wants_to_stop { HEARTBEAT_US / 5 } else { HEARTBEAT_US };
         self.wait(env, after_us, Timer::Heartbeat(self.heartbeat));
@@ -138,7 +138,7 @@ impl Process {
             self.other_controller(env, from);
             if matches!(self.controls.get(&correlation), Some(PendingControl::Proposals(_))) {
                 self.wait(env, BACKOFF_US, Timer::Proposed(correlation));
-            } else if let Some(PendingControl::Heartbeat) = self.controls.remove(&correlation) {
+            } else if let Some(PendingControl::Heartbeat(_)) = self.controls.remove(&correlation) {
                 self.wait(env, BACKOFF_US, Timer::Heartbeat(correlation));
             }
             return;
@@ -151,7 +151,7 @@ impl Process {
                 self.epoch = response.broker_epoch;
                 self.heartbeat(env);
             }
-            (Some(PendingControl::Heartbeat), ControlAnswer::Heartbeat(index, response)) => {
+            (Some(PendingControl::Heartbeat(sent_ms)), ControlAnswer::Heartbeat(index, response)) => {
                 if response.error_code != 0 {
                     // A request of an earlier process arrived late, and was taken for a new registration. This process
                     // has been replaced.
@@ -163,6 +163,7 @@ impl Process {
                 self.is_fenced = response.is_fenced;
                 self.detector
                     .handle_heartbeat_response(index, response.is_fenced && !response.should_shut_down);
+                self.detector.handle_controller_confirmation(sent_ms);
                 self.may_stop |= response.should_shut_down && self.wants_to_stop;
             }
             (Some(PendingControl::Proposals(proposals)), ControlAnswer::Alter(response)) => {
@@ -294,6 +295,7 @@ impl Process {
                 leader_epoch: proposal.leader_epoch.0,
                 partition_epoch: proposal.partition_epoch,
                 new_isr_with_epochs: members.collect(),
+                next_leader: proposal.handover.as_ref().map_or(-1, |it| it.next_leader.0),
                 ..RequestPartitionData::default()
             };
             topics.push(RequestTopicData {

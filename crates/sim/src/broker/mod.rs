@@ -193,6 +193,8 @@ pub(crate) struct Process {
     detector: StandingDetector,
     /// The standing that the partitions have been given.
     standing: Standing,
+    /// Requests with lower numbers were sent before the last stall.
+    resumed: Correlation,
     feed: Correlation,
     /// Requests for metadata since the last response. All but the latest have timed out.
     feed_attempts: u32,
@@ -255,7 +257,8 @@ struct Shards {
 /// A pending request to the controller.
 enum PendingControl {
     Register,
-    Heartbeat,
+    /// When it was sent.
+    Heartbeat(i64),
     Proposals(Vec<(Tp, Proposal)>),
     Forwarded(Asker),
     Tiers,
@@ -363,6 +366,7 @@ impl Broker {
             controls: BTreeMap::new(),
             detector: StandingDetector::new(self.id, SESSION_MS),
             standing: Standing::Trusted,
+            resumed: 0,
             feed: 0,
             feed_attempts: 0,
             heartbeat: 0,

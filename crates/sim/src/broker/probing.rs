@@ -5,7 +5,7 @@ use ottla_cluster::links::{LinkFault, Traffic};
 use ottla_cluster::replica::Standing;
 use ottla_protocol::ids::BrokerId;
 
-use super::Process;
+use super::{PendingControl, Process};
 use crate::env::Env;
 use crate::message::{Address, Correlation, Message, Timer};
 
@@ -45,7 +45,14 @@ impl Process {
 
     /// Passes this broker's standing to its partitions.
     pub(super) fn update_standing(&mut self, env: &mut Env) {
-        let standing = self.detector.update(self.steady_ms(env), &self.image);
+        let stalled_ms = self.detector.stalled_ms();
+        let standing = &self.detector.update(self.steady_ms(env), &self.image).clone();
+        if self.detector.stalled_ms() != stalled_ms && self.epoch >= 0 {
+            env.trace.count("stalls noticed");
+            self.resumed = env.correlation();
+            self.controls.retain(|_, control| !matches!(control, PendingControl::Heartbeat(_)));
+            self.heartbeat(env);
+        }
         if *standing != self.standing {
             env.trace.tell(|| format!("broker {} is {standing:?}", self.id));
             env.trace.count(match standing {
@@ -63,6 +70,10 @@ impl Process {
     pub(super) fn handle_probed(&mut self, from: Address, correlation: Correlation, is_fenced: bool) {
         if self.detector.asks_peers() {
             self.detector.handle_peer_response(BrokerId(from.cast_signed()), is_fenced);
+            if !is_fenced && correlation > self.resumed {
+                self.detector
+                    .handle_peer_confirmation(BrokerId(from.cast_signed()), self.detector.stalled_ms());
+            }
         }
         if let Some(probe) = self.probes.remove(&correlation).filter(|it| it.is_large) {
             self.links.handle_success(probe.peer, Traffic::Probe);

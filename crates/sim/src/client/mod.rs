@@ -85,6 +85,8 @@ pub(crate) struct Client {
     pub workload: Box<dyn Workload>,
     leaders: BTreeMap<Tp, (Address, LeaderEpoch)>,
     must_look: bool,
+    /// The broker that was asked last, and whether that has timed out. As in real clients, another one is then asked for metadata.
+    last_asked: (Address, bool),
     outstanding: Vec<Correlation>,
 }
 
@@ -96,6 +98,7 @@ impl Client {
             workload,
             leaders: BTreeMap::new(),
             must_look: true,
+            last_asked: (0, false),
             outstanding: Vec::new(),
         }
     }
@@ -113,7 +116,7 @@ impl Client {
             env.reconnect(self.address);
             env.trace.count("client timeouts");
             self.outstanding.clear();
-            self.must_look = true;
+            (self.must_look, self.last_asked.1) = (true, true);
             self.workload.timed_out(env);
             self.ask(env, history);
         }
@@ -126,10 +129,12 @@ impl Client {
                 (leader, self.workload.request(env, epoch), self.workload.requests_behind())
             }
             None => {
-                let any = env.random.between(1, u64::from(self.brokers));
-                (u32::try_from(any).unwrap_or(1), ClientRequest::Metadata, Vec::new())
+                let any = u32::try_from(env.random.between(1, u64::from(self.brokers))).unwrap_or(1);
+                let to = if self.last_asked == (any, true) { any % self.brokers + 1 } else { any };
+                (to, ClientRequest::Metadata, Vec::new())
             }
         };
+        self.last_asked = (to, false);
         self.workload.sent(history);
         let timeout_us = if known.is_some() { self.workload.timeout_us(env) } else { ANSWER_TIMEOUT_US };
         for request in std::iter::once(request).chain(behind) {

@@ -1,14 +1,14 @@
 //! Invariants of degraded brokers:
 //!
-//! * A slow broker is the only degraded one, and only until another broker fails. Up to half of the brokers may
-//!   be degraded for broken links, also while others are offline. A broker that is offline is not degraded.
-//! * A degraded broker is only kept out of an ISR that has two members and `min.insync.replicas`. A partition
-//!   that it has left commits nothing with one replica.
-//! * A member of an ISR that cannot reach other brokers leads. Any other degraded broker leads only if all
-//!   members are degraded.
-//! * A leader that is alone in its ISR when it is found unreachable yields to a healthy eligible replica.
+//! * A broker that is offline is not degraded.
+//! * A replica is only kept out of an ISR that has two members and `min.insync.replicas`, and only if its broker is
+//!   slow or its link to the leader is broken. A partition that it has left commits nothing with one replica.
+//! * A slow broker that leads is asked to hand over, unless all members of the ISR are degraded.
+//! * A leader that is alone in its ISR when nobody is found to reach it, and may not commit alone, is required to
+//!   hand over to a healthy eligible replica.
 
 use ottla_cluster::image::{DegradationCause, MetadataImage, PartitionImage, Resource};
+use ottla_cluster::links::Link;
 use ottla_protocol::ids::{BrokerId, Offset};
 
 use super::History;
@@ -25,12 +25,12 @@ impl History {
                 if let Some(what) = broken_limit(image, partition, min_isr) {
                     self.violate(env, format!("degraded: {what} in {} {number}: {partition:?}", topic.name));
                 }
-                if let Some(before) = self.image.partition(topic.id, number)
-                    && before.isr == [before.leader]
-                    && is_unreachable(image, before.leader)
-                    && !is_unreachable(&self.image, before.leader)
+                let others = || partition.replicas.iter().filter(|id| **id != partition.leader);
+                let is_unreachable = others().all(|id| is_broken(image, *id, partition.leader));
+                let healthy = others().filter(|id| is_healthy(image, partition, **id));
+                if is_unreachable && partition.isr == [partition.leader] && min_isr > 1 && healthy.count() > 1
                 {
-                    if partition.leader != before.leader {
+                    if partition.handover.is_required {
                         env.trace.count("unreachable sole leaders replaced");
                     } else if partition.eligible.iter().any(|id| is_healthy(image, partition, *id)) {
                         self.violate(env, format!("degraded: an unreachable leader stays: {partition:?}"));
@@ -45,10 +45,7 @@ impl History {
 
     fn check_degraded_brokers(&mut self, env: &mut Env, image: &MetadataImage) {
         let degraded: Vec<_> = image.degraded_brokers().map(|(broker, it)| (broker.id, it)).collect();
-        let slow = degraded.iter().find(|(_, it)| !it.cause.is_link()).map(|(id, _)| *id);
-        if degraded.len() > slow.map_or(image.brokers().count() / 2, |_| 1) {
-            self.violate(env, format!("degraded: {degraded:?} at the same time"));
-        } else if degraded.len() > 1 {
+        if degraded.len() > 1 {
             env.trace.count("several brokers degraded");
         }
         for (id, degradation) in degraded {
@@ -64,17 +61,6 @@ impl History {
                     DegradationCause::CannotReach(_) => "degradations for outbound links",
                 });
             }
-        }
-        let Some(slow) = slow else { return };
-        let has_failed = |id| self.image.serving_epoch(id).is_some() && image.serving_epoch(id).is_none();
-        // Every failure ends a slow broker's degradation. A new one may begin in the same step if the failed
-        // broker has no replicas.
-        let is_continued = self.image.degradation(slow).is_some();
-        let has_replicas =
-            |id| image.topics().any(|topic| topic.partitions().any(|(_, it)| it.replicas.contains(&id)));
-        let forbids = |id| has_failed(id) && (is_continued || has_replicas(id));
-        if let Some(failed) = image.brokers().find(|it| forbids(it.id)) {
-            self.violate(env, format!("degraded: broker {slow} although broker {} has failed", failed.id));
         }
     }
 
@@ -102,8 +88,11 @@ impl History {
     }
 }
 
-fn is_unreachable(image: &MetadataImage, id: BrokerId) -> bool {
-    image.degradation(id).is_some_and(|it| matches!(it.cause, DegradationCause::UnreachableFrom(_)))
+fn is_broken(image: &MetadataImage, from: BrokerId, to: BrokerId) -> bool {
+    [from, to]
+        .into_iter()
+        .filter_map(|id| image.broker(id))
+        .any(|it| it.condition.broken_links.contains(&Link { from, to }))
 }
 
 fn is_healthy(image: &MetadataImage, partition: &PartitionImage, id: BrokerId) -> bool {
@@ -114,20 +103,21 @@ fn is_healthy(image: &MetadataImage, partition: &PartitionImage, id: BrokerId) -
 
 fn broken_limit(image: &MetadataImage, partition: &PartitionImage, min_isr: usize) -> Option<&'static str> {
     let is_degraded = |id: &BrokerId| image.degradation(*id).is_some();
-    let cannot_follow = |id: &BrokerId| {
-        image.degradation(*id).is_some_and(|it| matches!(it.cause, DegradationCause::CannotReach(_)))
-    };
+    let is_slow = |id: BrokerId| image.degradation(id).is_some_and(|it| !it.cause.is_link());
+    let has_broken_link = partition
+        .replicas
+        .iter()
+        .any(|id| image.broker(*id).is_some_and(|it| !it.condition.broken_links.is_empty()));
     if !partition.degraded.is_empty() && partition.isr.len() < min_isr.max(2) {
         Some("a replica is kept out of too small an ISR")
-    } else if !partition.degraded.iter().all(is_degraded) {
-        Some("a replica is kept out although its broker is not degraded")
-    } else if partition.isr.len() == 1 || cannot_follow(&partition.leader) {
-        None
-    } else if partition.partition_epoch > 0 && partition.isr.iter().any(cannot_follow) {
-        // A new partition has all replicas in its ISR until the controller's next tick.
-        Some("a broker that cannot reach others has to follow")
-    } else if is_degraded(&partition.leader) && !partition.isr.iter().all(is_degraded) {
-        Some("a degraded broker leads although another could")
+    } else if !partition.degraded.iter().all(|id| is_slow(*id) || is_broken(image, *id, partition.leader)) {
+        Some("a replica is kept out although it is neither slow nor cut off from the leader")
+    } else if is_slow(partition.leader)
+        && !has_broken_link
+        && partition.handover.successors.is_empty()
+        && !partition.isr.iter().all(is_degraded)
+    {
+        Some("a slow broker leads although another could")
     } else {
         None
     }

@@ -35,6 +35,7 @@ mod stranded;
 mod tiers;
 mod transactions;
 mod unclean;
+mod unreplicated;
 mod uploaded;
 mod watermark;
 
@@ -146,6 +147,12 @@ pub(crate) struct History {
     acknowledged: Vec<(Tp, LeaderEpoch, Offset, u32)>,
     /// When each replaced leader first acknowledged a write. `None` before the lasting fault.
     replaced_since_us: Option<BTreeMap<(Tp, LeaderEpoch), u64>>,
+    unreplicated: unreplicated::Leaderships,
+    /// The leader epochs that have ended with a handover, and until when their leaders wait for its outcome.
+    handed_over: BTreeMap<(Tp, LeaderEpoch), u64>,
+    /// The leader epochs that have ended while their leaders were stalled.
+    replaced_in_stall: BTreeSet<(Tp, LeaderEpoch)>,
+    forced_election_us: Option<u64>,
     cleanup: Cleanup,
     compacts: bool,
     /// Offset up to which any replica has been compacted.
@@ -196,6 +203,10 @@ impl History {
             inherited: BTreeMap::new(),
             acknowledged: Vec::new(),
             replaced_since_us: None,
+            unreplicated: BTreeMap::new(),
+            handed_over: BTreeMap::new(),
+            replaced_in_stall: BTreeSet::new(),
+            forced_election_us: None,
             cleanup: config.cleanup,
             compacts: config.compacts,
             cleaned: SmallMap::default(),
@@ -233,6 +244,7 @@ impl History {
         self.check_moved(env, image);
         self.check_degraded(env, image);
         self.check_stranded(env, image);
+        self.check_unreplicated(env, image);
         let before = std::mem::replace(&mut self.image, image.clone());
         self.follow_tiers(env, &before);
         self.follow_copy(env);

@@ -10,6 +10,9 @@ use crate::message::{Address, Tp};
 impl History {
     /// Called while a leader waits for the answer to a proposal.
     pub(crate) fn check_proposed(&mut self, env: &Env, leader: Address, tp: Tp, proposal: &Proposal) {
+        if let Some(answer) = &proposal.handover {
+            return self.note_handover_answer(env, leader, tp, answer);
+        }
         let Some(known) = self.image.partition(tp.0, tp.1).filter(|_| !self.is_unsettled(tp)) else { return };
         // A proposal that is based on an older ISR can no longer be accepted.
         if (known.leader_epoch, known.partition_epoch) != (proposal.leader_epoch, proposal.partition_epoch) {

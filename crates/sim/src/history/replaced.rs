@@ -19,7 +19,7 @@ impl History {
     }
 
     /// Called when the leader of `epoch` acknowledges a write with acks=1.
-    pub(crate) fn check_not_replaced(&mut self, env: &Env, broker: Address, tp: Tp, epoch: LeaderEpoch) {
+    pub(super) fn check_not_replaced(&mut self, env: &Env, broker: Address, tp: Tp, epoch: LeaderEpoch) {
         let Some(replaced_since_us) = &mut self.replaced_since_us else { return };
         if self.image.partition(tp.0, tp.1).is_some_and(|it| it.leader.0 != broker.cast_signed())
             && env.now_us > *replaced_since_us.entry((tp, epoch)).or_insert(env.now_us) + GRACE_US

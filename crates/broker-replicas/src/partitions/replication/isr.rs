@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_broker_node::membership::controller_client::ControllerClient;
-use ottla_cluster::replica::{Proposal, ProposalAnswer, ProposalError};
+use ottla_cluster::replica::{HandoverAnswer, Proposal, ProposalAnswer, ProposalError};
 use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_partition::{
@@ -26,6 +26,9 @@ use crate::partitions::topics::Topics;
 const TICK: Duration = Duration::from_millis(100);
 /// Pause before a request whose outcome is unknown is sent again.
 const AGAIN: Duration = Duration::from_millis(100);
+
+/// The errors which show that the leader epoch of a proposal has ended. A repeated proposal gets the second one.
+const LEADER_CHANGED: [i16; 2] = [ErrorCode::NewLeaderElected.code(), ErrorCode::FencedLeaderEpoch.code()];
 
 /// The controller's response, or the error code if it could not be asked.
 pub type IsrAnswer<'a> = Pin<Box<dyn Future<Output = Result<AlterPartitionResponse, ErrorCode>> + Send + 'a>>;
@@ -66,15 +69,10 @@ pub(super) async fn propose(shared: Arc<Shared>, controller: Arc<dyn IsrControll
         let mut is_unknown = false;
         for (partition, proposal) in proposed {
             let key = (partition.key().topic_id, partition.key().index);
-            let answer = answers.get(&key).cloned().unwrap_or(Err(ProposalError::Unknown));
-            if let Some(successor) =
-                proposal.successor_of(shared.me).filter(|_| answer == Err(ProposalError::Stale))
-            {
-                tracing::warn!(
-                    partition = %partition.key(),
-                    %successor,
-                    "handing over the leadership: a follower has records that this replica lacks; unless this machine has lost power, check its disk"
-                );
+            let response = answers.get(&key);
+            let answer = response.map_or(Err(ProposalError::Unknown), |it| answer_of(it));
+            if response.is_some_and(|it| LEADER_CHANGED.contains(&it.error_code)) {
+                report_handover(&shared, &partition, &proposal);
             }
             is_unknown |= answer == Err(ProposalError::Unknown);
             partition.as_leader().handle_proposal_answer(&proposal, answer, &serving, clock::steady_ms());
@@ -86,6 +84,30 @@ pub(super) async fn propose(shared: Arc<Shared>, controller: Arc<dyn IsrControll
                 () = shared.stop.cancelled() => return,
             }
         }
+    }
+}
+
+/// Logs a change of the leader that needs the operator's attention.
+fn report_handover(shared: &Shared, partition: &Partition, proposal: &Proposal) {
+    if let Some(successor) = proposal.successor_of(shared.me) {
+        tracing::warn!(
+            partition = %partition.key(),
+            %successor,
+            "handing over the leadership: a follower has records that this replica lacks; unless this machine has lost power, check its disk"
+        );
+    }
+    if let Some(HandoverAnswer { next_leader, lost }) =
+        proposal.handover.as_ref().filter(|it| !it.lost.is_empty())
+    {
+        shared.metrics.replication.handover_lost_records.add(lost.end.0.abs_diff(lost.start.0));
+        tracing::warn!(
+            partition = %partition.key(),
+            successor = %next_leader,
+            first_offset = lost.start.0,
+            last_offset = lost.end.0 - 1,
+            "records that were written with acks=0 or acks=1 are lost: this broker had to hand over the partition, and no replica \
+             could fetch them"
+        );
     }
 }
 
@@ -106,6 +128,7 @@ fn request(shared: &Shared, proposed: &Proposed) -> AlterPartitionRequest {
             leader_epoch: proposal.leader_epoch.0,
             partition_epoch: proposal.partition_epoch,
             new_isr_with_epochs: proposal.isr.iter().map(member).collect(),
+            next_leader: proposal.handover.as_ref().map_or(-1, |it| it.next_leader.0),
             ..RequestPartitionData::default()
         });
     }
@@ -117,15 +140,15 @@ fn request(shared: &Shared, proposed: &Proposed) -> AlterPartitionRequest {
     }
 }
 
-type Answers = BTreeMap<(Uuid, i32), Result<ProposalAnswer, ProposalError>>;
+type Answers<'a> = BTreeMap<(Uuid, i32), &'a ResponsePartitionData>;
 
-fn answers_of(answer: &Result<AlterPartitionResponse, ErrorCode>) -> Answers {
+fn answers_of(answer: &Result<AlterPartitionResponse, ErrorCode>) -> Answers<'_> {
     let Ok(response) = answer else { return Answers::new() };
     if response.error_code != 0 {
         return Answers::new();
     }
     let all = response.topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| (topic.topic_id, p)));
-    all.map(|(topic_id, partition)| ((topic_id, partition.partition_index), answer_of(partition))).collect()
+    all.map(|(topic_id, partition)| ((topic_id, partition.partition_index), partition)).collect()
 }
 
 /// The outcome of a proposal by its error code. Codes that are not listed leave it unknown.

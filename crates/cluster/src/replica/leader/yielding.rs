@@ -113,6 +113,7 @@ impl Replica {
             leader_epoch: state.leadership.epoch,
             partition_epoch: state.leadership.partition_epoch,
             isr: vec![(fetch.id, fetch.broker_epoch)],
+            handover: None,
         };
         state.proposal = Some(proposal.clone());
         (accepted, vec![Action::Propose(proposal)])

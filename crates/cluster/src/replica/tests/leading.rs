@@ -30,6 +30,7 @@ impl Script {
             kept_out: Vec::new(),
             eligible: Vec::new(),
             yields_from: None,
+            handover: Default::default(),
         };
         replica.handle_lead(leadership.clone());
         let serving = (1..=3).map(|id| (BrokerId(id), i64::from(10 + id))).collect();

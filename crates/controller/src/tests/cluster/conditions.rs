@@ -14,12 +14,7 @@ const NOBODY: [i32; 0] = [];
 impl Cluster {
     pub(super) fn with_conditions(count: i32, replicas: &[i32]) -> Self {
         let mut c = Self::with_topic(count, replicas);
-        let level = FeatureLevelRecord {
-            name: OTTLA_FEATURE.into(),
-            feature_level: BROKER_CONDITIONS_LEVEL,
-            ..Default::default()
-        };
-        c.script.commit(vec![level.into()]);
+        c.set_level(BROKER_CONDITIONS_LEVEL);
         c
     }
 
@@ -121,11 +116,14 @@ fn slow_responses_count_only_if_most_observers_see_them() {
 }
 
 #[test]
-fn only_one_rack_is_degraded_at_a_time() {
+fn a_rack_that_has_become_fast_returns_as_soon_as_another_broker_is_degraded() {
     let mut c = Cluster::with_conditions(4, &[1, 2, 3, 4]);
     assert_eq!(c.sync(5, &[200, 1, 200, 1]), [1, 3]);
-    assert_eq!(c.sync(20, &[1, 200, 1, 1]), [1, 3]);
     c.check_partition(2, "isr 2,4 degraded 1,3");
+    assert_eq!(c.sync(5, &[1, 200, 1, 1]), [2]);
+    c.check_partition(4, "isr 2,4 returning 1,3");
+    c.isr("a", &[2, 4, 1, 3]);
+    c.check_partition(4, "isr 4,1,3 degraded 2");
 }
 
 #[test]
@@ -147,7 +145,7 @@ fn an_isr_keeps_two_members_and_its_minimum() {
 }
 
 #[test]
-fn the_loss_of_another_broker_ends_the_degradation_and_commits_wait_for_a_second_replica() {
+fn after_the_loss_of_another_broker_a_slow_replica_returns_and_commits_wait_for_a_second_replica() {
     let losses: [fn(&mut Cluster); 3] = [
         |c| c.kill(2),
         |c| c.beat_as(&BrokerHeartbeatRequest { want_shut_down: true, ..c.heartbeat(2) }),
@@ -157,13 +155,14 @@ fn the_loss_of_another_broker_ends_the_degradation_and_commits_wait_for_a_second
         let mut c = Cluster::with_first_degraded(3);
         lose(&mut c);
         c.check_partition(3, "isr 3 eligible 2 returning 1");
-        assert!(c.script.image().degradation(BrokerId(1)).is_none() && !c.may_commit());
+        assert!(!c.may_commit());
         c.isr("a", &[3, 1]);
         assert!(c.may_commit());
     }
     let mut c = Cluster::with_conditions(4, &[1, 2, 3, 4]);
     c.kill(2);
-    assert_eq!(c.sync(10, &[200, 1, 1, 1]), NOBODY);
+    assert_eq!(c.sync(10, &[200, 1, 1, 1]), [1]);
+    c.check_partition(3, "isr 3,4 degraded 1");
 }
 
 #[test]

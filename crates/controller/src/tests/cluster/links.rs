@@ -17,17 +17,21 @@ fn add_links(request: &mut BrokerHeartbeatRequest, links: &[(i32, i32)], duratio
 impl Cluster {
     fn with_links(count: i32, replicas: &[i32]) -> Self {
         let mut c = Self::with_topic(count, replicas);
-        let level = FeatureLevelRecord {
-            name: OTTLA_FEATURE.into(),
-            feature_level: BROKEN_LINKS_LEVEL,
-            ..Default::default()
-        };
-        c.script.commit(vec![level.into()]);
+        c.set_level(BROKEN_LINKS_LEVEL);
+        c.use_all_links(count);
         c
     }
 
+    /// Gives each broker a partition that all others follow. These topics are listed before `a`.
+    pub(super) fn use_all_links(&mut self, count: i32) {
+        for first in 0..count {
+            let replicas: Vec<i32> = (0..count).map(|n| (first + n) % count + 1).collect();
+            self.script.create(vec![assigned(&first.to_string(), &[(0, &replicas)])], false);
+        }
+    }
+
     /// These links are broken for a while. Returns the brokers that are degraded then.
-    fn cut(&mut self, seconds: i64, links: &[(i32, i32)]) -> Vec<i32> {
+    pub(super) fn cut(&mut self, seconds: i64, links: &[(i32, i32)]) -> Vec<i32> {
         self.report(seconds, |request| add_links(request, links, 5000))
     }
 }
@@ -58,7 +62,7 @@ fn one_end_of_a_link_is_kept_until_another_broker_explains_more() {
 #[test]
 fn of_two_degraded_replicas_the_one_whose_link_is_within_the_partition_leaves() {
     let mut c = Cluster::with_links(5, &[5, 4, 3]);
-    assert_eq!(c.cut(3, &[(2, 4), (4, 2), (3, 5), (5, 3)]), [4, 5]);
+    assert_eq!(c.cut(3, &[(1, 4), (2, 4), (4, 2), (3, 5), (5, 3), (5, 2)]), [4, 5]);
     c.check_partition(3, "isr 4,3 degraded 5");
 }
 
@@ -97,7 +101,7 @@ fn an_unreachable_leader_that_has_removed_its_followers_yields_only_to_an_eligib
 }
 
 #[test]
-fn a_broken_link_takes_precedence_over_slowness_and_outlasts_the_failure_of_another_broker() {
+fn a_broken_link_and_a_slow_broker_are_both_avoided_also_after_the_failure_of_another_broker() {
     let mut c = Cluster::with_links(5, &[1, 2, 3, 4, 5]);
     let slow = |it: &mut BrokerHeartbeatRequest| it.sync_us = if it.broker_id == 2 { 200_000 } else { 1000 };
     assert_eq!(c.report(5, slow), [2]);
@@ -105,11 +109,11 @@ fn a_broken_link_takes_precedence_over_slowness_and_outlasts_the_failure_of_anot
         slow(it);
         add_links(it, TO_FIRST, 5000);
     };
-    assert_eq!(c.report(10, both), [1]);
+    assert_eq!(c.report(10, both), [1, 2]);
     c.kill(4);
-    assert_eq!(c.cut(0, &[]), [1]);
+    c.check_partition(3, "isr 3,5 degraded 1,2");
     c.kill(1);
-    assert_eq!(c.cut(0, &[]), NOBODY);
+    assert_eq!(c.cut(0, &[]), [2]);
     assert_eq!(c.cut(3, &[(3, 5)]), [5]);
 }
 

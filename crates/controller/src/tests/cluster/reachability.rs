@@ -7,13 +7,16 @@ impl Cluster {
         self.script.image().brokers().filter(|it| it.fenced).map(|it| it.id.0).collect()
     }
 
-    /// These brokers reach coordinator 12. Returns whether the controller is cut off.
+    /// These brokers reach coordinator 12, which could be elected. Returns whether the controller hands the quorum over.
     fn search(&mut self, ids: &[i32]) -> bool {
         for id in ids {
-            let epoch = self.epoch(*id);
-            self.soft_state.handle_searching(self.script.image(), BrokerId(*id), epoch, 12, self.now_ms);
+            let heartbeat = self.heartbeat(*id);
+            self.soft_state.handle_searching(self.script.image(), &heartbeat, 12, self.now_ms);
         }
-        self.soft_state.cut_off(self.now_ms).is_some()
+        self.soft_state.set_voters(Voters { me: 11, electable: vec![12], may_assume_links: true });
+        self.script.text.clear();
+        self.pass(100, &[1]);
+        self.script.text.contains("cannot reach its controller listener")
     }
 
     /// Three brokers send heartbeats for more than a session, those in `behind` with this offset.
@@ -35,10 +38,11 @@ impl Cluster {
 #[test]
 fn the_controller_is_cut_off_only_while_most_brokers_reach_other_coordinators() {
     let mut c = Cluster::new(3, &[]);
-    c.pass(2000, &[1]);
+    c.pass(2000, &[1, 3]);
     assert!(!c.search(&[]) && !c.search(&[2]));
-    assert!(c.search(&[3]));
     c.pass(2000, &[1]);
+    assert!(c.search(&[2, 3]));
+    c.pass(5000, &[1]);
     assert_eq!(c.fenced_ids(), [2, 3]);
     assert!(!c.search(&[]));
     assert!(c.search(&[2, 3]), "fenced brokers count");

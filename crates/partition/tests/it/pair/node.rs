@@ -164,6 +164,7 @@ impl Node {
             kept_out: Vec::new(),
             eligible: Vec::new(),
             yields_from: None,
+            handover: Default::default(),
         };
         self.change(|spec| spec.role = Role::Leader(leadership));
     }

@@ -437,10 +437,14 @@ pub struct PartitionRecord {
     pub loss_epoch: i32,
     /// Ottla only: the leader is the only in-sync replica, and cannot open its log. (versions 0+, tag 10001)
     pub leader_offline: bool,
-    /// Ottla only: replicas that are kept out of the ISR because their brokers are slow. (versions 0+, tag 10002)
+    /// Ottla only: replicas that are kept out of the ISR because their brokers are slow or cannot reach the leader. (versions 0+, tag 10002)
     pub degraded_replicas: Vec<i32>,
     /// Ottla only: replicas that were kept out, and have not rejoined the ISR yet. (versions 0+, tag 10003)
     pub returning_replicas: Vec<i32>,
+    /// Ottla only: the replicas to which the leader is asked to hand over, the best one first. (versions 0+, tag 10004)
+    pub successors: Vec<i32>,
+    /// Ottla only: the leader has to hand over even if no successor has all records that it has acknowledged. (versions 0+, tag 10005)
+    pub handover_required: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -465,6 +469,8 @@ impl Default for PartitionRecord {
             leader_offline: false,
             degraded_replicas: Vec::new(),
             returning_replicas: Vec::new(),
+            successors: Vec::new(),
+            handover_required: false,
             unknown_tags: Tags::default(),
         }
     }
@@ -496,6 +502,8 @@ impl PartitionRecord {
                 10001 => out.leader_offline = r.bool(),
                 10002 => out.degraded_replicas = r.array(4, Reader::i32),
                 10003 => out.returning_replicas = r.array(4, Reader::i32),
+                10004 => out.successors = r.array(4, Reader::i32),
+                10005 => out.handover_required = r.bool(),
                 _ => return false,
             }
             true
@@ -562,6 +570,16 @@ impl PartitionRecord {
             if !self.returning_replicas.is_empty() {
                 w.tag(10003, |w| {
                     w.array(&self.returning_replicas, |w, x| w.i32(*x));
+                });
+            }
+            if !self.successors.is_empty() {
+                w.tag(10004, |w| {
+                    w.array(&self.successors, |w, x| w.i32(*x));
+                });
+            }
+            if self.handover_required {
+                w.tag(10005, |w| {
+                    w.bool(self.handover_required);
                 });
             }
         });
@@ -670,10 +688,14 @@ pub struct PartitionChangeRecord {
     pub loss_epoch: i32,
     /// Ottla only: 1 if the leader cannot open its log, -1 if that no longer holds, 0 if unchanged. (versions 0+, tag 10001)
     pub leader_offline: i8,
-    /// Ottla only: replicas that are kept out of the ISR because their brokers are slow. (versions 0+, tag 10002, nullable in 0+)
+    /// Ottla only: replicas that are kept out of the ISR because their brokers are slow or cannot reach the leader. (versions 0+, tag 10002, nullable in 0+)
     pub degraded_replicas: Option<Vec<i32>>,
     /// Ottla only: replicas that were kept out, and have not rejoined the ISR yet. (versions 0+, tag 10003, nullable in 0+)
     pub returning_replicas: Option<Vec<i32>>,
+    /// Ottla only: the replicas to which the leader is asked to hand over, the best one first. (versions 0+, tag 10004, nullable in 0+)
+    pub successors: Option<Vec<i32>>,
+    /// Ottla only: the leader has to hand over even if no successor has all records that it has acknowledged. Ignored if `Successors` is null. (versions 0+, tag 10005)
+    pub handover_required: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -696,6 +718,8 @@ impl Default for PartitionChangeRecord {
             leader_offline: 0,
             degraded_replicas: None,
             returning_replicas: None,
+            successors: None,
+            handover_required: false,
             unknown_tags: Tags::default(),
         }
     }
@@ -723,6 +747,8 @@ impl PartitionChangeRecord {
                 10001 => out.leader_offline = r.i8(),
                 10002 => out.degraded_replicas = r.nullable_array(4, Reader::i32),
                 10003 => out.returning_replicas = r.nullable_array(4, Reader::i32),
+                10004 => out.successors = r.nullable_array(4, Reader::i32),
+                10005 => out.handover_required = r.bool(),
                 _ => return false,
             }
             true
@@ -809,6 +835,16 @@ impl PartitionChangeRecord {
             if self.returning_replicas.is_some() {
                 w.tag(10003, |w| {
                     w.nullable_array(&self.returning_replicas, |w, x| w.i32(*x));
+                });
+            }
+            if self.successors.is_some() {
+                w.tag(10004, |w| {
+                    w.nullable_array(&self.successors, |w, x| w.i32(*x));
+                });
+            }
+            if self.handover_required {
+                w.tag(10005, |w| {
+                    w.bool(self.handover_required);
                 });
             }
         });
@@ -2568,6 +2604,10 @@ pub struct BrokerConditionRecord {
     pub isr_min: i32,
     /// The broker at the other end of the broken link; -1 for other causes. (versions 0+, tag 0)
     pub peer_id: i32,
+    /// The brokers that it cannot reach. If this list and the next are empty, its broken links are not known individually. (versions 0+, tag 1)
+    pub unreached_brokers: Vec<i32>,
+    /// The brokers that cannot reach it. (versions 0+, tag 2)
+    pub unreachable_from: Vec<i32>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -2585,6 +2625,8 @@ impl Default for BrokerConditionRecord {
             recovery_ms: 0,
             isr_min: 0,
             peer_id: -1,
+            unreached_brokers: Vec::new(),
+            unreachable_from: Vec::new(),
             unknown_tags: Tags::default(),
         }
     }
@@ -2607,6 +2649,8 @@ impl BrokerConditionRecord {
         let unknown = r.tags(|r, tag| {
             match tag {
                 0 => out.peer_id = r.i32(),
+                1 => out.unreached_brokers = r.array(4, Reader::i32),
+                2 => out.unreachable_from = r.array(4, Reader::i32),
                 _ => return false,
             }
             true
@@ -2631,6 +2675,16 @@ impl BrokerConditionRecord {
             if self.peer_id != -1 {
                 w.tag(0, |w| {
                     w.i32(self.peer_id);
+                });
+            }
+            if !self.unreached_brokers.is_empty() {
+                w.tag(1, |w| {
+                    w.array(&self.unreached_brokers, |w, x| w.i32(*x));
+                });
+            }
+            if !self.unreachable_from.is_empty() {
+                w.tag(2, |w| {
+                    w.array(&self.unreachable_from, |w, x| w.i32(*x));
                 });
             }
         });

@@ -14,19 +14,16 @@ static BROKER_STATE: StructSchema = StructSchema {
 };
 
 static REQUEST_PARTITION_DATA: StructSchema = StructSchema {
-    name: "RequestPartitionData",
-    fields: &[
-        FieldSchema::new("PartitionIndex", Type::Int32, 0, i16::MAX),
-        FieldSchema::new("LeaderEpoch", Type::Int32, 0, i16::MAX)
-            .about("Increases with each leader election."),
-        FieldSchema::new("NewIsr", Type::Int32, 0, 2).array().is("brokerId"),
-        FieldSchema::new("NewIsrWithEpochs", Type::Struct(&BROKER_STATE), 3, i16::MAX).array(),
-        FieldSchema::new("LeaderRecoveryState", Type::Int8, 1, i16::MAX)
-            .default("0")
-            .about("0: recovered, 1: recovering after an unclean election."),
-        FieldSchema::new("PartitionEpoch", Type::Int32, 0, i16::MAX)
-            .about("Increases with each change of the partition."),
-    ],
+name: "RequestPartitionData",
+fields: &[
+FieldSchema::new("PartitionIndex", Type::Int32, 0, i16::MAX),
+FieldSchema::new("LeaderEpoch", Type::Int32, 0, i16::MAX).about("Increases with each leader election."),
+FieldSchema::new("NewIsr", Type::Int32, 0, 2).array().is("brokerId"),
+FieldSchema::new("NewIsrWithEpochs", Type::Struct(&BROKER_STATE), 3, i16::MAX).array(),
+FieldSchema::new("LeaderRecoveryState", Type::Int8, 1, i16::MAX).default("0").about("0: recovered, 1: recovering after an unclean election."),
+FieldSchema::new("PartitionEpoch", Type::Int32, 0, i16::MAX).about("Increases with each change of the partition."),
+FieldSchema::new("NextLeader", Type::Int32, 0, i16::MAX).tag(10000, 0, i16::MAX).default("-1").is("brokerId").about("Ottla only: the leader's answer to a request to hand over. It is one of the successors, or the leader itself if it declines. The ISR is ignored then. -1 for a change of the ISR."),
+],
 };
 
 static REQUEST_TOPIC_DATA: StructSchema = StructSchema {

@@ -50,12 +50,24 @@ recode: recode::<crate::generated::raft_append::RaftAppendRequest>,
 decode: decode::<crate::generated::raft_append::RaftAppendRequest>,
 };
 
+static SEARCHING_BROKER_OUTAGE: StructSchema = StructSchema {
+    name: "SearchingBrokerOutage",
+    fields: &[
+        FieldSchema::new("BrokerId", Type::Int32, 0, i16::MAX).is("brokerId"),
+        FieldSchema::new("DurationMs", Type::Int64, 0, i16::MAX).about("How long all attempts had failed."),
+    ],
+};
+
 static SEARCHING_BROKER: StructSchema = StructSchema {
     name: "SearchingBroker",
     fields: &[
         FieldSchema::new("BrokerId", Type::Int32, 0, i16::MAX).is("brokerId"),
         FieldSchema::new("BrokerEpoch", Type::Int64, 0, i16::MAX),
         FieldSchema::new("AgeMs", Type::Int32, 0, i16::MAX).about("Time since the last such heartbeat."),
+        FieldSchema::new("Outages", Type::Struct(&SEARCHING_BROKER_OUTAGE), 0, i16::MAX)
+            .array()
+            .tag(0, 0, i16::MAX)
+            .about("The brokers that it could not reach according to that heartbeat."),
     ],
 };
 

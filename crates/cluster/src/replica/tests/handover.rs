@@ -1,0 +1,130 @@
+//! A leader that is asked to hand over. It has acknowledged ten records with `acks=1`, and its followers have five.
+
+use super::*;
+use crate::image::Handover;
+use crate::timeouts::{HANDOVER_ANSWER_MS, HANDOVER_DRAIN_MS, HANDOVER_PAUSE_MS, SILENCE_MS};
+
+const ALL_SERVE: Serving<'static> = &|_| Some(7);
+
+struct Leader(Replica);
+
+impl Leader {
+    fn new() -> Self {
+        let mut leader = Self(Replica::new(BrokerId(1), Durability::Durable, progress(0, 0), Offset(0)));
+        leader.0.handle_lead(leadership(&[1, 2, 3], 2));
+        leader.0.handle_local_progress(progress(10, 10));
+        leader.0.handle_acknowledged(Offset(10));
+        assert_eq!([leader.fetch(0, 2, 5), leader.fetch(0, 3, 5)], [None, None]);
+        leader
+    }
+
+    fn asked(is_required: bool) -> Self {
+        let mut leader = Self::new();
+        leader.ask(is_required);
+        leader
+    }
+
+    fn ask(&mut self, is_required: bool) {
+        let handover = Handover { successors: vec![BrokerId(2), BrokerId(3)], is_required };
+        self.0.handle_lead(Leadership { partition_epoch: 1, handover, ..leadership(&[1, 2, 3], 2) });
+    }
+
+    fn fetch(&mut self, now_ms: i64, id: i32, offset: i64) -> Option<(i32, i64)> {
+        let fetch = FollowerFetch {
+            id: BrokerId(id),
+            broker_epoch: 7,
+            leader_epoch: LeaderEpoch(0),
+            offset: Offset(offset),
+            last_epoch: LeaderEpoch::NONE,
+            log_start: Offset(0),
+            objection: None,
+        };
+        let FetchAnswer::Serve(actions) = self.0.handle_fetch(now_ms, &fetch, None, ALL_SERVE) else {
+            panic!("the fetch is refused")
+        };
+        named(&actions)
+    }
+
+    fn tick(&mut self, now_ms: i64) -> Option<(i32, i64)> {
+        named(&self.0.tick(now_ms, ALL_SERVE))
+    }
+
+    fn answer(&mut self, now_ms: i64, error: Option<ProposalError>) -> Option<(i32, i64)> {
+        let proposal = self.0.proposal().unwrap().clone();
+        let isr = self.0.leadership().unwrap().isr.clone();
+        let unchanged = ProposalAnswer { leader_epoch: LeaderEpoch(0), partition_epoch: 1, isr };
+        named(&self.0.handle_proposal_answer(now_ms, &proposal, error.map_or(Ok(unchanged), Err), ALL_SERVE))
+    }
+}
+
+/// The next leader that is proposed, and the number of lost records.
+fn named(actions: &[Action]) -> Option<(i32, i64)> {
+    actions.iter().find_map(|action| match action {
+        Action::Propose(it) => {
+            it.handover.as_ref().map(|it| (it.next_leader.0, it.lost.end.0 - it.lost.start.0))
+        }
+        Action::Committed(_) => None,
+    })
+}
+
+#[test]
+fn the_leader_stops_acknowledging_until_the_best_successor_has_its_records() {
+    let mut leader = Leader::asked(false);
+    assert_eq!((leader.tick(1), leader.0.is_handing_over()), (None, true));
+    assert_eq!(
+        [leader.fetch(2, 3, 10), leader.fetch(3, 2, 9), leader.fetch(4, 2, 10)],
+        [None, None, Some((2, 0))]
+    );
+    leader.answer(5, Some(ProposalError::Stale));
+    assert_eq!((leader.tick(2 * HANDOVER_ANSWER_MS), leader.0.is_handing_over()), (None, true));
+}
+
+#[test]
+fn a_successor_that_does_not_fetch_is_passed_over() {
+    let mut leader = Leader::new();
+    leader.fetch(SILENCE_MS, 3, 10);
+    leader.ask(false);
+    assert_eq!(leader.tick(SILENCE_MS), Some((3, 0)));
+}
+
+#[test]
+fn records_that_were_not_acknowledged_do_not_delay_a_handover() {
+    let mut leader = Leader::asked(false);
+    leader.0.handle_acknowledged(Offset(5));
+    assert_eq!(leader.tick(1), Some((2, 0)));
+}
+
+#[test]
+fn if_nobody_fetches_the_longest_log_leads_only_in_a_required_handover() {
+    for (is_required, expected) in [(true, (3, 3)), (false, (1, 0))] {
+        let mut leader = Leader::new();
+        leader.fetch(0, 3, 7);
+        leader.ask(is_required);
+        assert_eq!((leader.tick(SILENCE_MS), leader.0.is_handing_over()), (Some(expected), is_required));
+    }
+}
+
+#[test]
+fn a_wait_in_vain_ends_in_time_and_is_not_repeated_soon() {
+    let mut leader = Leader::asked(false);
+    assert_eq!(
+        [leader.tick(0), leader.fetch(1500, 2, 6), leader.fetch(HANDOVER_DRAIN_MS - 1, 2, 7)],
+        [None; 3]
+    );
+    assert_eq!(leader.tick(HANDOVER_DRAIN_MS), Some((1, 0)));
+    assert_eq!([leader.answer(HANDOVER_DRAIN_MS, None), leader.fetch(5000, 2, 8)], [None; 2]);
+    assert!(!leader.0.is_handing_over());
+    leader.0.handle_lag_limit(i64::MAX);
+    leader.fetch(HANDOVER_DRAIN_MS + HANDOVER_PAUSE_MS, 2, 9);
+    assert!(leader.0.is_handing_over());
+}
+
+#[test]
+fn writes_resume_while_the_controller_does_not_respond() {
+    let mut leader = Leader::asked(true);
+    assert_eq!([leader.fetch(0, 2, 10), leader.answer(1, Some(ProposalError::Unknown))], [Some((2, 0)); 2]);
+    assert_eq!(leader.tick(HANDOVER_ANSWER_MS), Some((1, 0)));
+    assert_eq!(leader.answer(9000, Some(ProposalError::Unknown)), Some((1, 0)));
+    assert!(!leader.0.is_handing_over());
+    assert_eq!(leader.answer(9001, None), Some((2, 0)));
+}

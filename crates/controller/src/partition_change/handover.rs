@@ -1,0 +1,93 @@
+//! A leader that is alive is not replaced at once, since its followers may lack records that it has acknowledged with
+//! `acks=1`. It stays the leader, and the change lists its possible successors. The leader then names one of them in
+//! AlterPartition, or declines (`cluster::replica::leader::handover`).
+
+use ottla_cluster::features::{HANDOVER_LEVEL, OTTLA_FEATURE};
+use ottla_cluster::image::{FULL_DIRECTORY, Handover};
+use ottla_protocol::generated::records::PartitionChangeRecord;
+use ottla_protocol::ids::BrokerId;
+
+use super::{Election, NO_LEADER, PartitionChange, has_directory, numbers};
+
+impl PartitionChange<'_> {
+    /// Applies the leader's answer: one of its successors, or itself if it declines.
+    pub(crate) fn answer_handover(&mut self, next_leader: BrokerId) {
+        if next_leader == self.partition.leader {
+            self.is_handover_declined = true;
+        } else {
+            self.election = Election::Successor(next_leader);
+        }
+    }
+
+    /// The record; `None` when nothing changes.
+    pub(crate) fn record(mut self) -> Option<PartitionChangeRecord> {
+        let (old, unchanged) = (self.partition, self.record.clone());
+        if let Some(first) = old.handover.successors.first() {
+            // Every other reason for the handover shows in the metadata, and is derived from it again.
+            if self.election == Election::Clean
+                && old.replicas.first() == Some(first)
+                && !self.is_handover_declined
+            {
+                self.election = Election::Preferred;
+            }
+            if !self.can_lead(old.leader) {
+                self.leave_isr(old.leader);
+            }
+        }
+        let mut staying = self.can_hand_over().then(|| self.clone());
+        let mut elected = self.settle();
+        let mut handover = Handover::default();
+        let is_replaced = ![old.leader, NO_LEADER].contains(&elected.leader) && !elected.unclean;
+        if let Some(mut staying) = staying.take_if(|_| is_replaced) {
+            staying.keep_leader();
+            elected = staying.settle();
+            handover = staying.handover_towards(&self);
+            self = staying;
+        }
+        if handover != old.handover {
+            self.record.successors = Some(numbers(&handover.successors));
+            self.record.handover_required = handover.is_required;
+        }
+        Some(self.finish(&elected)).filter(|record| *record != unchanged)
+    }
+
+    /// Whether the leader is running, has its whole log, and has yet to name its successor.
+    fn can_hand_over(&self) -> bool {
+        let leader = self.partition.leader;
+        let directory = self.directory(leader);
+        self.image.feature(OTTLA_FEATURE) >= HANDOVER_LEVEL
+            && !matches!(self.election, Election::Next | Election::Successor(_))
+            && self.image.broker(leader).is_some_and(|it| !it.fenced)
+            && self.is_replica(leader)
+            && (directory == FULL_DIRECTORY || has_directory(self.image, leader, directory))
+            && !self.is_suspect(leader)
+            && !self.is_leader_offline
+    }
+
+    fn keep_leader(&mut self) {
+        let old = self.partition;
+        self.keeps_leader = true;
+        if !self.isr.contains(&old.leader) {
+            let place = old.isr.iter().position(|id| *id == old.leader).unwrap_or(0);
+            self.isr.insert(place.min(self.isr.len()), old.leader);
+        }
+    }
+
+    /// The request to a leader that is kept for now. `wanted` is the same change with a new leader.
+    fn handover_towards(&self, wanted: &Self) -> Handover {
+        let leader = self.partition.leader;
+        let rank = self.ranking();
+        let must_leave = !self.can_lead(leader);
+        let is_better = |id: BrokerId| must_leave || !wanted.is_replica(leader) || rank(id) < rank(leader);
+        let eligible = if self.isr.contains(&wanted.leader) { Vec::new() } else { self.eligible() };
+        let replicas = wanted.replicas.iter().map(|(id, _)| *id).filter(|id| *id != leader);
+        let electable =
+            replicas.filter(|id| self.may_lead(*id) || (eligible.contains(id) && self.can_lead(*id)));
+        let mut successors: Vec<BrokerId> =
+            electable.filter(|id| *id == wanted.leader || is_better(*id)).collect();
+        successors.sort_by_key(|id| (*id != wanted.leader, rank(*id)));
+        // Losing records is only worth it for a successor that can commit.
+        let is_blocked = rank(leader).cannot_commit && successors.iter().any(|id| !rank(*id).cannot_commit);
+        Handover { is_required: !successors.is_empty() && (must_leave || is_blocked), successors }
+    }
+}

@@ -1,0 +1,390 @@
+//! Chooses the reaction to brokers that cannot reach each other or the controller. This is a pure function.
+//!
+//! A candidate says which brokers without a connection to the controller keep serving, which brokers are degraded for
+//! their links, and whether another coordinator takes the quorum over. A model of the partitions gives each candidate a
+//! [`Score`]. Among equal ones, the first wins: it degrades nobody, and lets sessions expire as Kafka does.
+//!
+//! These constraints hold for every candidate:
+//!
+//! * Only replicas that have all committed records are elected, and an ISR keeps two members ([`Routes`]).
+//! * A broker whose heartbeats reach the controller is never fenced.
+//! * Slow brokers are always degraded, since [`Routes`] takes one out of an ISR only if that makes the partition faster.
+//!
+//! The model counts a replica as a member of the ISR although a reaction keeps it out, and assumes both the present and
+//! the preferred leader. So a reaction does not look needless because it has worked.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_cluster::features::{COORDINATOR_FEATURE, HANDOVER_LEVEL, OTTLA_FEATURE};
+use ottla_cluster::image::{
+    BrokerCondition, Degradation, DegradationCause, LatencyKind, MetadataImage, PartitionImage, Slowness,
+};
+use ottla_cluster::limits::DEGRADED_ISR_MIN;
+use ottla_cluster::links::Link;
+use ottla_protocol::ids::BrokerId;
+
+use super::routes::Routes;
+use crate::partition_change::has_directory;
+use crate::placement::is_active;
+
+/// Of more layouts than this, an even sample is judged, so that the choice stays quick in a large cluster.
+const LAYOUTS_MAX: usize = 500;
+
+/// The coordinators, as the controller sees them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Voters {
+    /// The controller's `node.id`.
+    pub me: i32,
+    /// The voters that could be elected in its place.
+    pub electable: Vec<i32>,
+    /// Whether a broker that reaches the controller may be assumed to reach its successor. If handovers always relied on
+    /// that, they could go round in circles.
+    pub may_assume_links: bool,
+}
+
+/// The present faults.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Facts {
+    pub(crate) broken_links: BTreeSet<Link>,
+    pub(crate) slow: BTreeSet<BrokerId>,
+    /// The brokers that are running but do not reach the controller, with the coordinators that they do reach.
+    pub(crate) searching: BTreeMap<BrokerId, BTreeSet<i32>>,
+    /// The brokers that no coordinator hears from, but whose sessions have not expired yet.
+    pub(crate) silent: BTreeSet<BrokerId>,
+    pub(crate) voters: Voters,
+}
+
+/// The brokers to degrade, each with its broken links.
+pub(crate) type Degraded = BTreeMap<BrokerId, BTreeSet<Link>>;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Choice {
+    pub(crate) degraded: Degraded,
+    /// The brokers that serve although they do not reach the controller.
+    pub(crate) kept: BTreeSet<BrokerId>,
+    /// The coordinators of which one should take the quorum over; empty if the controller stays.
+    pub(crate) successors: Vec<i32>,
+}
+
+/// Numbers of partitions, by decreasing importance. Only a gain in these is worth a handover of the quorum.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Service {
+    /// They commit, at the latest when their leader has removed a follower for its lag.
+    committing: usize,
+    /// They commit without such a wait.
+    prompt: usize,
+    /// They also wait for no slow broker.
+    fast: usize,
+    /// They commit with at least two copies.
+    redundant: usize,
+    /// They commit, and their leader reaches the controller.
+    connected: usize,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Score {
+    service: Service,
+    replicas_in_sync: usize,
+    /// The broken links between brokers that lead. Transactions need these, even if replication does not.
+    links_between_leaders: Reverse<usize>,
+}
+
+/// What the outcome for a partition depends on.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Layout {
+    /// Those with a usable directory, the preferred leader first.
+    replicas: Vec<BrokerId>,
+    /// Those that are in sync or eligible, or would be without a reaction.
+    members: Vec<BrokerId>,
+    /// Those of them that are not in the ISR.
+    absent: Vec<BrokerId>,
+    leader: BrokerId,
+    min_isr: usize,
+}
+
+struct Model<'a> {
+    image: &'a MetadataImage,
+    facts: &'a Facts,
+    /// The partitions that a fault concerns: each layout with their number.
+    layouts: Vec<(Layout, usize)>,
+    /// The brokers that are running and not about to stop.
+    running: BTreeSet<BrokerId>,
+    knows_single_links: bool,
+}
+
+/// The state of the cluster after one reaction.
+struct Candidate<'a> {
+    /// The brokers that serve.
+    conditions: BTreeMap<BrokerId, BrokerCondition>,
+    disconnected: &'a BTreeSet<BrokerId>,
+}
+
+/// `min_isr` returns a topic's `min.insync.replicas`.
+pub(crate) fn choose(image: &MetadataImage, facts: &Facts, min_isr: &dyn Fn(&str) -> usize) -> Choice {
+    let model = Model::new(image, facts, min_isr);
+    let searching: BTreeSet<BrokerId> =
+        facts.searching.keys().filter(|id| model.running.contains(id)).copied().collect();
+    let (score, choice) = model.best(&searching);
+
+    let is_degraded = |node: i32| has_broker(image, node) && image.degradation(BrokerId(node)).is_some();
+    let merit = |service: Service, disconnected: &BTreeSet<BrokerId>, controller: i32| {
+        (service, 2 * disconnected.len() < model.running.len(), !is_degraded(controller))
+    };
+    let (mut best, mut successors) = (merit(score.service, &searching, facts.voters.me), Vec::new());
+    let mut services = BTreeMap::from([(searching.clone(), score.service)]);
+    for &voter in facts.voters.electable.iter().filter(|voter| !is_degraded(**voter)) {
+        let disconnected = model.disconnected_from(voter);
+        let service =
+            *services.entry(disconnected.clone()).or_insert_with(|| model.best(&disconnected).0.service);
+        let merit = merit(service, &disconnected, voter);
+        if merit > best {
+            (best, successors) = (merit, vec![voter]);
+        } else if merit == best && !successors.is_empty() {
+            successors.push(voter);
+        }
+    }
+    if successors.is_empty() {
+        return choice;
+    }
+    // The successor decides about the brokers. Until then, none is fenced or unfenced.
+    let kept = searching.into_iter().filter(|id| is_active(image, *id)).collect();
+    Choice { kept, successors, ..choice }
+}
+
+/// Whether a coordinator shares its process with a broker.
+fn has_broker(image: &MetadataImage, node: i32) -> bool {
+    image.broker(BrokerId(node)).is_some_and(|it| it.features.contains_key(COORDINATOR_FEATURE))
+}
+
+/// The cause that describes these links of a broker.
+pub(super) fn cause_of(id: BrokerId, links: &BTreeSet<Link>) -> Option<DegradationCause> {
+    let inbound =
+        links.iter().find(|link| link.to == id).map(|link| DegradationCause::UnreachableFrom(link.from));
+    inbound.or(links.first().map(|link| DegradationCause::CannotReach(link.to)))
+}
+
+impl<'a> Model<'a> {
+    fn new(image: &'a MetadataImage, facts: &'a Facts, min_isr: &dyn Fn(&str) -> usize) -> Self {
+        let is_suspect = |id: &BrokerId| facts.slow.contains(id) || facts.searching.contains_key(id);
+        let is_broken =
+            |from: &BrokerId, to: &BrokerId| facts.broken_links.contains(&Link { from: *from, to: *to });
+        let is_concerned = |it: &PartitionImage| {
+            it.replicas.iter().any(|id| is_suspect(id) || it.replicas.iter().any(|to| is_broken(id, to)))
+        };
+        let mut counts: BTreeMap<Layout, usize> = BTreeMap::new();
+        let has_choice = !facts.broken_links.is_empty() || !facts.searching.is_empty();
+        for topic in image.topics().take_while(|_| has_choice) {
+            let mut configured = None;
+            for it in topic.partitions.iter().filter(|it| is_concerned(it)) {
+                let usable =
+                    it.replicas.iter().filter(|id| has_directory(image, **id, it.directory_on(**id)));
+                let replicas: Vec<BrokerId> = usable.copied().collect();
+                let lists = [&it.isr, &it.eligible, &it.degraded, &it.returning];
+                let members: Vec<BrokerId> = replicas
+                    .iter()
+                    .filter(|id| lists.iter().any(|list| list.contains(id)))
+                    .copied()
+                    .collect();
+                let absent = members.iter().filter(|id| !it.isr.contains(id)).copied().collect();
+                let min_isr =
+                    it.replication_factor().min(*configured.get_or_insert_with(|| min_isr(&topic.name)));
+                *counts
+                    .entry(Layout { replicas, members, absent, leader: it.leader, min_isr })
+                    .or_default() += 1;
+            }
+        }
+        let step = counts.len().div_ceil(LAYOUTS_MAX).max(1);
+        let running = image.brokers().filter(|it| {
+            !it.in_controlled_shutdown
+                && !facts.silent.contains(&it.id)
+                && (!it.fenced || facts.searching.contains_key(&it.id))
+        });
+        Self {
+            image,
+            facts,
+            layouts: counts.into_iter().step_by(step).collect(),
+            running: running.map(|it| it.id).collect(),
+            knows_single_links: image.feature(OTTLA_FEATURE) >= HANDOVER_LEVEL,
+        }
+    }
+
+    /// The brokers that would not reach `voter` as the controller.
+    fn disconnected_from(&self, voter: i32) -> BTreeSet<BrokerId> {
+        let Facts { searching, voters, .. } = self.facts;
+        let reaches = |id: &BrokerId| match searching.get(id) {
+            Some(reached) => reached.contains(&voter),
+            // The broker in the controller's process reaches every coordinator that the controller does.
+            None => {
+                voters.may_assume_links
+                    || searching.is_empty()
+                    || (id.0 == voters.me && has_broker(self.image, id.0))
+            }
+        };
+        self.running.iter().filter(|id| !reaches(id)).copied().collect()
+    }
+
+    /// The best reaction of a controller that these brokers do not reach.
+    fn best(&self, disconnected: &BTreeSet<BrokerId>) -> (Score, Choice) {
+        let has_broken_link =
+            |id: &BrokerId| self.facts.broken_links.iter().any(|it| it.peer_of(*id).is_some());
+        let mut options = vec![BTreeSet::new()];
+        if self.knows_single_links {
+            options.push(disconnected.iter().filter(|id| !has_broken_link(id)).copied().collect());
+            options.push(disconnected.clone());
+        } else if 2 * disconnected.len() >= self.running.len() {
+            // Coordinators of earlier releases do not report the broken links of such brokers.
+            options.push(disconnected.iter().filter(|id| is_active(self.image, **id)).copied().collect());
+        }
+        options.dedup();
+        let mut best: Option<(Score, Choice)> = None;
+        for kept in options {
+            let serving = self.running.iter().filter(|id| !disconnected.contains(id) || kept.contains(id));
+            let serving: BTreeSet<BrokerId> = serving.copied().collect();
+            for degraded in self.degradations(&serving, disconnected) {
+                let conditions = serving.iter().map(|id| (*id, self.condition(*id, &degraded))).collect();
+                let score = self.score(&Candidate { conditions, disconnected });
+                if best.as_ref().is_none_or(|(best, _)| score > *best) {
+                    best = Some((score, Choice { degraded, kept: kept.clone(), successors: Vec::new() }));
+                }
+            }
+        }
+        best.expect("doing nothing is always a candidate")
+    }
+
+    /// The sets of brokers that could be degraded: none, and two that each contain an end of every broken link.
+    fn degradations(&self, serving: &BTreeSet<BrokerId>, disconnected: &BTreeSet<BrokerId>) -> Vec<Degraded> {
+        let links = self
+            .facts
+            .broken_links
+            .iter()
+            .filter(|it| serving.contains(&it.from) && serving.contains(&it.to));
+        let links: Vec<Link> = links.copied().collect();
+        let (first, likeliest) = self.cover(&links, |id| !disconnected.contains(&id));
+        // A choice that has been carried out is not exchanged for a similar one.
+        if first.keys().all(|id| self.image.degradation(*id).is_some()) {
+            return vec![Degraded::new(), first];
+        }
+        let (second, _) = self.cover(&links, |id| !disconnected.contains(&id) && Some(id) != likeliest);
+        // The broker with the most broken links is the likeliest to have further faults.
+        let second = Some(second).filter(|it| it.len() <= first.len());
+        [Degraded::new(), first].into_iter().chain(second).collect()
+    }
+
+    /// Takes the broker with the most broken links until none is left. Also returns the first one that it has taken.
+    fn cover(&self, links: &[Link], may_degrade: impl Fn(BrokerId) -> bool) -> (Degraded, Option<BrokerId>) {
+        let mut left = Degraded::new();
+        for (link, end) in
+            links.iter().flat_map(|it| [(*it, it.from), (*it, it.to)]).filter(|(_, end)| may_degrade(*end))
+        {
+            left.entry(end).or_default().insert(link);
+        }
+        let suspicion = |&(&id, links): &(&BrokerId, &BTreeSet<Link>)| {
+            let inbound = links.iter().filter(|link| link.to == id).count();
+            let only_outbound =
+                links.iter().filter(|it| it.from == id && !links.contains(&Link { from: it.to, to: id }));
+            let (image, peers) = (self.image, inbound + only_outbound.count());
+            let replicas = image.usage().broker_load(id).replicas;
+            (
+                peers,
+                image.degradation(id).is_some(),
+                replicas == 0,
+                inbound,
+                image.is_cordoned(id),
+                Reverse(replicas),
+            )
+        };
+        let (mut degraded, mut likeliest) = (Degraded::new(), None);
+        while let Some((&id, _)) = left.iter().filter(|(_, links)| !links.is_empty()).max_by_key(suspicion) {
+            let own = left.remove(&id).expect("it was just found");
+            for link in &own {
+                link.peer_of(id).and_then(|peer| left.get_mut(&peer)).map(|links| links.remove(link));
+            }
+            degraded.insert(id, own);
+            likeliest.get_or_insert(id);
+        }
+        (degraded, likeliest)
+    }
+
+    /// The condition that a broker would get. The model ignores its times and measurements.
+    fn condition(&self, id: BrokerId, degraded: &Degraded) -> BrokerCondition {
+        let links = degraded.get(&id).cloned().unwrap_or_default();
+        let slowness = Slowness { kind: LatencyKind::Sync, latency_us: 0, peer_latency_us: 0 };
+        let slow = self.facts.slow.contains(&id).then_some(DegradationCause::Slow(slowness));
+        let cause = if self.knows_single_links {
+            slow.or(cause_of(id, &links))
+        } else {
+            cause_of(id, &links).or(slow)
+        };
+        BrokerCondition {
+            degradation: cause.map(|cause| Degradation { since_ms: 0, cause, recovery_ms: 0, isr_min: 0 }),
+            broken_links: if self.knows_single_links { links } else { BTreeSet::new() },
+            ..BrokerCondition::default()
+        }
+    }
+
+    fn score(&self, candidate: &Candidate<'_>) -> Score {
+        let leads = |id: BrokerId| {
+            let is_preferred = self.image.usage().broker_load(id).leaders > 0;
+            is_preferred && candidate.conditions.get(&id).is_some_and(|it| it.degradation.is_none())
+        };
+        let between_leaders = self.facts.broken_links.iter().filter(|it| leads(it.from) && leads(it.to));
+        let mut score = Score { links_between_leaders: Reverse(between_leaders.count()), ..Score::default() };
+        for (layout, count) in &self.layouts {
+            let online = layout.replicas.iter().filter_map(|id| Some((*id, candidate.conditions.get(id)?)));
+            let routes = Routes { online: online.collect(), min_isr: layout.min_isr };
+            let mut members: Vec<BrokerId> =
+                layout.members.iter().filter(|id| candidate.conditions.contains_key(id)).copied().collect();
+            // A leader that does not reach the controller cannot hand over, and is only replaced if that is required.
+            let stays = Some(layout.leader).filter(|id| {
+                candidate.disconnected.contains(id)
+                    && members.contains(id)
+                    && !routes.rank(*id, &members, false).cannot_commit
+            });
+            let Some(leader) = stays.or_else(|| elect(&routes, &members, layout.leader)) else { continue };
+            if candidate.disconnected.contains(&leader) {
+                members.retain(|id| *id == leader || !layout.absent.contains(id));
+            }
+            let isr = self.add_outcome(&mut score, *count, candidate, &routes, leader, &members);
+            let preferred = stays.or_else(|| elect(&routes, &isr, layout.replicas[0])).unwrap_or(leader);
+            self.add_outcome(&mut score, *count, candidate, &routes, preferred, &isr);
+        }
+        score
+    }
+
+    /// Adds `count` partitions with this leader to the score. Returns the members, and the replicas that can join them.
+    fn add_outcome(
+        &self,
+        score: &mut Score,
+        count: usize,
+        candidate: &Candidate<'_>,
+        routes: &Routes<'_>,
+        leader: BrokerId,
+        members: &[BrokerId],
+    ) -> Vec<BrokerId> {
+        // Only a leader that reaches the controller can add a follower to its ISR, or remove one.
+        let is_connected = !candidate.disconnected.contains(&leader);
+        let follows = |id: &BrokerId| !self.facts.broken_links.contains(&Link { from: *id, to: leader });
+        let online = routes.online.iter().map(|(id, _)| *id);
+        let joined: Vec<BrokerId> =
+            online.filter(|id| members.contains(id) || (is_connected && follows(id))).collect();
+        let isr = || joined.iter().filter(|id| !routes.is_kept_out(**id, leader, &joined));
+        let (in_sync, is_prompt) = (isr().filter(|id| follows(id)).count(), isr().all(follows));
+        if in_sync >= routes.min_isr && (is_prompt || is_connected) {
+            let count_if = |holds: bool| if holds { count } else { 0 };
+            let service = &mut score.service;
+            service.committing += count;
+            service.prompt += count_if(is_prompt);
+            service.fast += count_if(is_prompt && !isr().any(|id| self.facts.slow.contains(id)));
+            service.redundant += count_if(in_sync >= DEGRADED_ISR_MIN);
+            service.connected += count_if(is_connected);
+        }
+        score.replicas_in_sync += count * in_sync;
+        joined
+    }
+}
+
+/// The best leader among `members`; `incumbent` wins a tie.
+fn elect(routes: &Routes<'_>, members: &[BrokerId], incumbent: BrokerId) -> Option<BrokerId> {
+    members.iter().copied().min_by_key(|id| (routes.rank(*id, members, false), *id != incumbent))
+}

@@ -1,0 +1,141 @@
+//! A leader that is alive names its successor itself.
+
+use ottla_cluster::features::HANDOVER_LEVEL;
+use ottla_cluster::image::FULL_DIRECTORY;
+use ottla_cluster::timeouts::HANDOVER_OVERDUE_MS;
+
+use super::*;
+
+impl Cluster {
+    fn with_handovers(count: i32, replicas: &[i32]) -> Self {
+        let mut c = Self::with_topic(count, replicas);
+        c.set_level(HANDOVER_LEVEL);
+        c.script.alter(2, "a", &[("min.insync.replicas", 0, Some("2"))]);
+        c
+    }
+
+    /// The leader of the topic's first partition answers the request to hand over.
+    pub(super) fn name_successor(&mut self, topic: &str, next_leader: i32) {
+        let leader = self.script.image().topic_by_name(topic).unwrap().partitions[0].leader.0;
+        let mut request = self.altered(leader, topic, &[]);
+        request.topics[0].partitions[0].next_leader = next_leader;
+        self.isr_as(&request);
+    }
+
+    fn ask_to_stop(&mut self, id: i32) {
+        self.beat_as(&BrokerHeartbeatRequest { want_shut_down: true, ..self.heartbeat(id) });
+    }
+}
+
+#[test]
+fn a_stopping_leader_leads_until_it_names_a_successor_and_the_others_know() {
+    let mut c = Cluster::with_handovers(3, &[1, 2, 3]);
+    c.ask_to_stop(1);
+    c.check_partition(1, "isr 1,2,3 successors 2,3 required");
+    [2, 3].into_iter().for_each(|id| c.beat(id));
+    c.ask_to_stop(1);
+    c.name_successor("a", 3);
+    c.ask_to_stop(1);
+    assert!(!c.script.text.contains("may stop"));
+    c.check_partition(3, "isr 2,3");
+    [2, 3].into_iter().for_each(|id| c.beat(id));
+    c.ask_to_stop(1);
+    c.check_said("may stop");
+}
+
+#[test]
+fn below_the_level_a_leader_is_replaced_at_once() {
+    let mut c = Cluster::with_topic(3, &[1, 2, 3]);
+    c.set_level(HANDOVER_LEVEL - 1);
+    c.ask_to_stop(1);
+    c.check_partition(2, "isr 2,3");
+}
+
+#[test]
+fn a_leader_that_fails_or_does_not_answer_is_replaced() {
+    let mut c = Cluster::with_handovers(3, &[1, 2, 3]);
+    c.ask_to_stop(1);
+    c.kill(1);
+    c.check_partition(2, "isr 2,3");
+
+    let mut c = Cluster::with_handovers(3, &[1, 2, 3]);
+    c.ask_to_stop(1);
+    c.pass(HANDOVER_OVERDUE_MS - 1, &[1, 2, 3]);
+    c.check_partition(1, "required");
+    c.pass(1001, &[1, 2, 3]);
+    assert!(c.script.text.contains("broker 1 did not hand over 1 partition(s) in time"));
+    c.check_partition(2, "isr 2,3");
+}
+
+#[test]
+fn a_preferred_election_is_a_request_that_the_leader_may_decline() {
+    let mut c = Cluster::with_handovers(3, &[1, 2, 3]);
+    c.elect(NEXT_IN_SYNC, None);
+    c.elect(0, None);
+    c.check_partition(2, "isr 1,2,3 successors 1");
+    c.name_successor("a", 3);
+    c.check_said("INELIGIBLE_REPLICA");
+    c.name_successor("a", 2);
+    c.check_partition(2, "isr 1,2,3");
+    c.elect(0, None);
+    c.isr("a", &[1, 2]);
+    c.elect(0, None);
+    c.check_said("elect a-0 NONE");
+    c.name_successor("a", 1);
+    c.check_partition(1, "isr 1,2");
+}
+
+#[test]
+fn a_reassignment_removes_the_leader_only_after_its_handover() {
+    let mut c = Cluster::with_handovers(4, &[1, 2, 3]);
+    c.reassign("a", Some(&[4, 2, 3]));
+    c.isr("a", &[1, 2, 3, 4]);
+    c.check_partition(1, "adding 4 removing 1 successors 4,2,3");
+    c.name_successor("a", 2);
+    c.check_partition(2, "of 4,2,3 isr 2,3,4");
+}
+
+#[test]
+fn a_leader_with_a_full_disk_hands_over() {
+    let mut c = Cluster::with_handovers(3, &[1, 2, 3]);
+    let (topic, epoch) = (c.script.image().topic_by_name("a").unwrap().id, c.epoch(1));
+    let full = [DirectoryAssignment { topic, partition: 0, directory: FULL_DIRECTORY }];
+    c.script.decide(|controller, _| controller.assign_directories(BrokerId(1), epoch, &full));
+    c.check_partition(1, "isr 1,2,3 successors 2,3 required");
+    c.name_successor("a", 2);
+    c.check_partition(2, "isr 2,3");
+}
+
+#[test]
+fn an_unreachable_leader_has_to_leave_only_if_it_may_not_commit_alone() {
+    for (min_isr, lists) in [("2", "successors 2,3 required"), ("1", "successors 2,3")] {
+        let mut c = Cluster::with_handovers(3, &[1, 2, 3]);
+        c.script.alter(2, "a", &[("min.insync.replicas", 0, Some(min_isr))]);
+        assert_eq!(c.cut(3, &[(2, 1), (3, 1)]), [1]);
+        c.check_partition(1, lists);
+    }
+}
+
+#[test]
+fn a_former_leader_rejoins_the_isr_only_over_a_link_that_works() {
+    for (links, lists) in
+        [(&[(2, 1), (3, 1)][..], "returning 1"), (&[(2, 1), (3, 1), (1, 2), (1, 3)], "degraded 1")]
+    {
+        let mut c = Cluster::with_handovers(3, &[1, 2, 3]);
+        assert_eq!(c.cut(3, links), [1]);
+        c.name_successor("a", 2);
+        c.check_partition(2, &format!("isr 2,3 {lists}"));
+    }
+}
+
+#[test]
+fn a_link_that_is_repaired_is_used_again_while_another_one_stays_broken() {
+    let mut c = Cluster::with_handovers(4, &[2, 1, 3]);
+    c.use_all_links(4);
+    assert_eq!(c.cut(3, &[(1, 2), (1, 3), (1, 4)]), [1]);
+    c.check_partition(2, "isr 2,3 degraded 1");
+    assert_eq!(c.cut(29, &[(1, 4)]), [1]);
+    c.check_partition(2, "isr 2,3 degraded 1");
+    assert_eq!(c.cut(2, &[(1, 4)]), [1]);
+    c.check_partition(2, "isr 2,3 returning 1");
+}
