@@ -161,6 +161,8 @@ def all_cases() -> dict[str, Case]:
         cases[f"{name}/acks-1"] = replace(case, name=f"{name}/acks-1")
         cases[f"{name}/min-isr-1"] = replace(case, name=f"{name}/min-isr-1", min_insync_replicas=1)
         for role in dict.fromkeys((case.links[0].source, case.links[0].target)):
-            cases[f"{name}/restart-{role}"] = replace(case, name=f"{name}/restart-{role}", restarts_in_fault=role, has_acks_one=False)
+            cases[f"{name}/restart-{role}"] = replace(
+                case, name=f"{name}/restart-{role}", restarts_in_fault=role, has_acks_one=False
+            )
     cases.update((case.name, case) for case in further_layout_cases())
     return cases

@@ -132,14 +132,18 @@ class Workload:
         for index, stored in enumerate(self.read_topic(TOPIC)):
             assert stored == expected, f"partition {index} contains {stored} instead of 0 to {expected[-1]}"
         if self.acks_one is not None:
-            assert self.acks_one.flush(WAIT_S) == 0 and self.acknowledged_by_leader, "writes with acks=1 got no response"
+            assert self.acks_one.flush(WAIT_S) == 0 and self.acknowledged_by_leader, (
+                "writes with acks=1 got no response"
+            )
             wait_for("all records that were acknowledged with acks=1", lambda: not self.missing_acks_one(), 20)
 
     def missing_acks_one(self) -> set[tuple[int, int]]:
         """The last of these records become visible only when they are committed."""
         stored = {(index, key) for index, keys in enumerate(self.read_topic(ACKS_ONE_TOPIC)) for key in keys}
         missing = self.acknowledged_by_leader - stored
-        log(f"{len(missing)} of {len(self.acknowledged_by_leader)} records with acks=1 are missing: {sorted(missing)[:9]}")
+        log(
+            f"{len(missing)} of {len(self.acknowledged_by_leader)} records with acks=1 are missing: {sorted(missing)[:9]}"
+        )
         return missing
 
     def read_topic(self, topic: str) -> list[list[int]]:

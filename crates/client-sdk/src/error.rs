@@ -558,7 +558,7 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
             "the partition has no leader: start the brokers of its replicas"
         }
         ErrorCode::PreferredLeaderNotAvailable => {
-            "the preferred leader is down or not in sync: start its broker, or wait until it is in sync"
+            "the preferred leader is down or not in sync: start its broker, or wait until it is in sync; a degraded or cordoned broker is not elected"
         }
         ErrorCode::RequestTimedOut
         | ErrorCode::NotController

@@ -7,7 +7,7 @@
 //! | state | the broker's time | expiry by time |
 //! | --- | --- | --- |
 //! | `Accepted` | system clock | runs |
-//! | `Waiting` | system clock, but for the first [`HOLD_MS`] the time of the last majority | paused |
+//! | `Waiting` | system clock, but the last majority's for [`HOLD_MS`] and, after a backward jump, until the next comparison | paused |
 //! | `Outvoted` | the majority's | paused |
 //! | `Doubted` | system clock | runs, but records are kept if the clock may be ahead |
 //!
@@ -86,7 +86,7 @@ pub struct ClockGuard {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Accepted,
-    Waiting { since_ms: i64 },
+    Waiting { since_ms: i64, is_compared: bool },
     Outvoted,
     Doubted { until_ms: i64 },
 }
@@ -123,10 +123,11 @@ impl ClockGuard {
     #[must_use]
     pub fn new(clocks: SystemClocks, peer_count: usize, skew_ms_max: i64) -> Self {
         let has_peers = peer_count > 0;
+        let waiting = State::Waiting { since_ms: clocks.boot_ms, is_compared: false };
         Self {
             skew_ms_max,
             has_peers,
-            state: if has_peers { State::Waiting { since_ms: clocks.boot_ms } } else { State::Accepted },
+            state: if has_peers { waiting } else { State::Accepted },
             system_offset_ms: clocks.offset_ms(),
             expected_offset_ms: clocks.offset_ms(),
             source: if has_peers { Source::Start } else { Source::Alone },
@@ -147,6 +148,9 @@ impl ClockGuard {
         self.check(clocks);
         let (boot_ms, peer_count) = (clocks.boot_ms, peers.system_ms.len());
         self.has_peers = peer_count > 0;
+        if let State::Waiting { is_compared, .. } = &mut self.state {
+            *is_compared = true;
+        }
         let offset = |time_ms: &i64| (*time_ms > PEER_UNKNOWN).then(|| TIME_MS_MAX.min(*time_ms) - boot_ms);
         let mut offsets_ms = vec![self.system_offset_ms];
         offsets_ms.extend(peers.system_ms.iter().filter_map(offset));
@@ -217,7 +221,7 @@ impl ClockGuard {
                 }
             }
             State::Accepted | State::Waiting { .. } | State::Outvoted if self.has_peers => {
-                self.state = State::Waiting { since_ms: boot_ms };
+                self.state = State::Waiting { since_ms: boot_ms, is_compared: false };
             }
             State::Accepted | State::Waiting { .. } | State::Outvoted => self.decide_alone(None, boot_ms),
         }
@@ -228,7 +232,9 @@ impl ClockGuard {
             _ if self.is_right(offset_ms) => State::Accepted,
             _ if outvotes => State::Outvoted,
             waiting @ State::Waiting { .. } => waiting,
-            State::Accepted | State::Outvoted | State::Doubted { .. } => State::Waiting { since_ms: boot_ms },
+            State::Accepted | State::Outvoted | State::Doubted { .. } => {
+                State::Waiting { since_ms: boot_ms, is_compared: true }
+            }
         };
         // The times of peers vary with the delays of their heartbeats, so a time that is in use is kept.
         let held =
@@ -302,7 +308,11 @@ impl ClockGuard {
     fn held_offset_ms(&self, boot_ms: i64) -> Option<i64> {
         let holds = match self.state {
             State::Accepted | State::Outvoted => true,
-            State::Waiting { since_ms } => boot_ms - since_ms < HOLD_MS,
+            // Without a comparison, no peer knows that it has to delay the deletion of backdated records.
+            State::Waiting { since_ms, is_compared } => {
+                boot_ms - since_ms < HOLD_MS
+                    || (!is_compared && self.system_offset_ms < self.expected_offset_ms)
+            }
             State::Doubted { .. } => false,
         };
         (holds && self.has_peers && self.source == Source::Majority).then_some(self.expected_offset_ms)

@@ -139,11 +139,12 @@ impl Controller<'_> {
     ) -> Option<MetadataRecord> {
         // A replica that has left for being slow returns when it is needed.
         let members = partition.isr.iter().chain(&partition.degraded).chain(&partition.returning);
-        let others = members.filter(|member| **member != id).count();
+        let mut change = self.change_of(topic, number, partition);
+        // A leader that is handing over is still in the ISR, but is about to leave it.
+        let others = members.filter(|member| **member != id && change.can_lead(**member)).count();
         if partition.isr.contains(&id) && others < self.min_insync_replicas(&topic.name, partition) {
             return None;
         }
-        let mut change = self.change_of(topic, number, partition);
         change.set_directory(id, FULL_DIRECTORY);
         change.leave_isr(id);
         let record = change.record()?;
@@ -169,8 +170,9 @@ impl Controller<'_> {
         let (image, id) = (self.image.clone(), broker.id);
         // A replica on a full disk may have been in a failed directory. Nobody knows, since [`FULL_DIRECTORY`] has replaced its
         // directory's id. So it counts as lost.
-        let is_doubtful =
-            |partition: &PartitionImage| partition.eligible.contains(&id) && partition.is_full_on(id);
+        let is_doubtful = |partition: &PartitionImage| {
+            (partition.isr.contains(&id) || partition.eligible.contains(&id)) && partition.is_full_on(id)
+        };
         records.extend(self.change_partitions(
             |partition| {
                 let is_offline = !has_directory(&image, id, partition.directory_on(id));

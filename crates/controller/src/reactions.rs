@@ -47,9 +47,9 @@ pub(super) struct Reactions {
     pub(super) due_ms: Option<i64>,
     /// Index of the last metadata in which no partition had to change for a degraded broker.
     settled_index: Option<i64>,
-    /// The brokers that were unfenced without reaching the controller, each with the brokers that did reach it then.
-    /// Until those change, it is not tried again: the model can overrate what such a broker brings.
-    readmitted: BTreeMap<BrokerId, BTreeSet<BrokerId>>,
+    /// The brokers that were unfenced without reaching the controller. The model can overrate what such a broker brings.
+    /// If a later choice gives it up, the value has the brokers that reach the controller, and it stays fenced until they change.
+    readmitted: BTreeMap<BrokerId, Option<BTreeSet<BrokerId>>>,
 }
 
 impl Reactions {
@@ -117,7 +117,9 @@ impl Controller<'_> {
         let mut silent = soft_state.silent_brokers(&self.image, now_ms);
         let connected: BTreeSet<BrokerId> =
             self.image.serving_brokers().into_keys().filter(|id| !silent.contains(id)).collect();
-        let was_tried = |id: BrokerId| soft_state.reactions.readmitted.get(&id) == Some(&connected);
+        let was_tried = |id: BrokerId| {
+            soft_state.reactions.readmitted.get(&id).is_some_and(|it| it.as_ref() == Some(&connected))
+        };
         searching.retain(|id, _| silent.contains(id) || !was_tried(*id));
         silent.retain(|id| !searching.contains_key(id));
         let is_failing_over = !silent.is_empty();
@@ -171,8 +173,11 @@ impl Controller<'_> {
             // The last contact with another coordinator counts as a heartbeat.
             let last_contact_ms = contacts.values().copied().max().filter(|_| choice.kept.contains(&id));
             soft_state.extend_session(&broker, last_contact_ms);
+            if let Some(given_up) = soft_state.reactions.readmitted.get_mut(&id) {
+                *given_up = last_contact_ms.is_none().then(|| connected.clone());
+            }
             if broker.fenced && last_contact_ms.is_some() {
-                soft_state.reactions.readmitted.insert(id, connected.clone());
+                soft_state.reactions.readmitted.insert(id, None);
                 records.extend(self.unfence(&broker));
                 response.push(TickEvent::Readmitted(id));
             }

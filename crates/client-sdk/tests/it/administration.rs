@@ -139,7 +139,7 @@ async fn an_election_that_fails_names_the_broker_that_should_lead() {
     let admin = Client::connect(&broker.address.to_string()).await.unwrap().admin();
     let elected = admin.elect_leaders(Election::Preferred, None).await.unwrap();
     let refused = elected[&TopicPartition::new(TOPIC, 0)].as_ref().unwrap_err().to_string();
-    assert!(refused.ends_with(&format!("or wait until it is in sync (broker {BROKER})")), "{refused}");
+    assert!(refused.ends_with(&format!("is not elected (broker {BROKER})")), "{refused}");
 }
 
 #[tokio::test]

@@ -220,6 +220,15 @@ fn without_a_majority_a_corrected_clock_is_used_after_the_hold() {
 }
 
 #[test]
+fn a_backward_jump_changes_no_timestamp_while_the_controller_is_unreachable() {
+    for (error_ms, used_ms) in [(-DAY, 0), (DAY, DAY)] {
+        let mut node = Node::jumped(error_ms, 2);
+        node.elapsed_ms += HOUR;
+        assert_eq!(node.state(), (used_ms, NOTHING));
+    }
+}
+
+#[test]
 fn what_a_single_broker_writes_after_a_backward_jump_ages_from_the_later_time() {
     let corrections: [fn(&mut Node); 5] = [
         |node| node.set_clock(0),

@@ -98,7 +98,7 @@ impl ClockGuard {
                 let lasts = ahead_ms != 0 && self.impasse.is_some_and(|it| it.length_ms > USUAL_WAIT_MS);
                 lasts.then_some(ClockProblem::Disputed { ahead_ms })
             }
-            State::Waiting { since_ms } => {
+            State::Waiting { since_ms, .. } => {
                 (boot_ms - since_ms > USUAL_WAIT_MS).then_some(ClockProblem::Unconfirmed { ahead_ms })
             }
             State::Outvoted => Some(ClockProblem::Outvoted { ahead_ms }),

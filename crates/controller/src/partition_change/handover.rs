@@ -24,10 +24,9 @@ impl PartitionChange<'_> {
         let (old, unchanged) = (self.partition, self.record.clone());
         if let Some(first) = old.handover.successors.first() {
             // Every other reason for the handover shows in the metadata, and is derived from it again.
-            if self.election == Election::Clean
-                && old.replicas.first() == Some(first)
-                && !self.is_handover_declined
-            {
+            let keeps_leader = self.election == Election::Clean
+                || (self.election == Election::Unclean && self.can_lead(old.leader));
+            if keeps_leader && old.replicas.first() == Some(first) && !self.is_handover_declined {
                 self.election = Election::Preferred;
             }
             if !self.can_lead(old.leader) {
@@ -40,9 +39,12 @@ impl PartitionChange<'_> {
         let is_replaced = ![old.leader, NO_LEADER].contains(&elected.leader) && !elected.unclean;
         if let Some(mut staying) = staying.take_if(|_| is_replaced) {
             staying.keep_leader();
-            elected = staying.settle();
+            let kept = staying.settle();
             handover = staying.handover_towards(&self);
-            self = staying;
+            // A leader that has to leave would never be asked to if no successor were listed.
+            if !handover.successors.is_empty() || staying.can_lead(old.leader) {
+                (self, elected) = (staying, kept);
+            }
         }
         if handover != old.handover {
             self.record.successors = Some(numbers(&handover.successors));

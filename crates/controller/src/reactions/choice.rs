@@ -36,11 +36,25 @@ const LAYOUTS_MAX: usize = 500;
 pub struct Voters {
     /// The controller's `node.id`.
     pub me: i32,
-    /// The voters that could be elected in its place.
-    pub electable: Vec<i32>,
+    /// The other voters that respond to it. Empty if it may not hand over now.
+    pub responding: Vec<i32>,
+    /// Those that do not respond.
+    pub unresponsive: Vec<i32>,
     /// Whether a broker that reaches the controller may be assumed to reach its successor. If handovers always relied on
     /// that, they could go round in circles.
     pub may_assume_links: bool,
+}
+
+impl Voters {
+    /// The voters that could be elected without the controller's own vote, which may take longer than an election lasts.
+    /// `reaches` says whether an unresponsive voter is known to be running and to reach a candidate.
+    pub fn electable(&self, reaches: impl Fn(i32, i32) -> bool) -> Vec<i32> {
+        let voter_count = 1 + self.responding.len() + self.unresponsive.len();
+        let votes = |candidate: i32| {
+            self.responding.len() + self.unresponsive.iter().filter(|it| reaches(**it, candidate)).count()
+        };
+        self.responding.iter().copied().filter(|it| 2 * votes(*it) > voter_count).collect()
+    }
 }
 
 /// The present faults.
@@ -133,7 +147,10 @@ pub(crate) fn choose(image: &MetadataImage, facts: &Facts, min_isr: &dyn Fn(&str
     };
     let (mut best, mut successors) = (merit(score.service, &searching, facts.voters.me), Vec::new());
     let mut services = BTreeMap::from([(searching.clone(), score.service)]);
-    for &voter in facts.voters.electable.iter().filter(|voter| !is_degraded(**voter)) {
+    let reaches = |node: i32, voter: i32| {
+        has_broker(image, node) && facts.searching.get(&BrokerId(node)).is_some_and(|it| it.contains(&voter))
+    };
+    for voter in facts.voters.electable(reaches).into_iter().filter(|voter| !is_degraded(*voter)) {
         let disconnected = model.disconnected_from(voter);
         let service =
             *services.entry(disconnected.clone()).or_insert_with(|| model.best(&disconnected).0.service);
@@ -218,7 +235,7 @@ impl<'a> Model<'a> {
             None => {
                 voters.may_assume_links
                     || searching.is_empty()
-                    || (id.0 == voters.me && has_broker(self.image, id.0))
+                    || ([voters.me, voter].contains(&id.0) && has_broker(self.image, id.0))
             }
         };
         self.running.iter().filter(|id| !reaches(id)).copied().collect()

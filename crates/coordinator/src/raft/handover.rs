@@ -114,14 +114,14 @@ pub(crate) async fn hand_over_when_faulty(
             why = stalled => why,
             () = local_node.handover.broker_failed.notified() => "the broker in its process has failed",
         };
-        hand_over(&local_node, &voters(&local_node).electable, why).await;
+        hand_over(&local_node, &electable(&local_node), why).await;
     }
 }
 
 /// Another voter may have space for the request that this leader cannot write. Returns whether one leads now.
 pub(crate) async fn hand_over_when_full(local_node: &LocalNode) -> bool {
     local_node.handover.recent_handovers() == 0
-        && hand_over(local_node, &voters(local_node).electable, "the disk of its metadata log is full").await
+        && hand_over(local_node, &electable(local_node), "the disk of its metadata log is full").await
 }
 
 /// Completes when so many voters accept connections but no entries that nothing can be committed.
@@ -136,21 +136,30 @@ async fn entries_stall(local_node: &LocalNode) {
     }
 }
 
-/// The voters that could take over from this node. There are none unless it leads, and those that respond are a majority
-/// without it: its own vote may take longer than an election lasts.
+/// The other voters. There are none unless this node leads and may hand over.
 pub(crate) fn voters(local_node: &LocalNode) -> Voters {
     let me = local_node.me;
     let recent = local_node.handover.recent_handovers();
     let raft =
         local_node.raft().filter(|_| !local_node.handover.has_yielded() && recent < HANDOVERS_PER_PAUSE_MAX);
-    let electable = raft.map_or_else(Vec::new, |raft| {
+    let mut voters = Voters { me: me.id, may_assume_links: recent == 0, ..Voters::default() };
+    if let Some(raft) = raft {
         let metrics = raft.metrics();
         let metrics = metrics.borrow_watched();
         let silence = silence(&metrics);
-        let voters = metrics.membership_config.voter_ids().filter(|_| leader(&metrics) == Some(me));
-        electable(me.id, &voters.map(|voter| (voter.id, silence.get(&voter).copied())).collect::<Vec<_>>())
-    });
-    Voters { me: me.id, electable, may_assume_links: recent == 0 }
+        for voter in
+            metrics.membership_config.voter_ids().filter(|it| *it != me && leader(&metrics) == Some(me))
+        {
+            let responds = silence.get(&voter).is_some_and(|ago| *ago < NODE_LIVES);
+            if responds { &mut voters.responding } else { &mut voters.unresponsive }.push(voter.id);
+        }
+    }
+    voters
+}
+
+/// The voters that could take over from this node.
+fn electable(local_node: &LocalNode) -> Vec<i32> {
+    voters(local_node).electable(|_, _| false)
 }
 
 /// Hands over to one of `successors`, if there are any. Returns whether another node leads now.
@@ -196,25 +205,4 @@ pub(super) async fn transfer_leadership(raft: &Raft, me: VoterId, excluded: &[i3
         ),
     }
     taken_over.is_ok()
-}
-
-/// `voters` has the id of each voter, and the time since its last response.
-fn electable(me: i32, voters: &[(i32, Option<Duration>)]) -> Vec<i32> {
-    let others =
-        voters.iter().filter(|(id, silence)| *id != me && silence.is_some_and(|ago| ago < NODE_LIVES));
-    let others: Vec<i32> = others.map(|(id, _)| *id).collect();
-    if others.len() > voters.len() / 2 { others } else { Vec::new() }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_slow_leader_is_dispensable_only_while_the_other_voters_respond() {
-        let recently = Some(Duration::ZERO);
-        for (third, expected) in [(recently, &[2, 3][..]), (Some(NODE_LIVES), &[]), (None, &[])] {
-            assert_eq!(electable(1, &[(1, recently), (2, recently), (3, third)]), expected);
-        }
-    }
 }

@@ -113,6 +113,8 @@ struct State {
     next: usize,
     /// Coordinators that have not answered, with the time of the last attempt.
     silent: BTreeMap<String, Instant>,
+    /// Where the last heartbeat was sent, until it is answered.
+    heartbeat_pending_at: Option<String>,
     /// The addresses that were logged as unreachable, or as leading to another cluster.
     logged: BTreeSet<String>,
     /// The addresses at which another cluster has answered since this one last did.
@@ -282,7 +284,8 @@ impl QuorumClient {
         };
         // The permit is held until the answer has arrived.
         let Ok(_turn) = turn else { return Ok(Attempt::Done(Err(RequestError::TimedOut))) };
-        let Some(address) = self.target() else { return Ok(Attempt::Retry { at_once: false }) };
+        let target = if Q::RULES.is_heartbeat { self.heartbeat_target() } else { self.target() };
+        let Some(address) = target else { return Ok(Attempt::Retry { at_once: false }) };
         let own = Q::RULES.may_wait.then(|| SharedConnection::new(self.options.clone()));
         let shared = if identity.is_some() { &self.clients } else { &self.requests };
         let connection = own.as_ref().unwrap_or(shared);
@@ -295,6 +298,9 @@ impl QuorumClient {
         let given_up = self.given_up(&address, deadline.min(began + wait), Q::RULES.may_repeat);
         let answered: Result<ForwardResponse, _> =
             connection.call(&address, self.node_at(&address), ApiKey::Forward, &body, given_up).await;
+        if Q::RULES.is_heartbeat && answered.is_ok() {
+            self.state().heartbeat_pending_at = None;
+        }
         let is_registration = Q::KEY == Some(ApiKey::BrokerRegistration.code());
         if Q::RULES.is_heartbeat || is_registration {
             let fault = match &answered {
@@ -553,6 +559,18 @@ impl QuorumClient {
             None => {}
         }
         self.next_in_turn()
+    }
+
+    /// After a heartbeat without an answer, the next one goes to another coordinator even if the leader was named again meanwhile.
+    /// Only these contacts tell the controller that the broker is running.
+    fn heartbeat_target(&self) -> Option<String> {
+        let unanswered = self.state().heartbeat_pending_at.take();
+        if let Some(address) = unanswered {
+            self.avoid(&address);
+        }
+        let address = self.target()?;
+        self.state().heartbeat_pending_at = Some(address.clone());
+        Some(address)
     }
 
     /// The next coordinator in the list. Those that were silent lately come last.

@@ -109,7 +109,10 @@ impl LeaderState {
             last_ms.is_some_and(|at_ms| now_ms - at_ms < SILENCE_MS)
         };
         let successors = || request.successors.iter().copied();
-        let awaited = successors().find(|id| end_of(*id) >= owed || (may_wait && is_fetching(*id)));
+        // Much can be lost to a replica outside the ISR. The controller may yet learn that it cannot commit either.
+        let is_doubtful = |id: BrokerId| request.is_required && !self.leadership.isr.contains(&id);
+        let awaited = successors()
+            .find(|id| end_of(*id) >= owed || (may_wait && (is_fetching(*id) || is_doubtful(*id))));
         if awaited.is_some_and(|id| end_of(id) < owed) {
             if !self.handover.is_draining() {
                 self.handover.phase = Phase::Draining(now_ms);

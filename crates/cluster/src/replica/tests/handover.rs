@@ -128,3 +128,17 @@ fn writes_resume_while_the_controller_does_not_respond() {
     assert!(!leader.0.is_handing_over());
     assert_eq!(leader.answer(9001, None), Some((2, 0)));
 }
+
+#[test]
+fn records_are_given_up_for_a_replica_outside_the_isr_only_after_the_whole_wait() {
+    let mut leader = Leader::new();
+    let handover = Handover { successors: vec![BrokerId(2)], is_required: true };
+    leader.0.handle_lead(Leadership {
+        partition_epoch: 1,
+        handover,
+        isr: vec![BrokerId(1)],
+        ..leadership(&[1, 2, 3], 2)
+    });
+    assert_eq!([leader.tick(SILENCE_MS), leader.tick(SILENCE_MS + HANDOVER_DRAIN_MS - 1)], [None, None]);
+    assert_eq!(leader.tick(SILENCE_MS + HANDOVER_DRAIN_MS), Some((2, 5)));
+}

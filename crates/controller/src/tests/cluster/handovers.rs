@@ -22,6 +22,12 @@ impl Cluster {
         self.isr_as(&request);
     }
 
+    fn report_full_disk(&mut self, id: i32) {
+        let (topic, epoch) = (self.script.image().topic_by_name("a").unwrap().id, self.epoch(id));
+        let full = [DirectoryAssignment { topic, partition: 0, directory: FULL_DIRECTORY }];
+        self.script.decide(|controller, _| controller.assign_directories(BrokerId(id), epoch, &full));
+    }
+
     fn ask_to_stop(&mut self, id: i32) {
         self.beat_as(&BrokerHeartbeatRequest { want_shut_down: true, ..self.heartbeat(id) });
     }
@@ -98,12 +104,47 @@ fn a_reassignment_removes_the_leader_only_after_its_handover() {
 #[test]
 fn a_leader_with_a_full_disk_hands_over() {
     let mut c = Cluster::with_handovers(3, &[1, 2, 3]);
-    let (topic, epoch) = (c.script.image().topic_by_name("a").unwrap().id, c.epoch(1));
-    let full = [DirectoryAssignment { topic, partition: 0, directory: FULL_DIRECTORY }];
-    c.script.decide(|controller, _| controller.assign_directories(BrokerId(1), epoch, &full));
+    c.report_full_disk(1);
     c.check_partition(1, "isr 1,2,3 successors 2,3 required");
     c.name_successor("a", 2);
     c.check_partition(2, "isr 2,3");
+}
+
+#[test]
+fn a_full_follower_stays_in_sync_if_the_departing_leader_leaves_too_few_others() {
+    let mut c = Cluster::with_handovers(3, &[1, 2, 3]);
+    c.report_full_disk(1);
+    c.report_full_disk(2);
+    c.name_successor("a", 3);
+    c.check_partition(3, "isr 2,3");
+}
+
+#[test]
+fn a_full_leader_that_loses_a_directory_during_the_handover_is_replaced_at_once() {
+    let mut c = Cluster::with_handovers(3, &[1, 2, 3]);
+    c.kill(2);
+    c.admit_as(&BrokerRegistrationRequest {
+        incarnation_id: Uuid([9; 16]),
+        log_dirs: vec![Uuid([2; 16]), Uuid([4; 16])],
+        ..registration(2, -1)
+    });
+    c.beat(2);
+    c.isr("a", &[1, 2, 3]);
+    c.elect(NEXT_IN_SYNC, None);
+    c.report_full_disk(2);
+    c.check_partition(2, "successors 1,3 required");
+    c.beat_as(&BrokerHeartbeatRequest { offline_log_dirs: vec![Uuid([2; 16])], ..c.heartbeat(2) });
+    c.check_partition(1, "isr 1,3");
+}
+
+#[test]
+fn a_preferred_election_survives_other_changes_of_a_topic_that_allows_unclean_elections() {
+    let mut c = Cluster::with_handovers(3, &[1, 2, 3]);
+    c.script.alter(2, "a", &[("unclean.leader.election.enable", 0, Some("true"))]);
+    c.elect(NEXT_IN_SYNC, None);
+    c.elect(0, None);
+    c.kill(3);
+    c.check_partition(2, "isr 1,2 successors 1");
 }
 
 #[test]

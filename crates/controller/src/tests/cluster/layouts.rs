@@ -127,13 +127,11 @@ impl World {
 
     fn tick(&mut self) {
         let me = self.controller;
-        let mut electable: Vec<i32> = self.voters_reached_by(me).into_iter().filter(|it| *it != me).collect();
         let handovers = self.paused.iter().filter(|it| **it == me).count();
-        if 2 * electable.len() <= self.layout.voters.len() || handovers >= 3 {
-            electable.clear();
-        }
+        let others = self.layout.voters.iter().filter(|it| **it != me && handovers < 3);
+        let (responding, unresponsive) = others.partition(|it| self.reaches(me, **it));
         let Cluster { script, soft_state, now_ms } = &mut self.c;
-        soft_state.set_voters(Voters { me, electable, may_assume_links: handovers == 0 });
+        soft_state.set_voters(Voters { me, responding, unresponsive, may_assume_links: handovers == 0 });
         for event in script.decide(|controller, context| controller.tick(soft_state, *now_ms, context)) {
             if let TickEvent::QuorumHandover { successors, .. } = event {
                 self.paused.push(me);
@@ -317,6 +315,27 @@ fn cut(layout: Layout, min_isr: usize, one: &[i32], other: &[i32]) -> World {
 fn the_site_of_the_controller_takes_over_when_the_link_between_two_sites_fails() {
     assert_eq!(committing(&cut(TIE_BREAKER, 1, &[1], &[2]).states()), 2);
     assert_eq!(committing(&cut(SITES_OF_TWO, 2, &[1, 3], &[2, 4]).states()), 4);
+}
+
+#[test]
+fn the_quorum_moves_to_the_node_that_all_reach_if_a_partition_needs_the_broker_that_is_cut_off() {
+    let mut world = cut(Layout { partitions: &[&[1, 2, 3], &[2, 3, 1], &[2]], ..COMBINED }, 2, &[1], &[2]);
+    assert_eq!((world.controller, committing(&world.states())), (3, 3), "{}", world.describe());
+}
+
+#[test]
+fn a_needed_broker_is_unfenced_again_after_an_interruption_of_its_contacts() {
+    let mut world = cut(Layout { partitions: &[&[2]], ..SEPARATE }, 1, &[2], &[7]);
+    world.paused = vec![world.controller; 3];
+    world.broken = [(2, world.controller)].into();
+    for _ in 0..3 {
+        world.down = vec![2];
+        world.run(5, false);
+        assert_eq!(committing(&world.states()), 0);
+        world.down.clear();
+        world.run(3, false);
+        assert_eq!(committing(&world.states()), 1, "{}", world.describe());
+    }
 }
 
 #[test]

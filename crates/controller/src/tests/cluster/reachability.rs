@@ -13,7 +13,12 @@ impl Cluster {
             let heartbeat = self.heartbeat(*id);
             self.soft_state.handle_searching(self.script.image(), &heartbeat, 12, self.now_ms);
         }
-        self.soft_state.set_voters(Voters { me: 11, electable: vec![12], may_assume_links: true });
+        self.soft_state.set_voters(Voters {
+            me: 11,
+            responding: vec![12, 13],
+            unresponsive: Vec::new(),
+            may_assume_links: true,
+        });
         self.script.text.clear();
         self.pass(100, &[1]);
         self.script.text.contains("cannot reach its controller listener")
@@ -48,6 +53,18 @@ fn the_controller_is_cut_off_only_while_most_brokers_reach_other_coordinators() 
     assert!(c.search(&[2, 3]), "fenced brokers count");
     c.beat(2);
     assert!(!c.search(&[2, 3]));
+}
+
+#[test]
+fn a_successor_of_the_controller_needs_a_majority_without_it() {
+    let voters = |responding: &[i32], unresponsive: &[i32]| Voters {
+        responding: responding.to_vec(),
+        unresponsive: unresponsive.to_vec(),
+        ..Voters::default()
+    };
+    assert_eq!(voters(&[2, 3], &[]).electable(|_, _| false), [2, 3]);
+    assert_eq!(voters(&[2], &[3]).electable(|_, _| false), []);
+    assert_eq!(voters(&[2, 3], &[4, 5]).electable(|from, to| (from, to) == (4, 3)), [3]);
 }
 
 #[test]

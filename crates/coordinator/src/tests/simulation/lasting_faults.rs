@@ -160,6 +160,9 @@ fn a_controller_that_is_elected_during_the_fault_hands_over_again() {
 fn the_last_other_broker_is_not_fenced_for_one_broken_link() {
     each(&[Block::Dropped], async |mut scene, block| {
         let is_combined = scene.brokers[2].handle.is_local();
+        // Each broker has the only replica of one partition. The third partition is lost with its broker.
+        scene.brokers[0].handle.create_topics(creation("t", 3)).await.unwrap();
+        scene.before = scene.progress().await;
         scene.brokers[2].task.abort();
         if is_combined {
             scene.world.crash(2, End::Closed);
