@@ -147,8 +147,11 @@ pub(crate) fn choose(image: &MetadataImage, facts: &Facts, min_isr: &dyn Fn(&str
     };
     let (mut best, mut successors) = (merit(score.service, &searching, facts.voters.me), Vec::new());
     let mut services = BTreeMap::from([(searching.clone(), score.service)]);
+    // Relying on the vote of a node that is cut off is only worth it if all brokers would reach the successor.
     let reaches = |node: i32, voter: i32| {
-        has_broker(image, node) && facts.searching.get(&BrokerId(node)).is_some_and(|it| it.contains(&voter))
+        has_broker(image, node)
+            && searching.contains(&BrokerId(node))
+            && model.disconnected_from(voter).is_empty()
     };
     for voter in facts.voters.electable(reaches).into_iter().filter(|voter| !is_degraded(*voter)) {
         let disconnected = model.disconnected_from(voter);
@@ -183,7 +186,8 @@ pub(super) fn cause_of(id: BrokerId, links: &BTreeSet<Link>) -> Option<Degradati
 
 impl<'a> Model<'a> {
     fn new(image: &'a MetadataImage, facts: &'a Facts, min_isr: &dyn Fn(&str) -> usize) -> Self {
-        let is_suspect = |id: &BrokerId| facts.slow.contains(id) || facts.searching.contains_key(id);
+        // A handover of the quorum can cut off any broker.
+        let is_suspect = |id: &BrokerId| facts.slow.contains(id) || !facts.searching.is_empty();
         let is_broken =
             |from: &BrokerId, to: &BrokerId| facts.broken_links.contains(&Link { from: *from, to: *to });
         let is_concerned = |it: &PartitionImage| {

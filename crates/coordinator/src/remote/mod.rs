@@ -561,12 +561,16 @@ impl QuorumClient {
         self.next_in_turn()
     }
 
-    /// After a heartbeat without an answer, the next one goes to another coordinator even if the leader was named again meanwhile.
+    /// After a heartbeat without an answer, the next one goes to another coordinator even if a silent leader was named again meanwhile.
     /// Only these contacts tell the controller that the broker is running.
     fn heartbeat_target(&self) -> Option<String> {
         let unanswered = self.state().heartbeat_pending_at.take();
         if let Some(address) = unanswered {
             self.avoid(&address);
+            let leader = self.leader.borrow().address.clone();
+            if let Some(leader) = leader.filter(|it| self.state().silent.contains_key(it)) {
+                self.forget(&leader);
+            }
         }
         let address = self.target()?;
         self.state().heartbeat_pending_at = Some(address.clone());

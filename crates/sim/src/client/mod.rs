@@ -87,6 +87,8 @@ pub(crate) struct Client {
     must_look: bool,
     /// The broker that was asked last, and whether that has timed out. As in real clients, another one is then asked for metadata.
     last_asked: (Address, bool),
+    /// Brokers are asked for metadata in turn, so that one with stale metadata cannot hold the client up for long.
+    metadata_source: Address,
     outstanding: Vec<Correlation>,
 }
 
@@ -99,6 +101,7 @@ impl Client {
             leaders: BTreeMap::new(),
             must_look: true,
             last_asked: (0, false),
+            metadata_source: address % brokers + 1,
             outstanding: Vec::new(),
         }
     }
@@ -129,9 +132,10 @@ impl Client {
                 (leader, self.workload.request(env, epoch), self.workload.requests_behind())
             }
             None => {
-                let any = u32::try_from(env.random.between(1, u64::from(self.brokers))).unwrap_or(1);
-                let to = if self.last_asked == (any, true) { any % self.brokers + 1 } else { any };
-                (to, ClientRequest::Metadata, Vec::new())
+                let next = self.metadata_source % self.brokers + 1;
+                self.metadata_source =
+                    if self.last_asked == (next, true) { next % self.brokers + 1 } else { next };
+                (self.metadata_source, ClientRequest::Metadata, Vec::new())
             }
         };
         self.last_asked = (to, false);

@@ -225,7 +225,8 @@ fn check(layout: Layout, min_isr: usize, broken: &Broken) {
     let [early_without, late_without] = [false, true].map(|is_late| world.states_without_reaction(is_late));
     world.run(16, false);
     let early = world.states();
-    world.run(4, true);
+    // The controller may hand the quorum over on trial, and get it back.
+    world.run(10, true);
     let (late, settled) = (world.states(), (world.c.script.image().index(), world.controller));
     let case = format!("{layout:?}, min.insync.replicas={min_isr}, {broken:?}:\n{}", world.describe());
 
