@@ -6,7 +6,7 @@
 //!   ISR that could commit one. The exception is a leader that nobody can fetch from and that may commit alone:
 //!   it keeps its `acks=1` records, and has the lag limit in addition.
 //! * A leader that was replaced stops acknowledging writes with acks=1 (`history::replaced`).
-//! * Once the controller routes around a blocked link, it continues to do so.
+//! * Once the controller routes around a blocked link, it continues to do so while a partition could use that link.
 //! * In half of the runs, a second broker then stops for good. The partitions that still have enough healthy
 //!   replicas resume within the same time, including those that need the broker with the fault.
 
@@ -135,7 +135,7 @@ impl World {
         while self.history.violations.is_empty() {
             self.run_until(self.env.now_us + STEP_US);
             let is_degraded = self.quorum.image().degraded_brokers().any(|(_, it)| it.cause.is_link());
-            if was_degraded && !is_degraded && is_always_reported {
+            if was_degraded && !is_degraded && is_always_reported && self.uses_blocked_link(outage.fault) {
                 return Err("the degraded broker was restored".to_owned());
             }
             was_degraded = is_degraded;
@@ -162,6 +162,15 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// Whether both ends of a blocked link are in the ISR of some partition, or would be without a degradation.
+    fn uses_blocked_link(&self, fault: &NetworkFault) -> bool {
+        self.quorum.image().topics().flat_map(|topic| topic.partitions()).any(|(_, it)| {
+            let members =
+                || it.isr.iter().chain(&it.degraded).chain(&it.returning).map(|id| id.0.cast_unsigned());
+            members().any(|follower| members().any(|leader| fault.blocks_link(follower, leader)))
+        })
     }
 
     /// Covers the partitions without producers, such as those of internal topics.
