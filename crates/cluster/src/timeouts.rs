@@ -12,6 +12,8 @@ pub const SILENCE_MS: i64 = 2000;
 /// How far apart brokers may notice the same change of the network. The controller's choice of a broker with broken
 /// links has to stay the same for this long.
 pub const LINK_SETTLE_MS: i64 = 1000;
+/// How long a replica that has left the ISR for a broken link waits to rejoin if it has not fetched any record yet.
+pub const PROBATION_MS: i64 = 2 * SILENCE_MS;
 /// The default of `replica.lag.time.max.ms`.
 pub const LAG_MS_MAX: i64 = 30_000;
 /// A broker is degraded when it has been slow for this long without interruption.

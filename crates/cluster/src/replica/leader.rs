@@ -10,7 +10,9 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 
 use crate::image::Handover;
 use crate::invariants::ARE_CHECKED;
+use crate::limits::DEGRADED_ISR_MIN;
 use crate::planted::{Bug, planted};
+use crate::timeouts::PROBATION_MS;
 
 use super::{EpochEnd, Leadership, Measure, Objection, Progress, Replica, Role, Serving, Standing};
 pub use handover::HandoverAnswer;
@@ -145,6 +147,10 @@ struct Follower {
     caught_up_ms: Option<i64>,
     /// The last time at which its log was found to have grown.
     advanced_ms: Option<i64>,
+    /// When and from which offset it has first fetched in this leadership.
+    first_fetch: Option<(i64, Offset)>,
+    /// Until when it may not join the ISR although it has caught up. Empty responses pass a link that loses large packets.
+    probation_end_ms: Option<i64>,
     /// Whether it lacked records at the last update.
     lags: bool,
     /// Whether it is outside the ISR and about to be proposed.
@@ -292,6 +298,8 @@ impl LeaderState {
             matches: false,
             caught_up_ms,
             advanced_ms: None,
+            first_fetch: None,
+            probation_end_ms: None,
             lags: true,
             joins: false,
             has_left: false,
@@ -319,6 +327,8 @@ impl LeaderState {
         }
         let (end, ends) = (context.local.end, &self.ends);
         let mut any_lags = false;
+        let can_spare =
+            self.leadership.isr.len() >= self.leadership.min_insync_replicas.max(DEGRADED_ISR_MIN);
         for (id, follower) in &mut self.followers {
             let counted = follower.progress.counted(context.measure);
             if follower.matches && counted >= end {
@@ -336,7 +346,17 @@ impl LeaderState {
             }
             let recent = follower.caught_up_ms.is_some_and(|at_ms| now_ms - at_ms <= context.join_ms());
             let is_kept_out = self.leadership.isr.contains(id) || self.leadership.kept_out.contains(id);
+            if follower.matches && follower.first_fetch.is_none() {
+                follower.first_fetch = Some((now_ms, follower.progress.end));
+            }
+            let is_untested = |offset: Offset| {
+                can_spare && self.leadership.returning.contains(id) && follower.progress.end <= offset
+            };
+            let untested_since = follower.first_fetch.filter(|(_, offset)| is_untested(*offset));
+            follower.probation_end_ms =
+                untested_since.map(|(at_ms, _)| at_ms + PROBATION_MS).filter(|end_ms| now_ms < *end_ms);
             follower.joins = !is_kept_out
+                && follower.probation_end_ms.is_none()
                 && recent
                 && follower.matches
                 && follower.log_start >= self.deleted_to
@@ -432,7 +452,7 @@ impl LeaderState {
             let late_ms = since_ms + lag_ms_max + 1;
             can_leave.then(|| self.no_proposal_before_ms.map_or(late_ms, |before| late_ms.max(before)))
         });
-        deadlines.min()
+        deadlines.chain(self.followers.values().filter_map(|it| it.probation_end_ms)).min()
     }
 }
 

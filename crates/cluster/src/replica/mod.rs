@@ -122,6 +122,8 @@ pub struct Leadership {
     pub min_insync_replicas: usize,
     /// Replicas that may not join the ISR, because they have no disk space or their brokers are degraded.
     pub kept_out: Vec<BrokerId>,
+    /// Replicas that have left the ISR because their brokers were degraded, and may join it again.
+    pub returning: Vec<BrokerId>,
     /// Eligible leader replicas (KIP-966): they may lead next although they are not in sync. There are some only while the ISR is smaller
     /// than the controller's `min.insync.replicas`.
     pub eligible: Vec<BrokerId>,
@@ -145,6 +147,7 @@ impl Leadership {
             isr: partition.isr.clone(),
             min_insync_replicas: partition.min_isr(min_insync_replicas),
             kept_out: partition.replicas.iter().copied().filter(is_kept_out).collect(),
+            returning: partition.returning.clone(),
             eligible: partition.eligible.clone(),
             yields_from: None,
             handover: partition.handover.clone(),

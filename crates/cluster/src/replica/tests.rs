@@ -11,6 +11,7 @@ fn leadership(isr: &[i32], min_insync_replicas: usize) -> Leadership {
         isr: ids,
         min_insync_replicas,
         kept_out: Vec::new(),
+        returning: Vec::new(),
         eligible: Vec::new(),
         yields_from: None,
         handover: Default::default(),

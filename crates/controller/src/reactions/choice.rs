@@ -13,6 +13,7 @@
 //! The model counts a replica as a member of the ISR although a reaction keeps it out, and assumes both the present and
 //! the preferred leader. So a reaction does not look needless because it has worked.
 
+use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -147,11 +148,21 @@ pub(crate) fn choose(image: &MetadataImage, facts: &Facts, min_isr: &dyn Fn(&str
     };
     let (mut best, mut successors) = (merit(score.service, &searching, facts.voters.me), Vec::new());
     let mut services = BTreeMap::from([(searching.clone(), score.service)]);
-    // Relying on the vote of a node that is cut off is only worth it if all brokers would reach the successor.
+    // Relying on the vote of a node that is cut off is only worth it if all brokers would reach the successor, and
+    // fencing that node would not do. The links between that node and the controller's broker are probably broken as well.
+    let is_needed = LazyCell::new(|| {
+        let me = BrokerId(facts.voters.me);
+        let mut likely = facts.clone();
+        likely.broken_links.extend(
+            searching.iter().flat_map(|id| [(*id, me), (me, *id)]).map(|(from, to)| Link { from, to }),
+        );
+        !Model::new(image, &likely, min_isr).best(&searching).1.kept.is_empty()
+    });
     let reaches = |node: i32, voter: i32| {
         has_broker(image, node)
             && searching.contains(&BrokerId(node))
             && model.disconnected_from(voter).is_empty()
+            && *is_needed
     };
     for voter in facts.voters.electable(reaches).into_iter().filter(|voter| !is_degraded(*voter)) {
         let disconnected = model.disconnected_from(voter);

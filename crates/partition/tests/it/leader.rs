@@ -573,6 +573,7 @@ fn a_replica_that_has_room_again_is_looked_at_although_nothing_is_written() {
             isr: vec![BrokerId(1)],
             min_insync_replicas: 1,
             kept_out: full.iter().copied().map(BrokerId).collect(),
+            returning: Vec::new(),
             eligible: Vec::new(),
             yields_from: None,
             handover: Default::default(),

@@ -49,7 +49,12 @@ impl History {
         };
         let is_needed =
             |name: &String| self.tiers.needed.get(&tp).is_some_and(|needed| needed.contains(name));
-        let passed = names.into_iter().filter(is_passed).map(|name| path.file(&name));
+        // A later leadership looks for a replaced manifest only after its own first commit.
+        let leader_epoch = self.image.partition(tp.0, tp.1).map(|it| it.leader_epoch);
+        let is_inherited = tier.uploaded.is_some_and(|it| !it.has_garbage && Some(it.epoch) < leader_epoch);
+        let waits = |name: &String| is_inherited && name.ends_with(".manifest");
+        let passed =
+            names.into_iter().filter(|name| is_passed(name) && !waits(name)).map(|name| path.file(&name));
         passed.filter(|name| !is_needed(name) && !self.tiers.late.contains(name)).collect()
     }
 

@@ -28,7 +28,10 @@ impl History {
                 let others = || partition.replicas.iter().filter(|id| **id != partition.leader);
                 let is_unreachable = others().all(|id| is_broken(image, *id, partition.leader));
                 let healthy = others().filter(|id| is_healthy(image, partition, **id));
-                if is_unreachable && partition.isr == [partition.leader] && min_isr > 1 && healthy.count() > 1
+                if is_unreachable
+                    && partition.isr == [partition.leader]
+                    && min_isr > 1
+                    && healthy.count() >= min_isr
                 {
                     if partition.handover.is_required {
                         env.trace.count("unreachable sole leaders replaced");

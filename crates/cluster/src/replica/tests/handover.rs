@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::image::Handover;
-use crate::timeouts::{HANDOVER_ANSWER_MS, HANDOVER_DRAIN_MS, HANDOVER_PAUSE_MS, SILENCE_MS};
+use crate::timeouts::{HANDOVER_ANSWER_MS, HANDOVER_DRAIN_MS, HANDOVER_PAUSE_MS, PROBATION_MS, SILENCE_MS};
 
 const ALL_SERVE: Serving<'static> = &|_| Some(7);
 
@@ -43,6 +43,17 @@ impl Leader {
             panic!("the fetch is refused")
         };
         named(&actions)
+    }
+
+    fn catch_up(&mut self, now_ms: i64, id: i32, offset: i64) {
+        self.fetch(now_ms, id, offset);
+        let report = DurableReport {
+            id: BrokerId(id),
+            broker_epoch: 7,
+            leader_epoch: LeaderEpoch(0),
+            durable: Offset(offset),
+        };
+        self.0.handle_durable_report(now_ms, &report, ALL_SERVE).unwrap();
     }
 
     fn tick(&mut self, now_ms: i64) -> Option<(i32, i64)> {
@@ -141,4 +152,27 @@ fn records_are_given_up_for_a_replica_outside_the_isr_only_after_the_whole_wait(
     });
     assert_eq!([leader.tick(SILENCE_MS), leader.tick(SILENCE_MS + HANDOVER_DRAIN_MS - 1)], [None, None]);
     assert_eq!(leader.tick(SILENCE_MS + HANDOVER_DRAIN_MS), Some((2, 5)));
+}
+
+#[test]
+fn a_former_leader_rejoins_once_it_has_fetched_records_or_is_needed() {
+    let returning = |min_insync_replicas: usize| {
+        let mut leader = Leader(Replica::new(BrokerId(1), Durability::Durable, progress(10, 10), Offset(10)));
+        let (isr, returning) = (vec![BrokerId(1), BrokerId(2)], vec![BrokerId(3)]);
+        leader.0.handle_lead(Leadership { isr, returning, ..leadership(&[1, 2, 3], min_insync_replicas) });
+        leader.catch_up(0, 2, 10);
+        leader.catch_up(0, 3, 10);
+        leader
+    };
+    assert!(returning(3).0.proposal().is_some());
+
+    let mut leader = returning(2);
+    assert_eq!((leader.0.proposal(), leader.0.next_deadline_ms()), (None, Some(PROBATION_MS)));
+    leader.tick(PROBATION_MS);
+    assert!(leader.0.proposal().is_some());
+
+    let mut leader = returning(2);
+    leader.0.handle_local_progress(progress(11, 11));
+    leader.catch_up(1, 3, 11);
+    assert!(leader.0.proposal().is_some());
 }

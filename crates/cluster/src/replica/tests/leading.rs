@@ -28,6 +28,7 @@ impl Script {
             isr: isr.iter().copied().map(BrokerId).collect(),
             min_insync_replicas,
             kept_out: Vec::new(),
+            returning: Vec::new(),
             eligible: Vec::new(),
             yields_from: None,
             handover: Default::default(),

@@ -50,6 +50,7 @@ struct World {
     controller: i32,
     /// The voters that have handed the quorum over.
     paused: Vec<i32>,
+    reports_links: bool,
 }
 
 /// What a partition does.
@@ -75,7 +76,16 @@ impl World {
             c.script.create(vec![assigned(&format!("t{number}"), &[(0, replicas)])], false);
         }
         let controller = layout.voters[0];
-        Self { c, layout, min_isr, broken: Broken::new(), down: Vec::new(), controller, paused: Vec::new() }
+        Self {
+            c,
+            layout,
+            min_isr,
+            broken: Broken::new(),
+            down: Vec::new(),
+            controller,
+            paused: Vec::new(),
+            reports_links: true,
+        }
     }
 
     fn reaches(&self, from: i32, to: i32) -> bool {
@@ -113,7 +123,8 @@ impl World {
     fn send_heartbeat(&mut self, id: i32) {
         let peers = self.c.script.image().serving_brokers().into_keys().map(|it| it.0);
         let unreached = |broker_id| UnreachedBroker { broker_id, duration_ms: 5000, ..Default::default() };
-        let unreached_brokers = peers.filter(|peer| !self.reaches(id, *peer)).map(unreached).collect();
+        let unreached_brokers =
+            peers.filter(|peer| self.reports_links && !self.reaches(id, *peer)).map(unreached).collect();
         let request = BrokerHeartbeatRequest { unreached_brokers, ..self.c.heartbeat(id) };
         if self.reaches(id, self.controller) {
             return self.c.beat_as(&request);
@@ -337,6 +348,17 @@ fn a_needed_broker_is_unfenced_again_after_an_interruption_of_its_contacts() {
         world.run(3, false);
         assert_eq!(committing(&world.states()), 1, "{}", world.describe());
     }
+}
+
+#[test]
+fn the_quorum_stays_if_fencing_lets_as_many_partitions_commit() {
+    let mut world = World::new(TIE_BREAKER, 1);
+    // The links between the brokers are reported later than those to the controller.
+    (world.broken, world.reports_links) = ([(1, 2), (2, 1)].into(), false);
+    world.run(3, false);
+    world.reports_links = true;
+    world.run(8, false);
+    assert_eq!((world.controller, committing(&world.states())), (1, 2));
 }
 
 #[test]

@@ -162,6 +162,7 @@ impl Node {
             isr: isr.iter().map(|id| BrokerId(*id)).collect(),
             min_insync_replicas,
             kept_out: Vec::new(),
+            returning: Vec::new(),
             eligible: Vec::new(),
             yields_from: None,
             handover: Default::default(),
