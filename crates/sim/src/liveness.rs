@@ -164,13 +164,13 @@ impl World {
         Ok(())
     }
 
-    /// Whether both ends of a blocked link are in an ISR that can spare one of them, or would be without a degradation.
+    /// Whether a follower that cannot reach its leader is in an ISR that can spare it, or would be without a degradation.
     fn uses_blocked_link(&self, fault: &NetworkFault) -> bool {
         self.quorum.image().topics().flat_map(|topic| topic.partitions()).any(|(_, it)| {
             let members =
                 || it.isr.iter().chain(&it.degraded).chain(&it.returning).map(|id| id.0.cast_unsigned());
             members().count() > 2
-                && members().any(|follower| members().any(|leader| fault.blocks_link(follower, leader)))
+                && members().any(|follower| fault.blocks_link(follower, it.leader.0.cast_unsigned()))
         })
     }
 

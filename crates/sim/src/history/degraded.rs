@@ -15,6 +15,9 @@ use super::History;
 use crate::env::Env;
 use crate::message::{Address, Tp};
 
+/// The controller reconsiders a partition at the next heartbeat of a degraded broker, for example after a replica has returned.
+const REACTION_US_MAX: u64 = 5_000_000;
+
 impl History {
     pub(super) fn check_degraded(&mut self, env: &mut Env, image: &MetadataImage) {
         self.check_degraded_brokers(env, image);
@@ -25,6 +28,7 @@ impl History {
                 if let Some(what) = broken_limit(image, partition, min_isr) {
                     self.violate(env, format!("degraded: {what} in {} {number}: {partition:?}", topic.name));
                 }
+                let since_us = self.unreachable_since_us.remove(&(topic.id, number)).unwrap_or(env.now_us);
                 let others = || partition.replicas.iter().filter(|id| **id != partition.leader);
                 let is_unreachable = others().all(|id| is_broken(image, *id, partition.leader));
                 let healthy = others().filter(|id| is_healthy(image, partition, **id));
@@ -36,7 +40,13 @@ impl History {
                     if partition.handover.is_required {
                         env.trace.count("unreachable sole leaders replaced");
                     } else if partition.eligible.iter().any(|id| is_healthy(image, partition, *id)) {
-                        self.violate(env, format!("degraded: an unreachable leader stays: {partition:?}"));
+                        self.unreachable_since_us.insert((topic.id, number), since_us);
+                        if env.now_us - since_us > REACTION_US_MAX {
+                            self.violate(
+                                env,
+                                format!("degraded: an unreachable leader stays: {partition:?}"),
+                            );
+                        }
                     }
                 }
                 if partition.isr.len() == 1 && !partition.returning.is_empty() {

@@ -165,6 +165,8 @@ pub(crate) struct History {
     consumed: SmallMap<Tp, Offset>,
     /// Brokers whose disks have less than they promised.
     damaged: BTreeSet<Address>,
+    /// Since when a leader that nobody reaches has been due to hand over.
+    unreachable_since_us: BTreeMap<Tp, u64>,
     wiped_members: BTreeMap<Tp, WipedMember>,
     /// A broker that was restored from a live snapshot, and the time by which no partition may rely on its old logs any more.
     outdated: Option<(Address, u64)>,
@@ -215,6 +217,7 @@ impl History {
             deleted: SmallMap::default(),
             consumed: SmallMap::default(),
             damaged: BTreeSet::new(),
+            unreachable_since_us: BTreeMap::new(),
             wiped_members: BTreeMap::new(),
             outdated: None,
             sent_damaged: SmallMap::default(),

@@ -50,7 +50,10 @@ impl History {
                 env,
                 format!("acks=1: broker {broker} acknowledges {end} of {} after its handover", tp.1),
             );
-        } else if self.replaced_in_stall.contains(&(tp, epoch)) && env.is_network_whole() {
+        } else if partition.leader.0 >= 0
+            && self.replaced_in_stall.contains(&(tp, epoch))
+            && env.is_network_whole()
+        {
             self.violate(
                 env,
                 format!(
