@@ -141,9 +141,8 @@ class Workload:
         """The last of these records become visible only when they are committed."""
         stored = {(index, key) for index, keys in enumerate(self.read_topic(ACKS_ONE_TOPIC)) for key in keys}
         missing = self.acknowledged_by_leader - stored
-        log(
-            f"{len(missing)} of {len(self.acknowledged_by_leader)} records with acks=1 are missing: {sorted(missing)[:9]}"
-        )
+        count = len(self.acknowledged_by_leader)
+        log(f"{len(missing)} of {count} records with acks=1 are missing: {sorted(missing)[:9]}")
         return missing
 
     def read_topic(self, topic: str) -> list[list[int]]:
