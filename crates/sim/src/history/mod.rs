@@ -244,7 +244,6 @@ impl History {
     pub(crate) fn decided(&mut self, env: &mut Env, image: &MetadataImage) {
         self.note_eligible(env, image);
         self.note_unclean(env, image);
-        self.note_overlapping_crashes(env, image);
         self.check_moved(env, image);
         self.check_degraded(env, image);
         self.check_stranded(env, image);

@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_cluster::image::MetadataImage;
-use ottla_cluster::replica::Durability;
 use ottla_partition::Partition;
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
 
@@ -68,26 +67,6 @@ impl History {
                     let unclean = UncleanElection::new(now.leader_epoch);
                     self.unclean_elections.insert((topic.id, number), unclean);
                 }
-            }
-        }
-    }
-
-    /// Finds partitions with `ottla.durability=replicated` of which every complete replica has crashed before another one had
-    /// caught up. The controller records that as a loss.
-    pub(super) fn note_overlapping_crashes(&mut self, env: &mut Env, image: &MetadataImage) {
-        let Some(topic) = image.topic_by_name(crate::TOPIC) else { return };
-        for (number, now) in topic.partitions() {
-            let tp = (topic.id, number);
-            let is_loss =
-                self.image.partition(tp.0, tp.1).is_some_and(|before| before.loss_epoch < now.loss_epoch);
-            let is_known = self.is_unsettled(tp);
-            if is_loss
-                && !is_known
-                && !self.allows_unclean
-                && self.durability_of(tp) == Durability::Replicated
-            {
-                env.trace.count("losses by overlapping crashes");
-                self.unclean_elections.insert(tp, UncleanElection::new(now.loss_epoch));
             }
         }
     }

@@ -48,12 +48,10 @@ async fn coordinators_whose_disks_all_hang_wait_and_resume() {
     let asking = handle.clone();
     let asked = tokio::spawn(async move { asking.create_topics(creation("b", 1)).await });
     let until_hanging = async |is_hanging| {
-        let waiting = async {
-            while handle.disk_hang().is_some() != is_hanging {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        tokio::time::timeout(DEADLINE, waiting).await.in_time("the report about the disk");
+        let began = Instant::now();
+        while handle.disk_hang().is_some() != is_hanging {
+            moment(began, "the report about the disk has not changed").await;
+        }
     };
     until_hanging(true).await;
     assert!(!handle.is_in_sync(true));
