@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use ottla_client_sdk::internals::CollectMap as _;
-use ottla_client_sdk::{self as sdk, Broker, Client, Resource, TopicPartition};
+use ottla_client_sdk::internals::{Attempts, CollectMap as _};
+use ottla_client_sdk::{self as sdk, Broker, Client, ErrorCode, Resource, TopicPartition};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::settings::{self, MIN_INSYNC, number};
+use super::target::Target;
 use crate::error::Error;
 use crate::model::Topic;
 use crate::report::Note;
@@ -48,8 +49,17 @@ pub(super) async fn check_finished(client: &Client, topics: &[&Topic]) -> Result
 }
 
 /// Starts the reassignments that add the missing replicas.
-pub(super) async fn add_replicas(client: &Client, topics: &[&Topic]) -> Result<Vec<Note>, Error> {
-    let layout = Layout::read(client, topics).await.map_err(Error::Target)?;
+pub(super) async fn add_replicas(target: &Target, topics: &[&Topic]) -> Result<Vec<Note>, Error> {
+    let client = target.client();
+    let mut attempts = Attempts::new("waiting for new partitions", target.brokers.limits.call_max);
+    // Any broker may answer, also one whose metadata does not have the new topics and partitions yet.
+    let layout = loop {
+        let layout = Layout::read(client, topics).await.map_err(Error::Target)?;
+        let Some(topic) = topics.iter().find(|it| !layout.has_all_partitions(it)) else { break layout };
+        let code = ErrorCode::UnknownTopicOrPartition;
+        let unknown = sdk::Error::Topic { topic: topic.name.clone(), code, message: None };
+        attempts.pause(unknown).await.map_err(Error::Target)?;
+    };
     let mut notes = Vec::new();
     for topic in topics {
         let moves = layout.moves(topic);
@@ -166,6 +176,10 @@ impl Layout {
     fn partitions(&self, topic: &Topic) -> impl Iterator<Item = (TopicPartition, &sdk::Partition)> {
         let partitions = self.topics.get(&topic.name).into_iter().flat_map(|there| &there.partitions);
         partitions.map(|it| (TopicPartition::new(&topic.name, it.index), it))
+    }
+
+    fn has_all_partitions(&self, topic: &Topic) -> bool {
+        self.topics.get(&topic.name).is_some_and(|there| there.partitions_count() >= topic.partitions)
     }
 
     /// The new replicas of the partitions that can get more. Reassignments in progress are left alone.
@@ -378,6 +392,14 @@ mod tests {
         let replicas = Vec::from_iter(layout.moves(&topic).into_iter().map(|(_, replicas)| replicas));
         assert_eq!(replicas, [[1, 5, 3], [2, 6, 4]]);
         assert_eq!([true, false].map(|is_planned| layout.replicas(&topic, is_planned)), [Some(3), Some(1)]);
+    }
+
+    #[test]
+    fn metadata_without_a_new_topic_or_partition_is_incomplete() {
+        let (layout, topic) = cluster("aaa", &[&[1], &[2]]);
+        let is_complete = |partitions| layout.has_all_partitions(&Topic { partitions, ..topic.clone() });
+        assert_eq!([1, 2, 3].map(is_complete), [true, true, false]);
+        assert!(!Layout::default().has_all_partitions(&topic));
     }
 
     #[test]

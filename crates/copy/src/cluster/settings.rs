@@ -146,7 +146,7 @@ pub(super) async fn align(target: &Target, topics: &[&Topic]) -> Result<Vec<Note
     };
     let notes = for_each(client, topics, async |plan, mut present| {
         let Topic { name, partitions, .. } = plan.topic;
-        // The broker that is asked may not know a new topic or its new partitions yet.
+        // The broker that is asked may not know a new topic yet.
         let mut attempts = Attempts::new(name, target.brokers.limits.call_max);
         let unknown = || sdk::Error::Topic {
             topic: name.clone(),
@@ -158,10 +158,6 @@ pub(super) async fn align(target: &Target, topics: &[&Topic]) -> Result<Vec<Note
             let added =
                 unless(ErrorCode::InvalidPartitions, admin.create_partitions(name, *partitions).await);
             insist(added, name, *partitions, &[]).await?;
-            // The new partitions may need more replicas, too.
-            while !admin.describe_topic(name).await.is_ok_and(|it| it.partitions_count() >= *partitions) {
-                attempts.pause(unknown()).await?;
-            }
         }
         while present.is_none() {
             attempts.pause(unknown()).await?;
@@ -178,7 +174,7 @@ pub(super) async fn align(target: &Target, topics: &[&Topic]) -> Result<Vec<Note
         }
         Ok(notes)
     });
-    Ok([notes.await?, durability::add_replicas(client, topics).await?].concat())
+    Ok([notes.await?, durability::add_replicas(target, topics).await?].concat())
 }
 
 /// The topics that [`align`] would try to change, and the notes that need no attempt.
