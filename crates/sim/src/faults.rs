@@ -568,8 +568,9 @@ impl World {
     }
 
     /// Ends the damage of brokers once no node can rely on the lost data: the broker is neither in sync nor eligible
-    /// anywhere, or has registered anew. The latter is not enough if it waits as the last in-sync replica: it would
-    /// lead if the replica that it waits for crashed as well.
+    /// anywhere, or has registered anew. The former is not enough while its old registration is unfenced, since it
+    /// can still join an ISR by its last fetch. The latter is not enough if it waits as the last in-sync replica: it
+    /// would lead if the replica that it waits for crashed as well.
     pub(crate) fn clear_damage(&mut self) {
         let image = self.quorum.image();
         for broker in self.brokers.values_mut().filter(|broker| broker.damaged.is_some()) {
@@ -579,7 +580,9 @@ impl World {
                 |p: &PartitionImage| p.isr.contains(&broker.id) && p.last_eligible.contains(&broker.id);
             let is_waiting = image.topics().any(|topic| topic.partitions().any(|(_, p)| waits(p)));
             let registered = image.broker(broker.id).map(|known| known.epoch);
-            if !is_counted_on || (registered != broker.damaged && !is_waiting) {
+            let can_join =
+                registered == broker.damaged && image.broker(broker.id).is_some_and(|it| !it.fenced);
+            if !(is_counted_on || can_join) || (registered != broker.damaged && !is_waiting) {
                 broker.damaged = None;
                 self.history.damage(broker.address(), false);
             }
