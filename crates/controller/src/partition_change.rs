@@ -159,7 +159,7 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    /// The log of a replica is missing or damaged. This is [`Self::mark_suspect`], except that an eligible replica replaces the last
+    /// The log of a replica is missing, damaged or outdated. This is [`Self::mark_suspect`], except that an eligible replica replaces the last
     /// member of an ISR.
     pub(super) fn mark_lost(&mut self, id: BrokerId) {
         self.mark_suspect(id);

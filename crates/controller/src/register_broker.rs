@@ -147,7 +147,13 @@ impl Controller<'_> {
             |partition| partition.replicas.contains(&id) && !planted(Bug::WipedReplicaElected),
             |change| {
                 if may_be_stale(change.directory(id), &stale) {
-                    change.mark_suspect(id);
+                    // An eligible replica that crashes with records in memory is suspect too, but has more than an old copy.
+                    let has_heir = change.partition().isr == [id] && !change.partition().eligible.is_empty();
+                    if has_heir && change.is_in_memory(before) {
+                        change.mark_lost(id);
+                    } else {
+                        change.mark_suspect(id);
+                    }
                 }
                 Self::update_directory(change, &broker, &directories, only);
                 // An operator may have repaired the log. Otherwise the new process reports it again.

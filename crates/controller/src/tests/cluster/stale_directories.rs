@@ -7,7 +7,11 @@ use super::*;
 
 /// Topic `a` on three brokers, two of which have to be in sync. Each broker has stored its epoch in its directory.
 fn cluster(feature_level: i16) -> Cluster {
-    let mut c = Cluster::new(3, &[("min.insync.replicas", "2")]);
+    cluster_with(feature_level, "durable")
+}
+
+fn cluster_with(feature_level: i16, durability: &str) -> Cluster {
+    let mut c = Cluster::new(3, &[("min.insync.replicas", "2"), ("ottla.durability", durability)]);
     let level = FeatureLevelRecord { name: OTTLA_FEATURE.into(), feature_level, ..Default::default() };
     c.script.commit(vec![level.into()]);
     (1..=3).for_each(|id| serve(&mut c, id));
@@ -63,6 +67,19 @@ fn the_last_in_sync_replica_in_a_stale_directory_waits_for_an_eligible_one() {
     restart(&mut c, 1, Some(renewed));
     serve(&mut c, 1);
     assert_eq!(state(&c), (-1, vec![1], vec![2]));
+    restart(&mut c, 2, Some(current));
+    serve(&mut c, 2);
+    assert_eq!(state(&c), (2, vec![2], vec![]));
+}
+
+#[test]
+fn a_replica_that_has_crashed_with_records_in_memory_is_preferred_to_a_stale_one() {
+    let mut c = cluster_with(DISK_CHECKS_LEVEL, "replicated");
+    [3, 2, 1].into_iter().for_each(|id| c.kill(id));
+    let (old, current) = (c.epoch(1) - 1, c.epoch(2));
+    restart(&mut c, 1, Some(old));
+    serve(&mut c, 1);
+    assert_eq!(state(&c), (-1, vec![2], vec![]));
     restart(&mut c, 2, Some(current));
     serve(&mut c, 2);
     assert_eq!(state(&c), (2, vec![2], vec![]));
