@@ -69,6 +69,9 @@ impl Workload for ShareMember {
             ClientAnswer::Shared(Ok(locked)) => {
                 if self.is_acknowledging || history.is_share_group_ahead(self.tp) {
                     self.served_us = env.now_us;
+                } else if locked.is_empty() {
+                    // Members compete for the records, so the other one may have got them all.
+                    self.served_us = self.served_us.max(history.delivered_us);
                 }
                 locked.into_iter().flatten().for_each(|offset| self.process(env, offset));
             }

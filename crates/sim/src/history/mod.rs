@@ -179,6 +179,8 @@ pub(crate) struct History {
     owners: BTreeMap<Tp, (Str, u64)>,
     /// The records of the share group's partition, by offset.
     shared: BTreeMap<i64, SharedRecord>,
+    /// When a member of the share group last got records.
+    pub(crate) delivered_us: u64,
     copying: Copying,
     /// Replicas that have begun to move between log directories.
     moving: BTreeSet<(Address, Tp)>,
@@ -225,6 +227,7 @@ impl History {
             assigned: BTreeMap::new(),
             owners: BTreeMap::new(),
             shared: BTreeMap::new(),
+            delivered_us: 0,
             copying: Copying::default(),
             moving: BTreeSet::new(),
             rotten: Vec::new(),

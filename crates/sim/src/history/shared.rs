@@ -22,6 +22,7 @@ pub(super) struct SharedRecord {
 
 impl History {
     pub(crate) fn deliver(&mut self, env: &mut Env, offsets: Range<i64>, epoch: LeaderEpoch) {
+        self.delivered_us = env.now_us;
         for offset in offsets {
             let record = self.shared.entry(offset).or_default();
             if record.delivered.is_some() {
