@@ -40,6 +40,10 @@ pub const START_RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// has expired by then, even if the quorum's leader changed meanwhile.
 pub(crate) const DUPLICATE_SESSIONS_MAX: u32 = 3;
 
+/// If two such refusals are further apart, the quorum may have elected another leader between them.
+pub(crate) const REFUSAL_INTERVAL_MAX: Duration =
+    START_RETRY_PAUSE.saturating_add(Duration::from_millis(ottla_cluster::timeouts::ELECTION_TIMEOUT_MS_MIN));
+
 /// How often a broker logs that it waits for the coordinators.
 pub const WAIT_NOTICE_INTERVAL: Duration = Duration::from_secs(5);
 

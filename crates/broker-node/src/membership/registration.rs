@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use crate::config::BrokerConfig;
 use crate::config::{AdvertisedListener, Listener, SecurityProtocol};
-use crate::limits::{DUPLICATE_SESSIONS_MAX, START_RETRY_PAUSE, WAIT_NOTICE_INTERVAL};
+use crate::limits::{DUPLICATE_SESSIONS_MAX, REFUSAL_INTERVAL_MAX, START_RETRY_PAUSE, WAIT_NOTICE_INTERVAL};
 
 /// The endpoints to register for listeners that are bound at the addresses `listening`, by name. An advertised port of 0 means the bound
 /// port.
@@ -107,14 +107,13 @@ pub async fn register(
     session: Duration,
 ) -> anyhow::Result<i64> {
     let mut retry = RetryDelay::default();
-    let mut refused_since: Option<Instant> = None;
+    let mut refusals = Refusals::default();
     loop {
         let why = match handle.register_broker(request.clone()).await {
             Ok(decided) => match ErrorCode::from_code(decided.response.error_code) {
                 Some(ErrorCode::None) => return Ok(decided.response.broker_epoch),
                 Some(ErrorCode::DuplicateBrokerRegistration) => {
-                    let since = *refused_since.get_or_insert_with(Instant::now);
-                    if since.elapsed() > session * DUPLICATE_SESSIONS_MAX {
+                    if refusals.add(Instant::now()) > session * DUPLICATE_SESSIONS_MAX {
                         anyhow::bail!(
                             "another broker with node.id={} is running; give each broker its own node.id",
                             request.broker_id
@@ -138,7 +137,7 @@ pub async fn register(
             },
             Err(error) if is_passing(&error) => {
                 // The next leader gives every broker a full session again.
-                refused_since = None;
+                refusals = Refusals::default();
                 let advice = match error == RequestError::TimedOut {
                     true => "; if most coordinators are lost permanently, see docs/repair/lost-quorum.md",
                     false => "",
@@ -148,6 +147,23 @@ pub async fn register(
             Err(error) => return Err(error).context("registering with the controller"),
         };
         retry.wait("registering with the controller", &why).await;
+    }
+}
+
+/// An uninterrupted series of refusals because another process has this broker's id.
+#[derive(Default)]
+struct Refusals {
+    first_and_last: Option<(Instant, Instant)>,
+}
+
+impl Refusals {
+    /// Notes a refusal, and returns how long the series has lasted. A request waits while there is no controller, and the next one gives
+    /// the other process a full session again. So a late refusal begins a new series.
+    fn add(&mut self, now: Instant) -> Duration {
+        let continued = self.first_and_last.filter(|(_, last)| now - *last <= REFUSAL_INTERVAL_MAX);
+        let first = continued.map_or(now, |(first, _)| first);
+        self.first_and_last = Some((first, now));
+        now - first
     }
 }
 
@@ -204,6 +220,21 @@ mod tests {
         };
         assert!(says_so(&[]));
         assert!(!says_so(&["process.roles=broker", "controller.quorum.bootstrap.servers=a:1"]));
+    }
+
+    #[test]
+    fn time_without_a_controller_does_not_count_as_refused() {
+        let (mut refusals, mut now) = (Refusals::default(), Instant::now());
+        let mut after = |interval| {
+            now += interval;
+            refusals.add(now)
+        };
+        for outage in [Duration::from_secs(27), Duration::from_secs(1)] {
+            assert_eq!(after(outage), Duration::ZERO);
+            for count in 1..200 {
+                assert_eq!(after(2 * START_RETRY_PAUSE), 2 * START_RETRY_PAUSE * count);
+            }
+        }
     }
 
     #[tokio::test]
