@@ -46,7 +46,7 @@ pub const IMPASSE_MS_MAX: i64 = 3_600_000;
 pub const GRACE_MS: i64 = 6 * 3_600_000;
 /// Longer intervals between comparisons count as this much, so that isolation does not use up the wait.
 const COMPARISON_INTERVAL_MS_MAX: i64 = 60_000;
-/// A shorter wait for a majority is normal, and is not reported.
+/// A shorter wait for a majority is normal, and is reported only if the clock is known to differ from the expected time.
 const USUAL_WAIT_MS: i64 = 30_000;
 /// Times from peers and files are limited to this, so that no sum overflows.
 const TIME_MS_MAX: i64 = 1 << 56;
@@ -86,9 +86,18 @@ pub struct ClockGuard {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Accepted,
-    Waiting { since_ms: i64, is_compared: bool },
+    Waiting { since_ms: i64, heard: Heard },
     Outvoted,
     Doubted { until_ms: i64 },
+}
+
+/// What comparisons have shown since a wait began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Heard {
+    Nothing,
+    NoMajority,
+    /// The only peer has kept the time on which both had agreed. That remains true if the peer stops.
+    Contradiction,
 }
 
 /// Where the expected time comes from.
@@ -123,7 +132,7 @@ impl ClockGuard {
     #[must_use]
     pub fn new(clocks: SystemClocks, peer_count: usize, skew_ms_max: i64) -> Self {
         let has_peers = peer_count > 0;
-        let waiting = State::Waiting { since_ms: clocks.boot_ms, is_compared: false };
+        let waiting = State::Waiting { since_ms: clocks.boot_ms, heard: Heard::Nothing };
         Self {
             skew_ms_max,
             has_peers,
@@ -148,8 +157,8 @@ impl ClockGuard {
         self.check(clocks);
         let (boot_ms, peer_count) = (clocks.boot_ms, peers.system_ms.len());
         self.has_peers = peer_count > 0;
-        if let State::Waiting { is_compared, .. } = &mut self.state {
-            *is_compared = true;
+        if let State::Waiting { heard, .. } = &mut self.state {
+            *heard = Heard::NoMajority.max(*heard);
         }
         let offset = |time_ms: &i64| (*time_ms > PEER_UNKNOWN).then(|| TIME_MS_MAX.min(*time_ms) - boot_ms);
         let mut offsets_ms = vec![self.system_offset_ms];
@@ -221,7 +230,7 @@ impl ClockGuard {
                 }
             }
             State::Accepted | State::Waiting { .. } | State::Outvoted if self.has_peers => {
-                self.state = State::Waiting { since_ms: boot_ms, is_compared: false };
+                self.state = State::Waiting { since_ms: boot_ms, heard: Heard::Nothing };
             }
             State::Accepted | State::Waiting { .. } | State::Outvoted => self.decide_alone(None, boot_ms),
         }
@@ -231,9 +240,9 @@ impl ClockGuard {
         let state = match self.state {
             _ if self.is_right(offset_ms) => State::Accepted,
             _ if outvotes => State::Outvoted,
-            waiting @ State::Waiting { .. } => waiting,
+            State::Waiting { since_ms, .. } => State::Waiting { since_ms, heard: Heard::Contradiction },
             State::Accepted | State::Outvoted | State::Doubted { .. } => {
-                State::Waiting { since_ms: boot_ms, is_compared: true }
+                State::Waiting { since_ms: boot_ms, heard: Heard::Contradiction }
             }
         };
         // The times of peers vary with the delays of their heartbeats, so a time that is in use is kept.
@@ -309,9 +318,9 @@ impl ClockGuard {
         let holds = match self.state {
             State::Accepted | State::Outvoted => true,
             // Without a comparison, no peer knows that it has to delay the deletion of backdated records.
-            State::Waiting { since_ms, is_compared } => {
+            State::Waiting { since_ms, heard } => {
                 boot_ms - since_ms < HOLD_MS
-                    || (!is_compared && self.system_offset_ms < self.expected_offset_ms)
+                    || (heard == Heard::Nothing && self.system_offset_ms < self.expected_offset_ms)
             }
             State::Doubted { .. } => false,
         };

@@ -7,7 +7,9 @@ use std::fmt;
 pub enum ClockProblem {
     /// Most brokers agree on another time.
     Outvoted { ahead_ms: i64 },
-    /// The broker has been waiting for a majority for unusually long. `ahead_ms` may be 0.
+    /// The other of two brokers has kept the time on which both had agreed.
+    Contradicted { ahead_ms: i64 },
+    /// No majority has confirmed a jump, or the wait for a majority is unusually long. `ahead_ms` may be 0.
     Unconfirmed { ahead_ms: i64 },
     /// The broker relies on a clock that may be ahead, but keeps its records for another `left_ms`.
     InGrace { ahead_ms: i64, left_ms: i64 },
@@ -21,13 +23,14 @@ impl ClockProblem {
     /// Whether this broker's clock is known to be the wrong one.
     #[must_use]
     pub fn is_certain(self) -> bool {
-        matches!(self, Self::Outvoted { .. })
+        matches!(self, Self::Outvoted { .. } | Self::Contradicted { .. })
     }
 
     #[must_use]
     pub fn ahead_ms(self) -> i64 {
         match self {
             Self::Outvoted { ahead_ms }
+            | Self::Contradicted { ahead_ms }
             | Self::Unconfirmed { ahead_ms }
             | Self::InGrace { ahead_ms, .. }
             | Self::Behind { ahead_ms, .. }
@@ -45,6 +48,11 @@ impl fmt::Display for ClockProblem {
                 f,
                 "the system clock is {skew} {direction} that of most brokers; time-based retention and \
                  expiry are paused on this broker until the clock is corrected"
+            ),
+            Self::Contradicted { .. } => write!(
+                f,
+                "the system clock is {skew} {direction} the time on which both brokers had agreed; time-based \
+                 retention and expiry are paused on this broker until both clocks agree again"
             ),
             Self::Unconfirmed { ahead_ms } => {
                 f.write_str(

@@ -361,8 +361,8 @@ fn of_two_brokers_the_one_that_is_ahead_keeps_its_records_for_a_bounded_time() {
 #[test]
 fn isolation_does_not_use_up_the_wait_for_a_majority() {
     let mut node = Node::jumped(YEAR, 2);
-    node.compare(&[Peer::Unknown; 2]);
     assert_eq!(node.read().problem, None);
+    node.compare(&[Peer::Unknown; 2]);
     node.elapsed_ms += DAY;
     node.compare(&[Peer::Unknown; 2]);
     assert_eq!((node.state(), node.read().knows_ages(DAY)), ((YEAR, NOTHING), false));
@@ -394,10 +394,37 @@ fn the_time_of_an_earlier_majority_outvotes_a_clock_unless_there_are_only_two_br
                 assert_eq!(node.state(), (if outvotes { 0 } else { error_ms }, NOTHING));
                 let time = node.read();
                 assert_eq!((time.skew_ms, time.confirmed_ms), (error_ms, BOOTED_MS + node.elapsed_ms));
-                assert_eq!(time.problem.map(ClockProblem::is_certain), Some(outvotes));
+                assert_eq!(matches!(time.problem, Some(ClockProblem::Outvoted { .. })), outvotes);
+                assert_eq!(time.problem.map(ClockProblem::is_certain), Some(true));
             }
         }
     }
+}
+
+#[test]
+fn one_of_two_brokers_reports_a_jump_after_the_first_comparison() {
+    for ahead_ms in [30 * DAY, -DAY] {
+        let mut node = Node::jumped(ahead_ms, 1);
+        for peer in [Peer::Confirmed, Peer::Offline] {
+            node.compare(&[peer]);
+            assert_eq!(node.read().problem, Some(ClockProblem::Contradicted { ahead_ms }));
+        }
+        node.reboot(1000, ahead_ms);
+        node.compare(&[Peer::Offline]);
+        assert_eq!(node.read().problem, Some(ClockProblem::Unconfirmed { ahead_ms }));
+        node.set_clock(0);
+        node.compare(&[RIGHT]);
+        assert_eq!((node.state(), node.read().problem), ((0, ALL), None));
+    }
+}
+
+#[test]
+fn a_broker_that_starts_without_its_peer_reports_the_pause_after_the_usual_wait() {
+    let mut node = Node::started(30 * DAY, 1);
+    node.compare_for(USUAL_WAIT_MS, &[Peer::Offline]);
+    assert_eq!((node.state().1, node.read().problem), (NOTHING, None));
+    node.compare(&[Peer::Offline]);
+    assert_eq!(node.read().problem, Some(ClockProblem::Unconfirmed { ahead_ms: 0 }));
 }
 
 /// Also runs the guard's own assertions in all of these states.

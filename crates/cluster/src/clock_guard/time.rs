@@ -1,6 +1,6 @@
 //! What the guard reads, and what it tells the broker: the time, and what may expire by it.
 
-use super::{ClockGuard, ClockProblem, Source, State, USUAL_WAIT_MS};
+use super::{ClockGuard, ClockProblem, Heard, Source, State, USUAL_WAIT_MS};
 
 /// The clocks of the operating system, read together.
 #[derive(Clone, Copy, Debug)]
@@ -98,8 +98,13 @@ impl ClockGuard {
                 let lasts = ahead_ms != 0 && self.impasse.is_some_and(|it| it.length_ms > USUAL_WAIT_MS);
                 lasts.then_some(ClockProblem::Disputed { ahead_ms })
             }
-            State::Waiting { since_ms, .. } => {
-                (boot_ms - since_ms > USUAL_WAIT_MS).then_some(ClockProblem::Unconfirmed { ahead_ms })
+            State::Waiting { heard: Heard::Contradiction, .. } => {
+                Some(ClockProblem::Contradicted { ahead_ms })
+            }
+            State::Waiting { since_ms, heard } => {
+                let differs = heard == Heard::NoMajority && !self.is_right(self.expected_offset_ms);
+                (differs || boot_ms - since_ms > USUAL_WAIT_MS)
+                    .then_some(ClockProblem::Unconfirmed { ahead_ms })
             }
             State::Outvoted => Some(ClockProblem::Outvoted { ahead_ms }),
             State::Doubted { until_ms } if ahead_ms > 0 => {
