@@ -41,6 +41,8 @@ pub enum LinkFault {
     Rejected = 5,
     /// Connections succeed, but fetches or large probes get no response.
     Stalled = 6,
+    /// The address leads to another node, possibly of another cluster.
+    WrongNode = 7,
 }
 
 impl LinkFault {
@@ -60,6 +62,7 @@ impl fmt::Display for LinkFault {
             Self::NoRoute => "unknown host or no route",
             Self::Rejected => "TLS or authentication failures",
             Self::Stalled => "stalled transfers",
+            Self::WrongNode => "responses from another node or cluster",
         })
     }
 }

@@ -305,7 +305,7 @@ impl QuorumClient {
         if Q::RULES.is_heartbeat || is_registration {
             let fault = match &answered {
                 Ok(response) => {
-                    (response.failure == Failure::OtherCluster as i8).then_some(LinkFault::NoRoute)
+                    (response.failure == Failure::OtherCluster as i8).then_some(LinkFault::WrongNode)
                 }
                 Err(CallError::Unsent(error) | CallError::Unanswered(error)) => Some(error.fault),
             };

@@ -46,6 +46,9 @@ enum Identity {
 }
 
 impl ExpectedNode {
+    /// The kind of the source of [`ClientError::Connect`] if another node answers. The system never reports it for a connection.
+    pub const MISMATCH: io::ErrorKind = io::ErrorKind::AlreadyExists;
+
     /// A broker, at its listener for other brokers.
     #[must_use]
     pub fn broker(cluster_id: String, node_id: i32) -> Self {
@@ -280,6 +283,7 @@ impl ConnectAttempt {
     }
 
     fn wrong_node(&self, client: &Client, problem: impl std::fmt::Display) -> ClientError {
-        unreachable(&self.name, io::Error::other(format!("the node at {} {problem}", client.peer())))
+        let text = format!("the node at {} {problem}", client.peer());
+        unreachable(&self.name, io::Error::new(ExpectedNode::MISMATCH, text))
     }
 }
