@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use ottla_client_sdk::internals::pinned_to_connected;
 use ottla_client_sdk::{
     Admin, Broker, BrokerCondition, ClientOptions, ClusterInfo, Error, ErrorCode, Feature, LogDirectory,
     Quorum, Topic,
@@ -49,6 +50,21 @@ pub fn controller<'a>(
     patience: Duration,
 ) -> BoxFuture<'a, Option<i32>> {
     Box::pin(async move { controller_by(&timeout(patience, admin.describe_quorum()).await.ok()?, cluster) })
+}
+
+/// The result of `lookup`, or `None` if it is slow and there is no controller, which could replace the broker that it waits for.
+pub async fn unless_quorum_is_lost<T>(admin: &Admin, lookup: impl Future<Output = T>) -> Option<T> {
+    let connected = pinned_to_connected(admin);
+    let is_lost = async {
+        tokio::time::sleep(PATIENCE).await;
+        let Ok(cluster) = connected.describe_cluster().await else { return false };
+        controller(&connected, &cluster, PATIENCE).await.is_none()
+    };
+    // Both are cancel-safe: a connection discards the response to a call that was dropped.
+    tokio::select! {
+        found = lookup => Some(found),
+        true = is_lost => None,
+    }
 }
 
 /// The controller according to the result of DescribeQuorum.

@@ -47,11 +47,16 @@ impl Reach {
                 })
             });
             let ((cluster, direct), _slower) = select_ok(probes).await?;
-            let anonymous = &options.clone().without_login();
+            let (anonymous, cluster_id) = (&options.clone().without_login(), cluster.id.as_deref());
             let tried = cluster.brokers.iter().map(|broker: &Broker| async move {
                 let address = broker.address();
-                let error = probe(anonymous, &address).await.err()?;
-                Some(UnreachableBroker { broker: broker.id, address, reason: without_advice(&error) })
+                let reason = match probe(anonymous, &address).await {
+                    Err(error) => without_advice(&error),
+                    // Not every broker can confirm its identity.
+                    Ok(probe) if probe.is_node(cluster_id?, broker.id).await.unwrap_or(true) => return None,
+                    Ok(_) => "another broker responds there, possibly of another cluster".to_owned(),
+                };
+                Some(UnreachableBroker { broker: broker.id, address, reason })
             });
             let tried = stream::iter(tried).buffered(PROBES_MAX).collect::<Vec<_>>();
             let (tried, survey) = tokio::join!(tried, Survey::of(&direct, cluster.clone(), None));

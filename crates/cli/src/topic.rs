@@ -10,6 +10,7 @@ use std::process::ExitCode;
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand};
 use ottla_admin::activity::{self, LastUse};
+use ottla_admin::brokers::unless_quorum_is_lost;
 use ottla_admin::copies::{self, Closure};
 use ottla_admin::health::Trouble;
 use ottla_admin::offset_spec::{OFFSET_SPEC_FORMS, OffsetSpec, parse_offset_spec};
@@ -444,22 +445,35 @@ async fn describe_each(names: Vec<String>, is_regex: bool, session: &mut Session
             Err(error) => failures.add(error)?,
         }
     }
-    let ((sizes, remote), closed) = if topics.is_empty() {
-        Default::default()
-    } else {
-        tokio::join!(sizes(&admin), copies::closed(&admin))
-    };
+    if topics.is_empty() {
+        return failures.end();
+    }
+    let (sizes, closed) = tokio::join!(unless_quorum_is_lost(&admin, sizes(&admin)), copies::closed(&admin));
+    let mut is_quorum_lost = sizes.is_none();
+    let (sizes, remote) = sizes.unwrap_or_default();
     for (index, topic) in topics.iter().enumerate() {
         if index > 0 {
             session.out.line("")?;
         }
-        describe(topic, &sizes, &remote, &closed, session).await?;
+        let bounds = match is_quorum_lost {
+            true => None,
+            false => unless_quorum_is_lost(&admin, bounds(&admin, topic)).await.transpose()?,
+        };
+        is_quorum_lost = bounds.is_none();
+        describe(topic, &bounds.unwrap_or_default(), &sizes, &remote, &closed, session).await?;
+    }
+    if is_quorum_lost {
+        session.out.flush()?;
+        remark(
+            "ottla: no controller is available, so offsets and sizes are missing, and the listed leaders may be down: see `ottla health`",
+        );
     }
     failures.end()
 }
 
 async fn describe(
     topic: &Topic,
+    bounds: &BTreeMap<i32, (i64, i64)>,
     sizes: &BTreeMap<TopicPartition, i64>,
     remote: &RemoteSizes,
     closed: &BTreeMap<String, Closure>,
@@ -467,7 +481,6 @@ async fn describe(
 ) -> Result<()> {
     let (admin, name) = (session.admin(), topic.name.as_str());
     let eligible = eligible(&admin, name).await?;
-    let bounds = bounds(&admin, topic).await?;
     let tiers = tiers::of(&admin, topic, remote).await;
     let rows: Vec<PartitionRow> = topic
         .partitions

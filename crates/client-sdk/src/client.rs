@@ -17,7 +17,7 @@ use ottla_transport::client::ClientError;
 use tokio::time::{Instant, timeout};
 
 use crate::admin::Admin;
-use crate::connection::{Connection, ConnectionOptions, required_mechanisms};
+use crate::connection::{Connection, ConnectionOptions, ExpectedBroker, required_mechanisms};
 use crate::consumer::ConsumerOptions;
 use crate::error::{Error, code_of};
 use crate::message::{AnyRequest, AnyResponse};
@@ -39,6 +39,8 @@ pub struct ClientOptions {
     bootstrap: Vec<String>,
     /// Takes the place of every broker's address, in a [`Probe`](crate::Probe).
     pub(crate) only_address: Option<String>,
+    /// Connections to these addresses fail immediately; see [`Client::avoiding`].
+    avoided: Vec<String>,
     pub(crate) connection: ConnectionOptions,
     pub(crate) tls: Option<Tls>,
     call_max: Duration,
@@ -171,6 +173,7 @@ impl ClientOptions {
         let shared = Shared {
             options: self,
             cluster: Mutex::new(Arc::new(ClusterMetadata::default())),
+            expected: Mutex::new(None),
             metadata_requests: AtomicU64::new(0),
             refreshing: tokio::sync::Mutex::new(()),
             connections: Mutex::new(HashMap::new()),
@@ -222,10 +225,20 @@ pub(crate) enum Route<'a> {
 
 type ConnectionSlot = Arc<tokio::sync::Mutex<Option<Arc<Connection>>>>;
 
+/// The cluster to which the brokers at advertised addresses have to belong.
+#[derive(Clone)]
+struct ExpectedCluster {
+    id: String,
+    /// When a bootstrap address was first found to lead to another cluster, after the last response with metadata.
+    replaced_at: Option<Instant>,
+}
+
 struct Shared {
     options: ClientOptions,
     /// Cached metadata, replaced as a whole.
     cluster: Mutex<Arc<ClusterMetadata>>,
+    /// `None` unless the broker that last sent metadata supports KIP-1242, so that the check never costs a round trip.
+    expected: Mutex<Option<ExpectedCluster>>,
     /// How many metadata requests have been sent. Requests are numbered, which tells whether an answer may be too old.
     metadata_requests: AtomicU64,
     /// Held during a metadata request, so that concurrent cache misses cause only one.
@@ -246,6 +259,7 @@ impl Client {
         let options = ClientOptions {
             bootstrap: Vec::new(),
             only_address: None,
+            avoided: Vec::new(),
             connection: ConnectionOptions {
                 client_id: "ottla".to_owned(),
                 connect_max: Duration::from_secs(10),
@@ -339,18 +353,41 @@ impl Client {
 
     /// A client of the same brokers with another id, and with connections of its own.
     pub(crate) fn renamed(&self, client_id: &str) -> Client {
-        let client = self.shared.options.clone().client_id(client_id).unconnected();
+        self.with_options(self.shared.options.clone().client_id(client_id))
+    }
+
+    /// A client of the same brokers that does not wait for those at these addresses, which are known to be down.
+    pub(crate) fn avoiding(&self, addresses: Vec<String>) -> Client {
+        self.with_options(ClientOptions { avoided: addresses, ..self.shared.options.clone() })
+    }
+
+    fn with_options(&self, options: ClientOptions) -> Client {
+        let client = options.unconnected();
         *client.shared.cluster.lock().expect("no panic under this lock") = self.cluster();
+        // The numbers of later requests have to exceed those in the cache.
+        let requests = self.shared.metadata_requests.load(Ordering::Relaxed);
+        client.shared.metadata_requests.store(requests, Ordering::Relaxed);
+        *client.expected() = self.expected().clone();
         client
     }
 
     /// A client that sends every request to one address, over this client's connection to it.
     pub(crate) fn pinned(&self, address: &str) -> Client {
-        let mut options = self.shared.options.clone().bootstrap(address);
+        let mut options = self.shared.options.clone().bootstrap("");
         options.only_address = Some(address.to_owned());
         let (client, slot) = (options.unconnected(), self.connection_slot(address));
         client.shared.connections.lock().expect("no panic under this lock").insert(address.to_owned(), slot);
+        *client.expected() = self.expected().clone();
         client
+    }
+
+    /// The address of an open shared connection.
+    pub(crate) fn connected_address(&self) -> Option<String> {
+        let connections = self.shared.connections.lock().expect("no panic under this lock");
+        let is_open = |slot: &ConnectionSlot| {
+            slot.try_lock().is_ok_and(|slot| slot.as_ref().is_some_and(|it| !it.needs_replacement()))
+        };
+        connections.iter().find(|(_, slot)| is_open(slot)).map(|(address, _)| address.clone())
     }
 
     fn connection_slot(&self, address: &str) -> ConnectionSlot {
@@ -467,7 +504,12 @@ impl Client {
                         Route::Over { connection: &connection, is_impatient: self.has_several_brokers() };
                     let answer = self.call(route, &request, METADATA_VERSIONS).await;
                     match &answer {
-                        Ok(response) => self.update_metadata(response, request_number),
+                        Ok(response) => {
+                            self.update_metadata(response, request_number);
+                            let id = response.cluster_id.as_ref().filter(|_| connection.checks_identity());
+                            *self.expected() =
+                                id.map(|id| ExpectedCluster { id: id.to_string(), replaced_at: None });
+                        }
                         Err(error) => self.check_login(&connection, error).await?,
                     }
                     answer
@@ -505,10 +547,7 @@ impl Client {
     /// `Bootstrap` when no address can be reached; `Login` when a broker rejects the login; `Token`.
     pub(crate) fn any_connection(&self) -> BoxFuture<'_, Result<Arc<Connection>, Error>> {
         Box::pin(async move {
-            let mut addresses: Vec<String> = match &self.shared.options.only_address {
-                Some(address) => vec![address.clone()],
-                None => self.cluster().brokers.values().map(crate::metadata::Broker::address).collect(),
-            };
+            let mut addresses = self.broker_addresses();
             for address in &self.shared.options.bootstrap {
                 if !addresses.contains(address) {
                     addresses.push(address.clone());
@@ -542,6 +581,51 @@ impl Client {
         })
     }
 
+    fn broker_addresses(&self) -> Vec<String> {
+        match &self.shared.options.only_address {
+            Some(address) => vec![address.clone()],
+            None => self.cluster().brokers.values().map(crate::metadata::Broker::address).collect(),
+        }
+    }
+
+    fn expected(&self) -> MutexGuard<'_, Option<ExpectedCluster>> {
+        self.shared.expected.lock().expect("no panic under this lock")
+    }
+
+    /// The broker that has to answer at an address, if any. The cluster behind a bootstrap address may be replaced, as in a failover to
+    /// a standby. The client follows that address only after all other brokers that it knows have failed as well.
+    fn expected_at(&self, address: &str) -> Option<ExpectedBroker> {
+        let ExpectedCluster { id: cluster_id, replaced_at } = self.expected().clone()?;
+        let node_id = self.cluster().brokers.values().find(|broker| broker.address() == address)?.id;
+        let is_replaced = replaced_at.is_some_and(|since| {
+            let (known, failures) = (self.broker_addresses(), self.failures());
+            known.iter().all(|other| other == address || failures.get(other).is_some_and(|at| *at >= since))
+        });
+        (!(is_replaced && self.is_bootstrap(address))).then_some(ExpectedBroker { cluster_id, node_id })
+    }
+
+    fn is_bootstrap(&self, address: &str) -> bool {
+        self.shared.options.bootstrap.iter().any(|it| it == address)
+    }
+
+    async fn open(&self, address: &str) -> Result<Connection, Error> {
+        let options = &self.shared.options;
+        if options.avoided.iter().any(|it| it == address) {
+            let source = Arc::new(std::io::Error::other("the broker is down or cut off"));
+            let source = ClientError::Connect { address: address.to_owned(), source };
+            return Err(Error::Connection { broker: address.into(), source });
+        }
+        let expected = self.expected_at(address);
+        let opened = Connection::open(address, &options.connection, expected.as_ref()).await;
+        if opened.as_ref().is_err_and(Error::is_other_cluster)
+            && self.is_bootstrap(address)
+            && let Some(expected) = self.expected().as_mut()
+        {
+            expected.replaced_at.get_or_insert_with(Instant::now);
+        }
+        opened
+    }
+
     /// The last known coordinators, by key type and key.
     pub(crate) fn coordinators(&self) -> MutexGuard<'_, HashMap<(i8, Str), i32>> {
         self.shared.coordinators.lock().expect("no panic under this lock")
@@ -558,7 +642,7 @@ impl Client {
         if let Some(connection) = slot.as_ref().filter(|connection| !connection.needs_replacement()) {
             return Ok(connection.clone());
         }
-        match Connection::open(address, &self.shared.options.connection).await {
+        match self.open(address).await {
             Ok(connection) => {
                 self.failures().remove(address);
                 Ok(slot.insert(Arc::new(connection)).clone())
@@ -579,7 +663,7 @@ impl Client {
     /// A connection for one caller alone, whose requests may wait in the broker.
     pub(crate) async fn dedicated_connection(&self, broker: i32) -> Result<Connection, Error> {
         let address = self.address_of(broker)?;
-        Connection::open(&address, &self.shared.options.connection).await
+        self.open(&address).await
     }
 
     fn address_of(&self, broker: i32) -> Result<String, Error> {

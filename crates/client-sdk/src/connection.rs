@@ -7,11 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use ottla_protocol::generated::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use ottla_protocol::generated::metadata::{MetadataRequest, MetadataResponse};
 use ottla_protocol::generated::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode, ResponseHeader};
 use ottla_protocol::sasl::SaslLogin;
 use ottla_protocol::wire::{Encoded, Message, Reader, Str, Writer};
-use ottla_transport::client::{Client as Transport, ClientError, ClientOptions, PendingResponse};
+use ottla_transport::client::{
+    Client as Transport, ClientError, ClientOptions, ExpectedNode, PendingResponse,
+};
 use ottla_transport::tls::ClientTls;
 use tokio::time::Instant;
 
@@ -26,6 +29,12 @@ const TRANSPORT_WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// The first ApiVersions version that carries the client's name and version (KIP-511).
 const API_VERSIONS_NAMED: i16 = 3;
+
+/// The first ApiVersions version in which a client can say which broker it expects (KIP-1242).
+pub(crate) const API_VERSIONS_EXPECTING: i16 = 5;
+
+/// The versions of Metadata that this crate sends whose responses have the cluster id.
+const METADATA_WITH_CLUSTER_ID: (i16, i16) = (2, 12);
 
 /// All brokers with SASL have supported this version since 2017.
 const SASL_HANDSHAKE_VERSION: i16 = 1;
@@ -54,6 +63,13 @@ impl ConnectionOptions {
     }
 }
 
+/// The broker that the metadata lists at an address.
+#[derive(Clone, Debug)]
+pub(crate) struct ExpectedBroker {
+    pub cluster_id: String,
+    pub node_id: i32,
+}
+
 /// One connection. Requests are sent in the order of the calls and answered in that order, so a request that waits in
 /// the broker delays those behind it.
 #[derive(Debug)]
@@ -71,19 +87,20 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Connects, logs in and requests the supported API versions, all within `connect_max`. Getting a token has a limit
-    /// of its own.
+    /// of its own. A broker of another cluster than that of `expected` is refused.
     pub fn open<'a>(
         address: &'a str,
         options: &'a ConnectionOptions,
+        expected: Option<&'a ExpectedBroker>,
     ) -> BoxFuture<'a, Result<Connection, Error>> {
         Box::pin(async move {
             let Some(tokens) = &options.tokens else {
-                return Connection::open_with(address, options, None).await;
+                return Connection::open_with(address, options, expected, None).await;
             };
             let mut message = tokens.message(None).await?;
             let mut may_replace = true;
             loop {
-                let opened = Connection::open_with(address, options, Some(&message)).await;
+                let opened = Connection::open_with(address, options, expected, Some(&message)).await;
                 if !matches!(opened, Err(Error::Login { .. })) || !std::mem::take(&mut may_replace) {
                     return opened;
                 }
@@ -99,13 +116,14 @@ impl Connection {
     async fn open_with(
         address: &str,
         options: &ConnectionOptions,
+        expected: Option<&ExpectedBroker>,
         bearer: Option<&[u8]>,
     ) -> Result<Connection, Error> {
         let limit = options.connect_max;
         let (mut source, mut backoff) = (ClientError::Timeout(limit), Backoff::default());
         let attempts = async {
             loop {
-                match Connection::establish(address, options, bearer).await {
+                match Connection::establish(address, options, expected, bearer).await {
                     Err(Error::Login { reason, .. }) if reason.contains(RATE_LIMITED) => {
                         let cause = Arc::new(std::io::Error::other(reason));
                         source = ClientError::Connect { address: address.to_owned(), source: cause };
@@ -122,6 +140,7 @@ impl Connection {
     async fn establish(
         address: &str,
         options: &ConnectionOptions,
+        expected: Option<&ExpectedBroker>,
         bearer: Option<&[u8]>,
     ) -> Result<Connection, Error> {
         let broker: Arc<str> = address.into();
@@ -153,30 +172,73 @@ impl Connection {
             features: HashMap::new(),
             request_max: options.request_max,
         };
-        let response = connection.ask_versions(API_VERSIONS_NAMED).await?;
-        let response = match response {
-            Some(response) => response,
-            None => connection.ask_versions(0).await?.unwrap_or_default(),
+        let response = match expected {
+            Some(_) => connection.ask_versions(API_VERSIONS_EXPECTING, expected).await?,
+            None => None,
         };
+        let is_unexpected =
+            response.as_ref().is_some_and(|it| it.error_code == ErrorCode::RebootstrapRequired.code());
+        match expected.filter(|_| is_unexpected) {
+            Some(expected) => connection.check_cluster(&expected.cluster_id).await?,
+            None => connection.learn_versions(response).await?,
+        }
+        Ok(connection)
+    }
+
+    /// Another broker than the expected one has answered. It is accepted if it shows that it belongs to the same cluster, since brokers
+    /// may share or swap addresses, and refuse what they are not responsible for.
+    async fn check_cluster(&mut self, cluster_id: &str) -> Result<(), Error> {
+        let found = async {
+            self.learn_versions(None).await?;
+            let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
+            let version = self.version::<MetadataRequest>(METADATA_WITH_CLUSTER_ID)?;
+            self.call_within::<_, MetadataResponse>(&request, version, self.request_max).await
+        };
+        let text = match found.await.ok().and_then(|response| response.cluster_id) {
+            Some(found) if found.as_str() == cluster_id => return Ok(()),
+            Some(found) => {
+                format!("the broker there belongs to cluster {found}, not to cluster {cluster_id}")
+            }
+            // A broker may close the connection after REBOOTSTRAP_REQUIRED.
+            None => format!("the broker there is not the expected one of cluster {cluster_id}"),
+        };
+        let source = Arc::new(std::io::Error::new(ExpectedNode::MISMATCH, text));
+        Err(self.failed(ClientError::Connect { address: self.address.to_string(), source }))
+    }
+
+    /// Takes versions and features from a response to ApiVersions, and requests one if there is none yet.
+    async fn learn_versions(&mut self, mut response: Option<ApiVersionsResponse>) -> Result<(), Error> {
+        for version in [API_VERSIONS_NAMED, 0] {
+            if response.is_none() {
+                response = self.ask_versions(version, None).await?;
+            }
+        }
+        let response = response.unwrap_or_default();
         check(response.error_code, |code| Error::Refused {
-            what: format!("broker {address}: ApiVersions"),
+            what: format!("broker {}: ApiVersions", self.address),
             code,
             message: None,
         })?;
-        connection.versions =
+        self.versions =
             response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
         let features = response.finalized_features.iter();
-        connection.features =
+        self.features =
             features.map(|feature| (feature.name.detached(), feature.max_version_level)).collect();
-        Ok(connection)
+        Ok(())
     }
 
     /// `None` when the broker does not support this version of ApiVersions: it then answers in version 0, whatever
     /// version was requested.
-    async fn ask_versions(&self, version: i16) -> Result<Option<ApiVersionsResponse>, Error> {
+    async fn ask_versions(
+        &self,
+        version: i16,
+        expected: Option<&ExpectedBroker>,
+    ) -> Result<Option<ApiVersionsResponse>, Error> {
         let request = ApiVersionsRequest {
             client_software_name: Str::from_static("ottla-client-sdk"),
             client_software_version: Str::from_static(env!("CARGO_PKG_VERSION")),
+            cluster_id: expected.map(|it| it.cluster_id.as_str().into()),
+            node_id: expected.map_or(-1, |it| it.node_id),
             ..ApiVersionsRequest::default()
         };
         let pending = self.send(&request, version).await?;
@@ -186,6 +248,11 @@ impl Connection {
             return Ok(None);
         }
         self.decode(frame, ApiKey::ApiVersions, version).map(Some)
+    }
+
+    /// Whether the broker supports KIP-1242.
+    pub fn checks_identity(&self) -> bool {
+        self.version::<ApiVersionsRequest>((API_VERSIONS_EXPECTING, API_VERSIONS_EXPECTING)).is_ok()
     }
 
     /// Host and port.
@@ -398,7 +465,7 @@ mod tests {
             tokens: None,
             tls: None,
         };
-        let connection = Connection::open(&address, &options).await.unwrap();
+        let connection = Connection::open(&address, &options, None).await.unwrap();
         let _hanging = broker.await.unwrap();
         let records = Records::Spliced(RECORDS_BYTES);
         let partition_data = vec![PartitionProduceData { records, ..PartitionProduceData::default() }];

@@ -8,7 +8,7 @@ use ottla_protocol::CHANGED_NOTHING;
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::phrases::{FROM_INTERNAL_TOPIC, IS_NOT_A};
 use ottla_protocol::text::counted;
-use ottla_transport::client::{ClientError, TOKEN_USER};
+use ottla_transport::client::{ClientError, ExpectedNode, TOKEN_USER};
 
 use crate::coordinator::Key;
 
@@ -384,6 +384,11 @@ impl Error {
         matches!(self, Error::Connection { .. })
     }
 
+    /// Whether a broker of another cluster has answered.
+    pub(crate) fn is_other_cluster(&self) -> bool {
+        matches!(self, Error::Connection { source: ClientError::Connect { source, .. }, .. } if source.kind() == ExpectedNode::MISMATCH)
+    }
+
     /// Whether another broker may lead the partition by now, so that metadata has to be refreshed.
     pub(crate) fn is_misdirected(&self) -> bool {
         self.is_connection()
@@ -428,6 +433,9 @@ fn on_the_way(source: &ClientError) -> &'static str {
     match source {
         source if is_without_tls(source) => {
             ": check whether the listener uses TLS, or whether the broker is still starting"
+        }
+        ClientError::Connect { source, .. } if source.kind() == ExpectedNode::MISMATCH => {
+            ": check the broker's advertised.listeners, and what that name resolves to on this machine"
         }
         ClientError::Connect { .. } => {
             ": check that the broker is running, and that this machine can connect to its advertised.listeners"
@@ -552,9 +560,10 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => {
             "fewer replicas are in sync than min.insync.replicas requires: start the missing brokers, or lower it"
         }
-        ErrorCode::LeaderNotAvailable
-        | ErrorCode::NotLeaderOrFollower
-        | ErrorCode::EligibleLeadersNotAvailable => {
+        ErrorCode::NotLeaderOrFollower => {
+            "the broker does not lead the partition, or cannot confirm that it does: start the brokers and coordinators that are down"
+        }
+        ErrorCode::LeaderNotAvailable | ErrorCode::EligibleLeadersNotAvailable => {
             "the partition has no leader: start the brokers of its replicas"
         }
         ErrorCode::PreferredLeaderNotAvailable => {

@@ -12,6 +12,7 @@ use ottla_protocol::wire::{Message, Str};
 
 pub use crate::admin::explain_broker::{
     BrokerHealth, explain_copies, explain_health, explain_history, pending_topics, pinned,
+    pinned_to_connected,
 };
 pub use crate::admin::findings::evidence::{commit_patience_ms, is_own_changelog};
 pub use crate::admin::findings::overdue::Overdue;
@@ -62,6 +63,12 @@ pub fn cached_topic(client: &Client, name: &str) -> Option<Arc<Topic>> {
 /// Removes a topic from the cache, which otherwise never goes back to a lower leader epoch.
 pub fn forget_topic(client: &Client, name: &str) {
     client.forget_topic(name);
+}
+
+/// A client with connections of its own, which does not wait for the brokers at these addresses: requests to them fail immediately.
+#[must_use]
+pub fn avoiding(client: &Client, addresses: Vec<String>) -> Client {
+    client.avoiding(addresses)
 }
 
 /// The cluster id in the last metadata that was received.

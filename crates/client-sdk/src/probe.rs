@@ -9,11 +9,8 @@ use ottla_protocol::wire::Str;
 
 use crate::admin::Admin;
 use crate::client::{Client, ClientOptions, Route};
-use crate::connection::{Connection, ConnectionOptions, required_mechanisms};
+use crate::connection::{API_VERSIONS_EXPECTING, Connection, ConnectionOptions, required_mechanisms};
 use crate::error::{Error, code_of};
-
-/// From this version on, a client can say which broker it expects (KIP-1242).
-const API_VERSIONS_EXPECTING: (i16, i16) = (5, 5);
 
 /// An open connection to one address; created by [`ClientOptions::probe`]. Unlike a [`Client`], it never turns to the
 /// addresses that brokers advertise, so it also works where those are wrong.
@@ -98,7 +95,7 @@ impl Probe {
             .call(
                 Route::Over { connection: &self.connection, is_impatient: false },
                 &request,
-                API_VERSIONS_EXPECTING,
+                (API_VERSIONS_EXPECTING, API_VERSIONS_EXPECTING),
             )
             .await?;
         match code_of(response.error_code) {

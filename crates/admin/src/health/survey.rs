@@ -193,13 +193,26 @@ impl Survey {
         }
     }
 
-    /// Asks for the quorum if links are broken. That shows which of them lead to nodes that are down.
+    /// Asks for the quorum if anything suggests that nodes are down. That also shows which broken links lead to such nodes.
     pub async fn check_quorum(&mut self, admin: &Admin) {
-        if !self.broken_links.is_empty() {
+        if self.may_lack_nodes() {
             let admin = self.best_informed.as_ref().unwrap_or(admin);
             let described = timeout(PATIENCE, admin.describe_quorum()).await.ok();
             self.add_controller(described);
         }
+    }
+
+    /// Brokers that have stopped in order are fenced, and links to them are not reported.
+    fn may_lack_nodes(&self) -> bool {
+        !(self.broken_links.is_empty()
+            && self.offline_brokers.is_empty()
+            && self.silent_brokers.is_empty()
+            && self.blocked_writes.is_empty())
+    }
+
+    /// The addresses at which this client finds the [`Survey::unresponsive_brokers`].
+    pub(crate) fn unresponsive_addresses(&self) -> Vec<String> {
+        self.registered().filter(|it| self.is_unresponsive(it.id)).map(Broker::address).collect()
     }
 
     /// Takes the result of DescribeQuorum, or `None` after a timeout. Returns the controller.
@@ -441,6 +454,14 @@ mod tests {
         let mut survey = surveyed([report(9, &[]), Answer::Missing, Answer::Missing]);
         survey.add_controller(None);
         assert!(!survey.is_unresponsive(2), "only this client cannot reach it");
+    }
+
+    #[test]
+    fn the_quorum_is_checked_if_a_broker_has_stopped_in_order() {
+        let mut survey = surveyed([report(9, &[]), report(9, &[]), Answer::Missing]);
+        assert!(survey.broken_links.is_empty() && survey.may_lack_nodes());
+        survey.offline_brokers.clear();
+        assert!(!survey.may_lack_nodes());
     }
 
     #[test]

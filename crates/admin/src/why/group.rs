@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::{BoxFuture, join_all};
+use ottla_client_sdk::internals::pinned_to_connected;
 use ottla_client_sdk::{Admin, Client, Error, Operation};
 
 use super::Finding;
@@ -22,7 +23,8 @@ const WRITTEN_TOPICS_MAX: usize = 100;
 /// # Errors
 /// The lack of the right to describe the group; errors that keep its coordinator from answering, unless a lost quorum explains them.
 pub async fn findings(admin: &Admin, id: &str) -> Result<Vec<Finding>, Error> {
-    match tokio::join!(admin.diagnose_group(id), no_controller(admin)) {
+    let connected = pinned_to_connected(admin);
+    match tokio::join!(admin.diagnose_group(id), no_controller(&connected)) {
         (Err(_), Some(no_controller)) => Ok(vec![no_controller]),
         (found, no_controller) => {
             Ok(no_controller.into_iter().chain(found?.into_iter().map(Finding::from)).collect())

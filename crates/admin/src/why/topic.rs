@@ -9,7 +9,7 @@ mod traffic;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::BoxFuture;
-use ottla_client_sdk::internals::CollectMap as _;
+use ottla_client_sdk::internals::{CollectMap as _, avoiding, pinned_to_connected};
 use ottla_client_sdk::{
     Admin, BrokerCondition, Client, DescribedTransaction, Error, ErrorCode, FoundOffset, Isolation,
     OpenTransaction, Operation, Partition, Position, Resource, Topic, TopicPartition, TopicWriter,
@@ -50,7 +50,10 @@ impl TopicWhy {
     /// The lack of the right to describe the topic; errors that keep brokers from answering.
     pub fn ask<'a>(client: &'a Client, name: &'a str) -> BoxFuture<'a, Result<TopicWhy, Error>> {
         Box::pin(async move {
-            let mut survey = survey(&client.admin(), name).await;
+            let mut survey = survey(&pinned_to_connected(&client.admin()), name).await;
+            // Without a controller, the metadata keeps listing them, and each question would wait for them again.
+            let down = survey.unresponsive_addresses();
+            let client = &if down.is_empty() { client.clone() } else { avoiding(client, down) };
             let unchecked = std::mem::take(&mut survey.incomplete);
             let mut evidence = Evidence::gather(client, name, Some(survey)).await?;
             if evidence.missing.is_none() {

@@ -34,7 +34,7 @@ pub(super) async fn run(
         topics.push(client.topic(name).await?);
     }
     let admin = client.admin();
-    let ranges = ranges(args, &topics, &admin).await?;
+    let ranges = ranges(args, &topics, client).await?;
     let rest: Vec<_> = ranges.iter().map(|(place, range)| (place.clone(), range.rest())).collect();
     let consumer = options.start_at(StartAt::Nowhere).start()?;
     let mut stop = pin!(stopped());

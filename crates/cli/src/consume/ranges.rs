@@ -5,10 +5,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use anyhow::Result;
-use ottla_admin::lookups::{End, ends};
+use ottla_admin::lookups::{End, PATIENCE, briefly, ends};
 use ottla_admin::offset_spec::OffsetSpec;
 use ottla_admin::times;
-use ottla_client_sdk::{Admin, FoundOffset, Position, Topic, TopicPartition};
+use ottla_client_sdk::internals::{SingleFetcher, find_offsets_once};
+use ottla_client_sdk::{Client, ErrorCode, FoundOffset, Isolation, Position, Topic, TopicPartition};
 use ottla_protocol::text::counted;
 
 use super::ConsumeArgs;
@@ -111,21 +112,30 @@ fn places(args: &ConsumeArgs, topics: &[Arc<Topic>]) -> Result<Vec<TopicPartitio
 pub(super) async fn ranges(
     args: &ConsumeArgs,
     topics: &[Arc<Topic>],
-    admin: &Admin,
+    client: &Client,
 ) -> Result<BTreeMap<TopicPartition, OffsetRange>> {
-    let places = places(args, topics)?;
-    let isolation = args.isolation();
-    let wanted =
-        |position: Position| places.iter().map(|place| (place.clone(), position)).collect::<Vec<_>>();
+    let mut places = places(args, topics)?;
+    let (admin, isolation) = (&client.admin(), args.isolation());
     let from = args.from.unwrap_or(OffsetSpec::Beginning);
     let to = args.to.unwrap_or(OffsetSpec::End);
-    let beginnings = admin.find_offsets(&wanted(Position::Beginning), isolation).await?;
+    let wanted: Vec<_> = places.iter().map(|place| (place.clone(), Position::Beginning)).collect();
+    let beginnings = admin.find_offsets(&wanted, isolation).await?;
+    let unconfirmed = unconfirmed_ends(client, &beginnings, isolation).await?;
+    let wanted = |position: Position| -> Vec<_> {
+        let known = |place| unconfirmed.get(place).filter(|_| position == Position::End);
+        let wanted = |place| known(place).map_or(position, |end| Position::Offset(*end));
+        beginnings.keys().map(|place| (place.clone(), wanted(place))).collect()
+    };
     if let Some(deleted) = from.deleted(beginnings.values().map(|found| found.offset)) {
         remark(&format!("ottla: --from: {deleted}"));
     }
     let froms = admin.find_offsets(&wanted(from.position()), isolation).await?;
     // In this order, a transaction that ends meanwhile cannot shorten a range without a remark.
-    let ends = ends(admin, &places, isolation).await?;
+    places.retain(|place| !unconfirmed.contains_key(place));
+    let mut ends = ends(admin, &places, isolation).await?;
+    for (place, &offset) in &unconfirmed {
+        ends.insert(place.clone(), End { offset, log_end: offset, is_held_back: false });
+    }
     let tos = admin.find_offsets(&wanted(to.position()), isolation).await?;
     let ranges = beginnings.into_iter().filter_map(|(place, beginning)| {
         let (from, to) = ((from, *froms.get(&place)?), (to, *tos.get(&place)?));
@@ -147,6 +157,39 @@ pub(super) async fn ranges(
         remark_on_open_transactions(&ranges, &ends);
     }
     Ok(ranges)
+}
+
+/// The ends of the partitions whose leader is isolated, as its fetch responses have them. Such a leader serves reads, but refuses to look
+/// up the end, since it may have been replaced.
+async fn unconfirmed_ends(
+    client: &Client,
+    beginnings: &BTreeMap<TopicPartition, FoundOffset>,
+    isolation: Isolation,
+) -> Result<BTreeMap<TopicPartition, i64>> {
+    let wanted: Vec<_> = beginnings.keys().map(|place| (place.clone(), Position::End)).collect();
+    let mut refused = find_offsets_once(client, &wanted, isolation).await;
+    refused.retain(|(_, found)| {
+        found.as_ref().is_err_and(|it| it.code() == Some(ErrorCode::NotLeaderOrFollower))
+    });
+    let refused: Vec<_> = refused.into_iter().map(|(place, _)| (place, Position::End)).collect();
+    let mut ends = BTreeMap::new();
+    // Another leader is preferred, if there is one.
+    if refused.is_empty()
+        || briefly(PATIENCE, client.admin().find_offsets(&refused, isolation)).await.is_some()
+    {
+        return Ok(ends);
+    }
+    let fetcher = SingleFetcher::new(client, isolation);
+    for (place, _) in refused {
+        if let Some(end) = fetcher.fetch(&place, beginnings[&place].offset, 1).await?.end {
+            remark(&format!(
+                "ottla: {place}: the broker cannot confirm that it is still the leader, so records from offset {end} on may exist \
+                 on other brokers: see `ottla health`"
+            ));
+            ends.insert(place, end);
+        }
+    }
+    Ok(ends)
 }
 
 /// Says that records may be missing which were written, and even committed.

@@ -228,6 +228,12 @@ pub fn pinned(admin: &Admin, address: &str) -> Admin {
     admin.client.pinned(address).admin()
 }
 
+/// Like [`pinned`], for a broker to which the client is connected, if there is one. Others may be down although the metadata lists them.
+#[must_use]
+pub fn pinned_to_connected(admin: &Admin) -> Admin {
+    admin.client.connected_address().map_or_else(|| admin.clone(), |address| pinned(admin, &address))
+}
+
 /// Asks a broker once, even if it is fenced. With a `topic`, only its blocked writes and disks are reported.
 pub async fn explain_health(
     admin: &Admin,
@@ -241,6 +247,8 @@ pub async fn explain_health(
         ..Default::default()
     };
     let (client, id) = (admin.client.pinned(&broker.address()), broker.id);
+    // With this, a broker of another cluster at that address is refused.
+    client.update_address(id, &broker.host, broker.port);
     let said: ExplainBrokerResponse =
         client.call(Route::Broker(id), &request, EXPLAIN_BROKER_VERSIONS).await?;
     judge(&said)?;

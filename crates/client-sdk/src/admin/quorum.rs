@@ -56,6 +56,7 @@ impl UnreachableNode {
             4 => "unknown host or no route",
             5 => "TLS or authentication failures",
             6 => "stalled transfers",
+            7 => "responses from another node or cluster",
             _ => "failures",
         };
         Self {

@@ -10,6 +10,7 @@ use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchRespon
 use ottla_protocol::records::BatchHeader;
 use tokio::sync::OnceCell;
 
+use super::assignment::end_of;
 use super::session::TOPIC_IDS_SINCE;
 use super::{ConsumerRecord, FetchedBatches, Isolation};
 use crate::connection::Connection;
@@ -35,6 +36,8 @@ pub struct Fetched {
     pub offsets: Range<i64>,
     /// Their size as stored.
     pub size_bytes: usize,
+    /// The end of the readable part of the partition; `None` if the response was throttled.
+    pub end: Option<i64>,
     batches: FetchedBatches,
 }
 
@@ -104,15 +107,16 @@ impl SingleFetcher {
             connection.call_within(&request, version, self.client.request_max()).await?;
         check(response.error_code, failed)?;
         // A throttled response has no partitions.
-        let data =
-            response.responses.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default();
+        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        let end = data.as_ref().map(|data| end_of(data, self.isolation));
+        let data = data.unwrap_or_default();
         check(data.error_code, failed)?;
         let bytes = data.records.as_bytes().cloned().unwrap_or_default();
         let start = BatchHeader::parse(&bytes).map_or(offset, |header| header.base_offset.0);
         let place = (place.topic.clone(), place.partition);
         let batches = FetchedBatches::new(place, 0, bytes, data.aborted_transactions, (self.isolation, true));
         let offsets = batches.end().map_or(offset..offset, |(end, _)| start..end);
-        Ok(Fetched { offsets, size_bytes: batches.charged_bytes, batches })
+        Ok(Fetched { offsets, size_bytes: batches.charged_bytes, end, batches })
     }
 
     fn slot(&self, broker: i32) -> Arc<OnceCell<Connection>> {

@@ -10,6 +10,7 @@ mod epochs;
 mod fixtures;
 mod groups;
 mod growth;
+mod identity;
 mod leaders;
 mod mock_broker;
 mod refusals;

@@ -4,7 +4,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use ottla_protocol::generated::api_versions::{ApiVersion, ApiVersionsResponse, FinalizedFeatureKey};
+use ottla_protocol::generated::api_versions::{
+    ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey,
+};
 use ottla_protocol::generated::fetch::{
     AbortedTransaction, FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
 };
@@ -41,6 +43,11 @@ pub const BROKER: i32 = 1;
 
 /// State of the broker. Tests may change it at any time.
 pub struct BrokerState {
+    pub cluster_id: Option<&'static str>,
+    /// The address of a second broker in metadata.
+    pub peer: Option<SocketAddr>,
+    /// The version of each ApiVersions request.
+    pub greetings: Vec<i16>,
     pub topic_id: Uuid,
     /// Number of partitions in metadata. Only the first one has a log.
     pub partitions_count: i32,
@@ -105,6 +112,9 @@ impl BrokerState {
         served.extend(descriptions::SERVED);
         let topic_id = Uuid([1; 16]);
         BrokerState {
+            cluster_id: None,
+            peer: None,
+            greetings: Vec::new(),
             topic_id,
             partitions_count: 1,
             is_led: true,
@@ -253,7 +263,20 @@ impl Service for MockService {
         let range = state.served.iter().find(|(served, ..)| *served == api);
         assert!(range.is_some_and(|(_, min, max)| (min..=max).contains(&&version)), "{api:?} {version}");
         match api {
-            ApiKey::ApiVersions => Reply::bytes(call.frame(&versions(&state))),
+            ApiKey::ApiVersions => {
+                let request: ApiVersionsRequest = call.read();
+                state.greetings.push(version);
+                let mut response = versions(&state);
+                if request.cluster_id.is_some()
+                    && (request.cluster_id.as_deref(), request.node_id) != (state.cluster_id, BROKER)
+                {
+                    response = ApiVersionsResponse {
+                        error_code: ErrorCode::RebootstrapRequired.code(),
+                        ..Default::default()
+                    };
+                }
+                Reply::bytes(call.frame(&response))
+            }
             ApiKey::Metadata => self.answer_metadata(&mut call, &mut state),
             ApiKey::ListOffsets => {
                 let request = call.read();
@@ -341,6 +364,7 @@ impl MockService {
             ..MetadataResponseBroker::default()
         };
         let mut brokers = vec![broker(BROKER, self.address)];
+        brokers.extend(state.peer.map(|address| broker(BROKER + 1, address)));
         if std::mem::take(&mut state.names_dead) {
             brokers.push(broker(BROKER + 1, SocketAddr::from((Ipv4Addr::LOCALHOST, 1))));
         }
@@ -354,6 +378,7 @@ impl MockService {
         };
         MetadataResponse {
             brokers,
+            cluster_id: state.cluster_id.map(Str::from),
             controller_id: BROKER,
             topics: vec![MetadataResponseTopic {
                 error_code: state.refusal.code(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla_integration_tests::batch::Batch;
-use ottla_integration_tests::cli::{TIMEOUT, run, said, text};
+use ottla_integration_tests::cli::{TIMEOUT, rows, run, said, said_with, text};
 use ottla_integration_tests::requests::{produce_request, records};
 use ottla_integration_tests::wire::Connection;
 use ottla_integration_tests::{Cluster, Node, wait_until};
@@ -55,6 +55,23 @@ fn the_partitions_of_dead_brokers_are_reported_as_offline() {
     let counts = ["controller", "offline", "under_min_isr", "broken_links"].map(|key| health[key].clone());
     assert_eq!(counts, [json!(null), json!(2), json!(1), json!([])], "{health}");
     assert_eq!(causes(&cluster, &["topic", "why", "t"]), ["no-controller", "no-leader", "too-few-replicas"]);
+}
+
+#[test]
+fn the_command_reads_and_describes_a_topic_on_the_last_broker() {
+    let mut cluster = Cluster::combined(&[]);
+    said(&cluster, &["topic", "create", "t", "--partitions", "1", "--replication-factor", "3"]);
+    said_with(&cluster, &["produce", "t"], b"a\nb\n");
+    let leader = rows(&cluster, &["topic", "describe", "t"])[0]["leader"].as_i64().expect("a leader");
+    leave_only(&mut cluster, i32::try_from(leader).expect("a broker's id"));
+
+    let output = run(&cluster, &["consume", "t"]);
+    let remarks = text(&output.stderr);
+    assert_eq!((text(&output.stdout).as_str(), output.status.code()), ("a\nb\n", Some(0)), "{remarks}");
+    assert!(remarks.contains("records from offset 2 on may exist on other brokers"), "{remarks}");
+    assert_eq!(said(&cluster, &["consume", "t", "--from", "-1", "--follow", "--count", "1"]), "b\n");
+    let described = &rows(&cluster, &["topic", "describe", "t"])[0];
+    assert_eq!((&described["replicas"][0], &described["end"]), (&json!(leader), &json!(null)), "{described}");
 }
 
 #[test]

@@ -149,7 +149,7 @@ impl Evidence {
             "broken-link",
             format!("Topic {} has replicas on a broker with a broken link to another node.", self.name),
             self.refusals().chain(self.broken_links.iter().cloned()).collect(),
-            "Check the firewall rules, routes and MTU between these nodes. A degraded broker returns automatically after the repair.".to_owned(),
+            "Check that the address leads to that node (DNS and `advertised.listeners`), and that the network between the nodes works (firewall rules, routes and MTU). A degraded broker returns automatically after the repair.".to_owned(),
         );
         (!self.broken_links.is_empty())
             .then_some(Finding { is_hint: self.blocked_writes.is_empty(), ..finding })
