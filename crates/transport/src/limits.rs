@@ -101,8 +101,11 @@ pub const YIELD_PAUSE: Duration = Duration::from_millis(1);
 /// Other connections count as active for this long after a request of any of them; see [`YIELD_PAUSE`].
 pub const OTHERS_ACTIVE_MAX: Duration = Duration::from_millis(100);
 
-/// Bytes of unused buffers that a server keeps for later frames or chunks.
-pub const POOL_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Bytes of unused buffers that a server may keep for later frames or chunks, whatever the size of the machine.
+pub const POOL_BYTES_MIN: usize = 32 * 1024 * 1024;
+
+/// A server with many worker threads may keep this much for each, up to half of `queued.max.request.bytes`.
+pub const POOL_BYTES_PER_WORKER: usize = 8 * 1024 * 1024;
 
 /// Larger buffers are not kept for later frames or chunks.
 pub const POOLED_BUFFER_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -29,6 +29,15 @@ impl BufferPool {
         }
     }
 
+    /// The pool of a server with so many worker threads, whose requests and replies may take `budget_bytes`. More threads serve more
+    /// connections at once, and so take and return more buffers.
+    pub(crate) fn for_workers(workers: usize, budget_bytes: Option<u64>) -> BufferPool {
+        let half_budget =
+            budget_bytes.and_then(|bytes| usize::try_from(bytes / 2).ok()).unwrap_or(usize::MAX);
+        let wanted = workers.saturating_mul(limits::POOL_BYTES_PER_WORKER);
+        BufferPool::new(wanted.min(half_budget).max(limits::POOL_BYTES_MIN))
+    }
+
     /// A buffer of at least `bytes`; its length is its size. Its content is arbitrary.
     pub(crate) fn take(&self, bytes: usize) -> Vec<u8> {
         if bytes > limits::POOLED_BUFFER_BYTES_MAX {
@@ -126,6 +135,15 @@ mod tests {
         assert_eq!(pool.held_bytes(), 262_144, "used since the last look");
         pool.trim();
         assert_eq!(pool.held_bytes(), 0);
+    }
+
+    #[test]
+    fn the_bound_grows_with_the_workers_up_to_half_of_the_budget() {
+        let mib = |workers, budget_mib: Option<u64>| {
+            BufferPool::for_workers(workers, budget_mib.map(|mib| mib << 20)).held_bytes_max >> 20
+        };
+        assert_eq!([1, 4, 8, 32].map(|workers| mib(workers, Some(256))), [32, 32, 64, 128]);
+        assert_eq!([Some(1), Some(100), Some(1024), None].map(|budget| mib(32, budget)), [32, 50, 256, 256]);
     }
 
     #[test]

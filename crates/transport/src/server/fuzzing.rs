@@ -3,7 +3,7 @@
 use super::ConnectionInfo;
 use super::frame_reader::FrameReader;
 use super::memory::{ConnectionClass, MemoryBudgets};
-use crate::limits::POOL_BYTES_MAX;
+use crate::limits::POOL_BYTES_MIN;
 use crate::pool::BufferPool;
 use bytes::Bytes;
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ pub struct Frames(FrameReader);
 impl Frames {
     /// The frames of two clients that share a memory budget.
     pub fn of_two_clients(frame_bytes_max: usize, memory_bytes_max: u64) -> [Frames; 2] {
-        let pool = BufferPool::new(POOL_BYTES_MAX);
+        let pool = BufferPool::new(POOL_BYTES_MIN);
         let memories = MemoryBudgets::new(pool, &Arc::default(), Some(memory_bytes_max));
         [1_u8, 2].map(|number| {
             let address = SocketAddr::from(([10, 0, 0, number], 1));

@@ -8,7 +8,7 @@ use super::memory::{ConnectionClass, MemoryBudgets};
 use super::occupancy::{Occupancy, Scarce};
 use super::registry::{Command, Registry};
 use super::{ConnectionInfo, ConnectionLimits, Failure, Listener, ServerOptions, ServerStats, Service};
-use crate::limits::{POOL_BYTES_MAX, POOL_IDLE_MAX, SWEEP_PAUSE_MAX, TLS_UNREAD_BYTES_MAX};
+use crate::limits::{POOL_IDLE_MAX, SWEEP_PAUSE_MAX, TLS_UNREAD_BYTES_MAX};
 use crate::network::Established;
 use crate::pool::BufferPool;
 use crate::tls::ServerTls;
@@ -74,7 +74,8 @@ impl Server {
         shutdown: CancellationToken,
     ) -> io::Result<Server> {
         let stats = Arc::new(ServerStats::default());
-        let pool = BufferPool::new(POOL_BYTES_MAX);
+        let workers = tokio::runtime::Handle::current().metrics().num_workers();
+        let pool = BufferPool::for_workers(workers, options.queued_request_bytes_max);
         let shared = Arc::new(Shared {
             memories: MemoryBudgets::new(pool, &stats, options.queued_request_bytes_max),
             registry: Arc::new(Registry::new(service.clone(), stats.clone(), options.connections.clone())),
