@@ -6,6 +6,7 @@ use ottla_cluster::image::PartitionTier;
 use ottla_cluster::topic_name::INTERNAL_TOPICS;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_storage::aborts::AbortedTransaction;
+use ottla_storage::files::ReadMode;
 use ottla_storage::log::{
     CommittedRead, Log, LogError, LogSlice, TimestampOffset, first_by_timestamp, first_records,
     max_by_timestamp,
@@ -18,6 +19,9 @@ use crate::partition::{Inner, Partition, SyncUrgency};
 /// How often one read of committed records may find that it lacks the index of a segment. Then it returns nothing, and the next one
 /// continues.
 const ATTEMPTS_MAX: usize = 32;
+/// How often one read releases the lock to wait for a part of an index or for a batch header. This is enough for a binary search in
+/// a large index. If pages are evicted faster than that, the read waits under the lock.
+const CACHE_MISSES_MAX: usize = 32;
 
 /// Where a read stops.
 #[derive(Clone, Copy, Debug)]
@@ -245,6 +249,7 @@ impl Partition {
         let ReadLimits { max_bytes, at_least_one_batch } = limits;
         let mut committed = CommittedRead::new(from, max_bytes, at_least_one_batch);
         let (mut attempts_left, mut rebuilding) = (ATTEMPTS_MAX, None);
+        let mut misses_left = CACHE_MISSES_MAX;
         loop {
             let mut inner = self.lock();
             inner.core.check_source(source)?;
@@ -269,14 +274,25 @@ impl Partition {
                     last_stable_offset,
                 });
             }
+            let mode = if misses_left > 0 { ReadMode::CachedOnly } else { ReadMode::Blocking };
             let all_below = |upper| {
-                log.read(from, upper, max_bytes, at_least_one_batch).map(|slice| Some((slice, Vec::new())))
+                log.reader()
+                    .in_mode(mode)
+                    .read(from, upper, max_bytes, at_least_one_batch)
+                    .map(|slice| Some((slice, Vec::new())))
             };
             let found = match until {
                 Until::LogEnd => all_below(log.end_offset()),
                 Until::HighWatermark => all_below(high_watermark),
-                Until::LastStableOffset => committed.attempt(log, last_stable_offset),
+                Until::LastStableOffset => committed.attempt_in(mode, log, last_stable_offset),
             };
+            if let Some(miss) = found.as_ref().err().and_then(LogError::cache_miss) {
+                // Neither the partition's writers nor the other connections of this thread wait for the disk.
+                drop(inner);
+                self.context().while_others_continue(|| miss.load());
+                misses_left -= 1;
+                continue;
+            }
             let has_batches = matches!(&found, Ok(Some((slice, _))) if slice.len_bytes() > 0);
             let scrutiny = has_batches.then(|| inner.readers.of_consumer(from, now_ms));
             let misses_unsynced = !matches!(until, Until::LogEnd) && inner.core.hides_unsynced();

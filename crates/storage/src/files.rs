@@ -1,6 +1,7 @@
 //! All files that storage uses are accessed through [`Files`] and [`File`]. There is a real implementation, and one in memory that
 //! tears writes, loses data, flips bits and returns errors, to test recovery.
 
+mod cached;
 #[cfg(feature = "testing")]
 mod contents;
 #[cfg(feature = "testing")]
@@ -20,6 +21,8 @@ use std::sync::Arc;
 use rustix::io::Errno;
 
 use crate::pacing::Pacer;
+
+pub use cached::{CacheMiss, ReadMode};
 
 /// Size of the pieces in which a file is copied.
 const COPY_BYTES: u64 = 1 << 20;

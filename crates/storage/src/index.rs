@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use crc_fast::{CrcAlgorithm, Digest};
 
 use crate::descriptors::{DescriptorSlot, Descriptors};
-use crate::files::{Open, is_unreadable, read_into};
+use crate::files::{Open, ReadMode, is_unreadable, read_into};
 
 /// Entries of a block. A block is read and kept in memory as a whole.
 const BLOCK_ENTRIES: usize = 512;
@@ -153,7 +153,7 @@ impl<E: IndexEntry> SparseIndex<E> {
     /// How many entries there are.
     pub(crate) fn len(&self) -> io::Result<usize> {
         let mut inner = self.lock();
-        inner.reading(|inner| Ok(inner.in_file(&self.slot)? + inner.pending.len()))
+        inner.reading(|inner| Ok(inner.in_file(&self.slot, ReadMode::Blocking)? + inner.pending.len()))
     }
 
     /// The last entry.
@@ -163,15 +163,25 @@ impl<E: IndexEntry> SparseIndex<E> {
 
     /// The place where `is_before` changes from true to false. Reads little, and nothing if the place is in the block in memory.
     pub(crate) fn neighbours(&self, is_before: impl Fn(&E) -> bool) -> io::Result<Neighbours<E>> {
+        self.neighbours_in(ReadMode::Blocking, is_before)
+    }
+
+    /// Like [`SparseIndex::neighbours`], but reads the file in this mode.
+    pub(crate) fn neighbours_in(
+        &self,
+        mode: ReadMode,
+        is_before: impl Fn(&E) -> bool,
+    ) -> io::Result<Neighbours<E>> {
         self.lock().reading(|inner| {
-            let in_file = inner.in_file(&self.slot)?;
+            let in_file = inner.in_file(&self.slot, mode)?;
             let index = match inner.pending.first() {
                 Some(first) if is_before(first) => in_file + inner.pending.partition_point(&is_before),
-                _ => inner.partition_point_in_file(&self.slot, in_file, &is_before)?,
+                _ => inner.partition_point_in_file(&self.slot, mode, in_file, &is_before)?,
             };
-            let before = index.checked_sub(1).map(|before| inner.get(&self.slot, before)).transpose()?;
+            let before =
+                index.checked_sub(1).map(|before| inner.get(&self.slot, mode, before)).transpose()?;
             let has_after = index < in_file + inner.pending.len();
-            let after = has_after.then(|| inner.get(&self.slot, index)).transpose()?;
+            let after = has_after.then(|| inner.get(&self.slot, mode, index)).transpose()?;
             Ok(Neighbours { before, after })
         })
     }
@@ -186,8 +196,8 @@ impl<E: IndexEntry> SparseIndex<E> {
     pub(crate) fn truncate(&self, is_kept: impl Fn(&E) -> bool) -> io::Result<()> {
         let mut inner = self.lock();
         let (in_file, kept_in_file) = inner.reading(|inner| {
-            let in_file = inner.in_file(&self.slot)?;
-            Ok((in_file, inner.partition_point_in_file(&self.slot, in_file, &is_kept)?))
+            let in_file = inner.in_file(&self.slot, ReadMode::Blocking)?;
+            Ok((in_file, inner.partition_point_in_file(&self.slot, ReadMode::Blocking, in_file, &is_kept)?))
         })?;
         if kept_in_file < in_file {
             inner.pending.clear();
@@ -259,7 +269,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         if inner.is_retired {
             return Ok(());
         }
-        let in_file = inner.reading(|inner| inner.in_file(&self.slot))?;
+        let in_file = inner.reading(|inner| inner.in_file(&self.slot, ReadMode::Blocking))?;
         if inner.pending.is_empty() && !inner.is_stale {
             return Ok(());
         }
@@ -390,7 +400,7 @@ impl<E: IndexEntry> Inner<E> {
         }
     }
 
-    fn in_file(&mut self, slot: &DescriptorSlot) -> io::Result<usize> {
+    fn in_file(&mut self, slot: &DescriptorSlot, mode: ReadMode) -> io::Result<usize> {
         if let Some(in_file) = self.in_file {
             return Ok(in_file);
         }
@@ -400,14 +410,14 @@ impl<E: IndexEntry> Inner<E> {
         let (mut low, mut high) = (0, count);
         while low < high {
             let middle = low.midpoint(high);
-            if read_entry::<E>(slot, middle)?.is_blank() { high = middle } else { low = middle + 1 }
+            if read_entry::<E>(slot, mode, middle)?.is_blank() { high = middle } else { low = middle + 1 }
         }
         self.in_file = Some(low);
         Ok(low)
     }
 
-    fn get(&mut self, slot: &DescriptorSlot, index: usize) -> io::Result<E> {
-        let in_file = self.in_file(slot)?;
+    fn get(&mut self, slot: &DescriptorSlot, mode: ReadMode, index: usize) -> io::Result<E> {
+        let in_file = self.in_file(slot, mode)?;
         if index >= in_file {
             return self.pending.get(index - in_file).copied().ok_or_else(|| io::ErrorKind::NotFound.into());
         }
@@ -416,7 +426,7 @@ impl<E: IndexEntry> Inner<E> {
         {
             return Ok(*entry);
         }
-        read_entry(slot, index)
+        read_entry(slot, mode, index)
     }
 
     fn block(&self, slot: &DescriptorSlot) -> Option<Arc<Block<E>>> {
@@ -426,6 +436,7 @@ impl<E: IndexEntry> Inner<E> {
     fn partition_point_in_file(
         &mut self,
         slot: &DescriptorSlot,
+        mode: ReadMode,
         in_file: usize,
         is_before: &impl Fn(&E) -> bool,
     ) -> io::Result<usize> {
@@ -443,10 +454,14 @@ impl<E: IndexEntry> Inner<E> {
         // Finds the last block whose first entry lies before the place.
         while low + 1 < high {
             let middle = low.midpoint(high);
-            if is_before(&read_entry(slot, middle * BLOCK_ENTRIES)?) { low = middle } else { high = middle }
+            if is_before(&read_entry(slot, mode, middle * BLOCK_ENTRIES)?) {
+                low = middle
+            } else {
+                high = middle
+            }
         }
         let first = low * BLOCK_ENTRIES;
-        let entries = read_entries(slot, first, BLOCK_ENTRIES.min(in_file - first))?;
+        let entries = read_entries(slot, mode, first, BLOCK_ENTRIES.min(in_file - first))?;
         let index = first + entries.partition_point(is_before);
         let block = Arc::new(Block { first, entries });
         self.block = Arc::downgrade(&block);
@@ -455,13 +470,18 @@ impl<E: IndexEntry> Inner<E> {
     }
 }
 
-fn read_entry<E: IndexEntry>(slot: &DescriptorSlot, index: usize) -> io::Result<E> {
-    read_entries(slot, index, 1)?.first().copied().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+fn read_entry<E: IndexEntry>(slot: &DescriptorSlot, mode: ReadMode, index: usize) -> io::Result<E> {
+    read_entries(slot, mode, index, 1)?.first().copied().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
 }
 
-fn read_entries<E: IndexEntry>(slot: &DescriptorSlot, first: usize, count: usize) -> io::Result<Box<[E]>> {
+fn read_entries<E: IndexEntry>(
+    slot: &DescriptorSlot,
+    mode: ReadMode,
+    first: usize,
+    count: usize,
+) -> io::Result<Box<[E]>> {
     let mut bytes = vec![0; count * E::BYTES];
-    crate::files::read_exact_at(&*slot.get()?, &mut bytes, (first * E::BYTES) as u64)?;
+    crate::files::read_exact_at(&*mode.apply(slot.get()?), &mut bytes, (first * E::BYTES) as u64)?;
     Ok(bytes.chunks_exact(E::BYTES).map(E::decode).collect())
 }
 

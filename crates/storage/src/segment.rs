@@ -11,7 +11,7 @@ use ottla_protocol::records::{BatchError, BatchHeader, HEADER_BYTES};
 
 use crate::aborts::{AbortIndex, Extent};
 use crate::descriptors::Descriptors;
-use crate::files::File;
+use crate::files::{File, ReadMode};
 use crate::index::{Indexes, Neighbours, OffsetEntry, TimeEntry};
 use crate::names::segment_path;
 
@@ -358,6 +358,15 @@ impl Segment {
     /// The first batch that ends at or above `target`, if there is one. Reads nothing near the end of an active segment, and mostly
     /// one header if batches are larger than the index interval.
     pub(crate) fn locate(&self, target: Offset) -> Result<Option<BatchLocation>, SegmentError> {
+        self.locate_in(ReadMode::Blocking, target)
+    }
+
+    /// Like [`Segment::locate`], but reads the index and the headers in this mode.
+    pub(crate) fn locate_in(
+        &self,
+        mode: ReadMode,
+        target: Offset,
+    ) -> Result<Option<BatchLocation>, SegmentError> {
         if target >= self.next_offset {
             return Ok(None);
         }
@@ -365,7 +374,7 @@ impl Segment {
             let index = self.tail.partition_point(|batch| batch.last_offset < target);
             return Ok(self.tail.get(index).cloned());
         }
-        self.locate_by_index(target)
+        self.locate_by_index(mode, target)
     }
 
     /// Where the segment ends once it is cut at `offset`: behind the last batch that stays, or at its base. With batches of the
@@ -390,9 +399,9 @@ impl Segment {
     }
 
     /// Ignores index entries that do not match the batch that they point to.
-    fn locate_by_index(&self, target: Offset) -> Result<Option<BatchLocation>, SegmentError> {
-        let near = self.entries_around(target)?;
-        let file = self.log.get()?;
+    fn locate_by_index(&self, mode: ReadMode, target: Offset) -> Result<Option<BatchLocation>, SegmentError> {
+        let near = self.entries_around(mode, target)?;
+        let file = mode.apply(self.log.get()?);
         let after = || -> Result<Option<BatchLocation>, SegmentError> {
             let Some(entry) = near.after else { return Ok(None) };
             let found = self.indexed(&*file, &entry, HEADER_BYTES)?;
@@ -405,7 +414,7 @@ impl Segment {
         {
             return Ok(Some(found));
         }
-        match self.walk_from(&*file, near.before, target) {
+        match self.walk_from(mode, &*file, near.before, target) {
             // The damage may lie before the target.
             Err(error @ SegmentError::Bad { .. }) => after()?.map_or(Err(error), |found| Ok(Some(found))),
             walked => walked,
@@ -416,6 +425,7 @@ impl Segment {
     /// saves a walk from the beginning.
     fn walk_from(
         &self,
+        mode: ReadMode,
         file: &dyn File,
         mut before: Option<OffsetEntry>,
         target: Offset,
@@ -426,15 +436,17 @@ impl Segment {
             if let Some((_, mut headers)) = self.indexed(file, &entry, READ_BYTES)? {
                 return headers.find(|header| header.last_offset() >= target).map(to_location);
             }
-            before = self.entries_around(self.last_of(&entry))?.before;
+            before = self.entries_around(mode, self.last_of(&entry))?.before;
         }
-        self.walk_to(0, target)
+        HeaderReader::new(file, 0, self.size_bytes)
+            .find(|header| header.last_offset() >= target)
+            .map(to_location)
     }
 
     /// The position and base offset of a batch that ends shortly before `target`, if the index has an entry that matches one.
     pub(crate) fn indexed_before(&self, file: &dyn File, mut target: Offset) -> Option<(u64, Offset)> {
         for _ in 0..2 {
-            let entry = self.entries_around(target).ok()?.before?;
+            let entry = self.entries_around(ReadMode::Blocking, target).ok()?.before?;
             if let Some((header, _)) = self.indexed(file, &entry, HEADER_BYTES).ok()? {
                 return Some((u64::from(entry.position), header.base_offset));
             }
@@ -444,8 +456,8 @@ impl Segment {
     }
 
     /// The entries of the last batch that ends before `target` and of the next one.
-    fn entries_around(&self, target: Offset) -> io::Result<Neighbours<OffsetEntry>> {
-        self.indexes.offsets.neighbours(|entry| self.last_of(entry) < target)
+    fn entries_around(&self, mode: ReadMode, target: Offset) -> io::Result<Neighbours<OffsetEntry>> {
+        self.indexes.offsets.neighbours_in(mode, |entry| self.last_of(entry) < target)
     }
 
     fn last_of(&self, entry: &OffsetEntry) -> Offset {
@@ -469,11 +481,6 @@ impl Segment {
         }
     }
 
-    /// Walks from the batch at `position` to the first one that ends at or above `target`.
-    fn walk_to(&self, position: u64, target: Offset) -> Result<Option<BatchLocation>, SegmentError> {
-        self.find_from(position, |header| header.last_offset() >= target).map(to_location)
-    }
-
     /// Walks from the batch at `position` to the first one for which `is_it` is true.
     pub(crate) fn find_from(
         &self,
@@ -485,23 +492,23 @@ impl Segment {
     }
 
     /// The last batch boundary above `from` and at most at `limit` that is known without a walk, or `limit`.
-    pub(crate) fn align_down(&self, from: u64, limit: u64) -> u64 {
+    pub(crate) fn align_down(&self, mode: ReadMode, from: u64, limit: u64) -> u64 {
         if self.tail.front().is_some_and(|first| first.position <= limit) {
             let index = self.tail.partition_point(|batch| batch.position <= limit);
             return index.checked_sub(1).map_or(limit, |i| self.tail[i].position).max(from);
         }
-        let near = self.indexes.offsets.neighbours(|entry| u64::from(entry.position) <= limit);
+        let near = self.indexes.offsets.neighbours_in(mode, |entry| u64::from(entry.position) <= limit);
         let boundary = near.ok().and_then(|near| near.before).map(|entry| u64::from(entry.position));
-        // A partial batch at the end is allowed, so an exact boundary is not worth a walk.
+        // A partial batch at the end is allowed, so an exact boundary is worth neither a walk nor a wait for the index.
         boundary.filter(|&boundary| boundary > from).unwrap_or(limit)
     }
 
     /// The end of the last batch before `position` that is known without a walk.
-    pub(crate) fn offset_before(&self, position: u64) -> Option<Offset> {
+    pub(crate) fn offset_before(&self, mode: ReadMode, position: u64) -> Option<Offset> {
         if let Some(index) = self.tail.partition_point(|batch| batch.position < position).checked_sub(1) {
             return Some(self.tail[index].next_offset());
         }
-        let near = self.indexes.offsets.neighbours(|entry| u64::from(entry.position) < position);
+        let near = self.indexes.offsets.neighbours_in(mode, |entry| u64::from(entry.position) < position);
         near.ok()?.before.map(|entry| self.last_of(&entry).plus(1))
     }
 
@@ -541,7 +548,7 @@ impl Segment {
         if let Some(entry) = self.indexes.times.last()? {
             let offset = self.base_offset.plus(i64::from(entry.relative_offset));
             // An entry that does not match a batch is ignored.
-            if let Ok(Some(batch)) = self.locate_by_index(offset)
+            if let Ok(Some(batch)) = self.locate_by_index(ReadMode::Blocking, offset)
                 && self
                     .find_from(batch.position, |_| true)?
                     .is_some_and(|(_, h)| h.max_timestamp == entry.timestamp)

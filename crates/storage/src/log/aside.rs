@@ -13,7 +13,7 @@ use ottla_protocol::ids::Offset;
 
 use super::store::SegmentStore;
 use super::{Log, LogError};
-use crate::files::{Open, copy_part, remove_if_there};
+use crate::files::{Open, ReadMode, copy_part, remove_if_there};
 use crate::names::segment_path;
 use crate::segment::Segment;
 
@@ -49,7 +49,8 @@ impl Log {
             // Linking fails if the log is on another file system, or on one without hard links.
             let room_bytes = self.store.files().available_bytes(target).map_err(failed)?;
             let copy_bytes = (room_bytes / 2).clamp(COPY_BYTES_MIN, COPY_BYTES_MAX);
-            let step = segment.offset_before(segment.size_bytes.saturating_sub(copy_bytes));
+            let step =
+                segment.offset_before(ReadMode::Blocking, segment.size_bytes.saturating_sub(copy_bytes));
             let step = step.filter(|step| *step < segment.next_offset).unwrap_or(segment.base_offset);
             let step = step.max(first);
             let located =

@@ -473,7 +473,7 @@ impl LogCleaner<'_> {
     }
 
     pub(crate) fn reader(&self) -> SegmentReader<'_> {
-        SegmentReader { store: self.store, config: self.config }
+        SegmentReader::new(self.store, self.config)
     }
 }
 

@@ -14,7 +14,7 @@ use super::segments::Segments;
 use super::{Log, LogError, LogSlice, read_error};
 use crate::aborts::AbortedTransaction;
 use crate::descriptors::Borrower;
-use crate::files::File;
+use crate::files::{File, ReadMode};
 use crate::names::segment_path;
 use crate::segment::{BatchLocation, HeaderReader};
 
@@ -80,17 +80,31 @@ impl CommittedRead {
         log: &mut Log,
         upper: Offset,
     ) -> Result<Option<(LogSlice, Vec<AbortedTransaction>)>, LogError> {
+        self.attempt_in(ReadMode::Blocking, log, upper)
+    }
+
+    /// Like [`CommittedRead::attempt`], but looks up offsets in this mode.
+    ///
+    /// # Errors
+    /// As [`Log::read`]; see also [`LogError::cache_miss`].
+    pub fn attempt_in(
+        &mut self,
+        mode: ReadMode,
+        log: &mut Log,
+        upper: Offset,
+    ) -> Result<Option<(LogSlice, Vec<AbortedTransaction>)>, LogError> {
         if let Some(indexing) = self.indexing.take() {
             log.store.indexing_end(indexing)?;
         }
         let upper = upper.min(log.end_offset());
-        let Some((index, first)) = log.reader().locate(self.from, upper)? else {
+        let reader = log.reader().in_mode(mode);
+        let Some((index, first)) = reader.locate(self.from, upper)? else {
             return Ok(Some(Default::default()));
         };
         let slice_to = |end: Offset| {
             let (segment, at_least_one) = (&log.store.segments[index], self.at_least_one_batch);
             let slice =
-                log.reader().slice(Borrower::Consumer, segment, &first, end, self.max_bytes, at_least_one)?;
+                reader.slice(Borrower::Consumer, segment, &first, end, self.max_bytes, at_least_one)?;
             Ok::<_, LogError>(if end < upper { slice.with_more() } else { slice })
         };
         if first.next_offset() > upper

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::Offset;
 use thiserror::Error;
 
-use crate::files::{is_no_space, is_out_of_files, is_unreadable};
+use crate::files::{CacheMiss, is_no_space, is_out_of_files, is_unreadable};
 
 /// A log's settings. They mean the same as Kafka's topic settings of the same names; -1 means "none" where it does in Kafka.
 #[derive(Clone, Debug, PartialEq)]
@@ -268,6 +268,13 @@ impl LogError {
                 false
             }
         }
+    }
+
+    /// The bytes that a read of cached data has lacked. Nothing is wrong with the log, and the read can be repeated once they are loaded.
+    #[must_use]
+    pub fn cache_miss(&self) -> Option<&CacheMiss> {
+        let Self::Io { source, .. } = self else { return None };
+        source.get_ref()?.downcast_ref()
     }
 
     /// Whether a file has lost its data. Only the errors of reads show that.

@@ -16,7 +16,7 @@ use super::copy_mark::CopyMark;
 use super::store::SegmentStore;
 use super::{DamagedRange, Log, LogConfig, LogError, read_error};
 use crate::descriptors::{Borrower, LentFile};
-use crate::files::{File, read_exact_at};
+use crate::files::{File, ReadMode, read_exact_at};
 use crate::names::segment_path;
 use crate::producers::EndMarker;
 use crate::segment::{BatchLocation, HeaderReader, Segment, SegmentError, timestamp_of};
@@ -350,6 +350,7 @@ pub fn max_by_timestamp<E>(
 pub struct SegmentReader<'a> {
     pub(super) store: &'a SegmentStore,
     pub(super) config: &'a LogConfig,
+    mode: ReadMode,
 }
 
 impl Log {
@@ -366,17 +367,42 @@ impl Log {
         max_bytes: usize,
         at_least_one_batch: bool,
     ) -> Result<LogSlice, LogError> {
-        self.reader().read_for(Borrower::Consumer, from, upper, max_bytes, at_least_one_batch)
+        self.reader().read(from, upper, max_bytes, at_least_one_batch)
     }
 
     /// Reads for followers, and lookups by offset and by time.
     #[must_use]
     pub fn reader(&self) -> SegmentReader<'_> {
-        SegmentReader { store: &self.store, config: &self.config }
+        SegmentReader::new(&self.store, &self.config)
     }
 }
 
-impl SegmentReader<'_> {
+impl<'a> SegmentReader<'a> {
+    pub(super) fn new(store: &'a SegmentStore, config: &'a LogConfig) -> Self {
+        Self { store, config, mode: ReadMode::Blocking }
+    }
+
+    /// Sets the mode in which offsets are looked up. With [`ReadMode::CachedOnly`], the caller has to handle
+    /// [`LogError::cache_miss`].
+    #[must_use]
+    pub fn in_mode(self, mode: ReadMode) -> Self {
+        Self { mode, ..self }
+    }
+
+    /// See [`Log::read`].
+    ///
+    /// # Errors
+    /// As [`Log::read`].
+    pub fn read(
+        &self,
+        from: Offset,
+        upper: Offset,
+        max_bytes: usize,
+        at_least_one_batch: bool,
+    ) -> Result<LogSlice, LogError> {
+        self.read_for(Borrower::Consumer, from, upper, max_bytes, at_least_one_batch)
+    }
+
     /// Like [`Log::read`], for a follower: some files are reserved for followers when consumers hold too many.
     ///
     /// # Errors
@@ -425,8 +451,9 @@ impl SegmentReader<'_> {
             self.store.segments.iter().enumerate().skip(self.store.segments.index_of(from))
         {
             // A segment may end before `from`, since compaction leaves gaps.
-            let located =
-                segment.locate(from).map_err(|error| self.store.segment_error(segment, from, error))?;
+            let located = segment
+                .locate_in(self.mode, from)
+                .map_err(|error| self.store.segment_error(segment, from, error))?;
             let Some(first) = located else { continue };
             // The checksum does not cover the offset. A reader would skip records, or wait for ones that never come.
             let is_jump =
@@ -461,15 +488,16 @@ impl SegmentReader<'_> {
         let unreadable = |error| LogError::read("cannot read a segment", error);
         let mut readable_end = segment.size_bytes;
         if upper < segment.next_offset
-            && let Some(bound) =
-                segment.locate(upper).map_err(|error| self.store.segment_error(segment, upper, error))?
+            && let Some(bound) = segment
+                .locate_in(self.mode, upper)
+                .map_err(|error| self.store.segment_error(segment, upper, error))?
         {
             readable_end = bound.position;
         }
         let (position, first_end) = (first.position, first.position + first.size_bytes);
         let end_within = |max_bytes: usize| match position.saturating_add(max_bytes as u64) {
             limit if limit < first_end => first_end,
-            limit if limit < readable_end => segment.align_down(first_end, limit),
+            limit if limit < readable_end => segment.align_down(self.mode, first_end, limit),
             _ => readable_end,
         };
         let mut end = end_within(max_bytes);
@@ -492,7 +520,7 @@ impl SegmentReader<'_> {
         let has_more = end < readable_end || segment.next_offset < upper;
         let (first_bytes, is_for_follower) = (first.size_bytes as usize, reader == Borrower::Follower);
         let next_offset = if end < readable_end {
-            segment.offset_before(end).max(Some(first.next_offset()))
+            segment.offset_before(self.mode, end).max(Some(first.next_offset()))
         } else {
             Some(upper.min(segment.next_offset))
         };

@@ -170,6 +170,6 @@ impl LogRepair<'_> {
     }
 
     fn reader(&self) -> SegmentReader<'_> {
-        SegmentReader { store: self.store, config: self.config }
+        SegmentReader::new(self.store, self.config)
     }
 }

@@ -275,7 +275,7 @@ impl LocalTier<'_> {
     }
 
     fn reader(&self) -> SegmentReader<'_> {
-        SegmentReader { store: self.store, config: self.config }
+        SegmentReader::new(self.store, self.config)
     }
 
     fn copy_mark(&self) -> CopyMark<'_> {
