@@ -81,6 +81,9 @@ pub const PEER_DISK_CHECKS_LEVEL: i16 = 13;
 /// From this level on brokers store their doubts about a clock, and delay deletion for a peer whose clock is behind. A broker that does not
 /// know this would leave the file outdated, and delete that peer's records early.
 pub const CLOCK_DELAYS_LEVEL: i16 = 13;
+/// From this level on a follower may fetch from one leader over several connections. A leader that does not know this keeps only two
+/// sessions of each follower.
+pub const FETCH_LANES_LEVEL: i16 = 13;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized, and brokers of earlier releases do
 /// not list it.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";

@@ -20,12 +20,14 @@
 mod queue;
 mod shares;
 
+use std::cell::LazyCell;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use ottla_cluster::topic_name::is_internal;
 use ottla_storage::journal::{Journal, WriterClass};
+use ottla_storage::pacing::DeviceState;
 
 use crate::Partition;
 use crate::flush::{Flush, FlushPermit, Route};
@@ -75,6 +77,8 @@ pub struct GroupCommit {
 struct State {
     queue: Queue,
     shares: Shares,
+    /// For each lane, whether its group bypasses the journal.
+    is_bypassing: [bool; LANES],
     /// For how many ticks the journal has been full.
     full_ticks: u8,
     /// The last retirement has failed, so it is tried again only at a tick.
@@ -102,13 +106,18 @@ impl GroupCommit {
         let are_short = size_bytes <= count * self.journal.break_even_bytes();
         // A follower's fetch may have both kinds.
         let is_short = |tail_bytes| are_short || tail_bytes <= limits.entry_bytes / 4;
+        let device = LazyCell::new(|| self.journal.pacer().device());
         let mut joining = Vec::with_capacity(partitions.len());
         let mut state = self.lock();
         for partition in partitions {
             let (flushing, new_bytes) = (partition.flushing(), partition.flushing().take_new_bytes());
-            // The tail of a waiting heavy partition may outgrow the journal, since its group can bypass that.
-            let may_grow =
-                || flushing.queued_as() == Some(WriterClass::Heavy) && self.journal.lacks_bandwidth();
+            // The tail of a waiting heavy partition may outgrow the journal, since its group can bypass that. Large
+            // batches are not buffered, so each sync of such a group would have to write those that came during the one before.
+            let may_grow = || {
+                flushing.queued_as() == Some(WriterClass::Heavy)
+                    && device.lacks_bandwidth()
+                    && new_bytes <= limits.entry_bytes
+            };
             if !(flushing.tail_bytes().is_some_and(is_short) || may_grow()) {
                 schedule(Work::Alone(partition.clone()));
             } else if !state.is_stopped {
@@ -148,17 +157,20 @@ impl GroupCommit {
     /// Begins the flush of the partitions that wait. `None` if they go on waiting, or are better synced one by one.
     #[must_use = "hand it to end_group"]
     pub fn begin_group(&self, lane: usize, schedule: &mut dyn FnMut(Work)) -> Option<Flush> {
+        let device = self.journal.pacer().device();
         let (mut state, class) = (self.lock(), class_of(lane));
         assert_eq!(state.queue.lanes[lane], Lane::Idle, "a lane has one group at a time");
         let is_deep = |(logs, size_bytes)| self.journal.limits().is_deep_backlog(logs, size_bytes);
         let bypasses =
-            class == WriterClass::Heavy && self.journal.lacks_bandwidth() && is_deep(state.queue.free(class));
+            class == WriterClass::Heavy && device.lacks_bandwidth() && is_deep(state.queue.free(class));
         let may_wait = state.queue.len(class) > 1 && !state.is_stuck && state.full_ticks < ROOM_TICKS_MAX;
         if may_wait && !bypasses && self.journal.is_full(class) {
             schedule(Work::WriteBack);
             return None;
         }
-        if state.queue.lanes.contains(&Lane::Ending) {
+        // While a group bypasses the journal, the next one gathers enough to do the same.
+        let gathers = class == WriterClass::Heavy && !bypasses && state.is_bypassing.contains(&true);
+        if gathers || state.queue.lanes.contains(&Lane::Ending) {
             return None;
         }
         let bytes_max = if bypasses { BYPASS_BYTES_MAX } else { GROUP_BYTES_MAX };
@@ -166,9 +178,11 @@ impl GroupCommit {
         if members.is_empty() {
             return None;
         }
+        state.is_bypassing[lane] = bypasses;
         self.schedule_groups(state, schedule);
         let watch = members[0].watch();
-        let route = if bypasses { Route::Segments } else { self.route(class, &mut members, schedule) };
+        let route =
+            if bypasses { Route::Segments } else { self.route(device, class, &mut members, schedule) };
         let flush = Flush::begin(members, route, watch);
         if flush.is_empty() {
             self.end_group(lane, flush, schedule);
@@ -180,6 +194,7 @@ impl GroupCommit {
     /// Decides whether a group goes to the journal, and removes the members that need a flush of their own.
     fn route(
         &self,
+        device: DeviceState,
         class: WriterClass,
         members: &mut Vec<FlushPermit>,
         schedule: &mut dyn FnMut(Work),
@@ -192,12 +207,10 @@ impl GroupCommit {
             size_bytes += tail.flatten().unwrap_or(0);
             tail.flatten().is_some()
         });
-        let is_chosen = !members.is_empty() && self.journal.chooses(class, members.len(), size_bytes);
+        let is_chosen = !members.is_empty() && self.journal.chooses(device, class, members.len(), size_bytes);
         // A lone partition is synced in the lane, so that those that come meanwhile gather. On a saturated disk
         // that would take too long for light writers.
-        if !is_chosen
-            && (members.len() > 1 || class == WriterClass::Light && self.journal.pacer().is_saturated())
-        {
+        if !is_chosen && (members.len() > 1 || class == WriterClass::Light && device.is_saturated) {
             alone.extend(members.drain(..).map(|member| Arc::clone(&member)));
         }
         alone.into_iter().map(Work::Alone).for_each(schedule);
@@ -210,7 +223,7 @@ impl GroupCommit {
         self.lock().queue.lanes[lane] = Lane::Ending;
         drop(flush);
         let mut state = self.lock();
-        state.queue.lanes[lane] = Lane::Idle;
+        (state.queue.lanes[lane], state.is_bypassing[lane]) = (Lane::Idle, false);
         if !state.is_stuck && self.journal.wants_retiring() {
             schedule(Work::WriteBack);
         }

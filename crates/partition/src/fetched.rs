@@ -202,6 +202,13 @@ impl<'a> FetchHandler<'a> {
             self.context.writing(|| log.append_fetched(acknowledged, new, data.high_watermark, now_ms));
         appended.map_err(|error| self.copying_error(error, bytes))?;
         self.core.unsynced.add_bytes(bytes, are_markers);
+        // Other topics are not synced after each append.
+        if self.core.replica.durability() == Durability::Durable
+            && let Some(directory) = self.core.slot.directory()
+            && let Some(backlog) = self.context.observers.disk().backlog(directory)
+        {
+            self.core.unsynced.fetched.add(backlog, bytes as u64);
+        }
         let ends = std::iter::once(end).chain(new.iter().map(|batch| batch.header().next_offset()));
         if new.iter().zip(ends).any(|(batch, end)| batch.header().base_offset > end) {
             // Compaction may have removed the leader's last marker. It still waits until this replica has synced that far.

@@ -166,10 +166,13 @@ impl Flushable for Partition {
         }
     }
 
-    /// An owner's large flushes count separately, so that they leave a thread to its small ones.
     fn owner(&self) -> u64 {
-        let is_large = self.unsynced_bytes() > JournalLimits::default().unpaced_bytes();
-        self.flushing().topic_owner.load(Ordering::Relaxed) ^ u64::from(is_large)
+        self.flushing().topic_owner.load(Ordering::Relaxed)
+    }
+
+    fn paced_bytes(&self) -> Option<u64> {
+        Some(self.unsynced_bytes())
+            .filter(|bytes| self.flushing().is_paced(*bytes, &JournalLimits::default()))
     }
 }
 

@@ -40,6 +40,8 @@ pub struct FetchPosition {
     pub objection: Option<Objection>,
     /// How far the log is compacted, if the leader has to know.
     pub compaction: Option<CompactionReport>,
+    /// Whether this replica is in the ISR, as far as the metadata tells.
+    pub is_in_sync: bool,
 }
 
 /// A leader's answer without an error.
@@ -153,6 +155,7 @@ impl FollowerSide<'_> {
         }
         opened?;
         let (traffic, objection) = (inner.throttling.as_follower, inner.core.replica.objection());
+        let is_in_sync = inner.is_in_sync;
         let log = self.state.log(&mut inner, now_ms)?;
         Ok(Some(FetchPosition {
             leader: following.leader,
@@ -163,7 +166,15 @@ impl FollowerSide<'_> {
             traffic,
             objection,
             compaction: report_of(log),
+            is_in_sync,
         }))
+    }
+
+    /// Whether this replica should fetch no more until its next sync has ended; see [`crate::backlog`].
+    pub(crate) fn is_backlogged(&self) -> bool {
+        let core = &self.state.lock_to_look().core;
+        let is_contended = || core.slot.directory().is_some_and(|it| it.pacer().device().avoids_bursts());
+        core.unsynced.fetched.is_excessive(is_contended)
     }
 
     /// Handles the leader's answer to a fetch: appends the batches unchanged, or truncates what the leader does not have. Verifies

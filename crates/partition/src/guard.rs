@@ -8,6 +8,7 @@ use ottla_protocol::ids::Offset;
 
 use crate::context::PartitionContext;
 use crate::flush::Flushing;
+use crate::follow::progress_of;
 use crate::invariants::{ARE_CHECKED, Before};
 use crate::observers::SyncObserver;
 use crate::partition::{Inner, Partition, SyncUrgency};
@@ -130,7 +131,7 @@ impl Partition {
         self.context().published.unsynced_bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether appends should pause until the next sync begins. Followers and producers with acks=1 do not wait
+    /// Whether appends should pause until the next sync begins. Producers with acks=1 do not wait
     /// for syncs, and could otherwise dirty pages faster than they are written back. Never blocks.
     #[must_use]
     pub fn outruns_disk(&self) -> bool {
@@ -279,6 +280,8 @@ impl<S> Drop for PartitionGuard<'_, S> {
         if ARE_CHECKED && !std::thread::panicking() {
             self.context.assert_invariants(&mut inner, self.before);
         }
+        let progress = inner.core.slot.log().map(|log| progress_of(log));
+        inner.core.unsynced.fetched.note_progress(progress);
         self.context.published.update(&mut inner);
         let released = inner.core.waiters.take_released();
         drop(inner);

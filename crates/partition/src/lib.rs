@@ -8,6 +8,7 @@ extern crate self as ottla_partition;
 pub mod append;
 mod appender;
 mod aside;
+pub mod backlog;
 pub mod clean;
 mod closing;
 pub mod commit;

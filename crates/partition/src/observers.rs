@@ -11,6 +11,7 @@ use ottla_storage::directory::LogDirectory;
 use ottla_storage::journal::Journal;
 use ottla_storage::log::RecoveryReport;
 
+use crate::backlog::DeviceBacklog;
 use crate::error::Fault;
 use crate::partition::{Partition, PartitionKey, SyncUrgency};
 use crate::wait::FollowerWakeUps;
@@ -45,6 +46,10 @@ pub trait DiskObserver {
     /// responsible for should continue meanwhile.
     fn wait_for_disk(&self, work: &mut dyn FnMut()) {
         work();
+    }
+    /// The backlog that all log directories on the device of `directory` share. Without one, followers never pause for their syncs.
+    fn backlog(&self, _directory: &LogDirectory) -> Option<&Arc<DeviceBacklog>> {
+        None
     }
 }
 

@@ -27,7 +27,10 @@ impl ReplicaCore {
     pub(crate) fn outruns_disk(&self) -> bool {
         self.unsynced.is_much()
             && self.replica.durability() == Durability::Durable
-            && self.slot.directory().is_some_and(|directory| directory.journal().avoids_bursts())
+            && self
+                .slot
+                .directory()
+                .is_some_and(|directory| directory.journal().pacer().device().avoids_bursts())
     }
 
     /// Passes the log's end and durable offset to the replica machine, and releases waiters by the new high watermark. Returns the number

@@ -22,7 +22,7 @@ use crate::tombstones::offset_for_followers;
 use crate::wait::{ReadyList, Waiter};
 
 /// Limit of the records in one response to a follower that are not in the page cache, in pieces of the pacer.
-/// The follower's in-sync partitions wait while these are read.
+/// The other partitions of its session wait while these are read.
 const COLD_PIECES_MAX: u64 = 4;
 
 /// The current time by two clocks.
@@ -57,6 +57,16 @@ pub struct FollowerRead {
     pub traffic: Traffic,
     /// Set if the batches are not in the page cache: the limit for such batches in one response.
     pub cold_bytes_max: Option<usize>,
+}
+
+/// Whether a follower's read may return batches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WithBatches {
+    /// The follower requests only the bounds of the log.
+    Never,
+    UnlessThrottled,
+    /// It is the follower's turn at the throttle.
+    Always,
 }
 
 /// Whether the owner calls [`LeaderSide::tick`], and whether it has to although no follower is known to lag.
@@ -210,15 +220,15 @@ impl LeaderSide<'_> {
         serving: Serving<'_>,
         now: Now,
     ) -> Result<FollowerRead, PartitionError> {
-        self.serve_follower(fetch, limits, false, serving, now)
+        self.serve_follower(fetch, limits, WithBatches::UnlessThrottled, serving, now)
     }
 
-    /// Like [`LeaderSide::read_for_follower`]; with `has_turn`, a throttled follower gets batches, too.
+    /// Like [`LeaderSide::read_for_follower`], with a choice of when the follower gets batches.
     pub(crate) fn serve_follower(
         &self,
         fetch: &FollowerFetch,
         limits: ReadLimits,
-        has_turn: bool,
+        with_batches: WithBatches,
         serving: Serving<'_>,
         now: Now,
     ) -> Result<FollowerRead, PartitionError> {
@@ -254,7 +264,11 @@ impl LeaderSide<'_> {
         let (log, replica) = self.state.log_and_replica(&mut inner, now.wall_ms)?;
         let high_watermark = replica.high_watermark();
         let removal_offset = offset_for_followers(log);
-        let is_held = traffic == Traffic::Throttled && !has_turn;
+        let is_held = match with_batches {
+            WithBatches::Never => true,
+            WithBatches::UnlessThrottled => traffic == Traffic::Throttled,
+            WithBatches::Always => false,
+        };
         let slice = if diverging.is_some() || fetch.offset >= end || is_held {
             None
         } else {

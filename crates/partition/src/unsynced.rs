@@ -2,6 +2,8 @@
 
 use ottla_protocol::ids::Offset;
 
+use crate::backlog::BacklogShare;
+
 /// When this many bytes have gathered on a durable topic, a sync is needed soon even if nobody waits.
 const UNSYNCED_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
@@ -17,6 +19,8 @@ pub(crate) struct Unsynced {
     new_bytes: u64,
     /// The offset after the last batch whose producer did not wait for its commit.
     acknowledged_end: Offset,
+    /// What was fetched from a leader. Unlike `bytes`, it counts until its sync has ended.
+    pub(crate) fetched: BacklogShare,
 }
 
 impl Unsynced {
@@ -42,6 +46,7 @@ impl Unsynced {
     pub(crate) fn take_bytes(&mut self) -> u64 {
         self.stop_waiting();
         self.has_records = false;
+        self.fetched.begin_sync();
         std::mem::take(&mut self.bytes)
     }
 

@@ -6,6 +6,10 @@
 //! Without work, all threads sleep without a timeout. Owners take turns, and none of them can use all threads, so that an owner
 //! with little to flush need not wait for the end of another's long sync. These turns are not those of the broker's work queues:
 //! a flush serves all clients that have written to the item, and no task waits in line for it.
+//!
+//! A flush spends most of its time waiting for round trips to the device, so a device with a high latency or bandwidth needs many
+//! at once. Further paced flushes therefore begin while the running ones have fewer bytes than the device's *window*, and threads are
+//! started for them as needed.
 
 #[cfg(test)]
 mod tests;
@@ -30,7 +34,27 @@ pub trait Flushable: Send + Sync {
     fn owner(&self) -> u64 {
         0
     }
+    /// The bytes of its flush, if that would wait for the device's pacer. It may change while the item is queued.
+    fn paced_bytes(&self) -> Option<u64> {
+        None
+    }
 }
+
+/// The items that share a turn and a limit. An owner's paced flushes count separately, so that they leave a thread to its small ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Owner {
+    id: u64,
+    is_paced: bool,
+}
+
+impl Owner {
+    fn of(item: &dyn Flushable) -> Self {
+        Self { id: item.owner(), is_paced: item.paced_bytes().is_some() }
+    }
+}
+
+/// Limits the threads of a flusher.
+const THREADS_MAX: usize = 33;
 
 /// How soon a flush is wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,7 +153,7 @@ fn queue_as_wanted(state: u8) -> u8 {
 /// A flusher's configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FlusherConfig {
-    /// How many items of one owner may be flushed concurrently; at least 1. There is one thread more.
+    /// How many items of one owner may be flushed concurrently; at least 1. Paced items exceed this within the window.
     pub each_max: usize,
     /// How long [`Urgency::Soon`] gathers, unless the item's last flush ended longer ago than that.
     pub gather: Duration,
@@ -145,12 +169,14 @@ impl Default for FlusherConfig {
 #[derive(Debug)]
 pub struct Flusher {
     shared: Arc<Shared>,
-    /// Held by [`Flusher::stop`] and [`Flusher::flush_here`], which therefore exclude each other. Empty once the flusher has stopped.
-    threads: Mutex<Vec<JoinHandle<()>>>,
+    /// Held by [`Flusher::stop`] and [`Flusher::flush_here`], which therefore exclude each other.
+    is_stopped: Mutex<bool>,
 }
 
-#[derive(Debug)]
 struct Shared {
+    name: String,
+    /// Measures [`Queues::window_bytes`].
+    window_bytes: Box<dyn Fn() -> u64 + Send + Sync>,
     begun: Instant,
     gather: Duration,
     queues: Mutex<Queues>,
@@ -162,16 +188,16 @@ struct Shared {
 #[derive(Default)]
 struct FairQueue {
     /// The owners in the order of their turns, each once.
-    order: VecDeque<u64>,
+    order: VecDeque<Owner>,
     /// The items of each owner in `order`; never empty.
-    items: HashMap<u64, VecDeque<Arc<dyn Flushable>>>,
+    items: HashMap<Owner, VecDeque<Arc<dyn Flushable>>>,
     /// An empty queue that is kept for the next owner, since mostly there is one item at a time.
     spare: VecDeque<Arc<dyn Flushable>>,
 }
 
 impl FairQueue {
     fn push_back(&mut self, item: Arc<dyn Flushable>) {
-        let owner = item.owner();
+        let owner = Owner::of(&*item);
         let items = self.items.entry(owner).or_insert_with(|| {
             self.order.push_back(owner);
             std::mem::take(&mut self.spare)
@@ -207,10 +233,13 @@ struct Queues {
     gathered: FairQueue,
     /// Items taken from `now` since the last one of `gathered`.
     urgent_in_a_row: u64,
-    /// The owner of each item that is being flushed.
-    running: Vec<u64>,
-    /// How many of them may have the same owner.
+    /// The owner and the paced bytes of each item that is being flushed.
+    running: Vec<(Owner, u64)>,
+    /// How many of them may have the same owner, unless they are paced and the window has room.
     each_max: usize,
+    /// The paced bytes that keep the device busy, as of the end of the last paced flush.
+    window_bytes: u64,
+    threads: Vec<JoinHandle<()>>,
     /// Sleeping threads. The last one is woken first: it ran a moment ago, so that its processor is most likely still free, while
     /// others may have to wait for theirs.
     sleeping: Vec<Thread>,
@@ -224,8 +253,18 @@ struct Queues {
 
 impl Queues {
     /// Whether one more item of this owner may be flushed. While stopping there is no limit, since no new requests come.
-    fn may_run(&self, owner: u64) -> bool {
-        self.stopping || self.running.iter().filter(|running| **running == owner).count() < self.each_max
+    fn may_run(&self, owner: Owner) -> bool {
+        let own = self.running.iter().filter(|(running, _)| *running == owner).count();
+        self.stopping || own < self.each_max || owner.is_paced && self.has_room() && self.has_spare_thread()
+    }
+
+    fn has_room(&self) -> bool {
+        self.running.iter().map(|(_, size_bytes)| size_bytes).sum::<u64>() < self.window_bytes
+    }
+
+    /// Whether one more flush would still leave a thread to other owners and to small flushes.
+    fn has_spare_thread(&self) -> bool {
+        self.running.len() + 1 < self.live
     }
 
     /// The place in the queue's order of the next owner that may have an item flushed.
@@ -246,11 +285,12 @@ impl Queues {
                 Some(at) => (self.now.remove(at), IN_NOW),
                 None => (self.gathered.remove(gathered?), IN_SOON),
             };
-            let owner = item.owner();
+            let owner = Owner::of(&*item);
             if self.may_run(owner) {
                 self.urgent_in_a_row = if queued == IN_NOW { self.urgent_in_a_row + 1 } else { 0 };
-                self.running.push(owner);
-                return Some(Task { item, queued, owner });
+                let running = (owner, item.paced_bytes().unwrap_or(0));
+                self.running.push(running);
+                return Some(Task { item, queued, running });
             }
             // Its owner has changed while it was queued.
             let queue = if queued == IN_NOW { &mut self.now } else { &mut self.gathered };
@@ -265,6 +305,12 @@ impl Queues {
     }
 }
 
+impl std::fmt::Debug for Shared {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}: {:?}", self.name, self.queues)
+    }
+}
+
 impl std::fmt::Debug for Queues {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let soon = self.soon.len() + self.gathered.len();
@@ -273,27 +319,26 @@ impl std::fmt::Debug for Queues {
 }
 
 impl Flusher {
-    /// Starts the threads, named `name-0` and so on.
-    pub fn start(name: &str, config: FlusherConfig) -> io::Result<Self> {
+    /// Starts the threads, named `name-0` and so on. `window_bytes` says how many paced bytes keep the device busy.
+    pub fn start(
+        name: &str,
+        config: FlusherConfig,
+        window_bytes: impl Fn() -> u64 + Send + Sync + 'static,
+    ) -> io::Result<Self> {
+        let each_max = config.each_max.max(1);
         let shared = Arc::new(Shared {
+            name: name.to_owned(),
+            window_bytes: Box::new(window_bytes),
             begun: Instant::now(),
             gather: config.gather,
-            queues: Mutex::new(Queues { each_max: config.each_max.max(1), ..Queues::default() }),
+            queues: Mutex::new(Queues { each_max, ..Queues::default() }),
             flushes: AtomicU64::new(0),
             panics: AtomicU64::new(0),
         });
         // Made first, so that the threads that did start are stopped if a later one cannot start.
-        let flusher = Self { shared: Arc::clone(&shared), threads: Mutex::default() };
-        for index in 0..=config.each_max.max(1) {
-            lock(&shared.queues).live += 1;
-            let running = Arc::clone(&shared);
-            match thread::Builder::new().name(format!("{name}-{index}")).spawn(move || running.run()) {
-                Ok(thread) => lock(&flusher.threads).push(thread),
-                Err(error) => {
-                    lock(&shared.queues).live -= 1;
-                    return Err(error);
-                }
-            }
+        let flusher = Self { shared: Arc::clone(&shared), is_stopped: Mutex::default() };
+        for _ in 0..=each_max {
+            shared.start_thread(&mut lock(&shared.queues))?;
         }
         Ok(flusher)
     }
@@ -316,7 +361,7 @@ impl Flusher {
     /// Flushes `item` on the calling thread, which saves waking a flusher's thread and being woken by it. If the item is queued or
     /// running, or another caller is flushing, this only requests a flush.
     pub fn flush_here<T: Flushable + 'static>(&self, item: &Arc<T>) {
-        let not_stopped = self.threads.try_lock().ok().filter(|threads| !threads.is_empty());
+        let not_stopped = self.is_stopped.try_lock().ok().filter(|is_stopped| !**is_stopped);
         if not_stopped.is_none() || !item.flush_state().claim_idle() {
             return self.request_of(item, Urgency::Now);
         }
@@ -328,14 +373,15 @@ impl Flusher {
     /// Flushes everything that is requested by now, without gathering, and ends the threads. Can be called twice and from several
     /// threads; when called within a `flush` on a flusher's thread, it does not wait for that one.
     pub fn stop(&self) {
-        let mut threads = lock(&self.threads);
+        let mut is_stopped = lock(&self.is_stopped);
         let mut queues = lock(&self.shared.queues);
-        queues.stopping = true;
+        (*is_stopped, queues.stopping) = (true, true);
+        let threads = std::mem::take(&mut queues.threads);
         queues.sleeping.drain(..).for_each(|sleeper| sleeper.unpark());
         drop(queues);
         // The last reference to the flusher may be dropped by one of its threads, which then ends by itself.
         let me = thread::current().id();
-        for thread in threads.drain(..).filter(|thread| thread.thread().id() != me) {
+        for thread in threads.into_iter().filter(|thread| thread.thread().id() != me) {
             // It catches the panics of what it calls, so it can only have ended normally.
             thread.join().expect("a flusher's thread does not panic");
         }
@@ -364,14 +410,32 @@ struct Task {
     item: Arc<dyn Flushable>,
     /// The bit of the queue from which it was taken.
     queued: u8,
-    owner: u64,
+    /// Its entry in [`Queues::running`].
+    running: (Owner, u64),
 }
 
 impl Shared {
-    fn run(&self) {
+    fn start_thread(self: &Arc<Self>, queues: &mut Queues) -> io::Result<()> {
+        let (name, shared) = (format!("{}-{}", self.name, queues.live), Arc::clone(self));
+        queues.threads.push(thread::Builder::new().name(name).spawn(move || shared.run())?);
+        queues.live += 1;
+        Ok(())
+    }
+
+    /// Starts a thread if paced flushes wait only for that.
+    fn grow(self: &Arc<Self>, queues: &mut Queues) {
+        let is_waiting = queues.now.order.iter().chain(&queues.gathered.order).any(|owner| owner.is_paced);
+        let is_wanted = is_waiting && queues.has_room() && !queues.has_spare_thread();
+        if is_wanted && queues.live < THREADS_MAX && !queues.stopping {
+            // Without it, the flushes run with the threads that there are.
+            drop(self.start_thread(queues));
+        }
+    }
+
+    fn run(self: &Arc<Self>) {
         let mut done = None;
-        while let Some(Task { item, queued, owner }) = self.next_task(done) {
-            done = Some(owner);
+        while let Some(Task { item, queued, running }) = self.next_task(done) {
+            done = Some(running);
             if !item.flush_state().claim(queued) {
                 continue;
             }
@@ -418,14 +482,17 @@ impl Shared {
         wake_if_wanted(self.push(item, urgency));
     }
 
-    /// Sleeps until there is something to flush; `None` at the end. `done` is the owner of the item that the caller has just flushed.
-    fn next_task(&self, done: Option<u64>) -> Option<Task> {
+    /// Sleeps until there is something to flush; `None` at the end. `done` is the entry of the item that the caller has just flushed.
+    fn next_task(self: &Arc<Self>, done: Option<(Owner, u64)>) -> Option<Task> {
+        let window_bytes = done.filter(|(owner, _)| owner.is_paced).map(|_| (self.window_bytes)());
         let mut queues = lock(&self.queues);
-        if let Some(at) = done.and_then(|done| queues.running.iter().position(|owner| *owner == done)) {
+        queues.window_bytes = window_bytes.unwrap_or(queues.window_bytes);
+        if let Some(at) = done.and_then(|done| queues.running.iter().position(|running| *running == done)) {
             queues.running.swap_remove(at);
         }
         loop {
             if let Some(task) = queues.take() {
+                self.grow(&mut queues);
                 // The caller is busy with this one: another thread has to handle what else is queued.
                 wake_if_wanted(queues);
                 return Some(task);

@@ -9,6 +9,7 @@
 
 mod bound;
 mod cost;
+mod device;
 mod file;
 mod kernel_read_ahead;
 mod policy;
@@ -28,6 +29,7 @@ use cost::SyncCost;
 use kernel_read_ahead::KernelReadAhead;
 use policy::{Policy, Ticket};
 
+pub use device::DeviceState;
 pub(crate) use file::{PacedFile, is_cached};
 pub(crate) use read_ahead::ReadAhead;
 pub use usage::{ClassUsage, IoClass, Usage};
@@ -42,7 +44,7 @@ const RECHECK: Duration = Duration::from_millis(250);
 pub struct Pacer {
     mode: Mode,
     state: Mutex<State>,
-    /// The last result of [`SyncCost::note`].
+    /// The last result of [`SyncCost::bytes`].
     sync_cost_bytes: AtomicU64,
 }
 
@@ -116,31 +118,32 @@ impl Pacer {
     /// The size in which bulk work is to be cut.
     #[must_use]
     pub fn piece_bytes(&self) -> u64 {
-        match self.mode {
-            Mode::Measured { .. } => self.update(|state| state.policy.piece_bytes()),
-            Mode::Unpaced => bound::PIECE_BYTES_MAX,
-            Mode::Fixed { piece_bytes } => piece_bytes,
-        }
+        self.device().piece_bytes
     }
 
-    /// Whether there are urgent writes that large pieces would delay.
+    /// What is known about the device now.
     #[must_use]
-    pub fn is_contended(&self) -> bool {
-        self.ask(Policy::is_contended)
+    pub fn device(&self) -> DeviceState {
+        self.update(|State { policy, cost, .. }| {
+            let (piece_bytes, is_contended, is_saturated) = match self.mode {
+                Mode::Measured { .. } => (policy.piece_bytes(), policy.is_contended(), policy.is_saturated()),
+                Mode::Unpaced => (bound::PIECE_BYTES_MAX, false, false),
+                Mode::Fixed { piece_bytes } => (piece_bytes, true, true),
+            };
+            DeviceState { piece_bytes, is_contended, is_saturated, has_slow_syncs: cost.is_slow() }
+        })
     }
 
     /// Whether the device has been the limit for most of the last second.
     #[must_use]
     pub fn is_saturated(&self) -> bool {
-        self.ask(Policy::is_saturated)
+        self.device().is_saturated
     }
 
-    fn ask(&self, question: fn(&Policy) -> bool) -> bool {
-        match self.mode {
-            Mode::Measured { .. } => self.update(|state| question(&state.policy)),
-            Mode::Unpaced => false,
-            Mode::Fixed { .. } => true,
-        }
+    /// How many bytes the running flushes need together to keep the device busy.
+    #[must_use]
+    pub fn flush_window_bytes(&self) -> u64 {
+        self.update(|state| state.policy.flush_window_bytes())
     }
 
     /// Notes an urgent write, which has needed no permit.
@@ -159,18 +162,18 @@ impl Pacer {
 
     /// Notes how long a sync of so many bytes has taken, of the journal or of one segment.
     pub fn note_sync(&self, size_bytes: u64, took: Duration) {
-        self.sync_cost_bytes.store(self.lock().cost.note(size_bytes, took), Ordering::Relaxed);
+        let cost_bytes = {
+            let State { cost, policy, .. } = &mut *self.lock();
+            cost.note(size_bytes, took);
+            cost.bytes(policy.is_saturated())
+        };
+        self.sync_cost_bytes.store(cost_bytes, Ordering::Relaxed);
     }
 
-    /// How many bytes the device writes in the time of a sync.
+    /// How many bytes the device could write instead of one more sync.
     #[must_use]
     pub fn sync_cost_bytes(&self) -> u64 {
         self.sync_cost_bytes.load(Ordering::Relaxed)
-    }
-
-    /// Whether the number of syncs matters more than their size.
-    pub(crate) fn has_slow_syncs(&self) -> bool {
-        self.lock().cost.is_slow()
     }
 
     /// Sets how full the journal is, from 0 to 1. The share of [`IoClass::WriteBack`] grows with it.

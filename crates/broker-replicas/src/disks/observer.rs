@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ottla_broker_clients::metrics::Metrics;
+use ottla_partition::backlog::DeviceBacklog;
 use ottla_partition::error::Fault;
 use ottla_partition::observers::{
     DiskObserver, HealthObserver, Observers, ReplicationObserver, SyncObserver,
@@ -15,6 +16,7 @@ use ottla_protocol::ids::Offset;
 use ottla_storage::directory::LogDirectory;
 use ottla_storage::journal::Journal;
 use ottla_storage::log::RecoveryReport;
+use ottla_storage::pacing::Pacer;
 use tokio::sync::watch;
 
 use crate::disks::hangs::{DiskStall, HangWatch, RunningFlush};
@@ -31,6 +33,8 @@ pub struct LogObserver {
     /// Messages of partitions to other brokers and to the controller.
     pub outbox: Arc<Outbox>,
     hangs: HangWatch,
+    /// An entry for each log directory. A device is identified by its pacer, and uses its first entry.
+    backlogs: Vec<(Arc<Pacer>, Arc<DeviceBacklog>)>,
     metrics: Arc<Metrics>,
 }
 
@@ -38,7 +42,8 @@ impl LogObserver {
     /// Fails when the flusher's threads cannot be started.
     pub fn start(logs: Arc<Logs>, metrics: Arc<Metrics>) -> std::io::Result<Arc<Self>> {
         let (syncs, outbox, hangs) = (Syncs::start(&logs)?, Arc::default(), HangWatch::default());
-        Ok(Arc::new(Self { logs, syncs, outbox, hangs, metrics }))
+        let backlogs = logs.opened_directories().map(|it| (it.pacer().clone(), Arc::default())).collect();
+        Ok(Arc::new(Self { logs, syncs, outbox, hangs, backlogs, metrics }))
     }
 
     /// See [`Logs::fence_hung`]. Time before `awake_since` does not count.
@@ -117,6 +122,11 @@ impl Observers for LogObserver {
 }
 
 impl DiskObserver for LogObserver {
+    fn backlog(&self, directory: &LogDirectory) -> Option<&Arc<DeviceBacklog>> {
+        let found = self.backlogs.iter().find(|(pacer, _)| Arc::ptr_eq(pacer, directory.pacer()));
+        found.map(|(_, backlog)| backlog)
+    }
+
     fn flush_begins(&self, key: &PartitionKey) {
         lock(&self.hangs.flushes).push(RunningFlush {
             key: key.clone(),

@@ -19,7 +19,7 @@ use crate::disks::lock;
 use crate::disks::logs::Logs;
 use crate::disks::slow::blocking;
 
-/// Files of one owner that are synced simultaneously in one directory.
+/// Files of one owner that are synced simultaneously in one directory. Paced syncs exceed this if the device needs more to stay busy.
 const SYNCS_OF_ONE_MAX: usize = 2;
 /// How long syncs are gathered that a limit such as `flush.messages` asks for. No client waits for them.
 const FLUSH_GATHER: Duration = Duration::from_millis(10);
@@ -69,9 +69,11 @@ struct JournalJob {
 impl Syncs {
     pub(super) fn start(logs: &Arc<Logs>) -> std::io::Result<Self> {
         let start = |(place, journal): (usize, &Arc<Journal>)| {
+            let config = |each_max| FlusherConfig { each_max, gather: FLUSH_GATHER };
+            let pacer = journal.pacer().clone();
             let direct =
-                Flusher::start("flush", FlusherConfig { each_max: SYNCS_OF_ONE_MAX, gather: FLUSH_GATHER })?;
-            let shared = Flusher::start("journal", FlusherConfig { each_max: LANES, gather: FLUSH_GATHER })?;
+                Flusher::start("flush", config(SYNCS_OF_ONE_MAX), move || pacer.flush_window_bytes())?;
+            let shared = Flusher::start("journal", config(LANES), || 0)?;
             Ok(Arc::new_cyclic(|directory| {
                 let job = |lane| {
                     Arc::new(JournalJob { state: FlushState::default(), directory: directory.clone(), lane })

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 
 use ottla_storage::flusher::FlushState;
-use ottla_storage::journal::WriterClass;
+use ottla_storage::journal::{JournalLimits, WriterClass};
 
 use crate::partition::{Partition, SyncUrgency};
 use crate::unsynced::Unsynced;
@@ -21,6 +21,9 @@ pub(crate) struct Flushing {
     pub(super) topic_owner: AtomicU64,
     /// Whether this process has made sure that the directory holds the topic's id.
     pub(super) has_topic_id: AtomicBool,
+    /// Whether the last flush of its segments was too large to skip the pacer. The next one is paced even if it is smaller, so that
+    /// the occasional smaller flush of a heavy writer does not count as urgent.
+    pub(super) was_bulk: AtomicBool,
     /// See [`Partition::note_for_flush`].
     pub(super) is_noted: AtomicBool,
     /// 0, or 1 plus the class with which the partition is in the queue of a [`crate::commit::GroupCommit`].
@@ -67,6 +70,12 @@ impl Flushing {
 
     pub(crate) fn is_taken(&self) -> bool {
         self.gate().is_taken
+    }
+
+    /// Whether a flush of this partition with so many bytes waits for the pacer.
+    pub(super) fn is_paced(&self, size_bytes: u64, limits: &JournalLimits) -> bool {
+        let follows_bulk = size_bytes > limits.entry_bytes && self.was_bulk.load(Ordering::Relaxed);
+        follows_bulk || size_bytes > limits.unpaced_bytes()
     }
 
     /// False if it is queued already.

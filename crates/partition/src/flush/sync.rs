@@ -2,6 +2,7 @@
 //!
 //! Waiting for the pacer is neither part of a sync's reported time, nor watched as a disk that may hang.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ottla_storage::journal::{Journal, WriterClass};
@@ -54,7 +55,7 @@ impl Flush {
         let is_paced = class == WriterClass::Heavy || self.size_bytes > 2 * journal.limits().backlog_bytes;
         let mut end = 0;
         while end < self.tickets.len() {
-            let frame_bytes = if is_paced { journal.paced_frame_bytes() } else { u64::MAX };
+            let frame_bytes = if is_paced { journal.pacer().device().paced_frame_bytes() } else { u64::MAX };
             let (start, mut size_bytes) = (end, 0);
             while end < self.tickets.len() && size_bytes < frame_bytes {
                 size_bytes += self.tickets[end].tail_bytes().unwrap_or(0);
@@ -86,7 +87,12 @@ impl Flush {
         let direct = || self.tickets.iter().filter(|ticket| !ticket.is_journaled());
         let journal = direct().find_map(SyncTicket::journal)?.clone();
         let dirty_bytes: u64 = direct().map(SyncTicket::dirty_bytes).sum();
-        if matches!(self.route, Route::Unpaced) || dirty_bytes <= journal.limits().unpaced_bytes() {
+        let (limits, first) = (journal.limits(), self.members[0].flushing());
+        let is_paced = first.is_paced(dirty_bytes, &limits);
+        first
+            .was_bulk
+            .store(self.members.len() == 1 && dirty_bytes > limits.unpaced_bytes(), Ordering::Relaxed);
+        if matches!(self.route, Route::Unpaced) || !is_paced {
             return None;
         }
         self.watch = None;

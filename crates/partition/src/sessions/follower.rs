@@ -1,4 +1,5 @@
 //! The follower's end of a session: what to request from one leader, and what happens with its answers. Idle partitions are not mentioned.
+//! A follower has one session for each of its [lanes](super::lanes) to a leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_protocol::wire::{Records, Str};
 use ottla_storage::producers::ProducerStates;
 
+use super::lanes::{BOUNDS_ONLY, Lane, LaneCommand, LaneEvent, LaneLoad, Lender, Loan, Placement};
 use super::throttle::{Allowance, Traffic, Usage};
 use super::{Key, epoch_after};
 use crate::follow::{FetchEffect, FetchPosition, FetchedData};
@@ -65,7 +67,7 @@ pub enum Notice<'a> {
     Failing(&'a PartitionKey, &'a PartitionError),
 }
 
-/// All partitions that follow one leader, and the session in which they are fetched.
+/// The session of one lane to a leader. That of the main lane has all partitions that follow this leader, including those that it has lent.
 pub struct FollowerSession {
     leader: BrokerId,
     limits: FetchLimits,
@@ -89,6 +91,18 @@ pub struct FollowerSession {
     /// Requests so far, over all connections.
     requests: u64,
     allowance: Allowance<Key>,
+    lane: Lane,
+    load: LaneLoad,
+    /// Only the main lane lends.
+    lender: Lender,
+    /// Messages to the main lane.
+    events: Vec<LaneEvent>,
+    /// Whether the main lane has closed this one.
+    is_closed: bool,
+    /// The partition that has received the last records.
+    last_appended: Option<Key>,
+    /// Whether the last request has allowed no records; see [`FollowerSession::must_pause`].
+    is_paused: bool,
 }
 
 struct FollowedPartition {
@@ -105,9 +119,37 @@ struct FollowedPartition {
     leaders_high_watermark: Option<Offset>,
     /// Bytes of a turn that are set aside for the answer.
     reserved_bytes: usize,
+    /// Whether the last request was for the bounds of the log only.
+    is_bounds_only: bool,
+    /// Set while it waits for a sync: its time in [`FollowerSession::later`].
+    paused_until_ms: Option<i64>,
+    placement: Placement,
+    /// Set in all lanes but the main one.
+    loan: Option<Loan>,
 }
 
 impl FollowedPartition {
+    fn new(partition: Arc<Partition>) -> Self {
+        Self {
+            partition,
+            asked: None,
+            is_reported: false,
+            is_start_due: false,
+            failures: 0,
+            leaders_high_watermark: None,
+            reserved_bytes: 0,
+            is_bounds_only: false,
+            paused_until_ms: None,
+            placement: Placement::default(),
+            loan: None,
+        }
+    }
+
+    /// A partition that comes from another lane, where the leader may have told it of a new log start.
+    fn moved(partition: Arc<Partition>, placement: Placement) -> Self {
+        Self { is_start_due: true, placement, ..Self::new(partition) }
+    }
+
     /// Whether to tell the leader, by another request, that what it has deleted is deleted here, too: that is on disk now, and was
     /// not at the last request. DeleteRecords waits for this, and a leader learns a follower's log start only from fetches. So the request
     /// is sent even without new records, and even if retention has raised the start long ago.
@@ -133,7 +175,7 @@ impl FollowedPartition {
 }
 
 impl FollowerSession {
-    /// A session without partitions.
+    /// The session of a main lane, without partitions.
     #[must_use]
     pub fn new(leader: BrokerId, limits: FetchLimits) -> Self {
         Self {
@@ -150,6 +192,82 @@ impl FollowerSession {
             broker_epoch: -1,
             requests: 0,
             allowance: Allowance::default(),
+            lane: Lane::Main,
+            load: LaneLoad::default(),
+            lender: Lender::default(),
+            events: Vec::new(),
+            is_closed: false,
+            last_appended: None,
+            is_paused: false,
+        }
+    }
+
+    /// The session of another lane to the same leader, for [`LaneCommand::Open`].
+    #[must_use]
+    pub fn open_lane(&self, lane: Lane, now: Now) -> Self {
+        let mut session = Self { lane, rack: self.rack.clone(), ..Self::new(self.leader, self.limits) };
+        session.load.note_needed(now.steady_ms);
+        session
+    }
+
+    /// Lets the main lane use the catch-up lane and this many bulk lanes from now on. The leader must support lanes.
+    /// With `None`, it lends no further partitions.
+    pub fn allow_lanes(&mut self, bulk_lanes: Option<u8>) {
+        self.lender.allow(bulk_lanes);
+    }
+
+    /// The messages of the main lane to the others. Any call that changes the session may add some.
+    pub fn take_commands(&mut self) -> Vec<(Lane, LaneCommand)> {
+        self.lender.take_commands()
+    }
+
+    /// The messages of this lane to the main one. Any call that changes the session may add some.
+    pub fn take_events(&mut self) -> Vec<LaneEvent> {
+        std::mem::take(&mut self.events)
+    }
+
+    /// Handles a message from the main lane.
+    pub fn handle_command(&mut self, command: LaneCommand, now: Now) {
+        match command {
+            LaneCommand::Open => {}
+            LaneCommand::Lend(loan, partition) => {
+                let entry = FollowedPartition::moved(partition, Placement::borrowed(now.steady_ms));
+                self.insert(loan.key, FollowedPartition { loan: Some(loan), ..entry });
+                self.load.note_needed(now.steady_ms);
+            }
+            LaneCommand::Recall(loan) => self.give_back(loan, None),
+            LaneCommand::Leave(key) => {
+                self.remove(key);
+                self.forgotten.insert(key);
+            }
+            LaneCommand::Synced(key) => self.synced(key),
+            LaneCommand::Close => self.is_closed = true,
+        }
+    }
+
+    /// Handles a message from another lane.
+    pub fn handle_event(&mut self, lane: Lane, event: LaneEvent, now: Now) {
+        for (key, reached) in self.lender.handle(lane, event, now.steady_ms) {
+            let Some(entry) = self.followed.get_mut(&key) else { continue };
+            let placement = reached.map(|_| Placement::settled(now.steady_ms)).unwrap_or_default();
+            *entry = FollowedPartition::moved(entry.partition.clone(), placement);
+            entry.leaders_high_watermark = reached;
+            self.changed.insert(key);
+        }
+    }
+
+    /// Whether the driver has to end this lane, and then send [`LaneEvent::Ended`]. Never for the main lane.
+    #[must_use]
+    pub fn is_over(&self, now: Now) -> bool {
+        self.is_closed || self.ends_at_ms().is_some_and(|at_ms| at_ms <= now.steady_ms)
+    }
+
+    fn ends_at_ms(&self) -> Option<i64> {
+        match self.lane {
+            Lane::Main => None,
+            // Its partitions may wait long for a throttle.
+            Lane::CatchUp if !self.is_empty() => None,
+            Lane::CatchUp | Lane::Bulk(_) => Some(self.load.needed_until_ms()),
         }
     }
 
@@ -159,33 +277,47 @@ impl FollowerSession {
         self.rack = rack.into();
     }
 
-    /// The connection has failed: consumers have to read elsewhere until the leader answers again.
-    pub fn handle_leader_lost(&self) {
+    /// The connection has failed: consumers have to read elsewhere until the leader answers again. Without the main lane, the
+    /// others could not report what is on disk, so they are closed.
+    pub fn handle_leader_lost(&mut self) {
+        self.lender.close_all();
         self.followed.values().for_each(|entry| entry.partition.as_follower().handle_leader_lost());
     }
 
     /// Fetches this partition from now on, or starts over with it.
     pub fn follow(&mut self, partition: Arc<Partition>) {
         let key = (partition.key().topic_id, partition.key().index);
+        self.lender.recall(key);
+        self.insert(key, FollowedPartition::new(partition));
+    }
+
+    fn insert(&mut self, key: Key, entry: FollowedPartition) {
         self.forgotten.remove(&key);
         self.given_up.retain(|(_, gone)| *gone != key);
         self.changed.insert(key);
-        let entry = FollowedPartition {
-            partition,
-            asked: None,
-            is_reported: false,
-            is_start_due: false,
-            failures: 0,
-            leaders_high_watermark: None,
-            reserved_bytes: 0,
-        };
         self.followed.insert(key, entry);
+    }
+
+    /// Returns whether the session had the partition.
+    fn remove(&mut self, key: Key) -> bool {
+        self.allowance.release(key);
+        self.changed.remove(&key);
+        self.followed.remove(&key).is_some()
+    }
+
+    fn give_back(&mut self, loan: Loan, reached: Option<Offset>) {
+        self.remove(loan.key);
+        self.events.push(LaneEvent::Returned(loan, reached));
     }
 
     /// A sync or a compaction of the partition has ended. If its log has a new start, or is compacted further, another request has to
     /// tell the leader.
     pub fn synced(&mut self, key: Key) {
-        let Some(entry) = self.followed.get(&key) else { return };
+        self.lender.synced(key);
+        let Some(entry) = self.followed.get_mut(&key) else { return };
+        if entry.paused_until_ms.take().is_some_and(|until_ms| self.later.remove(&(until_ms, key))) {
+            self.changed.insert(key);
+        }
         // The leader must not send consumers here for what only this replica's retention has deleted.
         if entry.has_new_start()
             || entry.is_compacted_further()
@@ -198,9 +330,8 @@ impl FollowerSession {
     /// Stops fetching a partition because another broker leads it, or nobody. The next request reports this to the leader, which
     /// may not know it yet.
     pub fn leave(&mut self, key: Key) {
-        self.allowance.release(key);
-        self.changed.remove(&key);
-        if self.followed.remove(&key).is_some() {
+        self.lender.leave(key);
+        if self.remove(key) {
             self.forgotten.insert(key);
         }
     }
@@ -209,9 +340,8 @@ impl FollowerSession {
     /// it has read the new metadata, it would refuse clients. So it is notified after the longest pause, or only notices the
     /// silence if nothing else is followed.
     pub fn give_up(&mut self, key: Key, now: Now) {
-        self.allowance.release(key);
-        self.changed.remove(&key);
-        if self.followed.remove(&key).is_some() {
+        self.lender.give_up(key);
+        if self.remove(key) {
             self.given_up.insert((now.steady_ms + self.limits.pause_ms_max, key));
         }
     }
@@ -231,6 +361,8 @@ impl FollowerSession {
     /// Starts over, for a new connection or without one: everything has to be requested again.
     pub fn begin(&mut self) {
         (self.id, self.epoch) = (0, 0);
+        // Reports of lent partitions may have been lost with the connection.
+        self.lender.close_all();
         self.ask_anew();
         self.forgotten.clear();
         self.given_up.clear();
@@ -245,11 +377,11 @@ impl FollowerSession {
         }
     }
 
-    /// When there is something to request again, or to report, by the steady clock.
+    /// When there is something to request again, to report, or the lane may be over, by the steady clock.
     #[must_use]
     pub fn due_ms(&self) -> Option<i64> {
         let firsts = [&self.later, &self.given_up].into_iter().filter_map(|due| due.first());
-        firsts.map(|(due_ms, _)| *due_ms).min()
+        firsts.map(|(due_ms, _)| *due_ms).chain(self.ends_at_ms()).min()
     }
 
     fn take_due(&mut self, now_ms: i64) {
@@ -276,7 +408,10 @@ impl FollowerSession {
             self.broker_epoch = broker_epoch;
             self.ask_anew();
         }
-        let has_news = !self.changed.is_empty() || !self.forgotten.is_empty() || self.allowance.has_next();
+        let has_news = !self.changed.is_empty()
+            || !self.forgotten.is_empty()
+            || self.allowance.has_next()
+            || (self.is_paused && !self.must_pause());
         // A session without an id can have only one request at a time.
         let requests_max = if self.id == 0 { 1 } else { REQUESTS_MAX };
         if under_way >= requests_max || !(has_news || under_way == 0) {
@@ -289,6 +424,7 @@ impl FollowerSession {
         let forgotten = std::mem::take(&mut self.forgotten).into_iter().map(|(topic_id, index)| {
             ForgottenTopic { topic_id, partitions: vec![index], ..ForgottenTopic::default() }
         });
+        self.is_paused = self.must_pause();
         let request = FetchRequest {
             replica_state: ReplicaState {
                 replica_id: me.0,
@@ -297,8 +433,8 @@ impl FollowerSession {
             },
             max_wait_ms: self.limits.wait_ms_max,
             min_bytes: 1,
-            max_bytes: self.limits.response_bytes_max,
-            session_id: self.id,
+            max_bytes: if self.is_paused { 0 } else { self.limits.response_bytes_max },
+            session_id: if self.epoch == 0 { self.lane.opening_id() } else { self.id },
             session_epoch: self.epoch,
             topics,
             forgotten_topics_data: forgotten.collect(),
@@ -309,6 +445,14 @@ impl FollowerSession {
         self.requests += 1;
         self.epoch = epoch_after(self.epoch);
         Some((number, request))
+    }
+
+    /// Whether the whole lane waits for a sync. It would not suffice to pause single partitions that catch up: each of the others would
+    /// still get the records that it has requested.
+    fn must_pause(&self) -> bool {
+        let last = self.last_appended.filter(|_| self.lane == Lane::CatchUp);
+        last.and_then(|key| self.followed.get(&key))
+            .is_some_and(|it| it.partition.as_follower().is_backlogged())
     }
 
     fn questions(&mut self, now: Now) -> Vec<FetchTopic> {
@@ -325,7 +469,7 @@ impl FollowerSession {
     /// Adds a partition to a request, or holds it if it is throttled and has no turn. Then the leader sends nothing, since it waits for the
     /// next request after each answer with records.
     fn ask(&mut self, key: Key, turn_bytes: Option<usize>, now: Now, topics: &mut Vec<FetchTopic>) {
-        let Some(entry) = self.followed.get_mut(&key) else { return };
+        let Some(entry) = self.followed.get(&key).filter(|_| !self.lender.is_lent(key)) else { return };
         let mut position = match entry.partition.as_follower().fetch_position(now.wall_ms) {
             Ok(Some(position)) if position.leader == self.leader => position,
             // It follows another leader by now, and will soon be removed from this session.
@@ -341,11 +485,20 @@ impl FollowerSession {
                 return;
             }
         };
-        if entry.partition.outruns_disk() {
-            entry.asked = None;
-            self.later.insert((now.steady_ms + self.limits.pause_ms(1), key));
+        if !self.keeps(key, &position, now) {
             return;
         }
+        let Some(entry) = self.followed.get_mut(&key) else { return };
+        if entry.partition.as_follower().is_backlogged() {
+            let until_ms = now.steady_ms + self.limits.pause_ms(1);
+            (entry.asked, entry.paused_until_ms) = (None, Some(until_ms));
+            self.later.insert((until_ms, key));
+            return;
+        }
+        // If it has to catch up, not even its first records may hold up this lane.
+        entry.is_bounds_only = !position.is_in_sync
+            && entry.leaders_high_watermark.is_none()
+            && self.lender.may_use(Lane::CatchUp, now.steady_ms);
         // The leader may count it as in sync before the metadata here says so.
         if position.traffic == Traffic::Throttled
             && entry.leaders_high_watermark.is_some_and(|told| told <= position.offset)
@@ -354,6 +507,10 @@ impl FollowerSession {
         }
         let mut partition_max_bytes = self.limits.partition_bytes_max;
         match (position.traffic, turn_bytes) {
+            _ if entry.is_bounds_only => {
+                partition_max_bytes = BOUNDS_ONLY;
+                self.allowance.release(key);
+            }
             (Traffic::Free | Traffic::Counted, _) => self.allowance.release(key),
             (Traffic::Throttled, Some(turn_bytes)) => {
                 partition_max_bytes = partition_max_bytes.min(i32::try_from(turn_bytes).unwrap_or(i32::MAX));
@@ -385,6 +542,35 @@ impl FollowerSession {
                 partitions: vec![partition],
                 ..FetchTopic::default()
             }),
+        }
+    }
+
+    /// Moves a partition to another lane if it belongs there. Returns whether this lane may request it at `position`.
+    fn keeps(&mut self, key: Key, position: &FetchPosition, now: Now) -> bool {
+        let Some(entry) = self.followed.get_mut(&key) else { return false };
+        let is_behind = entry.leaders_high_watermark.map(|told| position.offset < told);
+        match entry.loan {
+            // The main lane is about to recall it.
+            Some(loan) if loan.leader_epoch != position.leader_epoch => false,
+            Some(loan) if entry.placement.is_returned(self.lane, is_behind, now.steady_ms) => {
+                let reached = entry.leaders_high_watermark.filter(|_| is_behind == Some(false));
+                self.give_back(loan, reached);
+                false
+            }
+            Some(_) => true,
+            // The main lane needs a session of its own for its reports, and only a request for some partition begins one.
+            None if self.epoch == 0 => true,
+            None => {
+                let wanted = entry.placement.wanted(&self.lender, is_behind == Some(true), now.steady_ms);
+                let lend =
+                    |lane| self.lender.lend(lane, &entry.partition, position.leader_epoch, now.steady_ms);
+                let is_lent = wanted.is_some_and(lend);
+                if is_lent {
+                    entry.asked = None;
+                    self.allowance.release(key);
+                }
+                !is_lent
+            }
         }
     }
 
@@ -436,6 +622,11 @@ impl FollowerSession {
         let Some((asked, _)) = entry.asked.filter(|(_, asked_in)| *asked_in <= number) else { return };
         let (bytes, high_watermark) = (records_of(data).len(), Offset(data.high_watermark));
         entry.leaders_high_watermark = (data.error_code == 0).then_some(high_watermark);
+        if entry.is_bounds_only && bytes == 0 && data.error_code == 0 && asked.offset < high_watermark {
+            // The log changes only with the next answer, whose first batch may show that the leader has other records.
+            self.changed.insert(key);
+            return;
+        }
         // Otherwise the leader throttles, too, and the records come with a later answer.
         if bytes > 0 || high_watermark <= asked.offset {
             self.allowance.spend(asked.traffic, bytes, std::mem::take(&mut entry.reserved_bytes));
@@ -463,7 +654,8 @@ impl FollowerSession {
             Ok(FetchEffect::Dropped) => self.ask_later(key, now),
             Ok(FetchEffect::Appended { bytes: 0, .. }) => {
                 entry.failures = 0;
-                if entry.has_new_start() {
+                let has_caught_up = self.lane == Lane::CatchUp && high_watermark <= asked.offset;
+                if entry.is_bounds_only || has_caught_up || entry.has_new_start() {
                     self.changed.insert(key);
                 } else if entry.is_start_due {
                     // The leader is told after the next sync. If that does not make the new start durable, the partition is
@@ -471,8 +663,10 @@ impl FollowerSession {
                     self.later.insert((now.steady_ms + self.limits.pause_ms_max, key));
                 }
             }
-            Ok(FetchEffect::Appended { .. }) => {
+            Ok(FetchEffect::Appended { bytes, .. }) => {
                 entry.failures = 0;
+                self.load.note_records(self.lane, &mut entry.placement, bytes, now.steady_ms);
+                self.last_appended = Some(key);
                 self.changed.insert(key);
             }
             Ok(FetchEffect::Truncated { end, lost }) => {

@@ -16,17 +16,18 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
 use ottla_protocol::wire::Records;
 use ottla_storage::log::LogSlice;
 
+use super::lanes::{BOUNDS_ONLY, Lane};
 use super::partitions::SessionPartitions;
 use super::throttle::{Allowance, TakesTurns, Traffic, Usage};
 use super::{Key, epoch_after};
 use crate::read::ReadLimits;
-use crate::replicate::{FollowerRead, Now};
+use crate::replicate::{FollowerRead, Now, WithBatches};
 use crate::tiered::LeaderTiers;
 use crate::wait::ReadyList;
 use crate::{Partition, PartitionError};
 
-/// Sessions that one follower may have. Its fetcher uses one. A delayed request may begin another, which must not end that one.
-/// Each takes memory for every partition.
+/// Sessions that one lane of a follower may have. The lane uses one. A delayed request may begin another, which must not end that one.
+/// Each may take memory for every partition.
 pub const SESSIONS_MAX: usize = 2;
 
 /// The sessions of all followers, a limited number of each.
@@ -38,7 +39,7 @@ pub struct FollowerSessions {
 #[derive(Debug, Default)]
 struct Table {
     by_id: HashMap<i32, Arc<Session>>,
-    of_broker: BTreeMap<BrokerId, VecDeque<i32>>,
+    of_lane: BTreeMap<(BrokerId, Lane), VecDeque<i32>>,
     last_id: i32,
 }
 
@@ -73,6 +74,8 @@ struct SessionPartition {
     partition: Result<Arc<Partition>, ErrorCode>,
     fetch: FollowerFetch,
     max_bytes: usize,
+    /// Whether the follower has requested no records. It names the partition again after the answer, perhaps in another session.
+    is_bounds_only: bool,
     /// Log start and high watermark, as last reported to the follower; `None` before the first answer in a leadership.
     told: Option<(Offset, Offset)>,
     /// The removal offset in the last answer that was read from the log.
@@ -106,7 +109,7 @@ impl FollowerSessions {
             return Err(ErrorCode::StaleBrokerEpoch);
         }
         let session = match request.session_epoch {
-            0 => self.start(broker),
+            0 => self.start(broker, Lane::of_opening_id(request.session_id)),
             1.. => self.get(request.session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?,
             _ => return Err(ErrorCode::InvalidFetchSessionEpoch),
         };
@@ -120,7 +123,7 @@ impl FollowerSessions {
         Ok(ParkedFetch { session, epoch: request.session_epoch, bytes_max })
     }
 
-    fn start(&self, broker: BrokerId) -> Arc<Session> {
+    fn start(&self, broker: BrokerId, lane: Lane) -> Arc<Session> {
         let mut table = self.table.lock().expect("no code panics while it holds the sessions");
         let mut id = table.last_id;
         loop {
@@ -139,7 +142,7 @@ impl FollowerSessions {
             state: Mutex::new(state),
         });
         table.by_id.insert(id, session.clone());
-        let ids = table.of_broker.entry(broker).or_default();
+        let ids = table.of_lane.entry((broker, lane)).or_default();
         ids.push_back(id);
         let oldest = if ids.len() > SESSIONS_MAX { ids.pop_front() } else { None };
         if let Some(oldest) = oldest {
@@ -224,6 +227,7 @@ impl SessionState {
             partition: partition.clone(),
             fetch,
             max_bytes: 0,
+            is_bounds_only: false,
             told: None,
             told_removal_offset: None,
             compaction: None,
@@ -233,7 +237,8 @@ impl SessionState {
         let is_new = |before: &FollowerFetch| {
             (before.leader_epoch, before.broker_epoch) != (fetch.leader_epoch, fetch.broker_epoch)
         };
-        if is_new(&slot.fetch) || slot.fetch == fetch {
+        slot.is_bounds_only = asked.partition_max_bytes == BOUNDS_ONLY;
+        if is_new(&slot.fetch) || slot.fetch == fetch || slot.is_bounds_only {
             // A follower reports what it has on disk only after an answer to its request. In a new epoch it has had none, and if it
             // repeats a request, it has ignored the last answer. So it is answered even without news.
             slot.told = None;
@@ -309,11 +314,16 @@ impl SessionState {
             slot.max_bytes.min(reading.bytes_max - answers.bytes).min(turn_bytes.unwrap_or(usize::MAX));
         let has_turn = turn_bytes.is_some();
         let limits = ReadLimits { max_bytes, at_least_one_batch: answers.bytes == 0 || has_turn };
+        let with_batches = match (slot.is_bounds_only, has_turn) {
+            (true, _) => WithBatches::Never,
+            (false, false) => WithBatches::UnlessThrottled,
+            (false, true) => WithBatches::Always,
+        };
         let read = match partition {
             Ok(partition) => partition.as_leader().serve_follower(
                 &slot.fetch,
                 limits,
-                has_turn,
+                with_batches,
                 reading.serving,
                 reading.now,
             ),
@@ -323,9 +333,8 @@ impl SessionState {
         if let (Ok(partition), Some(report)) = (partition, slot.compaction.take_if(|_| is_matching)) {
             partition.as_leader().handle_compaction_report(&slot.fetch, report);
         }
-        let is_held =
-            |read: &FollowerRead| read.traffic == Traffic::Throttled && !has_turn && read.diverging.is_none();
-        let is_held = read.as_ref().is_ok_and(is_held);
+        let is_throttled = read.as_ref().is_ok_and(|read| read.traffic == Traffic::Throttled);
+        let is_held = is_throttled && is_matching && with_batches == WithBatches::UnlessThrottled;
         if is_held {
             self.allowance.hold(number);
         } else {
@@ -334,7 +343,7 @@ impl SessionState {
         match read {
             Ok(read) => {
                 // A follower whose log diverges, or that got records, sends another request for the partition.
-                let asks_again = read.diverging.is_some() || read.slice.is_some();
+                let asks_again = read.diverging.is_some() || read.slice.is_some() || slot.is_bounds_only;
                 let (start, high_watermark) = (read.log_start_offset, read.high_watermark);
                 self.allowance.spend(read.traffic, read.slice.as_ref().map_or(0, LogSlice::len_bytes), 0);
                 answers.read(slot, read, self.serves_consumers);

@@ -244,13 +244,13 @@ fn a_flush_is_not_watched_for_a_hang_while_it_waits_for_the_pacer() {
 }
 
 #[test]
-fn large_flushes_take_other_turns_at_the_flusher_than_small_ones() {
+fn only_large_flushes_count_as_paced_at_the_flusher() {
     let mut it = Directory::new(1 << 20);
     it.request(0..2, JournalLimits::default().unpaced_bytes() as usize);
     it.request(2..3, 10);
-    let [large, also_large, small] = [0, 1, 2].map(|index| it.partitions[index].owner());
-    assert_eq!(large, also_large);
-    assert_ne!(large, small);
+    let [large, also_large, small] = [0, 1, 2].map(|index| it.partitions[index].paced_bytes());
+    assert!(large > Some(JournalLimits::default().unpaced_bytes()));
+    assert_eq!((also_large, small), (large, None));
     it.partitions[0].flush();
-    assert_eq!(it.partitions[0].owner(), small);
+    assert_eq!(it.partitions[0].paced_bytes(), None);
 }

@@ -47,6 +47,8 @@ pub(crate) struct TestObserver {
     unnamed: Mutex<Option<LogError>>,
     /// Dropped as soon as a flush is not watched.
     pub(crate) permit: Mutex<Option<Permit>>,
+    /// Called before each wait for the disk during which other connections continue.
+    pub(crate) before_disk_wait: Mutex<Option<Box<dyn Fn() + Send>>>,
 }
 
 impl OpenLog for TestObserver {
@@ -99,6 +101,11 @@ impl DiskObserver for TestObserver {
     fn flush_ends(&self, _: &PartitionKey) {
         *self.permit.lock().unwrap() = None;
     }
+
+    fn wait_for_disk(&self, work: &mut dyn FnMut()) {
+        self.before_disk_wait.lock().unwrap().iter().for_each(|hook| hook());
+        work();
+    }
 }
 
 impl HealthObserver for TestObserver {
@@ -147,6 +154,7 @@ pub(crate) fn led_on(files: &FaultyFiles) -> (Arc<TestObserver>, Arc<Partition>)
         gates: Mutex::default(),
         unnamed: Mutex::default(),
         permit: Mutex::default(),
+        before_disk_wait: Mutex::default(),
     });
     let settings = settings(LogConfig::default(), Durability::Durable);
     let key = PartitionKey { topic: "t".into(), topic_id: Uuid([1; 16]), index: 0 };

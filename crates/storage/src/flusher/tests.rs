@@ -6,11 +6,13 @@ use super::*;
 
 const DEADLINE: Duration = Duration::from_secs(20);
 const NEVER: Duration = Duration::from_secs(3600);
+const PACED_BYTES: u64 = 1 << 20;
 
 /// Signals when a flush begins, and waits for permission to end it.
 struct GatedItem {
     state: FlushState,
     owner: AtomicU64,
+    is_paced: AtomicBool,
     began: Sender<()>,
     leave: Mutex<Receiver<()>>,
 }
@@ -26,6 +28,9 @@ impl Flushable for GatedItem {
     fn owner(&self) -> u64 {
         self.owner.load(Ordering::Relaxed)
     }
+    fn paced_bytes(&self) -> Option<u64> {
+        self.is_paced.load(Ordering::Relaxed).then_some(PACED_BYTES)
+    }
 }
 
 fn gated() -> (Arc<GatedItem>, Receiver<()>, Sender<()>) {
@@ -36,11 +41,12 @@ fn gated_of(owner: u64) -> (Arc<GatedItem>, Receiver<()>, Sender<()>) {
     let (began, begins) = mpsc::channel();
     let (leaves, leave) = mpsc::channel();
     let (owner, leave) = (AtomicU64::new(owner), Mutex::new(leave));
-    (Arc::new(GatedItem { state: FlushState::default(), owner, began, leave }), begins, leaves)
+    let (state, is_paced) = (FlushState::default(), AtomicBool::new(false));
+    (Arc::new(GatedItem { state, owner, is_paced, began, leave }), begins, leaves)
 }
 
 fn start(each_max: usize, gather: Duration) -> Flusher {
-    Flusher::start("flush-test", FlusherConfig { each_max, gather }).expect("threads start")
+    Flusher::start("flush-test", FlusherConfig { each_max, gather }, || 0).expect("threads start")
 }
 
 #[test]
@@ -196,6 +202,39 @@ fn nobody_has_all_threads() {
     for (_, begins, _) in &gates[2..] {
         begins.recv_timeout(DEADLINE).expect("a thread that is done takes the next");
     }
+}
+
+#[test]
+fn paced_flushes_fill_the_window_and_leave_a_thread_to_small_flushes() {
+    let window_bytes = Arc::new(AtomicU64::new(3 * PACED_BYTES));
+    let device = window_bytes.clone();
+    let config = FlusherConfig { each_max: 1, gather: NEVER };
+    let flusher = Flusher::start("flush-test", config, move || device.load(Ordering::SeqCst)).unwrap();
+    let items = [(); 6].map(|()| gated());
+    for (item, ..) in &items {
+        item.is_paced.store(true, Ordering::Relaxed);
+        flusher.request_of(item, Urgency::Now);
+    }
+    let begins = |index: usize| items[index].1.recv_timeout(DEADLINE).expect("the flush begins");
+    let end = |index: usize| items[index].2.send(()).expect("it waits");
+    let running = || lock(&flusher.shared.queues).running.len();
+    begins(0);
+    assert_eq!(running(), 1);
+    end(0);
+    [1, 2, 3].into_iter().for_each(begins);
+    assert_eq!(running(), 3);
+
+    let (small, small_begins, small_leaves) = gated();
+    flusher.request_of(&small, Urgency::Now);
+    small_begins.recv_timeout(DEADLINE).expect("a small flush does not wait for the paced ones");
+    small_leaves.send(()).expect("it waits");
+
+    window_bytes.store(0, Ordering::SeqCst);
+    [1, 2].into_iter().for_each(end);
+    wait_until(|| running() == 1);
+    assert!(items[4].1.try_recv().is_err(), "without a window, the owner's limit applies");
+    [3, 4, 5].into_iter().for_each(end);
+    begins(5);
 }
 
 #[test]
@@ -433,13 +472,14 @@ fn a_request_during_a_flush_on_the_calling_thread_gets_one_more_flush() {
 
 #[test]
 fn an_item_whose_owner_changes_in_the_queue_waits_for_a_turn_of_the_new_owner() {
-    let mut queues = Queues { each_max: 1, running: vec![2], ..Queues::default() };
+    let mut queues =
+        Queues { each_max: 1, running: vec![(Owner { id: 2, is_paced: false }, 0)], ..Queues::default() };
     let (changing, other) = (gated_of(1).0, gated_of(1).0);
     queues.now.push_back(changing.clone());
     queues.now.push_back(other);
     changing.owner.store(2, Ordering::Relaxed);
-    assert_eq!(queues.take().map(|task| task.owner), Some(1));
+    assert_eq!(queues.take().map(|task| task.running.0.id), Some(1));
     assert!(queues.take().is_none());
     queues.running.clear();
-    assert_eq!(queues.take().map(|task| task.owner), Some(2));
+    assert_eq!(queues.take().map(|task| task.running.0.id), Some(2));
 }

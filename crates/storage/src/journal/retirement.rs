@@ -45,7 +45,7 @@ impl Journal {
         let segments = lock(&self.live).older.clone().unwrap_or_default();
         drop(retiring);
         let JournalLimits { entry_bytes, few_segments, .. } = self.limits();
-        let bytes_min = if self.avoids_bursts() { 1 } else { entry_bytes };
+        let bytes_min = if self.pacer.device().avoids_bursts() { 1 } else { entry_bytes };
         let write_buffer = |(log, last)| {
             let _retiring = lock(&self.retiring);
             self.check_usable()?;
@@ -60,7 +60,7 @@ impl Journal {
             // The journal was drained meanwhile.
             return Ok(());
         }
-        let are_cheap = self.avoids_bursts() && segments.new_log_count() <= few_segments;
+        let are_cheap = self.pacer.device().avoids_bursts() && segments.new_log_count() <= few_segments;
         if !planted(Bug::JournalDroppedEarly) {
             self.sync_segments(&segments, few_segments * if are_cheap { WRITTEN_BACK_FACTOR } else { 1 })?;
         }

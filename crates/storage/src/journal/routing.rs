@@ -3,11 +3,10 @@
 use std::sync::atomic::Ordering;
 
 use super::{Journal, JournalFormat, lock};
+use crate::pacing::DeviceState;
 
 /// Making the journal's file costs about what it saves in so many syncs of lone logs.
 const LONE_SYNCS_MIN: u64 = 64;
-/// The largest pieces of a device with little bandwidth, which is up to about 400 MiB/s.
-const SLOW_PIECE_BYTES_MAX: u64 = 1 << 20;
 
 /// Whether a writer is among those that cause a backlog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,14 +33,14 @@ impl Journal {
 
     /// Decides whether a group of logs, whose tails have so many bytes together, is to be written to the journal
     /// or synced log by log.
-    pub fn chooses(&self, class: WriterClass, logs: usize, size_bytes: u64) -> bool {
+    pub fn chooses(&self, device: DeviceState, class: WriterClass, logs: usize, size_bytes: u64) -> bool {
         let limits = self.limits();
         let pays = if logs > 1 {
             size_bytes <= logs as u64 * self.break_even_bytes()
         } else {
             // The sync of a segment passes through the device's queue three times, a frame only once.
-            let is_short = size_bytes <= limits.lone_bytes()
-                || size_bytes <= limits.entry_bytes && self.pacer.is_saturated();
+            let is_short =
+                size_bytes <= limits.lone_bytes() || size_bytes <= limits.entry_bytes && device.is_saturated;
             self.format() == JournalFormat::Recycled
                 && is_short
                 && (self.has_files() || self.lone_syncs.fetch_add(1, Ordering::Relaxed) >= LONE_SYNCS_MIN)
@@ -65,26 +64,5 @@ impl Journal {
     pub(super) fn current_fill(&self) -> f64 {
         let full_bytes = self.limits().full_bytes(lock(&self.live).current.log_count());
         self.published.current_bytes.load(Ordering::Relaxed) as f64 / full_bytes as f64
-    }
-
-    /// The size of the frames of a paced group. A light writer may have to wait for one of them.
-    #[must_use]
-    pub fn paced_frame_bytes(&self) -> u64 {
-        if self.pacer.has_slow_syncs() { u64::MAX } else { 2 * self.pacer.piece_bytes() }
-    }
-
-    /// Whether a burst of a few megabytes would delay light writers enough to justify extra work.
-    #[must_use]
-    pub fn avoids_bursts(&self) -> bool {
-        self.pacer.is_contended()
-            && self.pacer.piece_bytes() <= SLOW_PIECE_BYTES_MAX
-            && !self.pacer.has_slow_syncs()
-    }
-
-    /// Whether the device is limited by bytes rather than by syncs, so that a deep backlog should bypass the
-    /// journal.
-    #[must_use]
-    pub fn lacks_bandwidth(&self) -> bool {
-        self.avoids_bursts() || self.pacer.is_saturated() && !self.pacer.has_slow_syncs()
     }
 }

@@ -115,10 +115,12 @@ fn two_full_files_take_nothing_until_one_is_retired() {
     let (files, journal, mut log) = enabled(JournalLimits { file_bytes: 1, ..JournalLimits::default() });
     assert!(write(&journal, &mut log) && journal.wants_retiring() && !journal.is_full(WriterClass::Heavy));
     assert!(write(&journal, &mut log) && journal.is_full(WriterClass::Heavy));
-    assert!(!journal.chooses(WriterClass::Heavy, 2, 100));
+    assert!(!journal.chooses(journal.pacer.device(), WriterClass::Heavy, 2, 100));
     journal.retire().unwrap();
     assert!(
-        journal.chooses(WriterClass::Heavy, 2, 100) && write(&journal, &mut log) && write(&journal, &mut log)
+        journal.chooses(journal.pacer.device(), WriterClass::Heavy, 2, 100)
+            && write(&journal, &mut log)
+            && write(&journal, &mut log)
     );
     journal.drain().unwrap();
     assert!(journal.size_bytes() == 0 && !exists(&files.list(Path::new("/data")).unwrap()));

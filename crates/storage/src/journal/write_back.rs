@@ -60,7 +60,7 @@ impl Journal {
     /// # Errors
     /// The directory is fenced.
     pub fn write_back_current(&self) -> io::Result<()> {
-        if !self.pacer.is_contended() {
+        if !self.pacer.device().is_contended {
             return Ok(());
         }
         self.check_usable()?;
@@ -85,7 +85,7 @@ impl Journal {
             }
         }
         // A sync would also write what was appended meanwhile, and all at once.
-        for _ in 0..if self.avoids_bursts() { PASSES_MAX } else { 0 } {
+        for _ in 0..if self.pacer.device().avoids_bursts() { PASSES_MAX } else { 0 } {
             let (rest_bytes_max, before) = (2 * self.pacer.piece_bytes(), size_bytes);
             for segment in segments.iter().filter(|segment| segment.dirty.size_bytes() > rest_bytes_max) {
                 size_bytes += self.add_pieces(&mut pieces, segment, watch)?;

@@ -6,10 +6,12 @@
 
 use std::time::Duration;
 
-/// The delay that bulk I/O may add to an urgent write.
+/// The delay that bulk I/O may add to an urgent write on a fast device. On a slower one, it may double the latency.
 const DELAY: Duration = Duration::from_millis(4);
-/// After this time without urgent writes, the bound and the target are [`OPEN_FACTOR`] times as large.
-const URGENT_REMEMBERED: Duration = Duration::from_secs(10);
+/// Each urgent write keeps the bound tight for this much longer, up to [`URGENT_REMEMBERED_MAX`]. After that, the
+/// bound and the target are [`OPEN_FACTOR`] times as large.
+const URGENT_REMEMBERED: Duration = Duration::from_secs(1);
+const URGENT_REMEMBERED_MAX: Duration = Duration::from_secs(10);
 const OPEN_FACTOR: u32 = 8;
 const BYTES_MIN: u64 = 256 << 10;
 const BYTES_MAX: u64 = 64 << 20;
@@ -25,7 +27,7 @@ pub(super) struct Bound {
     bytes: u64,
     /// The latency of an urgent write on the unloaded device.
     base: Option<Duration>,
-    urgent_at: Option<Duration>,
+    tight_until: Duration,
     round: Round,
     /// Whether the pieces of the last round have queued in the device.
     is_queueing: bool,
@@ -43,7 +45,13 @@ struct Round {
 
 impl Default for Bound {
     fn default() -> Self {
-        Self { bytes: 1 << 20, base: None, urgent_at: None, round: Round::default(), is_queueing: false }
+        Self {
+            bytes: 1 << 20,
+            base: None,
+            tight_until: Duration::ZERO,
+            round: Round::default(),
+            is_queueing: false,
+        }
     }
 }
 
@@ -64,16 +72,32 @@ impl Bound {
         self.is_queueing
     }
 
-    fn factor(&self, now: Duration) -> u32 {
-        if self.urgent_at.is_some_and(|at| now < at + URGENT_REMEMBERED) { 1 } else { OPEN_FACTOR }
+    /// The latency that pieces may have now.
+    pub(super) fn latency(&self, now: Duration) -> Duration {
+        self.target() * self.factor(now)
     }
 
-    /// Notes an urgent write. Only one that `was_alone` on the device can raise the base latency; otherwise the
-    /// target would follow the delay that it causes.
+    /// The latency that pieces should have while there are urgent writes.
+    fn target(&self) -> Duration {
+        let base = self.base.unwrap_or_default();
+        base + DELAY.max(base)
+    }
+
+    fn factor(&self, now: Duration) -> u32 {
+        if now < self.tight_until { 1 } else { OPEN_FACTOR }
+    }
+
+    /// Notes an urgent write. Only one that `was_alone` on the device changes the base latency; otherwise the
+    /// target would follow the delay that it causes. The base falls gradually, too, since a sync returns at once if
+    /// another one has done its work.
     pub(super) fn note_urgent(&mut self, took: Duration, was_alone: bool, now: Duration) {
-        let base = self.base.unwrap_or(DELAY).min(took);
-        self.base = Some(if was_alone { base + (took - base).min(base + DELAY) / 8 } else { base });
-        self.urgent_at = Some(now);
+        let base = self.base.unwrap_or(DELAY.min(took));
+        self.base = Some(match took.checked_sub(base) {
+            _ if !was_alone => base,
+            Some(excess) => base + excess.min(base + DELAY) / 8,
+            None => base - (base - took) / 4,
+        });
+        self.tight_until = (self.tight_until.max(now) + URGENT_REMEMBERED).min(now + URGENT_REMEMBERED_MAX);
         if !was_alone {
             self.round.slowest_urgent = self.round.slowest_urgent.max(Some(took));
         }
@@ -89,15 +113,15 @@ impl Bound {
     pub(super) fn note_piece(&mut self, took: Duration, now: Duration) {
         self.round.pieces += 1;
         self.round.latencies += took;
-        let (base, factor) = (self.base.unwrap_or_default(), self.factor(now));
-        if self.round.busy < 2 * (base + DELAY) {
+        let (base, target, factor) = (self.base.unwrap_or_default(), self.target(), self.factor(now));
+        if self.round.busy < 2 * target {
             return;
         }
         let Round { pieces, latencies, slowest_urgent, peak_bytes, .. } = std::mem::take(&mut self.round);
-        self.is_queueing = latencies / pieces >= base + DELAY / 2;
+        self.is_queueing = latencies / pieces >= (base + target) / 2;
         // A device with several queues may serve urgent writes quickly although pieces take long.
         let latency = (latencies / pieces).min(slowest_urgent.unwrap_or(Duration::MAX));
-        let (target, peak_bytes) = ((base + DELAY) * factor, peak_bytes / u64::from(factor));
+        let (target, peak_bytes) = (target * factor, peak_bytes / u64::from(factor));
         if latency > target {
             // A single stall of the device or of this process halves the bound at most.
             let ratio = target.div_duration_f64(latency).max(0.5);

@@ -163,6 +163,12 @@ impl Policy {
         self.write_back_pressure = pressure.clamp(0.0, 1.0);
     }
 
+    /// What the device transfers at its current rate within the latency that the bound allows. The window thus grows with the rate
+    /// until the device is the limit. With a larger window, each flush would be smaller, and urgent writes would wait longer.
+    pub(super) fn flush_window_bytes(&self) -> u64 {
+        (self.meter.bytes_per_second_now() * self.bound.latency(self.now).as_secs_f64()) as u64
+    }
+
     pub(super) fn piece_bytes(&self) -> u64 {
         self.bound.piece_bytes(self.now)
     }

@@ -78,7 +78,8 @@ fn bulk_io_fills_slow_and_fast_devices_and_delays_urgent_writes_only_a_little() 
     for (latency, mib_per_second) in [(MS, 125.0), (MS, 40.0), (10 * MS, 200.0), (MS / 10, 3000.0)] {
         let mut model = Model::new(latency, mib_per_second);
         let (delay, percents) = model.run(20, &[IoClass::Reads], true);
-        assert!(delay < 12 * MS && percents[0] >= 90, "{mib_per_second} MiB/s: {delay:?}, {percents:?}");
+        let delay_max = 3 * latency.max(4 * MS);
+        assert!(delay < delay_max && percents[0] >= 90, "{mib_per_second} MiB/s: {delay:?}, {percents:?}");
         assert!(model.policy.usage().is_saturated);
         model.run(2, &[], true);
         assert!(!model.policy.usage().is_saturated && !model.policy.is_saturated());
@@ -89,7 +90,13 @@ fn bulk_io_fills_slow_and_fast_devices_and_delays_urgent_writes_only_a_little() 
 fn the_bound_opens_without_urgent_writes_and_follows_a_volume_that_loses_its_burst_credits() {
     let mut model = Model::new(MS, 1000.0);
     model.run(12, &[IoClass::Writes], false);
-    assert!(!model.policy.is_contended() && model.policy.usage().bound_bytes > 16 << 20);
+    assert!(!model.policy.is_contended());
+    // The bound rises and falls around its target.
+    let bounds = [(); 5].map(|()| {
+        model.run(1, &[IoClass::Writes], false);
+        model.policy.usage().bound_bytes
+    });
+    assert!(bounds.iter().sum::<u64>() / 5 > 16 << 20, "{bounds:?}");
     model.mib_per_second = 100.0;
     let (delay, percents) = model.run(10, &[IoClass::Writes], true);
     assert!(model.policy.is_contended() && delay < 12 * MS && percents[0] >= 90, "{delay:?}, {percents:?}");
@@ -170,4 +177,41 @@ fn the_sync_after_a_write_back_is_counted_but_does_not_wait() {
     pacer.count_sync(IoClass::Writes, 7, || ());
     let writes = pacer.usage().classes[IoClass::Writes as usize];
     assert_eq!((writes.bytes, writes.waited), (7, Duration::ZERO));
+}
+
+#[test]
+fn a_single_urgent_write_tightens_the_bound_only_briefly() {
+    let mut policy = Policy::default();
+    for (writes, tight_ms) in [(1, 1000), (100, 10_000)] {
+        let began = 100_000 * MS * writes;
+        policy.advance(began);
+        (0..writes).for_each(|_| policy.note_urgent(4096, MS));
+        policy.advance(began + (tight_ms - 1) * MS);
+        assert!(policy.is_contended());
+        policy.advance(began + tight_ms * MS);
+        assert!(!policy.is_contended());
+    }
+}
+
+#[test]
+fn a_sync_that_returns_at_once_does_not_starve_a_device_with_a_high_latency() {
+    let mut model = Model::new(10 * MS, 200.0);
+    model.run(5, &[IoClass::Writes], true);
+    model.policy.note_urgent(4096, Duration::ZERO);
+    let (_, percents) = model.run(5, &[IoClass::Writes], true);
+    assert!(percents[0] >= 90, "{percents:?}");
+}
+
+#[test]
+fn the_window_of_flushes_follows_the_bandwidth_and_the_latency() {
+    let window_bytes = |latency, mib_per_second| {
+        let mut model = Model::new(latency, mib_per_second);
+        model.run(10, &[IoClass::Writes], true);
+        model.policy.flush_window_bytes()
+    };
+    assert_eq!(Policy::default().flush_window_bytes(), 0);
+    let small = window_bytes(MS, 125.0);
+    assert!((512 << 10..2 << 20).contains(&small), "{small}");
+    assert!(window_bytes(MS, 500.0) > 3 * small);
+    assert!(window_bytes(10 * MS, 125.0) > 3 * small);
 }

@@ -104,6 +104,8 @@ pub(super) struct Meter {
     busy_share: f64,
     limit_share: f64,
     momentary_limit_share: f64,
+    /// Of all classes together.
+    momentary_bytes_per_second: f64,
     /// What is left of [`QUEUE_REMEMBERED`].
     queue_remembered: Duration,
     /// How much of the next idle time counts as busy for `limit_share`; see [`Meter::note_piece`].
@@ -135,6 +137,7 @@ impl Meter {
         let [recent, moment] = [RECENT, MOMENT].map(|period| (-time.div_duration_f64(period)).exp());
         let average = |share: f64, kept: f64, was: bool| share * kept + f64::from(was) * (1.0 - kept);
         self.classes.iter_mut().chain([&mut self.urgent]).for_each(|bytes| bytes.per_second *= recent);
+        self.momentary_bytes_per_second *= moment;
         self.busy += time * u32::from(was_busy);
         self.busy_share = average(self.busy_share, recent, was_busy);
         for (part, was_limit) in [(limit_time, true), (time - limit_time, false)] {
@@ -157,6 +160,12 @@ impl Meter {
 
     pub(super) fn note_bytes(&mut self, class: IoClass, size_bytes: u64) {
         self.classes[class as usize].add(size_bytes);
+        self.momentary_bytes_per_second += size_bytes as f64 / MOMENT.as_secs_f64();
+    }
+
+    /// The rate of bulk I/O in the last moment. The device's bandwidth is at least that.
+    pub(super) fn bytes_per_second_now(&self) -> f64 {
+        self.momentary_bytes_per_second
     }
 
     pub(super) fn note_urgent(&mut self, size_bytes: u64) {

@@ -1,18 +1,23 @@
-//! Fetches from one leader broker, with one connection and one task for all partitions that it leads. `ottla_partition::sessions::follower`
-//! decides what to request. The fetcher also reports to the leader what is on disk here.
+//! Fetches from one leader broker. Each lane has a fetcher, with one connection and one task. `ottla_partition::sessions::follower` decides
+//! what to request, and `ottla_partition::sessions::lanes` in which lane. The fetcher of the main lane starts the others, and reports to
+//! the leader what is on disk here.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_cluster::features::{FETCH_LANES_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::links::Traffic;
 use ottla_partition::sessions::follower::{FollowerSession, Notice};
+use ottla_partition::sessions::lanes::{BULK_LANES_MAX, Lane, LaneCommand, LaneEvent};
 use ottla_protocol::generated::fetch::FetchResponse;
 use ottla_protocol::generated::report_durable::{ReportDurableRequest, ReportedPartition, ReportedTopic};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_transport::client::{Client, ClientError, ClientOptions, PendingResponse};
+use tokio::runtime::Handle;
 use tokio::time::Instant;
+use tokio_util::task::TaskTracker;
 
 use super::connection::{decoded, encoded, renewal};
 use super::links::{LARGE_MESSAGE_BYTES, SILENCE_MAX};
@@ -41,6 +46,14 @@ pub(super) struct Fetcher {
     /// Connections that have timed out since the last response. Each allows the next a longer silence, up to
     /// `replica.socket.timeout.ms`, so that a very slow leader is still followed.
     silences: u32,
+    role: Role,
+}
+
+enum Role {
+    /// The main lane, with the mailboxes of the others that are running.
+    Main { lanes: BTreeMap<Lane, Arc<Mailbox>>, tasks: TaskTracker },
+    /// Another lane, with the mailbox of the main one.
+    Borrower { lane: Lane, main: Arc<Mailbox> },
 }
 
 struct Connection {
@@ -63,22 +76,33 @@ enum FetcherError {
 }
 
 impl Fetcher {
-    pub(super) fn new(shared: Arc<Shared>, leader: BrokerId, mailbox: Arc<Mailbox>) -> Self {
+    /// The fetcher of a main lane, which spawns the others in `tasks`.
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        leader: BrokerId,
+        mailbox: Arc<Mailbox>,
+        tasks: TaskTracker,
+    ) -> Self {
         let mut session = FollowerSession::new(leader, shared.config.limits());
         if let Some(rack) = &shared.config.served_rack {
             session.serve_consumers(rack);
         }
-        Self { shared, leader, mailbox, session, connection: None, failures: 0, silences: 0 }
+        let role = Role::Main { lanes: BTreeMap::new(), tasks };
+        Self { shared, leader, mailbox, session, connection: None, failures: 0, silences: 0, role }
     }
 
-    /// Runs until the stop.
+    /// Runs the main lane until the stop.
     pub(super) async fn run(mut self) {
         let stop = self.shared.stop.clone();
         tokio::select! {
             () = self.shared.started.cancelled() => {}
             () = stop.cancelled() => return,
         }
+        let mut has_lanes = false;
         loop {
+            has_lanes = has_lanes || self.shared.image.borrow().feature(OTTLA_FEATURE) >= FETCH_LANES_LEVEL;
+            // Only this lane becomes more patient with a slow leader, so it fetches everything itself after a timeout.
+            self.session.allow_lanes((has_lanes && self.silences == 0).then(bulk_lanes));
             self.take_changes();
             if self.session.is_empty() {
                 self.shared.links().handle_fetching_ended(self.leader);
@@ -86,6 +110,7 @@ impl Fetcher {
                 self.notify_leave().await;
                 self.connection = None;
                 self.session.begin();
+                self.deliver();
                 tokio::select! {
                     () = self.mailbox.told.notified() => continue,
                     () = stop.cancelled() => return,
@@ -108,6 +133,7 @@ impl Fetcher {
                 self.failures += 1;
                 if self.failures == 1 {
                     self.session.handle_leader_lost();
+                    self.deliver();
                     tracing::warn!(leader = self.leader.0, %why, "cannot fetch from a leader; retrying");
                 }
                 let pause_ms =
@@ -116,6 +142,78 @@ impl Fetcher {
                     () = tokio::time::sleep(Duration::from_millis(pause_ms)) => {}
                     () = stop.cancelled() => return,
                 }
+            }
+        }
+    }
+
+    /// Runs another lane until it is over, its connection fails, or the stop.
+    async fn run_lane(mut self, lane: Lane) {
+        let stop = self.shared.stop.clone();
+        let fetching = async {
+            self.connect().await?;
+            self.tell_main(LaneEvent::Connected);
+            loop {
+                self.take_changes();
+                if self.session.is_over(clock::now()) {
+                    self.notify_leave().await;
+                    return Ok::<(), FetcherError>(());
+                }
+                self.step().await?;
+            }
+        };
+        match stop.run_until_cancelled(fetching).await {
+            None => {}
+            Some(Ok(())) => self.tell_main(LaneEvent::Ended),
+            Some(Err(why)) => {
+                let leader = self.leader.0;
+                let purpose = if lane == Lane::CatchUp { "catching up" } else { "busy partitions" };
+                tracing::info!(leader, purpose, %why, "an additional connection to a leader failed; using the main one");
+                self.tell_main(LaneEvent::Failed);
+            }
+        }
+    }
+
+    fn is_main(&self) -> bool {
+        matches!(self.role, Role::Main { .. })
+    }
+
+    fn tell_main(&self, event: LaneEvent) {
+        if let Role::Borrower { lane, main } = &self.role {
+            main.put(FetcherCommand::FromLane(*lane, event));
+        }
+    }
+
+    /// Delivers the session's messages to the other lanes. To be called after the session has changed, before the task waits.
+    fn deliver(&mut self) {
+        self.session.take_events().into_iter().for_each(|event| self.tell_main(event));
+        let Role::Main { lanes, tasks } = &mut self.role else { return };
+        for (lane, command) in self.session.take_commands() {
+            if matches!(command, LaneCommand::Open) {
+                let fetcher = Self {
+                    shared: self.shared.clone(),
+                    leader: self.leader,
+                    mailbox: Arc::default(),
+                    session: self.session.open_lane(lane, clock::now()),
+                    connection: None,
+                    failures: 0,
+                    silences: 0,
+                    role: Role::Borrower { lane, main: self.mailbox.clone() },
+                };
+                lanes.insert(lane, fetcher.mailbox.clone());
+                tasks.spawn(fetcher.run_lane(lane));
+            } else if let Some(mailbox) = lanes.get(&lane) {
+                mailbox.put(FetcherCommand::FromMain(command));
+            }
+        }
+    }
+
+    fn handle_event(&mut self, lane: Lane, event: LaneEvent) {
+        self.session.handle_event(lane, event, clock::now());
+        if let (LaneEvent::Ended | LaneEvent::Failed, Role::Main { lanes, .. }) = (event, &mut self.role) {
+            lanes.remove(&lane);
+            if self.failures > 0 {
+                // That lane may have applied a response after this one had lost the leader.
+                self.session.handle_leader_lost();
             }
         }
     }
@@ -135,8 +233,11 @@ impl Fetcher {
                 FetcherCommand::Leave(key) => self.session.leave(key),
                 FetcherCommand::GiveUp(key) => self.session.give_up(key, clock::now()),
                 FetcherCommand::Grant(bytes) => self.session.grant(bytes),
+                FetcherCommand::FromMain(command) => self.session.handle_command(command, clock::now()),
+                FetcherCommand::FromLane(lane, event) => self.handle_event(lane, event),
             }
         }
+        self.deliver();
     }
 
     /// Connects if necessary, sends a request if there is one, and waits for the next event.
@@ -151,7 +252,7 @@ impl Fetcher {
             tracing::debug!(leader = self.leader.0, %why, "cannot renew a connection; retrying");
         }
         self.ask().await?;
-        let due_ms = self.session.due_ms();
+        let (due_ms, is_main) = (self.session.due_ms(), self.is_main());
         let reports = self.shared.observer.outbox.reports_told(self.leader);
         let connection = self.connection.as_mut().expect("there was one, or it was made above");
         let Some((number, answer)) = connection.pending.front_mut() else {
@@ -167,7 +268,7 @@ impl Fetcher {
                 connection.pending.pop_front();
                 self.handle(number, frame?)
             }
-            () = reports.notified() => self.report().await,
+            () = reports.notified(), if is_main => self.report().await,
             () = self.mailbox.told.notified() => Ok(()),
             () = sleep_until(due_ms) => Ok(()),
         }
@@ -180,7 +281,9 @@ impl Fetcher {
         let config = &self.shared.config;
         let silence_max = Some(config.fetch_wait_max + patience.min(config.request_max));
         let client = Client::connect_with(address, ClientOptions { silence_max, ..options }).await?;
-        self.shared.observer.outbox.note_found(self.leader);
+        if self.is_main() {
+            self.shared.observer.outbox.note_found(self.leader);
+        }
         let renew_at = renewal(&client);
         self.connection = Some(Connection { client, pending: VecDeque::new(), renew_at });
         self.session.begin();
@@ -190,15 +293,15 @@ impl Fetcher {
     /// Sends a fetch when there is something new to request, or when none is outstanding.
     async fn ask(&mut self) -> Result<(), FetcherError> {
         let broker_epoch = self.shared.broker_epoch();
-        let Some(connection) = &mut self.connection else { return Ok(()) };
-        let (me, under_way) = (self.shared.me, connection.pending.len());
-        let next = self.session.next_request(me, broker_epoch, under_way, clock::now());
+        let Some(under_way) = self.connection.as_ref().map(|it| it.pending.len()) else { return Ok(()) };
+        let next = self.session.next_request(self.shared.me, broker_epoch, under_way, clock::now());
+        self.deliver();
         if let Some(usage) = self.session.take_usage() {
             let bytes = usage.counted_bytes + usage.throttled_bytes;
             self.shared.metrics.replication.follower_throttled_bytes.add(bytes as u64);
             self.shared.follower_throttle.charge(usage, Arc::<Mailbox>::downgrade(&self.mailbox));
         }
-        let Some((number, request)) = next else { return Ok(()) };
+        let (Some((number, request)), Some(connection)) = (next, &mut self.connection) else { return Ok(()) };
         let body = encoded(&request, FETCH_VERSION)?;
         let pending = connection.client.send(ApiKey::Fetch, FETCH_VERSION, &body).await?;
         connection.pending.push_back((number, pending));
@@ -222,7 +325,9 @@ impl Fetcher {
     fn note_response(&mut self, size_bytes: usize) {
         self.silences = 0;
         let mut links = self.shared.links();
-        links.handle_success(self.leader, Traffic::Fetch);
+        if self.is_main() {
+            links.handle_success(self.leader, Traffic::Fetch);
+        }
         if size_bytes >= LARGE_MESSAGE_BYTES {
             // Probes may fail on a saturated link, but one that carries records works.
             links.handle_success(self.leader, Traffic::Probe);
@@ -233,6 +338,7 @@ impl Fetcher {
     async fn report(&mut self) -> Result<(), FetcherError> {
         let reports = self.shared.observer.outbox.take_reports(self.leader);
         reports.keys().for_each(|key| self.session.synced(*key));
+        self.deliver();
         let Some(connection) = &self.connection else { return Ok(()) };
         if reports.is_empty() {
             return Ok(());
@@ -247,6 +353,12 @@ impl Fetcher {
         connection.client.send_one_way(ApiKey::ReportDurable, 0, &body).await?;
         Ok(())
     }
+}
+
+/// The number of bulk lanes to each leader. A lane can keep one worker thread busy.
+fn bulk_lanes() -> u8 {
+    let count = Handle::current().metrics().num_workers().div_ceil(2);
+    u8::try_from(count).unwrap_or(u8::MAX).min(BULK_LANES_MAX)
 }
 
 fn tell(notice: Notice<'_>) {

@@ -4,13 +4,14 @@
 //! A record reaches the followers in these steps:
 //!
 //! 1. The reconciler gives the partition its role, and calls `Replication::follow`. For each leader broker,
-//!    `fetcher.rs` has one connection and one session (`partition::sessions::follower`).
+//!    `fetcher.rs` has one connection and one session (`partition::sessions::follower`). It opens more for
+//!    replicas that catch up, and under a heavy load (`partition::sessions::lanes`).
 //! 2. On the leader, `leader.rs` waits on `partition::sessions::leader`. `LeaderSide::read_for_follower`
 //!    reads only partitions that have new data (`LeaderSide::watch_bounds`) or are named in the request.
 //! 3. `FollowerSide::handle_fetched` verifies checksums before it takes the lock. Then it does what
 //!    `cluster::replica` decides: append the batches unchanged (`Log::append_fetched`), truncate, or start an
 //!    empty log.
-//! 4. The follower's `Flush` calls `ReplicationObserver::report_due`. The fetcher sends the reports as one
+//! 4. The follower's `Flush` calls `ReplicationObserver::report_due`. The main lane sends the reports as one
 //!    ReportDurable, which has no response. `LeaderSide::handle_durable_report` moves the leader's high
 //!    watermark and releases acks=all.
 //! 5. `isr.rs` sends the ISR changes that leaders propose (`ReplicationObserver::propose`). Only leaders with
@@ -37,6 +38,7 @@ use ottla_cluster::image::{MetadataDelta, MetadataImage};
 use ottla_cluster::links::{BrokerLinks, SILENCE_MS};
 use ottla_drivers::reconcile::ReplicationRates;
 use ottla_partition::Partition;
+use ottla_partition::sessions::lanes::{Lane, LaneCommand, LaneEvent};
 use ottla_partition::sessions::throttle::TakesTurns;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_transport::client::Credentials;
@@ -99,6 +101,10 @@ enum FetcherCommand {
     GiveUp((Uuid, i32)),
     /// Fetch so many bytes for throttled partitions.
     Grant(usize),
+    /// A message from the main lane.
+    FromMain(LaneCommand),
+    /// A message to the main lane.
+    FromLane(Lane, LaneEvent),
 }
 
 #[derive(Default)]
@@ -239,7 +245,8 @@ impl Replication {
         }
         let mailbox = fetchers.by_leader.entry(leader).or_insert_with(|| {
             let mailbox = Arc::<Mailbox>::default();
-            let fetcher = fetcher::Fetcher::new(self.shared.clone(), leader, mailbox.clone());
+            let fetcher =
+                fetcher::Fetcher::new(self.shared.clone(), leader, mailbox.clone(), self.tasks.clone());
             self.tasks.spawn_on(fetcher.run(), &self.runtime);
             mailbox
         });

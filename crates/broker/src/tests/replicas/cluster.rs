@@ -47,7 +47,7 @@ use ottla_storage::directory::{Identity, LogDirectory};
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
 use ottla_test_support::TimedOut;
 use ottla_transport::client::Client;
-use ottla_transport::server::{Listener, ListenerOptions, Server, ServerOptions};
+use ottla_transport::server::{Listener, ListenerOptions, Server, ServerOptions, ServerStats};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -444,6 +444,10 @@ impl Node {
     pub async fn catch_up(&self, metadata: &Metadata) {
         let reached = metadata.index();
         self.state.partitions.images.clone().wait_for(|image| image.index() >= reached).await.unwrap();
+    }
+
+    pub fn server_stats(&self) -> &ServerStats {
+        self.server.stats()
     }
 
     pub async fn client(&self) -> Client {

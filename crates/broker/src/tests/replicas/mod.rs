@@ -14,6 +14,7 @@ mod groups;
 mod handlers;
 mod history;
 mod journal;
+mod lanes;
 mod leaders;
 mod lifecycle;
 mod registry;

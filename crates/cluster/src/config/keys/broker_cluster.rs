@@ -125,7 +125,7 @@ keys! {
         KeyDef::new("num.replica.alter.log.dirs.threads", Int, None, ReadOnly, Any, NotUsed("a broker moves one replica at a time"));
     pub const NUM_REPLICA_FETCHERS: Key<i32> = KeyDef::new(
         "num.replica.fetchers", Int, Some("1"), ClusterWide, Any,
-        NotUsed("a broker has one fetcher for each leader, which fetches all partitions together"),
+        NotUsed("a follower opens more connections to a leader automatically, for replicas that catch up and under a heavy load"),
     );
     pub const OTTLA_SLOW_BROKER_DETECTION_ENABLE: Key<bool> = KeyDef::new(
         "ottla.slow.broker.detection.enable", Boolean, Some("true"), AllBrokers, Any,

@@ -4,6 +4,7 @@ mod aside;
 mod cold;
 mod damage;
 mod deleted;
+mod lanes;
 pub(crate) mod node;
 mod objections;
 mod repair;

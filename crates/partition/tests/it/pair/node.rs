@@ -1,12 +1,13 @@
 //! A replica with its disk, and its conversation with another one.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use ottla_cluster::replica::{
     Durability, DurableReport, Fetched, FollowerFetch, Following, Leadership, Proposal,
 };
 use ottla_partition::append::{Acks, Appended};
+use ottla_partition::backlog::DeviceBacklog;
 use ottla_partition::error::Fault;
 use ottla_partition::follow::{FetchEffect, FetchedData};
 use ottla_partition::observers::{DiskObserver, HealthObserver, ReplicationObserver, SyncObserver};
@@ -45,6 +46,7 @@ pub struct TestObserver {
     pub failed: Mutex<Vec<String>>,
     pub syncs: Mutex<Vec<SyncUrgency>>,
     pub tiering_calls: Mutex<usize>,
+    pub backlog: OnceLock<Arc<DeviceBacklog>>,
 }
 
 impl OpenLog for TestObserver {
@@ -85,7 +87,11 @@ impl SyncObserver for TestObserver {
     }
 }
 
-impl DiskObserver for TestObserver {}
+impl DiskObserver for TestObserver {
+    fn backlog(&self, _: &LogDirectory) -> Option<&Arc<DeviceBacklog>> {
+        self.backlog.get()
+    }
+}
 
 impl HealthObserver for TestObserver {
     fn failed(&self, _: &PartitionKey, _: Fault, reason: &str) {
@@ -139,6 +145,7 @@ impl Node {
             failed: Mutex::default(),
             syncs: Mutex::default(),
             tiering_calls: Mutex::default(),
+            backlog: OnceLock::new(),
         });
         let durability = Durability::Durable;
         let settings =

@@ -12,12 +12,9 @@ use ottla_protocol::generated::fetch::{
     ReplicaState,
 };
 use ottla_protocol::generated::records::RegisterBrokerRecord;
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
-use ottla_protocol::records::{Builder, Compression};
+use ottla_protocol::ids::{BrokerId, Offset, Uuid};
 use ottla_protocol::wire::Records;
-use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation};
-use ottla_storage::log::LogConfig;
-use ottla_storage::pacing::Pacer;
+use ottla_storage::files::faulty::{Fault, Operation};
 
 use super::node::{NOW, Node, TIME, pair};
 
@@ -238,27 +235,4 @@ fn a_leader_is_told_at_once_that_another_leads_and_later_that_a_replica_is_gone(
     assert_eq!(told(&mut session, 999), None);
     assert_eq!(session.due_ms(), Some(1000));
     assert_eq!(told(&mut session, 1000), Some(vec![TOPIC]));
-}
-
-#[test]
-fn a_follower_that_outruns_a_slow_disk_pauses_until_its_next_sync() {
-    let files = FaultyFiles::new();
-    files.set_pacer(Pacer::fixed(1 << 20));
-    let follower = Node::on(2, files, LogConfig::default());
-    follower.follow(1, 0);
-    let mut session = FollowerSession::new(BrokerId(1), LIMITS);
-    session.follow(follower.partition.clone());
-    let (number, _) = session.next_request(BrokerId(2), 2, 0, TIME).unwrap();
-    let mut builder = Builder::new(Compression::None).leader_epoch(LeaderEpoch(0));
-    builder.append(NOW, None, Some(&vec![1; 16 << 20]), &[]).unwrap();
-    let records = Records::Bytes(builder.finish().unwrap().into());
-    let data = PartitionData { high_watermark: 5, log_start_offset: 0, records, ..Default::default() };
-    let topic = FetchableTopicResponse { topic_id: TOPIC, partitions: vec![data], ..Default::default() };
-    let response = FetchResponse { session_id: 7, responses: vec![topic], ..Default::default() };
-    session.handle(&*follower.owner, number, &response, TIME, &mut |_| {}).unwrap();
-    assert!(session.next_request(BrokerId(2), 2, 0, TIME).unwrap().1.topics.is_empty());
-    follower.partition.flush_now();
-    let later = Now { steady_ms: session.due_ms().unwrap(), ..TIME };
-    let (_, request) = session.next_request(BrokerId(2), 2, 1, later).unwrap();
-    assert_eq!(request.topics[0].partitions[0].fetch_offset, 1);
 }

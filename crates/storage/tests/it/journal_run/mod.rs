@@ -347,7 +347,7 @@ impl Process {
             Stage::Begun => {
                 let taken = SyncTicket::write_to_journal(&mut self.tickets, self.directory.journal());
                 let journal = self.directory.journal();
-                if journal.avoids_bursts() {
+                if journal.pacer().device().avoids_bursts() {
                     SyncTicket::write_back(&mut self.tickets, journal, IoClass::Writes, &|| Box::new(()));
                 }
                 self.count("journaled", taken);
