@@ -50,7 +50,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Cluster(cluster::Bug::ReportBeforeMatch), 0),
             (Cluster(cluster::Bug::CommittedIsrOnly), 133),
             (Cluster(cluster::Bug::StaleIsrEpoch), 2),
-            (Cluster(cluster::Bug::WipedReplicaElected), 1),
+            (Cluster(cluster::Bug::WipedReplicaElected), 11),
             (Cluster(cluster::Bug::ForgetfulReplicaEligible), 11),
             (Cluster(cluster::Bug::StaleDirectoryTrusted), 32),
             (Cluster(cluster::Bug::ShortLeaderKept), 56),
@@ -138,7 +138,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
         &[
             (Cluster(cluster::Bug::LaterMarkAccepted), 0),
             (Cluster(cluster::Bug::CloneDoesNotWait), 0),
-            (Cluster(cluster::Bug::SweepIgnoresClaim), 66),
+            (Cluster(cluster::Bug::SweepIgnoresClaim), 16),
         ],
     ),
 ];
