@@ -77,8 +77,6 @@ pub struct GroupCommit {
 struct State {
     queue: Queue,
     shares: Shares,
-    /// For each lane, whether its group bypasses the journal.
-    is_bypassing: [bool; LANES],
     /// For how many ticks the journal has been full.
     full_ticks: u8,
     /// The last retirement has failed, so it is tried again only at a tick.
@@ -168,9 +166,7 @@ impl GroupCommit {
             schedule(Work::WriteBack);
             return None;
         }
-        // While a group bypasses the journal, the next one gathers enough to do the same.
-        let gathers = class == WriterClass::Heavy && !bypasses && state.is_bypassing.contains(&true);
-        if gathers || state.queue.lanes.contains(&Lane::Ending) {
+        if state.queue.lanes.contains(&Lane::Ending) {
             return None;
         }
         let bytes_max = if bypasses { BYPASS_BYTES_MAX } else { GROUP_BYTES_MAX };
@@ -178,7 +174,6 @@ impl GroupCommit {
         if members.is_empty() {
             return None;
         }
-        state.is_bypassing[lane] = bypasses;
         self.schedule_groups(state, schedule);
         let watch = members[0].watch();
         let route =
@@ -223,7 +218,7 @@ impl GroupCommit {
         self.lock().queue.lanes[lane] = Lane::Ending;
         drop(flush);
         let mut state = self.lock();
-        (state.queue.lanes[lane], state.is_bypassing[lane]) = (Lane::Idle, false);
+        state.queue.lanes[lane] = Lane::Idle;
         if !state.is_stuck && self.journal.wants_retiring() {
             schedule(Work::WriteBack);
         }
