@@ -191,7 +191,7 @@ bench: tools ## measure the programs of `make dist` beside Kafka and the limits 
 		--config=profile.dev.package.ottla-{cluster,storage}.opt-level=0 \
 		-p ottla-integration-tests --features clients --bench figures -- $(ARGS)
 
-bench-cloud-disk: tools ## print only the rows of `make bench` on a modelled cloud volume, for OTTLA_BIN or the programs of `make run`; needs root
+bench-cloud-disk: tools ## print only the rows of `make bench` on modelled cloud volumes, for OTTLA_BIN or the programs of `make run`; needs root
 	$(SETUP) java
 	cargo build --locked --workspace --example cloud_disk
 	programs=$${OTTLA_BIN:-$$(scripts/build/quick)}; OTTLA_BIN=$$programs $(BUILT)/examples/cloud_disk $(ARGS)

@@ -13,6 +13,8 @@ use crate::program::Program;
 /// The same as in `Loads.java`.
 pub const RECORD_BYTES: usize = 1024;
 pub static VALUE: [u8; RECORD_BYTES] = [b'x'; RECORD_BYTES];
+/// The one setting of a measured cluster that is not a default.
+pub const IN_SYNC: (&str, &str) = ("min.insync.replicas", "2");
 /// A load that hangs fails its part, and the run goes on.
 const PATIENCE: Duration = Duration::from_secs(150);
 

@@ -291,13 +291,19 @@ impl Cluster {
     /// Three brokers that are also the coordinators.
     #[must_use]
     pub fn combined(settings: &[(&str, &str)]) -> Self {
+        Self::prepare_combined(settings).begin()
+    }
+
+    /// The nodes of [`Cluster::combined`], not started yet.
+    #[must_use]
+    pub fn prepare_combined(settings: &[(&str, &str)]) -> Self {
         let ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
         let voters: Vec<_> = (1..).zip(&ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
         let mut common = settings_of(settings);
         common.push(format!("controller.quorum.voters={}", voters.join(",")));
         let mut cluster = Self::without_nodes(common, ports[0]);
         ports.into_iter().for_each(|port| cluster.prepare_broker(port));
-        cluster.begin()
+        cluster
     }
 
     /// One broker that is its own coordinator, and that other nodes can join.

@@ -47,25 +47,34 @@ impl Kafka {
 
     /// Like [`Kafka::start`], in a JVM that starts with less CPU time, but is not fit for measurements.
     pub fn start_briefly(settings: &[(&str, &str)]) -> Kafka {
-        let [node] = Kafka::start_nodes(&clients::BRIEF_JVM_OPTIONS, None, settings);
+        let [node] = Kafka::start_nodes(&clients::BRIEF_JVM_OPTIONS, None, &[], settings);
         node
     }
 
     /// Like [`Kafka::start`], with one more listener, such as `SSL://127.0.0.1:9093`.
     pub fn start_with_listener(listener: &str, settings: &[(&str, &str)]) -> Kafka {
-        let [node] = Kafka::start_nodes(&JVM_OPTIONS, Some(listener), settings);
+        let [node] = Kafka::start_nodes(&JVM_OPTIONS, Some(listener), &[], settings);
         node
     }
 
     /// Starts nodes with ids from 1 on, and waits until all are ready. They have Kafka's defaults and these settings,
     /// except that internal topics ask for no more replicas than there are nodes.
     pub fn start_cluster<const NODES: usize>(settings: &[(&str, &str)]) -> [Kafka; NODES] {
-        Kafka::start_nodes(&JVM_OPTIONS, None, settings)
+        Kafka::start_in(&[], settings)
+    }
+
+    /// Like [`Kafka::start_cluster`], with these data directories for the first nodes.
+    pub fn start_in<const NODES: usize>(
+        directories: &[PathBuf],
+        settings: &[(&str, &str)],
+    ) -> [Kafka; NODES] {
+        Kafka::start_nodes(&JVM_OPTIONS, None, directories, settings)
     }
 
     fn start_nodes<const NODES: usize>(
         jvm_options: &[&str],
         listener: Option<&str>,
+        directories: &[PathBuf],
         settings: &[(&str, &str)],
     ) -> [Kafka; NODES] {
         let controllers: [SocketAddr; NODES] = std::array::from_fn(|_| free_address());
@@ -85,7 +94,14 @@ impl Kafka {
         common.extend(settings.iter().map(|(key, value)| format!("{key}={value}")));
         // None is ready before a majority runs.
         let mut nodes = std::array::from_fn(|index| {
-            Kafka::spawn(index + 1, controllers[index], listener, jvm_options, &common)
+            Kafka::spawn(
+                index + 1,
+                controllers[index],
+                listener,
+                directories.get(index),
+                jvm_options,
+                &common,
+            )
         });
         nodes.iter_mut().for_each(Kafka::wait_ready);
         nodes
@@ -95,13 +111,15 @@ impl Kafka {
         id: usize,
         controller: SocketAddr,
         listener: Option<&str>,
+        directory: Option<&PathBuf>,
         jvm_options: &[&str],
         common: &[String],
     ) -> Kafka {
         let home = tempfile::Builder::new().prefix("kafka-").tempdir_in(crate::work_directory());
         let home = home.expect("a temporary directory");
         let (properties, log) = (home.path().join("server.properties"), home.path().join("kafka.log"));
-        let (address, directory) = (free_address(), home.path().join("data"));
+        let (address, directory) =
+            (free_address(), directory.cloned().unwrap_or_else(|| home.path().join("data")));
         let more = listener.map(|listener| format!(",{listener}")).unwrap_or_default();
         let own = [
             format!("node.id={id}"),

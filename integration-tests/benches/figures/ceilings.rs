@@ -1,9 +1,8 @@
-//! What this machine can do at most: plain loops that only move the bytes. A broker that needs no more than these does
-//! nothing else.
+//! Plain loops that only move the bytes. They show how much of a broker's cost is that of the machine.
 
 use std::fs::File;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::unix::fs::FileExt;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -12,32 +11,73 @@ use ottla_integration_tests::work_directory;
 use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::sample::Sample;
-use crate::{Options, median_ms};
+use crate::batches::{IN_FLIGHT, PRODUCERS};
+use crate::bulk::{self, TURN_BYTES};
+use crate::{mb_s, median_ms};
 
-/// Requests that a client has in flight, as with librdkafka.
-const IN_FLIGHT: usize = 4;
-/// About a full batch of librdkafka.
+/// About a full fetch response.
 const CHUNK: usize = 1 << 20;
-const TRIES: usize = 3;
+/// About a batch of 1,000 records. Like a real one, it does not end at the end of a page.
+const BATCH: usize = 1_033_000;
 /// The size and the alignment of a direct write.
 const BLOCK: usize = 4096;
 
-/// MB/s of this many threads that each append to a file and sync it.
-pub fn synced_mb_s(options: &Options, threads: i32) -> f64 {
-    let files: Vec<File> = (0..threads).map(|_| file()).collect();
-    let (began, chunk) = (Instant::now(), &vec![b'x'; CHUNK]);
-    std::thread::scope(|scope| {
-        for file in &files {
-            scope.spawn(move || {
-                while began.elapsed() < options.time(1_000) {
-                    append_and_sync(file, chunk);
-                }
+/// A server with a thread and a file for each producer, which receives, checksums and writes. It syncs only at the end of a turn.
+pub struct Writes(Vec<File>);
+
+impl Writes {
+    pub fn new() -> Writes {
+        Writes((0..PRODUCERS).map(|_| file()).collect())
+    }
+
+    /// The figures of [`bulk::cost`] in one turn.
+    pub fn cost(&self, length: Duration) -> [f64; 2] {
+        let mut server_cpu_s_per_gb = 0.0;
+        let [rate, cpu] = bulk::cost(|| {
+            let began = Instant::now();
+            let (bytes, cpu_s) = std::thread::scope(|scope| {
+                let producers: Vec<_> =
+                    self.0.iter().map(|file| scope.spawn(|| produce(file, length))).collect();
+                let results = producers.into_iter().map(|producer| producer.join().expect("it succeeds"));
+                results.fold((0.0, 0.0), |sum, [bytes, cpu_s]| (sum.0 + bytes, sum.1 + cpu_s))
             });
+            server_cpu_s_per_gb = cpu_s / (bytes / 1e9);
+            [bytes, began.elapsed().as_secs_f64()]
+        });
+        // The server runs in this process, so it was subtracted with the clients.
+        [rate, cpu + server_cpu_s_per_gb]
+    }
+}
+
+/// A server that sends a file from the page cache again and again.
+pub struct Reads(File);
+
+impl Reads {
+    pub fn new(bytes: usize) -> Reads {
+        let (mut file, chunk) = (file(), vec![b'x'; CHUNK]);
+        (0..bytes / CHUNK).for_each(|_| file.write_all(&chunk).expect("room on the disk"));
+        Reads(file)
+    }
+
+    /// MB/s, and the server's seconds of CPU per GB.
+    pub fn cost(&self, length: Duration) -> [f64; 2] {
+        let (file, began) = (self.0.try_clone().expect("a descriptor"), Instant::now());
+        let (mut client, thread) = server(move |mut stream| {
+            let (mut buffer, size) = (vec![0; CHUNK], file.metadata().expect("a size").len());
+            for position in (0..size).step_by(CHUNK).cycle().take_while(|_| began.elapsed() < length) {
+                file.read_exact_at(&mut buffer, position).expect("what was written");
+                stream.write_all(&buffer).expect("the client reads");
+            }
+        });
+        let (mut buffer, mut bytes) = (vec![0; CHUNK], 0.0);
+        while client.read_exact(&mut buffer).is_ok() {
+            bytes += CHUNK as f64;
         }
-    });
-    let bytes: u64 = files.iter().map(|file| file.metadata().expect("a size").len()).sum();
-    bytes as f64 / 1e6 / began.elapsed().as_secs_f64()
+        [
+            mb_s([bytes, began.elapsed().as_secs_f64()]),
+            thread.join().expect("the server ends") / (bytes / 1e9),
+        ]
+    }
 }
 
 /// The median milliseconds until a server has received this request, written it, synced it and replied.
@@ -52,7 +92,7 @@ pub fn synced_reply_ms(request: &[u8], length: Duration) -> f64 {
         let mut memory = vec![b'x'; CHUNK + BLOCK];
         let start = memory.as_ptr().align_offset(BLOCK);
         let aligned = &mut memory[start..start + CHUNK];
-        append_and_sync(&file, aligned);
+        file.write_all_at(aligned, 0).and_then(|()| file.sync_data()).expect("room on the disk");
         let mut position = 0;
         while stream.read_exact(&mut aligned[..request_bytes]).is_ok() {
             file.write_all_at(&aligned[..request_bytes.next_multiple_of(BLOCK)], position as u64)
@@ -71,20 +111,8 @@ pub fn synced_reply_ms(request: &[u8], length: Duration) -> f64 {
     p50
 }
 
-/// Seconds of CPU per GB of a server that receives, checksums and writes, and of one that reads and sends.
-pub fn cpu_s_per_gb(options: &Options) -> [Sample; 2] {
-    let files = [(); TRIES].map(|()| file());
-    let received = files.iter().map(|file| receive(options.scaled(400_000_000), file)).collect();
-    [received, files.iter().map(send).collect()]
-}
-
 fn file() -> File {
     tempfile::tempfile_in(work_directory()).expect("a file")
-}
-
-fn append_and_sync(mut file: &File, bytes: &[u8]) {
-    file.write_all(bytes).expect("room on the disk");
-    file.sync_data().expect("a disk that syncs");
 }
 
 fn thread_cpu_s() -> f64 {
@@ -108,50 +136,25 @@ fn server(serve: impl FnOnce(TcpStream) + Send + 'static) -> (TcpStream, JoinHan
     (client, thread)
 }
 
-fn receive(total: u64, file: &File) -> f64 {
+/// One producer of [`Writes`] and its server. Returns the bytes, and the server's seconds of CPU.
+fn produce(file: &File, length: Duration) -> [f64; 2] {
     let mut file = file.try_clone().expect("a descriptor");
     let (mut client, thread) = server(move |mut stream| {
-        let mut buffer = vec![0; CHUNK];
+        let mut buffer = vec![0; BATCH];
         while stream.read_exact(&mut buffer).is_ok() {
             std::hint::black_box(crc_fast::crc32_iscsi(&buffer));
             file.write_all(&buffer).expect("room on the disk");
             stream.write_all(b"ok").expect("the client reads");
         }
     });
-    let block = vec![b'x'; CHUNK];
-    let count = usize::try_from(total).expect("fits") / CHUNK;
-    let mut acknowledged = [0; 2];
-    for sent in 0..count {
-        client.write_all(&block).expect("the server reads");
+    let (began, request, mut sent) = (Instant::now(), vec![b'x'; BATCH], 0);
+    while began.elapsed() < length && ((sent * BATCH) as f64) < TURN_BYTES / f64::from(PRODUCERS) {
+        client.write_all(&request).expect("the server reads");
+        sent += 1;
         if sent >= IN_FLIGHT {
-            client.read_exact(&mut acknowledged).expect("the server answers");
+            client.read_exact(&mut [0; 2]).expect("the server answers");
         }
     }
-    for _ in 0..IN_FLIGHT.min(count) {
-        client.read_exact(&mut acknowledged).expect("the server answers");
-    }
-    drop(client);
-    thread.join().expect("the server ends") / ((count * CHUNK) as f64 / 1e9)
-}
-
-/// Sends a file.
-fn send(file: &File) -> f64 {
-    let file = file.try_clone().expect("a descriptor");
-    let (mut client, thread) = server(move |mut stream| {
-        let mut buffer = vec![0; CHUNK];
-        let size = file.metadata().expect("a size").len();
-        for at in (0..size / CHUNK as u64).map(|chunk| chunk * CHUNK as u64) {
-            file.read_exact_at(&mut buffer, at).expect("what was written");
-            stream.write_all(&buffer).expect("the client reads");
-        }
-    });
-    let mut sink = vec![0; CHUNK];
-    let mut received = 0;
-    loop {
-        match client.read(&mut sink).expect("the server sends") {
-            0 => break,
-            count => received += count,
-        }
-    }
-    thread.join().expect("the server ends") / (received as f64 / 1e9)
+    client.shutdown(Shutdown::Write).expect("an open connection");
+    [(sent * BATCH) as f64, thread.join().expect("the server ends")]
 }

@@ -1,6 +1,6 @@
 //! Draws the ratios to Kafka as bars on a logarithmic scale, so that half and double are equally long.
 
-use crate::report::ABOUT_EQUAL;
+use crate::report::Compared;
 
 const WIDTH: usize = 1060;
 const ROW_HEIGHT: usize = 22;
@@ -14,13 +14,12 @@ const BAR_MAX: f64 = 150.0;
 const STYLE: &str = "svg{font:13px sans-serif;fill:#1f2328}.back{fill:#fff}.win{fill:#2f81f7}.loss{fill:#db6d28}\
                      @media(prefers-color-scheme:dark){svg{fill:#e6edf3}.back{fill:#0d1117}}";
 
-/// One bar for each name and ratio. A row without a ratio has no bar.
-pub fn svg(ratios: &[(String, Option<f64>)]) -> String {
+/// One bar for the median ratio of each row.
+pub fn svg(rows: &[&Compared]) -> String {
     // A ratio of 0 has no logarithm.
     let doublings = |ratio: f64| ratio.max(0.005).log2();
-    let widest =
-        ratios.iter().filter_map(|(_, ratio)| *ratio).map(|ratio| doublings(ratio).abs()).fold(1.0, f64::max);
-    let height = TOP + ratios.len() * ROW_HEIGHT + 10;
+    let widest = rows.iter().map(|row| doublings(row.ratio.median()).abs()).fold(1.0, f64::max);
+    let height = TOP + rows.len() * ROW_HEIGHT + 10;
     let mut lines = vec![
         format!(r#"<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" viewBox="0 0 {WIDTH} {height}">"#),
         format!("<style>{STYLE}</style>"),
@@ -28,15 +27,11 @@ pub fn svg(ratios: &[(String, Option<f64>)]) -> String {
         text(MIDDLE - 10.0, 24, "end", "Kafka is better"),
         text(MIDDLE + 10.0, 24, "start", "Ottla is better"),
     ];
-    for (index, (name, ratio)) in ratios.iter().enumerate() {
-        let top = TOP + index * ROW_HEIGHT;
-        lines.push(text(NAMES_END, top + 12, "end", &name.replace('`', "")));
-        let Some(ratio) = ratio else {
-            lines.push(text(MIDDLE + 5.0, top + 12, "start", ABOUT_EQUAL));
-            continue;
-        };
-        let length = doublings(*ratio).abs() / widest * BAR_MAX;
-        let (class, left, figure_at, anchor) = if *ratio < 1.0 {
+    for (index, row) in rows.iter().enumerate() {
+        let (top, ratio) = (TOP + index * ROW_HEIGHT, row.ratio.median());
+        lines.push(text(NAMES_END, top + 12, "end", &row.marked_name().replace('`', "")));
+        let length = doublings(ratio).abs() / widest * BAR_MAX;
+        let (class, left, figure_at, anchor) = if row.is_loss() {
             ("loss", MIDDLE - length, MIDDLE - length - 5.0, "end")
         } else {
             ("win", MIDDLE, MIDDLE + length + 5.0, "start")

@@ -10,7 +10,7 @@ use ottla_integration_tests::bench::page_cache::evict;
 use ottla_integration_tests::wire::Connection;
 
 use crate::report::{Better, Report};
-use crate::turns::{Pair, Role, Side, sync_disk};
+use crate::turns::{Pair, Side, sync_disk};
 use crate::{Options, batches, mb_s};
 
 const OLD: &str = "old";
@@ -20,15 +20,15 @@ const READERS: i32 = 4;
 const OLD_RECORDS: u64 = 512 * 1024;
 
 pub fn figures(options: &Options, report: &mut Report) {
-    let (pair, end) = (Pair::single(options, &[Role::Baseline]), options.scaled(OLD_RECORDS) as i64);
+    let (pair, end) = (Pair::single(options, &[]), options.scaled(OLD_RECORDS) as i64);
     pair.create_topic(OLD, READERS);
     pair.create_topic(LIVE, 1);
-    for address in pair.brokers.iter().map(|broker| broker.address()).chain([pair.kafka().address]) {
-        batches::fill(address, OLD, READERS, end);
+    for side in pair.sides() {
+        batches::fill(side.address, OLD, READERS, end);
     }
     let turn = |side: &Side| {
         let ottla = pair.brokers.iter().find(|broker| broker.address() == side.address);
-        evict(ottla.map_or(pair.kafka_nodes[0].directory(), |broker| broker.directory()), OLD);
+        evict(ottla.map_or_else(|| pair.kafka_nodes[0].directory(), |broker| broker.directory()), OLD);
         read_beside_producer(side, end)
     };
     // Filling has warmed Kafka's writes, and this warms its reads.

@@ -1,21 +1,23 @@
 //! What compressed batches cost a broker, which has to decompress them to validate their records.
 //!
 //! `compression` writes words and random numbers to 12 partitions with librdkafka, in batches of up to 64
-//! KiB, with gzip, zstd and lz4.
+//! KiB, with zstd and lz4. The memory is full as in [`crate::bulk`], but only the broker's process is counted: the
+//! client needs most of the machine's CPU.
 
 use std::time::Duration;
 
-use crate::Options;
 use crate::load::{self, RECORD_BYTES, Writer, repeat_at};
 use crate::report::{Better, Report};
-use crate::turns::{Pair, Role, Side};
+use crate::turns::{Pair, Side};
+use crate::{Options, bulk};
 
 const TOPIC: &str = "compressed";
 
 pub fn figures(options: &Options, report: &mut Report) {
-    let (pair, text) = (Pair::single(options, &[Role::Baseline]), load::text());
+    let (pair, text) = (Pair::single(options, &[]), load::text());
     pair.create_written_topic(TOPIC, 12);
-    for codec in ["gzip", "zstd", "lz4"] {
+    let _filler = bulk::fill_memory(options);
+    for codec in ["zstd", "lz4"] {
         let turn = |side: &Side, length| {
             let settings = [("compression.type", codec), ("batch.size", "65536")];
             let writer = Writer::connect(&side.address.to_string(), TOPIC, &settings);
@@ -30,7 +32,7 @@ pub fn figures(options: &Options, report: &mut Report) {
             [side.cpu_us_each(|| values().len() * repeat_at(Duration::ZERO, length, write_text))]
         };
         pair.warm_further(8_000, turn);
-        let [cpu] = pair.measure(700, turn);
+        let [cpu] = pair.measure(1_000, turn);
         report.beside_kafka(&format!("writing with {codec}, broker CPU, µs/record"), &cpu, Better::Lower);
     }
 }

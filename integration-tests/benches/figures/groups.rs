@@ -1,11 +1,11 @@
-//! What it costs when one of 200 members joins a consumer group, and how fast a share group works off a queue.
+//! How long the others pause when one of 200 members joins a consumer group, and how fast a share group works off a queue.
 //!
 //! `groups` sets both brokers to a heartbeat interval of 500 ms and to assignment without delay. The share
 //! consumers accept a backlog of records of 200 bytes in 4 partitions. The group of 200 uses franz-go and the
 //! consumer protocol on 400 partitions. For the gap, each partition gets a record every 100 ms, so a gap of
-//! 100 ms means no pause; partitions that move are left out. The CPU is measured without records.
+//! 100 ms means no pause; partitions that move are left out.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_integration_tests::{Broker, groups};
 
@@ -41,18 +41,12 @@ fn queue(options: &Options, pair: &Pair<'_>, report: &mut Report) {
 fn joins(pair: &Pair<'_>, report: &mut Report) {
     let mut franz = Loads::joins();
     pair.create_topic("crowd", CROWD_PARTITIONS);
-    // Returns the load's figure, and the broker's milliseconds of CPU a second.
-    let mut join = |load: &str, side: &Side, length| {
+    let mut join = |side: &Side, length| {
         let [] = franz.run("gather", side, "crowd", Duration::ZERO);
-        let (began, before) = (Instant::now(), side.cpu_s());
-        let [figure] = franz.run(load, side, "crowd", length);
-        [figure, (side.cpu_s() - before) * 1e3 / began.elapsed().as_secs_f64()]
+        franz.run("pause", side, "crowd", length)
     };
-    pair.warm(5_000, |side, length| join("pause", side, length));
-    let [pause] = pair.measure(1_000, |side, length| [join("pause", side, length)[0]]);
-    let [cpu] = pair.measure(1_000, |side, length| [join("join", side, length)[1]]);
-    for (name, figures) in [("longest gap between the others' records, ms", pause), ("broker CPU, ms/s", cpu)]
-    {
-        report.beside_kafka(&format!("a consumer joins a group of 200: {name}"), &figures, Better::Lower);
-    }
+    pair.warm(5_000, &mut join);
+    let [pause] = pair.measure(1_000, join);
+    let name = "a consumer joins a group of 200: longest gap between the others' records, ms";
+    report.beside_kafka(name, &pause, Better::Lower);
 }

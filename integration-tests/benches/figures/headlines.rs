@@ -1,30 +1,36 @@
-//! Chooses the README's rows: none in which Kafka was starved of CPU, and always the worst loss of the others.
+//! Chooses the rows that open the page, and those of the README. Both always include Ottla's worst loss.
 
 use crate::report::{Compared, Report};
 
-const ROWS_MAX: usize = 4;
-/// In order of preference. The later ones replace rows in which Kafka was starved.
-const NAMES: [&str; 9] = [
-    "sustained writing until all is on disk, MB/s",
-    "writing to 1,000 partitions with Java, records/s",
-    "writing to 200 partitions with 3 replicas, MB/s",
+/// The loads that open the page.
+const OPENING: [&str; 12] = [
+    "writing batches of 1 MB to 6 partitions, MB/s",
+    "writing batches of 1 MB to 6 partitions, CPU, s/GB",
     "producer to consumer at a steady rate, p99, ms",
-    "1 ms added to each sync: producer to consumer at a steady rate, p99, ms",
+    "1 ms added to each sync: producer to consumer at a steady rate, p50, ms",
+    "one producer, one record at a time, p50, ms",
+    "writing batches of 16 KiB to 200 partitions, MB/s",
+    "writing to 1,000 partitions with Java, records/s",
+    "writing batches of 128 KiB to 48 partitions with 3 replicas, MB/s",
+    "on a large cloud volume: writing batches of 128 KiB to 48 partitions, % of the bandwidth",
     "reading 6 partitions with Java, MB/s",
+    "a write while 4 consumers read from disk, p99, ms",
     "transactions of 1 producer, commits/s",
-    "both acknowledge on disk: writing large batches, MB/s",
-    "one record with `acks=all` to a waiting consumer, ms",
 ];
+/// The README has this many of the first of them.
+const README_ROWS: usize = 3;
 
-pub fn choose(report: &Report) -> Vec<&Compared> {
-    let mut losses: Vec<_> = report.compared.iter().filter(|row| row.is_loss()).collect();
-    losses.sort_by(|one, other| one.ratio.partial_cmp(&other.ratio).expect("a loss is a number"));
-    if let Some(row) = losses.first().filter(|row| row.is_starved()) {
-        println!("the README lacks the page's worst loss, in which Kafka was starved: {}", row.name);
-    }
-    let worst = losses.into_iter().find(|row| !row.is_starved());
-    let preferred = NAMES.iter().filter_map(|name| report.find(name));
-    let others =
-        preferred.filter(|row| !row.is_starved() && worst.is_none_or(|worst| worst.name != row.name));
-    others.take(ROWS_MAX - usize::from(worst.is_some())).chain(worst).collect()
+pub fn opening(report: &Report) -> Vec<&Compared> {
+    with_worst_loss(report, &OPENING)
+}
+
+pub fn readme(report: &Report) -> Vec<&Compared> {
+    with_worst_loss(report, &OPENING[..README_ROWS])
+}
+
+fn with_worst_loss<'a>(report: &'a Report, names: &[&str]) -> Vec<&'a Compared> {
+    let losses = report.compared.iter().filter(|row| row.is_loss());
+    let worst = losses.min_by(|one, other| one.ratio.median().total_cmp(&other.ratio.median()));
+    let named = names.iter().filter_map(|name| report.compared.iter().find(|row| row.name == *name));
+    named.chain(worst.filter(|row| !names.contains(&row.name.as_str()))).collect()
 }

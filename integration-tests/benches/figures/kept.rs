@@ -1,9 +1,10 @@
 //! What outlives a part: above all Kafka, whose start and warming take longer than most measurements.
 
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::{fs, mem, panic, thread};
 
+use ottla_integration_tests::bench::IN_SYNC;
 use ottla_integration_tests::broker::free_port;
 use ottla_integration_tests::kafka::Kafka;
 use ottla_integration_tests::unauthenticated::Tls;
@@ -13,7 +14,6 @@ use ottla_protocol::generated::delete_topics::{DeleteTopicsRequest, DeleteTopics
 
 use crate::load::PATIENCE;
 
-pub const IN_SYNC: (&str, &str) = ("min.insync.replicas", "2");
 /// So that a deleted topic has left the disk before the next part.
 const DELETING: [(&str, &str); 2] =
     [("log.segment.delete.delay.ms", "200"), ("log.initial.task.delay.ms", "200")];
@@ -28,6 +28,7 @@ pub struct Kept {
     kafka: Mutex<Vec<Kafka>>,
     /// Stopped brokers whose files are removed when the page is written.
     stopped: Mutex<Vec<Broker>>,
+    ballast: Mutex<Vec<Vec<u8>>>,
 }
 
 impl Kept {
@@ -37,6 +38,7 @@ impl Kept {
             kafka_tls_port: free_port(),
             kafka: Mutex::default(),
             stopped: Mutex::default(),
+            ballast: Mutex::default(),
         }
     }
 
@@ -75,6 +77,11 @@ impl Kept {
         if panic::catch_unwind(panic::AssertUnwindSafe(|| delete(&nodes, topics))).is_ok() {
             *lock(&self.kafka) = nodes;
         }
+    }
+
+    /// The memory that [`crate::bulk::fill_memory`] holds. On a virtual machine, allocating it can take most of a minute.
+    pub fn ballast(&self) -> MutexGuard<'_, Vec<Vec<u8>>> {
+        self.ballast.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn remove_last(&self, broker: Broker) {

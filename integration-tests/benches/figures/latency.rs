@@ -1,7 +1,6 @@
 //! How soon a record can be read. Sends plain requests, so that no client's timers are measured.
 //!
-//! `latency` takes the median of single requests without a client library. The time begins when the record is
-//! sent; for the consumer that polls without waiting, it begins with the acknowledgement.
+//! `latency` takes the median of single requests without a client library. The time begins when the record is sent.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +15,7 @@ use ottla_protocol::ids::Uuid;
 use crate::load::{PATIENCE, one_record};
 use crate::report::{Better, Report};
 use crate::turns::{Pair, Side};
-use crate::{Options, median, ms};
+use crate::{Options, ms, pairs};
 
 const TOPIC: &str = "fresh";
 /// Of Produce and Fetch: the last that has the topic's name.
@@ -37,12 +36,6 @@ pub fn figures(options: &Options, report: &mut Report) {
     report.beside_kafka("one record with `acks=all` to a waiting consumer, ms", &all, Better::Lower);
     let [one] = pair.measure(TURN_MS, |side, length| repeat(side, length, |client| client.waiting(1, PAUSE)));
     report.beside_kafka("one record with `acks=1` to a waiting consumer, ms", &one, Better::Lower);
-    let [polled] = pair.measure(TURN_MS, |side, length| repeat(side, length, Client::polling));
-    report.beside_kafka(
-        "one record with `acks=1` to a consumer that polls without waiting, ms",
-        &polled,
-        Better::Lower,
-    );
 }
 
 /// The median milliseconds of `record`, which is repeated for this long.
@@ -53,7 +46,7 @@ fn repeat(side: &Side, length: Duration, record: impl Fn(&mut Client) -> Duratio
         times.push(ms(record(&mut client)));
         client.end += 1;
     }
-    [median(times)]
+    [pairs::median(&times)]
 }
 
 struct Client {
@@ -89,20 +82,6 @@ impl Client {
         assert!(has_records(&fetched), "{fetched:?}");
         self.acknowledged(producing);
         took
-    }
-
-    /// From the acknowledgement of a record until a fetch that does not wait has it.
-    fn polling(&mut self) -> Duration {
-        let fetch = FetchRequest { max_wait_ms: 0, ..fetch_request(&self.topic, 0, self.end, VERSION) };
-        let_pass(PAUSE);
-        let producing =
-            self.producer.send_typed(&produce_request(&self.topic, &self.batch, 1, VERSION), VERSION);
-        self.acknowledged(producing);
-        let began = Instant::now();
-        while !has_records(&self.consumer.ask(&fetch, VERSION)) {
-            assert!(began.elapsed() < PATIENCE, "an acknowledged record cannot be read");
-        }
-        began.elapsed()
     }
 
     fn acknowledged(&mut self, correlation: i32) {

@@ -108,28 +108,13 @@ impl<'a> Writer<'a> {
 /// Produces as fast as possible for this long, idempotent. Returns the bytes, and the seconds until all were
 /// acknowledged.
 pub fn flood(side: &Side, topic: &str, length: Duration) -> [f64; 2] {
-    flood_with(side, topic, length, &[])
-}
-
-/// [`flood`] with these settings of the producer.
-pub fn flood_with(side: &Side, topic: &str, length: Duration, settings: &[(&str, &str)]) -> [f64; 2] {
-    produce(side, topic, length, settings, f64::INFINITY)
+    paced(side, topic, length, f64::INFINITY)
 }
 
 /// [`flood`] at no more than this rate.
 pub fn paced(side: &Side, topic: &str, length: Duration, bytes_per_s: f64) -> [f64; 2] {
-    produce(side, topic, length, &[], bytes_per_s)
-}
-
-fn produce(
-    side: &Side,
-    topic: &str,
-    length: Duration,
-    settings: &[(&str, &str)],
-    bytes_per_s: f64,
-) -> [f64; 2] {
     let topic = side.topic(topic);
-    let writer = Writer::connect(&side.address.to_string(), &topic, settings);
+    let writer = Writer::connect(&side.address.to_string(), &topic, &[]);
     // The first record waits for the connection and the producer id.
     writer.send(None, &VALUE);
     writer.flush();

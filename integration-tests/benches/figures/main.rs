@@ -3,16 +3,16 @@
 //! `docs/reference/benchmark-method.md`, and each load in the comment of its module.
 #![allow(clippy::print_stdout, reason = "a command line tool")]
 
+mod bulk;
 mod ceilings;
 mod chart;
 mod cloud_disk;
-mod cluster;
 mod cold;
 mod compression;
+mod consume;
 mod failover;
 mod groups;
 mod headlines;
-mod history;
 mod kept;
 mod latency;
 mod load;
@@ -20,11 +20,10 @@ mod loads;
 mod metadata;
 mod migrate;
 mod page;
-mod partitions;
+mod pairs;
 mod process;
 mod produce;
 mod proxy;
-mod ranges;
 mod readers;
 mod recovery;
 mod registry;
@@ -32,9 +31,7 @@ mod report;
 mod sample;
 mod scale;
 mod sdk;
-mod shared;
 mod simulated_broker;
-mod slow_disk;
 mod slow_store;
 mod slow_sync;
 mod standby;
@@ -54,7 +51,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use ottla_integration_tests::bench::batches;
-use ottla_integration_tests::{BrokerOptions, clients, work_directory};
+use ottla_integration_tests::{BrokerOptions, broker, clients, work_directory};
 
 use crate::kept::Kept;
 use crate::report::Report;
@@ -65,58 +62,72 @@ type Part = (&'static str, usize, fn(&Options, &mut Report));
 /// It has a table of its own, which it also writes when it runs alone.
 const CLIENTS_PART: &str = "sdk";
 /// The parts that have rows in the page.
-const PAGE_PARTS: [Part; 33] = [
-    ("produce", 1, produce::figures),
-    ("sustained", 1, produce::sustained),
-    ("partitions", 1, partitions::figures),
+const PAGE_PARTS: [Part; 32] = [
+    ("small-batches", 1, produce::small_batches),
+    ("produce", 1, produce::large_batches),
+    ("partitions", 1, produce::with_java),
+    ("compression", 1, compression::figures),
+    ("tls", 1, tls::figures),
+    ("registry-validation", 1, registry::validation),
+    ("consume", 1, consume::figures),
     ("steady", 1, steady::single),
     ("latency", 1, latency::figures),
     ("one-writer", 1, writers::single),
     ("connections", 1, writers::many),
     ("fan-out", 1, readers::fan_out),
     ("wide", 1, readers::wide),
-    ("compression", 1, compression::figures),
     ("cold", 1, cold::figures),
     ("migrate", 1, migrate::figures),
     ("transactions", 1, transactions::figures),
-    ("tls", 1, tls::figures),
     ("groups", 1, groups::figures),
-    ("cluster-cost", 3, cluster::figures),
+    ("cluster-cost", 3, produce::replicated),
     ("straggler", 3, steady::straggler),
     ("cluster-steady", 3, steady::cluster),
     ("process", 0, process::figures),
     ("recovery", 0, recovery::figures),
-    ("slow-disk", 0, slow_disk::figures),
-    ("cloud-disk", 0, cloud_disk::figures),
-    ("shared", 0, shared::figures),
-    ("history", 0, history::figures),
+    ("cloud-disk", 0, cloud_disk::small_volume),
+    ("large-volume", 0, cloud_disk::large_volume),
     ("standby", 0, standby::figures),
     ("tables", 0, tables::figures),
     ("tiering", 0, tiering::figures),
     ("registry-lookups", 0, registry::lookups),
     ("registry-load", 0, registry::loading),
-    ("registry-validation", 0, registry::validation),
     (CLIENTS_PART, 0, sdk::figures),
     ("metadata", 0, metadata::figures),
     ("scale", 0, scale::figures),
 ];
+/// The first parts pass the ballast on to each other. All others begin without it.
+const BALLAST_PARTS: usize = 6;
 /// These only run when they are named, and only print.
 const OTHER_PARTS: [Part; 2] = [("cluster-failover", 0, failover::figures), ("proxy", 0, proxy::figures)];
 /// What `--tune` runs unless parts are named.
-const TUNED_PARTS: [&str; 7] =
-    ["produce", "partitions", "cluster-cost", "cluster-steady", "process", "recovery", "scale"];
+const TUNED_PARTS: [&str; 8] = [
+    "small-batches",
+    "produce",
+    "partitions",
+    "cluster-cost",
+    "cluster-steady",
+    "process",
+    "recovery",
+    "scale",
+];
+/// What `--self` runs unless parts are named.
+const SELF_PARTS: [&str; 3] = ["small-batches", "produce", "cluster-cost"];
 
 /// Options of the command line, and what the parts share.
 pub struct Options {
     /// A tenth of the time and volume, to test the benchmark itself.
     pub quick: bool,
-    /// Only Ottla and the baseline, in half of the time and with a tenth of the largest sizes.
+    /// Half of the time, and a tenth of the largest sizes.
     tune: bool,
+    /// The baseline is the measured build itself, and the run fails unless they come out equal.
+    against_itself: bool,
+    with_kafka: bool,
     /// Runs the parts that the saved run lacks.
     resume: bool,
     /// The size of the part `scale`. The part `metadata` takes this and ten times as many.
     pub partitions: u64,
-    /// The directory of another build, which takes turns in the parts about writing and starting. Its figures are only printed.
+    /// The directory of another build, which takes turns too. Its figures are only printed.
     pub baseline: Option<PathBuf>,
     /// The page whose tables are replaced; `None` only prints them.
     page: Option<PathBuf>,
@@ -130,7 +141,7 @@ impl Options {
     fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options> {
         let all = || PAGE_PARTS.into_iter().chain(OTHER_PARTS);
         let (mut quick, mut print, mut parts) = (false, false, Vec::new());
-        let (mut tune, mut resume) = (false, false);
+        let (mut tune, mut against_itself, mut resume) = (false, false, false);
         let (mut partitions, mut baseline, mut page, mut readme) = (None, None, None, None);
         while let Some(argument) = arguments.next() {
             let mut value = || arguments.next().with_context(|| format!("{argument} needs a value"));
@@ -140,6 +151,7 @@ impl Options {
                 "--quick" => quick = true,
                 "--print" => print = true,
                 "--tune" => tune = true,
+                "--self" => (against_itself, baseline) = (true, Some(broker::programs())),
                 "--resume" => resume = true,
                 "--partitions" => partitions = Some(value()?.parse().context("--partitions needs a number")?),
                 "--baseline" => baseline = Some(clients::root().join(value()?)),
@@ -148,11 +160,10 @@ impl Options {
                 family @ ("cluster" | "registry") => {
                     parts.extend(all().filter(|(name, ..)| name.starts_with(family)))
                 }
-                "promises" => parts.extend(all().filter(|part| ["produce", "steady"].contains(&part.0))),
                 name => match all().find(|part| part.0 == name) {
                     Some(part) => parts.push(part),
                     None => bail!(
-                        "usage: make bench ARGS=\"[--quick] [--tune] [--resume] [--print] [--page FILE] [--readme FILE] \
+                        "usage: make bench ARGS=\"[--quick] [--tune] [--self] [--resume] [--print] [--page FILE] [--readme FILE] \
                          [--partitions COUNT] [--baseline DIRECTORY] [{}]...\"",
                         all().map(|part| part.0).collect::<Vec<_>>().join("|")
                     ),
@@ -170,9 +181,11 @@ impl Options {
         if let Some(program) = baseline.as_ref().map(|directory| directory.join("ottla-broker")) {
             ensure!(program.exists(), "--baseline: {} is missing", program.display());
         }
-        let fills_tables = (parts.is_empty() || is_only_clients(&parts)) && !quick && !tune;
+        let with_kafka = !tune && !against_itself;
+        let fills_tables = (parts.is_empty() || is_only_clients(&parts)) && !quick && with_kafka;
         if parts.is_empty() {
-            parts.extend(PAGE_PARTS.into_iter().filter(|part| !tune || TUNED_PARTS.contains(&part.0)));
+            let names = if against_itself { &SELF_PARTS[..] } else { &TUNED_PARTS };
+            parts.extend(PAGE_PARTS.into_iter().filter(|part| with_kafka || names.contains(&part.0)));
         }
         if page.is_none() && fills_tables {
             page = Some(clients::root().join("docs/reference/benchmarks.md"));
@@ -180,9 +193,27 @@ impl Options {
         }
         let page = page.filter(|_| !print);
         ensure!(!resume || page.is_some(), "--resume only continues a run that writes a page");
-        Ok(Options { quick, tune, resume, partitions, baseline, page, readme, parts, kept: Kept::new() })
+        Ok(Options {
+            quick,
+            tune,
+            against_itself,
+            with_kafka,
+            resume,
+            partitions,
+            baseline,
+            page,
+            readme,
+            parts,
+            kept: Kept::new(),
+        })
     }
 
+    /// The rounds of a comparison.
+    fn rounds(&self) -> usize {
+        if self.quick { 1 } else { pairs::ROUNDS }
+    }
+
+    /// The repetitions of other measurements.
     fn turns(&self) -> usize {
         if self.quick { 1 } else { 3 }
     }
@@ -212,7 +243,7 @@ impl Options {
         }
         let mut files = vec![
             (path.clone(), page::page(path, report, &PAGE_PARTS.map(|part| part.0))?),
-            (path.with_extension("svg"), page::chart(report)),
+            (path.with_extension("svg"), chart::svg(&headlines::opening(report))),
         ];
         if let Some(path) = &self.readme {
             files.push((path.clone(), page::readme(path, report)?));
@@ -235,11 +266,6 @@ fn is_only_clients(parts: &[Part]) -> bool {
     matches!(parts, [(CLIENTS_PART, ..)])
 }
 
-fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values[(values.len() - 1) / 2].midpoint(values[values.len() / 2])
-}
-
 /// The median milliseconds of `step`, which is repeated without pause for this long.
 fn median_ms(length: Duration, mut step: impl FnMut()) -> f64 {
     let mut times = Vec::new();
@@ -248,7 +274,7 @@ fn median_ms(length: Duration, mut step: impl FnMut()) -> f64 {
         step();
         times.push(ms(began.elapsed()));
     });
-    median(times)
+    pairs::median(&times)
 }
 
 fn ms(duration: Duration) -> f64 {
@@ -275,6 +301,9 @@ fn main() -> Result<()> {
         }
         let began = Instant::now();
         options.kept.retain_kafka(kafka_nodes);
+        if !PAGE_PARTS[..BALLAST_PARTS].iter().any(|part| part.0 == name) {
+            options.kept.ballast().clear();
+        }
         report.begin(name);
         if options.resume && !report.resumed.iter().any(|part| part == name) {
             report.resumed.push(name.to_owned());
@@ -297,8 +326,14 @@ fn main() -> Result<()> {
         fs::write(&path, text).with_context(|| format!("writing {}", path.display()))?;
         println!("wrote {}", path.display());
     }
+    let must_be_equal = options.against_itself;
     drop(options);
     println!("with the removal of its files, the run took {} s", run_began.elapsed().as_secs());
     ensure!(failed.is_empty(), "these parts failed: {}", failed.join(" "));
+    ensure!(
+        !must_be_equal || report.unequal.is_empty(),
+        "Ottla differs from itself by more than a tenth, so this machine is too noisy for these rows:\n{}",
+        report.unequal.join("\n")
+    );
     Ok(())
 }

@@ -1,14 +1,15 @@
-//! Writes a run into the page, its chart and the README. Tables are replaced whole, so no row of another run remains.
+//! Writes a run into the page and the README. Tables are replaced whole, so no row of another run remains.
 
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use crate::report::{Report, cores, number};
-use crate::{chart, headlines};
+use crate::headlines;
+use crate::report::{Compared, Report, cores, number};
 
 /// The ends of the tables' first lines, by which they are found.
+const OPENING: &str = "| Ottla | Kafka | ratio |";
 const COMPARED: &str = "| Ottla | Kafka | ratio | part |";
 const OTHERS: &str = "| Ottla | compared with | part |";
 const CLIENTS: &str = "| `ottla-client-sdk` | rust-rdkafka | franz-go |";
@@ -27,17 +28,12 @@ pub fn page(path: &Path, report: &Report, parts: &[&str]) -> Result<String> {
     }
     replace_line(&mut lines, "Machine: ", &format!("{}.", report.machine))?;
     replace_line(&mut lines, "Last run: ", &run.join(" "))?;
-    let compared = report.compared.iter().map(|row| {
-        format!(
-            "| {} | {} | {} | {} | `{}` |",
-            row.marked_name(),
-            row.ottla,
-            row.kafka,
-            row.ratio_text(),
-            row.part
-        )
-    });
-    replace_table(&mut lines, "load", COMPARED, compared)?;
+    let cells = |row: &Compared| {
+        format!("| {} | {} | {} | {} |", row.marked_name(), row.ottla, row.kafka, row.ratio_text())
+    };
+    replace_table(&mut lines, "load", OPENING, headlines::opening(report).into_iter().map(cells))?;
+    let all = report.compared.iter().map(|row| format!("{} `{}` |", cells(row), row.part));
+    replace_table(&mut lines, "load", COMPARED, all)?;
     let others = report
         .others
         .iter()
@@ -54,16 +50,12 @@ pub fn clients(path: &Path, report: &Report) -> Result<String> {
     Ok(lines.join("\n") + "\n")
 }
 
-pub fn chart(report: &Report) -> String {
-    chart::svg(&report.compared.iter().map(|row| (row.marked_name(), row.ratio)).collect::<Vec<_>>())
-}
-
 /// The README with the figures of this run.
 pub fn readme(path: &Path, report: &Report) -> Result<String> {
     let mut lines = read(path)?;
-    let rows = headlines::choose(report).into_iter().map(|row| {
+    let rows = headlines::readme(report).into_iter().map(|row| {
         let [ottla, kafka] = [&row.ottla, &row.kafka].map(|sample| number(sample.median()));
-        format!("| {} | {ottla} | {kafka} | {} |", row.name, row.ratio_text())
+        format!("| {} | {ottla} | {kafka} | {} |", row.marked_name(), row.ratio_text())
     });
     replace_table(&mut lines, &format!("on {} cores", cores()), HEADLINES, rows)?;
     Ok(lines.join("\n") + "\n")

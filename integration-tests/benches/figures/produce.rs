@@ -1,91 +1,85 @@
-//! Writes large batches with librdkafka and reads them again, beside Kafka and beside the ceilings of the machine. Each load has a
-//! pair of its own, so that the disk holds the records of only one.
+//! Writes as fast as possible, with the method of [`crate::bulk`]. Each load is a part of its own, so that the disk holds the records
+//! of only one.
 //!
-//! `produce` and `sustained` write to 6 partitions with librdkafka. `linger.ms=1000` is the default of
-//! `rdkafka_performance`; the linger of the last batches is part of that row's time.
+//! `produce`, `small-batches` and `cluster-cost` send ready batches. `partitions` uses one producer of Java's client, which puts many
+//! partitions into one request.
 
-use std::time::Instant;
+use std::fs::File;
+use std::time::Duration;
 
+use crate::Options;
+use crate::batches::Flood;
+use crate::bulk::{self, TURN_BYTES, TURN_MS};
+use crate::ceilings::Writes;
+use crate::load::RECORD_BYTES;
 use crate::loads::Loads;
-use crate::ranges::TURNS_MAX;
 use crate::report::{Better, Report};
-use crate::turns::{Measured, Pair, Role, sync_disk};
-use crate::{Options, ceilings, load, mb_s};
+use crate::turns::{Measured, Pair, Side};
 
-pub const WRITING: &str = "writing large batches, MB/s";
-pub const READING: &str = "reading 6 partitions with Java, MB/s";
-const TOPIC: &str = "large";
-const PARTITIONS: i32 = 6;
-const WARM_MS: u64 = 8_000;
-const SUSTAINED_MS: u64 = 5_000;
+const TOPIC: &str = "bulk";
 
-pub fn figures(options: &Options, report: &mut Report) {
-    let read_cpu = (!options.tune).then(|| linger_and_read(options, report));
-    let pair = start(options, &[Role::Baseline, Role::SlowSync, Role::InMemory, Role::OnDisk]);
-    pair.warm(1_000, |side, length| load::flood(side, TOPIC, length));
-    let [written, write_cpu] =
-        pair.measure(1_500, |side, length| side.cost(|| load::flood(side, TOPIC, length)));
-    report.beside_kafka(WRITING, &written, Better::Higher);
-    report.beside_kafka("writing large batches, broker CPU, s/GB", &write_cpu.defaults(), Better::Lower);
-    drop(pair);
-    let Some(read_cpu) = read_cpu else { return };
+pub fn large_batches(options: &Options, report: &mut Report) {
+    const NAME: &str = "writing batches of 1 MB to 6 partitions";
+    const CEILING: &str = "a loop that receives, checksums and writes, and syncs at the end";
+    let pair = Pair::single(options, &[]);
+    let _filler = prepare(options, &pair, 6, 1_000, 8_000);
+    let ceiling = Writes::new();
+    let figures = pair.measure_with_ceiling(TURN_MS, turn(1_000), |length| ceiling.cost(length));
+    rows(report, NAME, &figures);
+    report.beside_ceiling(&format!("{NAME}, MB/s"), &figures[0], CEILING);
+    report.beside_ceiling(&format!("{NAME}, CPU, s/GB"), &figures[1], CEILING);
+}
 
-    sync_disk();
-    let synced = (0..options.turns()).map(|_| ceilings::synced_mb_s(options, PARTITIONS)).collect();
-    let [received, sent] = ceilings::cpu_s_per_gb(options);
-    for (name, measured, ceiling, how) in [
-        (WRITING, written, synced, "6 threads that write and sync 1 MiB at a time"),
-        (
-            "writing, CPU s/GB",
-            write_cpu,
-            received,
-            "a loop that receives, checksums and writes, without sync",
-        ),
-        ("reading, CPU s/GB", read_cpu, sent, "a loop that reads the page cache and sends"),
-    ] {
-        report.row(name, measured.ottla(), &format!("{ceiling}: {how}"));
+pub fn small_batches(options: &Options, report: &mut Report) {
+    let pair = Pair::single(options, &[]);
+    let _filler = prepare(options, &pair, 200, 16, 10_000);
+    rows(report, "writing batches of 16 KiB to 200 partitions", &pair.measure(TURN_MS, turn(16)));
+}
+
+pub fn replicated(options: &Options, report: &mut Report) {
+    let pair = Pair::clusters(options);
+    // Three compilers share the machine, so the warm-up is long.
+    let _filler = prepare(options, &pair, 48, 128, 20_000);
+    let figures = pair.measure(TURN_MS, turn(128));
+    rows(report, "writing batches of 128 KiB to 48 partitions with 3 replicas", &figures);
+    // The sizing guide refers to this row.
+    report.row("writing 3 replicas, CPU of all brokers, s/GB", figures[1].ottla(), "-");
+}
+
+pub fn with_java(options: &Options, report: &mut Report) {
+    let (pair, mut java) = (Pair::single(options, &[]), Loads::java());
+    pair.create_topic(TOPIC, options.scaled(1_000) as i32);
+    let mut load = |side: &Side, length| java.run("flood", side, TOPIC, length);
+    pair.warm(15_000, &mut load);
+    let _filler = bulk::fill_memory(options);
+    let [rate] =
+        pair.measure(TURN_MS, |side, length| [bulk::rate(|| load(side, length)) * 1e6 / RECORD_BYTES as f64]);
+    report.beside_kafka("writing to 1,000 partitions with Java, records/s", &rate, Better::Higher);
+}
+
+/// Creates the topic, warms the brokers and fills the memory.
+fn prepare(
+    options: &Options,
+    pair: &Pair,
+    partitions: i32,
+    batch_records: usize,
+    warm_ms: u64,
+) -> Option<File> {
+    pair.create_written_topic(TOPIC, partitions);
+    let flood = Flood { bytes_max: 2.0 * TURN_BYTES, ..Flood::new(TOPIC, batch_records) };
+    pair.warm(warm_ms, |side, length| flood.run(side.address, length));
+    bulk::fill_memory(options)
+}
+
+fn turn(batch_records: usize) -> impl Fn(&Side, Duration) -> [f64; 2] {
+    move |side, length| {
+        let flood = Flood { bytes_max: TURN_BYTES / side.nodes() as f64, ..Flood::new(TOPIC, batch_records) };
+        bulk::cost(|| flood.run(side.address, length))
     }
 }
 
-/// Long turns that end when the page cache is written out, so that Kafka has to use the disk too.
-pub fn sustained(options: &Options, report: &mut Report) {
-    let mut rate = [Measured::default()];
-    for turn in 0..TURNS_MAX {
-        let pair = start(options, &[Role::Baseline]);
-        if !pair.is_kafka_warm {
-            pair.warm(WARM_MS, |side, length| load::flood(side, TOPIC, length));
-        }
-        let needs_more = pair.take_turn(turn, &mut rate, |side| {
-            let [bytes, seconds] = load::flood(side, TOPIC, options.time(SUSTAINED_MS));
-            let began = Instant::now();
-            sync_disk();
-            [mb_s([bytes, seconds + began.elapsed().as_secs_f64()])]
-        });
-        if !needs_more {
-            break;
-        }
-    }
-    report.beside_kafka("sustained writing until all is on disk, MB/s", &rate[0], Better::Higher);
-}
-
-fn start<'a>(options: &'a Options, variants: &[Role]) -> Pair<'a> {
-    let pair = Pair::single(options, variants);
-    pair.create_topic(TOPIC, PARTITIONS);
-    pair
-}
-
-/// Returns the brokers' CPU time for reading.
-fn linger_and_read(options: &Options, report: &mut Report) -> Measured {
-    let pair = start(options, &[]);
-    pair.warm(WARM_MS, |side, length| load::flood(side, TOPIC, length));
-    let [lingering] = pair.measure(4_000, |side, length| {
-        [mb_s(load::flood_with(side, TOPIC, length, &[("linger.ms", "1000")]))]
-    });
-    let mut java = Loads::java();
-    pair.warm(4_000, |side, length| java.run::<2>("read", side, TOPIC, length));
-    let [read, cpu] = pair.measure(1_000, |side, length| side.cost(|| java.run("read", side, TOPIC, length)));
-    report.beside_kafka(READING, &read, Better::Higher);
-    report.beside_kafka("reading 6 partitions with Java, broker CPU, s/GB", &cpu, Better::Lower);
-    report.beside_kafka("writing large batches with `linger.ms=1000`, MB/s", &lingering, Better::Higher);
-    cpu
+/// Reports the figures of [`bulk::cost`].
+pub fn rows(report: &mut Report, load: &str, [rate, cpu]: &[Measured; 2]) {
+    report.beside_kafka(&format!("{load}, MB/s"), rate, Better::Higher);
+    report.beside_kafka(&format!("{load}, CPU, s/GB"), cpu, Better::Lower);
 }

@@ -1,4 +1,4 @@
-//! Clients of a quiet topic: a few consumers and monitors of many partitions, and many consumers of one partition.
+//! Clients of a quiet topic: a few consumers of many partitions, and many consumers of one partition.
 //!
 //! Both parts send requests without a client library, and write one record per request with `acks=all`.
 //! Opening connections and fetch sessions is not measured.
@@ -6,8 +6,7 @@
 //! `fan-out` writes up to 5 records/s to one partition, on which 1,000 consumers wait without fetch sessions.
 //!
 //! `wide` has one topic of 2,000 partitions. Four consumers read all of them with fetch sessions, while up to
-//! 100 records/s are written. Then one connection requests all end offsets without pause, and then the
-//! topic's metadata.
+//! 100 records/s are written.
 
 use std::time::Duration;
 
@@ -23,34 +22,23 @@ use crate::Options;
 use crate::batches::{self, VERSION, acknowledged, named};
 use crate::load::{one_record, repeat_at};
 use crate::report::{Better, Report, count};
-use crate::turns::{Pair, Role, Side};
+use crate::turns::{Pair, Side};
 
 const TOPIC: &str = "quiet";
 
 pub fn wide(options: &Options, report: &mut Report) {
-    let (pair, partitions) = (Pair::single(options, &[Role::Baseline]), options.scaled(2_000) as i32);
+    let (pair, partitions) = (Pair::single(options, &[]), options.scaled(2_000) as i32);
     pair.create_written_topic(TOPIC, partitions);
-    let mut row = |what: &str, unit: &str, load: &dyn Fn(&Side, Duration) -> [f64; 1]| {
-        pair.warm(8_000, load);
-        let [cpu] = pair.measure(1_000, load);
-        let name = format!("{what} of {} partitions, broker CPU, µs/{unit}", count(partitions as u64));
-        report.beside_kafka(&name, &cpu, Better::Lower);
-    };
-    row("4 consumers", "delivered record", &|side, length| {
-        follow(side, 4, partitions, Duration::from_millis(10), length)
-    });
-    row("end offsets", "request", &|side, length| {
-        monitor(side, length, |connection| assert!(!end_offsets(connection, partitions).contains(&0)))
-    });
-    row("metadata", "request", &|side, length| {
-        monitor(side, length, |connection| {
-            assert_eq!(connection.metadata(TOPIC).topics[0].partitions.len(), partitions as usize);
-        })
-    });
+    let turn = |side: &Side, length| follow(side, 4, partitions, Duration::from_millis(10), length);
+    pair.warm(8_000, turn);
+    let [cpu] = pair.measure(1_000, turn);
+    let name =
+        format!("4 consumers of {} partitions, broker CPU, µs/delivered record", count(partitions as u64));
+    report.beside_kafka(&name, &cpu, Better::Lower);
 }
 
 pub fn fan_out(options: &Options, report: &mut Report) {
-    let (pair, consumers) = (Pair::single(options, &[Role::Baseline]), options.scaled(1_000));
+    let (pair, consumers) = (Pair::single(options, &[]), options.scaled(1_000));
     pair.create_written_topic(TOPIC, 1);
     // Without pauses, Kafka's code is compiled sooner.
     pair.warm(8_000, |side, length| follow(side, consumers, 1, Duration::ZERO, length));
@@ -58,12 +46,6 @@ pub fn fan_out(options: &Options, report: &mut Report) {
         pair.measure(1_000, |side, length| follow(side, consumers, 1, Duration::from_millis(200), length));
     let name = format!("{} consumers of 1 partition, broker CPU, µs/delivered record", count(consumers));
     report.beside_kafka(&name, &cpu, Better::Lower);
-}
-
-/// Repeats a request without pause. Returns the broker's microseconds of CPU for each.
-fn monitor(side: &Side, length: Duration, request: impl Fn(&mut Connection)) -> [f64; 1] {
-    let mut connection = Connection::open(side.address);
-    [side.cpu_us_each(|| repeat_at(Duration::ZERO, length, |_| request(&mut connection)))]
 }
 
 fn end_offsets(connection: &mut Connection, partitions: i32) -> Vec<i64> {

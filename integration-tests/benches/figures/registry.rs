@@ -2,7 +2,7 @@
 //!
 //! `registry-lookups` asks for 10,000 Avro schemas on 8 connections, each of which waits for its response.
 //! `registry-validation` writes Avro records with a field for every seven bytes; its ready batches have 1,000
-//! records of 100 bytes.
+//! records of 100 bytes. It uses the method of [`crate::bulk`], with turns of half the size.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
@@ -10,17 +10,18 @@ use std::time::{Duration, Instant};
 
 use ottla_integration_tests::batch::{Batch, varint};
 use ottla_integration_tests::broker::free_port;
-use ottla_integration_tests::requests::{Topic, produce_request};
+use ottla_integration_tests::requests::produce_request;
 use ottla_integration_tests::wire::Connection;
 use ottla_integration_tests::{Broker, BrokerOptions, http, wait_until};
 use serde_json::json;
 
-use crate::batches::{Flood, acknowledged};
+use crate::batches::{Flood, acknowledged, write_to_each};
+use crate::bulk::{self, TURN_BYTES, TURN_MS};
 use crate::load::{PATIENCE, now_ms};
 use crate::report::Report;
 use crate::sample::Sample;
-use crate::turns::{Side, sync_disk};
-use crate::{Options, ms};
+use crate::turns::sync_disk;
+use crate::{Options, ms, pairs};
 
 const SCHEMAS: usize = 10_000;
 const CONNECTIONS: usize = 8;
@@ -115,27 +116,28 @@ pub fn loading(options: &Options, report: &mut Report) {
 
 /// Writes to each of the topics in turns, and reports the rates as ratios to that without validation.
 pub fn validation(options: &Options, report: &mut Report) {
-    let load = |side: &Side, topic: &Topic, id| {
-        let value = &order(id, SMALL_RECORD_BYTES);
-        let flood =
-            Flood { topic: &topic.name, partitions: 1, request_partitions: 1, batch_records: 1_000, value };
-        flood.run(Connection::open(side.address), options.time(1_000))
-    };
+    let host = Host::start(TOPICS.iter().map(|(name, _)| format!("{name}-value")));
+    let address = host.broker.address();
+    let values = [1, 2, 3].map(|id| order(id, SMALL_RECORD_BYTES));
+    for ((topic, settings), value) in TOPICS.iter().zip(&values) {
+        Connection::open(address).create_topic(topic, 6, settings);
+        write_to_each(address, topic, value);
+    }
+    let _filler = bulk::fill_memory(options);
     let mut measured = [Vec::new(), Vec::new(), Vec::new()];
-    for turn in 0..options.turns() {
-        // A new one, so that the disk does not fill up.
-        let host = Host::start(TOPICS.iter().map(|(name, _)| format!("{name}-value")));
-        let side = Side::of(&host.broker);
-        for index in (0..TOPICS.len()).map(|index| (index + turn) % TOPICS.len()) {
-            let topic = Connection::open(side.address).create_topic(TOPICS[index].0, 6, TOPICS[index].1);
-            sync_disk();
-            let id = i32::try_from(index + 1).expect("a few");
-            measured[index].push(side.cost(|| load(&side, &topic, id)));
-        }
+    // The topic without validation is in the middle, since it belongs to both pairs.
+    for index in (0..options.rounds()).flat_map(|round| pairs::order(round, vec![1, 0, 2])) {
+        let flood = Flood {
+            value: &values[index],
+            bytes_max: TURN_BYTES / 2.0,
+            ..Flood::new(TOPICS[index].0, 1_000)
+        };
+        sync_disk();
+        measured[index].push(bulk::cost(|| flood.run(address, options.time(TURN_MS / 2))));
     }
     let [[plain_rate, plain_cpu], ids, records] = measured.map(|turns| Sample::columns(&turns));
     for (what, [rate, cpu]) in [("checking ids", ids), ("decoding records", records)] {
-        let beside = format!("{}: broker CPU / CPU without", cpu.over(&plain_cpu));
+        let beside = format!("{}: CPU / CPU without", cpu.over(&plain_cpu));
         let name = format!("{what}, ready batches of small records: rate / rate without");
         report.row(&name, &rate.over(&plain_rate), &beside);
     }

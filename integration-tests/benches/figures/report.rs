@@ -8,12 +8,10 @@ use anyhow::{Context, Result, ensure};
 use ottla_integration_tests::broker;
 use serde_json::json;
 
+use crate::pairs;
 use crate::sample::Sample;
 use crate::starvation::WAITING_THREADS_MAX;
 use crate::turns::{Measured, PAIRINGS, Role};
-
-/// Replaces the ratio of a row whose ranges overlap.
-pub const ABOUT_EQUAL: &str = "about equal";
 
 /// Which way a figure is better.
 #[derive(Clone, Copy)]
@@ -23,15 +21,11 @@ pub enum Better {
 }
 
 impl Better {
-    /// `None` if the ranges overlap.
-    fn clear_ratio(self, own: &Sample, other: &Sample) -> Option<f64> {
-        (!own.overlaps(other)).then(|| self.ratio(own, other))
-    }
-
-    fn ratio(self, own: &Sample, other: &Sample) -> f64 {
+    /// How many times better `own` is in each round.
+    fn ratios(self, own: &Sample, other: &Sample) -> Sample {
         match self {
-            Better::Higher => own.median() / other.median(),
-            Better::Lower => other.median() / own.median(),
+            Better::Higher => own.over(other),
+            Better::Lower => other.over(own),
         }
     }
 }
@@ -42,19 +36,19 @@ pub struct Compared {
     pub name: String,
     pub ottla: Sample,
     pub kafka: Sample,
-    /// Above 1 where Ottla is better; `None` if the ranges overlap.
-    pub ratio: Option<f64>,
+    /// Above 1 where Ottla is better.
+    pub ratio: Sample,
     /// Kafka's threads that waited for a core.
     waiting: f64,
 }
 
 impl Compared {
-    pub fn is_starved(&self) -> bool {
+    fn is_starved(&self) -> bool {
         self.waiting > WAITING_THREADS_MAX
     }
 
     pub fn is_loss(&self) -> bool {
-        self.ratio.is_some_and(|ratio| ratio < 1.0)
+        self.ratio.median() < 1.0
     }
 
     pub fn marked_name(&self) -> String {
@@ -62,11 +56,7 @@ impl Compared {
     }
 
     pub fn ratio_text(&self) -> String {
-        match self.ratio {
-            None => ABOUT_EQUAL.to_owned(),
-            Some(ratio) if self.is_loss() => format!("**{ratio:.2}**"),
-            Some(ratio) => format!("{ratio:.2}"),
-        }
+        if self.is_loss() { format!("**{}**", self.ratio) } else { self.ratio.to_string() }
     }
 }
 
@@ -85,6 +75,8 @@ pub struct Report {
     pub finished: Vec<String>,
     /// The parts that `--resume` has run.
     pub resumed: Vec<String>,
+    /// The rows in which Ottla and the baseline differ by more than a tenth.
+    pub unequal: Vec<String>,
     /// The part that runs.
     part: String,
 }
@@ -101,7 +93,7 @@ impl Report {
     }
 
     pub fn save(&self, path: &Path) -> Result<()> {
-        let row = |it: &Compared| json!([it.part, it.name, it.ottla.0, it.kafka.0, it.ratio, it.waiting]);
+        let row = |it: &Compared| json!([it.part, it.name, it.ottla.0, it.kafka.0, it.ratio.0, it.waiting]);
         let compared: Vec<_> = self.compared.iter().map(row).collect();
         let all = json!([
             self.machine,
@@ -126,7 +118,7 @@ impl Report {
             name,
             ottla: Sample(ottla),
             kafka: Sample(kafka),
-            ratio,
+            ratio: Sample(ratio),
             waiting,
         };
         let compared = compared.into_iter().map(row).collect();
@@ -139,7 +131,7 @@ impl Report {
             clients,
             finished,
             resumed,
-            part: String::new(),
+            ..Report::default()
         };
         let now = Report::new()?;
         ensure!(saved.machine == now.machine, "the last run was on another machine");
@@ -167,13 +159,7 @@ impl Report {
             else {
                 continue;
             };
-            if own == Role::SlowSync && better.ratio(&ottla, measured.ottla()) > 1.0 {
-                println!(
-                    "  {variant}{name}: {ottla} | left out: better than without the delay, which is noise"
-                );
-                continue;
-            }
-            let (ratio, waiting) = (better.clear_ratio(&ottla, &kafka), measured.waiting[&other].median());
+            let (ratio, waiting) = (better.ratios(&ottla, &kafka), measured.waiting[&other].median());
             let row = Compared {
                 part: self.part.clone(),
                 name: format!("{variant}{name}"),
@@ -192,10 +178,25 @@ impl Report {
             self.compared.push(row);
         }
         if let Some(baseline) = measured.values.get(&Role::Baseline) {
-            print_baseline(name, measured.ottla(), baseline, better);
-        } else if measured.values.len() == 1 {
+            self.beside_baseline(name, measured.ottla(), baseline, better);
+        } else if !measured.values.contains_key(&Role::Kafka) {
             println!("  {name}: {}", measured.ottla());
         }
+    }
+
+    /// Only prints the comparison with another build.
+    pub fn beside_baseline(&mut self, name: &str, own: &Sample, baseline: &Sample, better: Better) {
+        let ratios = better.ratios(own, baseline);
+        println!("  {name}: {own} | baseline {baseline} | {ratios}");
+        if !pairs::are_equal(&ratios.0) {
+            self.unequal.push(name.to_owned());
+        }
+    }
+
+    /// Adds a row for a figure of [`crate::turns::Pair::measure_with_ceiling`].
+    pub fn beside_ceiling(&mut self, name: &str, measured: &Measured, description: &str) {
+        let (own, ceiling) = (measured.ottla(), &measured.values[&Role::Ceiling]);
+        self.row(name, own, &format!("{ceiling}: {description}; Ottla has {} times that", own.over(ceiling)));
     }
 
     /// Adds a row to the table without Kafka.
@@ -209,7 +210,7 @@ impl Report {
     pub fn cost(&mut self, name: &str, builds: &[Sample]) {
         self.row(name, &builds[0], "-");
         if let [own, baseline] = builds {
-            print_baseline(name, own, baseline, Better::Lower);
+            self.beside_baseline(name, own, baseline, Better::Lower);
         }
     }
 
@@ -220,15 +221,6 @@ impl Report {
         println!("  {name}: {own} | rust-rdkafka {rdkafka} | franz-go {franz}");
         self.clients.push([name.to_owned(), own, rdkafka, franz, self.part.clone()]);
     }
-
-    pub fn find(&self, name: &str) -> Option<&Compared> {
-        self.compared.iter().find(|row| row.name == name)
-    }
-}
-
-pub fn print_baseline(name: &str, own: &Sample, baseline: &Sample, better: Better) {
-    let caveat = if own.overlaps(baseline) { ", but the ranges overlap" } else { "" };
-    println!("  {name}: {own} | baseline {baseline} | {:.2}{caveat}", better.ratio(own, baseline));
 }
 
 /// With fewer decimals the larger it is, and commas between thousands.

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
+use crate::pairs;
 use crate::report::number;
-use crate::{median, ranges};
 
-/// It is shown as its median, with its [`ranges::range`].
+/// It is shown as its median, with the lowest and the highest value.
 #[derive(Clone, Default)]
 pub struct Sample(pub Vec<f64>);
 
@@ -20,16 +20,12 @@ impl Sample {
     }
 
     pub fn median(&self) -> f64 {
-        median(self.0.clone())
+        pairs::median(&self.0)
     }
 
-    pub fn overlaps(&self, other: &Sample) -> bool {
-        ranges::overlap(&self.0, &other.0)
-    }
-
-    /// The ratio in each turn.
+    /// The ratio in each round.
     pub fn over(&self, other: &Sample) -> Sample {
-        self.0.iter().zip(&other.0).map(|(own, other)| own / other).collect()
+        Sample(pairs::ratios(&self.0, &other.0))
     }
 }
 
@@ -45,7 +41,7 @@ impl fmt::Display for Sample {
         if self.0.len() == 1 {
             return write!(out, "{} (once)", number(median));
         }
-        let [low, high] = ranges::range(&self.0).map(number);
+        let [low, high] = [f64::min, f64::max].map(|pick| number(self.0.iter().copied().fold(median, pick)));
         write!(out, "{} ({low}–{high})", number(median))
     }
 }

@@ -12,7 +12,7 @@ use ottla_protocol::generated::produce::{PartitionProduceData, ProduceResponse};
 use crate::Options;
 use crate::load::now_ms;
 use crate::process::mib;
-use crate::report::{Better, Report, count, print_baseline};
+use crate::report::{Better, Report, count};
 use crate::sample::Sample;
 use crate::turns::sync_disk;
 
@@ -26,7 +26,7 @@ pub fn figures(options: &Options, report: &mut Report) {
         let stopped = measure(broker, options.partitions, |what, figure| {
             let (name, figure) = (name(what), Sample::once(figure));
             if let Some(own) = own.get(&name) {
-                print_baseline(&name, own, &figure, Better::Lower);
+                report.beside_baseline(&name, own, &figure, Better::Lower);
             } else {
                 report.row(&name, &figure, "-");
                 own.insert(name, figure);

@@ -1,8 +1,8 @@
-//! A broker whose syncs take 1 ms longer, as on a cloud's disk. The program is static, so strace adds the time.
+//! Slows down the syncs of a broker. The program is static, so strace adds the time.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
-use std::process::Command;
+use std::process::{Child, Command};
 
 use ottla_integration_tests::{broker, work_directory};
 use tempfile::TempDir;
@@ -15,7 +15,7 @@ syncs=fdatasync,fsync,syncfs
 exec strace -D -f --seccomp-bpf -qq -o /dev/null --trace=$syncs,set_robust_list,prctl --inject=$syncs:delay_exit=1000 "$0.real" "$@"
 "#;
 
-/// A directory with such an `ottla-broker`; `None` without strace or the permission to trace.
+/// A directory with an `ottla-broker` whose syncs take 1 ms longer, as on a cloud's disk. It is `None` without strace or the permission to trace.
 pub fn programs() -> Option<TempDir> {
     let directory = tempfile::tempdir_in(work_directory()).expect("a directory");
     let script = directory.path().join("ottla-broker");
@@ -28,4 +28,31 @@ pub fn programs() -> Option<TempDir> {
     }
     println!("  no rows with slower syncs: {}", String::from_utf8_lossy(&tried.stderr).trim());
     None
+}
+
+/// Delays each sync of a running process by 200 ms, until it is dropped.
+pub struct Tracer(Child);
+
+impl Tracer {
+    /// `None` if strace is missing.
+    pub fn attach(pid: u32) -> Option<Tracer> {
+        let mut command = Command::new("strace");
+        command.args(["-f", "-qq", "-o", "/dev/null", "-p", &pid.to_string()]);
+        command
+            .args(["--trace=fdatasync,fsync,syncfs", "--inject=fdatasync,fsync,syncfs:delay_enter=200000"]);
+        command.spawn().ok().map(Tracer)
+    }
+
+    /// It ends by itself without the permission to trace.
+    pub fn has_ended(&mut self) -> bool {
+        self.0.try_wait().expect("own child").is_some()
+    }
+}
+
+impl Drop for Tracer {
+    fn drop(&mut self) {
+        // It may already have ended.
+        self.0.kill().ok();
+        self.0.wait().ok();
+    }
 }

@@ -19,7 +19,7 @@ use crate::Options;
 use crate::load::PATIENCE;
 use crate::loads::Loads;
 use crate::report::{Better, Report};
-use crate::slow_disk::Tracer;
+use crate::slow_sync::Tracer;
 use crate::starvation::Waits;
 use crate::turns::{Measured, Pair, Role, Side, sync_disk};
 
@@ -32,20 +32,14 @@ const REST_MS: u64 = 2_000;
 const SETTLE: Duration = Duration::from_secs(10);
 
 pub fn single(options: &Options, report: &mut Report) {
-    percentiles(
-        &Pair::single(options, &[Role::Baseline, Role::SlowSync]),
-        &mut Loads::calm_java(),
-        15_000,
-        "",
-        report,
-    );
+    percentiles(&Pair::single(options, &[Role::SlowSync]), &mut Loads::calm_java(), 15_000, "", report);
 }
 
 pub fn cluster(options: &Options, report: &mut Report) {
-    let (pair, mut java) = (Pair::clusters(options, &[Role::Baseline]), Loads::calm_java());
+    let (pair, mut java) = (Pair::clusters(options), Loads::calm_java());
     // Three compilers share the machine.
     percentiles(&pair, &mut java, 30_000, " with 3 replicas", report);
-    if !options.tune {
+    if options.with_kafka {
         rolling(options, pair, &mut java, report);
     }
 }
@@ -53,13 +47,13 @@ pub fn cluster(options: &Options, report: &mut Report) {
 /// Each sync of one node takes 200 ms. The turns of a side follow each other, since an idle node soon counts as recovered.
 pub fn straggler(options: &Options, report: &mut Report) {
     const NAME: &str = "producer to consumer while 1 of 3 nodes has a slow disk, p99, ms";
-    let (pair, mut java) = (Pair::clusters(options, &[]), Loads::calm_java());
+    let (pair, mut java) = (Pair::clusters(options), Loads::calm_java());
     pair.create_topic(TOPIC, PARTITIONS);
     pair.warm_further(30_000, |side, length| turn(&mut java, side, TOPIC, length));
     let mut p99s = Measured::default();
-    for side in std::iter::once(pair.ottla()).chain((!options.tune).then(|| pair.kafka())) {
+    for side in pair.sides().iter().rev() {
         sync_disk();
-        let mut tracer = Tracer::attach(side.pids[2], "fdatasync,fsync,syncfs", &[]);
+        let mut tracer = Tracer::attach(side.pids[2]);
         turn(&mut java, side, TOPIC, SETTLE);
         if tracer.as_mut().is_none_or(Tracer::has_ended) {
             return report.row(NAME, &"-", "skipped: needs strace, and the permission to trace");

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
-use std::{fs, mem, thread};
+use std::{mem, thread};
 
-use ottla_integration_tests::bench::page_cache;
+use ottla_integration_tests::bench::{IN_SYNC, page_cache};
 use ottla_integration_tests::kafka::Kafka;
 use ottla_integration_tests::unauthenticated::raise_descriptor_limit;
 use ottla_integration_tests::wire::Connection;
@@ -15,26 +15,28 @@ use ottla_integration_tests::{Broker, BrokerOptions, Cluster, Node, process, wor
 use ottla_protocol::generated::ApiKey;
 use rustix::net::sockopt::set_socket_linger;
 
-use crate::kept::{IN_SYNC, remove_partitions};
-use crate::load::one_record;
+use crate::kept::remove_partitions;
+use crate::load::VALUE;
 use crate::sample::Sample;
 use crate::starvation::Waits;
-use crate::{Options, batches, mb_s, ranges, slow_sync};
+use crate::{Options, batches, mb_s, pairs, slow_sync};
 
 /// Ottla has no compiler to warm, but its files and buffers have to exist.
 const OTTLA_WARM_MS: u64 = 1_000;
 
-/// A configuration that takes turns. Each is measured once for a load, however many rows show it.
+/// A configuration that takes turns. They do so in this order or its reverse, so the two of a row follow each other where possible.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    Kafka,
-    Ottla,
-    /// The programs of `--baseline`.
-    Baseline,
     /// Ottla with 1 ms added to each sync.
     SlowSync,
     /// A topic of Ottla that acknowledges what is in memory.
     InMemory,
+    Kafka,
+    Ottla,
+    /// The programs of `--baseline`.
+    Baseline,
+    /// A plain loop of [`crate::ceilings`].
+    Ceiling,
     /// A topic of Kafka that acknowledges what is on disk.
     OnDisk,
 }
@@ -56,7 +58,7 @@ impl Role {
         match self {
             Role::InMemory => Some(("ottla.durability", "replicated")),
             Role::OnDisk => Some(("flush.messages", "1")),
-            Role::Kafka | Role::Ottla | Role::Baseline | Role::SlowSync => None,
+            Role::Kafka | Role::Ottla | Role::Baseline | Role::SlowSync | Role::Ceiling => None,
         }
     }
 }
@@ -77,25 +79,6 @@ impl Measured {
 
     pub fn ottla(&self) -> &Sample {
         &self.values[&Role::Ottla]
-    }
-
-    /// Whether another turn of this role could separate the ranges of one of its rows.
-    fn needs_turn(&self, role: Role) -> bool {
-        PAIRINGS.iter().any(|&(_, own, other)| {
-            let [Some(ottla), Some(kafka)] = [own, other].map(|role| self.values.get(&role)) else {
-                return false;
-            };
-            [own, other].contains(&role)
-                && self.values[&role].0.len() < ranges::TURNS_MAX
-                && ranges::are_undecided(&ottla.0, &kafka.0)
-        })
-    }
-
-    /// Only those with default settings and an ordinary disk.
-    pub fn defaults(&self) -> Measured {
-        let mut all = self.clone();
-        all.values.retain(|role, _| matches!(role, Role::Kafka | Role::Ottla | Role::Baseline));
-        all
     }
 }
 
@@ -170,18 +153,18 @@ pub struct Pair<'a> {
     /// Whether the next part gets this Kafka.
     pub shares_kafka: bool,
     /// Whether it has served earlier loads.
-    pub is_kafka_warm: bool,
+    is_kafka_warm: bool,
 }
 
 impl<'a> Pair<'a> {
-    /// One broker each, with its defaults, and those of these variants that the options allow.
+    /// One broker each, with its defaults. The variants only take part if Kafka does.
     pub fn single(options: &'a Options, variants: &[Role]) -> Self {
         Self::start(options, 1, variants)
     }
 
     /// The same with three nodes each, which are also the quorum.
-    pub fn clusters(options: &'a Options, variants: &[Role]) -> Self {
-        Self::start(options, 3, variants)
+    pub fn clusters(options: &'a Options) -> Self {
+        Self::start(options, 3, &[])
     }
 
     /// This Ottla, and the shared Kafka.
@@ -214,7 +197,7 @@ impl<'a> Pair<'a> {
     }
 
     fn with_shared_kafka(options: &'a Options, nodes: usize) -> Self {
-        if options.tune {
+        if !options.with_kafka {
             return Self::with_kafka(options, Vec::new());
         }
         let (nodes, is_warm) = options.kept.take_kafka(nodes);
@@ -226,13 +209,11 @@ impl<'a> Pair<'a> {
     fn start(options: &'a Options, nodes: usize, variants: &[Role]) -> Self {
         let mut pair = Self::with_shared_kafka(options, nodes);
         pair.start_ottla(Role::Ottla, nodes, None);
-        for &role in variants.iter().filter(|role| !options.tune || **role == Role::Baseline) {
+        if let Some(programs) = &options.baseline {
+            pair.start_ottla(Role::Baseline, nodes, Some(programs));
+        }
+        for &role in variants.iter().filter(|_| options.with_kafka) {
             match role {
-                Role::Baseline => {
-                    if let Some(programs) = &options.baseline {
-                        pair.start_ottla(role, nodes, Some(programs));
-                    }
-                }
                 Role::SlowSync => {
                     if let Some(programs) = slow_sync::programs() {
                         pair.start_ottla(role, nodes, Some(programs.path()));
@@ -240,7 +221,9 @@ impl<'a> Pair<'a> {
                 }
                 Role::InMemory => pair.sides.push(Side { role, ..pair.ottla().clone() }),
                 Role::OnDisk => pair.sides.push(Side { role, ..pair.kafka().clone() }),
-                Role::Kafka | Role::Ottla => unreachable!("these are no variants"),
+                Role::Kafka | Role::Ottla | Role::Baseline | Role::Ceiling => {
+                    unreachable!("these are no variants")
+                }
             }
         }
         pair
@@ -251,16 +234,11 @@ impl<'a> Pair<'a> {
             let broker = programs.into_iter().fold(BrokerOptions::default(), BrokerOptions::programs);
             return self.add_broker(role, broker.start());
         }
-        let mut cluster = Cluster::combined(&[IN_SYNC]);
+        let mut cluster = Cluster::prepare_combined(&[IN_SYNC]);
         if let Some(programs) = programs {
-            for node in cluster.nodes() {
-                node.kill();
-                // Older programs may be unable to read it.
-                fs::remove_dir_all(node.directory()).expect("its directory is removed");
-                node.use_programs(programs);
-            }
-            cluster = cluster.begin();
+            cluster.nodes().for_each(|node| node.use_programs(programs));
         }
+        let cluster = cluster.begin();
         let pids = cluster.brokers.iter().map(Node::pid).collect();
         self.sides.push(Side { role, address: cluster.brokers[0].socket_address(), pids });
         self.clusters.push(cluster);
@@ -271,12 +249,19 @@ impl<'a> Pair<'a> {
         self.brokers.push(broker);
     }
 
+    pub fn sides(&self) -> &[Side] {
+        &self.sides
+    }
+
     pub fn ottla(&self) -> &Side {
         self.sides.iter().find(|side| side.role == Role::Ottla).expect("Ottla always takes part")
     }
 
     pub fn kafka(&self) -> &Side {
-        self.sides.iter().find(|side| side.role == Role::Kafka).expect("this part needs Kafka: omit --tune")
+        self.sides
+            .iter()
+            .find(|side| side.role == Role::Kafka)
+            .expect("this part needs Kafka: omit --tune and --self")
     }
 
     /// Creates a topic on all sides, with a replica on each node.
@@ -299,12 +284,8 @@ impl<'a> Pair<'a> {
     /// The same with a record in each partition, so that all have a leader and a log.
     pub fn create_written_topic(&self, name: &str, partitions: i32) {
         self.create_topic(name, partitions);
-        let all: Vec<_> = (0..partitions).collect();
         for side in &self.sides {
-            let mut connection = Connection::open(side.address);
-            for some in all.chunks(100) {
-                batches::write(&mut connection, &batches::body(&side.topic(name), some, &one_record()));
-            }
+            batches::write_to_each(side.address, &side.topic(name), &VALUE);
         }
     }
 
@@ -315,8 +296,8 @@ impl<'a> Pair<'a> {
                 Role::Kafka => kafka_ms,
                 Role::OnDisk => OTTLA_WARM_MS.max(kafka_ms / 3),
                 // Without Kafka, the client is warmed here.
-                _ if self.options.tune => OTTLA_WARM_MS.max(kafka_ms / 5),
-                Role::Ottla | Role::Baseline | Role::SlowSync | Role::InMemory => OTTLA_WARM_MS,
+                _ if !self.options.with_kafka => OTTLA_WARM_MS.max(kafka_ms / 5),
+                _ => OTTLA_WARM_MS,
             };
             load(side, self.options.time(ms));
         }
@@ -324,47 +305,50 @@ impl<'a> Pair<'a> {
 
     /// The same for plain writes and reads, which need half of the time in a Kafka that has served earlier parts.
     pub fn warm_further<T>(&self, kafka_ms: u64, load: impl FnMut(&Side, Duration) -> T) {
-        self.warm(if self.is_kafka_warm || self.options.tune { kafka_ms / 2 } else { kafka_ms }, load);
+        self.warm(if self.is_kafka_warm || !self.options.with_kafka { kafka_ms / 2 } else { kafka_ms }, load);
     }
 
-    /// Runs a load in turns of this length, and returns its figures. Each figure whose ranges overlap causes more turns, so a load
-    /// should return only those that are reported.
+    /// Runs a load on all sides in turns of this length, and returns its figures.
     pub fn measure<const FIGURES: usize>(
         &self,
         turn_ms: u64,
         mut load: impl FnMut(&Side, Duration) -> [f64; FIGURES],
     ) -> [Measured; FIGURES] {
-        let mut figures = std::array::from_fn(|_| Measured::default());
-        let mut turn = 0;
-        while self.take_turn(turn, &mut figures, |side| load(side, self.options.time(turn_ms))) {
-            turn += 1;
-        }
-        figures
+        self.take_turns(None, |side| load(side.expect("there is no ceiling"), self.options.time(turn_ms)))
     }
 
-    /// Runs a load once on each side that needs this turn, and returns whether any needs another. The order rotates, since Kafka's
-    /// compilers may still be busy in the turn after its own.
-    pub fn take_turn<const FIGURES: usize>(
+    /// Like [`Pair::measure`], and the ceiling also takes a turn in each round.
+    pub fn measure_with_ceiling<const FIGURES: usize>(
         &self,
-        turn: usize,
-        figures: &mut [Measured; FIGURES],
-        mut load: impl FnMut(&Side) -> [f64; FIGURES],
-    ) -> bool {
-        let is_due = |turn, side: &Side, figures: &[Measured]| {
-            turn < self.options.turns() || figures.iter().any(|figure| figure.needs_turn(side.role))
-        };
-        let rotated = self.sides.iter().cycle().skip(turn + 1).take(self.sides.len());
-        let sides: Vec<_> = rotated.filter(|side| is_due(turn, side, figures)).collect();
-        for side in sides {
+        turn_ms: u64,
+        mut load: impl FnMut(&Side, Duration) -> [f64; FIGURES],
+        mut ceiling: impl FnMut(Duration) -> [f64; FIGURES],
+    ) -> [Measured; FIGURES] {
+        let length = self.options.time(turn_ms);
+        self.take_turns(Some(Role::Ceiling), |side| {
+            side.map_or_else(|| ceiling(length), |side| load(side, length))
+        })
+    }
+
+    /// `turn` gets no side for the ceiling.
+    fn take_turns<const FIGURES: usize>(
+        &self,
+        ceiling: Option<Role>,
+        mut turn: impl FnMut(Option<&Side>) -> [f64; FIGURES],
+    ) -> [Measured; FIGURES] {
+        let mut roles: Vec<_> = self.sides.iter().map(|side| side.role).chain(ceiling).collect();
+        roles.sort();
+        let mut figures = std::array::from_fn(|_| Measured::default());
+        for role in (0..self.options.rounds()).flat_map(|round| pairs::order(round, roles.clone())) {
             sync_disk();
             let before = Waits::of(&self.kafka_nodes);
-            let values = load(side);
+            let values = turn(self.sides.iter().find(|side| side.role == role));
             let waiting = Waits::of(&self.kafka_nodes).threads_since(&before);
             for (figure, value) in figures.iter_mut().zip(values) {
-                figure.add(side.role, value, waiting);
+                figure.add(role, value, waiting);
             }
         }
-        self.sides.iter().any(|side| is_due(turn + 1, side, figures))
+        figures
     }
 }
 

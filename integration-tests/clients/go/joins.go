@@ -28,7 +28,6 @@ type crowd struct {
 
 	guard      sync.Mutex
 	partitions [crowdPartitions]partitionState
-	changedAt  time.Time
 }
 
 type partitionState struct {
@@ -42,8 +41,7 @@ type partitionState struct {
 // joins is a load of the benchmark, with the input and output of Loads.java. LOAD is one of:
 //
 //	gather  brings the group to all of its members but one; no figures
-//	join    the last member joins; the milliseconds until all have their partitions
-//	pause   the same while records flow; the longest gap in milliseconds between records of a partition that stays
+//	pause   the last member joins while records flow; the longest gap in milliseconds between records of a partition that stays
 func joins([]string) {
 	crowds := map[string]*crowd{}
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
@@ -60,22 +58,12 @@ func joins([]string) {
 		case "gather":
 			group.resize(crowdMembers - 1)
 			fmt.Println()
-		case "join":
-			fmt.Println(group.join(length).Seconds() * 1e3)
 		case "pause":
 			fmt.Println(group.pause(length).Seconds() * 1e3)
 		default:
 			check(errors.New("no such load: " + load))
 		}
 	}
-}
-
-// join adds the last member, and returns the time to settle. It takes at least length.
-func (c *crowd) join(length time.Duration) time.Duration {
-	began := time.Now()
-	settledAt := c.resize(crowdMembers)
-	time.Sleep(length - time.Since(began))
-	return settledAt.Sub(began)
 }
 
 func (c *crowd) pause(length time.Duration) time.Duration {
@@ -90,7 +78,9 @@ func (c *crowd) pause(length time.Duration) time.Duration {
 		c.partitions[index].hasMoved, c.partitions[index].gap = false, 0
 	}
 	c.guard.Unlock()
-	c.join(length)
+	began := time.Now()
+	c.resize(crowdMembers)
+	time.Sleep(length - time.Since(began))
 	// Ends the gaps that are still open.
 	c.awaitRecords()
 	c.guard.Lock()
@@ -115,8 +105,8 @@ func (c *crowd) produce(running context.Context) {
 	}
 }
 
-// resize starts or closes members, and returns the time at which the partitions were evenly distributed.
-func (c *crowd) resize(size int) (settledAt time.Time) {
+// resize starts or closes members, and waits until the partitions are evenly distributed.
+func (c *crowd) resize(size int) {
 	for len(c.members) < size {
 		c.members = append(c.members, c.startMember())
 	}
@@ -129,11 +119,9 @@ func (c *crowd) resize(size int) (settledAt time.Time) {
 		for _, partition := range c.partitions {
 			counts[partition.owner]++
 		}
-		settledAt = c.changedAt
 		isShort := func(member *kgo.Client) bool { return counts[member] < crowdPartitions/size }
 		return counts[nil] == 0 && !slices.ContainsFunc(c.members, isShort)
 	})
-	return settledAt
 }
 
 func (c *crowd) startMember() *kgo.Client {
@@ -146,7 +134,7 @@ func (c *crowd) startMember() *kgo.Client {
 				if isOwner && partition.owner != nil {
 					check(fmt.Errorf("partition %d has two owners", index))
 				}
-				partition.owner, partition.hasMoved, c.changedAt = nil, true, time.Now()
+				partition.owner, partition.hasMoved = nil, true
 				if isOwner {
 					partition.owner = member
 				}

@@ -1,7 +1,6 @@
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.time.Duration;
-import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
@@ -15,7 +14,7 @@ import org.apache.kafka.common.TopicPartition;
 
 /**
  * The loads of the benchmark. Each line of the input is one measurement, `BOOTSTRAP TOPIC MILLISECONDS LOAD`, and gets one line with its
- * figures. LOAD is `flood`, `round`, `read`, `commits PRODUCERS`, `delay`, `fill RECORDS` or `queue MEMBERS RECORDS`, where
+ * figures. LOAD is `flood`, `read`, `commits PRODUCERS`, `fill RECORDS` or `queue MEMBERS RECORDS`, where
  * RECORDS are those of each partition. `steady-begin RATE` starts a load that runs until `steady-end`, which has its figures.
  */
 public final class Loads {
@@ -77,10 +76,8 @@ public final class Loads {
             Load load = new Load(words[0], words[1], TimeUnit.MILLISECONDS.toNanos(Long.parseLong(words[2])));
             System.out.println(switch (words[3]) {
                 case "flood" -> flood(load);
-                case "round" -> Double.toString(round(load));
                 case "read" -> read(load);
                 case "commits" -> Double.toString(Commits.rate(Integer.parseInt(words[4]), load));
-                case "delay" -> Double.toString(Commits.delay(load));
                 case "fill" -> fill(Long.parseLong(words[4]), load);
                 case "queue" -> Double.toString(Queue.rate(Integer.parseInt(words[4]), Long.parseLong(words[5]), load));
                 case "steady-begin" -> {
@@ -116,24 +113,6 @@ public final class Loads {
             writer.flush();
             return "";
         }
-    }
-
-    /** Median milliseconds until one record for each partition is acknowledged. */
-    private static double round(Load load) {
-        Properties settings = load.settings();
-        // Nothing is sent before the flush.
-        settings.put("linger.ms", "1000");
-        List<Long> times = new ArrayList<>();
-        try (Writer writer = new Writer(settings, load.topic)) {
-            for (long began = System.nanoTime(); System.nanoTime() - began < load.nanos; ) {
-                writer.sendToEach();
-                long flushed = System.nanoTime();
-                writer.flush();
-                times.add(System.nanoTime() - flushed);
-            }
-        }
-        times.sort(null);
-        return times.get(times.size() / 2) / 1e6;
     }
 
     /** Reads from the beginning, and again when it reaches the end. Returns the bytes and the seconds. */

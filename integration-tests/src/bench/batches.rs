@@ -1,7 +1,8 @@
 //! Loads of ready batches, which are written and read without a client library, so that the broker is the limit.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -23,64 +24,103 @@ const PATIENCE: Duration = Duration::from_secs(300);
 pub const VERSION: i16 = 12;
 pub const BATCH_RECORDS: usize = 64;
 /// As many requests as an idempotent producer has.
-const IN_FLIGHT: usize = 5;
+pub const IN_FLIGHT: usize = 5;
+/// The producers of a [`Flood`]. Each has a connection to every leader.
+pub const PRODUCERS: i32 = 8;
+/// The default of Java's `max.request.size`.
+const REQUEST_BYTES: usize = 1 << 20;
 /// Between the batches of a paced producer: 16 MB/s.
 const PACE: Duration = Duration::from_millis(4);
 
-/// The same batch again and again, for all partitions of a topic in turn.
+/// Producers that send the same batch again and again, to all partitions of a topic in turn.
 pub struct Flood<'a> {
     pub topic: &'a str,
-    pub partitions: i32,
-    pub request_partitions: usize,
     pub batch_records: usize,
     pub value: &'a [u8],
+    /// The flood ends early when this many bytes are acknowledged.
+    pub bytes_max: f64,
+    pub bytes_per_s_max: f64,
 }
 
-impl Flood<'_> {
-    /// Sends the same requests to two brokers in alternation, for this long.
-    pub fn run_on_both(&self, mut connections: [Connection; 2], length: Duration) {
-        let (bodies, began) = (self.bodies(), Instant::now());
-        for body in bodies.iter().cycle().take_while(|_| began.elapsed() < length) {
-            for connection in &mut connections {
-                write(connection, body);
-            }
-            connections.reverse();
+impl<'a> Flood<'a> {
+    /// A flood of records of 1 KiB, without limits. The topic must have had [`write_to_each`].
+    pub const fn new(topic: &'a str, batch_records: usize) -> Self {
+        Flood {
+            topic,
+            batch_records,
+            value: &VALUE,
+            bytes_max: f64::INFINITY,
+            bytes_per_s_max: f64::INFINITY,
         }
     }
 
-    fn bodies(&self) -> Vec<Bytes> {
+    /// Produces for this long. Returns the values' bytes, and the seconds until all were acknowledged.
+    pub fn run(&self, broker: SocketAddr, length: Duration) -> [f64; 2] {
+        self.run_over(Connection::open, broker, length)
+    }
+
+    /// Like [`Flood::run`], on connections that `open` creates.
+    pub fn run_over(
+        &self,
+        open: impl Fn(SocketAddr) -> Connection + Sync,
+        broker: SocketAddr,
+        length: Duration,
+    ) -> [f64; 2] {
         let batch = Batch::of(&vec![self.value; self.batch_records], now_ms()).encode();
-        let partitions: Vec<i32> = (0..self.partitions).collect();
-        partitions.chunks(self.request_partitions).map(|some| body(self.topic, some, &batch)).collect()
-    }
-
-    /// Produces as fast as possible for this long. Returns the values' bytes, and the seconds until all were acknowledged.
-    pub fn run(&self, connection: Connection, length: Duration) -> [f64; 2] {
-        self.run_up_to(f64::INFINITY, connection, length)
-    }
-
-    /// Like [`Flood::run`], at no more than this rate.
-    pub fn run_up_to(&self, bytes_per_s: f64, mut connection: Connection, length: Duration) -> [f64; 2] {
-        let bytes = |batches: usize| (batches * self.batch_records * self.value.len()) as f64;
-        let bodies = self.bodies();
-        // Waits for the leaders and their files.
-        for body in &bodies {
-            write(&mut connection, body);
-        }
-        let (began, mut pending, mut batches) = (Instant::now(), VecDeque::new(), 0);
-        for body in bodies.iter().cycle().take_while(|_| began.elapsed() < length) {
-            pending.push_back(connection.send_body(ApiKey::Produce, VERSION, body));
-            if pending.len() == IN_FLIGHT {
-                batches += acknowledged(&mut connection, pending.pop_front().expect("some are pending"));
+        let with_bodies = |(leader, partitions): (SocketAddr, Vec<i32>)| {
+            let requests = (partitions.len() * batch.len()).div_ceil(REQUEST_BYTES);
+            let chunks = partitions.chunks(partitions.len().div_ceil(requests));
+            (leader, chunks.map(|some| body(self.topic, some, &batch)).collect::<Vec<_>>())
+        };
+        let leaders: Vec<_> = leaders(&mut open(broker), self.topic).into_iter().map(with_bodies).collect();
+        let (began, total) = (Instant::now(), AtomicUsize::new(0));
+        let total_bytes = || total.load(Ordering::Relaxed) as f64;
+        let goes_on = || began.elapsed() < length && total_bytes() < self.bytes_max;
+        let [_, seconds] = in_parallel(PRODUCERS * leaders.len() as i32, |index| {
+            let (producer, leader) = (index as usize / leaders.len(), index as usize % leaders.len());
+            let (address, bodies) = &leaders[leader];
+            let (mut connection, mut pending) = (open(*address), VecDeque::new());
+            let receive = |connection: &mut Connection, correlation| {
+                let batches = acknowledged(connection, correlation);
+                total.fetch_add(batches * self.batch_records * self.value.len(), Ordering::Relaxed);
+            };
+            for body in bodies.iter().cycle().skip(producer).take_while(|_| goes_on()) {
+                pending.push_back(connection.send_body(ApiKey::Produce, VERSION, body));
+                if pending.len() == IN_FLIGHT {
+                    receive(&mut connection, pending.pop_front().expect("some are pending"));
+                }
+                let due = Duration::from_secs_f64(total_bytes() / self.bytes_per_s_max);
+                let_pass(due.saturating_sub(began.elapsed()));
             }
-            if let Some(ahead) =
-                Duration::from_secs_f64(bytes(batches) / bytes_per_s).checked_sub(began.elapsed())
-            {
-                let_pass(ahead);
-            }
+            pending.into_iter().for_each(|correlation| receive(&mut connection, correlation));
+            0
+        });
+        [total_bytes(), seconds]
+    }
+}
+
+/// The brokers that lead partitions of a topic, each with these partitions. Waits until all partitions have a leader.
+fn leaders(connection: &mut Connection, topic: &str) -> Vec<(SocketAddr, Vec<i32>)> {
+    wait_until(PATIENCE, "a leader for each partition", || {
+        let metadata = connection.metadata(topic);
+        let mut leaders = BTreeMap::<_, Vec<_>>::new();
+        for partition in &metadata.topics[0].partitions {
+            let leader = metadata.brokers.iter().find(|broker| broker.node_id == partition.leader_id)?;
+            let address = SocketAddr::from(([127, 0, 0, 1], u16::try_from(leader.port).expect("a port")));
+            leaders.entry(address).or_default().push(partition.partition_index);
         }
-        batches += pending.into_iter().map(|id| acknowledged(&mut connection, id)).sum::<usize>();
-        [bytes(batches), began.elapsed().as_secs_f64()]
+        (!leaders.is_empty()).then(|| leaders.into_iter().collect())
+    })
+}
+
+/// Writes a record to each partition of a new topic, so that all have a leader and a log.
+pub fn write_to_each(broker: SocketAddr, topic: &str, value: &[u8]) {
+    let batch = Batch::of(&[value], now_ms()).encode();
+    for (leader, partitions) in leaders(&mut Connection::open(broker), topic) {
+        let mut connection = Connection::open(leader);
+        for some in partitions.chunks(100) {
+            write(&mut connection, &body(topic, some, &batch));
+        }
     }
 }
 

@@ -1,5 +1,4 @@
-//! A file system on the model of a cloud's block storage in `benches/volume`. The limits are the baseline of
-//! AWS's gp3 volumes; the latency is an assumption.
+//! A file system on the model of a cloud's block storage in `benches/volume`.
 
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::process::CommandExt as _;
@@ -10,11 +9,31 @@ use tempfile::TempDir;
 
 use crate::{clients, work_directory};
 
-pub const MIB_PER_S: u32 = 125;
-const IOPS: u32 = 3_000;
-const LATENCY_US: u32 = 1_000;
 /// Only the blocks that are written use memory.
 const SIZE_MIB: u32 = 12 << 10;
+
+/// The performance of a volume.
+#[derive(Clone, Copy)]
+pub struct Model {
+    pub mib_per_s: u32,
+    pub iops: u32,
+    pub latency_us: u32,
+}
+
+impl Model {
+    /// A volume that is slower by this factor in every respect.
+    pub fn slower(self, factor: u32) -> Model {
+        Model {
+            mib_per_s: self.mib_per_s / factor,
+            iops: self.iops / factor,
+            latency_us: self.latency_us * factor,
+        }
+    }
+
+    pub fn bytes_per_s(self) -> f64 {
+        f64::from(self.mib_per_s << 20)
+    }
+}
 
 /// Dropping it removes the volume.
 pub struct Volume {
@@ -31,10 +50,10 @@ impl Volume {
         ["/dev/fuse", "/dev/loop-control"].into_iter().find(|device| !Path::new(device).exists())
     }
 
-    pub fn mount(read_ahead_kib: u32) -> Volume {
+    pub fn mount(model: Model, read_ahead_kib: u32) -> Volume {
         let home = TempDir::with_prefix_in("volume-", work_directory()).expect("a temporary directory");
         let mut command = Command::new(clients::root().join("integration-tests/benches/volume/mount.sh"));
-        let numbers = [read_ahead_kib, SIZE_MIB, LATENCY_US, IOPS, MIB_PER_S];
+        let numbers = [read_ahead_kib, SIZE_MIB, model.latency_us, model.iops, model.mib_per_s];
         command.arg(home.path()).args(numbers.map(|number| number.to_string()));
         // In its own process group, the script survives Ctrl-C and removes the volume.
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());

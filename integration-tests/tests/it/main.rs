@@ -1,6 +1,6 @@
 //! Real broker processes with our own client, our command and raw requests. These tests need nothing but Rust; `tests/clients` has the others.
 
-mod benchmark_ranges;
+mod benchmark_pairs;
 #[path = "../../../crates/transport/tests/it/certificates.rs"]
 #[allow(
     dead_code,
