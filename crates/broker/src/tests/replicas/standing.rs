@@ -20,7 +20,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::tests::replicas::cluster::{CLUSTER, Cluster, Node};
 use crate::tests::replicas::lifecycle::context;
-use crate::tests::replicas::support::{DEADLINE, assert_holds, batch, delete_records, produce, until};
+use crate::tests::replicas::support::{DEADLINE, assert_holds, batch, delete_records, pause, produce, until};
 
 const SETTINGS: &[&str] = &["broker.session.timeout.ms=1000", "replica.lag.time.max.ms=600000"];
 
@@ -125,9 +125,18 @@ async fn an_isolated_leader_redirects_clients_and_stays_readable() {
 
     cluster.metadata.pass(20_000, &[node]);
     cluster.start_node(2, files).await;
-    let node = &cluster.nodes[&1];
-    until("the isolation to end", || !node.lifecycle.is_isolated() && !partition.is_isolated()).await;
-    assert_eq!(write(&client, "t", 1).await, ErrorCode::None);
+    cluster.until_in_sync("t", 2).await;
+    until("the isolation to end", || !cluster.nodes[&1].lifecycle.is_isolated()).await;
+    // A task passes each standing to the partitions, and may still be busy with the previous one.
+    let deadline = Instant::now() + DEADLINE;
+    loop {
+        match write(&client, "t", 1).await {
+            ErrorCode::None => break,
+            error => assert_eq!(error, refused),
+        }
+        TimedOut::check(deadline, "a write to be accepted");
+        pause().await;
+    }
     drop(lost);
     cluster.stop().await;
 }
