@@ -15,6 +15,9 @@ use crate::coordinator::Key;
 /// The APIs from this key on are not Kafka's.
 const OWN_API_KEY_MIN: i16 = 1000;
 
+/// Ends the reason for a closed connection if the size of a request is the likely cause.
+pub(crate) const REQUEST_LIMIT: &str = "socket.request.max.bytes";
+
 /// Why a batch could not be encoded or decoded, or why a handler has failed.
 type Reason = Arc<dyn std::error::Error + Send + Sync>;
 
@@ -443,6 +446,9 @@ fn on_the_way(source: &ClientError) -> &'static str {
         ClientError::Timeout(_) => {
             ": check that the broker is running, that this machine can connect to its advertised.listeners, and whether the listener requires TLS"
         }
+        ClientError::Closed(reason) if reason.ends_with(REQUEST_LIMIT) => {
+            ": send smaller records, or raise that setting and the topic's max.message.bytes"
+        }
         ClientError::Closed(_) => {
             ": check whether the listener requires TLS or a login, or whether the broker is still starting; see its log for the reason"
         }
@@ -529,6 +535,9 @@ fn why(code: ErrorCode, said: &Option<String>) -> String {
             format!(
                 "each replica needs a broker that is not cordoned: run `ottla cluster uncordon BROKER`, or add brokers ({said})"
             )
+        }
+        (_, Some(said)) if code == ErrorCode::MessageTooLarge && said.contains(REQUEST_LIMIT) => {
+            format!("{said}: send smaller records, or raise that setting and the topic's max.message.bytes")
         }
         // Also the code for a group of another type, which Kafka tells only in words.
         (_, Some(said)) if code == ErrorCode::GroupIdNotFound && said.contains(IS_NOT_A) => {

@@ -15,16 +15,20 @@ pub use crate::admin::explain_broker::{
     pinned_to_connected,
 };
 pub use crate::admin::findings::evidence::{commit_patience_ms, is_own_changelog};
+pub use crate::admin::findings::gather::consumer_connections;
 pub use crate::admin::findings::overdue::Overdue;
 pub use crate::admin::findings::wording::{command, counted, option};
-pub use crate::admin::peek::{Peeked, Peeker};
+pub use crate::admin::group_types::streams_group;
 use crate::connection::Connection;
-pub use crate::consumer::single_fetch::{Fetched, SingleFetcher};
 use crate::message::api_key;
+pub use crate::reading::aborted::AbortedFilter;
+pub use crate::reading::attempt::{PartitionRead, ReadContent, ReadOutcome, is_stored_locally};
+pub use crate::reading::peek::Peeked;
+pub use crate::reading::single::{Fetched, SingleFetcher};
 use crate::retry::{Retries, TIMEOUT_MAX};
 use crate::{
-    Admin, Client, CommittedOffset, ConsumerRecord, Error, ErrorCode, FoundOffset, Isolation, Partitioner,
-    Position, ProducerOptions, Topic, TopicPartition, Transaction,
+    Admin, Client, ClientError, CommittedOffset, ConsumerRecord, Error, ErrorCode, FoundOffset, Isolation,
+    Partitioner, Position, ProducerOptions, Topic, TopicPartition, Transaction,
 };
 use crate::{committed, coordinator, error, offsets};
 
@@ -52,6 +56,12 @@ pub fn time_limits(client: &Client) -> TimeLimits {
 /// `Ok` for the error code 0, otherwise what `error` returns.
 pub fn check(code: i16, error: impl FnOnce(ErrorCode) -> Error) -> Result<(), Error> {
     error::check(code, error)
+}
+
+/// Whether the error says that a broker has closed connections, probably because of the size of a request.
+#[must_use]
+pub fn suspects_size(error: &Error) -> bool {
+    matches!(error, Error::Connection { source: ClientError::Closed(reason), .. } if reason.ends_with(error::REQUEST_LIMIT))
 }
 
 /// The metadata of a topic as it was last received.
@@ -211,6 +221,19 @@ impl DedicatedConnection {
     /// The highest of these versions of `Q` that the broker serves.
     pub fn version<Q: Message>(&self, versions: (i16, i16)) -> Result<i16, Error> {
         self.connection.version::<Q>(versions)
+    }
+
+    /// Makes one attempt to read a partition that this broker leads. `is_local` says whether the offset is known not to be in tiered
+    /// storage, as [`is_stored_locally`] does; it is awaited only if that matters.
+    ///
+    /// A throttled read fails with `ThrottlingQuotaExceeded`, and the connection then pauses by itself.
+    #[must_use]
+    pub fn read<'a>(
+        &'a self,
+        read: &'a PartitionRead,
+        is_local: BoxFuture<'a, bool>,
+    ) -> BoxFuture<'a, Result<ReadOutcome, Error>> {
+        read.attempt(&self.connection, self.request_max, is_local)
     }
 
     /// Sends a request, with `spliced` in the places of its records, and returns the future of the answer. Others may be sent meanwhile.

@@ -55,6 +55,7 @@ mod partitioner;
 mod probe;
 mod producer;
 mod properties;
+mod reading;
 mod record;
 #[cfg(feature = "registry")]
 #[doc(hidden)]

@@ -6,16 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::{BoxFuture, join_all};
-use ottla_client_sdk::internals::{Peeked, Peeker, SingleFetcher};
-use ottla_client_sdk::{Admin, Error, Isolation, Operation, Position, TopicPartition};
+use ottla_client_sdk::internals::{Peeked, SingleFetcher};
+use ottla_client_sdk::{Admin, ConsumerRecord, Error, Isolation, Operation, Position, TopicPartition};
 use tokio::time::timeout;
 
 use super::ConsumedPartition;
 use crate::lookups::{Leaders, Lookups, PATIENCE};
+use crate::purge::Compaction;
 
 /// A marker fits into the first fetch of a partition. Each later fetch may be 16 times as large.
-const FIRST_BYTES: i32 = 256;
-const PARTITION_BYTES_MAX: i32 = 4 << 20;
+const FIRST_BYTES: usize = 256;
+const PARTITION_BYTES_MAX: usize = 4 << 20;
 const FETCHES_MAX: usize = 16;
 
 /// What is known of the records that a log has for `read_committed` consumers.
@@ -93,44 +94,59 @@ pub(super) fn examine<'a>(
         let starts =
             lookups.offsets(&leaders, Position::Beginning, Isolation::Uncommitted).await.unwrap_or_default();
         let topics: BTreeSet<&str> = wanted.keys().map(|place| place.topic.as_str()).collect();
-        let asked = topics.into_iter().map(|topic| is_permitted(admin, topic)).collect();
-        let permitted = BTreeMap::from_iter(lookups.all("topics", asked).await.unwrap_or_default());
+        let asked = topics.into_iter().map(|topic| TopicAccess::of(admin, topic)).collect();
+        let access = BTreeMap::from_iter(lookups.all("topics", asked).await.unwrap_or_default());
+        let is_permitted = |place: &TopicPartition| access.get(place.topic.as_str()).map(|it| it.may_read);
+        let is_compacted = |topic: &str| access.get(topic).is_some_and(|it| it.is_compacted);
 
-        let (peeker, mut running) = (Peeker::new(admin), Vec::new());
+        let (fetcher, mut running) = (SingleFetcher::for_lag(admin), Vec::new());
         for (leader, places) in leaders.requests() {
             let scans = places.iter().filter_map(|place| {
                 let (end, offsets) = wanted.get(place)?;
                 let mut scan = Scan::new(starts.get(place)?.offset, *end, offsets);
-                scan.position = scan.position.filter(|_| permitted.get(place.topic.as_str()) == Some(&true));
+                scan.position = scan.position.filter(|_| is_permitted(place) == Some(true));
                 Some((place, scan))
             });
-            running.push(run(&peeker, leader, scans.collect()));
+            running.push(run(&fetcher, leader, scans.collect(), &is_compacted));
         }
         let scans: BTreeMap<_, _> = join_all(running).await.into_iter().flatten().collect();
         for partition in partitions {
             partition.readable = scans.get(&partition.place).map(|scan| scan.found).unwrap_or_default();
-            partition.readable.is_attempted = permitted.get(partition.place.topic.as_str()) != Some(&false);
+            partition.readable.is_attempted = is_permitted(&partition.place) != Some(false);
         }
     })
 }
 
-/// A fetch without the permission would appear in the audit log and among the recent errors.
-async fn is_permitted<'a>(admin: &Admin, topic: &'a str) -> Result<(&'a str, bool), Error> {
-    Ok((topic, admin.topic_authorized_operations(topic).await?.contains(&Operation::Read)))
+struct TopicAccess {
+    may_read: bool,
+    /// False if the user may not describe the topic's settings.
+    is_compacted: bool,
 }
 
-/// The offset of the first record that a `read_committed` consumer gets from `offset` on; `None` if it is not found within the limits.
+impl TopicAccess {
+    /// A request without the permission would appear in the audit log and among the recent errors.
+    async fn of<'a>(admin: &Admin, topic: &'a str) -> Result<(&'a str, TopicAccess), Error> {
+        let operations = admin.topic_authorized_operations(topic).await?;
+        let may_read = operations.contains(&Operation::Read);
+        let is_compacted = may_read
+            && operations.contains(&Operation::DescribeConfigs)
+            && Compaction::of(admin, topic).await.is_some_and(|it| it != Compaction::None);
+        Ok((topic, TopicAccess { may_read, is_compacted }))
+    }
+}
+
+/// The first record that a `read_committed` consumer gets from `offset` on; `None` if it is not found within the limits.
 pub(crate) async fn first_record(
     fetcher: &SingleFetcher,
     place: &TopicPartition,
     mut offset: i64,
-) -> Result<Option<i64>, Error> {
+) -> Result<Option<ConsumerRecord>, Error> {
     let mut bytes = FIRST_BYTES;
     for _ in 0..FETCHES_MAX {
-        let mut fetched = fetcher.fetch(place, offset, bytes as usize).await?;
+        let mut fetched = fetcher.fetch(place, offset, bytes).await?;
         while let Some((records, next)) = fetched.next_batch()? {
-            if let Some(record) = records.iter().find(|record| record.offset() >= offset) {
-                return Ok(Some(record.offset()));
+            if let Some(record) = records.into_iter().find(|record| record.offset() >= offset) {
+                return Ok(Some(record));
             }
             offset = offset.max(next);
         }
@@ -140,9 +156,10 @@ pub(crate) async fn first_record(
 }
 
 async fn run<'a>(
-    peeker: &Peeker,
+    fetcher: &SingleFetcher,
     leader: i32,
     mut scans: Vec<(&'a TopicPartition, Scan)>,
+    is_compacted: &(dyn Fn(&str) -> bool + Sync),
 ) -> Vec<(&'a TopicPartition, Scan)> {
     let fetches = async {
         let mut bytes = FIRST_BYTES;
@@ -152,7 +169,7 @@ async fn run<'a>(
             if offsets.is_empty() {
                 break;
             }
-            let Ok(peeked) = peeker.peek(leader, &offsets, bytes).await else { break };
+            let Ok(peeked) = fetcher.peek(leader, &offsets, bytes, is_compacted).await else { break };
             for (place, scan) in &mut scans {
                 scan.advance(peeked.get(*place).copied());
             }

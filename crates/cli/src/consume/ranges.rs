@@ -181,13 +181,12 @@ async fn unconfirmed_ends(
     }
     let fetcher = SingleFetcher::new(client, isolation);
     for (place, _) in refused {
-        if let Some(end) = fetcher.fetch(&place, beginnings[&place].offset, 1).await?.end {
-            remark(&format!(
-                "ottla: {place}: the broker cannot confirm that it is still the leader, so records from offset {end} on may exist \
+        let end = fetcher.fetch(&place, beginnings[&place].offset, 1).await?.end;
+        remark(&format!(
+            "ottla: {place}: the broker cannot confirm that it is still the leader, so records from offset {end} on may exist \
                  on other brokers: see `ottla health`"
-            ));
-            ends.insert(place, end);
-        }
+        ));
+        ends.insert(place, end);
     }
     Ok(ends)
 }

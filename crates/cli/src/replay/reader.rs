@@ -45,15 +45,16 @@ impl Reader {
         Scan { reader: self, place, rest: offsets, fetched: None, batch: VecDeque::new() }
     }
 
-    /// Retries empty responses, which quotas, tiered storage and leader changes can cause.
+    /// Reads at an offset that was below the end of the log.
     async fn fetch(&self, place: &TopicPartition, offset: i64, bytes: usize) -> Result<Fetched, Error> {
         let what = format!("reading {place} at offset {offset}");
         let mut attempts = Attempts::new(what, time_limits(&self.client).call_max);
         loop {
             let fetched = self.fetcher.fetch(place, offset, bytes).await?;
-            if fetched.offsets.end > offset {
+            if offset < fetched.end {
                 return Ok(fetched);
             }
+            // The end that a new leader reports may lag behind for a moment.
             let (what, code) = ("the fetch".to_owned(), ErrorCode::OffsetNotAvailable);
             attempts.pause(Error::Refused { what, code, message: None }).await?;
         }

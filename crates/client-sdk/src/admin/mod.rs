@@ -7,11 +7,10 @@ mod explain;
 pub(crate) mod explain_broker;
 mod faults;
 pub(crate) mod findings;
-mod group_types;
+pub(crate) mod group_types;
 mod groups;
 mod nodes;
 mod operations;
-pub(crate) mod peek;
 mod quorum;
 mod quotas;
 mod registry;
@@ -75,7 +74,7 @@ use crate::{ErrorCode, coordinator};
 /// ```
 #[derive(Clone, Debug)]
 pub struct Admin {
-    client: Client,
+    pub(crate) client: Client,
 }
 
 impl Admin {

@@ -25,13 +25,14 @@ use self::followers::Source;
 use self::partition_state::PartitionState;
 use self::uncommitted::Removed;
 use super::decode::FetchedBatches;
-use super::options::{ConsumerOptions, Isolation, StartAt};
+use super::options::{ConsumerOptions, StartAt};
 use super::progress::{Progress, Start};
 use crate::committed::OffsetAndEpoch;
 use crate::error::{Error, code_of};
 use crate::metadata::Topic;
 use crate::meter::FetchMeters;
 use crate::offsets::{FoundOffset, Position, TopicPartition};
+use crate::reading::attempt::{batches, readable_end};
 
 pub(super) struct Assignment {
     places: BTreeMap<TopicPartition, PartitionState>,
@@ -353,7 +354,7 @@ impl Assignment {
         match code_of(data.error_code) {
             ErrorCode::None => {
                 state.failures.reset();
-                state.end = Some(end_of(&data, options.isolation));
+                state.end = Some(readable_end(&data, options.isolation));
                 let preferred = data.preferred_read_replica;
                 if preferred >= 0 && state.leader != Some(preferred) && !state.has_newer_leader(target) {
                     state.source = Source::leased(preferred, options.client.metadata_age_max());
@@ -361,7 +362,7 @@ impl Assignment {
                         fetcher.notify_one();
                     }
                 }
-                let Some(bytes) = data.records.as_bytes().filter(|bytes| !bytes.is_empty()) else { return };
+                let Some(bytes) = batches(&data) else { return };
                 let place = (target.place.topic.clone(), target.place.partition);
                 let rules = (options.isolation, options.check_crcs);
                 let batches = FetchedBatches::new(
@@ -407,6 +408,26 @@ impl Assignment {
                 }
             }
         }
+    }
+
+    /// Whether a partition is still at the offset of this fetch, although that is below its end.
+    pub fn is_stalled(&self, target: &FetchTarget) -> bool {
+        self.places.get(&target.place).is_some_and(|state| {
+            state.version == target.version
+                && state.fetch_offset == Some(target.fetch_offset)
+                && state.end > state.fetch_offset
+        })
+    }
+
+    /// Advances a partition to `until`, since its log has no batch before that offset.
+    pub fn skip_gap(&mut self, target: &FetchTarget, until: i64) {
+        let is_stalled = self.is_stalled(target);
+        let Some(state) = self.places.get_mut(&target.place).filter(|_| is_stalled) else { return };
+        // The epoch of the last batch may end within the gap, which would look like a truncated log.
+        (state.fetch_offset, state.fetched_epoch) = (Some(until), target.leader_epoch);
+        let place = (target.place.topic.clone(), target.place.partition);
+        self.ready.push_back(FetchedBatches::of_gap(place, target.version, (until, target.leader_epoch)));
+        self.wake();
     }
 
     /// Processes an answer that does not mention a partition, because its end has not changed.
@@ -580,14 +601,6 @@ impl Assignment {
         };
         tracing::warn!(place = %check.place, ?end, ?start, "an unclean leader election has truncated the log");
         self.add(&[(check.place.clone(), start)]);
-    }
-}
-
-/// The end of the readable part, as reported by a broker.
-pub(super) fn end_of(data: &PartitionData, isolation: Isolation) -> i64 {
-    match isolation {
-        Isolation::Committed if data.last_stable_offset >= 0 => data.last_stable_offset,
-        Isolation::Committed | Isolation::Uncommitted => data.high_watermark,
     }
 }
 

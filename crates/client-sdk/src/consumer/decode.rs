@@ -1,7 +1,7 @@
 //! Decodes fetched bytes into records, batch by batch. Omits control records, aborted transactions and records before
 //! the position.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,9 +15,7 @@ use ottla_protocol::wire::Str;
 use super::options::Isolation;
 use super::record::{BatchContext, ByteRange, ConsumerRecord};
 use crate::error::Error;
-
-/// The type of a control record that aborts a transaction: the second half of its key.
-const CONTROL_ABORT: [u8; 2] = [0, 0];
+use crate::reading::aborted::AbortedFilter;
 
 /// The batches of one partition from one fetch.
 #[derive(Debug)]
@@ -32,9 +30,9 @@ pub(crate) struct FetchedBatches {
     pub charged_bytes: usize,
     at: usize,
     check_crcs: bool,
-    /// First offset and producer id of aborted transactions, by offset. Empty when their records are returned, too.
-    aborted: VecDeque<(i64, i64)>,
-    aborting: HashSet<i64>,
+    filter: AbortedFilter,
+    /// Stands in for the batches: the offset after a gap that has not been returned yet, and a leader epoch for it.
+    gap_end: Option<(i64, i32)>,
 }
 
 impl FetchedBatches {
@@ -45,15 +43,7 @@ impl FetchedBatches {
         aborted: Option<Vec<AbortedTransaction>>,
         (isolation, check_crcs): (Isolation, bool),
     ) -> FetchedBatches {
-        let mut aborted: Vec<(i64, i64)> = match isolation {
-            Isolation::Uncommitted => Vec::new(),
-            Isolation::Committed => aborted
-                .unwrap_or_default()
-                .into_iter()
-                .map(|transaction| (transaction.first_offset, transaction.producer_id))
-                .collect(),
-        };
-        aborted.sort_unstable();
+        let aborted = aborted.filter(|_| isolation == Isolation::Committed).unwrap_or_default();
         FetchedBatches {
             topic,
             partition,
@@ -62,15 +52,26 @@ impl FetchedBatches {
             bytes,
             at: 0,
             check_crcs,
-            aborted: aborted.into(),
-            aborting: HashSet::new(),
+            filter: AbortedFilter::new(aborted),
+            gap_end: None,
         }
+    }
+
+    /// A gap that is returned like a batch without records, with this next offset and leader epoch.
+    pub fn of_gap(place: (Str, i32), version: u64, end: (i64, i32)) -> FetchedBatches {
+        let empty = FetchedBatches::new(place, version, Bytes::new(), None, (Isolation::Uncommitted, false));
+        FetchedBatches { gap_end: Some(end), ..empty }
+    }
+
+    /// Whether the first batch has an invalid header, which [`FetchedBatches::next_batch`] reports.
+    pub fn begins_with_damage(&self) -> bool {
+        !matches!(BatchHeader::parse(&self.bytes), Ok(_) | Err(BatchError::Truncated { .. }))
     }
 
     /// The offset after the last complete batch, and the leader epoch of that batch; `None` if there is no complete
     /// one.
     pub fn end(&self) -> Option<(i64, i32)> {
-        let mut next = None;
+        let mut next = self.gap_end;
         let mut rest = &self.bytes[..];
         while let Ok(header) = BatchHeader::parse(rest) {
             let Some(behind) = rest.get(header.size_bytes()..) else { break };
@@ -90,6 +91,9 @@ impl FetchedBatches {
         position: i64,
         out: &mut VecDeque<ConsumerRecord>,
     ) -> Result<Option<(i64, i32)>, Error> {
+        if let Some(end) = self.gap_end.take() {
+            return Ok(Some(end));
+        }
         let rest = self.bytes.slice(self.at..);
         let header = match BatchHeader::parse(&rest) {
             Ok(header) if header.size_bytes() <= rest.len() => header,
@@ -146,19 +150,8 @@ impl FetchedBatches {
         Ok(())
     }
 
-    /// Tracks aborted transactions, and returns whether the records of this batch are visible.
     fn is_shown(&mut self, header: &BatchHeader, payload: &Bytes) -> Result<bool, BatchError> {
-        while self.aborted.front().is_some_and(|(first, _)| *first <= header.last_offset().0) {
-            self.aborting.extend(self.aborted.pop_front().map(|(_, producer)| producer));
-        }
-        let producer = header.producer_id.0;
-        if header.attributes.is_control() {
-            if self.aborting.contains(&producer) && is_abort(header, payload)? {
-                self.aborting.remove(&producer);
-            }
-            return Ok(false);
-        }
-        Ok(!(header.attributes.is_transactional() && self.aborting.contains(&producer)))
+        self.filter.is_visible(&Batch::from_parts(header.clone(), payload))
     }
 
     fn corrupt(&self, offset: i64, reason: String) -> Error {
@@ -169,13 +162,6 @@ impl FetchedBatches {
             source: Arc::from(Box::<dyn std::error::Error + Send + Sync>::from(reason)),
         }
     }
-}
-
-fn is_abort(header: &BatchHeader, payload: &Bytes) -> Result<bool, BatchError> {
-    let batch = Batch::from_parts(header.clone(), payload);
-    let mut records = batch.records(DecompressLimit::STORED)?;
-    let first = records.next_record()?;
-    Ok(first.and_then(|record| record.key).and_then(|key| key.get(2..4)) == Some(&CONTROL_ABORT))
 }
 
 /// Appends the records from `position` on. If it fails, some of them may have been appended.

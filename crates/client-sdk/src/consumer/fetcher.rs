@@ -11,10 +11,12 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Shared;
-use super::assignment::{FetchPlan, FetchTarget, end_of};
+use super::assignment::{FetchPlan, FetchTarget};
+use super::gaps::Stalls;
 use super::session::{Session, TOPIC_IDS_SINCE};
 use crate::connection::Connection;
 use crate::error::{Error, code_of};
+use crate::reading::attempt::{batches, readable_end};
 
 /// From version 4 on, batches have the current format.
 const FETCH_VERSIONS: (i16, i16) = (4, 18);
@@ -51,7 +53,7 @@ impl FetchWait {
 pub(super) async fn run(shared: Arc<Shared>, broker: i32, work: Arc<Notify>) {
     let mut connection: Option<Connection> = None;
     let mut session = Session::default();
-    let mut wait = FetchWait::default();
+    let (mut wait, mut stalls) = (FetchWait::default(), Stalls::default());
     loop {
         let plan = shared.assignment().plan(broker, &shared.options);
         if plan.targets.is_empty() {
@@ -85,13 +87,20 @@ pub(super) async fn run(shared: Arc<Shared>, broker: i32, work: Arc<Notify>) {
                 }
             }
         };
-        match fetched {
-            Ok(response) => accept(&shared, &mut session, &plan.targets, response),
-            Err(error) => {
-                connection = None;
-                session.reset();
-                fail_fetch(&shared, &plan.targets, &error);
-            }
+        let accepted = fetched.map(|response| {
+            let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+            let is_idle = response.throttle_time_ms == 0 && partitions.all(|data| batches(data).is_none());
+            accept(&shared, &mut session, &plan.targets, response);
+            is_idle
+        });
+        let checked = match (accepted, &connection) {
+            (Ok(true), Some(connection)) => stalls.check(&shared, connection, &plan.targets).await,
+            (accepted, _) => accepted.map(drop),
+        };
+        if let Err(error) = checked {
+            connection = None;
+            session.reset();
+            fail_fetch(&shared, &plan.targets, &error);
         }
     }
 }
@@ -166,7 +175,7 @@ fn accept(shared: &Shared, session: &mut Session, targets: &[FetchTarget], respo
             let asked = targets.binary_search_by(|one| (&one.place.topic, one.place.partition).cmp(&place));
             if let Ok(at) = asked {
                 let is_well = data.error_code == ErrorCode::None.code();
-                let end = is_well.then(|| end_of(&data, shared.options.isolation));
+                let end = is_well.then(|| readable_end(&data, shared.options.isolation));
                 session.note_end(&targets[at].place, end);
                 assignment.accept(&targets[at], data, &shared.options);
             }
@@ -226,6 +235,26 @@ mod tests {
         consumer.seek(&place, Position::Offset(5)).unwrap();
         fetch_once(consumer.shared(), &mut session, None);
         assert_eq!(consumer.end(&place), Some(5));
+    }
+
+    #[tokio::test]
+    async fn a_gap_moves_the_position_and_the_lag_unless_the_program_has_sought_meanwhile() {
+        let mut consumer = Client::options("nowhere:1").unconnected().consumer().start().unwrap();
+        let (mut session, place) = (Session::default(), TopicPartition::new("t", 0));
+        consumer.assign([(place.clone(), Position::Offset(5))]);
+        for (seeks, position) in [(true, 5), (false, 9)] {
+            let empty = PartitionData { high_watermark: 9, last_stable_offset: 9, ..Default::default() };
+            fetch_once(consumer.shared(), &mut session, Some(empty));
+            let target = consumer.shared().assignment().plan(1, &consumer.shared().options).targets.remove(0);
+            assert!(consumer.shared().assignment().is_stalled(&target));
+            if seeks {
+                consumer.seek(&place, Position::Offset(5)).unwrap();
+            }
+            consumer.shared().assignment().skip_gap(&target, 9);
+            assert!(futures_util::FutureExt::now_or_never(consumer.recv()).is_none());
+            assert_eq!(consumer.position(&place), Some(position));
+        }
+        assert_eq!(consumer.statistics().lag, Some(0));
     }
 
     #[test]

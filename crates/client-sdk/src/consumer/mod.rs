@@ -3,12 +3,12 @@
 mod assignment;
 mod decode;
 mod fetcher;
+mod gaps;
 mod hold;
 mod options;
 mod progress;
 mod record;
 mod session;
-pub(crate) mod single_fetch;
 mod statistics;
 mod supervisor;
 mod truncation;

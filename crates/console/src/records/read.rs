@@ -89,12 +89,8 @@ impl Reader<'_> {
     /// The record at this offset of the log; `None` if it was compacted, or is the marker of a transaction.
     pub async fn one(&self, partition: i32, offset: i64) -> Result<Option<ConsumerRecord>, Error> {
         let (fetcher, place) = (SingleFetcher::new(self.client, self.isolation), self.place(partition));
-        // A throttled fetch is empty. The request has a time limit.
-        loop {
-            if let Some((records, _)) = fetcher.fetch(&place, offset, 1).await?.next_batch()? {
-                return Ok(records.into_iter().find(|record| record.offset() == offset));
-            }
-        }
+        let batch = fetcher.fetch(&place, offset, 1).await?.next_batch()?;
+        Ok(batch.and_then(|(records, _)| records.into_iter().find(|record| record.offset() == offset)))
     }
 
     async fn fill<T, F: Future<Output = Option<(T, usize)>>>(

@@ -65,7 +65,7 @@ impl Log<'_> {
         ClientError::Partition { topic: self.topic.name.to_owned(), partition: self.index, code, message }
     }
 
-    fn place(&self) -> TopicPartition {
+    pub(super) fn place(&self) -> TopicPartition {
         TopicPartition::new(self.topic.name, self.index)
     }
 }

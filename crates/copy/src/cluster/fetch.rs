@@ -1,16 +1,11 @@
 //! Reads the batches of one partition from its leader, as they are stored.
-//!
-//! An answer without batches below the high watermark is a gap that compaction has left at the end of the log. But brokers give the same
-//! answer when they throttle, redirect, or wait for tiered storage, and taking one of those for a gap would lose records.
 
+use std::future::ready;
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_client_sdk::internals::{Attempts, check};
+use ottla_client_sdk::internals::{Attempts, PartitionRead, ReadContent, ReadOutcome};
 use ottla_client_sdk::{Error as ClientError, ErrorCode, Isolation, Position};
-use ottla_protocol::generated::fetch::{
-    FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
-};
 use ottla_protocol::records::{Batch, BatchError, Batches};
 
 use super::brokers::{Brokers, Log};
@@ -18,11 +13,7 @@ use crate::error::{Error, is_storage_error};
 use crate::model::Run;
 
 /// A larger batch is returned all the same, if it is the first.
-const FETCH_BYTES: i32 = 2 << 20;
-/// The first version that returns zstd, and the last one to which a leader never answers with another replica.
-const PLAIN_VERSION: i16 = 10;
-const BY_NAME_VERSION_MAX: i16 = 12;
-const VERSION_MAX: i16 = 18;
+const FETCH_BYTES: usize = 2 << 20;
 /// Only tiered storage makes a broker wait, since no bytes are demanded.
 const WAIT_MS: i32 = 5000;
 /// Pauses for a quota that do not count towards the time limit of a read.
@@ -39,39 +30,28 @@ pub(super) async fn read(
 ) -> Result<Run, Error> {
     let new_attempts = || Attempts::new(format!("reading {log}"), brokers.limits.call_max);
     let (mut attempts, mut throttles) = (new_attempts(), 0);
-    let (mut reader, mut failing_since) = (Reader::new(brokers, log, WAIT_MS), None);
+    let mut failing_since = None;
     loop {
         let lacks = |why: &str| {
             let message = format!("the leader returns nothing at offset {from}: {why}");
             log.error(ErrorCode::OffsetNotAvailable, Some(message))
         };
-        let error = match reader.fetch(from).await {
-            Ok(data) => match take(&data, from, until).map_err(|error| unreadable(log, from, &error))? {
-                Some(run) => return Ok(run),
-                None if data.high_watermark < until => lacks(&format!(
-                    "its log ends at {}, but previously ended at {until}",
-                    data.high_watermark
-                )),
-                None if data.records.size_bytes() > 0 => {
-                    let message = format!(
-                        "the leader returns no complete batch at offset {from}: check the broker's log"
-                    );
-                    log.error(ErrorCode::KafkaStorageError, Some(message))
+        let error = match fetch(brokers, log, from, WAIT_MS, !ends_with_batch).await {
+            Ok(outcome) => {
+                match take(&outcome, from, until).map_err(|error| unreadable(log, from, &error))? {
+                    Some(run) => return Ok(run),
+                    None if outcome.end < until => {
+                        lacks(&format!("its log ends at {}, but previously ended at {until}", outcome.end))
+                    }
+                    None if matches!(outcome.content, ReadContent::Batches(..)) => {
+                        let message = format!(
+                            "the leader returns no complete batch at offset {from}: check the broker's log"
+                        );
+                        log.error(ErrorCode::KafkaStorageError, Some(message))
+                    }
+                    None => lacks("check the broker's log"),
                 }
-                None if ends_with_batch => lacks("check the broker's log"),
-                // If there is nothing from here on, there is nothing at the last offset either.
-                None => match reader.fetch(data.high_watermark - 1).await {
-                    Ok(last) if last.records.size_bytes() == 0 && last.high_watermark >= until => {
-                        let log_start = data.log_start_offset.clamp(0, until);
-                        return Ok(Run { batches: Bytes::new(), next: until, log_start });
-                    }
-                    Ok(_) => lacks("check the broker's log"),
-                    Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
-                        lacks("it has changed")
-                    }
-                    Err(error) => error,
-                },
-            },
+            }
             Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
                 let start = brokers.offsets(&[log], Position::Beginning, Isolation::Uncommitted).await?[0];
                 if start >= until {
@@ -121,11 +101,11 @@ pub(super) async fn is_readable(
     is_tiered: bool,
 ) -> Result<bool, Error> {
     let mut attempts = Attempts::new(format!("reading {log}"), brokers.limits.call_max);
-    let (mut reader, mut has_failed) = (Reader::new(brokers, log, 0), false);
+    let mut has_failed = false;
     loop {
-        let error = match reader.fetch(offset).await {
-            Ok(data) if data.records.size_bytes() > 0 => {
-                return Ok(matches!(take(&data, offset, offset + 1), Ok(Some(_))));
+        let error = match fetch(brokers, log, offset, 0, false).await {
+            Ok(outcome) if matches!(outcome.content, ReadContent::Batches(..)) => {
+                return Ok(matches!(take(&outcome, offset, offset + 1), Ok(Some(_))));
             }
             Ok(_) if is_tiered => log.error(ErrorCode::OffsetNotAvailable, None),
             Ok(_) => return Ok(true),
@@ -143,66 +123,45 @@ pub(super) async fn is_readable(
     }
 }
 
-struct Reader<'a> {
-    brokers: &'a Brokers,
-    log: Log<'a>,
-    version_max: i16,
+/// One attempt. An empty response counts as a gap only if the log `may_end_with_gap`.
+async fn fetch(
+    brokers: &Brokers,
+    log: Log<'_>,
+    offset: i64,
     wait_ms: i32,
+    may_end_with_gap: bool,
+) -> Result<ReadOutcome, ClientError> {
+    let leader = brokers.connect(log).await?;
+    let read = PartitionRead {
+        place: log.place(),
+        topic_id: log.topic.id,
+        leader_epoch: leader.epoch,
+        isolation: Isolation::Uncommitted,
+        offset,
+        bytes_max: FETCH_BYTES,
+        wait_ms,
+    };
+    let outcome = leader.connection.read(&read, Box::pin(ready(may_end_with_gap))).await;
+    if !matches!(outcome, Err(ClientError::Connection { .. })) {
+        brokers.keep(leader);
+    }
+    outcome
 }
 
-impl<'a> Reader<'a> {
-    fn new(brokers: &'a Brokers, log: Log<'a>, wait_ms: i32) -> Self {
-        let version_max = if log.topic.id.is_zero() { BY_NAME_VERSION_MAX } else { VERSION_MAX };
-        Self { brokers, log, version_max, wait_ms }
-    }
-
-    /// One request. An answer that lacks records for a reason that it tells is a retriable error.
-    async fn fetch(&mut self, fetch_offset: i64) -> Result<PartitionData, ClientError> {
-        let log = self.log;
-        let leader = self.brokers.connect(log).await?;
-        let version = leader.connection.version::<FetchRequest>((PLAIN_VERSION, self.version_max))?;
-        let partition = FetchPartition {
-            partition: log.index,
-            current_leader_epoch: leader.epoch,
-            fetch_offset,
-            partition_max_bytes: FETCH_BYTES,
-            ..FetchPartition::default()
-        };
-        let topic = FetchTopic {
-            topic: log.topic.name.into(),
-            topic_id: log.topic.id,
-            partitions: vec![partition],
-            ..FetchTopic::default()
-        };
-        let request = FetchRequest {
-            max_wait_ms: self.wait_ms,
-            min_bytes: 0,
-            max_bytes: FETCH_BYTES,
-            topics: vec![topic],
-            ..FetchRequest::default()
-        };
-        let response: FetchResponse = leader.connection.send(&request, version, &[]).await?.await?;
-        self.brokers.keep(leader);
-        check(response.error_code, |code| log.error(code, None))?;
-        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-        if let Some(data) = &data {
-            check(data.error_code, |code| log.error(code, None))?;
+/// The whole batches that end after `from` and begin below `until`. `None` if there is no whole batch after `from`, and no gap up to
+/// `until`.
+fn take(outcome: &ReadOutcome, from: i64, until: i64) -> Result<Option<Run>, BatchError> {
+    let bytes = match &outcome.content {
+        ReadContent::Batches(bytes, _) => bytes,
+        ReadContent::GapUntil(end) if *end >= until => {
+            return Ok(Some(Run {
+                batches: Bytes::new(),
+                next: until,
+                log_start: outcome.start.clamp(0, until),
+            }));
         }
-        match data {
-            Some(data) if data.records.size_bytes() > 0 => Ok(data),
-            _ if response.throttle_time_ms > 0 => Err(log.error(ErrorCode::ThrottlingQuotaExceeded, None)),
-            Some(data) if data.preferred_read_replica < 0 => Ok(data),
-            _ => {
-                self.version_max = PLAIN_VERSION;
-                Err(log.error(ErrorCode::ReplicaNotAvailable, None))
-            }
-        }
-    }
-}
-
-/// The whole batches of an answer that end after `from` and begin below `until`. `None` if it has no whole batch after `from`.
-fn take(data: &PartitionData, from: i64, until: i64) -> Result<Option<Run>, BatchError> {
-    let Some(bytes) = data.records.as_bytes() else { return Ok(None) };
+        ReadContent::GapUntil(_) | ReadContent::Nothing => return Ok(None),
+    };
     let (mut first, mut last, mut next) = (0, 0, from);
     for batch in Batches::new(bytes).verifying() {
         let header = match batch {
@@ -221,7 +180,7 @@ fn take(data: &PartitionData, from: i64, until: i64) -> Result<Option<Run>, Batc
         }
         next = next.max(header.next_offset().0);
     }
-    let log_start = data.log_start_offset.clamp(0, next.max(0));
+    let log_start = outcome.start.clamp(0, next.max(0));
     // An empty slice keeps no frame alive.
     Ok((next > from).then(|| Run { batches: bytes.slice(first..last), next, log_start }))
 }
@@ -240,14 +199,12 @@ fn unreadable(log: Log<'_>, from: i64, error: &BatchError) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use ottla_protocol::wire::Records;
-
     use super::*;
     use crate::cluster::fixtures::{batch, ranges};
 
     fn taken(bytes: &[u8], from: i64, until: i64) -> Result<Option<(String, i64)>, BatchError> {
-        let records = Records::Bytes(Bytes::copy_from_slice(bytes));
-        let run = take(&PartitionData { records, ..PartitionData::default() }, from, until)?;
+        let content = ReadContent::Batches(Bytes::copy_from_slice(bytes), Vec::new());
+        let run = take(&ReadOutcome { content, start: 0, end: until }, from, until)?;
         Ok(run.map(|run| (ranges(&run.batches), run.next)))
     }
 

@@ -1,19 +1,15 @@
 //! The committed records of a fetch. They are decompressed one at a time, so the memory that is needed does
 //! not depend on the compression ratio.
 
-use std::cmp::Reverse;
-use std::collections::HashSet;
 use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
+use ottla_client_sdk::internals::AbortedFilter;
 use ottla_protocol::generated::fetch::AbortedTransaction;
-use ottla_protocol::records::{Batch, BatchError, Batches, DecompressLimit};
+use ottla_protocol::records::{BatchError, Batches, DecompressLimit};
 
 use super::Log;
 use crate::catalog::TableError;
-
-/// The second half of the key of an abort marker.
-const ABORT: [u8; 2] = [0, 0];
 
 pub(crate) struct SourceRecord<'a> {
     pub partition: i32,
@@ -124,7 +120,7 @@ impl Fetched {
         visitor: &mut impl Visitor,
     ) -> Result<(), TableError> {
         let (bytes, mut transactions) = match self {
-            Fetched::Batches(bytes, aborted) => (bytes, Transactions::new(aborted)),
+            Fetched::Batches(bytes, aborted) => (bytes, AbortedFilter::new(aborted)),
             Fetched::NothingBelow(offset) => {
                 *cursor = Cursor::new(offset.min(cursor.end)..cursor.end);
                 return Ok(());
@@ -143,7 +139,7 @@ impl Fetched {
                 *cursor = Cursor::new(cursor.end..cursor.end);
                 break;
             }
-            let is_committed = transactions.is_committed(&batch).map_err(unreadable)?;
+            let is_committed = transactions.is_visible(&batch).map_err(unreadable)?;
             let end = header.next_offset().0.min(cursor.end);
             let epoch = Some(header.partition_leader_epoch.0).filter(|epoch| *epoch >= 0);
             if end <= cursor.next {
@@ -183,36 +179,6 @@ impl Fetched {
             )));
         }
         Ok(())
-    }
-}
-
-/// Follows the aborted transactions through the batches of one fetch.
-struct Transactions {
-    /// Those that have not begun yet. The next one is last.
-    ahead: Vec<AbortedTransaction>,
-    aborting_producers: HashSet<i64>,
-}
-
-impl Transactions {
-    fn new(mut ahead: Vec<AbortedTransaction>) -> Transactions {
-        ahead.sort_unstable_by_key(|transaction| Reverse(transaction.first_offset));
-        Transactions { ahead, aborting_producers: HashSet::new() }
-    }
-
-    fn is_committed(&mut self, batch: &Batch<'_>) -> Result<bool, BatchError> {
-        let header = batch.header();
-        while let Some(begun) = self.ahead.pop_if(|next| next.first_offset <= header.last_offset().0) {
-            self.aborting_producers.insert(begun.producer_id);
-        }
-        let producer = header.producer_id.0;
-        if !header.attributes.is_control() {
-            return Ok(!(header.attributes.is_transactional() && self.aborting_producers.contains(&producer)));
-        }
-        let mut markers = batch.records(DecompressLimit::STORED)?;
-        if markers.next_record()?.and_then(|marker| marker.key?.get(2..4)) == Some(&ABORT[..]) {
-            self.aborting_producers.remove(&producer);
-        }
-        Ok(false)
     }
 }
 
