@@ -6,6 +6,7 @@ mod meters;
 mod options;
 mod queue;
 mod sender;
+mod size_limits;
 mod supervisor;
 #[cfg(feature = "opentelemetry")]
 mod traced;

@@ -24,6 +24,7 @@ use super::batch::{Batch, BatchNumber, ProducerIdentity, SequenceStamp, new_buil
 use super::delivery::{BatchCompletion, Delivery, ProduceOutcome};
 use super::meters::Meters;
 use super::options::{ProducerOptions, Spread};
+use super::size_limits::BATCH_OVERHEAD_BYTES;
 use crate::error::Error;
 use crate::metadata::Topic;
 use crate::record::Record;
@@ -44,6 +45,8 @@ pub(super) struct Queue {
     free: Vec<usize>,
     /// Wakes the sender of each broker.
     senders: HashMap<i32, Arc<Notify>>,
+    /// The `socket.request.max.bytes` of the brokers for which it had to be looked up.
+    pub request_limits: HashMap<i32, usize>,
     /// The producer id of partitions that have not needed a new one; `None` without idempotence.
     identity: Option<ProducerIdentity>,
     /// The current or last transaction; `None` before the first one, and without transactions.
@@ -125,6 +128,7 @@ impl Queue {
             partitions: Vec::new(),
             free: Vec::new(),
             senders: HashMap::new(),
+            request_limits: HashMap::new(),
             identity,
             transaction: None,
             closed: false,
@@ -295,9 +299,14 @@ impl Queue {
         }
         // Batches that have waited longest come first, or busy partitions would fill every request.
         due.sort_unstable();
-        let mut bytes = 0;
+        let (mut bytes, limit) = (0, self.request_limits.get(&broker));
         for (_, place) in due {
-            if bytes >= REQUEST_BYTES_MAX {
+            let with_next = || {
+                let slot = &self.partitions[place];
+                let next = slot.sealed.front().or(slot.open.as_ref()).map_or(0, Batch::uncompressed_bytes);
+                bytes + next + (ready.batches.len() + 1) * BATCH_OVERHEAD_BYTES
+            };
+            if bytes >= REQUEST_BYTES_MAX || bytes > 0 && limit.is_some_and(|limit| with_next() > *limit) {
                 ready.retry_at = Some(now);
                 break;
             }

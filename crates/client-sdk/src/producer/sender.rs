@@ -23,6 +23,7 @@ use super::batch::Batch;
 use super::delivery::{BatchReceipt, ProduceOutcome};
 use super::options::Acks;
 use super::queue::DueBatches;
+use super::size_limits::SizeLimits;
 use super::transactional::TransactionVersion;
 use crate::client::Client;
 use crate::connection::Connection;
@@ -78,6 +79,7 @@ pub(super) async fn run(shared: Arc<Shared>, broker: i32, work: Arc<Notify>) {
     let mut connection: Option<Arc<Connection>> = None;
     let mut in_flight = FuturesUnordered::new();
     let mut monitor = SilenceMonitor { look_at: Instant::now() };
+    let mut limits = SizeLimits::new(broker);
     loop {
         let may_send = in_flight.len() < in_flight_max(connection.as_deref());
         let mut due = if may_send { shared.take(broker) } else { DueBatches::default() };
@@ -85,21 +87,28 @@ pub(super) async fn run(shared: Arc<Shared>, broker: i32, work: Arc<Notify>) {
             if in_flight.is_empty() {
                 monitor.heard();
             }
+            let mut has_response = false;
             let begun = {
-                let mut begun = pin!(send_request(&shared, broker, &mut connection, &mut due.batches));
+                let mut begun =
+                    pin!(send_request(&shared, broker, &mut connection, &mut limits, &mut due.batches));
                 loop {
                     // A broker that reads slowly may meanwhile answer earlier requests.
                     tokio::select! {
                         begun = &mut begun => break begun,
                         Some(completed) = in_flight.next(), if !in_flight.is_empty() => {
+                            let completed: CompletedRequest = completed;
                             monitor.heard();
+                            has_response |= completed.response.is_ok();
                             complete_request(&shared, completed);
                         }
                         () = monitor.superseded(&shared, broker) => break Err(silent(broker)),
                     }
                 }
             };
-            match begun {
+            if has_response {
+                limits.handle_response();
+            }
+            match begun.map_err(|error| limits.explain(error)) {
                 Ok(Some(response)) => in_flight.push(response),
                 Ok(None) => {}
                 Err(error) => {
@@ -119,8 +128,12 @@ pub(super) async fn run(shared: Arc<Shared>, broker: i32, work: Arc<Notify>) {
             () = work.notified() => {}
             () = retry_at => {}
             Some(completed) = in_flight.next(), if !in_flight.is_empty() => {
-                let completed: CompletedRequest = completed;
+                let mut completed: CompletedRequest = completed;
                 monitor.heard();
+                match &mut completed.response {
+                    Ok(_) => limits.handle_response(),
+                    Err(error) => *error = limits.explain(error.clone()),
+                }
                 if completed.response.as_ref().is_err_and(Error::is_connection)
                     && connection.as_ref().is_some_and(|current| Arc::ptr_eq(current, &completed.connection))
                 {
@@ -163,6 +176,7 @@ async fn send_request(
     shared: &Arc<Shared>,
     broker: i32,
     connection: &mut Option<Arc<Connection>>,
+    limits: &mut SizeLimits,
     batches: &mut Vec<Batch>,
 ) -> Result<Option<impl Future<Output = CompletedRequest> + use<>>, Error> {
     let connection = match connection {
@@ -173,7 +187,11 @@ async fn send_request(
                 shared.refresh_leaders.store(true, Ordering::Relaxed);
                 shared.wake_supervisor.notify_one();
             }
-            before.insert(Arc::new(shared.options.client.dedicated_connection(broker).await?)).clone()
+            let opened = Arc::new(shared.options.client.dedicated_connection(broker).await?);
+            if let Some(limit) = limits.handle_connection(&shared.options.client).await {
+                shared.queue().request_limits.insert(broker, limit);
+            }
+            before.insert(opened).clone()
         }
     };
     let has_ids = batches.iter().all(|batch| !batch.topic_id.is_zero());
@@ -191,10 +209,14 @@ async fn send_request(
             return Ok(None);
         }
     };
-    let (request, records) = build(shared, batches);
+    let (request, records) = build(shared, limits, batches);
     if batches.is_empty() {
         return Ok(None);
     }
+    limits.handle_request(
+        records.iter().map(Bytes::len).sum(),
+        request.topic_data.iter().map(|topic| &topic.name),
+    );
     let answered = shared.options.acks != Acks::None;
     let delivery_max = shared.options.delivery_max;
     let begun = Instant::now();
@@ -219,9 +241,9 @@ async fn send_request(
     }))
 }
 
-/// Builds the request, and the encoded batches to splice into it. Batches that cannot be encoded are refused and
-/// removed.
-fn build(shared: &Shared, batches: &mut Vec<Batch>) -> (ProduceRequest, Vec<Bytes>) {
+/// Builds the request, and the encoded batches to splice into it. Batches that cannot be encoded or are known to be
+/// too large are removed.
+fn build(shared: &Shared, limits: &mut SizeLimits, batches: &mut Vec<Batch>) -> (ProduceRequest, Vec<Bytes>) {
     let timeout = shared.options.client.request_max().as_millis();
     let mut request = ProduceRequest {
         transactional_id: shared.protocol.as_ref().map(|protocol| protocol.transactional_id.clone()),
@@ -231,9 +253,15 @@ fn build(shared: &Shared, batches: &mut Vec<Batch>) -> (ProduceRequest, Vec<Byte
     };
     let mut encoded: Vec<(Batch, Bytes)> = Vec::with_capacity(batches.len());
     for mut batch in batches.drain(..) {
-        match batch.encode() {
+        let checked = batch.encode().and_then(|records| {
+            limits.check(&batch.completion.topic, batch.completion.partition, records.len()).map(|()| records)
+        });
+        match checked {
             Ok(records) => encoded.push((batch, records)),
-            Err(error) => shared.complete([(batch, ProduceOutcome::Refused(error))]),
+            Err(error) => {
+                let outcome = split_if_too_large(shared, &batch, ProduceOutcome::Refused(error));
+                shared.complete([(batch, outcome)]);
+            }
         }
     }
     // The partitions of a topic have to be adjacent in the request.
