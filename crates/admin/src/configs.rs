@@ -72,6 +72,7 @@ mod tests {
     fn durations_and_sizes_become_numbers_in_the_unit_of_their_key() {
         for (text, number) in [
             ("retention.ms=7d", "604800000"),
+            ("retention.ms=1w", "604800000"),
             ("retention.ms=2d12h", "216000000"),
             ("log.retention.hours=7d", "168"),
             ("offsets.retention.minutes=2h", "120"),

@@ -8,6 +8,14 @@ pub const GROUP_HEADER: &str = "__dlq.errors.group";
 /// Groups with this prefix store the progress of `ottla replay`. They are not expected to keep up with a topic.
 pub const REPLAY_GROUP_PREFIX: &str = "ottla-replay-";
 
+const SPRING_GROUP_HEADER: &str = "kafka_dlt-original-consumer-group";
+/// When the next attempt of Spring's retry topics is due.
+const RETRY_DUE_HEADER: &str = "retry_topic-backoff-timestamp";
+/// Prefixes of the headers by which Spring's retry topics continue a series of attempts: its count and times, and its first
+/// failure, which Spring does not overwrite.
+const RETRY_STATE_PREFIXES: [&str; 4] =
+    ["retry_topic-attempts", RETRY_DUE_HEADER, "retry_topic-original-timestamp", "kafka_original-"];
+
 const TOPIC_NAME_BYTES_MAX: usize = 249;
 
 /// The software whose headers a dead letter has.
@@ -16,6 +24,8 @@ pub enum Convention {
     /// Share groups (KIP-1191) and the client crate.
     Kafka,
     Connect,
+    /// KIP-1034.
+    Streams,
     Spring,
 }
 
@@ -36,10 +46,11 @@ pub struct DeadLetter {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the header {prefix}{field} is not a valid {field}")]
-pub struct InvalidHeader {
-    prefix: &'static str,
-    field: &'static str,
+pub enum InvalidHeader {
+    #[error("the header {prefix}{field} is not a valid {field}")]
+    Malformed { prefix: &'static str, field: &'static str },
+    #[error("Kafka Streams wrote it for a failure with no input record, such as in a punctuator")]
+    NoInput,
 }
 
 struct Names {
@@ -63,18 +74,24 @@ const NAMES: &[Names] = &[
         group: Some("__connect.errors.connector.name"),
         message: "__connect.errors.exception.message",
     },
+    Names {
+        convention: Convention::Streams,
+        prefix: "__streams.errors.",
+        group: None,
+        message: "__streams.errors.message",
+    },
     // DeadLetterPublishingRecoverer.
     Names {
         convention: Convention::Spring,
         prefix: "kafka_dlt-original-",
-        group: Some("kafka_dlt-original-consumer-group"),
+        group: Some(SPRING_GROUP_HEADER),
         message: "kafka_dlt-exception-message",
     },
     // Retry topics, which keep the location of the first failure.
     Names {
         convention: Convention::Spring,
         prefix: "kafka_original-",
-        group: Some("kafka_dlt-original-consumer-group"),
+        group: Some(SPRING_GROUP_HEADER),
         message: "kafka_exception-message",
     },
     // Spring Cloud Stream.
@@ -92,14 +109,30 @@ impl DeadLetter {
     /// Returns `None` if no header names an original topic.
     ///
     /// # Errors
-    /// The topic, partition or offset is malformed.
+    /// The topic, partition or offset is malformed, or the letter has no original record.
     pub fn of(record: &ConsumerRecord) -> Result<Option<DeadLetter>, InvalidHeader> {
         parse(&Vec::from_iter(record.headers()), record.value().is_none())
     }
 }
 
+/// The headers of a record, without those that would make it continue its old series of attempts when it is replayed.
+pub fn headers_for_replay(record: &ConsumerRecord) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+    let is_state =
+        |name: &[u8]| RETRY_STATE_PREFIXES.iter().any(|prefix| name.starts_with(prefix.as_bytes()));
+    // Retry topics share the name of this header with the recoverer, but do not overwrite it either.
+    let stale_group =
+        record.headers().any(|(name, _)| is_state(name)).then_some(SPRING_GROUP_HEADER.as_bytes());
+    record.headers().filter(move |(name, _)| !is_state(name) && Some(*name) != stale_group)
+}
+
+/// The time before which Spring does not process a record of a retry topic. Each hop appends the header, as a Java `BigInteger`.
+pub(crate) fn retry_due_ms<'a>(headers: impl Iterator<Item = Header<'a>>) -> Option<i64> {
+    let (_, value) = headers.filter(|(name, _)| *name == RETRY_DUE_HEADER.as_bytes()).last()?;
+    value.filter(|bytes| matches!(bytes, [..0x80, rest @ ..] if rest.len() < 8)).map(big_endian)
+}
+
 fn parse(headers: &[Header<'_>], lacks_payload: bool) -> Result<Option<DeadLetter>, InvalidHeader> {
-    // Connect and Spring append a set of headers for each failure, and each set begins with the topic.
+    // Connect, Streams and Spring append a set of headers for each failure. In each set, the topic precedes the partition and offset.
     let latest = NAMES.iter().filter_map(|names| Some((last(headers, names.prefix, "topic")?, names)));
     let Some((index, names)) = latest.max_by_key(|(index, _)| *index) else { return Ok(None) };
     let is_repeated = last(&headers[..index], names.prefix, "topic").is_some();
@@ -107,17 +140,19 @@ fn parse(headers: &[Header<'_>], lacks_payload: bool) -> Result<Option<DeadLette
 
     let value = |prefix: &str, field: &str| headers[last(headers, prefix, field)?].1;
     let text = |name: &str| value(name, "").map(|bytes| String::from_utf8_lossy(bytes).into_owned());
-    let invalid = |field| InvalidHeader { prefix: names.prefix, field };
+    let invalid = |field| InvalidHeader::Malformed { prefix: names.prefix, field };
     let number = |field: &'static str, width: usize| {
         let parsed = value(names.prefix, field).map(|bytes| {
             // Other programs write text under Spring's names. The binary numbers that look like digits are
             // above 800 million for partitions and 3 * 10^18 for offsets.
             let is_binary = names.convention == Convention::Spring && bytes.len() == width && bytes[0] < b' ';
-            let binary = || bytes.iter().fold(0, |number, byte| number << 8 | i64::from(*byte));
-            is_binary.then(binary).or_else(|| decimal(bytes)).ok_or_else(|| invalid(field))
+            is_binary.then(|| big_endian(bytes)).or_else(|| decimal(bytes)).ok_or_else(|| invalid(field))
         });
         parsed.transpose()
     };
+    if names.convention == Convention::Streams && value(names.prefix, "topic").is_none() {
+        return Err(InvalidHeader::NoInput);
+    }
     let topic =
         value(names.prefix, "topic").filter(|name| is_topic_name(name)).ok_or_else(|| invalid("topic"))?;
     let partition = number("partition", 4)?.map(i32::try_from).transpose();
@@ -135,6 +170,10 @@ fn parse(headers: &[Header<'_>], lacks_payload: bool) -> Result<Option<DeadLette
 
 fn last(headers: &[Header<'_>], prefix: &str, field: &str) -> Option<usize> {
     headers.iter().rposition(|(name, _)| name.strip_prefix(prefix.as_bytes()) == Some(field.as_bytes()))
+}
+
+fn big_endian(bytes: &[u8]) -> i64 {
+    bytes.iter().fold(0, |number, byte| number << 8 | i64::from(*byte))
 }
 
 fn decimal(bytes: &[u8]) -> Option<i64> {
@@ -164,7 +203,8 @@ mod tests {
                 format!("{} {} {}", it.topic, it.partition.unwrap_or(-1), it.offset.unwrap_or(-1))
             }
             Ok(None) => "none".to_owned(),
-            Err(error) => format!("invalid {}", error.field),
+            Err(InvalidHeader::Malformed { field, .. }) => format!("invalid {field}"),
+            Err(InvalidHeader::NoInput) => "no input".to_owned(),
         };
         assert_eq!(found, expected, "{sets:?}");
     }
@@ -187,6 +227,16 @@ mod tests {
         check(&[first, (first.0, "topic=b")], "b -1 -1");
         check(&[first, ("__dlq.errors.", "topic=c partition=5")], "c 5 -1");
         check(&[("__dlq.errors.", "topic=c"), first], "a 1 2");
+    }
+
+    #[test]
+    fn the_last_hop_says_when_a_retry_is_due() {
+        let due_ms =
+            |values: &[&[u8]]| retry_due_ms(values.iter().map(|it| (RETRY_DUE_HEADER.as_bytes(), Some(*it))));
+        assert_eq!(due_ms(&[b"\x01", b"\x01\x9b\x79\x6d\xd9\xe8"]), Some(1_767_268_801_000));
+        for value in [&b""[..], b"\xff\0", b"1767268801000"] {
+            assert_eq!(due_ms(&[b"\x01", value]), None);
+        }
     }
 
     #[test]

@@ -11,6 +11,9 @@ pub enum PlanError {
     /// What was asked for cannot be done, or can hardly be meant.
     #[error("{0}")]
     Invalid(String),
+    /// The cluster has accepted a part of a change, which `done` describes, and then failed.
+    #[error("{done}: {error}")]
+    PartlyDone { done: String, error: Error },
     #[error(transparent)]
     Client(#[from] Error),
 }

@@ -10,8 +10,8 @@ use ottla_client_sdk::{Admin, Error, ErrorCode, ErrorFilter, RememberedError, Re
 use ottla_protocol::phrases::{DENIED, TRIED_PRINCIPALS};
 
 use crate::lookups::{PATIENCE, briefly};
+use crate::names::is_near;
 use crate::times::now_ms;
-use crate::why::is_near;
 
 /// What to say of a cluster that answers [`Error::Unsupported`].
 pub const NOT_REMEMBERED: &str =

@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::BoxFuture;
 use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{
-    Admin, DescribedGroup, Error, FoundOffset, GroupType, Isolation, Position, TopicPartition,
+    Admin, DescribedGroup, Error, ErrorCode, FoundOffset, GroupType, Isolation, Operation, Position,
+    TopicPartition,
 };
 use ottla_protocol::text::counted;
 
 use crate::error::PlanError;
 use crate::lag::{self, Committed};
-use crate::lookups::Lookups;
+use crate::lookups::{Lookups, PATIENCE, briefly};
 use crate::offset_spec::OffsetSpec;
 use crate::times::likely_time;
 
@@ -158,16 +159,44 @@ fn decide(
 /// Sets offsets. A group that does not exist is created, with its type.
 ///
 /// # Errors
-/// Errors that the cluster returns.
+/// Errors that the cluster returns, with the partitions that have the new offset all the same.
 pub async fn apply(
     admin: &Admin,
     group: &DescribedGroup,
     offsets: &[(TopicPartition, i64)],
-) -> Result<(), Error> {
-    match group.group_type {
+) -> Result<(), PlanError> {
+    let topics: BTreeSet<&str> = offsets.iter().map(|(place, _)| place.topic.as_str()).collect();
+    // The coordinator would set the offsets of the other topics.
+    for topic in topics.iter().filter(|_| topics.len() > 1) {
+        if admin.topic_authorized_operations(topic).await.is_ok_and(|it| !it.contains(&Operation::Read)) {
+            let message =
+                Some("resetting offsets requires the Read permission; nothing was changed".to_owned());
+            return Err(Error::Topic {
+                topic: (*topic).to_owned(),
+                code: ErrorCode::TopicAuthorizationFailed,
+                message,
+            }
+            .into());
+        }
+    }
+    let set = match group.group_type {
         GroupType::Share => admin.set_share_offsets(&group.id, offsets).await,
         _ => admin.set_committed_offsets(&group.id, offsets).await,
+    };
+    let Err(error) = set else { return Ok(()) };
+    let is_partial = matches!(error, Error::Partition { .. } | Error::Topic { .. } | Error::TimedOut { .. });
+    let now = if is_partial { briefly(PATIENCE, lag::committed(admin, group)).await } else { None };
+    let is_set = |(place, offset): &&(TopicPartition, i64)| {
+        now.as_ref().and_then(|now| now.get(place)).is_some_and(|(at, _)| at == offset)
+    };
+    let set: Vec<String> = offsets.iter().filter(is_set).map(|(place, _)| place.to_string()).collect();
+    if set.is_empty() {
+        return Err(error.into());
     }
+    Err(PlanError::PartlyDone {
+        done: format!("only these partitions have the new offset ({})", set.join(", ")),
+        error,
+    })
 }
 
 #[cfg(test)]

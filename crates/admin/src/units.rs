@@ -9,9 +9,14 @@ const DURATION_UNITS: &[(&str, u64)] = &[
     ("m", 60_000),
     ("min", 60_000),
     ("h", 3_600_000),
+    ("hour", 3_600_000),
+    ("hours", 3_600_000),
     ("d", DAY_MS),
     ("day", DAY_MS),
     ("days", DAY_MS),
+    ("w", 7 * DAY_MS),
+    ("week", 7 * DAY_MS),
+    ("weeks", 7 * DAY_MS),
 ];
 /// The units of sizes, with their bytes.
 pub(crate) const SIZE_UNITS: &[(&str, u64)] =
@@ -40,7 +45,7 @@ pub(crate) fn with_unit(text: &str, units: &[(&str, u64)]) -> Option<Amount> {
     Some(Amount { whole: hundredths.saturating_add(50) / 100, is_exact: hundredths.is_multiple_of(100) })
 }
 
-/// A duration: `500ms`, `10s`, `5m`, `2h`, `7d`, or two of them, the larger unit first: `3m20s`.
+/// A duration: `500ms`, `10s`, `5m`, `2h`, `7d`, `1w`, or two of them, the larger unit first: `3m20s`.
 ///
 /// # Errors
 /// A text that lists the valid forms.

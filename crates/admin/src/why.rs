@@ -1,6 +1,8 @@
 //! Why a [`group`] gets nothing, and why nothing arrives in a [`topic`]. The command and the console show the same answers.
 
 mod aborted;
+mod added;
+mod backoff;
 mod course;
 pub mod group;
 pub mod progress;
@@ -9,7 +11,6 @@ pub mod stuck;
 pub mod topic;
 
 use ottla_client_sdk::TopicPartition;
-use ottla_protocol::settings::typed::{distance, letters};
 
 use crate::health::Survey;
 use crate::times::ago;
@@ -69,36 +70,4 @@ impl From<ottla_client_sdk::Finding> for Finding {
 
 fn span(ms: i64) -> String {
     crate::units::duration_in_sentence(std::time::Duration::from_secs(ms.max(0).unsigned_abs() / 1000))
-}
-
-/// Whether one topic may be meant by the name of another: a third of the letters differ at most, or one lacks a prefix or a suffix.
-pub(crate) fn is_near(name: &str, other: &str) -> bool {
-    let is_misspelled = || {
-        name.len().abs_diff(other.len()) <= name.len() / 2 && distance(name, other) <= letters(name).len() / 3
-    };
-    name != other && (differ_by_affix(name, other) || is_misspelled())
-}
-
-fn differ_by_affix(name: &str, other: &str) -> bool {
-    let extends = |long: &str, short: &str| {
-        let is_separator = |sign| "._-".contains(sign);
-        long.strip_prefix(short).is_some_and(|rest| rest.starts_with(is_separator))
-            || long.strip_suffix(short).is_some_and(|rest| rest.ends_with(is_separator))
-    };
-    extends(name, other) || extends(other, name)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_are_near_by_a_slip_or_by_an_affix() {
-        for other in ["ordres", "Orders", "order", "prod.orders", "orders-v2"] {
-            assert!(is_near("orders", other) && is_near(other, "orders"), "{other}");
-        }
-        for other in ["orders", "offers-eu", "reorders-all", "users", ""] {
-            assert!(!is_near("orders", other), "{other}");
-        }
-    }
 }

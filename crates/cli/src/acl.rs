@@ -5,7 +5,9 @@ use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand, ValueEnum};
-use ottla_client_sdk::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
+use ottla_admin::error::PlanError;
+use ottla_admin::lookups::{PATIENCE, briefly};
+use ottla_client_sdk::{Acl, AclFilter, ErrorCode, Operation, PatternType, Permission, ResourceType};
 use ottla_protocol::text::printable;
 use serde::Serialize;
 
@@ -25,6 +27,9 @@ pub struct AclArgs {
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {
     /// Lists ACLs, optionally only those of a user or a group of users, or those that apply to a resource
+    #[command(after_help = "Examples:
+  ottla acl list alice
+  ottla acl list --topic orders")]
     List(AclFilterArgs),
     /// Adds ACLs that allow or deny operations on resources for a user or a group of users
     #[command(after_help = "Examples:
@@ -205,6 +210,9 @@ fn check_effect(who: &str, patterns: &[ResourcePattern<'_>]) -> Result<()> {
     }
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     for ResourcePattern { resource_type, name, .. } in patterns {
+        if name.is_empty() {
+            bail!("the name of a resource must not be empty: use * for all");
+        }
         if *resource_type == ResourceType::Topic && *name != "*" && !name.bytes().all(is_legal) {
             bail!(
                 "{name:?} is not valid in a topic name: repeat --topic for each topic, and use * only at the end"
@@ -284,12 +292,37 @@ pub async fn run(command: AclCommand, session: &mut Session) -> Result<ExitCode>
             if acls.is_empty() {
                 bail!("a resource is required: use --topic, --group, --transactional-id or --cluster");
             }
-            session.admin().create_acls(&acls).await?;
+            add(&acls, session).await?;
             show(&acls, "", session)?;
         }
         AclCommand::Remove { which, all, yes } => remove(&which, all, yes, session).await?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The cluster accepts or refuses each entry on its own. So the denials come first, and an error shows which entries exist.
+async fn add(acls: &[Acl], session: &mut Session) -> Result<()> {
+    let admin = session.admin();
+    let (denials, grants): (Vec<_>, Vec<_>) =
+        acls.iter().cloned().partition(|acl| acl.permission == Permission::Deny);
+    for part in [denials, grants].iter().filter(|part| !part.is_empty()) {
+        let Err(error) = admin.create_acls(part).await else { continue };
+        let mut existing = match acls {
+            [first, _, ..] if error.code() != Some(ErrorCode::ClusterAuthorizationFailed) => {
+                briefly(PATIENCE, admin.list_acls(&AclFilter::all().principal(&first.principal)))
+                    .await
+                    .unwrap_or_default()
+            }
+            _ => Vec::new(),
+        };
+        existing.retain(|acl| acls.contains(acl));
+        if existing.is_empty() {
+            bail!(error);
+        }
+        show(&existing, "", session)?;
+        bail!(PlanError::PartlyDone { done: "only the listed ACLs exist now".to_owned(), error });
+    }
+    Ok(())
 }
 
 fn entries(
@@ -353,6 +386,8 @@ async fn remove(which: &AclFilterArgs, all: bool, yes: bool, session: &mut Sessi
         let star = if one.pattern_type == PatternType::Prefixed { "*" } else { "" };
         remark(&format!("ottla: no ACL matches {} {}{star}", one.resource_type.name(), one.name));
     }
+    // If the command is interrupted, no grant has lost the denial that limits it.
+    acls.sort_by_key(|acl| acl.permission == Permission::Deny);
     let texts: Vec<String> = acls.iter().map(|acl| format!("  {}\n", in_words(acl))).collect();
     session.confirm(&format!("{}remove these?", texts.concat()), yes)?;
     for acl in &acls {

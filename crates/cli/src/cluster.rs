@@ -46,6 +46,8 @@ pub enum ClusterCommand {
     Quorum,
     /// Shows partitions without a leader, and those with replicas that are not in sync; exit code 1 if there are any,
     /// if a broker cannot be reached at its advertised address, if a link between nodes is broken, or if writes are stalled
+    #[command(after_help = "Example:
+  ottla cluster health --output json")]
     Health,
     /// Plans an even distribution of replicas, leaders and bytes, or the draining of brokers; --execute applies the plan
     #[command(after_help = "Examples:

@@ -30,6 +30,9 @@ pub struct ConfigArgs {
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
     /// Shows the settings of a topic, a broker or a group; defaults are omitted unless --all is given
+    #[command(after_help = "Examples:
+  ottla config describe topic orders
+  ottla config describe broker 1 --all")]
     Describe {
         /// The topic, broker or group.
         #[command(flatten)]
@@ -58,6 +61,8 @@ pub enum ConfigCommand {
         yes: bool,
     },
     /// Resets settings of a topic, a broker or a group to their defaults
+    #[command(after_help = "Example:
+  ottla config unset topic orders retention.ms")]
     Unset {
         /// The topic, broker or group.
         #[command(flatten)]

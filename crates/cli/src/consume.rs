@@ -105,7 +105,7 @@ pub struct ConsumeArgs {
     kcat_format: Option<String>,
     /// Prints the key and the value, separated by this text; \t is a tab
     #[arg(short, long, value_name = "TEXT", conflicts_with = "format")]
-    key_separator: Option<String>,
+    pub key_separator: Option<String>,
     /// Prints only these comma-separated fields, as JSON lines. Takes the same paths as --filter, such as
     /// key,address.city,timestamp
     #[arg(long, value_name = "PATHS", value_parser = Paths::parse, conflicts_with_all = ["format", "kcat_format", "key_separator"])]

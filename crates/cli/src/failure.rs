@@ -4,8 +4,11 @@ use std::fmt;
 use std::io::{self, ErrorKind};
 
 use ottla_admin::error::{PlanError, is_unreachable};
+use ottla_admin::names;
 use ottla_admin::schemas::RegistryError;
-use ottla_client_sdk::{ClientError, Error, ErrorCode, Resource};
+use ottla_client_sdk::internals::suspects_size;
+use ottla_client_sdk::{Admin, ClientError, Error, ErrorCode, Resource};
+use ottla_protocol::CHANGED_NOTHING;
 use ottla_protocol::phrases::{LOGIN_REQUIRED, tls};
 use ottla_protocol::sasl::{GSSAPI, OAUTHBEARER};
 
@@ -91,8 +94,16 @@ pub fn shell_word(name: &str) -> String {
     if is_plain { name.to_owned() } else { format!("'{}'", name.replace('\'', r"'\''")) }
 }
 
+/// The end of a sentence about a name that does not exist.
+pub fn did_you_mean(meant: Option<&str>) -> String {
+    meant.map(|name| format!("; did you mean {}?", shell_word(name))).unwrap_or_default()
+}
+
 /// The exit code of an error.
 pub fn exit_code(error: &anyhow::Error) -> u8 {
+    if let Some(Failures(errors)) = error.downcast_ref() {
+        return errors.last().map_or(MISUSED, exit_code);
+    }
     if error.is::<NotFound>() || matches!(error.downcast_ref(), Some(PlanError::NotFound(_))) {
         return NOT_FOUND;
     }
@@ -124,7 +135,7 @@ fn of_registry(error: &RegistryError) -> u8 {
 /// The client's error, if this cause is one.
 fn of_client<'a>(cause: &'a (dyn std::error::Error + 'static)) -> Option<&'a Error> {
     match (cause.downcast_ref(), cause.downcast_ref()) {
-        (Some(PlanError::Client(error)), _) => Some(error),
+        (Some(PlanError::Client(error) | PlanError::PartlyDone { error, .. }), _) => Some(error),
         (_, Some(RegistryError::Client(error))) => Some(error),
         _ => cause.downcast_ref(),
     }
@@ -157,7 +168,28 @@ pub fn of_cluster(error: &Error) -> u8 {
 
 /// Prints an error and a hint.
 pub fn tell(error: &anyhow::Error) {
+    match error.downcast_ref() {
+        Some(Failures(errors)) => errors.iter().for_each(tell),
+        None => tell_with_name(error, None),
+    }
+}
+
+/// The topic or group that was probably meant, if the error is about one that does not exist.
+pub async fn meant_by(error: &anyhow::Error, admin: &Admin) -> Option<String> {
+    names::meant_by(admin, error.chain().find_map(of_client).filter(|_| !error.is::<OfSource>())?).await
+}
+
+/// Like [`tell`], with the name that was probably `meant`.
+pub fn tell_with_name(error: &anyhow::Error, meant: Option<&str>) {
     remark(&format!("ottla: {}", with_causes(error)));
+    if let Some(name) = meant {
+        remark(&format!("  hint: did you mean {}?", shell_word(name)));
+    }
+    if error.chain().find_map(of_client).is_some_and(may_have_changed) {
+        remark(
+            "  note: the cluster did not confirm the change, but it may have been made, or may still be made",
+        );
+    }
     if error.is::<OfSource>() {
         if !error.is::<NotFound>() {
             remark(SOURCE_HINT);
@@ -174,6 +206,14 @@ pub fn tell(error: &anyhow::Error) {
     }
 }
 
+/// Whether a request that changes something has timed out. The client names such a call after its API, or after its effect.
+fn may_have_changed(error: &Error) -> bool {
+    const CHANGES: [&str; 8] =
+        ["Create", "Delete", "Alter", "OffsetCommit", "Elect", "Update", "Unregister", "deleting "];
+    let Error::TimedOut { what, last, .. } = error else { return false };
+    CHANGES.iter().any(|word| what.contains(word)) && !last.to_string().contains(CHANGED_NOTHING)
+}
+
 /// The text of an error with its causes. Errors of the client already contain theirs.
 fn with_causes(error: &anyhow::Error) -> String {
     let mut texts = Vec::new();
@@ -187,30 +227,41 @@ fn with_causes(error: &anyhow::Error) -> String {
 }
 
 /// Errors for some of the resources that were named. The others are processed all the same, as by `rm`.
-#[derive(Default)]
-pub struct Failures(Option<anyhow::Error>);
+#[derive(Debug, Default)]
+pub struct Failures(Vec<anyhow::Error>);
+
+impl fmt::Display for Failures {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&Vec::from_iter(self.0.iter().map(with_causes)).join("; "))
+    }
+}
+
+impl std::error::Error for Failures {}
 
 impl Failures {
-    /// Adds an error. It is printed as soon as there is another one.
+    /// Adds an error.
     ///
     /// # Errors
-    /// This error, if no broker could be reached: all further attempts would fail, too, each after a time-out.
+    /// The errors so far, if no broker could be reached: all further attempts would fail, too, each after a time-out.
     pub fn add(&mut self, error: impl Into<anyhow::Error>) -> anyhow::Result<()> {
-        if let Some(before) = self.0.replace(error.into()) {
-            tell(&before);
-        }
-        let is_vain = self.0.as_ref().and_then(|error| error.downcast_ref()).is_some_and(is_unreachable);
-        let is_vain = is_vain
-            || self.0.as_ref().and_then(|it| it.downcast_ref()).is_some_and(RegistryError::is_general);
+        let error = error.into();
+        let is_vain = error.chain().find_map(of_client).is_some_and(is_unreachable)
+            || error.downcast_ref().is_some_and(RegistryError::is_general);
+        self.0.push(error);
         if is_vain { std::mem::take(self).end() } else { Ok(()) }
     }
 
     /// Finishes.
     ///
     /// # Errors
-    /// The last error, which has not been printed yet.
+    /// All errors as one. The last determines the exit code.
     pub fn end(self) -> anyhow::Result<()> {
-        self.0.map_or(Ok(()), Err)
+        if self.0.is_empty() { Ok(()) } else { Err(self.into()) }
+    }
+
+    /// The errors that `error` consists of.
+    pub fn split(error: anyhow::Error) -> Vec<anyhow::Error> {
+        error.downcast().map_or_else(|single| vec![single], |Failures(errors)| errors)
     }
 }
 
@@ -264,6 +315,7 @@ fn wanted(error: &Error) -> Option<&'static str> {
 
 fn of_error(error: &Error) -> Option<&'static str> {
     match error {
+        _ if suspects_size(error) => return None,
         Error::TimedOut { last, .. } => return of_error(last),
         Error::Bootstrap { last, .. } => {
             let absent = "specify the cluster with --bootstrap HOST:PORT, or start a broker: `ottla-broker`";

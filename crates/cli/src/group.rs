@@ -38,6 +38,9 @@ pub struct GroupArgs {
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
     /// Lists groups with their lag
+    #[command(after_help = "Examples:
+  ottla group list
+  ottla group list --type share --output json")]
     List {
         /// Only groups of this type
         #[arg(long = "type", value_name = "TYPE", value_parser = ["classic", "consumer", "share", "streams"])]
@@ -47,6 +50,8 @@ pub enum GroupCommand {
         no_lag: bool,
     },
     /// Shows a group: members, and each partition's committed offset and lag
+    #[command(after_help = "Example:
+  ottla group describe billing --time-lag")]
     Describe {
         /// The group's id
         group: String,
@@ -55,6 +60,8 @@ pub enum GroupCommand {
         time_lag: bool,
     },
     /// Diagnoses a group that is not consuming: findings, client errors, recent rebalances, and the progress of each partition
+    #[command(after_help = "Example:
+  ottla group why billing")]
     Why {
         /// The group's id
         group: String,
@@ -66,6 +73,8 @@ pub enum GroupCommand {
   ottla group reset readers --all-topics --shift -100")]
     Reset(ResetArgs),
     /// Deletes groups that have no active members, including their offsets
+    #[command(after_help = "Example:
+  ottla group delete billing-old --yes")]
     Delete {
         /// Ids of the groups
         #[arg(required = true)]

@@ -10,8 +10,10 @@ mod tests;
 use anyhow::{Result, anyhow, bail};
 use clap::{Arg, Command, CommandFactory, Parser};
 
-use crate::help;
-use crate::options::Options;
+use crate::failure::shell_word;
+use crate::options::{Command as OurCommand, Options};
+use crate::output::remark;
+use crate::{arguments, help};
 use table::{COMMANDS, ELSEWHERE, OPTIONS, WITHOUT_ARGUMENTS};
 
 /// Parses the arguments of the process, which ends here after help, or if they are wrong.
@@ -20,7 +22,7 @@ use table::{COMMANDS, ELSEWHERE, OPTIONS, WITHOUT_ARGUMENTS};
 /// A habit that would mean something else here, with what to say instead.
 pub fn parse() -> Result<Options> {
     let refusal = match Options::try_parse() {
-        Ok(options) => return Ok(options),
+        Ok(options) => return Ok(with_key_warning(options)),
         Err(refusal) => refusal,
     };
     let words: Option<Vec<String>> = std::env::args_os().map(|word| word.into_string().ok()).collect();
@@ -31,16 +33,45 @@ pub fn parse() -> Result<Options> {
         let line = std::iter::once(program).chain(&ours);
         let mut options =
             Options::try_parse_from(line.clone()).unwrap_or_else(|error| help::exit(&error, line));
-        if let crate::options::Command::Produce(args) = &mut options.command {
+        if let OurCommand::Produce(args) = &mut options.command {
             // rpk has some of the same options, and the same partitioner as Ottla.
             args.has_kcat_options = !words.windows(2).any(|pair| pair == ["topic", "produce"])
                 && words
                     .iter()
                     .any(|word| ["-P", "-t", "-K", "-Z", "-z", "-F", "-X"].contains(&name_and_value(word).0));
         }
-        return Ok(options);
+        return Ok(with_key_warning(options));
     }
     help::exit(&refusal, std::env::args_os())
+}
+
+/// In kcat and rpk, `-k` is the key. Here it is the separator, and stays so.
+fn with_key_warning(options: Options) -> Options {
+    let (separator, effect, purpose) = match &options.command {
+        OurCommand::Produce(args) => {
+            (&args.key_separator, "splits each line into key and value at", "set the key")
+        }
+        OurCommand::Consume(args) => {
+            (&args.key_separator, "separates each printed key from its value by", "filter by key")
+        }
+        _ => return options,
+    };
+    let words: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+    if let Some(separator) = separator.as_deref().filter(|separator| is_meant_as_key(separator, &words)) {
+        remark(&format!(
+            "warning: -k means --key-separator, so it {effect} {separator:?}; to {purpose}, use --key {}",
+            shell_word(separator)
+        ));
+    }
+    options
+}
+
+/// Whether a separator has letters or digits, and no option that can only mean a separator has given it.
+fn is_meant_as_key(separator: &str, words: &[String]) -> bool {
+    let is_explicit = |word: &String| {
+        word.starts_with("-K") || word.contains("key-separator") || word.contains("key.separator")
+    };
+    arguments::unescape(separator).contains(char::is_alphanumeric) && !words.iter().any(is_explicit)
 }
 
 /// What an option of another tool is here.

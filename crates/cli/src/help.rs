@@ -1,5 +1,9 @@
-//! Keeps the help of subcommands short: only `ottla --help` lists the options for TLS, authentication and
-//! an external schema registry. Parsing, completions and manual pages use the complete definition.
+//! Keeps the help short. `ottla -h` is an overview, and only `ottla --help` lists the options for TLS, authentication and an external
+//! schema registry. Parsing, completions and manual pages use the complete definition.
+
+mod overview;
+#[cfg(test)]
+mod tests;
 
 use std::ffi::OsString;
 
@@ -13,10 +17,15 @@ such as --tls, --user, --command-config and --registry. All commands accept them
 
 /// Prints the error or the help that parsing `line` has resulted in, and ends the process.
 pub fn exit(error: &clap::Error, line: impl Iterator<Item = impl Into<OsString> + Clone>) -> ! {
-    if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand)
-        && let Err(help) = with_short_help().try_get_matches_from(line)
-    {
-        help.exit()
+    if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand) {
+        let line: Vec<OsString> = line.map(Into::into).collect();
+        let mut root = with_short_help();
+        if !line.iter().any(|word| word == "--help" || word == "help") {
+            root = root.override_help(overview::text());
+        }
+        if let Err(help) = root.try_get_matches_from(line) {
+            help.exit()
+        }
     }
     error.exit()
 }

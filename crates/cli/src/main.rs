@@ -120,12 +120,12 @@ fn run(options: Options) -> Result<ExitCode> {
             client = client.client_id(Fault::CLIENT_ID);
         }
         let mut session = Session::start(&settings, client, out).await?;
-        let mut code = against_cluster(options.command, &mut session).await;
-        if let Err(error) = &mut code {
-            session.add_reason(error).await;
-        }
+        let code = against_cluster(options.command, &mut session).await;
         session.out.flush()?;
-        code
+        match code {
+            Err(error) if !failure::is_broken_pipe(&error) => Ok(session.tell(error).await),
+            code => code,
+        }
     });
     // Does not wait for a thread that may still be reading from a terminal.
     runtime.shutdown_background();

@@ -28,7 +28,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
 use crate::arguments::{self, setting};
-use crate::failure::UNHEALTHY;
+use crate::failure::{UNHEALTHY, did_you_mean, meant_by};
 use crate::output::remark;
 use crate::progress::Progress;
 use crate::session::{SLOW_AFTER, Session, interrupted, stopped};
@@ -69,7 +69,7 @@ pub struct ProduceArgs {
     files: Vec<PathBuf>,
     /// Splits each line into key and value at this text; \t is a tab
     #[arg(short, long, value_name = "TEXT")]
-    key_separator: Option<String>,
+    pub key_separator: Option<String>,
     /// Reads records as JSON, as printed by `ottla consume --output json`, `kcat -J` or rpk. Values may be objects, and headers may be a map
     #[arg(long, conflicts_with_all = ["key_separator", "whole", "key"])]
     json: bool,
@@ -280,7 +280,9 @@ async fn name_right(error: anyhow::Error, session: &Session) -> anyhow::Error {
     match error.downcast_ref() {
         Some(cause @ Error::Topic { topic, code: ErrorCode::TopicAuthorizationFailed, .. }) => {
             let lacks = session.lacks_write(topic);
-            let text = format!("{lacks}; or the topic does not exist and the Create permission is missing");
+            let meant = did_you_mean(meant_by(&error, &session.admin()).await.as_deref());
+            let text =
+                format!("{lacks}; or the topic does not exist and the Create permission is missing{meant}");
             session.denied(text, cause).await
         }
         _ => error,
@@ -452,9 +454,11 @@ async fn send(
         record = record.header(name, value.as_deref());
     }
     let delivery = producer(record).await;
-    checks.report_creation();
-    deliveries.pending.push_back(delivery?);
-    deliveries.sent += 1;
+    // The record is counted before anything is awaited, since a signal may cancel this.
+    let queued = delivery.map(|delivery| deliveries.pending.push_back(delivery));
+    deliveries.sent += u64::from(queued.is_ok());
+    checks.report_creation().await;
+    queued?;
     checks.after_send(&parsed).await;
     if deliveries.pending.len() >= DELIVERIES_MAX {
         deliveries.wait_for_acks(DELIVERIES_MAX / 2, args.verbose, session).await;

@@ -8,15 +8,19 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ottla_admin::schemas::{Compatibility, LEVELS, Registered, Registry, Verdict};
+use ottla_admin::names::nearest_subject;
+use ottla_admin::schemas::{Compatibility, LEVELS, Registered, Registry, RegistryError, Verdict};
 use serde_json::json;
 
-use crate::failure::{Failures, UNHEALTHY};
+use crate::failure::{Failures, UNHEALTHY, exit_code, is_broken_pipe, tell_with_name};
 use crate::output::OutputWriter;
 use crate::session::{confirm, connect};
 use crate::settings::Settings;
 use file::FileArgs;
 use show::GetArgs;
+
+/// The registry's error code.
+const SUBJECT_NOT_FOUND: i32 = 40401;
 
 /// Arguments of `schema`.
 #[derive(Debug, Args)]
@@ -30,6 +34,9 @@ pub struct SchemaArgs {
 #[derive(Debug, Subcommand)]
 pub enum SchemaCommand {
     /// Lists the subjects with their latest versions, or the versions of one subject
+    #[command(after_help = "Examples:
+  ottla schema list
+  ottla schema list orders-value")]
     List {
         /// The subject whose versions are listed
         subject: Option<String>,
@@ -118,6 +125,7 @@ pub async fn run(command: SchemaCommand, settings: &Settings, out: &mut OutputWr
         Some(remote) => Registry::remote(&remote.complete()?),
         None => Registry::new(&connect(settings.client()?).await?, None),
     };
+    let named = command.subjects();
     let done = match command {
         SchemaCommand::List { subject: None, deleted } => show::subjects(deleted, &registry, out).await,
         SchemaCommand::List { subject: Some(subject), deleted } => {
@@ -132,7 +140,39 @@ pub async fn run(command: SchemaCommand, settings: &Settings, out: &mut OutputWr
         }
     };
     out.flush()?;
-    done.map(|()| ExitCode::SUCCESS)
+    let Err(error) = done else { return Ok(ExitCode::SUCCESS) };
+    if is_broken_pipe(&error) {
+        return Err(error);
+    }
+    let code = exit_code(&error);
+    for error in Failures::split(error) {
+        let missing = match error.downcast_ref() {
+            Some(RegistryError::Refused { code: SUBJECT_NOT_FOUND, message, .. }) => {
+                named.iter().find(|subject| named.len() == 1 || message.contains(&format!("'{subject}'")))
+            }
+            _ => None,
+        };
+        let meant = match missing {
+            Some(subject) => nearest_subject(&registry, subject).await,
+            None => None,
+        };
+        tell_with_name(&error, meant.as_deref());
+    }
+    Ok(ExitCode::from(code))
+}
+
+impl SchemaCommand {
+    /// The subjects that have to exist.
+    fn subjects(&self) -> Vec<String> {
+        match self {
+            SchemaCommand::List { subject, .. } | SchemaCommand::Compatibility { subject, .. } => {
+                Vec::from_iter(subject.clone())
+            }
+            SchemaCommand::Get(args) => Vec::from_iter(args.subject.clone()),
+            SchemaCommand::Delete(args) => args.subjects.clone(),
+            SchemaCommand::Register(_) | SchemaCommand::Check { .. } => Vec::new(),
+        }
+    }
 }
 
 async fn register(file: &FileArgs, registry: &Registry, out: &mut OutputWriter) -> Result<()> {

@@ -14,7 +14,7 @@ use ottla_protocol::text::printable;
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::failure::{Denied, Failures, REFUSED, exit_code, grant};
+use crate::failure::{Denied, Failures, REFUSED, exit_code, grant, meant_by, tell_with_name};
 use crate::output::{OutputWriter, remark};
 use crate::platform;
 use crate::registry::RegistrySettings;
@@ -99,12 +99,26 @@ impl Session {
         }
     }
 
+    /// Prints the error that has ended a command, with what the cluster can add to it, and returns its exit code.
+    pub async fn tell(&self, error: anyhow::Error) -> ExitCode {
+        let code = exit_code(&error);
+        for (index, mut error) in Failures::split(error).into_iter().enumerate() {
+            let mut meant = None;
+            if index < EXPLAINED_ERRORS_MAX {
+                self.add_reason(&mut error).await;
+                meant = meant_by(&error, &self.admin()).await;
+            }
+            tell_with_name(&error, meant.as_deref());
+        }
+        ExitCode::from(code)
+    }
+
     /// Adds the broker's reason to an error, if it is a refusal that has just occurred.
     pub async fn add_reason(&self, error: &mut anyhow::Error) {
         if exit_code(error) != REFUSED {
             return;
         }
-        if let Some(PlanError::Client(error)) = error.downcast_mut() {
+        if let Some(PlanError::Client(error) | PlanError::PartlyDone { error, .. }) = error.downcast_mut() {
             self.add_reason_to(error).await;
         } else if let Some(error) = error.downcast_mut() {
             self.add_reason_to(error).await;
@@ -145,7 +159,7 @@ impl Session {
     /// Deletes resources of one kind and reports each. If one cannot be deleted, the others still are.
     ///
     /// # Errors
-    /// The last error of `delete`, which has not been printed yet; the first one if no broker could be reached.
+    /// The errors of `delete`. It is not called again once no broker could be reached.
     pub async fn delete_each<E: Into<anyhow::Error>>(
         &mut self,
         kind: &str,
@@ -216,6 +230,8 @@ pub fn can_ask() -> bool {
 
 /// After this time without an answer, the user is told that the command is waiting.
 pub const SLOW_AFTER: Duration = Duration::from_secs(1);
+/// For how many errors of one command the cluster is asked for reasons and similar names.
+const EXPLAINED_ERRORS_MAX: usize = 10;
 /// A supervisor may send a signal to the process and to its group. Signals within this time count as one.
 const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 /// The exit code that shells use after SIGINT.

@@ -1,5 +1,6 @@
 //! `ottla topic`: creates, lists, describes, explains, alters, deletes and empties topics, and moves partitions.
 
+mod alter;
 mod relocate;
 mod replicas;
 mod why;
@@ -12,15 +13,15 @@ use clap::{Args, Subcommand};
 use ottla_admin::activity::{self, LastUse};
 use ottla_admin::brokers::unless_quorum_is_lost;
 use ottla_admin::copies::{self, Closure};
+use ottla_admin::error::PlanError;
 use ottla_admin::health::Trouble;
+use ottla_admin::names::nearest;
 use ottla_admin::offset_spec::{OFFSET_SPEC_FORMS, OffsetSpec, parse_offset_spec};
-use ottla_admin::placement::place_new_partitions;
 use ottla_admin::purge::{PROTECTION, is_protected};
 use ottla_admin::tiers::{self, RemoteSizes};
 use ottla_admin::times::{ago, now_ms, time_text};
 use ottla_client_sdk::{
-    Admin, ConfigChange, EligibleReplicas, Error, ErrorCode, Isolation, NewPartitions, NewTopic, Position,
-    Resource, Topic, TopicPartition,
+    Admin, EligibleReplicas, Error, ErrorCode, Isolation, NewTopic, Position, Resource, Topic, TopicPartition,
 };
 use ottla_protocol::text::counted;
 use serde::Serialize;
@@ -28,8 +29,7 @@ use serde_json::{Value, json};
 
 pub use self::replicas::brokers;
 use crate::arguments::{self, Partitions};
-use crate::config::{check_unset, confirm_losses};
-use crate::failure::Failures;
+use crate::failure::{Failures, did_you_mean};
 use crate::output::{Column, Highlight, remark};
 use crate::patterns::{self, Patterns};
 use crate::session::{Session, can_ask};
@@ -50,6 +50,9 @@ pub enum TopicCommand {
   ottla topic create orders --partitions 12 --config retention.ms=7d")]
     Create(CreateArgs),
     /// Lists topics
+    #[command(after_help = "Examples:
+  ottla topic list
+  ottla topic list --regex 'shop\\..*' --last-used")]
     List {
         /// Only these topics
         #[arg(value_name = "TOPIC")]
@@ -65,6 +68,8 @@ pub enum TopicCommand {
         last_used: bool,
     },
     /// Shows a topic's partitions: leader, replicas, offsets, size
+    #[command(after_help = "Example:
+  ottla topic describe orders")]
     Describe {
         /// Names of the topics
         #[arg(required = true, value_name = "TOPIC")]
@@ -74,6 +79,8 @@ pub enum TopicCommand {
         regex: bool,
     },
     /// Diagnoses why a topic receives no records: shows its producers, rejected requests and other problems
+    #[command(after_help = "Example:
+  ottla topic why orders")]
     Why {
         /// The topic's name; it need not exist
         topic: String,
@@ -82,7 +89,7 @@ pub enum TopicCommand {
     #[command(after_help = "Examples:
   ottla topic alter orders --partitions 24 --config retention.ms=3600000 --unset cleanup.policy
   ottla topic alter orders --partitions 24 --to 4-6")]
-    Alter(AlterArgs),
+    Alter(alter::AlterArgs),
     /// Deletes topics with all their records
     #[command(after_help = "Examples:
   ottla topic delete orders clicks
@@ -125,34 +132,6 @@ pub struct CreateArgs {
     /// Only checks whether the topic could be created
     #[arg(short = 'N', long)]
     dry_run: bool,
-}
-
-/// Arguments of `topic alter`.
-#[derive(Debug, Args)]
-pub struct AlterArgs {
-    /// The topic's name
-    topic: String,
-    /// New total number of partitions; afterwards, records of a key may go to another partition than before
-    #[arg(short, long)]
-    partitions: Option<i32>,
-    /// Number of partitions to add
-    #[arg(long, value_name = "COUNT", conflicts_with = "partitions", value_parser = clap::value_parser!(i32).range(1..))]
-    add_partitions: Option<i32>,
-    /// Brokers for the new partitions, for example 1,2,5 or 1-5; by default the cluster chooses
-    #[arg(long, value_name = "BROKERS", value_parser = brokers, requires = "partitions")]
-    to: Option<Partitions>,
-    /// A topic setting; may be repeated
-    #[arg(short, long, value_name = "KEY=VALUE", value_parser = arguments::config)]
-    config: Vec<(String, String)>,
-    /// A topic setting to reset to its default; may be repeated
-    #[arg(long, value_name = "KEY")]
-    unset: Vec<String>,
-    /// Only checks whether the topic could be altered
-    #[arg(short = 'N', long)]
-    dry_run: bool,
-    /// Does not ask for confirmation before a change that deletes records
-    #[arg(short, long)]
-    yes: bool,
 }
 
 /// Arguments of `topic delete`.
@@ -200,7 +179,7 @@ pub async fn run(command: TopicCommand, session: &mut Session) -> Result<ExitCod
         }
         TopicCommand::Describe { topics, regex } => describe_each(topics, regex, session).await?,
         TopicCommand::Why { topic } => why::run(&topic, session).await?,
-        TopicCommand::Alter(args) => alter(args, session).await?,
+        TopicCommand::Alter(args) => alter::run(args, session).await?,
         TopicCommand::Delete(args) => delete(args, session).await?,
         TopicCommand::Purge(args) => purge(args, session).await?,
         TopicCommand::Move(args) => return relocate::run(args, session).await,
@@ -291,6 +270,9 @@ async fn list(
     let admin = session.admin();
     let (topics, closed) = tokio::join!(admin.list_topics(), copies::closed(&admin));
     let topics = topics?;
+    let all = topics.iter().map(|topic| topic.name.as_str());
+    let missing = names.iter().filter(|name| !is_regex && !all.clone().any(|other| other == *name));
+    let missing: Vec<_> = missing.map(|name| (name, nearest(name, all.clone()))).collect();
     let topics: Vec<&Topic> = topics.iter().filter(is_wanted).collect();
     let last_uses = if with_last_use { Some(activity::last_uses(&admin, &topics).await?) } else { None };
     last_uses.iter().flat_map(|uses| &uses.coverage.gaps).for_each(|gap| remark(&format!("ottla: {gap}")));
@@ -341,16 +323,12 @@ async fn list(
         _ => "no such topics; with --regex, 'orders.*' lists those that begin with orders",
     };
     session.out.rows(&columns, &rows, none)?;
-    // An empty table says so itself.
-    if !rows.is_empty() {
-        let listed: Vec<&str> = rows.iter().map(|row| row.topic).collect();
-        match &patterns {
-            Some(patterns) => _ = patterns.remark_on_unmatched(names, &listed),
-            None => {
-                let missing = names.iter().filter(|name| !listed.contains(&name.as_str()));
-                missing.for_each(|name| remark(&format!("ottla: there is no topic {name}")));
-            }
-        }
+    // An empty table says itself that nothing matches.
+    if let Some(patterns) = patterns.filter(|_| !rows.is_empty()) {
+        patterns.remark_on_unmatched(names, &Vec::from_iter(rows.iter().map(|row| row.topic)));
+    }
+    for (name, meant) in missing.iter().filter(|(_, meant)| meant.is_some() || !rows.is_empty()) {
+        remark(&format!("ottla: there is no topic {name}{}", did_you_mean(meant.as_deref())));
     }
     Ok(())
 }
@@ -540,40 +518,6 @@ async fn describe(
     Ok(())
 }
 
-async fn alter(args: AlterArgs, session: &mut Session) -> Result<()> {
-    let AlterArgs { topic, mut partitions, add_partitions, to, config, unset, dry_run, yes } = args;
-    if let Some(more) = add_partitions {
-        partitions =
-            Some(session.admin().describe_topic(&topic).await?.partitions_count().saturating_add(more));
-    }
-    if partitions.is_none() && config.is_empty() && unset.is_empty() {
-        bail!("nothing to alter: use --partitions, --config or --unset");
-    }
-    let admin = session.admin();
-    let resource = Resource::Topic(topic.clone());
-    check_unset(&resource, &unset, &admin).await?;
-    let set = config.iter().map(|(key, value)| ConfigChange::Set(key.clone(), value.clone()));
-    let changes: Vec<ConfigChange> = set.chain(unset.iter().cloned().map(ConfigChange::Reset)).collect();
-    if !changes.is_empty() {
-        confirm_losses(&admin, &resource, &changes, yes || dry_run).await?;
-        match dry_run {
-            true => admin.validate_configs(&resource, &changes).await?,
-            false => admin.alter_configs(&resource, &changes).await?,
-        }
-    }
-    if let Some(count) = partitions {
-        let mut new = NewPartitions::up_to(&topic, count).validate_only(dry_run);
-        if let Some(Partitions(brokers)) = &to {
-            new =
-                new.assignments(place_new_partitions(&admin.describe_topic(&topic).await?, count, brokers)?);
-        }
-        admin.add_partitions(&new).await?;
-    }
-    let word = if dry_run { "could be altered" } else { "altered" };
-    session.out.done(&json!({"topic": topic, "result": word}), &format!("topic {topic}: {word}"))?;
-    Ok(())
-}
-
 async fn delete(args: DeleteArgs, session: &mut Session) -> Result<()> {
     let admin = session.admin();
     let topics = patterns::topics(&admin, args.topics, args.regex).await?;
@@ -626,10 +570,16 @@ async fn purge(args: PurgeArgs, session: &mut Session) -> Result<()> {
         return Err(refusal(ahead));
     }
     session.confirm(&format!("delete records of {}?", args.topic), args.yes)?;
-    for (at, found) in &found {
+    for (done, (at, found)) in found.iter().enumerate() {
         let (beginning, end) = bounds.get(&at.partition).copied().unwrap_or((0, found.offset));
         let offset = spec.offset(found.offset, beginning).clamp(beginning, end);
-        let now = admin.delete_records(at, offset).await?;
+        let now = admin.delete_records(at, offset).await.map_err(|error| match done {
+            0 => PlanError::Client(error),
+            _ => PlanError::PartlyDone {
+                done: format!("only {done} of {} partitions were purged", indexes.len()),
+                error,
+            },
+        })?;
         let row = json!({"topic": args.topic, "partition": at.partition, "deleted": now - beginning, "beginning": now});
         session
             .out

@@ -5,6 +5,8 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand, ValueEnum};
+use ottla_admin::names::nearest;
+use ottla_admin::users;
 use ottla_client_sdk::{Admin, ScramMechanism};
 use serde::Serialize;
 use serde_json::json;
@@ -31,6 +33,8 @@ pub enum UserCommand {
   pass show kafka/alice | ottla user create alice --new-password-file /dev/stdin")]
     Create(PasswordArgs),
     /// Changes a user's password; existing connections stay authenticated
+    #[command(after_help = "Example:
+  ottla user password alice --new-password-file alice.txt")]
     Password(PasswordArgs),
     /// Lists SCRAM users; PLAIN users are defined in the brokers' configuration
     List,
@@ -109,7 +113,7 @@ pub async fn run(command: UserCommand, session: &mut Session) -> Result<ExitCode
         }
         UserCommand::Password(mut args) => {
             args.name = meant(&args.name, &session.admin()).await?;
-            let before = find(&args.name, &session.admin()).await?.ok_or_else(|| absent(&args.name))?;
+            let before = existing(&args.name, &session.admin()).await?;
             set_password(&args, &before, "has a new password", session).await?;
         }
         UserCommand::List => list(session).await?,
@@ -126,8 +130,15 @@ async fn meant(typed: &str, admin: &Admin) -> Result<String> {
     }
 }
 
-fn absent(name: &str) -> NotFound {
-    NotFound(format!("there is no user {name}: `ottla user list` shows all users"))
+/// Like [`find`], for a user that has to exist.
+async fn existing(name: &str, admin: &Admin) -> Result<Vec<ScramMechanism>> {
+    if let Some(mechanisms) = find(name, admin).await? {
+        return Ok(mechanisms);
+    }
+    let meant = nearest(name, admin.list_users().await?.iter().map(|user| user.name.as_str()));
+    let advice = meant
+        .map_or("`ottla user list` shows all users".to_owned(), |meant| format!("did you mean {meant}?"));
+    bail!(NotFound(format!("there is no user {name}: {advice}")))
 }
 
 /// The mechanisms that a user can log in with.
@@ -145,9 +156,7 @@ async fn set_password(
     session: &mut Session,
 ) -> Result<()> {
     let password = args.password()?;
-    for mechanism in args.mechanisms() {
-        session.admin().set_password(&args.name, *mechanism, &password).await?;
-    }
+    users::set_password(&session.admin(), &args.name, args.mechanisms(), &password).await?;
     let names: Vec<&str> = args.mechanisms().iter().map(|mechanism| mechanism.name()).collect();
     let kept = before.iter().find(|mechanism| !args.mechanisms().contains(mechanism));
     let kept = kept.map(|mechanism| mechanism.name());
@@ -196,8 +205,9 @@ async fn delete(names: &[String], yes: bool, session: &mut Session) -> Result<()
 /// Deletes all passwords of a user, and thereby the user.
 async fn delete_passwords(name: &str, admin: &Admin) -> Result<()> {
     let name = &meant(name, admin).await?;
-    for mechanism in find(name, admin).await?.ok_or_else(|| absent(name))? {
-        admin.delete_password(name, mechanism).await?;
-    }
-    Ok(())
+    let mechanisms = existing(name, admin).await?;
+    Ok(users::for_each_mechanism(name, &mechanisms, "deleted", async |it| {
+        admin.delete_password(name, it).await
+    })
+    .await?)
 }

@@ -7,9 +7,9 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 use ottla_admin::error::PlanError;
-use ottla_admin::refusals;
 use ottla_admin::schemas::RegistryError;
 use ottla_admin::units::count_text;
+use ottla_admin::{names, refusals};
 use ottla_client_sdk::{Error, ErrorCode};
 
 use crate::gate::CLIENT_ID;
@@ -107,6 +107,8 @@ pub(crate) struct Failure {
     text: String,
     /// The cluster's error, if a permission is missing.
     denial: Option<Box<Error>>,
+    /// The cluster's error, if a topic or group does not exist.
+    absence: Option<Box<Error>>,
 }
 
 impl From<Rejection> for Failure {
@@ -117,7 +119,7 @@ impl From<Rejection> for Failure {
 
 impl Failure {
     pub(crate) fn new(status: StatusCode, title: &'static str, text: impl Into<String>) -> Failure {
-        Failure { status, title, text: text.into(), denial: None }
+        Failure { status, title, text: text.into(), denial: None, absence: None }
     }
 
     pub(crate) fn bad_request(text: impl Into<String>) -> Failure {
@@ -136,11 +138,16 @@ impl Failure {
         self.status
     }
 
-    /// If a permission is missing, asks the brokers which one, and which principals they tried.
+    /// If a permission is missing, asks the brokers which one, and which principals they tried. If a name does not exist, suggests one.
     pub(crate) async fn with_reason(mut self, visit: &Visit) -> Failure {
         if let Some(mut error) = self.denial.take() {
             refusals::add_reason(&visit.admin(), CLIENT_ID, visit.session.options.user(), &mut error).await;
             self.text = error.to_string();
+        }
+        if let Some(error) = self.absence.take()
+            && let Some(name) = names::meant_by(&visit.admin(), &error).await
+        {
+            self.text = format!("{}. Did you mean {name}?", self.text);
         }
         self
     }
@@ -157,6 +164,7 @@ impl From<PlanError> for Failure {
         match error {
             PlanError::NotFound(text) => Failure::not_found(text),
             PlanError::Invalid(text) => Failure::bad_request(text),
+            PlanError::PartlyDone { .. } => Failure::bad_request(error.to_string()),
             PlanError::Client(error) => error.into(),
         }
     }
@@ -191,7 +199,7 @@ impl From<Error> for Failure {
                 Failure { denial: Some(Box::new(error)), ..Failure::forbidden(text) }
             }
             (_, Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::GroupIdNotFound)) => {
-                Failure::not_found(text)
+                Failure { absence: Some(Box::new(error)), ..Failure::not_found(text) }
             }
             (Error::Bootstrap { .. } | Error::Connection { .. } | Error::TimedOut { .. }, _) => {
                 Failure::new(StatusCode::BAD_GATEWAY, "Cluster unavailable", text)

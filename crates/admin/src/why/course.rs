@@ -14,6 +14,7 @@ use ottla_client_sdk::{
     Admin, Client, DescribedGroup, GroupType, Isolation, Position, Resource, TopicPartition,
 };
 
+use super::backoff::Backoffs;
 use super::shapes::{self, Curve, LASTING_MS, Point};
 use crate::history::{HOUR, History, Kind, Measure, Query, Subject};
 use crate::lag::{ConsumedPartition, first_record};
@@ -51,7 +52,7 @@ pub(super) struct Course {
     /// Since when the brokers know the group.
     pub since_ms: i64,
     /// Whether what the curves lack has not happened.
-    is_complete: bool,
+    pub is_complete: bool,
     members: Curve,
     joins: Curve,
     leaves: Curve,
@@ -73,16 +74,18 @@ pub(super) struct Track {
     is_examination_attempted: bool,
     /// The offset of the first unread record, if it was looked up. Markers, aborted records and compacted ones may lie before it.
     first_unread: Option<i64>,
+    /// See [`Backoffs::due_ms`].
+    due_ms: Option<i64>,
     since_ms: i64,
-    committed: Curve,
+    pub committed: Curve,
     commits: Curve,
     advanced: Curve,
-    rewound: Curve,
+    pub rewound: Curve,
     start: Curve,
-    end: Curve,
-    written: Curve,
+    pub end: Curve,
+    pub written: Curve,
     /// To all consumers, since a fetch names no group.
-    sent: Curve,
+    pub sent: Curve,
 }
 
 #[derive(Default)]
@@ -133,6 +136,7 @@ impl Course {
         client: &'a Client,
         group: &'a DescribedGroup,
         consumed: &'a [ConsumedPartition],
+        backoffs: &'a Backoffs,
     ) -> BoxFuture<'a, Option<Course>> {
         Box::pin(async move {
             let admin = &client.admin();
@@ -142,6 +146,7 @@ impl Course {
             }
             let is_share = group.group_type == GroupType::Share;
             let mut course = Course::new(group, consumed, &of_group, &of_topics);
+            course.set_backoffs(consumed, backoffs);
             let asked = course.topics().filter(|tracks| {
                 is_share || tracks.iter().any(|it| course.is_behind(it) || course.skip(it).is_some())
             });
@@ -167,7 +172,7 @@ impl Course {
                 let place = track.place.clone();
                 asked.push(async move {
                     let first = briefly(PATIENCE, first_record(fetcher, &place, offset)).await??;
-                    Some((place, first))
+                    Some((place, first.offset()))
                 });
             }
         }
@@ -262,6 +267,7 @@ impl Course {
                 },
                 is_examination_attempted: it.readable.is_attempted,
                 first_unread: None,
+                due_ms: None,
                 since_ms: since_ms.max(of_group.known_since_ms(&own)).max(of_topics.known_since_ms(&log)),
                 committed: Curve::of(of_group, &own, Measure::Committed),
                 commits: Curve::of(of_group, &own, Measure::Commits),
@@ -294,6 +300,17 @@ impl Course {
         }
     }
 
+    pub fn set_backoffs(&mut self, consumed: &[ConsumedPartition], backoffs: &Backoffs) {
+        let due: BTreeMap<_, _> =
+            consumed.iter().filter_map(|it| Some((&it.place, backoffs.due_ms(it)?))).collect();
+        self.tracks.iter_mut().for_each(|track| track.due_ms = due.get(&track.place).copied());
+    }
+
+    /// Whether the lag consists of records that are not due for their retry, or have only just become due.
+    fn is_on_schedule(&self, track: &Track) -> bool {
+        track.due_ms > Some(self.now_ms - BACKLOG_MS)
+    }
+
     pub fn track(&self, place: &TopicPartition) -> Option<&Track> {
         self.tracks.binary_search_by(|it| it.place.cmp(place)).ok().map(|index| &self.tracks[index])
     }
@@ -323,8 +340,11 @@ impl Course {
         (goes_on && curve.counted(after_ms).count() >= REPEATS_MIN).then_some(first.end_ms)
     }
 
-    /// `None` if nothing waits, nobody tries to read, or the history cannot tell.
+    /// `None` if nothing waits or is due, nobody tries to read, or the history cannot tell.
     pub fn wait(&self, track: &Track) -> Option<Wait> {
+        if track.due_ms > Some(self.now_ms) {
+            return None;
+        }
         let attended_ms = self.attended_since_ms().filter(|_| track.member_id.is_some());
         // Without an offset it may have begun at the end.
         let next = track.offset.or_else(|| track.end.around(attended_ms?))?;
@@ -333,7 +353,7 @@ impl Course {
         let moved_ms = track.moved_ms(self.now_ms);
         let (arrived_ms, markers) =
             track.arrival(next).map_or((None, 0), |(ms, markers)| (Some(ms), markers));
-        let known_ms = moved_ms.max(arrived_ms);
+        let known_ms = moved_ms.max(arrived_ms).max(track.due_ms.filter(|ms| *ms > track.since_ms));
         let stands_ms = known_ms.unwrap_or(track.since_ms).max(track.since_ms);
         let restarts = self.restarts(stands_ms).filter(|_| !self.has_abandoned(track));
         // Where the log could not be examined, the history has to tell records from markers. It can do so after its first interval.
@@ -415,6 +435,7 @@ impl Course {
     /// How the lag of some partitions together changes, if they have a backlog. It is taken when an offset has advanced, so that the time
     /// between two commits does not count.
     fn trend(&self, tracks: &[&Track]) -> Option<Trend> {
+        let tracks: Vec<&Track> = tracks.iter().copied().filter(|it| !self.is_on_schedule(it)).collect();
         if !tracks.iter().any(|it| it.delay_ms() >= BACKLOG_MS && it.has_unread != Some(false)) {
             return None;
         }

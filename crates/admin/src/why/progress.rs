@@ -12,6 +12,8 @@ use ottla_client_sdk::{
 };
 use tokio::time::Instant;
 
+use super::added::Added;
+use super::backoff::Backoffs;
 use super::course::{Course, Wait};
 use super::stuck::Status;
 use super::{Finding, SHORT_HISTORY_MS, span};
@@ -64,6 +66,7 @@ pub struct Why {
     pub partitions: Vec<WatchedPartition>,
     /// `None` if the brokers keep no history.
     course: Option<Course>,
+    added: Added,
 }
 
 /// What the history says of a group, besides findings.
@@ -93,8 +96,14 @@ impl Why {
             let group = admin.describe_group(id).await?;
             let now_ms = now_ms();
             let consumed = lag::of_group(lookups, &group).await?;
-            let course = Course::ask(client, &group, &consumed).await;
-            let mut why = Why::new(group, explanation, consumed, course, now_ms);
+            let backoffs = Backoffs::of(admin, &consumed).await;
+            let asked_ms = crate::times::now_ms();
+            let course = Course::ask(client, &group, &consumed, &backoffs).await;
+            let skew_ms = course.as_ref().map_or(0, |course| course.now_ms - asked_ms);
+            let added =
+                Added::ask(admin, &group, explanation.as_ref(), &consumed, course.as_ref(), skew_ms).await;
+            let mut why = Why { added, ..Why::new(group, explanation, consumed, course, now_ms) };
+            why.find_retries(&backoffs, now_ms);
             why.find_old_records(admin, now_ms).await;
             why.find_turns();
             Ok(why)
@@ -110,9 +119,20 @@ impl Why {
         if !self.partitions.is_empty() && self.partitions.iter().all(WatchedPartition::is_done) {
             findings.retain(|finding| !assumes_unread_records(finding));
         }
+        for member in self.group.members.iter().filter(|member| self.awaits_retries(&member.id)) {
+            // Such findings name their member only in their text.
+            let name = format!(" {},", member.id);
+            findings.retain(|finding| !(assumes_unread_records(finding) && finding.text.contains(&name)));
+        }
         if let Some(course) = &self.course {
             course.revise(findings);
         }
+        self.added.revise(findings);
+    }
+
+    /// What could not be checked, in sentences. Unless it is empty, the group is not known to be healthy.
+    pub fn unchecked(&self) -> &[String] {
+        &self.added.unchecked
     }
 
     /// Whether [`Why::revise`] neither removes a finding nor puts another before it.
@@ -147,6 +167,22 @@ impl Why {
             .then(|| format!("The history of this group covers only the last {}.", span(known_ms)));
         let sentences = catches_up.into_iter().chain(is_new).collect();
         Some(Outlook { known_since_ms: course.since_ms, catch_up_ms, sentences })
+    }
+
+    fn find_retries(&mut self, backoffs: &Backoffs, now_ms: i64) {
+        for partition in self.partitions.iter_mut().filter(|it| it.consumed.member.is_some()) {
+            let left_ms = backoffs.due_ms(&partition.consumed).map(|ms| ms - now_ms);
+            partition.retry_in_ms = left_ms
+                .filter(|ms| *ms > 0 || u128::from(ms.unsigned_abs()) < partition.patience.as_millis());
+        }
+    }
+
+    /// Whether a member has unread records, and none of them is overdue for its retry.
+    fn awaits_retries(&self, member_id: &str) -> bool {
+        let is_own =
+            |it: &&WatchedPartition| it.consumed.member.as_ref().is_some_and(|it| it.id == member_id);
+        let mut unread = self.partitions.iter().filter(is_own).filter(|it| !it.is_done()).peekable();
+        unread.peek().is_some() && unread.all(|it| it.retry_in_ms.is_some())
     }
 
     /// Looks them up by time, which takes no right to read. It stays unknown where no leader answers soon.
@@ -206,10 +242,11 @@ impl Why {
                 has_moved: false,
                 patience: Duration::from_millis(patience_ms.unsigned_abs()),
                 has_old_records: None,
+                retry_in_ms: None,
                 turn: Turn::None,
             }
         });
-        Why { partitions: partitions.collect(), group, explanation, course }
+        Why { partitions: partitions.collect(), group, explanation, course, added: Added::default() }
     }
 
     /// A reader that is getting on with one partition may leave its others for later: for long only if it has a backlog there.
@@ -269,13 +306,15 @@ impl Why {
 
     /// The progress of one of the partitions, and the reason.
     pub fn verdict(&self, partition: &WatchedPartition) -> (Progress, String) {
-        match (judge(self.group.group_type, &self.group.state, partition), partition.is_stuck) {
+        let judged = judge(self.group.group_type, &self.group.state, partition);
+        let (progress, reason) = match (judged, partition.is_stuck) {
             ((Progress::Stuck, reason), Some(false)) => (Progress::Waiting, reason),
             ((Progress::Moving | Progress::Unknown, _), Some(true)) => {
                 (Progress::Stuck, "the committed offset is not advancing".to_owned())
             }
             (verdict, _) => verdict,
-        }
+        };
+        (progress, self.added.amend(&partition.consumed, reason))
     }
 }
 
@@ -320,6 +359,8 @@ pub struct WatchedPartition {
     patience: Duration,
     /// Whether its first unread record is older than `patience`, if that is known.
     has_old_records: Option<bool>,
+    /// How long its member has to wait for the next record of a retry topic. Negative if that became due less than `patience` ago.
+    retry_in_ms: Option<i64>,
     turn: Turn,
 }
 
@@ -368,7 +409,11 @@ impl WatchedPartition {
                 && self.committed_ago.is_none_or(|ago| ago <= self.patience));
         let is_well =
             self.is_done() || self.moves() || self.turn == Turn::Awaited || self.awaits_rare_commit();
-        may_be_read && self.wait.is_none() && self.consumed.end.is_some() && !is_well
+        may_be_read
+            && self.wait.is_none()
+            && self.retry_in_ms.is_none()
+            && self.consumed.end.is_some()
+            && !is_well
     }
 }
 
@@ -398,6 +443,10 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
             consumed.readable.none_from.is_some() && consumed.end > Some(consumed.next().saturating_add(1));
         let scope = if may_be_aborted { " for a read_committed consumer" } else { "" };
         return (Progress::Done, format!("no unread records{scope}"));
+    }
+    if let Some(ms) = partition.retry_in_ms {
+        let due = if ms < 1000 { "now".to_owned() } else { format!("in {}", span(ms)) };
+        return (Progress::Moving, format!("the next record of this Spring retry topic is due {due}"));
     }
     let is_shared = group_type == GroupType::Share;
     if partition.moves() && is_shared {
@@ -518,6 +567,7 @@ mod tests {
             has_moved: false,
             patience: Duration::from_secs(12),
             has_old_records: None,
+            retry_in_ms: None,
             turn: Turn::None,
         }
     }

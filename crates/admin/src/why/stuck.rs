@@ -8,6 +8,7 @@ use futures_util::future::{BoxFuture, join_all};
 use ottla_client_sdk::{Admin, DescribedGroup, Error, GroupListing};
 use serde::Serialize;
 
+use super::backoff::Backoffs;
 use super::course::{ATTEMPTS_APART_MS_MAX, BACKLOG_MS, Course, FINE_PARTITIONS_MAX};
 use super::shapes::Curve;
 use crate::dead_letters::REPLAY_GROUP_PREFIX;
@@ -123,7 +124,7 @@ async fn survey(
             statuses.insert(group.described.id.clone(), Status::Normal);
         }
     }
-    let (batches, mut unverified) = (batches(suspects), Vec::new());
+    let (batches, mut courses, mut unverified) = (batches(suspects), Vec::new(), Vec::new());
     let asked: Vec<_> =
         batches.iter().take(BATCHES_MAX).map(|batch| Course::histories(admin, batch)).collect();
     for (histories, batch) in join_all(asked).await.into_iter().zip(&batches) {
@@ -132,12 +133,22 @@ async fn survey(
             // Its coordinator always returns a series for a group that is asked for by name.
             if of_groups.series.contains_key(&Subject::Group(group.id.clone())) {
                 let course = Course::new(group, partitions, &of_groups, &of_topics);
-                if !course.is_undecided() {
-                    statuses.insert(group.id.clone(), course.status());
+                if course.status() == Status::Normal && !course.is_undecided() {
+                    statuses.insert(group.id.clone(), Status::Normal);
+                } else {
+                    courses.push((&group.id, *partitions, course));
                 }
-                unverified.extend(course.is_unverified().then_some(&group.id));
             }
         }
+    }
+    let partitions: Vec<_> = courses.iter().flat_map(|(_, partitions, _)| *partitions).collect();
+    let backoffs = Backoffs::of(admin, partitions).await;
+    for (id, partitions, mut course) in courses {
+        course.set_backoffs(partitions, &backoffs);
+        if !course.is_undecided() {
+            statuses.insert(id.clone(), course.status());
+        }
+        unverified.extend(course.is_unverified().then_some(id));
     }
     let gap = (statuses.len() < groups.len()).then(|| {
         format!(

@@ -3,10 +3,11 @@
 use anyhow::{Result, bail};
 use clap::Args;
 use ottla_admin::lag::committed;
+use ottla_admin::names::nearest;
 use ottla_client_sdk::{GroupType, TopicPartition};
 use serde_json::json;
 
-use crate::failure::{Failures, NotFound};
+use crate::failure::{Failures, NotFound, did_you_mean};
 use crate::session::Session;
 
 /// Arguments of `group delete-offsets`.
@@ -35,8 +36,10 @@ pub async fn run(args: DeleteOffsetsArgs, session: &mut Session) -> Result<()> {
         committed.keys().filter(|place| place.topic.as_str() == topic).cloned().collect()
     };
     if let Some(topic) = topics.iter().find(|topic| places(topic).is_empty()) {
+        let meant =
+            did_you_mean(nearest(topic, committed.keys().map(|place| place.topic.as_str())).as_deref());
         bail!(NotFound(format!(
-            "group {id} has no offsets for topic {topic}: `ottla group describe` shows its topics"
+            "group {id} has no offsets for topic {topic}: `ottla group describe` shows its topics{meant}"
         )));
     }
     session.confirm(&format!("delete the offsets of group {id} for {}?", topics.join(", ")), yes)?;

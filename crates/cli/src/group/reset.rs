@@ -7,10 +7,10 @@ use clap::Args;
 use ottla_admin::error::PlanError;
 use ottla_admin::lag::Committed;
 use ottla_admin::lookups::Lookups;
+use ottla_admin::names::nearest_group;
 use ottla_admin::offset_spec::{OFFSET_SPEC_FORMS, OffsetSpec, parse_offset_spec};
 use ottla_admin::reset::{self, Outcome, Target};
 use ottla_client_sdk::{Admin, DescribedGroup, ErrorCode, GroupType, TopicPartition};
-use ottla_protocol::settings::typed;
 use serde::Serialize;
 
 use crate::arguments::{self, Partitions};
@@ -140,10 +140,7 @@ pub async fn run(args: ResetArgs, session: &mut Session) -> Result<()> {
 
 /// Says that the group is new, since a mistyped id would leave the group that was meant as it is.
 async fn creation(args: &ResetArgs, admin: &Admin) -> String {
-    // The suggestion is not worth an error.
-    let groups = admin.list_groups().await.unwrap_or_default();
-    let ids: Vec<&str> = groups.iter().map(|group| group.id.as_str()).collect();
-    let meant = typed::misspelled(&args.group, &ids).map(|id| format!("; did you mean {id:?}?"));
+    let meant = nearest_group(admin, &args.group).await.map(|id| format!("; did you mean {id:?}?"));
     let what =
         if args.dry_run { "does not exist, and would be created" } else { "did not exist, and was created" };
     format!("ottla: group {:?} {what}{}", args.group, meant.unwrap_or_default())

@@ -44,6 +44,14 @@ struct OutlookRow<'a> {
     status: StatusFields,
 }
 
+/// Something that could not be checked.
+#[derive(Serialize)]
+struct IncompleteRow<'a> {
+    kind: &'static str,
+    group: &'a str,
+    text: &'a str,
+}
+
 /// A partition.
 #[derive(Serialize)]
 struct PartitionRow<'a> {
@@ -82,6 +90,13 @@ pub async fn run(id: &str, session: &mut Session) -> Result<()> {
     findings::show("finding", Some(id), &found[shown..], &mut session.out)?;
     let around = Surroundings::of(&session.client, id, &found, why.as_ref().ok()).await;
     findings::show("topic-finding", Some(id), &around.topic_findings, &mut session.out)?;
+    for text in why.iter().flat_map(Why::unchecked) {
+        if session.out.is_json() {
+            session.out.json(&IncompleteRow { kind: "incomplete", group: id, text })?;
+        }
+        session.out.paragraph("", &format!("incomplete: {text}"))?;
+        session.out.line("")?;
+    }
     let first = found.iter().chain(&around.topic_findings).min_by_key(|finding| finding.is_hint);
     if let (None, Ok(why)) = (first, &why) {
         session.out.paragraph("", &summary(why, &around))?;
@@ -136,10 +151,11 @@ fn summary(why: &Why, around: &Surroundings) -> String {
                 counted(why.partitions.len(), "partition")
             )
         }
-        None if around.errors.entries.is_empty() => {
+        None if !around.errors.entries.is_empty() => "No findings, but check the recent errors.".to_owned(),
+        None if !why.unchecked().is_empty() => "No findings, but the check is incomplete.".to_owned(),
+        None => {
             why.doubt().map_or("No problems found.".to_owned(), |doubt| format!("No findings yet: {doubt}."))
         }
-        None => "No findings, but check the recent errors.".to_owned(),
     }
 }
 

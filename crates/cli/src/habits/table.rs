@@ -52,6 +52,36 @@ pub(super) const COMMANDS: &[(&str, &str)] = &[
     ("cluster info", "cluster brokers"),
     ("cluster metadata", "cluster brokers"),
     ("cluster txn", "transaction"),
+    // First guesses.
+    ("status", "health"),
+    ("version", ""),
+    ("ls", "topic list"),
+    ("tail", "consume"),
+    ("read", "consume"),
+    ("write", "produce"),
+    ("send", "produce"),
+    ("publish", "produce"),
+    ("lag", "group list"),
+    ("brokers", "cluster brokers"),
+    ("users", "user"),
+    ("quotas", "quota"),
+    ("transactions", "transaction"),
+    ("tables", "table"),
+    ("topic show", "topic describe"),
+    ("topic get", "topic describe"),
+    ("topic update", "topic alter"),
+    ("group show", "group describe"),
+    ("group get", "group describe"),
+    ("group info", "group describe"),
+    ("group lag", "group describe"),
+    ("schema show", "schema get"),
+    ("schema describe", "schema get"),
+    ("config show", "config describe"),
+    ("cluster status", "cluster health"),
+    ("user ls", "user list"),
+    ("user add", "user create"),
+    ("acl ls", "acl list"),
+    ("quota ls", "quota list"),
 ];
 
 /// Those of [`COMMANDS`] that change something and, as in Kafka's scripts, take no arguments, with the option that names their subject.
@@ -81,8 +111,18 @@ pub(super) const ELSEWHERE: &[(&str, &str)] = &[
         "`ottla topic describe TOPIC` shows sizes, and `ottla cluster health` directories that have failed",
     ),
     ("cluster quotas", "run `ottla quota`"),
+    ("create", RESOURCE_FIRST),
+    ("list", RESOURCE_FIRST),
+    ("get", RESOURCE_FIRST),
+    ("describe", RESOURCE_FIRST),
+    ("delete", RESOURCE_FIRST),
+    ("topic rm", "run `ottla topic delete TOPIC`"),
+    ("topic remove", "run `ottla topic delete TOPIC`"),
+    ("group rm", "run `ottla group delete GROUP`"),
+    ("login", "`ottla profile create NAME` stores the address and the credentials of a cluster"),
 ];
 
+const RESOURCE_FIRST: &str = "name the kind of resource first, as in `ottla topic list`, `ottla topic create TOPIC` or `ottla group describe GROUP`";
 const REMOVING_ACLS: &str = "`ottla acl remove USER --topic NAME` removes all of the user's ACLs for that topic, whatever they allow or deny";
 const FORMATTING: &str =
     "use --format '{partition} {offset} {key} {value}', --kcat-format '%k %s\\n' or --output json";
@@ -144,7 +184,21 @@ pub(super) const OPTIONS: &[(&str, &[&str], Meaning)] = &[
     ),
     // Reading.
     ("consume", &["--from-beginning"], Flag(&["--from=beginning"])),
-    ("consume", &["--max-messages", "-c"], Renamed("--count")),
+    ("consume", &["--max-messages", "-c", "--limit", "--head"], Renamed("--count")),
+    (
+        "consume",
+        &["--tail", "--last"],
+        Value(|count, _| match count.parse::<u64>() {
+            Ok(0) => Ok(vec![flag("--from=end")]),
+            Ok(count) => Ok(vec![option("--from", &format!("-{count}"))]),
+            Err(_) => Err(
+                "use --from -10 for the last 10 records of each partition, --from 5m for a time, or --from end --follow",
+            ),
+        }),
+    ),
+    ("tail", &["-n"], Differs("use --tail COUNT for the last records of each partition")),
+    ("consume", &["--since"], Renamed("--from")),
+    ("consume", &["--until"], Renamed("--to")),
     (
         "consume",
         &["--num"],
@@ -357,6 +411,7 @@ pub(super) const OPTIONS: &[(&str, &[&str], Meaning)] = &[
         }),
     ),
     ("", &["--format"], Renamed("--output")),
+    ("", &["--json"], Flag(&["--output=json"])),
     ("", &["--sasl-mechanism"], Renamed("--mechanism")),
     (
         "user create|user password",
@@ -388,6 +443,8 @@ pub(super) fn implied(line: &Line, ours: &[Word]) -> Words {
         Some("topic trim-prefix") if lacks(&["--offset", "-o", "--before"]) => {
             return Err("use --offset POSITION, or `ottla topic purge TOPIC` to delete all records");
         }
+        Some("version") => vec![flag("--version")],
+        Some("tail") if lacks(&["--from", "--tail", "--last", "--since"]) => vec![flag("--from=-10")],
         // Without -l, kcat sends each file as one record.
         Some("-P") if lacks(&["-l"]) && has_files => vec![flag("--whole")],
         _ => Vec::new(),

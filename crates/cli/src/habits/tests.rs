@@ -42,6 +42,9 @@ fn habits_become_valid_lines_that_mean_the_same() {
         -P -t t -X topic.partitioner=fnv1a_random => produce --partitioner=fnv1a_random t
         -P -t t a.jpg => produce --whole t a.jpg
         -P -t t -l a.txt => produce t a.txt
+        consume t --tail 3 --json => consume --from=-3 --output=json t
+        tail t -f => consume --follow --from=-10 t
+        -b h:1 status => health --bootstrap=h:1
         group describe --group g --members => group describe g
         group reset g --topic t --to-earliest => group reset --topic=t --to=beginning g
         groups --group g --reset-offsets --all-topics --shift-by -2 => group reset --all-topics --shift=-2 --dry-run g
@@ -86,12 +89,24 @@ fn what_would_mean_something_else_points_to_ours() {
         health --password hush => OTTLA_PASSWORD
         health -X pass=hush => --command-config
         -L => ottla cluster
+        create topic orders => ottla topic create TOPIC
+        consume t --tail 5m => --from 5m
         consume t --max-messages => --max-messages needs a value
     ";
     each(cases, |theirs, expected| {
         let said = translated(theirs).expect_err(theirs).to_string();
         assert!(said.contains(expected) && !said.contains("hush"), "{theirs}: {said}");
     });
+}
+
+#[test]
+fn a_separator_is_taken_for_a_key_if_it_has_letters_and_the_short_option() {
+    let is_key = |separator, line: &str| {
+        is_meant_as_key(separator, &Vec::from_iter(line.split(' ').map(str::to_owned)))
+    };
+    assert!(is_key("anna", "produce t -k anna") && is_key("17", "consume t -k17"));
+    assert!(!is_key(r"\t", r"produce t -k \t") && !is_key("=>", "produce t -k =>"));
+    assert!(!is_key("SEP", "produce t --key-separator=SEP"));
 }
 
 #[test]

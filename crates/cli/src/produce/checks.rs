@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_admin::names::nearest_topic;
 use ottla_admin::record_json::ParsedRecord;
 use ottla_admin::times::now_ms;
 use ottla_admin::units::duration_text;
@@ -14,6 +15,7 @@ use tokio::sync::OnceCell;
 use super::json::LIKELY_SECONDS;
 use super::lines::Lines;
 use super::{ProduceArgs, TopicSettings};
+use crate::failure::did_you_mean;
 use crate::output::remark;
 
 /// The default of `retention.ms`, which is assumed if the topic's settings cannot be read.
@@ -129,15 +131,16 @@ impl<'a> Checks<'a> {
     }
 
     /// Called even if a record could not be sent, since the topic may have been created for it.
-    pub fn report_creation(&mut self) {
+    pub async fn report_creation(&mut self) {
         if self.partitions_count.is_none()
             && let Some(topic) = cached_topic(&self.client, &self.args.topic)
         {
             self.partitions_count = Some(topic.partitions_count());
             if self.was_missing {
                 let partitions = counted(topic.partitions_count(), "partition");
+                let meant = did_you_mean(nearest_topic(&self.client.admin(), &topic.name).await.as_deref());
                 remark(&format!(
-                    "warning: topic {} did not exist and was created with {partitions}",
+                    "warning: topic {} did not exist and was created with {partitions}{meant}",
                     topic.name
                 ));
             }

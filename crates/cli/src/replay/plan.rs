@@ -57,6 +57,8 @@ struct Writes {
     records: u64,
     by_header: u64,
     tombstones: u64,
+    /// Records that are sent without the headers of their earlier attempts.
+    attempts_reset: u64,
     /// Records whose header and key select different partitions, where the user may expect the key to decide.
     #[serde(skip)]
     against_key: u64,
@@ -175,13 +177,16 @@ impl Plan {
                 .iter()
                 .map(|topic| format!("read {topic}: the payloads of dead letters that have none")),
         );
-        for (topic, Writes { records, by_header, tombstones, .. }) in &self.writes {
+        for (topic, Writes { records, by_header, tombstones, attempts_reset, .. }) in &self.writes {
             let mut line = format!("write {topic}: {}", counted(records, "record"));
             if *by_header > 0 {
                 line += &format!(", {by_header} to the original partition");
             }
             if *tombstones > 0 {
                 line += &format!(", {}", counted(tombstones, "tombstone"));
+            }
+            if *attempts_reset > 0 {
+                line += &format!(", {attempts_reset} with Spring's retry headers removed");
             }
             lines.push(line);
         }
@@ -242,6 +247,7 @@ impl Plan {
     }
 
     fn add(&mut self, outgoing: Outgoing, source: &Topic, args: &ReplayArgs) {
+        let is_reset = outgoing.headers().count() < outgoing.record.headers().len();
         let Outgoing { record, topic, partition, partitions_count, letter } = outgoing;
         let expects_key = args.partitioner.is_some() || letter.is_some_and(|letter| letter.topic != topic);
         let partitioner = args.partitioner.map(Into::into).unwrap_or_default();
@@ -257,6 +263,7 @@ impl Plan {
         writes.against_source += u64::from(in_source.is_some_and(|index| index != record.partition()));
         writes.by_header += u64::from(partition.is_some());
         writes.tombstones += u64::from(record.value().is_none());
+        writes.attempts_reset += u64::from(is_reset);
         writes.against_key += u64::from(expects_key && of_key.is_some() && of_key != partition);
     }
 }

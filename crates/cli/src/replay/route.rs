@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, anyhow};
-use ottla_admin::dead_letters::DeadLetter;
+use ottla_admin::dead_letters::{DeadLetter, headers_for_replay};
 use ottla_admin::filter::{Filter, Search, Verdict};
 use ottla_admin::schemas::{Decoder, Part, RegistryError, View};
 use ottla_admin::units::duration_text;
-use ottla_client_sdk::internals::{content_bytes, with_payload_of};
+use ottla_client_sdk::internals::with_payload_of;
 use ottla_client_sdk::{ConsumerRecord, TopicPartition};
 
 use super::ReplayArgs;
@@ -79,6 +79,17 @@ impl From<anyhow::Error> for Failure {
 }
 
 impl Outgoing {
+    /// The headers that are sent, which give the record fresh attempts.
+    pub fn headers(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        headers_for_replay(&self.record)
+    }
+
+    /// The size of the key, value and headers that are sent.
+    fn content_bytes(&self) -> usize {
+        let headers = self.headers().flat_map(|(name, value)| [Some(name), value]);
+        headers.chain([self.record.key(), self.record.value()]).flatten().map(<[u8]>::len).sum()
+    }
+
     /// The topic from which the payload was read, unless that is the source.
     pub fn payload_topic(&self) -> Option<&str> {
         self.letter.as_ref().filter(|letter| letter.lacks_payload).map(|letter| letter.topic.as_str())
@@ -246,13 +257,15 @@ impl<'a> Router<'a> {
             )
             .into());
         }
+        let outgoing = Outgoing { record, topic, partition, partitions_count, letter };
+        let topic = &outgoing.topic;
         // A record that the broker refuses would abort the transaction of the records around it.
-        if let Some(settings) = self.topics.load_settings(&topic).await {
-            if settings.is_compacted && record.key().is_none() {
+        if let Some(settings) = self.topics.load_settings(topic).await {
+            if settings.is_compacted && outgoing.record.key().is_none() {
                 return Err(format!("it has no key, and topic {topic} is compacted").into());
             }
             if matches!(self.args.compression, CompressionArg::None)
-                && content_bytes(&record) + OVERHEAD_BYTES > settings.batch_bytes_max
+                && outgoing.content_bytes() + OVERHEAD_BYTES > settings.batch_bytes_max
             {
                 return Err(format!(
                     "it exceeds max.message.bytes of topic {topic}: raise that, or use --compression"
@@ -260,6 +273,6 @@ impl<'a> Router<'a> {
                 .into());
             }
         }
-        Ok(Outgoing { record, topic, partition, partitions_count, letter })
+        Ok(outgoing)
     }
 }

@@ -247,5 +247,5 @@ fn to_record(outgoing: &Outgoing) -> Record<'_> {
     let record = outgoing.partition.into_iter().fold(Record::to(&outgoing.topic), Record::partition);
     let record = outgoing.record.key().into_iter().fold(record, Record::key);
     let record = outgoing.record.value().into_iter().fold(record, Record::value);
-    outgoing.record.headers().fold(record, |record, (name, value)| record.header(name, value))
+    outgoing.headers().fold(record, |record, (name, value)| record.header(name, value))
 }

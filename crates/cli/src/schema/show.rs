@@ -21,7 +21,7 @@ const REQUESTS_AT_ONCE: usize = 8;
 pub struct GetArgs {
     /// The subject
     #[arg(required_unless_present = "id")]
-    subject: Option<String>,
+    pub subject: Option<String>,
     /// The version; by default the latest
     #[arg(long, value_name = "NUMBER", value_parser = version)]
     version: Option<i32>,

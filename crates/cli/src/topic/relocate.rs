@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
 use clap::{ArgGroup, Args};
+use ottla_admin::error::PlanError;
 use ottla_admin::moves::plan_file::PlanFile;
 use ottla_admin::moves::selection::{Ongoing, to_brokers, to_directory};
 use ottla_admin::moves::throttles::Throttles;
@@ -110,8 +111,16 @@ pub async fn run(args: MoveArgs, session: &mut Session) -> Result<ExitCode> {
     }
     let changing = moves.iter().filter(|one| args.to.is_some() && !args.dry_run && one.changes_anything());
     let targets: Vec<_> = changing.map(|one| (one.place(), one.to.clone())).collect();
-    if !targets.is_empty() {
-        admin.reassign_partitions(&targets).await?;
+    if !targets.is_empty()
+        && let Err(error) = admin.reassign_partitions(&targets).await
+    {
+        // The controller accepts or refuses each partition on its own.
+        let ongoing = Ongoing::of(&admin, &args.topics).await.map(|it| it.moves).unwrap_or_default();
+        if ongoing.is_empty() {
+            bail!(error);
+        }
+        moves::show(&ongoing, &mut session.out)?;
+        bail!(PlanError::PartlyDone { done: "only the listed partitions are being moved".to_owned(), error });
     }
     moves::show(&moves, &mut session.out)?;
     session.out.flush()?;

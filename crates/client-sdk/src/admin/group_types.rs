@@ -10,7 +10,7 @@ use ottla_protocol::generated::share_group_describe::{
     ShareGroupDescribeRequest, ShareGroupDescribeResponse,
 };
 use ottla_protocol::generated::streams_group_describe::{
-    StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, Subtopology, TaskIds,
+    self, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, Subtopology, TaskIds,
 };
 use ottla_protocol::wire::Str;
 
@@ -104,15 +104,7 @@ impl Admin {
         group: &'a str,
     ) -> BoxFuture<'a, Result<DescribedGroup, Error>> {
         Box::pin(async move {
-            let request =
-                StreamsGroupDescribeRequest { group_ids: vec![Str::from(group)], ..Default::default() };
-            let judge = |response: &StreamsGroupDescribeResponse| {
-                check_group(group, response.groups.first().map(|said| said.error_code))
-            };
-            let response =
-                coordinator::ask(&self.client, group, &request, STREAMS_GROUP_DESCRIBE_VERSIONS, judge)
-                    .await?;
-            let said = response.groups.into_iter().next().expect("judged");
+            let said = streams_group(self, group).await?;
             let subtopologies = said.topology.and_then(|topology| topology.subtopologies).unwrap_or_default();
             let topics: Vec<Str> = subtopologies.iter().flat_map(sources).map(Str::detached).collect();
             if !topics.is_empty() {
@@ -167,6 +159,22 @@ impl Admin {
             ..DescribedGroup::default()
         })
     }
+}
+
+/// A streams group with its topology, as its coordinator describes it.
+pub fn streams_group<'a>(
+    admin: &'a Admin,
+    group: &'a str,
+) -> BoxFuture<'a, Result<streams_group_describe::DescribedGroup, Error>> {
+    Box::pin(async move {
+        let request = StreamsGroupDescribeRequest { group_ids: vec![Str::from(group)], ..Default::default() };
+        let judge = |response: &StreamsGroupDescribeResponse| {
+            check_group(group, response.groups.first().map(|said| said.error_code))
+        };
+        let response =
+            coordinator::ask(&admin.client, group, &request, STREAMS_GROUP_DESCRIBE_VERSIONS, judge).await?;
+        Ok(response.groups.into_iter().next().expect("judged"))
+    })
 }
 
 /// Checks the error code of the one group in a response; `None` if the group is missing there.

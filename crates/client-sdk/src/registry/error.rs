@@ -49,7 +49,9 @@ impl RegistryError {
 
     /// The same kind of error, which first says what it is about.
     pub(super) fn about(mut self, what: &str) -> Self {
-        if let Self::Refused { message, .. } | Self::Unusable(message) = &mut self {
+        if let Self::Refused { message, .. } | Self::Unusable(message) | Self::Unreachable(message) =
+            &mut self
+        {
             *message = format!("{what}: {message}");
         }
         self

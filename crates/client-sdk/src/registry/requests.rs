@@ -390,14 +390,21 @@ impl Registry {
     pub async fn delete(&self, subject: &str, version: Option<i32>, permanent: bool) -> Result<Vec<i32>> {
         let mut path = format!("/subjects/{}", segment(subject)?);
         path.extend(version.map(|version| format!("/versions/{version}")));
+        let mut is_soft_deleted = false;
         if permanent {
-            found(self.0.ask::<IgnoredAny>("DELETE", &path, None).await)?;
+            is_soft_deleted = found(self.0.ask::<IgnoredAny>("DELETE", &path, None).await)?.is_some();
             path.push_str("?permanent=true");
         }
-        match version {
+        let deleted = match version {
             Some(_) => self.0.ask("DELETE", &path, None).await.map(|version| vec![version]),
             None => self.0.ask("DELETE", &path, None).await.map(sorted),
-        }
+        };
+        deleted.map_err(|error| match is_soft_deleted {
+            true => error.about(&format!(
+                "subject {subject}: the soft deletion succeeded, but the permanent one failed"
+            )),
+            false => error,
+        })
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use ottla_admin::lag::{self, ConsumedPartition, Lag, TIMED_PARTITIONS_MAX};
 use ottla_admin::lookups::{Lookups, PATIENCE, briefly};
+use ottla_admin::names;
 use ottla_admin::units::{count_text, duration_text};
 use ottla_admin::why::group::{self, Surroundings};
 use ottla_admin::why::progress::Why;
@@ -73,7 +74,12 @@ async fn details(visit: &Visit, id: &str, described: Result<&Why, &Error>) -> Ma
         Ok(why) => why,
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
             let hint = "No consumer has joined it or committed an offset. Check group.id, and which cluster the consumer connects to.";
-            return page::card("", page::empty("This group does not exist", hint));
+            let meant =
+                names::nearest_group(&visit.admin(), id).await.map(|id| format!(" Did you mean {id}?"));
+            return page::card(
+                "",
+                page::empty("This group does not exist", &format!("{hint}{}", meant.unwrap_or_default())),
+            );
         }
         // Its offsets may be all that is unknown.
         Err(error) => {

@@ -22,6 +22,9 @@ pub(super) fn notice(why: &Why, findings: &[Finding], around: &Surroundings) -> 
     let sentences = why.outlook().map(|outlook| outlook.sentences).unwrap_or_default();
     html! {
         (verdict(why, findings, around))
+        @for text in why.unchecked() {
+            (page::notice(Tone::Neutral, html! { strong { "Incomplete" } ": " (with_code(text)) }))
+        }
         @if !sentences.is_empty() { p.muted { (sentences.join(" ")) } }
     }
 }
@@ -54,7 +57,7 @@ fn verdict(why: &Why, findings: &[Finding], around: &Surroundings) -> Markup {
         )
     } else if let Some(reason) = with(Progress::Unknown).next().map(String::as_str).or(why.doubt()) {
         (Tone::Neutral, "Progress is unknown".to_owned(), reason)
-    } else if all_findings().next().is_some() {
+    } else if all_findings().next().is_some() || !why.unchecked().is_empty() {
         return html! {};
     } else {
         (Tone::Ok, "No findings".to_owned(), "no problems were detected for this group")

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::response::Response;
 use maud::{Markup, html};
+use ottla_admin::growth::{self, GrownTopic};
 use ottla_admin::units::count_text;
 use ottla_client_sdk::{Partition, Topic};
 use tokio::time::{sleep, timeout};
@@ -17,6 +18,7 @@ use crate::format;
 use crate::page::{self, Failure, Page, Paging, Tone};
 use crate::table::Table;
 use crate::visit::{Fields, Visit};
+use crate::why::with_code;
 
 /// How long, and how often, brokers are asked whether they know of new partitions.
 const METADATA_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -122,14 +124,14 @@ pub(super) async fn ask(visit: Visit) -> Result<Page, Failure> {
             return Ok(question(&visit, name, "Add partitions", body).status(failure.status()));
         }
     };
+    let grown = [GrownTopic { name: name.to_owned(), partitions_before: now, partitions_after: count }];
+    let warnings = growth::warnings(&visit.admin(), &grown).await;
     let content = html! {
         input type="hidden" name="name" value=(name);
         input type="hidden" name="count" value=(count);
         p { "Increase " strong { (name) } " from " strong { (count_text(now.into())) } " to " strong { (count_text(count.into())) } " partitions?" }
-        (page::notice(Tone::Warn, html! {
-            strong { "This cannot be undone. " }
-            "Existing keys may map to different partitions afterwards, so consumers may receive a key's records out of order."
-        }))
+        (page::notice(Tone::Warn, html! { strong { "This cannot be undone." } }))
+        @for warning in warnings.values().flatten() { (page::notice(Tone::Warn, with_code(warning))) }
         div.row {
             button.primary { "Add partitions" }
             a.button href=(visit.link("/topic", &[("name", name)])) { "Cancel" }

@@ -102,6 +102,7 @@ impl Course {
     pub fn is_undecided(&self) -> bool {
         let has_old_backlog = |track: &Track, offset| {
             track.has_unread != Some(false)
+                && !self.is_on_schedule(track)
                 && track.end.around(track.since_ms) > Some(offset)
                 && track.arrival(offset).is_none_or(|(ms, _)| self.now_ms - ms >= LASTING_MS)
         };

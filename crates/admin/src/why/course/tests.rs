@@ -397,3 +397,26 @@ fn a_long_commit_interval_applies_to_all_partitions_and_members() {
     // This group commits at once, but rarely gets records.
     scene(1190, rarely, rarely).check(&["stands-still"], &["offset 5 of t-1"]);
 }
+
+fn with_due_record(scene: &Scene, due_s: i64) -> Course {
+    let mut course = scene.course(None);
+    course.tracks[0].due_ms = Some(due_s * 1000);
+    course
+}
+
+#[test]
+fn a_retry_topic_is_stuck_only_after_its_record_is_due() {
+    let scene = Scene::of(600).partition(STEADY, AT_5);
+    for due_s in [3600, 600, 520] {
+        check(&with_due_record(&scene, due_s), Vec::new(), &[], &[]);
+        assert_eq!(with_due_record(&scene, due_s).status(), Status::Normal);
+    }
+    check(&with_due_record(&scene, 420), Vec::new(), &["stands-still"], &["at offset 5 of t-0 (3 min)"]);
+}
+
+#[test]
+fn a_retry_topic_falls_behind_only_if_its_records_are_overdue() {
+    let scene = Scene::of(120).partition(STEADY, |s| s);
+    assert_eq!(with_due_record(&scene, 115).status(), Status::Normal);
+    assert_eq!(with_due_record(&scene, 60).status(), Status::FallingBehind);
+}

@@ -6,8 +6,9 @@ use ottla_protocol::text::{counted, counted_as};
 
 use super::{Evidence, Near, Traffic, saturation};
 use crate::health::Trouble;
+use crate::names::differ_by_affix;
 use crate::refusals::{self, Related, Tie};
-use crate::why::{Finding, ago, differ_by_affix};
+use crate::why::{Finding, ago};
 
 /// Words in the names of topics that stay empty while all is well.
 const FAILURE_WORDS: [&str; 6] = ["dlq", "dlt", "dead", "retry", "error", "errors"];

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::{BoxFuture, join_all, join3};
 use ottla_protocol::generated::explain_clients::{
-    ExplainClientsRequest, ExplainClientsResponse, WantedClient,
+    ExplainClientsRequest, ExplainClientsResponse, ExplainedConnection, WantedClient,
 };
 use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic};
 use ottla_protocol::generated::offset_fetch::{
@@ -13,10 +13,10 @@ use ottla_protocol::generated::offset_fetch::{
 };
 use ottla_protocol::wire::Str;
 
-use super::evidence::{Evidence, Log, TRANSACTION_MS_MIN};
+use super::evidence::{Evidence, Log, TRANSACTION_MS_MIN, is_foreign, is_same_client, may_be_observer};
 use crate::ErrorCode;
 use crate::admin::explain_broker::pending_topics;
-use crate::admin::{Admin, DescribedTransaction, Resource};
+use crate::admin::{Admin, DescribedGroup, DescribedTransaction, Resource};
 use crate::client::Route;
 use crate::consumer::Isolation;
 use crate::error::{Error, code_of};
@@ -283,6 +283,25 @@ impl Admin {
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         partitions.any(|partition| code_of(partition.error_code) == ErrorCode::UnstableOffsetCommit)
     }
+}
+
+/// The connections that may be those of a group's present and recent consumers. Kafka's brokers report none.
+pub fn consumer_connections<'a>(
+    admin: &'a Admin,
+    group: &'a DescribedGroup,
+) -> BoxFuture<'a, Vec<ExplainedConnection>> {
+    Box::pin(async move {
+        let mut evidence =
+            Evidence { id: group.id.clone(), group: Some(group.clone()), ..Evidence::default() };
+        admin.gather_connections(&mut evidence).await;
+        let has_joined = |it: &ExplainedConnection| {
+            let mut former =
+                evidence.connections.iter().filter(|it| it.group_age_ms >= 0 && !may_be_observer(it));
+            evidence.is_members(it) || former.any(|other| is_same_client(it, other))
+        };
+        let fetching = evidence.connections.iter().filter(|it| !it.positions.is_empty() && !is_foreign(it));
+        fetching.filter(|it| has_joined(it)).cloned().collect()
+    })
 }
 
 fn committing_transactions(evidence: &Evidence, home: Option<i32>) -> Vec<DescribedTransaction> {

@@ -4,7 +4,7 @@
 
 pub(crate) mod evidence;
 mod expiry;
-mod gather;
+pub(crate) mod gather;
 mod members;
 pub(crate) mod overdue;
 mod partitions;

@@ -1,0 +1,40 @@
+//! Changes the SCRAM passwords of a user. A request can change only one of them, so an error says which has changed.
+
+use ottla_client_sdk::{Admin, Error, ScramMechanism};
+
+use crate::error::PlanError;
+
+/// # Errors
+/// Errors that the cluster returns.
+pub async fn set_password(
+    admin: &Admin,
+    user: &str,
+    mechanisms: &[ScramMechanism],
+    password: &str,
+) -> Result<(), PlanError> {
+    for_each_mechanism(user, mechanisms, "set", async |it| admin.set_password(user, it, password).await).await
+}
+
+/// `verb` says what `change` does to a password.
+///
+/// # Errors
+/// The first error of `change`.
+pub async fn for_each_mechanism(
+    user: &str,
+    mechanisms: &[ScramMechanism],
+    verb: &str,
+    change: impl AsyncFn(ScramMechanism) -> Result<(), Error>,
+) -> Result<(), PlanError> {
+    let mut changed: Option<ScramMechanism> = None;
+    for &mechanism in mechanisms {
+        change(mechanism).await.map_err(|error| match changed {
+            Some(it) => PlanError::PartlyDone {
+                done: format!("the password of {user} was {verb} only for {}", it.name()),
+                error,
+            },
+            None => error.into(),
+        })?;
+        changed = Some(mechanism);
+    }
+    Ok(())
+}
