@@ -303,10 +303,17 @@ impl Evidence {
 
     /// Topics that belong together differ by an affix, so that counts only if this one should have had records, and never had any.
     fn similar_topic(&self, counts: impl Fn(&Near) -> bool) -> Option<Finding> {
-        let is_for_failures =
-            self.name.to_lowercase().split(['.', '_', '-']).any(|word| FAILURE_WORDS.contains(&word));
-        let may_be_meant =
-            |near: &Near| !differ_by_affix(&self.name, &near.name) || (self.is_unused() && !is_for_failures);
+        let has = |name: &str, words: &[&str]| {
+            name.to_lowercase().split(['.', '_', '-']).any(|word| words.contains(&word))
+        };
+        let is_for_failures = has(&self.name, &FAILURE_WORDS);
+        // Records pass through `orders-retry-1000`, `orders-retry-2000` and `orders-dlt`, and most do not reach the last.
+        let is_other_hop =
+            |near: &Near| is_for_failures && (has(&self.name, &["retry"]) || has(&near.name, &["retry"]));
+        let may_be_meant = |near: &Near| match differ_by_affix(&self.name, &near.name) {
+            true => self.is_unused() && !is_for_failures,
+            false => !is_other_hop(near),
+        };
         let busy: Vec<&Near> = self
             .near
             .iter()
@@ -503,6 +510,17 @@ mod tests {
         check(&beside_orders("orders.DLT", None, 500), "nobody-writes?", "");
         check(&beside_orders("order", Some(90_000), 100_000), "similar-topic?", "");
         check(&beside_orders("order", Some(90_000), 500), "similar-topic?", "similar-topic?");
+    }
+
+    #[test]
+    fn an_empty_retry_topic_beside_an_earlier_one_alarms_no_reader() {
+        let empty = |name: &str, busy: &str| {
+            let near = Near { name: busy.to_owned(), written_ms: Some(NOW_MS), writers: vec![writer(500)] };
+            Evidence { name: name.to_owned(), near: vec![near], ..topic(Log::default(), None) }
+        };
+        check(&empty("orders-retry-2000", "orders-retry-1000"), "nobody-writes?", "");
+        check(&empty("orders-dlt", "orders-retry"), "nobody-writes?", "");
+        check(&empty("orders-dlt", "orders-dlq"), "similar-topic?", "similar-topic?");
     }
 
     #[test]
