@@ -1,8 +1,9 @@
-//! `ottla replay`.
+//! `ottla replay`, and the dead letters and retry topics of other programs.
 
 use std::process::Child;
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use ottla_client_sdk::HandlerError;
+use ottla_client_sdk::{HandlerError, Record};
 use ottla_integration_tests::broker::free_port;
 use ottla_integration_tests::cli::{TIMEOUT, end_of, errors_of, interrupt, rows, spawn};
 use ottla_integration_tests::sdk::{self, QUICK_GROUPS, Rebalancing};
@@ -185,6 +186,148 @@ fn dead_letters_of_the_client_return_to_their_partition() {
     assert_eq!(ok(&broker, "consume t --kcat-format %p:%k:%S,"), "5:abc:1,5:abc:-1,".repeat(2));
     replay(&broker, "--into other --by-key", 0);
     assert_eq!(ok(&broker, "consume other --kcat-format %p"), "33");
+}
+
+/// Loads a file of `fixtures/dead-letters` into its topics, and returns its records.
+fn load(broker: &Broker, name: &str) -> Vec<Value> {
+    let path = format!("{}/fixtures/dead-letters/{name}.jsonl", env!("CARGO_MANIFEST_DIR"));
+    let text = std::fs::read_to_string(path).expect("a fixture");
+    let records: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
+    for records in records.chunk_by(|one, other| one["topic"] == other["topic"]) {
+        let topic = records[0]["topic"].as_str().expect("a topic");
+        ok(broker, &format!("topic create {topic} --partitions 2 --config retention.ms=-1"));
+        // A gap in the offsets is a transaction marker.
+        for part in
+            records.chunk_by(|one, other| one["offset"].as_i64().map(|it| it + 2) != other["offset"].as_i64())
+        {
+            let lines: String = part.iter().map(|record| format!("{record}\n")).collect();
+            run(broker, &format!("produce {topic} --json --transaction"), &lines, 0);
+        }
+    }
+    records
+}
+
+fn header_names(record: &Value) -> Vec<&str> {
+    record["headers"]
+        .as_array()
+        .expect("headers")
+        .iter()
+        .filter_map(|header| header["key"].as_str())
+        .collect()
+}
+
+#[test]
+fn recorded_dead_letters_return_as_their_original_records() {
+    let broker = Broker::start_default();
+    let contents = |records: &[Value]| {
+        let mut all = Vec::from_iter(
+            records.iter().map(|it| json!([it["partition"], it["key"], it["value"]]).to_string()),
+        );
+        all.sort();
+        all
+    };
+    for name in
+        ["spring-recoverer", "spring-retry", "connect", "streams", "streams-cache", "share", "share-copy"]
+    {
+        let records = load(&broker, name);
+        let (_, errors) = run(&broker, &format!("replay {name}-dlt --yes"), "", 0);
+        assert!(!errors.contains("same original offset"), "{name}: {errors}");
+        let replayed = rows(&broker, &["consume", name]).split_off(6);
+        assert_eq!(contents(&replayed), contents(&records[..6]), "{name}");
+        // Brokers copy only the key and the value into a dead letter.
+        assert!(
+            name == "share-copy" || replayed.iter().all(|it| header_names(it).contains(&"trace")),
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn a_record_from_springs_retry_topics_starts_with_fresh_attempts() {
+    let broker = Broker::start_default();
+    let records = load(&broker, "spring-retry");
+    let attempts =
+        |record| header_names(record).iter().filter(|name| **name == "retry_topic-attempts").count();
+    assert!(records[6..].iter().all(|letter| attempts(letter) == 3), "both rounds had all attempts");
+    ok(&broker, "topic create other --partitions 2");
+    let plan =
+        ok(&broker, "replay spring-retry-dlt --into other --header kafka_original-topic=spring-retry --yes");
+    assert!(plan.contains("6 with Spring's retry headers removed"), "{plan}");
+    let replayed = rows(&broker, &["consume", "other"]);
+    assert_eq!(replayed.len(), 6);
+    for record in &replayed {
+        let mut names = header_names(record);
+        names.retain(|name| !name.starts_with("kafka_exception-"));
+        assert_eq!(names, ["trace"]);
+    }
+}
+
+#[test]
+fn the_dead_letter_of_a_streams_punctuator_has_no_record_to_replay() {
+    let broker = Broker::start_default();
+    load(&broker, "streams-punctuator");
+    let (_, errors) = run(&broker, "replay streams-punctuator-dlt --yes", "", 1);
+    assert!(errors.contains("no input record"), "{errors}");
+}
+
+#[test]
+fn dead_letters_of_a_share_group_return_with_fresh_attempts() {
+    let broker = Broker::start_with(QUICK_GROUPS);
+    ok(&broker, "topic create t dlq.t --config errors.deadletterqueue.group.enable=true");
+    ok(
+        &broker,
+        "config set group g share.auto.offset.reset=earliest errors.deadletterqueue.topic.name=dlq.t",
+    );
+    run(&broker, "produce t -k = -H trace=1", "a=1\n", 0);
+    sdk::run(async {
+        let client = sdk::client(&broker.bootstrap()).await;
+        let mut member = client.consumer().share_group("g").subscribe(["t"]).start().expect("valid options");
+        member.recv().await.expect("a record").reject();
+        member.commit().await.expect("acknowledged");
+        ok(&broker, "consume dlq.t --follow --count 1");
+        ok(&broker, "replay dlq.t --yes");
+        let record = member.recv().await.expect("a record");
+        assert_eq!((record.offset(), record.delivery_count(), record.value()), (1, 1, Some(&b"1"[..])));
+    });
+}
+
+#[test]
+fn a_group_that_waits_for_the_due_time_of_a_retry_topic_is_not_stuck() {
+    for history_bytes in ["1000000", "0"] {
+        let broker =
+            Broker::start_with(&[QUICK_GROUPS, &[("ottla.history.bytes.max", history_bytes)]].concat());
+        // The recorded record, in partition 1, is long overdue. Two others are due in an hour.
+        let records = load(&broker, "spring-retry-topic");
+        let topic = records[0]["topic"].as_str().expect("a topic");
+        ok(&broker, &format!("topic alter {topic} --partitions 3"));
+        let due_ms =
+            SystemTime::now().duration_since(UNIX_EPOCH).expect("a time").as_millis() as u64 + 3_600_000;
+        let reasons = sdk::run(async {
+            let client = sdk::client(&broker.bootstrap()).await;
+            let producer = client.producer().start().await.expect("a producer");
+            for partition in [0, 2] {
+                let due = due_ms.to_be_bytes();
+                let record = Record::to(topic)
+                    .partition(partition)
+                    .header(b"retry_topic-backoff-timestamp", Some(&due[2..]));
+                producer.send(record).await.expect("sent").await.expect("written");
+            }
+            let options = Rebalancing::Eager.member(&client, "g").subscribe([topic]).commit_every(None);
+            let mut member = options.start().expect("valid options");
+            for _ in 0..3 {
+                member.recv().await.expect("a record");
+            }
+            rows(&broker, &["group", "why", "g"])
+        });
+        let reasons = reasons
+            .iter()
+            .filter(|row| row["kind"] == "partition")
+            .map(|row| (&row["progress"], &row["reason"]));
+        let is_waiting = |(progress, reason): (&Value, &Value)| {
+            progress == "moving" && reason.to_string().contains("is due in ")
+        };
+        assert_eq!(Vec::from_iter(reasons.map(is_waiting)), [true, false, true], "{history_bytes}");
+    }
 }
 
 #[test]
