@@ -4,7 +4,9 @@
 //! [`balance`] would change, and how [`moves`] are carried out. So are the forms of [`units`] and [`times`]. Callers only present the
 //! results; nothing here prints. Texts contain names that clients have chosen, which are not escaped for a terminal or a page.
 
+pub mod acls;
 pub mod activity;
+pub mod apply;
 pub mod audit;
 pub mod balance;
 pub mod brokers;
@@ -25,7 +27,7 @@ pub mod moves;
 pub mod names;
 pub mod offset_spec;
 pub mod placement;
-mod planner;
+pub mod planner;
 pub mod purge;
 pub mod reach;
 pub mod record_json;
@@ -36,6 +38,7 @@ pub mod tiers;
 pub mod time_range;
 pub mod times;
 pub mod topic_change;
+pub mod topic_settings;
 pub mod units;
 pub mod users;
 pub mod why;

@@ -20,16 +20,45 @@ pub fn warnings<'a>(
     Box::pin(async move {
         // A user may have the permission to alter settings, but not to describe them.
         let entries = briefly(PATIENCE, admin.explain_configs(resource)).await.unwrap_or_default();
-        let losses = losses(&entries, changes);
-        if !losses.is_empty() {
+        if !losses(&entries, changes).is_empty() {
             admin.validate_configs(resource, changes).await?;
         }
-        let mut warnings = Vec::new();
-        for (text, extent) in losses {
-            warnings.push(format!("{text}. {}", count::sentence(admin, resource, extent).await));
-        }
-        Ok(warnings)
+        Ok(assess(admin, resource, &entries, changes).await.into_iter().map(|loss| loss.text).collect())
     })
+}
+
+/// A change that can delete records.
+pub(crate) struct Loss {
+    pub text: String,
+    /// How many of the existing records it may delete; `None` if they could not be counted.
+    pub affected: Option<i64>,
+    pub is_reset: bool,
+}
+
+/// `entries` are the present settings, with the values that they override.
+pub(crate) async fn assess(
+    admin: &Admin,
+    resource: &Resource,
+    entries: &[ConfigEntry],
+    changes: &[ConfigChange],
+) -> Vec<Loss> {
+    let mut found = Vec::new();
+    for change in changes {
+        for (text, extent) in losses(entries, std::slice::from_ref(change)) {
+            let (sentence, affected) = count::sentence(admin, resource, extent).await;
+            found.push(Loss {
+                text: format!("{text}. {sentence}"),
+                affected,
+                is_reset: matches!(change, ConfigChange::Reset(_)),
+            });
+        }
+    }
+    found
+}
+
+/// The number of offsets in a topic; `None` if a partition's leader does not respond in time.
+pub(crate) async fn records_in(admin: &Admin, topic: &str) -> Option<i64> {
+    count::sentence(admin, &Resource::Topic(topic.to_owned()), Extent::Any).await.1
 }
 
 /// The records that a change may delete.

@@ -12,6 +12,7 @@
 
 mod counts;
 mod layout;
+mod resize;
 mod swaps;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ use std::cmp::Reverse;
 
 use counts::Share;
 use layout::{Layout, Scope};
+pub use resize::Resizer;
 
 /// What a plan may do with a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -111,7 +111,7 @@ pub struct ResourceArgs {
 }
 
 /// [`Operation`] on the command line.
-#[derive(Clone, Copy, Debug, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum OperationArg {
     /// All operations
     All,
@@ -141,6 +141,17 @@ pub enum OperationArg {
     IdempotentWrite,
 }
 
+impl OperationArg {
+    /// `None` for the operations that have no effect in Ottla.
+    pub fn of(operation: Operation) -> Option<OperationArg> {
+        OperationArg::value_variants().iter().copied().find(|it| Operation::from(*it) == operation)
+    }
+
+    pub fn word(self) -> String {
+        self.to_possible_value().expect("none is skipped").get_name().to_owned()
+    }
+}
+
 impl From<OperationArg> for Operation {
     fn from(operation: OperationArg) -> Operation {
         match operation {
@@ -160,7 +171,7 @@ impl From<OperationArg> for Operation {
 }
 
 /// Adds the type: `alice` is short for `User:alice`. Any other colon is part of the name, also in `Group:ops`.
-fn principal(text: &str) -> Result<String, String> {
+pub fn principal(text: &str) -> Result<String, String> {
     match text.strip_prefix("User:").unwrap_or(text) {
         "" => Err("expected a user name, or *".to_owned()),
         name => Ok(format!("User:{name}")),
@@ -168,7 +179,7 @@ fn principal(text: &str) -> Result<String, String> {
 }
 
 /// Adds the type: `ops` is short for `Group:ops`.
-fn group_principal(text: &str) -> Result<String, String> {
+pub fn group_principal(text: &str) -> Result<String, String> {
     match text.strip_prefix("Group:").unwrap_or(text) {
         "" => Err("expected a group name".to_owned()),
         name => Ok(format!("Group:{name}")),
@@ -185,7 +196,7 @@ fn warn_if_group_is_meant(who: &str) {
 }
 
 /// An entry for anything but an address would silently apply to nobody. Members of groups are shown as `/10.0.0.7`.
-fn host(text: &str) -> Result<String, String> {
+pub fn host(text: &str) -> Result<String, String> {
     let host = text.strip_prefix('/').unwrap_or(text);
     let address = host.split(['/', '%']).next().unwrap_or(host);
     match host == "*" || address.parse::<IpAddr>().is_ok() {
@@ -197,7 +208,7 @@ fn host(text: &str) -> Result<String, String> {
 }
 
 /// Refuses an entry that is hardly meant, since it would apply to nobody or to nothing.
-fn check_effect(who: &str, patterns: &[ResourcePattern<'_>]) -> Result<()> {
+pub fn check_effect(who: &str, patterns: &[ResourcePattern<'_>]) -> Result<()> {
     if let Some(name) = who.strip_prefix("Group:").filter(|name| name.len() > 1 && name.ends_with('*')) {
         bail!("{name} would be treated as a literal group name: use a full name, or * for all groups");
     }
@@ -224,10 +235,10 @@ fn check_effect(who: &str, patterns: &[ResourcePattern<'_>]) -> Result<()> {
 
 /// A resource pattern from the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct ResourcePattern<'a> {
-    resource_type: ResourceType,
-    pattern_type: PatternType,
-    name: &'a str,
+pub struct ResourcePattern<'a> {
+    pub resource_type: ResourceType,
+    pub pattern_type: PatternType,
+    pub name: &'a str,
 }
 
 impl ResourceArgs {
@@ -242,7 +253,7 @@ impl ResourceArgs {
             patterns.extend(texts.iter().map(|text| ResourcePattern::new(resource_type, text)));
         }
         if self.cluster {
-            patterns.push(ResourcePattern::new(ResourceType::Cluster, CLUSTER_NAME));
+            patterns.push(ResourcePattern::cluster());
         }
         patterns
     }
@@ -252,8 +263,12 @@ impl ResourceArgs {
 const CLUSTER_NAME: &str = "kafka-cluster";
 
 impl<'a> ResourcePattern<'a> {
+    pub fn cluster() -> ResourcePattern<'a> {
+        ResourcePattern::new(ResourceType::Cluster, CLUSTER_NAME)
+    }
+
     /// `NAME*` means all names that begin with NAME; `*` alone is Kafka's own notation for all names.
-    fn new(resource_type: ResourceType, text: &'a str) -> ResourcePattern<'a> {
+    pub fn new(resource_type: ResourceType, text: &'a str) -> ResourcePattern<'a> {
         match text.strip_suffix('*') {
             Some(name) if !name.is_empty() => {
                 ResourcePattern { resource_type, pattern_type: PatternType::Prefixed, name }
@@ -325,7 +340,7 @@ async fn add(acls: &[Acl], session: &mut Session) -> Result<()> {
     Ok(())
 }
 
-fn entries(
+pub fn entries(
     who: &str,
     (allow, deny): (&[OperationArg], &[OperationArg]),
     patterns: &[ResourcePattern<'_>],
@@ -405,7 +420,7 @@ fn in_words(acl: &Acl) -> String {
 
 /// An entry in a list.
 #[derive(Serialize)]
-struct Row<'a> {
+pub struct Row<'a> {
     principal: &'a str,
     permission: &'static str,
     operation: &'static str,
@@ -419,7 +434,7 @@ struct Row<'a> {
 }
 
 impl Row<'_> {
-    fn of(acl: &Acl) -> Row<'_> {
+    pub fn of(acl: &Acl) -> Row<'_> {
         let star = if acl.pattern_type == PatternType::Prefixed { "*" } else { "" };
         Row {
             principal: &acl.principal,

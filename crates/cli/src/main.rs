@@ -1,6 +1,7 @@
 //! `ottla`: the command-line tool for a cluster.
 
 mod acl;
+mod apply;
 mod arguments;
 mod audit;
 mod bench;
@@ -113,6 +114,10 @@ fn run(options: Options) -> Result<ExitCode> {
             Command::Schema(args) => return schema::run(args.command, &settings, &mut out).await,
             Command::Backup(args) => return copy::backup::run(args, &settings, &mut out).await,
             Command::Restore(args) => return copy::restore::run(args, &settings, &mut out).await,
+            // These read their files before they connect.
+            Command::Diff(args) => return apply::diff(args, &settings, out).await,
+            Command::Apply(args) => return apply::apply(args, &settings, out).await,
+            Command::Export(args) => return apply::export(args, &settings, out).await,
             _ => {}
         }
         let mut client = settings.client()?;
@@ -159,7 +164,10 @@ async fn against_cluster(command: Command, session: &mut Session) -> Result<Exit
         | Command::Migrate(_)
         | Command::Schema(_)
         | Command::Backup(_)
-        | Command::Restore(_) => {
+        | Command::Restore(_)
+        | Command::Diff(_)
+        | Command::Apply(_)
+        | Command::Export(_) => {
             unreachable!("done without a session")
         }
         Command::Dump(_) | Command::Profile { .. } | Command::Completions { .. } | Command::Man { .. } => {

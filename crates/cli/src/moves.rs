@@ -104,17 +104,30 @@ pub fn observe(bar: Option<&ProgressBar>, event: Event) {
     }
 }
 
-fn draw(bar: &ProgressBar, report: &Report) {
+/// Prints the events of moves that another command waits for, as sentences on standard error.
+pub fn observe_in_lines(event: Event) {
+    match event {
+        Event::Remark(text) => remark(&text),
+        Event::Progress(report) => remark(&format!("moving replicas: {}", summary(&report))),
+        Event::Throttling | Event::Done(_) => {}
+    }
+}
+
+fn summary(report: &Report) -> String {
     let parts = [
         Some(format!("{}/{} partitions", report.partitions_done, report.partitions)),
         report.bytes_left.map(|bytes| format!("{} left", bytes_text(bytes))),
         report.bytes_per_second.map(|bytes| format!("{}/s", bytes_text(bytes))),
         report.seconds_left.map(|seconds| duration_text(seconds.max(2).saturating_mul(1000))),
     ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+fn draw(bar: &ProgressBar, report: &Report) {
     if let Some(left) = report.bytes_left {
         let total = bar.length().unwrap_or(0).max(left);
         bar.set_length(total);
         bar.set_position(total - left);
     }
-    bar.set_message(parts.into_iter().flatten().collect::<Vec<_>>().join(", "));
+    bar.set_message(summary(report));
 }

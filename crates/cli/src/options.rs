@@ -7,6 +7,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use ottla_admin::units;
 
 use crate::acl::AclArgs;
+use crate::apply::{ApplyArgs, DiffArgs, ExportArgs};
 use crate::audit::AuditArgs;
 use crate::bench::BenchArgs;
 use crate::cluster::ClusterArgs;
@@ -50,6 +51,7 @@ pub const EXIT_CODES: &str = "  0  success
      - a backup is damaged, or a copy differs from its source or has skipped damage
      - a topic could not be promoted
      - a table is incomplete or paused, or differs from its topic
+     - the cluster differs from the files, or a plan or an export is incomplete
   2  invalid arguments or input
   3  a specified resource does not exist
   4  a broker, registry or backup location is unreachable, or a request timed out
@@ -165,6 +167,12 @@ pub enum Command {
     Audit(AuditArgs),
     /// Lists, sets and deletes quotas of users, client ids and addresses
     Quota(QuotaArgs),
+    /// Writes the cluster's topics, users, ACLs, quotas and schemas as YAML, without passwords
+    Export(ExportArgs),
+    /// Shows what `apply` would change, and what that would do; exit code 1 if there is a difference
+    Diff(DiffArgs),
+    /// Creates and changes topics, users, ACLs, quotas and schemas as YAML files describe them
+    Apply(ApplyArgs),
     /// Copies a running Kafka or Ottla cluster into this one: records with their offsets, committed offsets, settings, ACLs and quotas
     Migrate(MigrateArgs),
     /// Backs up a running cluster to a directory or a bucket; lists and verifies backups

@@ -101,10 +101,10 @@ pub struct LimitArgs {
     #[arg(long, value_name = "BYTES", value_parser = byte_rate)]
     fetch: Option<f64>,
     /// Request handling time, as a percentage of one thread
-    #[arg(long, value_name = "PERCENT", value_parser = |text: &str| positive(text.strip_suffix('%').unwrap_or(text)))]
+    #[arg(long, value_name = "PERCENT", value_parser = percentage)]
     request_percentage: Option<f64>,
     /// Partitions per second that may be created or deleted
-    #[arg(long, value_name = "RATE", value_parser = |text: &str| positive(per_second(text)))]
+    #[arg(long, value_name = "RATE", value_parser = mutation_rate)]
     mutations: Option<f64>,
     /// New connections per second; only for addresses
     #[arg(long, value_name = "RATE", value_parser = connection_rate)]
@@ -139,23 +139,36 @@ impl KindArg {
 }
 
 /// Removes the type: quotas name users without it, unlike access control entries.
-fn user_name(text: &str) -> Result<String, String> {
+pub fn user_name(text: &str) -> Result<String, String> {
     match text.strip_prefix("User:").unwrap_or(text) {
         "" => Err("expected a user name".to_owned()),
         name => Ok(name.to_owned()),
     }
 }
 
-fn byte_rate(text: &str) -> Result<f64, String> {
+pub fn byte_rate(text: &str) -> Result<f64, String> {
     match units::parse_bytes(per_second(text))? {
         0 => Err("must be at least 1".to_owned()),
         bytes => Ok(bytes as f64),
     }
 }
 
-fn connection_rate(text: &str) -> Result<i32, String> {
+pub fn connection_rate(text: &str) -> Result<i32, String> {
     let rate = per_second(text).parse().ok().filter(|rate| *rate > 0);
     rate.ok_or_else(|| format!("expected a whole number from 1 to {}", i32::MAX))
+}
+
+pub fn percentage(text: &str) -> Result<f64, String> {
+    positive(text.strip_suffix('%').unwrap_or(text))
+}
+
+pub fn mutation_rate(text: &str) -> Result<f64, String> {
+    positive(per_second(text))
+}
+
+/// Such a name could be taken for the wildcard of `ottla acl`, and would silently limit nobody.
+pub fn is_pattern(name: &str) -> bool {
+    name.ends_with('*') && !name.contains('=')
 }
 
 fn positive(text: &str) -> Result<f64, String> {
@@ -168,7 +181,7 @@ const DEFAULT: &str = "<default>";
 const ABSENT: &str = "-";
 
 /// The reverse of [`cell`].
-fn name_in(cell: String) -> Option<QuotaName> {
+pub fn name_in(cell: String) -> Option<QuotaName> {
     match (cell.as_str(), cell.strip_prefix('\\')) {
         (DEFAULT, _) => Some(QuotaName::Default),
         (ABSENT, _) => None,
@@ -177,7 +190,7 @@ fn name_in(cell: String) -> Option<QuotaName> {
     }
 }
 
-fn cell(name: &QuotaName) -> String {
+pub fn cell(name: &QuotaName) -> String {
     match name.given() {
         None => DEFAULT.to_owned(),
         Some(name @ (DEFAULT | ABSENT)) => format!("\\{name}"),
@@ -243,9 +256,7 @@ pub async fn run(command: QuotaCommand, session: &mut Session) -> Result<ExitCod
 }
 
 async fn set(who: EntityArgs, limits: &LimitArgs, session: &mut Session) -> Result<()> {
-    // It could be taken for the wildcard of `ottla acl`, and would silently limit nobody.
-    let is_pattern = |name: &String| name.ends_with('*') && !name.contains('=');
-    if who.user.iter().chain(&who.client_id).any(is_pattern) {
+    if who.user.iter().chain(&who.client_id).any(|name| is_pattern(name)) {
         bail!("* is not a wildcard here: use a full name, --default-user or --default-client-id");
     }
     let entity = who.entity()?;
@@ -308,7 +319,7 @@ fn parts(entity: &QuotaEntity) -> impl Iterator<Item = (&'static str, &QuotaName
 }
 
 /// The kind and the value for people, in the words of `set`.
-fn in_words(key: QuotaKey, value: f64) -> (String, String) {
+pub fn in_words(key: QuotaKey, value: f64) -> (String, String) {
     let kind = KindArg::value_variants().iter().find(|kind| kind.key() == key);
     let kind = kind.and_then(ValueEnum::to_possible_value);
     let limit = match key {

@@ -1,6 +1,6 @@
 //! `ottla schema`: lists, shows, registers, checks and deletes schemas, and sets how they may change.
 
-mod file;
+pub mod file;
 pub mod local;
 mod show;
 
@@ -111,7 +111,7 @@ fn version(text: &str) -> Result<i32, &'static str> {
         .ok_or("expected a version number of at least 1: `ottla schema list SUBJECT` lists the versions")
 }
 
-fn level(text: &str) -> Result<&'static str, &'static str> {
+pub fn level(text: &str) -> Result<&'static str, &'static str> {
     let level = LEVELS.into_iter().find(|level| level.eq_ignore_ascii_case(&text.replace('-', "_")));
     level.ok_or("expected backward, forward or full, each also with -transitive, or none")
 }

@@ -1,13 +1,16 @@
 //! The command `ottla` with a real broker, used as people and scripts use it.
 
+mod apply;
 mod audit;
 mod cluster;
 mod consume;
 mod failover;
 mod find;
 mod group_types;
+mod growth;
 mod habits;
 mod journal;
+mod mistakes;
 mod produce;
 mod quotas;
 mod replay;

@@ -199,6 +199,7 @@ const TABLE: &[Row] = &[
     Row {
         package: "ottla-copy",
         imports: &[
+            "ottla-admin",
             "ottla-bucket",
             "ottla-client-sdk",
             "ottla-protocol",

@@ -10,15 +10,15 @@ use crate::purge::setting;
 use crate::times::now_ms;
 use crate::units::count_text;
 
-/// Says how many records are affected, or that this is unknown. A partial count would understate the loss.
-pub(super) async fn sentence(admin: &Admin, resource: &Resource, extent: Extent) -> String {
+/// Says how many records are affected, or that this is unknown, and returns that number. A partial count would understate the loss.
+pub(super) async fn sentence(admin: &Admin, resource: &Resource, extent: Extent) -> (String, Option<i64>) {
     let sizes = match (resource, extent) {
         (Resource::Topic(topic), Extent::BeyondBytes(_)) => briefly(PATIENCE, sizes(admin, topic)).await,
         _ => None,
     };
     let sizes = sizes.unwrap_or_default();
     let Some((affected, total)) = briefly(2 * PATIENCE, count(admin, resource, extent, &sizes)).await else {
-        return "The affected records could not be counted; all records may be deleted.".to_owned();
+        return ("The affected records could not be counted; all records may be deleted.".to_owned(), None);
     };
     let amount = match affected {
         0 => "0".to_owned(),
@@ -29,11 +29,12 @@ pub(super) async fn sentence(admin: &Admin, resource: &Resource, extent: Extent)
         Resource::Topic(_) => "",
         _ => " in the topics that you can describe. Topics that override the setting are not affected",
     };
-    format!(
+    let sentence = format!(
         "This currently affects {amount} of {} record{}{scope}.",
         count_text(total),
         if total == 1 { "" } else { "s" }
-    )
+    );
+    (sentence, Some(affected))
 }
 
 /// The affected records, and all records.

@@ -27,7 +27,13 @@ const DESCRIBED: &[(&str, &[(&str, &str)])] = &[
     ),
     (
         "Manage the cluster",
-        &[("cluster", "Show, balance and drain brokers"), ("config", "Show and change settings")],
+        &[
+            ("cluster", "Show, balance and drain brokers"),
+            ("config", "Show and change settings"),
+            ("export", "Write topics, users, ACLs, quotas and schemas as YAML"),
+            ("diff", "Compare the cluster with such files"),
+            ("apply", "Change the cluster to match such files"),
+        ],
     ),
 ];
 

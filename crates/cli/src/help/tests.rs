@@ -7,7 +7,7 @@ use crate::options::Options;
 const FREQUENT: &str = "topic create,topic list,topic describe,topic why,topic alter,topic delete,topic purge,topic move,\
     produce,consume,replay,group list,group describe,group why,group reset,group delete,schema list,schema get,schema register,\
     schema check,top,errors,config describe,config set,config unset,cluster health,cluster balance,user create,user password,\
-    acl list,acl add,acl remove,quota set,health,doctor,console";
+    acl list,acl add,acl remove,quota set,health,doctor,console,export,diff,apply";
 
 /// The words of each `ottla` command in a line of a shell. The line ends at a comment, or at two spaces before a description.
 fn commands_in(line: &str) -> Vec<Vec<String>> {

@@ -33,7 +33,7 @@ pub struct FileArgs {
 
 /// [`SchemaType`] on the command line.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum TypeArg {
+pub enum TypeArg {
     Avro,
     #[value(alias = "proto")]
     Protobuf,
@@ -41,7 +41,18 @@ enum TypeArg {
     Json,
 }
 
-const LATEST: i32 = -1;
+impl From<TypeArg> for SchemaType {
+    fn from(kind: TypeArg) -> SchemaType {
+        match kind {
+            TypeArg::Avro => SchemaType::Avro,
+            TypeArg::Protobuf => SchemaType::Protobuf,
+            TypeArg::Json => SchemaType::Json,
+        }
+    }
+}
+
+/// The version of a reference that names none.
+pub const LATEST: i32 = -1;
 
 fn reference(text: &str) -> Result<Reference, &'static str> {
     let named = text.rsplit_once('=').filter(|(name, place)| !name.is_empty() && !place.is_empty());
@@ -59,28 +70,7 @@ impl FileArgs {
     /// # Errors
     /// The file cannot be read, its type is unclear, or a subject that it refers to does not exist.
     pub async fn source(&self, registry: &Registry) -> Result<Source> {
-        let name = || {
-            if self.file == Path::new("-") {
-                "standard input".to_owned()
-            } else {
-                self.file.display().to_string()
-            }
-        };
-        let bytes = read(&self.file).with_context(|| unreadable(name()))?;
-        let text = text(&bytes).with_context(name)?;
-        let kind = match self.kind {
-            Some(TypeArg::Avro) => SchemaType::Avro,
-            Some(TypeArg::Protobuf) => SchemaType::Protobuf,
-            Some(TypeArg::Json) => SchemaType::Json,
-            None => type_of(&self.file, &text)
-                .and_then(|kind| {
-                    kind.context("cannot infer the schema type: use --type avro, protobuf or json")
-                })
-                .with_context(name)?,
-        };
-        // Registries store no comments, and differ in where they allow them.
-        let text =
-            if kind == SchemaType::Protobuf { text } else { without_comments(&text).trim_end().to_owned() };
+        let (kind, text) = load(&self.file, self.kind.map(SchemaType::from))?;
         let mut references = self.reference.clone();
         // Not every registry takes -1.
         for reference in references.iter_mut().filter(|reference| reference.version == LATEST) {
@@ -90,6 +80,43 @@ impl FileArgs {
         }
         Ok(Source { kind, text, references })
     }
+}
+
+/// The type and the text of the schema in a file.
+///
+/// # Errors
+/// The file cannot be read, or its type is unclear.
+pub fn load(path: &Path, kind: Option<SchemaType>) -> Result<(SchemaType, String)> {
+    let name =
+        || if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() };
+    let bytes = read(path).with_context(|| unreadable(name()))?;
+    text(&bytes).and_then(|text| prepare(path, &text, kind)).with_context(name)
+}
+
+/// Like [`load`], for a schema that is not in a file of its own.
+///
+/// # Errors
+/// Its type is unclear.
+pub fn of_text(text: &str, kind: Option<SchemaType>) -> Result<(SchemaType, String)> {
+    prepare(Path::new(""), text, kind)
+}
+
+fn prepare(path: &Path, text: &str, kind: Option<SchemaType>) -> Result<(SchemaType, String)> {
+    let kind = match kind {
+        Some(kind) => kind,
+        None => {
+            type_of(path, text)?.context("cannot infer the schema type: use --type avro, protobuf or json")?
+        }
+    };
+    // Registries store no comments, and differ in where they allow them.
+    Ok((
+        kind,
+        if kind == SchemaType::Protobuf {
+            text.to_owned()
+        } else {
+            without_comments(text).trim_end().to_owned()
+        },
+    ))
 }
 
 pub(super) fn read(path: &Path) -> std::io::Result<Vec<u8>> {

@@ -48,7 +48,8 @@ impl RegistryError {
     }
 
     /// The same kind of error, which first says what it is about.
-    pub(super) fn about(mut self, what: &str) -> Self {
+    #[must_use]
+    pub fn about(mut self, what: &str) -> Self {
         if let Self::Refused { message, .. } | Self::Unusable(message) | Self::Unreachable(message) =
             &mut self
         {

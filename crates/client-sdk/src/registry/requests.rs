@@ -281,7 +281,7 @@ impl Registry {
     }
 
     /// The version of the subject that has this schema.
-    pub(crate) async fn look_up(&self, subject: &str, source: &Source, normalize: bool) -> Result<Version> {
+    pub async fn look_up(&self, subject: &str, source: &Source, normalize: bool) -> Result<Version> {
         let path = format!("/subjects/{}?normalize={normalize}", segment(subject)?);
         self.0.ask("POST", &path, Some(&source.body())).await
     }

@@ -15,8 +15,8 @@ use super::manifest::{Manifest, StoredAcl, StoredQuota, StoredTopic};
 use super::place::Place;
 use super::sink::within;
 use super::verify::read_all;
+use crate::cluster::acl_fingerprint;
 use crate::cluster::schemas::{self, Handling, StoredSchemas};
-use crate::cluster::{acl_applies_to, acl_fingerprint};
 use crate::ends::Source;
 use crate::error::Error;
 use crate::model::{
@@ -270,7 +270,7 @@ fn catalog_without_topics(
     let has_some = !catalog.acls.is_empty() || !catalog.quotas.is_empty();
     if has_some && !is_whole {
         for (old, new) in names {
-            let acls = catalog.acls.iter().filter(|acl| acl_applies_to(acl, old));
+            let acls = catalog.acls.iter().filter(|acl| ottla_admin::acls::applies_to(acl, old));
             catalog.standing.omitted_acls.insert(new.clone(), acls.cloned().collect());
         }
         catalog.acls.clear();

@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crc_fast::CrcAlgorithm;
+pub(super) use ottla_admin::acls::list as list_acls;
+use ottla_admin::acls::{self, ACLS_PER_REQUEST};
 use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{
-    self as sdk, Acl, AclFilter, Admin, Client, ErrorCode, PatternType, Quota, QuotaEntity, ResourceType,
+    self as sdk, Acl, Admin, Client, ErrorCode, PatternType, Quota, QuotaEntity, ResourceType,
 };
 use ottla_protocol::acl::Hosts;
 
@@ -13,8 +15,6 @@ use crate::error::Error;
 use crate::model::Catalog;
 use crate::options::Selection;
 use crate::report::Note;
-
-const ACLS_PER_REQUEST: usize = 500;
 
 /// The notes of [`add_acls`] and [`add_quotas`], as far as they can be foreseen. Changes nothing.
 pub(super) async fn check(client: &Client, catalog: &Catalog) -> Result<Vec<Note>, Error> {
@@ -37,25 +37,6 @@ pub(super) async fn add_acls(client: &Client, wanted: &[Acl]) -> Result<Vec<Note
     Ok(notes)
 }
 
-/// All ACLs, sorted. `None` without an authorizer.
-pub(super) async fn list_acls(admin: &Admin) -> Result<Option<Vec<Acl>>, sdk::Error> {
-    match admin.list_acls(&AclFilter::all()).await {
-        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Ok(None),
-        listed => listed.map(Some),
-    }
-}
-
-pub(crate) fn applies_to(acl: &Acl, topic: &str) -> bool {
-    acl.resource_type == ResourceType::Topic && matches_name(acl, topic)
-}
-
-pub(super) fn matches_name(acl: &Acl, name: &str) -> bool {
-    match acl.pattern_type {
-        PatternType::Literal => acl.resource == "*" || acl.resource == name,
-        PatternType::Prefixed => name.starts_with(&acl.resource),
-    }
-}
-
 /// Stands for an entry in the list of those that a source has had. It is stored, and must not change.
 pub(crate) fn fingerprint(acl: &Acl) -> u64 {
     let Acl { resource_type, pattern_type, resource, principal, host, operation, permission, .. } = acl;
@@ -71,8 +52,8 @@ pub(super) async fn remove_acls(client: &Client, removed: &BTreeSet<u64>) -> Res
     let mut acls = list_acls(&admin).await.map_err(Error::Target)?.unwrap_or_default();
     acls.retain(|acl| removed.contains(&fingerprint(acl)));
     acls.sort_by_key(|acl| acl.permission == sdk::Permission::Deny);
-    for acl in &acls {
-        admin.delete_acls(&AclFilter::exactly(acl)).await.map_err(Error::Target)?;
+    for acls in acls.chunks(ACLS_PER_REQUEST) {
+        acls::remove(client, acls).await.map_err(Error::Target)?;
     }
     Ok(())
 }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use ottla_admin::planner::Resizer;
 use ottla_client_sdk::internals::{Attempts, CollectMap as _};
 use ottla_client_sdk::{self as sdk, Broker, Client, ErrorCode, Resource, TopicPartition};
 use tokio::time::{Instant, sleep, timeout};
@@ -184,35 +185,16 @@ impl Layout {
 
     /// The new replicas of the partitions that can get more. Reassignments in progress are left alone.
     fn moves(&self, topic: &Topic) -> Vec<(TopicPartition, Vec<i32>)> {
-        let mut counts: BTreeMap<i32, usize> = BTreeMap::new();
-        for id in self.partitions(topic).flat_map(|(_, it)| &it.replicas) {
-            *counts.entry(*id).or_default() += 1;
-        }
+        let mut resizer =
+            Resizer::new(&self.brokers, &self.cordoned, self.partitions(topic).map(|(_, it)| it));
         let mut moves = Vec::new();
         for (place, partition) in self.partitions(topic).filter(|(place, _)| !self.moving.contains_key(place))
         {
             let mut replicas = partition.replicas.clone();
-            while replicas.len() < wanted(topic)
-                && let Some(id) = self.next_broker(&replicas, &counts)
-            {
-                replicas.push(id);
-                *counts.entry(id).or_default() += 1;
-            }
+            resizer.grow(&mut replicas, wanted(topic));
             moves.extend((replicas != partition.replicas).then_some((place, replicas)));
         }
         moves
-    }
-
-    /// Prefers the rack with the fewest of these replicas, then the broker with the fewest of the topic, and
-    /// then the next id after the last replica, which spreads small topics.
-    fn next_broker(&self, replicas: &[i32], counts: &BTreeMap<i32, usize>) -> Option<i32> {
-        let (used, free): (Vec<&Broker>, Vec<&Broker>) =
-            self.brokers.iter().partition(|it| replicas.contains(&it.id));
-        let best = free.into_iter().filter(|it| !self.cordoned.contains(&it.id)).min_by_key(|broker| {
-            let in_rack = used.iter().filter(|it| it.rack == broker.rack).count();
-            (in_rack, counts.get(&broker.id).copied(), Some(&broker.id) < replicas.last(), broker.id)
-        });
-        best.map(|broker| broker.id)
     }
 
     /// The fewest replicas that a partition has when the reassignments in progress have ended, and if

@@ -29,7 +29,7 @@ pub(crate) mod unserved;
 pub(crate) mod upstream;
 pub(crate) mod waiting;
 
-pub(crate) use access::{applies_to as acl_applies_to, fingerprint as acl_fingerprint};
+pub(crate) use access::fingerprint as acl_fingerprint;
 pub(crate) use catalog::may_have_transactions;
 pub(crate) use settings::require as require_settings;
 pub(crate) use sink::ClusterSink;

@@ -5,13 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use ottla_admin::topic_settings;
 use ottla_client_sdk::internals::{Attempts, CollectMap as _};
-use ottla_client_sdk::{self as sdk, Admin, Client, ConfigChange, ErrorCode, NewTopic, Resource, internals};
+use ottla_client_sdk::{self as sdk, Admin, Client, ConfigChange, ErrorCode, NewTopic, Resource};
 use ottla_protocol::copies::MIRRORED;
 use ottla_protocol::generated::alter_copies::{WantedCopy, WantedSetting};
-use ottla_protocol::generated::describe_configs::{
-    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse, DescribeConfigsResult,
-};
 use ottla_protocol::phrases::CLEANUP_POLICY;
 
 use super::catalog::REQUESTS_MAX;
@@ -54,12 +52,6 @@ pub(super) const MIN_INSYNC: &str = "min.insync.replicas";
 /// Kafka before 4.0 has one limit in place of these two (KIP-937).
 const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 const TIMESTAMP_LIMITS: [&str; 2] = ["message.timestamp.before.max.ms", "message.timestamp.after.max.ms"];
-
-const DESCRIBE_CONFIGS_VERSIONS: (i16, i16) = (1, 4);
-/// The type of a resource, and the source of a value, on the wire.
-const TOPIC_RESOURCE: i8 = 2;
-const TOPIC_SOURCE: i8 = 1;
-const TOPICS_PER_REQUEST: usize = 200;
 
 /// The notes that [`align`] would give. Changes nothing.
 pub(super) async fn check(client: &Client, topics: &[&Topic]) -> Result<Vec<Note>, Error> {
@@ -214,44 +206,14 @@ pub(super) async fn describe(
     names: &[&str],
 ) -> Result<Vec<Result<Option<Settings>, sdk::Error>>, sdk::Error> {
     let mut all = Vec::with_capacity(names.len());
-    for names in names.chunks(TOPICS_PER_REQUEST) {
-        let resource = |name: &&str| DescribeConfigsResource {
-            resource_type: TOPIC_RESOURCE,
-            resource_name: (*name).into(),
-            configuration_keys: None,
-            ..DescribeConfigsResource::default()
+    let mut add = |_: &str, outcome: topic_settings::Outcome<'_>| {
+        let setting = |(key, value, is_own): (&str, &str, bool)| {
+            (key.to_owned(), Setting { value: value.to_owned(), is_own })
         };
-        let resources = names.iter().map(resource).collect();
-        let request = DescribeConfigsRequest { resources, ..DescribeConfigsRequest::default() };
-        let judge = |response: &DescribeConfigsResponse| {
-            let mut errors = response.results.iter().filter_map(|result| described(result).err());
-            errors.find(sdk::Error::is_retriable).map_or(Ok(()), Err)
-        };
-        let response = internals::ask_controller(client, &request, DESCRIBE_CONFIGS_VERSIONS, judge).await?;
-        // Kafka answers in another order.
-        for name in names {
-            let result = response.results.iter().find(|result| result.resource_name.as_str() == *name);
-            let (topic, code) = ((*name).to_owned(), ErrorCode::UnknownServerError);
-            all.push(result.map_or(Err(sdk::Error::Topic { topic, code, message: None }), described));
-        }
-    }
+        all.push(outcome.map(|described| Some(described?.settings().map(setting).collect_map())));
+    };
+    topic_settings::describe(client, names, &mut add).await?;
     Ok(all)
-}
-
-fn described(result: &DescribeConfigsResult) -> Result<Option<Settings>, sdk::Error> {
-    if result.error_code == ErrorCode::UnknownTopicOrPartition.code() {
-        return Ok(None);
-    }
-    internals::check(result.error_code, |code| sdk::Error::Topic {
-        topic: result.resource_name.to_string(),
-        code,
-        message: result.error_message.as_ref().map(ToString::to_string),
-    })?;
-    let settings = result.configs.iter().filter_map(|config| {
-        let (value, is_own) = (config.value.as_ref()?.to_string(), config.config_source == TOPIC_SOURCE);
-        Some((config.name.to_string(), Setting { value, is_own }))
-    });
-    Ok(Some(settings.collect_map()))
 }
 
 /// Calls `act` with the plan of each topic and with its settings on the target. Returns all notes, each once.
@@ -401,7 +363,8 @@ impl<'a> Plan<'a> {
         self.pairs(|key, wanted| {
             !present.get(key).is_some_and(|has| {
                 let is_stricter = key == MIN_INSYNC && number(has) > number(wanted);
-                is_stricter || is_same(has, wanted) && (has.is_own || !wanted.is_own)
+                is_stricter
+                    || topic_settings::is_same(&has.value, &wanted.value) && (has.is_own || !wanted.is_own)
             })
         })
     }
@@ -516,12 +479,6 @@ fn is_about_schemas(key: &str) -> bool {
 
 pub(super) fn number(setting: &Setting) -> Option<i64> {
     setting.value.trim().parse().ok()
-}
-
-/// Brokers differ in the order and the blanks of lists.
-fn is_same(one: &Setting, other: &Setting) -> bool {
-    let [one, other] = [one, other].map(|it| it.value.split(',').map(str::trim).collect::<BTreeSet<_>>());
-    one == other
 }
 
 #[cfg(test)]

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use ottla_admin::acls::applies_to;
 use ottla_client_sdk::{Acl, Permission};
 
 use super::{AclPolicy, Review, TargetState};
-use crate::cluster::access::{applies_to, fingerprint};
+use crate::cluster::access::fingerprint;
 use crate::model::Standing;
 use crate::report::Note;
 

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use ottla_admin::acls::matches_name;
 use ottla_client_sdk::{Acl, ConfigEntry, Operation, Permission, Resource, ResourceType};
 
 use super::acls::{covered, note};
 use super::{Review, TargetState};
-use crate::cluster::access::{fingerprint, matches_name, note_of_no_authorizer};
+use crate::cluster::access::{fingerprint, note_of_no_authorizer};
 use crate::model::{AccessSettings, Security, Standing};
 use crate::report::Note;
 

@@ -1,0 +1,63 @@
+//! Lists, matches and changes many ACLs.
+
+use futures_util::future::BoxFuture;
+use ottla_client_sdk::internals::{self, check};
+use ottla_client_sdk::{Acl, AclFilter, Admin, Client, Error, ErrorCode, PatternType, ResourceType};
+use ottla_protocol::generated::delete_acls::{DeleteAclsFilter, DeleteAclsRequest, DeleteAclsResponse};
+
+/// The most ACLs that one request adds or removes.
+pub const ACLS_PER_REQUEST: usize = 500;
+const DELETE_ACLS_VERSIONS: (i16, i16) = (1, 3);
+
+/// All ACLs, sorted. `None` without an authorizer.
+///
+/// # Errors
+/// Errors that the cluster returns.
+pub async fn list(admin: &Admin) -> Result<Option<Vec<Acl>>, Error> {
+    match admin.list_acls(&AclFilter::all()).await {
+        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Ok(None),
+        listed => listed.map(Some),
+    }
+}
+
+pub fn applies_to(acl: &Acl, topic: &str) -> bool {
+    acl.resource_type == ResourceType::Topic && matches_name(acl, topic)
+}
+
+pub fn matches_name(acl: &Acl, name: &str) -> bool {
+    match acl.pattern_type {
+        PatternType::Literal => acl.resource == "*" || acl.resource == name,
+        PatternType::Prefixed => name.starts_with(&acl.resource),
+    }
+}
+
+/// Removes exactly these ACLs, in one request. Those that do not exist are no error.
+///
+/// # Errors
+/// The first refusal.
+pub fn remove<'a>(client: &'a Client, acls: &'a [Acl]) -> BoxFuture<'a, Result<(), Error>> {
+    let filters = acls.iter().map(|acl| DeleteAclsFilter {
+        resource_type_filter: acl.resource_type.code(),
+        resource_name_filter: Some(acl.resource.as_str().into()),
+        pattern_type_filter: acl.pattern_type.code(),
+        principal_filter: Some(acl.principal.as_str().into()),
+        host_filter: Some(acl.host.as_str().into()),
+        operation: acl.operation.code(),
+        permission_type: acl.permission.code(),
+        ..DeleteAclsFilter::default()
+    });
+    let request = DeleteAclsRequest { filters: filters.collect(), ..DeleteAclsRequest::default() };
+    let judge = |response: &DeleteAclsResponse| {
+        for (acl, result) in acls.iter().zip(&response.filter_results) {
+            let of_matches = result.matching_acls.iter().map(|it| (it.error_code, &it.error_message));
+            for (code, message) in of_matches.chain([(result.error_code, &result.error_message)]) {
+                let message = message.as_ref().map(ToString::to_string);
+                check(code, |code| Error::Refused { what: acl.to_string(), code, message })?;
+            }
+        }
+        Ok(())
+    };
+    Box::pin(async move {
+        internals::ask_controller(client, &request, DELETE_ACLS_VERSIONS, judge).await.map(drop)
+    })
+}

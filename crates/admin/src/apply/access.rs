@@ -1,0 +1,187 @@
+//! Plans the steps for ACLs, users and quotas.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use ottla_client_sdk::{Acl, PatternType, Permission, QuotaEntity, QuotaName, ResourceType, ScramMechanism};
+use ottla_protocol::text::counted;
+
+use super::plan::{Plan, Step};
+use super::snapshot::Snapshot;
+use super::wanted::{Mistake, Password, Scope, Wanted};
+
+/// Whether the ACL is for the caller, or may be because the caller's principal is unknown.
+pub(super) fn names_caller(acl: &Acl, snapshot: &Snapshot) -> bool {
+    let name = acl.principal.strip_prefix("User:");
+    snapshot.caller.as_deref().is_none_or(|caller| name == Some(caller) || name == Some("*"))
+}
+
+/// `spared` are the topics that are not pruned, and keep their own ACLs.
+pub(super) fn plan_acls(wanted: &Wanted, snapshot: &Snapshot, spared: &BTreeSet<&str>, plan: &mut Plan) {
+    if snapshot.lacks_authorizer
+        && let Some(entry) =
+            wanted.acls.values().filter(|entry| !entry.is_absent).min_by_key(|entry| &entry.origin)
+    {
+        let text =
+            "the cluster has no authorizer, so it cannot have ACLs: set authorizer.class.name on its nodes";
+        plan.mistakes.push(Mistake::at(&entry.origin, text));
+    }
+    let Some(present) = &snapshot.acls else { return };
+    let is_pruned = |acl: &Acl| {
+        let is_spared = acl.pattern_type == PatternType::Literal && spared.contains(acl.resource.as_str());
+        !is_spared && wanted.prune.iter().any(|scope| is_within(acl, scope))
+    };
+    let is_removed =
+        |acl: &&Acl| wanted.acls.get(*acl).map_or_else(|| is_pruned(acl), |entry| entry.is_absent);
+    let added = wanted.acls.iter().filter(|(acl, entry)| !entry.is_absent && !present.contains(acl));
+    for (acl, entry) in added.clone() {
+        let step = plan.add(Step::AddAcl(acl.clone()), Some(&entry.origin), snapshot);
+        if acl.permission == Permission::Deny {
+            step.warnings.extend(about_caller(acl, snapshot, "takes a permission from"));
+        }
+    }
+    let remaining = present.iter().filter(|acl| !is_removed(acl)).chain(added.map(|(acl, _)| acl));
+    let guarded: BTreeSet<_> =
+        remaining.map(|acl| (acl.resource_type, acl.pattern_type, acl.resource.as_str())).collect();
+    for acl in present.iter().filter(is_removed) {
+        let step =
+            plan.add(Step::RemoveAcl(acl.clone()), wanted.acls.get(acl).map(|it| &it.origin), snapshot);
+        match acl.permission {
+            Permission::Deny => step.warnings.push("Removing this denial widens access.".to_owned()),
+            Permission::Allow => step.warnings.extend(about_caller(acl, snapshot, "removes a permission of")),
+        }
+        if !snapshot.denies_by_default && !is_guarded(acl, &guarded) {
+            step.warnings.push(
+                "No ACL remains for this resource. With allow.everyone.if.no.acl.found=true, that opens it to everyone.".to_owned(),
+            );
+        }
+    }
+}
+
+/// Whether an ACL can apply only to topics of the scope.
+fn is_within(acl: &Acl, scope: &Scope) -> bool {
+    acl.resource_type == ResourceType::Topic
+        && (scope.prefix().is_some() || acl.pattern_type == PatternType::Literal)
+        && scope.contains(&acl.resource)
+}
+
+/// Whether one of these resource patterns covers all resources of the ACL.
+fn is_guarded(acl: &Acl, patterns: &BTreeSet<(ResourceType, PatternType, &str)>) -> bool {
+    let has = |pattern_type, name| patterns.contains(&(acl.resource_type, pattern_type, name));
+    let mut prefixes = (1..=acl.resource.len()).filter_map(|length| acl.resource.get(..length));
+    has(PatternType::Literal, "*")
+        || has(acl.pattern_type, &acl.resource)
+        || prefixes.any(|it| has(PatternType::Prefixed, it))
+}
+
+fn about_caller(acl: &Acl, snapshot: &Snapshot, effect: &str) -> Option<String> {
+    match &snapshot.caller {
+        Some(caller) => names_caller(acl, snapshot).then(|| format!("This {effect} {caller}, the user who runs this command.")),
+        None => (acl.resource_type == ResourceType::Cluster).then(|| {
+            format!("Check whether this {effect} the user who runs this command, whose principal only the brokers know.")
+        }),
+    }
+}
+
+pub(super) fn plan_users(wanted: &Wanted, snapshot: &Snapshot, plan: &mut Plan) {
+    let Some(present) = &snapshot.users else { return };
+    // The next plan can notice a change that was interrupted between two mechanisms, if one that it can compare comes last.
+    let mut all = ScramMechanism::ALL.to_vec();
+    all.sort_by_key(|mechanism| snapshot.login_mechanisms.contains(mechanism));
+    let (mut without_login, mut without_source) = (0, 0);
+    for (name, entry) in &wanted.users {
+        let (user, state) = (name.clone(), present.get(name));
+        let set =
+            |is_new_user| Step::SetPassword { user: name.clone(), mechanisms: all.clone(), is_new_user };
+        let step = match (&entry.password, state) {
+            (None, None) | (Some(Password::Omitted | Password::Generated), Some(_)) => continue,
+            (None, Some(state)) => Step::DeleteUser { user, mechanisms: state.mechanisms.clone() },
+            (Some(Password::Given(_) | Password::Unavailable), None) => set(true),
+            (Some(Password::Omitted), None) => {
+                plan.mistakes.push(Mistake::at(
+                    &entry.origin,
+                    format!("user {name} does not exist: add passwordEnv or passwordFile"),
+                ));
+                continue;
+            }
+            (Some(Password::Generated), None) => {
+                plan.notes.push(format!(
+                    "{}: user {name} is not created, since its password is in a Kubernetes Secret: add an entry to `users` with \
+                     passwordEnv or passwordFile",
+                    entry.origin
+                ));
+                continue;
+            }
+            (Some(password @ (Password::Given(_) | Password::Unavailable)), Some(state)) => {
+                let is_complete = all.iter().all(|mechanism| state.mechanisms.contains(mechanism));
+                if is_complete && !wanted.sets_passwords && state.has_wanted_password != Some(false) {
+                    let count = if matches!(password, Password::Unavailable) {
+                        &mut without_source
+                    } else {
+                        &mut without_login
+                    };
+                    *count += usize::from(state.has_wanted_password.is_none());
+                    continue;
+                }
+                set(false)
+            }
+        };
+        let step = plan.add(step, Some(&entry.origin), snapshot);
+        if snapshot.caller.as_ref() == Some(name) && state.is_some() {
+            step.warnings.push(
+                "This is the user who runs this command, so its present credentials may stop working."
+                    .to_owned(),
+            );
+        }
+    }
+    for (count, reason) in [
+        (without_source, "their variables or files are not available here"),
+        (
+            without_login,
+            "this listener accepts no SCRAM login; `ottla apply --set-passwords` sets them all the same",
+        ),
+    ] {
+        if count > 0 {
+            plan.notes.push(format!(
+                "the passwords of {} were not compared, since {reason}",
+                counted(count, "user")
+            ));
+        }
+    }
+}
+
+/// Brokers spell an address in their own way.
+pub(super) fn canonical(mut entity: QuotaEntity) -> QuotaEntity {
+    if let Some(address) =
+        entity.ip.as_ref().and_then(QuotaName::given).and_then(|it| it.parse::<IpAddr>().ok())
+    {
+        entity.ip = Some(address.to_canonical().to_string().into());
+    }
+    entity
+}
+
+pub(super) fn plan_quotas(wanted: &Wanted, snapshot: &Snapshot, plan: &mut Plan) {
+    let Some(present) = &snapshot.quotas else { return };
+    let mut mentioned = BTreeSet::new();
+    for ((entity, key), entry) in &wanted.quotas {
+        let place = (canonical(entity.clone()), *key);
+        let (from, to) = (present.get(&place).copied(), entry.value);
+        if from != to {
+            plan.add(
+                Step::SetQuota { entity: place.0.clone(), key: *key, from, to },
+                Some(&entry.origin),
+                snapshot,
+            );
+        }
+        mentioned.insert(place);
+    }
+    let entities: BTreeSet<&QuotaEntity> = mentioned.iter().map(|(entity, _)| entity).collect();
+    for (entity, key) in
+        present.keys().filter(|place| entities.contains(&place.0) && !mentioned.contains(place))
+    {
+        plan.notes.push(format!(
+            "{entity} keeps its quota {}: an entry with `absent: true` removes it",
+            key.name()
+        ));
+    }
+}

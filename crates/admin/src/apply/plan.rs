@@ -1,0 +1,226 @@
+//! The steps from a snapshot to the wanted state, and their order.
+
+use std::collections::BTreeSet;
+
+use ottla_client_sdk::{Acl, ConfigChange, Permission, QuotaEntity, QuotaKey, ResourceType, ScramMechanism};
+
+use super::snapshot::Snapshot;
+use super::wanted::{Mistake, Origin, Wanted};
+use super::{access, topics};
+use crate::topic_change::{AddedPartitions, TopicChange};
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Step {
+    SetCompatibility {
+        subject: String,
+        from: Option<String>,
+        to: String,
+    },
+    RegisterSchema {
+        subject: String,
+        is_new_subject: bool,
+    },
+    AddAcl(Acl),
+    RemoveAcl(Acl),
+    /// The mechanisms are in the order in which they are set.
+    SetPassword {
+        user: String,
+        mechanisms: Vec<ScramMechanism>,
+        is_new_user: bool,
+    },
+    DeleteUser {
+        user: String,
+        mechanisms: Vec<ScramMechanism>,
+    },
+    /// A value is `None` if there is no such quota.
+    SetQuota {
+        entity: QuotaEntity,
+        key: QuotaKey,
+        from: Option<f64>,
+        to: Option<f64>,
+    },
+    CreateTopic {
+        name: String,
+        partitions: Option<i32>,
+        replicas: Option<i16>,
+        settings: Vec<(String, String)>,
+    },
+    AlterTopic {
+        name: String,
+        settings: Vec<SettingChange>,
+        added: Option<AddedPartitions>,
+        follows_move: bool,
+    },
+    /// `from` has the fewest and the most replicas of a partition.
+    ChangeReplicas {
+        name: String,
+        from: (usize, usize),
+        to: usize,
+    },
+    DeleteTopic(String),
+}
+
+/// A value is `None` if it is unknown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SettingChange {
+    pub key: String,
+    pub old: Option<String>,
+    pub new: Option<String>,
+    /// Whether the setting returns to its default.
+    pub is_reset: bool,
+}
+
+impl Step {
+    /// The requests of [`Step::AlterTopic`].
+    pub(super) fn topic_change(&self) -> Option<TopicChange> {
+        let Step::AlterTopic { name, settings, added, .. } = self else { return None };
+        let settings = settings.iter().map(|change| match change.new.clone().filter(|_| !change.is_reset) {
+            Some(value) => ConfigChange::Set(change.key.clone(), value),
+            None => ConfigChange::Reset(change.key.clone()),
+        });
+        Some(TopicChange { name: name.clone(), settings: settings.collect(), added: added.clone() })
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct PlannedStep {
+    pub step: Step,
+    /// `None` for what is pruned.
+    pub origin: Option<Origin>,
+    /// What the user should know before the step is made, as sentences.
+    pub warnings: Vec<String>,
+    /// Whether it changes settings in a way that deletes records, ends compaction or lifts a protection.
+    pub is_destructive: bool,
+    pub(super) stage: Stage,
+}
+
+impl PlannedStep {
+    /// Whether the step may take away what the caller needs to read the cluster's state.
+    pub fn concerns_caller(&self) -> bool {
+        matches!(self.stage, Stage::RemoveOwnGrants | Stage::OwnUser)
+    }
+}
+
+/// The order of steps. Steps of one stage do not depend on each other, except schemas.
+///
+/// Nobody may do more at any moment than before or after the plan, so denials are added first and removed last. Moves may take hours,
+/// so only what could lock out the caller comes after them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    /// A schema cannot be checked in advance against a new compatibility level, so it should fail before anything else has changed.
+    Schemas,
+    AddDenials,
+    AddGrants,
+    UsersAndQuotas,
+    Topics,
+    DeleteTopics,
+    RemoveGrants,
+    RemoveDenials,
+    Moves,
+    AfterMoves,
+    RemoveOwnGrants,
+    OwnUser,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Plan {
+    pub steps: Vec<PlannedStep>,
+    /// What is left as it is, although a reader might expect otherwise.
+    pub notes: Vec<String>,
+    /// If there are any, the steps must not be made.
+    pub mistakes: Vec<Mistake>,
+}
+
+impl Plan {
+    pub(super) fn add(
+        &mut self,
+        step: Step,
+        origin: Option<&Origin>,
+        snapshot: &Snapshot,
+    ) -> &mut PlannedStep {
+        let (stage, origin) = (stage(&step, snapshot), origin.cloned());
+        self.steps.push(PlannedStep { step, origin, warnings: Vec::new(), is_destructive: false, stage });
+        self.steps.last_mut().expect("it was just added")
+    }
+}
+
+fn stage(step: &Step, snapshot: &Snapshot) -> Stage {
+    match step {
+        Step::SetCompatibility { .. } | Step::RegisterSchema { .. } => Stage::Schemas,
+        Step::AddAcl(acl) if acl.permission == Permission::Deny => Stage::AddDenials,
+        Step::AddAcl(_) => Stage::AddGrants,
+        Step::RemoveAcl(acl) if acl.permission == Permission::Deny => Stage::RemoveDenials,
+        Step::RemoveAcl(acl)
+            if acl.resource_type == ResourceType::Cluster && access::names_caller(acl, snapshot) =>
+        {
+            Stage::RemoveOwnGrants
+        }
+        Step::RemoveAcl(_) => Stage::RemoveGrants,
+        Step::SetPassword { user, .. } | Step::DeleteUser { user, .. }
+            if snapshot.caller.as_ref() == Some(user) =>
+        {
+            Stage::OwnUser
+        }
+        Step::SetPassword { .. } | Step::DeleteUser { .. } | Step::SetQuota { .. } => Stage::UsersAndQuotas,
+        Step::AlterTopic { follows_move: true, .. } => Stage::AfterMoves,
+        Step::CreateTopic { .. } | Step::AlterTopic { .. } => Stage::Topics,
+        Step::ChangeReplicas { .. } => Stage::Moves,
+        Step::DeleteTopic(_) => Stage::DeleteTopics,
+    }
+}
+
+/// The same inputs always give the same plan.
+pub fn plan(wanted: &Wanted, snapshot: &Snapshot) -> Plan {
+    let mut plan = Plan::default();
+    plan_schemas(wanted, snapshot, &mut plan);
+    let spared = topics::plan(wanted, snapshot, &mut plan);
+    access::plan_acls(wanted, snapshot, &spared, &mut plan);
+    access::plan_users(wanted, snapshot, &mut plan);
+    access::plan_quotas(wanted, snapshot, &mut plan);
+    plan.steps.sort_by_key(|step| step.stage);
+    plan
+}
+
+/// The wanted subjects, each after those that it refers to; and those that cannot be ordered, because they refer to each other.
+pub(super) fn subjects_in_order(wanted: &Wanted) -> (Vec<&str>, Vec<&str>) {
+    let (mut ordered, mut left) =
+        (Vec::new(), BTreeSet::from_iter(wanted.schemas.keys().map(String::as_str)));
+    loop {
+        let is_ready = |subject: &&str| {
+            let mut references = wanted.schemas[*subject].source.references.iter();
+            references
+                .all(|it| it.subject == *subject && it.version > 0 || !left.contains(it.subject.as_str()))
+        };
+        let ready: Vec<&str> = left.iter().copied().filter(is_ready).collect();
+        if ready.is_empty() {
+            return (ordered, left.into_iter().collect());
+        }
+        ready.iter().for_each(|subject| _ = left.remove(subject));
+        ordered.extend(ready);
+    }
+}
+
+fn plan_schemas(wanted: &Wanted, snapshot: &Snapshot, plan: &mut Plan) {
+    let Some(subjects) = &snapshot.subjects else { return };
+    let (ordered, circular) = subjects_in_order(wanted);
+    for subject in circular {
+        let text = format!("subject {subject}: its references form a cycle");
+        plan.mistakes.push(Mistake::at(&wanted.schemas[subject].origin, text));
+    }
+    for subject in ordered {
+        let (schema, Some(state)) = (&wanted.schemas[subject], subjects.get(subject)) else { continue };
+        let (subject, origin) = (subject.to_owned(), Some(&schema.origin));
+        let from = state.compatibility.as_ref().map(|it| it.level.clone());
+        if let Some(to) = schema.compatibility.clone().filter(|to| from.as_ref() != Some(to)) {
+            plan.add(Step::SetCompatibility { subject: subject.clone(), from, to }, origin, snapshot);
+        }
+        match (state.wanted_version, &state.latest) {
+            (None, latest) => _ = plan.add(Step::RegisterSchema { subject, is_new_subject: latest.is_none() }, origin, snapshot),
+            (Some(version), Some((latest, _))) if version < *latest => plan.notes.push(format!(
+                "subject {subject} has the schema of {} as version {version}, but its latest version is {latest}",
+                schema.origin
+            )),
+            (Some(_), _) => {}
+        }
+    }
+}
