@@ -63,6 +63,9 @@ class Namespace:
     def kubectl(self, *arguments, text=""):
         return run("kubectl", "--namespace", self.name, *arguments, text=text)
 
+    def helm(self, *arguments, text=""):
+        return run("helm", "--namespace", self.name, *arguments, text=text)
+
     def items(self, kind):
         return {
             item["metadata"]["name"]: item for item in json.loads(self.kubectl("get", kind, "--output=json"))["items"]
@@ -82,16 +85,7 @@ class Namespace:
         self._helm("upgrade", values, "--reuse-values")
 
     def _helm(self, command, values, *arguments):
-        run(
-            "helm",
-            command,
-            "ottla",
-            CHART,
-            "--namespace",
-            self.name,
-            *arguments,
-            *(f"--set={value}" for value in values),
-        )
+        self.helm(command, "ottla", CHART, *arguments, *(f"--set={value}" for value in values))
         self.await_rollout()
 
     def await_rollout(self):

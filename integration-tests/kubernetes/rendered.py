@@ -4,10 +4,13 @@ import json
 import unittest
 
 import yaml
-from namespace import CHART, EXAMPLES, CommandError, run
+from namespace import CHART, DEPLOY, EXAMPLES, CommandError, run
 
 DEDICATED = {"coordinators": {"dedicated": True}}
 EVERYTHING = yaml.safe_load((EXAMPLES / "dedicated.yaml").read_text())
+APPLIED = yaml.safe_load((EXAMPLES / "apply.yaml").read_text())
+AUTH = {"auth": {"secretName": "users", "superUsers": ["admin"]}}
+USER = {"name": "a", "passwordEnv": "A"}
 DIGEST = "sha256:" + "a" * 64
 
 
@@ -21,6 +24,10 @@ def mirror(**more):
 
 def tables(**more):
     return {"tables": {"enabled": True, "topics": ["a"], "to": "s3://lake", **more}}
+
+
+def apply(**more):
+    return {"apply": {"enabled": True, **more}}
 
 
 REFUSED = [
@@ -79,9 +86,30 @@ REFUSED = [
     (tables(to="/lake"), "tables.to must be a bucket"),
     (tables(user="alice"), "tables.user: alice is neither"),
     (tables() | {"image": {"digest": DIGEST}}, "image.tables.digest is missing"),
+    (apply(acls=[{"user": "a"}]), "apply.acls requires an authorizer"),
+    (apply(acls=[{"user": "a", "topics": "a"}]) | AUTH, "invalid propertyName 'topics'"),
+    (apply(users=[USER]), "apply.users requires auth.secretName"),
+    (apply(users=[USER]) | AUTH | {"settings": {"sasl.enabled.mechanisms": "PLAIN"}}, "requires SCRAM-SHA-256 or"),
+    (apply(users=[USER]) | AUTH, "apply.secretName is missing"),
+    (apply(users=[USER], env=[{"name": "A", "value": "secret"}]) | AUTH, "must come from a Secret"),
+    (apply(users=[USER | {"password": "secret"}]) | AUTH, "invalid propertyName 'password'"),
+    (apply(users=[USER | {"name": "ottla-node"}]) | AUTH, "only for the nodes"),
+    (apply(schemas=[{"subject": "a"}]), "requires schemaRegistry.enabled"),
+    (apply(schemas=[{"file": "a.avsc"}]) | {"schemaRegistry": {"enabled": True}}, "not in apply.files"),
+    (apply(topics=[{"name": "a", "replicas": 4}]), "apply.topics: a has more replicas"),
+    (apply(prune=["a*"]) | topic({}), "would delete a, which is in topics"),
+    (apply(files={"helm-values.yaml": ""}), "invalid propertyName 'helm-values.yaml'"),
+    (apply(user="alice"), "apply.user: alice is neither"),
+    (apply() | {"image": {"digest": DIGEST}}, "image.apply.digest is missing"),
+    ({"auth": AUTH["auth"] | {"nodeUsers": ["ottla-node", "admin"]}}, "admin is only for the nodes"),
+    ({"auth": {"nodeUsers": []}}, "auth/nodeUsers"),
+    ({"tls": {"nodeSubjects": ["User:CN=a"]}}, "tls/nodeSubjects"),
 ]
 
 WARNED = [
+    (apply(enabled=False, prune=["a*"]), "apply.prune has no effect without apply.enabled"),
+    ({"auth": {"nodeUsers": ["a"]}}, "auth.nodeUsers has no effect without auth.secretName"),
+    ({"tls": {"secretName": "tls", "nodeSubjects": ["CN=a"]}} | AUTH, "tls.nodeSubjects has no effect"),
     (mirror(enabled=False), "mirror.from has no effect without mirror.enabled"),
     (tables(enabled=False, topics=[]), "tables.to has no effect without tables.enabled"),
     ({"image": {"mirror": {"digest": DIGEST}}}, "image.mirror.digest has no effect"),
@@ -120,9 +148,20 @@ def client_pod(values):
     return deployment["spec"]["template"]["spec"]
 
 
+def settings(values, key):
+    """Its value for the brokers, and for dedicated coordinators."""
+    name = "KAFKA_" + key.upper().replace(".", "_")
+    return [{it["name"]: it.get("value") for it in pod["containers"][0]["env"]}.get(name) for pod in pods(values)]
+
+
 def setting(values, key):
-    variables = {it["name"]: it.get("value") for it in pods(values)[0]["containers"][0]["env"]}
-    return variables["KAFKA_" + key.upper().replace(".", "_")]
+    return settings(values, key)[0]
+
+
+def hook(values, *arguments):
+    text = helm(values, "template", "--show-only=templates/apply.yaml", *arguments)
+    files, job = yaml.safe_load_all(text)
+    return files, job, job["spec"]["template"]["spec"]
 
 
 class Chart(unittest.TestCase):
@@ -282,16 +321,83 @@ class Chart(unittest.TestCase):
         self.assertEqual([it["secret"]["secretName"] for it in pod["volumes"]], ["files", "tls"])
         self.assertEqual(container["volumeMounts"][0]["mountPath"], "/etc/ottla/tables")
 
+    def test_the_hook_changes_nothing_in_the_nodes(self):
+        for values in {}, EVERYTHING:
+            values = values | {key: APPLIED[key] for key in ("auth", "schemaRegistry")}
+            changed = APPLIED["apply"] | {"prune": ["shop.*"], "allowDataLoss": True, "files": {"a.yaml": ""}}
+            self.assertEqual(render(values | {"apply": changed}), render(values))
+            self.assertEqual(render(values, "Job"), [])
+
+    def test_the_hook_gets_the_lists_and_files_as_they_are_written(self):
+        lists = {key: value for key, value in APPLIED["apply"].items() if isinstance(value, list)}
+        files, _, _ = hook(APPLIED | {"apply": APPLIED["apply"] | {"files": {"a.avsc": ' "int"\r\n'}}})
+        self.assertEqual(yaml.safe_load(files["data"].pop("helm-values.yaml")), lists)
+        self.assertEqual(files["data"], {"a.avsc": ' "int"\r\n'})
+        self.assertEqual(hook(apply())[0]["data"], {"helm-values.yaml": "topics: []"})
+
+    def test_the_values_accept_the_keys_of_cluster_files_except_password_files(self):
+        lists = json.loads((DEPLOY.parent / "crates/cli/cluster.schema.json").read_text())["properties"]
+        values = json.loads((CHART / "values.schema.json").read_text())["properties"]["apply"]["properties"]
+        for name in lists.keys() - {"$schema"}:
+            keys = lists[name]["items"]["properties"].keys() - {"passwordFile"}
+            self.assertEqual(set(values[name]["items"]["propertyNames"]["enum"]), keys)
+
+    def test_the_hook_deletes_only_on_request_and_argo_cd_sees_the_request(self):
+        command = "apply /etc/ottla/apply --bootstrap=shop-broker.$(POD_NAMESPACE).svc:9092"
+        for values, options in [
+            (apply(), "--yes --timeout=1m"),
+            (apply(prune=["a*", "b*"]), "--yes --timeout=1m --prune=a* --prune=b*"),
+            (apply(allowDataLoss=True, extraArgs=["-v"]), "--yes --timeout=1m --allow-data-loss -v"),
+        ]:
+            files, job, pod = hook(values)
+            self.assertEqual(" ".join(pod["containers"][0]["args"]), f"{command} {options}")
+            self.assertEqual(files["metadata"]["annotations"], {"ottla/options": options})
+            self.assertEqual(job["metadata"]["annotations"]["helm.sh/hook"], "post-install,post-upgrade")
+
+    def test_the_hook_waits_for_each_broker_only_at_the_installation(self):
+        _, _, pod = hook(APPLIED | {"brokers": {"replicas": 2}})
+        login = pod["containers"][0]["args"][3:7]
+        self.assertEqual(
+            [it["args"][1:6] for it in pod["initContainers"]],
+            [[f"--bootstrap=shop-broker-{number}.shop-broker.$(POD_NAMESPACE).svc:9092", *login] for number in (1, 2)],
+        )
+        self.assertNotIn("initContainers", hook(APPLIED, "--is-upgrade")[2])
+
+    def test_the_hook_accepts_an_authorizer_in_settings_and_a_password_in_another_secret(self):
+        hook(apply(acls=[{"user": "a"}]) | {"settings": {"authorizer.class.name": "StandardAuthorizer"}})
+        variable = {"name": "A", "valueFrom": {"secretKeyRef": {"name": "of-a", "key": "password"}}}
+        _, _, pod = hook(apply(users=[USER], env=[variable]) | AUTH)
+        self.assertIn(variable, pod["containers"][0]["env"])
+
+    def test_nodes_authenticate_as_the_first_of_their_users_and_accept_all(self):
+        values = DEDICATED | {"auth": AUTH["auth"] | {"nodeUsers": ["new", "old"]}}
+        new, old = (f'"${{dir:/etc/ottla/users:{name}}}"' for name in ("new", "old"))
+        for line in settings(values, "listener.name.controller.plain.sasl.jaas.config"):
+            self.assertEqual(line.split(maxsplit=2)[2], f'username="new" password={new} user_new={new} user_old={old};')
+        self.assertEqual(settings(values, "ottla.node.principals"), ["User:new;User:old"] * 2)
+        self.assertEqual(setting(values, "super.users"), "User:new;User:old;User:admin")
+        keys = [[it["key"] for it in pod["volumes"][0]["secret"]["items"]] for pod in pods(values)]
+        self.assertEqual(keys, [["admin", "new", "old"], ["new", "old"]])
+        # Images of earlier releases do not know the setting.
+        self.assertIsNone(setting(AUTH, "ottla.node.principals"))
+
+    def test_nodes_accept_the_listed_subjects(self):
+        values = DEDICATED | {"tls": {"secretName": "tls", "nodeSubjects": ["CN=a,O=x", "CN=b"]}}
+        self.assertEqual(settings(values, "ottla.node.principals"), ["User:CN=a,O=x;User:CN=b"] * 2)
+
     def test_reused_values_of_the_release_lack_the_newer_keys(self):
         without = {
-            "image": dict.fromkeys(["repository", "digest", "coordinator", "mirror", "tables"]),
+            "image": dict.fromkeys(["repository", "digest", "coordinator", "apply", "mirror", "tables"]),
+            "apply": None,
+            "tls": {"nodeSubjects": None},
+            "auth": AUTH["auth"] | {"nodeUsers": None},
             "mirror": None,
             "tables": None,
             "openshift": None,
             "fullnameOverride": None,
         }
         for values in {}, DEDICATED:
-            self.assertEqual(render(values | without), render(values))
+            self.assertEqual(render(values | without), render(values | AUTH))
 
 
 if __name__ == "__main__":

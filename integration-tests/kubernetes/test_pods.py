@@ -15,15 +15,6 @@ from load import load
 from namespace import DEPLOY, CommandError, Namespace, listens, run, until
 
 
-@pytest.fixture
-def namespace():
-    created = Namespace()
-    yield created
-    # pytest shows it only after a failure.
-    created.report()
-    created.kubectl("delete", "namespace", created.name, "--wait=false")
-
-
 def in_sync(client, topic):
     return {
         frozenset(partition.isrs)

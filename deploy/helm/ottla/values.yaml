@@ -11,7 +11,8 @@ image:
   digest: ""
   # The same for the image of dedicated coordinators.
   coordinator: {repository: "", digest: ""}
-  # The same for the image of the command, which the mirror and the table writer run. Empty: ottla.
+  # The same for the image of the command, which the hook `apply`, the mirror and the table writer run. Empty: ottla.
+  apply: {repository: "", digest: ""}
   mirror: {repository: "", digest: ""}
   tables: {repository: "", digest: ""}
   pullPolicy: IfNotPresent
@@ -60,8 +61,42 @@ coordinators:
 settings: {}
 
 # Created when a broker starts, if they are missing: {name: orders, partitions: 6}, optionally with replicas, cleanupPolicy and
-# settings, such as {retention.ms: 86400000}. A change restarts the brokers, and leaves existing topics as they are.
+# settings, such as {retention.ms: 86400000}. A change restarts the brokers, and leaves existing topics as they are. See also `apply`.
 topics: []
+
+# After each install and upgrade, a Job runs `ottla apply`. It also changes what exists, and restarts no broker.
+# See docs/operate/kubernetes-apply.md.
+apply:
+  enabled: false
+  # In the format of docs/operate/cluster-as-files.md.
+  topics: []
+  users: []
+  acls: []
+  quotas: []
+  schemas: []
+  # Further files in that format, and the schemas that they name: the text of each under its file name. They are stored in a ConfigMap.
+  files: {}
+  # A Secret whose keys become environment variables. A user's passwordEnv names one of them.
+  secretName: ""
+  # Prefixes such as shop.*. Topics and their ACLs that match one are DELETED unless they are listed above.
+  prune: []
+  # Allows settings that delete existing records, end compaction or lift a protection. Set it for one upgrade only.
+  allowDataLoss: false
+  # With auth, the user that makes the changes. Empty: the first of auth.superUsers.
+  user: ""
+  # More arguments of `ottla apply`, such as --throttle=10MiB.
+  extraArgs: []
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+    limits: {memory: 512Mi}
+  podLabels: {}
+  podAnnotations: {}
+  # These are as in a pod.
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+  serviceAccountName: ""
+  env: []
 
 zones:
   # Spreads the pods over the zones, and makes a broker's zone its rack. Needs Kubernetes 1.35, or PodTopologyLabelsAdmission in 1.34.
@@ -97,14 +132,18 @@ tls:
   secretName: ""
   # Whether clients need a certificate that ca.crt has signed (mTLS).
   clientCertificates: false
+  # Without auth, while the certificate's subject is changed: the old and the new one, such as CN=ottla. See docs/secure/kubernetes.md.
+  nodeSubjects: []
 
 auth:
-  # A Secret with a password under each user's name, and one under `ottla-node` for the nodes. With it, all listeners require a login.
+  # A Secret with a password under each user's name, also for those of nodeUsers. With it, all listeners require a login.
   secretName: ""
   # They may do everything. At least one.
   superUsers: []
   # They may do what ACLs allow them.
   users: []
+  # Nodes authenticate as the first, and accept all as nodes. A second one is for changing their password: see docs/secure/kubernetes.md.
+  nodeUsers: [ottla-node]
 
 schemaRegistry:
   # On port 8081 of the Service RELEASE-registry, with the same TLS and users.

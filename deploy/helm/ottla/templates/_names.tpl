@@ -1,4 +1,4 @@
-{{/* Templates that differ by component take the root context with `component`: broker, coordinator, mirror or tables. */}}
+{{/* Templates that differ by component take the root context with `component`: broker, coordinator, apply, mirror or tables. */}}
 
 {{/* Those that are nodes. */}}
 {{- define "ottla.components" -}}
@@ -12,6 +12,10 @@ broker{{ if .Values.coordinators.dedicated }} coordinator{{ end }}
 
 {{- define "ottla.hasTables" -}}
 {{ if (.Values.tables | default dict).enabled }}true{{ end }}
+{{- end }}
+
+{{- define "ottla.hasApply" -}}
+{{ if (.Values.apply | default dict).enabled }}true{{ end }}
 {{- end }}
 
 {{- define "ottla.prefix" -}}
@@ -38,6 +42,6 @@ app.kubernetes.io/component: {{ . }}
 {{- $own := eq .component "broker" | ternary $image (get $image .component | default dict) }}
 {{- $tag := or (kindIs "string" $image.tag) (kindIs "invalid" $image.tag) | ternary $image.tag (toJson $image.tag) }}
 {{- with $image.registry }}{{ trimSuffix "/" . }}/{{ end }}
-{{- $own.repository | default (eq .component "mirror" "tables" | ternary "ottla" (print "ottla-" .component)) }}
+{{- $own.repository | default (eq .component "apply" "mirror" "tables" | ternary "ottla" (print "ottla-" .component)) }}
 {{- with $own.digest }}{{ with $tag }}:{{ . }}{{ end }}@{{ . }}{{ else }}:{{ $tag | default .Chart.AppVersion }}{{ end }}
 {{- end }}

@@ -161,7 +161,7 @@ capabilities: {drop: [ALL]}
   secret:
     secretName: {{ quote . }}
     items:
-      {{- range append (ternary (concat $.Values.auth.superUsers $.Values.auth.users) list $broker) "ottla-node" | uniq }}
+      {{- range include "ottla.nodeUsers" $ | splitList " " | concat (ternary (concat $.Values.auth.superUsers $.Values.auth.users) list $broker) | uniq }}
       - {key: {{ quote . }}, path: {{ quote . }}}
       {{- end }}
 {{- end }}

@@ -95,6 +95,11 @@ ottla.create.topics: {{ . | quote }}
 {{- end }}
 {{- end }}
 
+{{/* Separated by spaces. Reused values of an earlier release lack the key. */}}
+{{- define "ottla.nodeUsers" -}}
+{{ .Values.auth.nodeUsers | default (list "ottla-node") | join " " }}
+{{- end }}
+
 {{/* Nodes recognize each other by their password if there are logins, and otherwise by their common certificate. */}}
 {{- define "ottla.securitySettings" -}}
 {{- $broker := eq .component "broker" }}
@@ -117,18 +122,22 @@ listener.name.external.ssl.client.auth: required
 {{- if and $broker (eq $protocol "SSL") }}
 listener.name.brokers.ssl.client.auth: required
 {{- end }}
+{{- if and (eq $protocol "SSL") .Values.tls.nodeSubjects }}
+ottla.node.principals: {{ join ";User:" .Values.tls.nodeSubjects | print "User:" | replace "$" "$$" | quote }}
+{{- end }}
 {{- if .Values.auth.secretName }}
 {{- $module := "org.apache.kafka.common.security.plain.PlainLoginModule required" }}
-{{- $password := quote "${dir:/etc/ottla/users:ottla-node}" }}
-{{- $node := printf "%s username=\"ottla-node\" password=%s user_ottla-node=%s;" $module $password $password }}
+{{- $nodeUsers := include "ottla.nodeUsers" . | splitList " " }}
+{{- $node := printf "%s username=\"%s\" password=\"${dir:/etc/ottla/users:%[2]s}\"" $module (first $nodeUsers) }}
+{{- $node = printf "%s%s;" $node (include "ottla.passwords" $nodeUsers) }}
+{{- if rest $nodeUsers }}
+ottla.node.principals: User:{{ join ";User:" $nodeUsers }}
+{{- end }}
 sasl.mechanism.controller.protocol: PLAIN
 listener.name.controller.sasl.enabled.mechanisms: PLAIN
 listener.name.controller.plain.sasl.jaas.config: {{ quote $node }}
 {{- if $broker }}
-{{- $users := $module }}
-{{- range concat .Values.auth.superUsers .Values.auth.users | uniq }}
-{{- $users = printf "%s user_%s=\"${dir:/etc/ottla/users:%s}\"" $users . . }}
-{{- end }}
+{{- $users := concat .Values.auth.superUsers .Values.auth.users | uniq | include "ottla.passwords" | print $module }}
 sasl.mechanism.inter.broker.protocol: PLAIN
 listener.name.brokers.sasl.enabled.mechanisms: PLAIN
 listener.name.brokers.plain.sasl.jaas.config: {{ quote $node }}
@@ -137,9 +146,14 @@ listener.name.clients.plain.sasl.jaas.config: {{ print $users ";" | quote }}
 listener.name.external.plain.sasl.jaas.config: {{ print $users ";" | quote }}
 {{- end }}
 authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
-super.users: User:ottla-node{{ range .Values.auth.superUsers }};User:{{ . }}{{ end }}
+super.users: User:{{ concat $nodeUsers .Values.auth.superUsers | join ";User:" }}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* The options of PlainLoginModule that accept a list of users. */}}
+{{- define "ottla.passwords" -}}
+{{ range . }} user_{{ . }}="${dir:/etc/ottla/users:{{ . }}}"{{ end }}
 {{- end }}
 
 {{/* What follows from other values, so that `settings` may not override it. */}}
@@ -167,7 +181,7 @@ config.providers.env.class: org.apache.kafka.common.config.provider.EnvVarConfig
 {{- if not (kindIs "slice" .value) }}
 {{- /* toJson writes large numbers without an exponent. */}}
 {{- $text = kindIs "string" .value | ternary .value (toJson .value) }}
-{{- else if list "super.users" "ottla.first.users" "ottla.create.topics" | has .key }}
+{{- else if list "super.users" "ottla.node.principals" "ottla.first.users" "ottla.create.topics" | has .key }}
 {{- /* YAML splits [User:CN=anna,OU=shop] at the comma. */}}
 {{- $text = regexReplaceAll `;([\w.]+=)` (join ";" .value) ",${1}" }}
 {{- else if regexMatch `(^|\.)(sasl\.jaas\.config|ssl\.keystore\.(key|certificate\.chain)|ssl\.truststore\.certificates)$` .key }}

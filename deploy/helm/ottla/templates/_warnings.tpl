@@ -26,13 +26,19 @@ disruptionBudget.maxUnavailable is 0, so that no machine with one of these pods 
 {{- include "ottla.unused" (list "coordinators" (omit .Values.coordinators "replicas" "shrunkTo") $defaults "coordinators.dedicated") }}
 {{- include "ottla.unused" (list "image.coordinator" .Values.image.coordinator dict "coordinators.dedicated") }}
 {{- end }}
-{{- range $client, $memory := dict "mirror" "2Gi" "tables" "1Gi" }}
+{{- range $client, $amounts := dict "apply" (list "100m" "512Mi") "mirror" (list "250m" "2Gi") "tables" (list "250m" "1Gi") }}
 {{- $own := get $.Values $client | default dict }}
 {{- if not $own.enabled }}
-{{- $resources := dict "requests" (dict "cpu" "250m" "memory" "256Mi") "limits" (dict "memory" $memory) }}
+{{- $resources := dict "requests" (dict "cpu" (first $amounts) "memory" "256Mi") "limits" (dict "memory" (last $amounts)) }}
 {{- include "ottla.unused" (list $client $own (dict "resources" $resources) (print $client ".enabled")) }}
 {{- include "ottla.unused" (list (print "image." $client) (get $.Values.image $client | default dict) dict (print $client ".enabled")) }}
 {{- end }}
+{{- end }}
+{{- if and .Values.tls.nodeSubjects (ne (include "ottla.protocol" .) "SSL") }}
+tls.nodeSubjects has no effect, since nodes are identified by their certificates only with tls.secretName and without auth.secretName.
+{{- end }}
+{{- if not .Values.auth.secretName }}
+{{- include "ottla.unused" (list "auth" (pick .Values.auth "nodeUsers") (dict "nodeUsers" (list "ottla-node")) "auth.secretName") }}
 {{- end }}
 
 {{- if and .Values.zones.enabled (semverCompare "<1.35.0-0" .Capabilities.KubeVersion.Version) }}

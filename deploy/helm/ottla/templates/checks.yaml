@@ -46,8 +46,11 @@
 {{- fail "auth.secretName is missing: without the passwords, nobody would have to log in" }}
 {{- else if and .secretName (not .superUsers) }}
 {{- fail "auth.superUsers is empty: name at least one user, who can create ACLs for the others" }}
-{{- else if concat .users .superUsers | has "ottla-node" }}
-{{- fail "auth: the user ottla-node is only for the nodes" }}
+{{- end }}
+{{- range include "ottla.nodeUsers" $ | splitList " " }}
+{{- if concat $.Values.auth.users $.Values.auth.superUsers | has . }}
+{{- fail (printf "auth: the user %s is only for the nodes" .) }}
+{{- end }}
 {{- end }}
 {{- end }}
 
@@ -71,7 +74,56 @@
 {{- end }}
 {{- end }}
 
-{{- range $client, $own := pick .Values "mirror" "tables" }}
+{{- if include "ottla.hasApply" . }}
+{{- with .Values.apply }}
+{{- $variables := include "ottla.env" (merge (dict "component" "broker" "own" $.Values.brokers) $) }}
+{{- if and .acls (not (contains "AUTHORIZER_CLASS_NAME" $variables)) }}
+{{- fail "apply.acls requires an authorizer: set auth.secretName, or authorizer.class.name in settings" }}
+{{- else if and .users (not $.Values.auth.secretName) }}
+{{- fail "apply.users requires auth.secretName: without it, no listener authenticates users" }}
+{{- else if and .users (not (contains "SCRAM-SHA-" $variables)) }}
+{{- fail "apply.users requires SCRAM-SHA-256 or SCRAM-SHA-512 in sasl.enabled.mechanisms" }}
+{{- else if and .schemas (not $.Values.schemaRegistry.enabled) }}
+{{- fail "apply.schemas requires schemaRegistry.enabled" }}
+{{- end }}
+
+{{- $env := dict }}
+{{- range .env }}{{ $_ := set $env .name . }}{{ end }}
+{{- range .users }}
+{{- $variable := get $env (.passwordEnv | default "") }}
+{{- if include "ottla.nodeUsers" $ | splitList " " | has .name }}
+{{- fail (printf "apply.users: the user %s is only for the nodes" .name) }}
+{{- else if and $variable (not (dig "valueFrom" "secretKeyRef" "" $variable)) }}
+{{- fail (printf "apply.env: %s is a password, and must come from a Secret with valueFrom.secretKeyRef" .passwordEnv) }}
+{{- else if and .passwordEnv (not (or $variable $.Values.apply.secretName)) }}
+{{- fail (printf "apply.secretName is missing: it names the Secret with the key %s, the password of %s" .passwordEnv .name) }}
+{{- end }}
+{{- end }}
+
+{{- range .schemas }}
+{{- if and .file (not (hasKey ($.Values.apply.files | default dict) .file)) }}
+{{- fail (printf "apply.schemas: the file %s of %s is not in apply.files" .file .subject) }}
+{{- end }}
+{{- end }}
+
+{{- $names := list }}
+{{- range .topics }}
+{{- $names = append $names .name }}
+{{- if gt (int .replicas) (int $.Values.brokers.replicas) }}
+{{- fail (printf "apply.topics: %s has more replicas than there are brokers" .name) }}
+{{- end }}
+{{- end }}
+{{- range $pattern := .prune }}
+{{- range $.Values.topics }}
+{{- if and (hasPrefix (trimSuffix "*" $pattern) .name) (not (has .name $names)) }}
+{{- fail (printf "apply.prune: %s would delete %s, which is in topics: move it to apply.topics" $pattern .name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- range $client, $own := pick .Values "apply" "mirror" "tables" }}
 {{- if and $own $own.enabled }}
 {{- range $key, $value := pick $.Values.image "repository" "digest" }}
 {{- if and $value (not (get (get $.Values.image $client | default dict) $key)) }}
