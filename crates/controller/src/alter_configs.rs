@@ -214,18 +214,20 @@ impl Controller<'_> {
     /// Whether a value is one that DescribeConfigs has returned for listeners, where secrets are null, or for all brokers. Tools that
     /// only know AlterConfigs send these values back with every change.
     fn is_sent_back(&self, resource: &Resource, change: &Change<'_>) -> bool {
-        let is_for_all = || broker_key(change.name).is_some_and(|key| key.scope == Scope::AllBrokers);
+        let for_all = broker_key(change.name).filter(|key| key.scope == Scope::AllBrokers);
         let told = match resource {
             Resource::Broker(_) if concerns_listeners(change.name) => {
                 self.image.config(resource).get(change.name).map(String::as_str)
             }
-            Resource::Broker(_) if is_for_all() => {
+            Resource::Broker(_) if for_all.is_some() => {
                 self.topic_layers(&EMPTY_CONFIG).for_all_brokers(change.name)
             }
             _ => None,
         };
         told.is_some_and(|told| match change.value {
-            Some(value) => value.trim() == told,
+            Some(value) => {
+                value.trim() == told || for_all.is_some_and(|key| key.normalized(told) == value.trim())
+            }
             None => told.starts_with(SEALED),
         })
     }
@@ -270,6 +272,7 @@ impl Controller<'_> {
         if value.len() > CONFIG_VALUE_BYTES_MAX {
             return Err((ErrorCode::InvalidConfig, format!("The value of {name} is too long")));
         }
+        let value = key.stored(&value);
         key.validate(&value).map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
         if name == broker::CORDONED_LOG_DIRS.name {
             self.check_cordoned_dirs(&items(&value))?;

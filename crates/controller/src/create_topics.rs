@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_cluster::config::{ConfigMap, DescribeOptions, EMPTY_CONFIG, TopicConfig};
+use ottla_cluster::config::{ConfigMap, DescribeOptions, EMPTY_CONFIG, TopicConfig, topic_key};
 use ottla_cluster::features::{KAFKA_HASH_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{MetadataRecord, Resource};
 use ottla_cluster::limits::{CONFIG_VALUE_BYTES_MAX, PARTITIONS_PER_REQUEST_MAX};
@@ -218,12 +218,12 @@ impl Controller<'_> {
         Ok(replicas)
     }
 
-    /// All effective values, as CreateTopics returns them from version 5 on (KIP-525).
+    /// All effective values, as CreateTopics returns them from version 5 on (KIP-525). Kafka does not normalize those of the request here.
     fn result_configs(&self, set: &ConfigMap) -> Vec<CreatableTopicConfigs> {
         let entries = self.topic_layers(set).describe_topic(None, DescribeOptions::default());
         let configs = entries.into_iter().map(|entry| CreatableTopicConfigs {
+            value: set.get(&entry.name).cloned().or(entry.value).map(Str::from),
             name: entry.name.into(),
-            value: entry.value.map(Str::from),
             read_only: entry.read_only,
             config_source: entry.source.code(),
             is_sensitive: entry.sensitive,
@@ -243,7 +243,8 @@ fn topic_configs(topic: &CreatableTopic, level: i16) -> Result<ConfigMap, Refusa
         if value.len() > CONFIG_VALUE_BYTES_MAX {
             return Err(invalid(format!("The value of {} is too long", config.name)));
         }
-        configs.insert(config.name.as_str().to_owned(), value.to_owned());
+        let value = topic_key(&config.name).map_or_else(|| value.to_owned(), |key| key.stored(value));
+        configs.insert(config.name.as_str().to_owned(), value);
     }
     TopicConfig::storable(configs, level).map_err(|error| (ErrorCode::InvalidConfig, error.0))
 }

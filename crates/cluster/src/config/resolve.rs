@@ -159,13 +159,18 @@ impl<'a> Layers<'a> {
         let wanted = |name: &str| names.is_none_or(|names| names.iter().any(|wanted| wanted == name));
         let set = cluster.keys().filter(|name| wanted(name));
         let entry = |name: &String| match broker_key(name) {
-            Some(key) => Some(only_cluster.entry(key, options)),
+            // Kafka does not parse the values of this resource.
+            Some(key) => {
+                let value = cluster.get(name).cloned().filter(|_| !key.sensitive);
+                Some(ConfigEntry { value, ..only_cluster.entry(key, options) })
+            }
             None => only_cluster.entry_of_listener(name, options),
         };
         set.filter_map(entry).collect()
     }
 
-    /// The entry of one key with its effective value.
+    /// The entry of one key with its effective value. As in Kafka, that is [normalized](KeyDef::normalized) unless it is a broker's
+    /// throttle, while the synonyms have the brokers' values as they were written.
     #[must_use]
     pub fn entry(&self, key: &KeyDef, options: DescribeOptions) -> ConfigEntry {
         let mut synonyms = Vec::new();
@@ -181,7 +186,7 @@ impl<'a> Layers<'a> {
                 let source = if key.scope == Scope::Topic { Source::Topic } else { Source::Group };
                 if let Some(value) = self.resource.get(key.name) {
                     in_force = Some((value.clone(), source));
-                    could_apply(key.name, value, source);
+                    could_apply(key.name, &key.normalized(value), source);
                 }
             }
             Scope::ReadOnly
@@ -208,7 +213,8 @@ impl<'a> Layers<'a> {
             }
         }
         let (value, source) = match in_force {
-            Some((value, source)) => (Some(value), source),
+            Some((value, source)) if key.is_throttle => (Some(value), source),
+            Some((value, source)) => (Some(key.normalized(&value)), source),
             None => (key.default.map(str::to_owned), Source::Default),
         };
         ConfigEntry {

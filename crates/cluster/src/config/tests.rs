@@ -124,6 +124,48 @@ fn the_strongest_layer_wins_and_units_are_converted() {
     );
 }
 
+/// The expected texts are those of Kafka 4.4.
+#[test]
+fn values_of_topics_and_groups_are_described_in_normal_form() {
+    for (name, written, described) in [
+        ("preallocate", "TRUE", "true"),
+        ("retention.ms", "+005", "5"),
+        ("retention.ms", "-0", "0"),
+        ("min.cleanable.dirty.ratio", ".50", "0.5"),
+        ("min.cleanable.dirty.ratio", "1", "1.0"),
+        ("min.cleanable.dirty.ratio", "0", "0.0"),
+        ("min.cleanable.dirty.ratio", "1e-3", "0.001"),
+        ("min.cleanable.dirty.ratio", "0.0001", "1.0E-4"),
+        ("min.cleanable.dirty.ratio", "0.00012345", "1.2345E-4"),
+        ("cleanup.policy", "delete, compact", "delete,compact"),
+        ("cleanup.policy", "", ""),
+        ("leader.replication.throttled.replicas", "1:1, 00:1,1:1,", "1:1,00:1,1:1,"),
+        ("consumer.session.timeout.ms", "+050000", "50000"),
+        ("share.auto.offset.reset", "by_duration:pt60m", "by_duration:pt60m"),
+    ] {
+        let key = topic_key(name).or_else(|| group_key(name)).unwrap();
+        let entry = Layers { resource: &map(&[(name, written)]), ..Layers::default() }.entry(key, ALL);
+        assert_eq!([&entry.value, &entry.synonyms[0].value].map(Option::as_deref), [Some(described); 2]);
+    }
+}
+
+#[test]
+fn values_of_brokers_stay_as_written_in_synonyms_and_cluster_defaults() {
+    for (name, written, described) in [
+        ("log.preallocate", "TRUE", "true"),
+        ("log.cleaner.io.max.bytes.per.second", "1e8", "1.0E8"),
+        ("log.cleaner.io.max.bytes.per.second", "1000000", "1000000.0"),
+        ("leader.replication.throttled.rate", "+01000", "+01000"),
+    ] {
+        let (cluster, names) = (map(&[(name, written)]), [name.to_owned()]);
+        let layers = Layers { cluster: &cluster, ..Layers::default() };
+        let entry = layers.describe_broker(Some(&names), ALL).remove(0);
+        let default = layers.describe_cluster(Some(&names), ALL).remove(0);
+        let values = [&entry.value, &entry.synonyms[0].value, &default.value].map(Option::as_deref);
+        assert_eq!(values, [described, written, written].map(Some));
+    }
+}
+
 #[test]
 fn a_stored_value_that_is_not_valid_any_more_counts_as_unset() {
     let resource =

@@ -1,8 +1,8 @@
 //! Validates values of configuration keys, with Kafka's error messages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::definition::{KeyDef, Type};
+use super::definition::{KeyDef, Scope, Type};
 use super::key::Value as _;
 use super::offset_reset::OffsetReset;
 
@@ -103,6 +103,36 @@ impl KeyDef {
         }
     }
 
+    /// A value as Kafka describes it, which prints what it has parsed. A text that is not of the key's type is only trimmed.
+    #[must_use]
+    pub fn normalized(&self, value: &str) -> String {
+        let value = value.trim();
+        let printed = match self.kind {
+            Type::Boolean => parse_bool(value).map(|it| it.to_string()),
+            Type::Short | Type::Int | Type::Long => value.parse::<i64>().ok().map(|it| it.to_string()),
+            Type::Double => value.parse().ok().map(java_double),
+            Type::List if !matches!(self.check, Check::Lists(_)) => {
+                Some(value.split(',').map(str::trim).collect::<Vec<_>>().join(","))
+            }
+            Type::List => {
+                let mut seen = BTreeSet::new();
+                Some(parse_list(value).filter(|item| seen.insert(*item)).collect::<Vec<_>>().join(","))
+            }
+            Type::Text | Type::Class | Type::Password => None,
+        };
+        printed.unwrap_or_else(|| value.to_owned())
+    }
+
+    /// The text to store for a value that a client sets. As in Kafka, a topic's list may repeat a word, but [`KeyDef::validate`] would
+    /// make brokers ignore such a stored value.
+    #[must_use]
+    pub fn stored(&self, value: &str) -> String {
+        match (self.scope, self.check) {
+            (Scope::Topic, Check::Lists(_)) => self.normalized(value),
+            _ => value.to_owned(),
+        }
+    }
+
     fn check_list(&self, value: &str, words: &[&str]) -> Result<(), ConfigError> {
         let mut seen = Vec::new();
         for item in parse_list(value) {
@@ -128,6 +158,15 @@ impl KeyDef {
         let shown = if self.sensitive { "[hidden]" } else { value };
         Err(ConfigError(format!("Invalid value {shown} for configuration {}: {}", self.name, why())))
     }
+}
+
+/// Java's `Double.toString`: `0.5`, `1.0`, `1.0E-4`, `1.5E7`.
+fn java_double(value: f64) -> String {
+    if value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
+        return format!("{value:?}");
+    }
+    let text = format!("{value:E}");
+    if text.contains('.') { text } else { text.replace('E', ".0E") }
 }
 
 /// `true` or `false`, ignoring case.
