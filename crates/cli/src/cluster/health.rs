@@ -1,6 +1,6 @@
 //! `ottla health` and `ottla cluster health`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use ottla_admin::health::{self, Health, Survey, Trouble, Troubled};
 use ottla_admin::lookups::{PATIENCE, checked};
 use ottla_admin::reach::{Reach, UnreachableBroker};
 use ottla_client_sdk::internals::counted;
-use ottla_client_sdk::{BudgetUsage, LogDirectory, StorageProblem};
+use ottla_client_sdk::{BudgetUsage, LogDirectory, StorageProblem, Topic};
 use serde::Serialize;
 use serde_json::json;
 
@@ -22,6 +22,9 @@ use crate::session::Session;
 /// Maximum number of broken links in the line of `ottla health`. If there are more, the line only counts
 /// them, and standard error lists them.
 const LINKS_IN_LINE_MAX: usize = 2;
+
+/// With this many replicas, automatic placement would have made a broker the preferred leader of some partition.
+const UNLED_REPLICAS_MIN: usize = 12;
 
 /// An unhealthy partition.
 #[derive(Serialize)]
@@ -268,5 +271,43 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
     for warning in health.standby.iter().flat_map(|standby| standby.warnings()) {
         remark(&format!("warning: {warning}"));
     }
+    if is_healthy && cordoned.is_empty() && health.troubled.is_empty() {
+        for (id, replicas) in brokers_without_leaders(&topics) {
+            remark(&format!(
+                "note: broker {id} has {replicas} replicas, but is the preferred leader of no partition; see `ottla cluster balance`"
+            ));
+        }
+    }
     Ok(code(is_healthy))
+}
+
+/// The brokers that have many replicas and are the preferred leader of none, each with its number of replicas. Internal topics do not
+/// count: they would hide that a broker gets none of the clients' records.
+fn brokers_without_leaders(topics: &[Topic]) -> BTreeMap<i32, usize> {
+    let (mut replicas, mut leaders) = (BTreeMap::new(), BTreeSet::new());
+    for partition in topics.iter().filter(|topic| !topic.is_internal).flat_map(|topic| &topic.partitions) {
+        leaders.extend(partition.replicas.first().copied());
+        partition.replicas.iter().for_each(|id| *replicas.entry(*id).or_insert(0) += 1);
+    }
+    replicas.retain(|id, count| *count >= UNLED_REPLICAS_MIN && !leaders.contains(id));
+    replicas
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_client_sdk::Partition;
+
+    use super::*;
+
+    #[test]
+    fn only_a_broker_with_many_replicas_is_expected_to_lead() {
+        let topic = |is_internal, count, replicas: &[i32]| {
+            let (mut topic, mut partition) = (Topic::default(), Partition::default());
+            partition.replicas = replicas.to_vec();
+            (topic.is_internal, topic.partitions) = (is_internal, vec![partition; count]);
+            topic
+        };
+        let topics = [topic(false, 11, &[1, 2, 3, 4]), topic(false, 1, &[2, 1, 3]), topic(true, 50, &[3, 4])];
+        assert_eq!(brokers_without_leaders(&topics), [(3, 12)].into());
+    }
 }
