@@ -274,6 +274,11 @@ impl BrokerConfig {
         self.sasl.inter_broker.is_none() && self.sasl.listeners.contains_key(&self.inter_broker_listener)
     }
 
+    /// The users as whom brokers log in at each other: this broker's own, and those of `ottla.node.principals`. Empty if they do not log in.
+    pub fn inter_broker_users(&self) -> impl Iterator<Item = &String> {
+        self.sasl.inter_broker.iter().flat_map(|login| self.nodes.other_names.iter().chain([&login.user]))
+    }
+
     /// The address of a listener for its clients; `None` if it is not advertised.
     pub fn advertised(&self, listener_name: &str) -> Option<&AdvertisedListener> {
         self.advertised_listeners.iter().find(|advertised| advertised.name == listener_name)

@@ -25,7 +25,7 @@ use ottla_protocol::generated::records::BucketOwnerRecord;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_protocol::wire::{Message, Str};
 use ottla_transport::server::LogGate;
-use tokio::sync::watch;
+use tokio::sync::{OwnedRwLockWriteGuard, RwLock, watch};
 
 use crate::limits::{IMPLICIT_LEADER_WAIT_MAX, LEADER_WAIT_MAX, LEADER_WAIT_MIN, REFUSED_TOPIC_LINES_MAX};
 use crate::membership::lease::Leases;
@@ -43,7 +43,12 @@ pub struct ControllerClient {
     shutdown: Shutdown,
     /// Limits log lines about topics that cannot be created on first use.
     refusal_lines: Arc<Mutex<LogGate>>,
+    /// Locked for writing during an [`AutoCreationPause`].
+    auto_creation: Arc<RwLock<()>>,
 }
+
+/// Until it is dropped, [`ControllerClient::auto_create`] waits.
+pub type AutoCreationPause = OwnedRwLockWriteGuard<()>;
 
 impl ControllerClient {
     /// The client of the broker with this lifecycle. `image` is the metadata that it has applied. If the controller's log fails, the
@@ -57,7 +62,15 @@ impl ControllerClient {
         shutdown: Shutdown,
     ) -> Self {
         let refusal_lines = Arc::new(Mutex::new(LogGate::new(REFUSED_TOPIC_LINES_MAX)));
-        Self { coordinator, image, broker_id, lifecycle, shutdown, refusal_lines }
+        Self {
+            coordinator,
+            image,
+            broker_id,
+            lifecycle,
+            shutdown,
+            refusal_lines,
+            auto_creation: Arc::default(),
+        }
     }
 
     /// The metadata that this broker has applied.
@@ -192,9 +205,15 @@ impl ControllerClient {
         self.decide(&self.coordinator.with_owner(request)).await
     }
 
+    /// Delays the creation of topics on first use.
+    pub async fn pause_auto_creation(&self) -> AutoCreationPause {
+        self.auto_creation.clone().write_owned().await
+    }
+
     /// Creates topics for clients that use them before they exist, with the defaults in this broker's settings `fixed`. The reasons for
     /// refusals are logged, since those clients are not told.
     pub async fn auto_create(&self, names: Vec<Str>, fixed: &ConfigMap) -> Vec<CreatableTopicResult> {
+        drop(self.auto_creation.read().await);
         let coordinator = self.coordinator.with_leader_wait(IMPLICIT_LEADER_WAIT_MAX);
         let decided = coordinator.auto_create_topics(names.clone(), fixed).await;
         let results = match self.applied(decided).await {
@@ -430,6 +449,16 @@ mod tests {
         let began = tokio::time::Instant::now();
         lonely(Duration::from_secs(30)).auto_create(vec!["a".into()], &ConfigMap::new()).await;
         assert!(began.elapsed() <= IMPLICIT_LEADER_WAIT_MAX, "{:?}", began.elapsed());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn creation_on_first_use_waits_for_the_end_of_a_pause() {
+        let (controller, fixed) = (lonely(Duration::ZERO), ConfigMap::new());
+        let pause = controller.pause_auto_creation().await;
+        let mut creation = std::pin::pin!(controller.auto_create(vec!["a".into()], &fixed));
+        tokio::time::timeout(Duration::from_secs(60), &mut creation).await.unwrap_err();
+        drop(pause);
+        assert_eq!(creation.await.len(), 1);
     }
 
     #[tokio::test(start_paused = true)]

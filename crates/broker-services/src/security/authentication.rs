@@ -18,11 +18,12 @@ use bytes::Bytes;
 use dashmap::DashMap;
 use ottla_broker_clients::observations::errors::{Errors, Occurrence};
 use ottla_broker_clients::observations::recent::{Sender, cut};
+use ottla_broker_node::config::BrokerConfig;
 use ottla_cluster::acl::Principal;
 use ottla_cluster::image::MetadataImage;
 use ottla_kerberos::{Negotiation, Refusal};
 use ottla_process::audit::{Audit, ClientIdentity};
-use ottla_process::config::{JwksConfig, Mechanism, OAuthConfig, SaslConfig, SaslListener};
+use ottla_process::config::{JwksConfig, Mechanism, OAuthConfig, SaslListener};
 use ottla_process::login_backoff::LoginBackoff;
 use ottla_process::random;
 use ottla_protocol::generated::{ApiKey, ErrorCode};
@@ -53,8 +54,8 @@ pub struct Authentication {
     listeners: RwLock<BTreeMap<String, Arc<SaslListener>>>,
     /// The settings at the start.
     started: BTreeMap<String, SaslListener>,
-    /// The user as whom brokers log in at each other. These logins do not expire, since renewing them would interrupt replication.
-    broker_user: Option<String>,
+    /// The users as whom brokers log in at each other. These logins do not expire, since renewing them would interrupt replication.
+    broker_users: Vec<String>,
     /// Users who cannot log in by SCRAM, with a token or by Kerberos.
     reserved: ReservedNames,
     /// The keys that sign tokens, which listeners with the same settings share. Clients cannot add any: these settings are only read at
@@ -148,12 +149,18 @@ enum StepResult {
 impl Authentication {
     /// Requires logins on these listeners; all others are open.
     #[must_use]
-    pub fn new(config: &SaslConfig, reserved: ReservedNames, audit: Arc<Audit>, errors: Arc<Errors>) -> Self {
+    pub fn new(
+        config: &BrokerConfig,
+        reserved: ReservedNames,
+        audit: Arc<Audit>,
+        errors: Arc<Errors>,
+    ) -> Self {
+        let (broker_users, config) = (config.inter_broker_users().cloned().collect(), &config.sasl);
         let listeners = config.listeners.iter().map(|(name, asks)| (name.clone(), Arc::new(asks.clone())));
         let authentication = Self {
             listeners: RwLock::new(listeners.collect()),
             started: config.listeners.clone(),
-            broker_user: config.inter_broker.as_ref().map(|login| login.user.clone()),
+            broker_users,
             reserved,
             providers: Mutex::default(),
             kerberos: Kerberos::new(),
@@ -479,8 +486,7 @@ impl Authentication {
     fn is_broker(&self, connection: &ConnectionInfo, credentials: &PlainCredentials) -> bool {
         let listener = self.listener(connection);
         let password = listener.as_ref().and_then(|listener| listener.plain_users.get(&credentials.user));
-        self.broker_user.as_ref() == Some(&credentials.user)
-            && credentials.is_right(password.map(String::as_str))
+        self.broker_users.contains(&credentials.user) && credentials.is_right(password.map(String::as_str))
     }
 
     /// Handles a login message, and returns the response. `image` has the users with SCRAM passwords.
@@ -541,7 +547,7 @@ impl Authentication {
                 connection.limit_frames(None);
                 connection.limit_login(None);
                 let configured =
-                    listener.lifetimes.get(&mechanism).filter(|_| self.broker_user.as_ref() != Some(&user));
+                    listener.lifetimes.get(&mechanism).filter(|_| !self.broker_users.contains(&user));
                 let lifetime = configured.copied().into_iter().chain(lifetime).min().unwrap_or_default();
                 if !lifetime.is_zero() {
                     self.sessions.begin(connection.id(), mechanism, lifetime, Instant::now());

@@ -394,13 +394,12 @@ impl ListenerSecurity {
         Ok(ListenerSettings { tls, sasl })
     }
 
-    /// The users as whom brokers log in according to the file: this broker's own, and those who may be other brokers.
+    /// The users as whom brokers log in according to the file: those of nodes, and others who may be brokers.
     pub(crate) fn broker_users(&self, acls: &Acls) -> BTreeSet<String> {
         let (listener, sasl) = (&self.config.inter_broker_listener, &self.config.sasl);
-        let own = sasl.inter_broker.as_ref().map(|login| login.user.clone());
         let in_file = sasl.listeners.get(listener).into_iter().flat_map(|asks| asks.plain_users.keys());
         let is_other = |user: &&String| authorization::may_be_another_broker(&self.config, acls, user);
-        own.into_iter().chain(in_file.filter(is_other).cloned()).collect()
+        self.config.inter_broker_users().chain(in_file.filter(is_other)).cloned().collect()
     }
 
     /// Replaces the PLAIN users on the inter-broker listener by those of a login configuration in the metadata. The users of brokers stay

@@ -166,6 +166,7 @@ impl Broker {
         replication.start(Arc::new(state.controller.clone()), topics.clone());
         let limits = ConnectionLimits::new(&config, &state.image());
         let stop = CancellationToken::new();
+        let pause = wanted_topics::pause(&config, &state.controller).await;
         let server = start_server(&state, bound, &limits, &stop).await?;
 
         let mut tasks = start_maintenance(&state, &stop);
@@ -203,7 +204,7 @@ impl Broker {
         // Listeners that were added at run time have to serve, too.
         state.security.applied(image.index()).await;
         create_first_users(&state, &handle).await?;
-        tasks.extend(wanted_topics::create(&config.create_topics, &state.controller, &stop).await);
+        tasks.extend(wanted_topics::create(&config, &state.controller, pause, &stop).await);
         if let Some(registry) = registry {
             let address = registry.serve(&state.registry, state.authentication.clone());
             shell.registry_address.get_or_init(|| address);
@@ -547,8 +548,7 @@ pub(crate) fn assemble(
     let observations = Observations::new(config.by_memory(OBSERVATIONS_BYTES_MAX), &metrics.budgets);
     let authorization = Authorization::new(config, observations.clone());
     let (reserved, errors) = (ReservedNames::new(config, listeners), Errors::new(metrics));
-    let authentication =
-        Authentication::new(&config.sasl, reserved, authorization.audit.clone(), errors.clone());
+    let authentication = Authentication::new(config, reserved, authorization.audit.clone(), errors.clone());
     let slots = config.max_incremental_fetch_session_cache_slots;
     let remote = Remote::new(config, &cluster_id, metrics);
     let partitions = Arc::new(Partitions {

@@ -16,6 +16,7 @@
 //! 5. A log directory with many logs is synced as a whole: before recovery (`Log::open_synced`), and at the stop before and after the logs'
 //!    side files get their names (`Log::close_staged`). The marker of a clean stop comes last.
 
+mod arrivals;
 pub(crate) mod broker;
 mod cgroup;
 pub(crate) mod console;

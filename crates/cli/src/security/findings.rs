@@ -71,6 +71,12 @@ pub fn of_broker(id: i32, settings: &Settings) -> Vec<Finding> {
             "configure authentication between brokers, and remove User:ANONYMOUS",
         );
     }
+    let nodes = value(settings, "ottla.node.principals").trim();
+    if !nodes.is_empty() {
+        let what = format!("these principals can act as nodes (ottla.node.principals): {nodes}");
+        let advice = "after a change of the nodes' credentials, remove those that no node uses";
+        say(Severity::Note, format!("broker {id}"), &what, advice);
+    }
     if value(settings, "ottla.faults.enable").trim().eq_ignore_ascii_case("true") {
         let has_rights = !value(settings, "authorizer.class.name").is_empty();
         let severity = if has_rights { Severity::Weak } else { Severity::Open };
@@ -457,6 +463,14 @@ mod tests {
         let both = "PLAINTEXT://:1,SASL_SSL://:2,SASL_PLAINTEXT://:3";
         assert_eq!(of(":8081", both, &[]), [""; 0]);
         assert_eq!(of(":8081", both, &[("ottla.registry.security.listener", "sasl_plaintext")]), ["Open"]);
+    }
+
+    #[test]
+    fn node_principals_are_noted() {
+        let with = |value| found(&[&CLOSED[..], &[("ottla.node.principals", value)]].concat());
+        let note = "Note, broker 1: these principals can act as nodes (ottla.node.principals): User:a;User:b";
+        assert_eq!(with("User:a;User:b"), [note]);
+        assert_eq!(with(""), [""; 0]);
     }
 
     #[test]

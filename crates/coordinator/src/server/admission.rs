@@ -96,7 +96,11 @@ impl Admission {
         }
         let denied = Denied::new(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
         self.audit.denied(&ClientIdentity::of(connection), key, &denied);
-        let who = if is_for_nodes { "not a node" } else { "neither a node nor one of super.users" };
+        let who = if is_for_nodes {
+            "not a node (see ottla.node.principals)"
+        } else {
+            "neither a node nor one of super.users"
+        };
         Err(format!("{} by {principal:?}, who is {who}", key.name()))
     }
 
@@ -128,8 +132,11 @@ impl Admission {
             || self.nodes.authorizer.as_ref().is_some_and(is_granted)
     }
 
-    /// Nodes have the same principal as this node: the name in its certificate, or its PLAIN user.
+    /// Nodes have the same principal as this node: the name in its certificate, or its PLAIN user. `ottla.node.principals` lists others.
     fn is_node(&self, listener: &str, principal: &str) -> bool {
+        if self.nodes.lists(principal) {
+            return true;
+        }
         if let Some(users) = self.nodes.users.get(listener) {
             return principal.strip_prefix("User:") == Some(&users.node);
         }
@@ -172,7 +179,8 @@ impl Admission {
         let given = PlainCredentials::parse(&request.auth_bytes).ok();
         let users = self.nodes.users.get(connection.listener());
         let is_node = |given: &PlainCredentials| {
-            users.is_some_and(|users| given.user == users.node && is_right(users, given))
+            self.is_node(connection.listener(), &format!("User:{}", given.user))
+                && users.is_some_and(|users| is_right(users, given))
         };
         if given.as_ref().is_some_and(is_node) {
             return Some(Duration::ZERO);
@@ -297,15 +305,18 @@ mod tests {
         let connection = ConnectionInfo::new(1, address, address, "TEST".into());
         connection.set_principal("User:CN=eve\nINFO audit".to_owned());
         let why = Admission::new(&[], nodes).check(&connection, ApiKey::Forward).unwrap_err();
-        assert_eq!(why, r#"Forward by "User:CN=eve\nINFO audit", who is not a node"#);
+        assert_eq!(
+            why,
+            r#"Forward by "User:CN=eve\nINFO audit", who is not a node (see ottla.node.principals)"#
+        );
     }
 
     #[test]
     fn super_users_administer_the_quorum_and_are_no_part_of_it() {
         let users = NodeUsers { node: "node".to_owned(), passwords: BTreeMap::new() };
         let users = [("TEST".to_owned(), users)].into();
-        let nodes =
-            NodesConfig { users, super_users: [Principal::user("admin")].into(), ..NodesConfig::default() };
+        let (super_users, other_names) = ([Principal::user("admin")].into(), ["next".to_owned()].into());
+        let nodes = NodesConfig { users, super_users, other_names, ..NodesConfig::default() };
         let admission = Admission::new(&[], nodes);
         let address = SocketAddr::from(([127, 0, 0, 1], 1));
         let may = |user: &str, key: ApiKey| {
@@ -322,7 +333,8 @@ mod tests {
             ApiKey::Forward,
         ];
         for key in of_nodes {
-            assert_eq!((may("node", key), may("admin", key)), (true, false), "{}", key.name());
+            let admitted = ["node", "next", "admin"].map(|user| may(user, key));
+            assert_eq!(admitted, [true, true, false], "{}", key.name());
         }
         let heard = |user: &str| -> Vec<ApiKey> {
             let all = ApiKey::ALL.iter().copied();
@@ -378,10 +390,11 @@ mod tests {
 
     #[test]
     fn who_fails_often_waits_and_nodes_from_there_do_not() {
-        let passwords =
-            [("node", "x"), ("admin", "y")].map(|(user, word)| (user.to_owned(), word.to_owned()));
+        let passwords = [("node", "x"), ("next", "z"), ("admin", "y")];
+        let passwords = passwords.map(|(user, word)| (user.to_owned(), word.to_owned()));
         let users = NodeUsers { node: "node".to_owned(), passwords: passwords.into() };
-        let nodes = NodesConfig { users: [("TEST".to_owned(), users)].into(), ..NodesConfig::default() };
+        let (users, other_names) = ([("TEST".to_owned(), users)].into(), ["next".to_owned()].into());
+        let nodes = NodesConfig { users, other_names, ..NodesConfig::default() };
         let admission = Admission::new(&[], nodes);
         let address = SocketAddr::from(([127, 0, 0, 1], 1));
         let connection = ConnectionInfo::new(1, address, address, "TEST".into());
@@ -389,7 +402,7 @@ mod tests {
             let credentials = PlainCredentials { user: user.to_owned(), password: password.to_owned() };
             SaslAuthenticateRequest { auth_bytes: credentials.message().into(), ..Default::default() }
         };
-        for user in ["admin", "node"] {
+        for user in ["admin", "node", "next"] {
             assert_eq!(admission.login_delay(&connection, &login(user, "guessed")), Some(Duration::ZERO));
             for _ in 0..=LOGIN_FAILURES_FREE {
                 admission.authenticate(&connection, &login(user, "guessed")).unwrap_err();
@@ -401,5 +414,6 @@ mod tests {
             "and who is right"
         );
         assert_eq!(admission.login_delay(&connection, &login("node", "x")), Some(Duration::ZERO));
+        assert_eq!(admission.login_delay(&connection, &login("next", "z")), Some(Duration::ZERO));
     }
 }

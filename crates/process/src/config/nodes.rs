@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use ottla_cluster::acl::{Authorizer, Principal};
+use ottla_cluster::acl::{Authorizer, Principal, WILDCARD};
 use ottla_cluster::config::keys::broker;
 use ottla_protocol::sasl::SaslLogin;
 
@@ -21,10 +21,20 @@ pub struct NodesConfig {
     pub login: Option<SaslLogin>,
     /// Users who may log in, by listener. Listeners that require no login are not in it.
     pub users: BTreeMap<String, NodeUsers>,
+    /// `ottla.node.principals` without `User:`: the names that nodes may have besides this node's own.
+    pub other_names: BTreeSet<String>,
     /// `super.users`: clients that are admitted besides nodes.
     pub super_users: BTreeSet<Principal>,
     /// With it, access control entries admit further clients.
     pub authorizer: Option<Authorizer>,
+}
+
+impl NodesConfig {
+    /// Whether `ottla.node.principals` has this principal.
+    #[must_use]
+    pub fn lists(&self, principal: &str) -> bool {
+        principal.strip_prefix("User:").is_some_and(|name| self.other_names.contains(name))
+    }
 }
 
 /// Users who may log in on a controller listener.
@@ -50,6 +60,7 @@ impl fmt::Debug for NodeUsers {
 /// authenticates nobody. Never contains a password.
 pub fn read(r: &Reader<'_>, listeners: &Listeners) -> Result<NodesConfig, ConfigError> {
     let mut config = NodesConfig {
+        other_names: other_names(r)?,
         super_users: authorizer::super_users(r)?,
         authorizer: authorizer::read(r)?,
         ..NodesConfig::default()
@@ -69,6 +80,21 @@ pub fn read(r: &Reader<'_>, listeners: &Listeners) -> Result<NodesConfig, Config
         config.users.insert(listener.name.clone(), NodeUsers { node: own.user, passwords });
     }
     Ok(config)
+}
+
+/// Reads `ottla.node.principals`. Each has to be a single authenticated user.
+fn other_names(r: &Reader<'_>) -> Result<BTreeSet<String>, ConfigError> {
+    let key = broker::OTTLA_NODE_PRINCIPALS;
+    let refuse = |part: &str| {
+        let advice = "list the nodes' users or certificate subjects with semicolons between them, such as User:old;User:CN=new";
+        r.bad(key.name, format!("{part:?} is not the principal of one authenticated user"), advice)
+    };
+    let principals = Authorizer::parse_super_users(&r.get(key)).map_err(|part| refuse(&part))?;
+    let name = |principal: &Principal| match principal.as_str().strip_prefix("User:") {
+        Some(name) if name != WILDCARD && *principal != Principal::anonymous() => Ok(name.to_owned()),
+        _ => Err(refuse(principal.as_str())),
+    };
+    principals.iter().map(name).collect()
 }
 
 /// Refuses controller listeners without authentication if there is an authorizer. All their clients are anonymous, including nodes, and may

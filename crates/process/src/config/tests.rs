@@ -255,6 +255,18 @@ fn nodes_log_in_by_plain_alone() {
 }
 
 #[test]
+fn each_node_principal_is_one_authenticated_user() {
+    let read = |value| secured(&[LISTENERS, CONTROLLER, KEYS, ("ottla.node.principals", value)]);
+    let (_, nodes) = read("User:old; User:CN=new,O=a;").unwrap();
+    let listed = ["User:old", "User:CN=new,O=a", "old", "User:CN=new"].map(|it| nodes.lists(it));
+    assert_eq!(listed, [true, true, false, false]);
+    for value in ["User:*", "User:old;User:ANONYMOUS", "Group:nodes", "user:old", "User:", "old"] {
+        let text = read(value).unwrap_err();
+        assert!(text.contains("is not the principal of one authenticated user"), "{text}");
+    }
+}
+
+#[test]
 fn an_authorizer_wants_controller_listeners_that_know_who_asks() {
     let class = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
     let text = secured(&[LISTENERS, CONTROLLER, KEYS, class, ("super.users", "User:admin")]).unwrap_err();

@@ -13,8 +13,12 @@ use super::reader::registered;
 use super::sources::{Setting, StaticSettings};
 
 /// Keys in whose values a blank and `#` may be meant: `User:CN=Gate #2` must not become another user.
-const FREE_TEXT: [&str; 3] =
-    [broker::BROKER_RACK.name, broker::SSL_PRINCIPAL_MAPPING_RULES.name, broker::SUPER_USERS.name];
+const FREE_TEXT: [&str; 4] = [
+    broker::BROKER_RACK.name,
+    broker::OTTLA_NODE_PRINCIPALS.name,
+    broker::SSL_PRINCIPAL_MAPPING_RULES.name,
+    broker::SUPER_USERS.name,
+];
 
 /// Takes the values of the settings that `is_new` selects as they are meant. `home` is the variable HOME.
 pub(super) fn understand(settings: &mut StaticSettings, home: Option<&str>, is_new: fn(&Setting) -> bool) {

@@ -25,8 +25,8 @@ enum Proof {
     None,
     /// A certificate, which the listener requires of its clients. The name in it may differ from broker to broker.
     Certificate,
-    /// A login as the same user as this broker's.
-    Login(Principal),
+    /// A login as the same user as this broker's, or as one of `ottla.node.principals`.
+    Login(Vec<Principal>),
     /// A login, but this broker has none: whoever logs in is a client.
     Impossible,
 }
@@ -39,7 +39,7 @@ impl BrokerIdentity {
         let tls = config.tls.listeners.get(&listener);
         let asks_for_certificates = tls.is_some_and(|tls| tls.options.client_auth != ClientAuth::None);
         let proof = match &config.sasl.inter_broker {
-            Some(login) => Proof::Login(Principal::user(&login.user)),
+            Some(_) => Proof::Login(config.inter_broker_users().map(|user| Principal::user(user)).collect()),
             None if config.must_stay_alone() => Proof::Impossible,
             None if asks_for_certificates => Proof::Certificate,
             None => Proof::None,
@@ -57,7 +57,7 @@ impl BrokerIdentity {
                 && match &self.proof {
                     Proof::None => true,
                     Proof::Certificate => principal.is_some(),
-                    Proof::Login(user) => is(user),
+                    Proof::Login(users) => users.iter().any(is),
                     Proof::Impossible => false,
                 }
     }

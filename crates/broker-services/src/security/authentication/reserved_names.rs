@@ -1,4 +1,4 @@
-//! Names that are reserved for nodes: those by which other nodes know this broker, and most often also the reverse. Access rights are given
+//! Names that are reserved for nodes: those by which other nodes know this broker, and `ottla.node.principals`. Access rights are given
 //! to names, whatever the login. More people may create users in the metadata than know the nodes' passwords and certificates, so these
 //! users must not log in by such a name.
 
@@ -22,7 +22,8 @@ impl ReservedNames {
     #[must_use]
     pub fn new(config: &BrokerConfig, listeners: &[Listener]) -> Self {
         let own = [&config.sasl.inter_broker, &config.nodes.login];
-        let users = own.into_iter().flatten().map(|login| login.user.clone()).collect();
+        let own = own.into_iter().flatten().map(|login| &login.user);
+        let users = own.chain(&config.nodes.other_names).cloned().collect();
         let certificates = listeners.iter().filter_map(Listener::tls).cloned().collect();
         Self { users, certificates }
     }

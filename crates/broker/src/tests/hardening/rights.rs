@@ -259,6 +259,42 @@ async fn change_users(broker: &TestBroker, users: &str) -> (i16, String) {
     (result.error_code, result.error_message.map(String::from).unwrap_or_default())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn node_principals_replicate_and_keep_the_passwords_of_the_file() {
+    let broker = started(&[
+        "authorizer.class.name=",
+        "super.users=",
+        "ottla.node.principals=User:next",
+        "inter.broker.listener.name=SASL_PLAINTEXT",
+        "sasl.mechanism.inter.broker.protocol=PLAIN",
+        "listener.name.sasl_plaintext.plain.sasl.jaas.config=M required username=broker password=x user_broker=x user_next=x;",
+    ])
+    .await;
+    assert_eq!(change_users(&broker, "M required user_next=y;").await.0, code(ErrorCode::InvalidConfig));
+    assert_eq!(change_users(&broker, "M required user_eve=x;").await, (NONE, String::new()));
+    for (user, told) in
+        [("broker", NONE), ("next", NONE), ("eve", code(ErrorCode::ClusterAuthorizationFailed))]
+    {
+        assert_eq!(follow(&log_in(&broker, user).await, &broker, i64::MAX).await, told, "{user}");
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scram_user_cannot_have_the_name_of_a_node_principal() {
+    let (files, mechanism) = (FaultyFiles::new(), SaslMechanism::Scram(ScramMechanism::Sha256));
+    for (principals, is_admitted) in [("User:other", true), ("User:admin", false)] {
+        let principals = format!("ottla.node.principals={principals}");
+        // The user is created at the first start.
+        let stored = if is_admitted { &STORED_ADMIN[..] } else { &STORED_ADMIN[..1] };
+        let broker = TestBroker::start_with(&files, &[&RULES[..], stored, &[&principals]].concat()).await;
+        let login = SaslLogin { mechanism, user: "admin".to_owned(), password: "x".to_owned() };
+        let options = ClientOptions { login: Some(login), ..ClientOptions::default() };
+        assert_eq!(Client::connect_with(broker.broker.addresses()[1], options).await.is_ok(), is_admitted);
+        broker.stop().await;
+    }
+}
+
 /// More people may change settings than know how brokers log in.
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_changes_users_makes_no_broker() {

@@ -36,6 +36,10 @@ keys! {
         KeyDef::new("delegation.token.max.lifetime.ms", Long, Some("604800000"), ReadOnly, Any, TOKENS);
     pub const DELEGATION_TOKEN_SECRET_KEY: Key<Option<String>> =
         KeyDef::new("delegation.token.secret.key", Password, None, ReadOnly, Any, TOKENS).sensitive();
+    pub const OTTLA_NODE_PRINCIPALS: Key<String> = KeyDef::new(
+        "ottla.node.principals", Text, Some(""), ReadOnly, Any,
+        Honoured("Principals that count as nodes besides this node's own, on controller listeners and the inter-broker listener, separated by semicolons: User:old;User:new. It allows changing the nodes' PLAIN user or certificate subject by rolling restarts. With an authorizer, add them to super.users too. Whoever can authenticate as one of them controls the cluster."),
+    );
     pub const OTTLA_OAUTHBEARER_GROUPS_CLAIM_NAME: Key<String> = KeyDef::new(
         "ottla.oauthbearer.groups.claim.name", Text, Some(""), ReadOnly, Any,
         Honoured("The claim of a token that lists the user's groups, such as groups or realm_access.roles. For each of them, the client also has the principal Group:NAME. It can have the same prefixes as the sasl.oauthbearer keys."),

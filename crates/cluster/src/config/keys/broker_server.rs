@@ -129,7 +129,7 @@ keys! {
     );
     pub const OTTLA_CREATE_TOPICS: Key<Option<String>> = KeyDef::new(
         "ottla.create.topics", Text, None, ReadOnly, Any,
-        Honoured("Topics that a broker creates at each start if they are missing: NAME:PARTITIONS:REPLICAS or NAME:PARTITIONS:REPLICAS:CLEANUP_POLICY, several separated by semicolons. A fifth field has settings, separated by spaces: orders:6:3::retention.ms=86400000 segment.ms=3600000. A topic with more replicas than there are brokers is created when enough have joined."),
+        Honoured("Topics that a broker creates at each start if they are missing: NAME:PARTITIONS:REPLICAS or NAME:PARTITIONS:REPLICAS:CLEANUP_POLICY, several separated by semicolons. A fifth field has settings, separated by spaces: orders:6:3::retention.ms=86400000 segment.ms=3600000. A topic with more replicas than there are brokers is created when enough have joined. Unless it is a single node, the broker first waits a few seconds for other brokers that are starting."),
     );
     pub const OTTLA_DURABILITY: Key<Durability> = KeyDef::new(
         "ottla.durability", Text, Some("durable"), AllBrokers, OneOf(&["durable", "replicated"]),
