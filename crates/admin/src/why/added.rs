@@ -63,6 +63,8 @@ struct Owner {
     since_generation: i32,
     /// Whether no other member had it before.
     is_first: bool,
+    /// When that generation's assignment was made, if the group's events go back to it.
+    since_ms: Option<i64>,
 }
 
 /// Where a connection of one of the group's clients began to read a partition.
@@ -73,6 +75,8 @@ struct FirstFetch {
     at_ms: i64,
     /// Whether the client had asked for the end of the partition, and got this offset.
     is_at_end: bool,
+    /// Whether this connection has ever asked for the end.
+    has_listed_end: bool,
     is_open: bool,
 }
 
@@ -139,6 +143,10 @@ impl Added {
             let mut fetches = first_fetches(&connections, explanation, now_ms);
             let consumed = consumed.iter().map(|it| (&it.place, it)).collect_map();
             let told = told.iter().map(|it| (&it.place, it)).collect_map();
+            let events = explanation.iter().flat_map(|it| &it.events);
+            let assignments =
+                events.filter(|it| matches!(it.kind.as_str(), group_event::STABLE | group_event::ASSIGNED));
+            let assigned_ms = assignments.map(|it| (it.generation, it.timestamp_ms)).collect_map();
             let mut facts_of = |topic: &Topic, index: i32| {
                 let place = TopicPartition { topic: topic.name.clone(), partition: index };
                 let (consumed, told) = (consumed.get(&place), told.get(&place));
@@ -155,6 +163,7 @@ impl Added {
                     owner: told.filter(|it| it.since_generation >= 0).map(|it| Owner {
                         since_generation: it.since_generation,
                         is_first: it.previous_member_id.is_none(),
+                        since_ms: assigned_ms.get(&it.since_generation).copied(),
                     }),
                     fetches: fetches.remove(&place).unwrap_or_default(),
                     past: past.unwrap_or_default(),
@@ -190,7 +199,9 @@ impl Added {
         // Skipped records look like unread ones until the group commits.
         let has_skipped = |topic: &String| self.skipped.keys().any(|place| place.topic == *topic);
         findings.retain(|it| {
-            it.cause != STANDS_STILL || it.record.is_some() || !it.topic.as_ref().is_some_and(has_skipped)
+            let is_explained =
+                it.cause == Cause::StartedAtEnd.name() || (it.cause == STANDS_STILL && it.record.is_none());
+            !is_explained || !it.topic.as_ref().is_some_and(has_skipped)
         });
         let first_hint = findings.iter().position(|it| it.is_hint).unwrap_or(findings.len());
         findings.splice(first_hint..first_hint, self.findings.iter().cloned());
@@ -237,6 +248,7 @@ fn first_fetches(
                 offset: it.first_offset,
                 at_ms,
                 is_at_end: listed_age_ms.is_some_and(|age_ms| age_ms + CLOCKS_APART_MS >= it.first_age_ms),
+                has_listed_end: it.listed_end_offset >= 0,
                 is_open: connection.closed_age_ms < 0,
             });
         }

@@ -137,7 +137,7 @@ impl Why {
 
     /// Whether [`Why::revise`] neither removes a finding nor puts another before it.
     pub fn is_final(finding: &Finding) -> bool {
-        !finding.is_hint && !assumes_unread_records(finding)
+        !finding.is_hint && !assumes_unread_records(finding) && finding.cause != Cause::StartedAtEnd.name()
     }
 
     /// `None` if the brokers keep no history, or it is too short.

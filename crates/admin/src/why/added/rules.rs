@@ -4,7 +4,7 @@
 use ottla_client_sdk::internals::counted;
 use ottla_client_sdk::{DescribedGroup, GroupType, TopicPartition};
 
-use super::{Added, Facts};
+use super::{Added, Facts, FirstFetch};
 use crate::growth::streams::{self, Misfit};
 use crate::growth::{named, reset_command};
 use crate::why::{Finding, span};
@@ -14,6 +14,8 @@ const UNASSIGNED: &str = "new-partitions-unassigned";
 const SKIPPED: &str = "new-partitions-skipped";
 /// The members of a new group start their partitions within this time.
 const STARTS_APART_MS: i64 = 2000;
+/// A member fetches a partition within this time after the assignment.
+const FIRST_FETCH_MS_MAX: i64 = 30_000;
 /// Partitions look added if their first records are this much newer than those of all others, and no older than the limit.
 const FIRST_RECORDS_APART_MS: i64 = 1000;
 const FIRST_RECORD_AGE_MS_MAX: i64 = 24 * 3_600_000;
@@ -113,8 +115,8 @@ impl Added {
         }
         if !unknown.is_empty() {
             self.unchecked.push(format!(
-                "Topic {topic} may have been given {} recently, and the brokers cannot tell where the group started there. With `auto.offset.reset=latest` it may have skipped the first records.",
-                named("partition", &unknown)
+                "{} of topic {topic} may have been added recently, and the brokers cannot tell where the group started reading. With `auto.offset.reset=latest` it may have skipped the first records.",
+                named("Partition", &unknown)
             ));
         }
     }
@@ -236,6 +238,11 @@ impl Facts {
             if !is_likely || self.committed.is_some_and(|it| it < first.offset) {
                 return Beginning::Harmless;
             }
+            if self.past.sent >= first.offset
+                && self.fetches.iter().any(|it| it.is_open && !it.has_listed_end)
+            {
+                return Beginning::Unknown;
+            }
             let (offset, ago) = (first.offset, span(now_ms - first.at_ms));
             let evidence =
                 format!("client {} started at the end, offset {offset}, {ago} ago", first.client_id);
@@ -256,7 +263,20 @@ impl Facts {
                 return Beginning::Skipped { offset, count, evidence, is_certain: false };
             }
         }
-        match is_assigned_later || (looks_added && self.past.empty_ms.is_none()) {
+        // Fetches are sampled, so the first one may be missed. But a consumer that starts at the end has to ask for it.
+        let is_start = |it: &FirstFetch| {
+            let assigned_ms = self.owner.and_then(|it| it.since_ms).filter(|_| is_assigned_later);
+            assigned_ms.is_some_and(|ms| it.at_ms <= ms + FIRST_FETCH_MS_MAX)
+                || self.committed.is_none()
+                || (self.past.empty_ms.is_some() && is_new(it.at_ms - STARTS_APART_MS))
+        };
+        if self.fetches.iter().any(is_start)
+            && !self.fetches.iter().any(|it| it.has_listed_end || it.is_at_end)
+        {
+            return Beginning::Harmless;
+        }
+        let is_recent = self.first_record_ms.is_none_or(|ms| now_ms - ms <= FIRST_RECORD_AGE_MS_MAX);
+        match (is_assigned_later && is_recent) || (looks_added && self.past.empty_ms.is_none()) {
             true => Beginning::Unknown,
             false => Beginning::Harmless,
         }

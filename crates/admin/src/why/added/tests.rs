@@ -7,11 +7,18 @@ use super::*;
 const NOW_MS: i64 = 1_000_000_000;
 
 fn fetch(offset: i64, age_ms: i64, is_at_end: bool) -> FirstFetch {
-    FirstFetch { client_id: "app".to_owned(), offset, at_ms: NOW_MS - age_ms, is_at_end, is_open: true }
+    FirstFetch {
+        client_id: "app".to_owned(),
+        offset,
+        at_ms: NOW_MS - age_ms,
+        is_at_end,
+        has_listed_end: is_at_end,
+        is_open: true,
+    }
 }
 
 fn owner(since_generation: i32) -> Option<Owner> {
-    Some(Owner { since_generation, is_first: true })
+    Some(Owner { since_generation, is_first: true, since_ms: Some(NOW_MS - 31_000) })
 }
 
 fn group(state: &str) -> DescribedGroup {
@@ -94,7 +101,7 @@ fn either_the_assignment_or_the_timestamps_show_that_the_group_was_there_first()
     partitions[1].first_record_ms = Some(1);
     check("Stable", &partitions, "new-partitions-skipped");
     let mut partitions = assigned(100, true);
-    partitions[1].owner = Some(Owner { since_generation: 3, is_first: false });
+    partitions[1].owner = Some(Owner { since_generation: 3, is_first: false, since_ms: None });
     check("Stable", &partitions, "new-partitions-skipped");
 }
 
@@ -102,6 +109,9 @@ fn either_the_assignment_or_the_timestamps_show_that_the_group_was_there_first()
 fn a_group_that_reads_from_the_beginning_has_no_finding() {
     check("Stable", &assigned(0, false), "");
     check("Stable", &assigned(0, true), "");
+    let mut sampled_late = assigned(100, false);
+    sampled_late[1].committed = Some(100);
+    check("Stable", &sampled_late, "");
 }
 
 #[test]
@@ -127,7 +137,7 @@ fn a_reset_or_a_later_read_from_the_beginning_ends_the_finding() {
 fn a_consumer_that_resumes_at_the_end_has_skipped_nothing() {
     let mut partitions = assigned(100, true);
     partitions[1].committed = Some(100);
-    partitions[1].owner = Some(Owner { since_generation: 3, is_first: false });
+    partitions[1].owner = Some(Owner { since_generation: 3, is_first: false, since_ms: None });
     let first_commit = Some((NOW_MS - 50_000, 100));
     partitions[1].past = Past { first_commit, empty_ms: Some(NOW_MS - 65_000), sent: 100, is_rewound: false };
     check("Stable", &partitions, "");
@@ -139,7 +149,7 @@ fn a_consumer_that_resumes_at_the_end_has_skipped_nothing() {
 fn without_evidence_the_check_is_incomplete_while_a_partition_looks_added() {
     let mut partitions = forgotten(assigned(100, true));
     partitions[1].committed = Some(100);
-    assert!(check("Stable", &partitions, "incomplete").contains("partition 1"));
+    assert!(check("Stable", &partitions, "incomplete").contains("Partition 1"));
     partitions[1].first_record_ms = partitions[0].first_record_ms;
     check("Stable", &partitions, "");
     (partitions[0].first_record_ms, partitions[1].first_record_ms) = (Some(1), Some(1_000_000));
@@ -150,6 +160,8 @@ fn without_evidence_the_check_is_incomplete_while_a_partition_looks_added() {
 fn a_shared_client_id_makes_the_check_incomplete() {
     let mut partitions = assigned(100, true);
     partitions[1].fetches.push(fetch(0, 30_000, false));
+    check("Stable", &partitions, "incomplete");
+    (partitions[1].fetches[1], partitions[1].past.sent) = (fetch(100, 29_000, false), 100);
     check("Stable", &partitions, "incomplete");
 }
 
