@@ -19,6 +19,8 @@ x-environment:
     KAFKA_CONNECTIONS_MAX_REAUTH_MS: "3600000"
     KAFKA_AUTHORIZER_CLASS_NAME: org.apache.kafka.metadata.authorizer.StandardAuthorizer
     KAFKA_SUPER_USERS: User:CN=ottla-node;User:admin
+    # For `ottla audit`.
+    KAFKA_OTTLA_AUDIT_TOPIC_ENABLE: "true"
     KAFKA_OTTLA_FIRST_USERS: SCRAM-SHA-512=[name=admin,password=${OTTLA_ADMIN_PASSWORD:?set it to the password of admin}]
 
 # Each node mounts a directory, since a file that is mounted by itself does not change when another one replaces it.

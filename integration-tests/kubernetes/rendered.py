@@ -104,6 +104,7 @@ REFUSED = [
     ({"auth": AUTH["auth"] | {"nodeUsers": ["ottla-node", "admin"]}}, "admin is only for the nodes"),
     ({"auth": {"nodeUsers": []}}, "auth/nodeUsers"),
     ({"tls": {"nodeSubjects": ["User:CN=a"]}}, "tls/nodeSubjects"),
+    ({"monitoring": {"manualUrl": "example.com/manual"}}, "monitoring/manualUrl"),
 ]
 
 WARNED = [
@@ -118,6 +119,8 @@ WARNED = [
     ({"external": EVERYTHING["external"] | {"nodePort": 31000}}, "external.nodePort has no effect"),
     ({"external": {"enabled": True, "nodePort": 32765}}, "outside of 30000 to 32767"),
     ({"monitoring": {"labels": {"a": "b"}}}, "monitoring.labels has no effect"),
+    ({"monitoring": {"enabled": True, "alerts": False, "manualUrl": "https://a"}}, "without monitoring.alerts"),
+    ({"monitoring": {"dashboard": {"namespace": "a"}}}, "without monitoring.dashboard.enabled"),
     ({"disruptionBudget": {"enabled": False, "maxUnavailable": 2}}, "maxUnavailable has no effect"),
     ({"disruptionBudget": {"maxUnavailable": 0}}, "can be drained"),
     ({"coordinators": {"storage": {"size": "1Gi"}}}, "coordinators.storage has no effect"),
@@ -385,6 +388,30 @@ class Chart(unittest.TestCase):
         values = DEDICATED | {"tls": {"secretName": "tls", "nodeSubjects": ["CN=a,O=x", "CN=b"]}}
         self.assertEqual(settings(values, "ottla.node.principals"), ["User:CN=a,O=x;User:CN=b"] * 2)
 
+    def test_each_alert_links_to_its_runbook(self):
+        def annotations(url):
+            [rules] = render({"monitoring": {"enabled": True, "manualUrl": url}}, "PrometheusRule")
+            return [it["annotations"] for group in rules["spec"]["groups"] for it in group["rules"] if "alert" in it]
+
+        self.assertEqual([it for it in annotations("") if "runbook_url" in it], [])
+        # `cargo xtask tidy` checks that the page and the heading in `runbook` exist.
+        links = ["https://example.com/" + it["runbook"] for it in annotations("")]
+        for url in "https://example.com/docs", "https://example.com/docs/":
+            self.assertEqual([it["runbook_url"] for it in annotations(url)], links)
+
+    def test_the_dashboard_is_installed_for_the_sidecar_without_the_prometheus_operator(self):
+        def installed(**more):
+            values = DEDICATED | {"monitoring": {"dashboard": {"enabled": True, **more}}}
+            self.assertEqual(render(values), render(DEDICATED))
+            [item] = render(values, "ConfigMap")
+            return item["metadata"], json.loads(item["data"]["ottla.json"])
+
+        metadata, dashboard = installed()
+        self.assertEqual(dashboard, json.loads((DEPLOY / "monitoring/dashboard.json").read_text()))
+        self.assertEqual((metadata["name"], metadata["labels"]["grafana_dashboard"]), ("shop-dashboard", "1"))
+        metadata, _ = installed(namespace="grafana", labels={"grafana_dashboard": "true"})
+        self.assertEqual((metadata["namespace"], metadata["labels"]["grafana_dashboard"]), ("grafana", "true"))
+
     def test_reused_values_of_the_release_lack_the_newer_keys(self):
         without = {
             "image": dict.fromkeys(["repository", "digest", "coordinator", "apply", "mirror", "tables"]),
@@ -393,6 +420,7 @@ class Chart(unittest.TestCase):
             "auth": AUTH["auth"] | {"nodeUsers": None},
             "mirror": None,
             "tables": None,
+            "monitoring": {"manualUrl": None, "dashboard": None},
             "openshift": None,
             "fullnameOverride": None,
         }

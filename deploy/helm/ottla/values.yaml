@@ -221,13 +221,22 @@ tables:
   serviceAccountName: ""
   env: []
 
-# For the Prometheus Operator.
 monitoring:
+  # A ServiceMonitor and a PrometheusRule, for the Prometheus Operator.
   enabled: false
   # They cover all clusters that one Prometheus scrapes, so turn them off in further releases.
   alerts: true
   # By which your Prometheus selects the ServiceMonitor and the PrometheusRule.
   labels: {}
+  # The URL of the directory `docs` in your copy of the repository. With it, each alert links to its runbook in the annotation runbook_url.
+  manualUrl: ""
+  # A ConfigMap with the label grafana_dashboard: "1", which Grafana's sidecar loads. It covers all clusters, so enable it in one release.
+  dashboard:
+    enabled: false
+    # A namespace that the sidecar watches. Empty: that of the release.
+    namespace: ""
+    labels: {}
+    annotations: {}
 
 podSecurityContext:
   runAsNonRoot: true

@@ -11,8 +11,11 @@ external:
   sourceRanges: [192.0.2.0/24]
   annotations:
     external-dns.alpha.kubernetes.io/hostname: kafka-{id}.example.com
+settings: {ottla.audit.topic.enable: true}
 schemaRegistry: {enabled: true}
 tieredStorage: {url: "s3://example/ottla", region: eu-central-1, secretName: ottla-bucket}
 monitoring:
   enabled: true
   labels: {release: prometheus}
+  manualUrl: https://git.example.com/ottla/blob/main/docs
+  dashboard: {enabled: true}

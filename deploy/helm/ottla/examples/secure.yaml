@@ -9,6 +9,8 @@ settings:
   # The connections of a deleted user end within an hour. Remove this if a client cannot reauthenticate.
   connections.max.reauth.ms: 3600000
   log.retention.bytes: 10000000000
+  # For `ottla audit`.
+  ottla.audit.topic.enable: true
 topics:
   - {name: orders, partitions: 6}
   - {name: customers, partitions: 3, cleanupPolicy: compact}

@@ -13,7 +13,13 @@ turning a switch off must not require removing what is under it. Templates canno
 external.nodePort leads to ports outside of 30000 to 32767, which most clusters refuse.
 {{- end }}
 {{- if not .Values.monitoring.enabled }}
-{{- include "ottla.unused" (list "monitoring" .Values.monitoring (dict "alerts" true) "monitoring.enabled") }}
+{{- include "ottla.unused" (list "monitoring" (omit .Values.monitoring "dashboard") (dict "alerts" true) "monitoring.enabled") }}
+{{- else if not .Values.monitoring.alerts }}
+{{- include "ottla.unused" (list "monitoring" (pick .Values.monitoring "manualUrl") dict "monitoring.alerts") }}
+{{- end }}
+{{- $dashboard := .Values.monitoring.dashboard | default dict }}
+{{- if not $dashboard.enabled }}
+{{- include "ottla.unused" (list "monitoring.dashboard" $dashboard dict "monitoring.dashboard.enabled") }}
 {{- end }}
 {{- if not .Values.disruptionBudget.enabled }}
 {{- include "ottla.unused" (list "disruptionBudget" .Values.disruptionBudget (dict "maxUnavailable" 1) "disruptionBudget.enabled") }}

@@ -22,6 +22,16 @@ kind: PrometheusRule
 metadata:
   name: {{ include "ottla.prefix" . }}alerts
   labels: {{- toYaml $labels | nindent 4 }}
-spec: {{- .Files.Get "alerts.yaml" | fromYaml | toYaml | nindent 2 }}
+{{- $alerts := .Files.Get "alerts.yaml" | fromYaml }}
+{{- with $manual := .Values.monitoring.manualUrl }}
+{{- range $group := $alerts.groups }}
+{{- range $rule := $group.rules }}
+{{- with $rule.annotations }}
+{{- $_ := print (trimSuffix "/" $manual) (trimPrefix "docs" .runbook) | set . "runbook_url" }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+spec: {{- toYaml $alerts | nindent 2 }}
 {{- end }}
 {{- end }}
