@@ -29,7 +29,7 @@ pub const SETTING: &str = "ottla.audit.topic.enable";
 /// The log is read backwards in windows that grow up to this many offsets.
 const WINDOW_OFFSETS_MAX: usize = 4096;
 const FETCH_BYTES_MAX: usize = 512 << 10;
-/// How long fetches may return nothing, as they do under a quota.
+/// How long fetches may find the log shorter than it was, as they do while the high watermark of a new leader lags behind.
 const STALL_MAX: Duration = Duration::from_secs(60);
 
 /// The result of a search.

@@ -63,7 +63,7 @@ impl Scan {
             }
             // The last batch is too large for a marker, and aborted records would be followed by one.
             Some(Peeked::TooLarge) if until == self.end => self.found.one_at = self.position.take(),
-            Some(Peeked::TooLarge) => {}
+            Some(Peeked::TooLarge | Peeked::Postponed) => {}
             Some(Peeked::NothingBefore(next)) if next < until => self.position = Some(next),
             Some(Peeked::Records(_) | Peeked::NothingBefore(_)) => {
                 self.found.none_from = self.offsets.pop_last();
@@ -150,6 +150,9 @@ pub(crate) async fn first_record(
             }
             offset = offset.max(next);
         }
+        if offset >= fetched.end {
+            break;
+        }
         bytes = (16 * bytes).min(PARTITION_BYTES_MAX);
     }
     Ok(None)
@@ -183,7 +186,7 @@ async fn run<'a>(
 
 #[cfg(test)]
 mod tests {
-    use Peeked::{NothingBefore, Records, TooLarge};
+    use Peeked::{NothingBefore, Postponed, Records, TooLarge};
 
     use super::*;
 
@@ -204,6 +207,11 @@ mod tests {
         for peeked in [Records(99), TooLarge] {
             assert_eq!(scanned(&[20, 50], &[(99, peeked)]), (Some(99), None));
         }
+    }
+
+    #[test]
+    fn a_postponed_partition_is_fetched_again() {
+        assert_eq!(scanned(&[20], &[(99, Postponed), (99, Records(99))]), (Some(99), None));
     }
 
     #[test]

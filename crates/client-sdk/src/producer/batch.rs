@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{ProducerId, Uuid};
 use ottla_protocol::records::{
     self, BatchError, BatchHeader, BuildError, Builder, Compression, DecompressLimit, HEADER_BYTES,
 };
 use tokio::time::Instant;
 
+use super::attempts::Attempts;
 use super::delivery::{BatchCompletion, SplitPart};
 use crate::error::Error;
 
@@ -54,6 +56,9 @@ pub(super) struct Batch {
     pub number: BatchNumber,
     /// The topic's id when the batch was last sent; zero where the cluster does not report one.
     pub topic_id: Uuid,
+    /// The partition's leader epoch when the batch was last sent.
+    pub leader_epoch: i32,
+    pub attempts: Attempts,
     /// Size before compression, set when the batch is encoded.
     plain_bytes: usize,
     content: Content,
@@ -82,6 +87,8 @@ impl Batch {
             stamp: None,
             number,
             topic_id: Uuid::ZERO,
+            leader_epoch: -1,
+            attempts: Attempts::default(),
             plain_bytes: 0,
             content: Content::Records(Box::new(builder)),
         }
@@ -187,6 +194,19 @@ impl Batch {
                 second,
             ),
         ])
+    }
+
+    /// The error of a batch that may have been written, and cannot be sent again for this reason. It is a timeout, since callers take
+    /// only that for an unknown outcome.
+    pub fn unknown_outcome(&self, reason: &str) -> Error {
+        let (topic, partition) = (self.completion.topic.to_string(), self.completion.partition);
+        let message =
+            Some(format!("an earlier attempt may have been written, and cannot be repeated: {reason}"));
+        Error::TimedOut {
+            what: format!("sending to {topic}-{partition}"),
+            after: self.created.elapsed(),
+            last: Box::new(Error::Partition { topic, partition, code: ErrorCode::RequestTimedOut, message }),
+        }
     }
 
     fn refused(&self, source: BuildError) -> Error {

@@ -1,5 +1,6 @@
 //! The producer: batches records per partition, sends them to the partitions' leaders, and reports the result of each.
 
+mod attempts;
 mod batch;
 mod delivery;
 mod meters;

@@ -60,6 +60,7 @@ struct PartitionQueue {
     topic_id: Uuid,
     index: i32,
     leader: Option<i32>,
+    leader_epoch: i32,
     /// The batch that accepts records.
     open: Option<Batch>,
     /// Full batches and those to be sent again, by number.
@@ -155,6 +156,7 @@ impl Queue {
             // The log of a new topic has no batches of this producer.
             slot.is_known &= slot.topic_id == topic.id;
             slot.topic_id = topic.id;
+            slot.leader_epoch = partition.leader_epoch;
             slot.set_leader(partition.leader);
         }
         known.recount(topic).iter().for_each(|gone| self.partitions[*gone].set_leader(None));
@@ -470,6 +472,7 @@ impl PartitionQueue {
             topic_id: Uuid::ZERO,
             index,
             leader: None,
+            leader_epoch: -1,
             open: None,
             sealed: VecDeque::new(),
             in_flight: Vec::new(),
@@ -574,6 +577,7 @@ impl PartitionQueue {
         }
         let mut batch = self.sealed.pop_front().expect("something is due");
         batch.topic_id = self.topic_id;
+        batch.leader_epoch = self.leader_epoch;
         if let Some(identity) = self.identity.filter(|_| idempotence && batch.stamp.is_none()) {
             batch.stamp = Some(SequenceStamp { identity, sequence: self.next_sequence });
             self.next_sequence = sequence_after(self.next_sequence, batch.records_count);

@@ -43,6 +43,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The answer to one request, with the batches that were sent.
 struct CompletedRequest {
     batches: Vec<Batch>,
+    /// The size of the encoded batches.
+    bytes: usize,
     connection: Arc<Connection>,
     response: Result<ProduceResponse, Error>,
     latency: Duration,
@@ -87,7 +89,7 @@ pub(super) async fn run(shared: Arc<Shared>, broker: i32, work: Arc<Notify>) {
             if in_flight.is_empty() {
                 monitor.heard();
             }
-            let mut has_response = false;
+            let mut answered_bytes = None;
             let begun = {
                 let mut begun =
                     pin!(send_request(&shared, broker, &mut connection, &mut limits, &mut due.batches));
@@ -98,15 +100,15 @@ pub(super) async fn run(shared: Arc<Shared>, broker: i32, work: Arc<Notify>) {
                         Some(completed) = in_flight.next(), if !in_flight.is_empty() => {
                             let completed: CompletedRequest = completed;
                             monitor.heard();
-                            has_response |= completed.response.is_ok();
+                            answered_bytes = answered_bytes.max(completed.response.is_ok().then_some(completed.bytes));
                             complete_request(&shared, completed);
                         }
                         () = monitor.superseded(&shared, broker) => break Err(silent(broker)),
                     }
                 }
             };
-            if has_response {
-                limits.handle_response();
+            if let Some(bytes) = answered_bytes {
+                limits.handle_success(bytes);
             }
             match begun.map_err(|error| limits.explain(error)) {
                 Ok(Some(response)) => in_flight.push(response),
@@ -131,7 +133,7 @@ pub(super) async fn run(shared: Arc<Shared>, broker: i32, work: Arc<Notify>) {
                 let mut completed: CompletedRequest = completed;
                 monitor.heard();
                 match &mut completed.response {
-                    Ok(_) => limits.handle_response(),
+                    Ok(_) => limits.handle_success(completed.bytes),
                     Err(error) => *error = limits.explain(error.clone()),
                 }
                 if completed.response.as_ref().is_err_and(Error::is_connection)
@@ -213,10 +215,11 @@ async fn send_request(
     if batches.is_empty() {
         return Ok(None);
     }
-    limits.handle_request(
-        records.iter().map(Bytes::len).sum(),
-        request.topic_data.iter().map(|topic| &topic.name),
-    );
+    let bytes = records.iter().map(Bytes::len).sum();
+    limits.handle_request(bytes, request.topic_data.iter().map(|topic| &topic.name));
+    for batch in batches.iter_mut() {
+        batch.attempts.begin((broker, batch.leader_epoch), bytes);
+    }
     let answered = shared.options.acks != Acks::None;
     let delivery_max = shared.options.delivery_max;
     let begun = Instant::now();
@@ -225,6 +228,7 @@ async fn send_request(
         timeout(delivery_max, sent).await.map_err(|_elapsed| overdue(&connection, delivery_max))??;
     let batches = std::mem::take(batches);
     let Some(pending) = pending else {
+        limits.handle_success(bytes);
         let written = BatchReceipt { base_offset: None, log_append_time_ms: None };
         shared.complete(batches.into_iter().map(|batch| (batch, ProduceOutcome::Written(written))));
         return Ok(None);
@@ -237,7 +241,7 @@ async fn send_request(
             Ok(Err(error)) => Err(error),
             Err(_elapsed) => Err(overdue(&connection, delivery_max)),
         };
-        CompletedRequest { batches, connection, response, latency: begun.elapsed() }
+        CompletedRequest { batches, bytes, connection, response, latency: begun.elapsed() }
     }))
 }
 
@@ -253,9 +257,7 @@ fn build(shared: &Shared, limits: &mut SizeLimits, batches: &mut Vec<Batch>) -> 
     };
     let mut encoded: Vec<(Batch, Bytes)> = Vec::with_capacity(batches.len());
     for mut batch in batches.drain(..) {
-        let checked = batch.encode().and_then(|records| {
-            limits.check(&batch.completion.topic, batch.completion.partition, records.len()).map(|()| records)
-        });
+        let checked = batch.encode().and_then(|records| limits.check(&mut batch).map(|()| records));
         match checked {
             Ok(records) => encoded.push((batch, records)),
             Err(error) => {
@@ -296,9 +298,9 @@ fn complete_request(shared: &Shared, completed: CompletedRequest) {
     for node in response.iter().flat_map(|response| &response.node_endpoints) {
         client.update_address(node.node_id, &node.host, node.port);
     }
-    let outcomes = completed.batches.into_iter().map(|batch| {
+    let outcomes = completed.batches.into_iter().map(|mut batch| {
         let outcome = match &response {
-            Ok(response) => judge(client, &batch, response),
+            Ok(response) => judge(client, &mut batch, response),
             Err(error) => outcome_of_error(error),
         };
         let outcome = split_if_too_large(shared, &batch, outcome);
@@ -312,6 +314,10 @@ fn complete_request(shared: &Shared, completed: CompletedRequest) {
 fn split_if_too_large(shared: &Shared, batch: &Batch, outcome: ProduceOutcome) -> ProduceOutcome {
     let ProduceOutcome::Refused(error) = outcome else { return outcome };
     let too_large = matches!(error.code(), Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge));
+    // A limit may have been lowered since that attempt.
+    if too_large && batch.attempts.has_unanswered() {
+        return ProduceOutcome::Refused(batch.unknown_outcome(&error.to_string()));
+    }
     if !too_large || batch.records_count < 2 {
         return ProduceOutcome::Refused(error);
     }
@@ -343,7 +349,7 @@ fn outcome_of_error(error: &Error) -> ProduceOutcome {
     }
 }
 
-fn judge(client: &Client, batch: &Batch, response: &ProduceResponse) -> ProduceOutcome {
+fn judge(client: &Client, batch: &mut Batch, response: &ProduceResponse) -> ProduceOutcome {
     let completion = &batch.completion;
     let partition_response = response
         .responses
@@ -367,6 +373,7 @@ fn judge(client: &Client, batch: &Batch, response: &ProduceResponse) -> ProduceO
             ProduceOutcome::Written(BatchReceipt { base_offset: None, log_append_time_ms: None })
         }
         code => {
+            batch.attempts.handle_error(code);
             let error = Error::Partition {
                 topic: completion.topic.to_string(),
                 partition: completion.partition,

@@ -13,6 +13,7 @@ use ottla_protocol::wire::Str;
 use ottla_transport::client::ClientError;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::batch::Batch;
 use crate::error::{Error, REQUEST_LIMIT};
 use crate::retry::Backoff;
 use crate::{Client, Resource};
@@ -31,15 +32,18 @@ pub(super) const BATCH_OVERHEAD_BYTES: usize = 512;
 /// What is known of the size limits of one broker.
 pub(super) struct SizeLimits {
     broker: i32,
-    /// Set from a connection's first request until a response arrives.
+    /// Set from a large request until one of at least that size succeeds.
     series: Option<Series>,
     learned: Option<Learned>,
 }
 
-/// Connections in quick succession on which no request has had a response.
+/// Large requests that have not succeeded, on connections in quick succession.
 struct Series {
-    connected: Instant,
+    /// The time of the first request, or of the last close.
+    at: Instant,
     closes: u32,
+    /// Whether the current connection has had such a request.
+    is_sent: bool,
     /// The size and the topics of the largest request.
     bytes: usize,
     topics: Vec<Str>,
@@ -59,19 +63,14 @@ impl SizeLimits {
 
     /// To be called for each new connection. Returns the broker's limit for requests if it has just been looked up. Cancel-safe.
     pub async fn handle_connection(&mut self, client: &Client) -> Option<usize> {
-        let connected = Instant::now();
         self.learned.take_if(|learned| learned.at.elapsed() > MEMORY);
-        self.series = Some(match self.series.take().filter(|series| series.connected.elapsed() < MEMORY) {
-            Some(series) => Series { connected, closes: series.closes + 1, ..series },
-            None => {
-                Series { connected, closes: 0, bytes: 0, topics: Vec::new(), backoff: Backoff::default() }
-            }
-        });
-        let series = self.series.as_mut().filter(|series| series.is_suspect())?;
-        if let Some(learned) = &self.learned {
-            if learned.request_bytes.is_none() {
-                sleep(series.backoff.next()).await;
-            }
+        self.series.take_if(|series| series.at.elapsed() > MEMORY);
+        let series = self.series.as_mut()?;
+        if !series.count_close() {
+            return None;
+        }
+        if self.learned.is_some() {
+            sleep(series.backoff.next()).await;
             return None;
         }
         let of_topics = series
@@ -88,21 +87,41 @@ impl SizeLimits {
     }
 
     pub fn handle_request<'a>(&mut self, bytes: usize, topics: impl Iterator<Item = &'a Str>) {
-        if let Some(series) = self.series.as_mut().filter(|series| bytes > series.bytes) {
+        if bytes < SUSPECT_BYTES_MIN {
+            return;
+        }
+        self.series.take_if(|series| series.at.elapsed() > MEMORY);
+        let series = self.series.get_or_insert_with(|| Series {
+            at: Instant::now(),
+            closes: 0,
+            is_sent: true,
+            bytes: 0,
+            topics: Vec::new(),
+            backoff: Backoff::default(),
+        });
+        series.is_sent = true;
+        if bytes > series.bytes {
             (series.bytes, series.topics) = (bytes, topics.cloned().collect());
         }
     }
 
-    pub fn handle_response(&mut self) {
-        self.series = None;
+    /// To be called when a request has a response, or has been written with `acks=0`. It proves nothing about larger requests.
+    pub fn handle_success(&mut self, bytes: usize) {
+        self.series.take_if(|series| bytes >= series.bytes);
     }
 
-    /// Fails for an encoded batch that is known to be too large.
-    pub fn check(&mut self, topic: &Str, partition: i32, bytes: usize) -> Result<(), Error> {
+    /// Fails for an encoded batch that is known to be too large. The error is `MessageTooLarge` only if no attempt can have written it.
+    pub fn check(&mut self, batch: &mut Batch) -> Result<(), Error> {
         let Some(learned) = self.learned.as_ref().filter(|learned| learned.at.elapsed() <= MEMORY) else {
             return Ok(());
         };
-        let of_broker = learned.request_bytes.filter(|limit| bytes + BATCH_OVERHEAD_BYTES > *limit);
+        if let Some(limit) = learned.request_bytes {
+            batch.attempts.dismiss_above((self.broker, batch.leader_epoch), limit);
+        }
+        let (topic, bytes) = (&batch.completion.topic, batch.encoded_bytes());
+        // Only the broker can tell whether it has the batch, so it is asked if the request may fit.
+        let overhead = if batch.attempts.may_have_written() { 0 } else { BATCH_OVERHEAD_BYTES };
+        let of_broker = learned.request_bytes.filter(|limit| bytes + overhead > *limit);
         let limit = match (of_broker, learned.batch_bytes.get(topic).filter(|limit| bytes > **limit)) {
             (Some(limit), _) => format!("{REQUEST_LIMIT}={limit} of broker {}", self.broker),
             (None, Some(limit)) => format!("{BATCH_LIMIT}={limit} of the topic"),
@@ -110,19 +129,24 @@ impl SizeLimits {
         };
         // The closed connections are explained.
         self.series = None;
-        let message = Some(format!("a batch of {bytes} bytes exceeds {limit}"));
+        let reason = format!("a batch of {bytes} bytes exceeds {limit}");
+        if batch.attempts.may_have_written() {
+            return Err(batch.unknown_outcome(&reason));
+        }
         Err(Error::Partition {
             topic: topic.to_string(),
-            partition,
+            partition: batch.completion.partition,
             code: ErrorCode::MessageTooLarge,
-            message,
+            message: Some(reason),
         })
     }
 
     /// Names the size in the error of a closed connection, if it may be the cause.
     pub fn explain(&self, error: Error) -> Error {
-        let is_limit_unknown = self.learned.as_ref().is_none_or(|learned| learned.request_bytes.is_none());
-        match (error, self.series.as_ref().filter(|series| series.is_suspect() && is_limit_unknown)) {
+        let limit = self.learned.as_ref().and_then(|learned| learned.request_bytes);
+        let may_exceed =
+            |series: &Series| limit.is_none_or(|limit| series.bytes + BATCH_OVERHEAD_BYTES > limit);
+        match (error, self.series.as_ref().filter(|series| series.is_suspect() && may_exceed(series))) {
             (Error::Connection { broker, source: ClientError::Closed(_) }, Some(series)) => {
                 let reason = format!(
                     "the broker closes each connection at a request of {} bytes, which probably exceeds its {REQUEST_LIMIT}",
@@ -136,8 +160,17 @@ impl SizeLimits {
 }
 
 impl Series {
+    /// Handles the end of a connection. Returns whether the size of a request is a likely cause.
+    fn count_close(&mut self) -> bool {
+        if !std::mem::take(&mut self.is_sent) {
+            return false;
+        }
+        (self.at, self.closes) = (Instant::now(), self.closes + 1);
+        self.is_suspect()
+    }
+
     fn is_suspect(&self) -> bool {
-        self.closes >= SUSPECT_CLOSES_MIN && self.bytes >= SUSPECT_BYTES_MIN
+        self.closes >= SUSPECT_CLOSES_MIN && self.at.elapsed() <= MEMORY
     }
 }
 
@@ -145,4 +178,25 @@ impl Series {
 async fn look_up(client: &Client, resource: Resource, key: &str) -> Option<usize> {
     let entries = timeout(LOOKUP_MAX, client.admin().describe_configs(&resource)).await.ok()?.ok()?;
     entries.into_iter().find(|entry| entry.key == key)?.value?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_success_of_a_request_as_large_ends_a_series() {
+        let (mut limits, large) = (SizeLimits::new(1), 4 * SUSPECT_BYTES_MIN);
+        for is_suspect in [false, true] {
+            for bytes in [10, 2 * SUSPECT_BYTES_MIN, large] {
+                limits.handle_request(bytes, std::iter::empty());
+                if bytes < large {
+                    limits.handle_success(bytes);
+                }
+            }
+            assert_eq!(limits.series.as_mut().unwrap().count_close(), is_suspect);
+        }
+        limits.handle_success(large);
+        assert!(limits.series.is_none());
+    }
 }

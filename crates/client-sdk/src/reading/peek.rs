@@ -26,6 +26,8 @@ pub enum Peeked {
     NothingBefore(i64),
     /// The first batch did not fit into the response.
     TooLarge,
+    /// Nothing is known yet, because too many partitions had to be read one by one. The caller can ask again.
+    Postponed,
 }
 
 impl SingleFetcher {
@@ -58,7 +60,7 @@ impl SingleFetcher {
             let request = fetch_request(&reads, FETCH_BYTES_MAX);
             let response = connection.call_within(&request, version, self.client.request_max()).await?;
             let (mut found, doubtful) = judge(response, is_compacted);
-            for read in reads.iter().filter(|read| doubtful.contains(&read.place)).take(SINGLE_READS_MAX) {
+            for read in reads.iter().filter(|read| doubtful.contains(&read.place)) {
                 if let Some(peeked) =
                     self.attempt(leader, read).await.ok().and_then(|it| first_of(it.batches))
                 {
@@ -90,6 +92,8 @@ fn judge(
                 // A quota has withheld the records.
             } else if has_batch && !has_open_transaction && !is_compacted(&place.topic) {
                 found.insert(place, Peeked::TooLarge);
+            } else if doubtful.len() == SINGLE_READS_MAX {
+                found.insert(place, Peeked::Postponed);
             } else {
                 // Brokers return the first batch of a response whatever its size (KIP-74).
                 doubtful.push(place);
@@ -102,4 +106,22 @@ fn judge(
 fn first_of(batches: FetchedBatches) -> Option<Peeked> {
     let (next, _) = batches.end()?;
     Some(batches.first_visible_batch().ok()?.map_or(Peeked::NothingBefore(next), Peeked::Records))
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::generated::fetch::{FetchableTopicResponse, PartitionData};
+
+    use super::*;
+
+    #[test]
+    fn partitions_beyond_the_limit_of_single_reads_are_postponed() {
+        let empty = |partition_index| PartitionData { partition_index, ..Default::default() };
+        let topic =
+            FetchableTopicResponse { partitions: (0..100).map(empty).collect(), ..Default::default() };
+        let (found, doubtful) =
+            judge(FetchResponse { responses: vec![topic], ..Default::default() }, &|_| true);
+        assert_eq!(doubtful.len(), SINGLE_READS_MAX);
+        assert_eq!(Vec::from_iter(found.into_values()), [Peeked::Postponed; 100 - SINGLE_READS_MAX]);
+    }
 }

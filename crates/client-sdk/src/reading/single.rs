@@ -2,13 +2,15 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::records::BatchHeader;
 use tokio::sync::OnceCell;
+use tokio::time::sleep;
 
 use super::attempt::{PartitionRead, ReadContent, ReadOutcome, is_stored_locally};
 use crate::connection::Connection;
@@ -21,6 +23,8 @@ use crate::{Client, TopicPartition};
 const WAIT_MS_MAX: i32 = 500;
 /// Pauses for a quota that do not count towards the time limit of a fetch.
 const THROTTLES_MAX: usize = 20;
+/// The pause before a fetch at the end of a log is repeated.
+const END_PAUSE: Duration = Duration::from_millis(50);
 
 /// Fetches from leaders, over one dedicated connection to each. Fetches may run concurrently.
 #[derive(Debug)]
@@ -28,6 +32,8 @@ pub struct SingleFetcher {
     pub(super) client: Client,
     isolation: Isolation,
     connections: Mutex<HashMap<i32, Arc<OnceCell<Connection>>>>,
+    /// The offset of each partition's last fetch that was at or beyond its end.
+    ends: Mutex<HashMap<TopicPartition, i64>>,
 }
 
 /// The complete batches of one fetch. A gap that compaction has left counts as a batch without records.
@@ -55,10 +61,17 @@ impl SingleFetcher {
     /// Opens no connection yet.
     #[must_use]
     pub fn new(client: &Client, isolation: Isolation) -> SingleFetcher {
-        SingleFetcher { client: client.clone(), isolation, connections: Mutex::default() }
+        SingleFetcher {
+            client: client.clone(),
+            isolation,
+            connections: Mutex::default(),
+            ends: Mutex::default(),
+        }
     }
 
     /// Fetches up to `bytes_max`, or one larger batch. Retries until the result advances beyond `offset`, unless that is the end.
+    ///
+    /// Brokers respond immediately at the end, and the end that a new leader reports may lag behind. So a repeated fetch pauses first.
     pub fn fetch<'a>(
         &'a self,
         place: &'a TopicPartition,
@@ -66,6 +79,10 @@ impl SingleFetcher {
         bytes_max: usize,
     ) -> BoxFuture<'a, Result<Fetched, Error>> {
         Box::pin(async move {
+            let is_repeated = self.ends().get(place) == Some(&offset);
+            if is_repeated {
+                sleep(END_PAUSE).await;
+            }
             let new_retries =
                 || Retries::new(format!("reading {place} at offset {offset}"), self.client.call_max());
             let (mut retries, mut throttles) = (new_retries(), 0);
@@ -84,7 +101,14 @@ impl SingleFetcher {
                     }
                 };
                 match attempt {
-                    Ok(fetched) => return Ok(fetched),
+                    Ok(fetched) => {
+                        if offset >= fetched.end {
+                            self.ends().insert(place.clone(), offset);
+                        } else if is_repeated {
+                            self.ends().remove(place);
+                        }
+                        return Ok(fetched);
+                    }
                     Err(error)
                         if error.code() == Some(ErrorCode::ThrottlingQuotaExceeded)
                             && throttles < THROTTLES_MAX =>
@@ -140,6 +164,10 @@ impl SingleFetcher {
             });
         }
         Ok(Fetched { offsets, size_bytes: batches.charged_bytes, end, batches })
+    }
+
+    fn ends(&self) -> MutexGuard<'_, HashMap<TopicPartition, i64>> {
+        self.ends.lock().expect("no panic under this lock")
     }
 
     pub(super) fn slot(&self, broker: i32) -> Arc<OnceCell<Connection>> {

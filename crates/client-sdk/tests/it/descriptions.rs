@@ -50,7 +50,14 @@ pub fn answer(call: &mut Call, state: &mut BrokerState) -> Bytes {
         }
         ApiKey::DescribeConfigs => {
             let request: DescribeConfigsRequest = call.read();
-            let results = vec![DescribeConfigsResult { configs: vec![key(&request)], ..Default::default() }];
+            state.config_requests += 1;
+            let limit = state.request_bytes_max.map(|bytes| DescribeConfigsResourceResult {
+                name: "socket.request.max.bytes".into(),
+                value: Some(bytes.to_string().as_str().into()),
+                ..Default::default()
+            });
+            let configs = [key(&request)].into_iter().chain(limit).collect();
+            let results = vec![DescribeConfigsResult { configs, ..Default::default() }];
             call.frame(&DescribeConfigsResponse { results, ..Default::default() })
         }
         ApiKey::DescribeGroups => {

@@ -46,6 +46,8 @@ pub struct BrokerState {
     pub cluster_id: Option<&'static str>,
     /// The address of a second broker in metadata.
     pub peer: Option<SocketAddr>,
+    /// The address of the first broker in metadata, if this one is its `peer`.
+    pub leader: Option<SocketAddr>,
     /// The version of each ApiVersions request.
     pub greetings: Vec<i16>,
     pub topic_id: Uuid,
@@ -62,6 +64,26 @@ pub struct BrokerState {
     pub coming: Vec<u8>,
     /// Records before this offset were deleted.
     pub start: i64,
+    /// The end of the log, if it is after the last batch.
+    pub end: Option<i64>,
+    /// Records before this offset are only in tiered storage.
+    pub local_start: i64,
+    /// Number of requests for `local_start`.
+    pub local_start_requests: usize,
+    /// Whether consumers with a rack are sent to the `peer`.
+    pub prefers_peer: bool,
+    /// Number of fetches that do not wait.
+    pub probes: usize,
+    /// Number of DescribeConfigs requests.
+    pub config_requests: usize,
+    /// The connection is closed at a larger Produce request.
+    pub request_bytes_max: Option<usize>,
+    /// Larger batches are refused.
+    pub batch_bytes_max: usize,
+    /// The number of records in each accepted batch.
+    pub produced: Vec<i64>,
+    /// For each of the next accepted batches, the connection is closed without a response, and the state is changed like this.
+    pub produce_losses: Vec<fn(&mut BrokerState)>,
     /// Aborted transactions, each with the offset of its marker.
     pub aborted: Vec<(AbortedTransaction, i64)>,
     /// APIs with the first and last version that are served.
@@ -114,6 +136,7 @@ impl BrokerState {
         BrokerState {
             cluster_id: None,
             peer: None,
+            leader: None,
             greetings: Vec::new(),
             topic_id,
             partitions_count: 1,
@@ -123,6 +146,16 @@ impl BrokerState {
             batches,
             coming: Vec::new(),
             start: 0,
+            end: None,
+            local_start: 0,
+            local_start_requests: 0,
+            prefers_peer: false,
+            probes: 0,
+            config_requests: 0,
+            request_bytes_max: None,
+            batch_bytes_max: usize::MAX,
+            produced: Vec::new(),
+            produce_losses: Vec::new(),
             aborted: Vec::new(),
             served,
             fetches: Vec::new(),
@@ -145,7 +178,7 @@ impl BrokerState {
             (batch.header().base_offset.0, batch.header().next_offset().0)
         });
         let first = offsets.next().unwrap_or_default();
-        (first.0.max(self.start), offsets.last().unwrap_or(first).1)
+        (first.0.max(self.start), self.end.unwrap_or(offsets.last().unwrap_or(first).1))
     }
 
     /// The batches from the one that contains `offset`.
@@ -256,6 +289,7 @@ impl Service for MockService {
     fn call(&self, _connection: &Arc<ConnectionInfo>, frame: Bytes) -> Reply {
         let number = |at: usize| i16::from_be_bytes([frame[at], frame[at + 1]]);
         let (api, version) = (ApiKey::from_i16(number(0)).unwrap(), number(2));
+        let frame_bytes = frame.len();
         let mut reader = Reader::new(frame);
         let header = RequestHeader::read(&mut reader, api.request_header_version(version));
         let mut call = Call { api, version, correlation_id: header.correlation_id, reader };
@@ -280,7 +314,7 @@ impl Service for MockService {
             ApiKey::Metadata => self.answer_metadata(&mut call, &mut state),
             ApiKey::ListOffsets => {
                 let request = call.read();
-                let frame = call.frame(&list_offsets(&state, &request));
+                let frame = call.frame(&list_offsets(&mut state, &request));
                 let coming = std::mem::take(&mut state.coming);
                 state.batches.extend(coming);
                 Reply::bytes(frame)
@@ -302,8 +336,19 @@ impl Service for MockService {
                 })
             }
             ApiKey::Produce if state.transactions.is_none() => {
-                let request = call.read();
-                Reply::bytes(call.frame(&produce(&state, &request)))
+                if state.request_bytes_max.is_some_and(|limit| frame_bytes > limit) {
+                    return Reply::Close("the request is too large".into());
+                }
+                let request: ProduceRequest = call.read();
+                let frame = call.frame(&produce(&mut state, &request));
+                match state.produce_losses.pop() {
+                    Some(change) => {
+                        change(&mut state);
+                        Reply::Close("the response is lost".into())
+                    }
+                    None if request.acks == 0 => Reply::None,
+                    None => Reply::bytes(frame),
+                }
             }
             _ => {
                 let answer =
@@ -363,7 +408,7 @@ impl MockService {
             port: at.port().into(),
             ..MetadataResponseBroker::default()
         };
-        let mut brokers = vec![broker(BROKER, self.address)];
+        let mut brokers = vec![broker(BROKER, state.leader.unwrap_or(self.address))];
         brokers.extend(state.peer.map(|address| broker(BROKER + 1, address)));
         if std::mem::take(&mut state.names_dead) {
             brokers.push(broker(BROKER + 1, SocketAddr::from((Ipv4Addr::LOCALHOST, 1))));
@@ -396,7 +441,7 @@ impl MockService {
 }
 
 /// Finds no record for any timestamp. The last record has the highest timestamp.
-fn list_offsets(state: &BrokerState, request: &ListOffsetsRequest) -> ListOffsetsResponse {
+fn list_offsets(state: &mut BrokerState, request: &ListOffsetsRequest) -> ListOffsetsResponse {
     let (first, end) = state.bounds();
     let asked = &request.topics[0].partitions[0];
     let partition = ListOffsetsPartitionResponse {
@@ -405,6 +450,10 @@ fn list_offsets(state: &BrokerState, request: &ListOffsetsRequest) -> ListOffset
             -2 => first,
             -1 => end,
             -3 => end - 1,
+            -4 => {
+                state.local_start_requests += 1;
+                state.local_start
+            }
             _time => -1,
         },
         leader_epoch: state.leader_epoch,
@@ -432,11 +481,16 @@ fn ends(state: &BrokerState, request: &OffsetForLeaderEpochRequest) -> OffsetFor
 }
 
 /// Acknowledges everything unless there is a refusal, and stores nothing.
-fn produce(state: &BrokerState, request: &ProduceRequest) -> ProduceResponse {
+fn produce(state: &mut BrokerState, request: &ProduceRequest) -> ProduceResponse {
     let topic = &request.topic_data[0];
+    let bytes = topic.partition_data[0].records.as_bytes().unwrap();
+    let error = if bytes.len() > state.batch_bytes_max { ErrorCode::MessageTooLarge } else { state.refusal };
+    if error == ErrorCode::None {
+        state.produced.extend(Batches::new(bytes).map(|batch| batch.unwrap().header().next_offset().0));
+    }
     let partition = PartitionProduceResponse {
         index: topic.partition_data[0].index,
-        error_code: state.refusal.code(),
+        error_code: error.code(),
         ..PartitionProduceResponse::default()
     };
     let topic = TopicProduceResponse {
@@ -467,13 +521,16 @@ fn fetch(state: &mut BrokerState, request: &FetchRequest, version: i16) -> (Fetc
         ErrorCode::None
     };
     data.error_code = error.code();
-    if error == ErrorCode::None {
+    state.probes += usize::from(request.max_wait_ms == 0);
+    if state.prefers_peer && !request.rack_id.is_empty() {
+        data.preferred_read_replica = BROKER + 1;
+    } else if error == ErrorCode::None {
         data.records = Records::Bytes(state.from(asked.fetch_offset));
         let open = state.aborted.iter().filter(|(_, end)| *end >= asked.fetch_offset);
         let open = open.map(|(transaction, _)| transaction.clone()).collect();
         data.aborted_transactions = (request.isolation_level == 1).then_some(open);
     }
-    let is_news = error != ErrorCode::None || asked.fetch_offset < end;
+    let is_news = error != ErrorCode::None || data.records.as_bytes().is_some_and(|bytes| !bytes.is_empty());
     let topic = FetchableTopicResponse {
         topic: topic.topic.clone(),
         topic_id: topic.topic_id,
