@@ -267,6 +267,7 @@ impl Client {
                 login: None,
                 tokens: None,
                 tls: None,
+                any_throttle: Arc::default(),
             },
             tls: None,
             call_max: Duration::from_secs(60),
@@ -397,6 +398,10 @@ impl Client {
 
     pub(crate) fn call_max(&self) -> Duration {
         self.shared.options.call_max
+    }
+
+    pub(crate) fn throttled_until(&self) -> Option<Instant> {
+        self.shared.options.connection.any_throttle.end()
     }
 
     pub(crate) fn unknown_topic_max(&self) -> Duration {

@@ -55,6 +55,8 @@ pub(crate) struct ConnectionOptions {
     /// Never set together with `login`.
     pub tokens: Option<Arc<Tokens>>,
     pub tls: Option<Arc<ClientTls>>,
+    /// The pauses of all connections that were opened with these options. Nothing waits for it.
+    pub any_throttle: Arc<Throttle>,
 }
 
 impl ConnectionOptions {
@@ -83,6 +85,7 @@ pub(crate) struct Connection {
     /// Half of the time until the broker requires the client to log in again (KIP-368).
     renew_at: Option<Instant>,
     throttle: Throttle,
+    any_throttle: Arc<Throttle>,
 }
 
 impl Connection {
@@ -166,6 +169,7 @@ impl Connection {
         let mut connection = Connection {
             renew_at,
             throttle: Throttle::default(),
+            any_throttle: options.any_throttle.clone(),
             transport,
             address: broker,
             versions: HashMap::new(),
@@ -395,6 +399,7 @@ impl Connection {
         let produce = self.versions.get(&ApiKey::Produce.code());
         if produce.is_none_or(|(_, newest)| *newest >= PRODUCE_PAUSES_SINCE) {
             self.throttle.begin(response.throttle_time_ms());
+            self.any_throttle.begin(response.throttle_time_ms());
         }
         Ok(())
     }
@@ -459,6 +464,7 @@ mod tests {
         });
         let options = ConnectionOptions {
             client_id: "test".to_owned(),
+            any_throttle: Arc::default(),
             connect_max: Duration::from_secs(60),
             request_max: Duration::from_secs(2),
             login: None,

@@ -63,7 +63,7 @@ pub enum Error {
         is_retriable: bool,
     },
     /// The call did not succeed before its deadline, retries included.
-    #[error("{what} did not succeed within {after:.1?}; last: {last}")]
+    #[error("{what} did not succeed {}; last: {last}", within(*after))]
     TimedOut {
         /// What was attempted.
         what: String,
@@ -498,6 +498,14 @@ fn because(cause: Option<&Error>) -> String {
     cause.map(|cause| format!(": {cause}")).unwrap_or_default()
 }
 
+/// A call may have had no time at all: its caller's time was over, or it was closed.
+fn within(limit: Duration) -> String {
+    if limit < Duration::from_millis(1) { "in time".to_owned() } else { format!("within {limit:.1?}") }
+}
+
+/// Precedes the name in a broker's refusal of an unknown setting, after `Unknown topic` or the like.
+pub const UNKNOWN_CONFIG_NAME: &str = " config name: ";
+
 fn diverges(at: Option<i64>) -> String {
     at.map(|offset| format!(" from {offset} on")).unwrap_or_default()
 }
@@ -538,6 +546,9 @@ fn why(code: ErrorCode, said: &Option<String>) -> String {
         }
         (_, Some(said)) if code == ErrorCode::MessageTooLarge && said.contains(REQUEST_LIMIT) => {
             format!("{said}: send smaller records, or raise that setting and the topic's max.message.bytes")
+        }
+        (_, Some(said)) if code == ErrorCode::InvalidConfig && said.contains(UNKNOWN_CONFIG_NAME) => {
+            format!("correct the name of the setting ({said})")
         }
         // Also the code for a group of another type, which Kafka tells only in words.
         (_, Some(said)) if code == ErrorCode::GroupIdNotFound && said.contains(IS_NOT_A) => {

@@ -20,6 +20,7 @@ pub use crate::admin::findings::overdue::Overdue;
 pub use crate::admin::findings::wording::{command, counted, option};
 pub use crate::admin::group_types::streams_group;
 use crate::connection::Connection;
+pub use crate::error::UNKNOWN_CONFIG_NAME;
 use crate::message::api_key;
 pub use crate::reading::aborted::AbortedFilter;
 pub use crate::reading::attempt::{PartitionRead, ReadContent, ReadOutcome, is_stored_locally};
@@ -51,6 +52,12 @@ pub fn time_limits(client: &Client) -> TimeLimits {
         request_max: client.request_max(),
         unknown_topic_max: client.unknown_topic_max(),
     }
+}
+
+/// The end of the last pause that a quota has demanded of any connection of this client.
+#[must_use]
+pub fn throttled_until(client: &Client) -> Option<tokio::time::Instant> {
+    client.throttled_until()
 }
 
 /// `Ok` for the error code 0, otherwise what `error` returns.

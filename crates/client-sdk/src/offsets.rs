@@ -213,7 +213,7 @@ pub(crate) fn find<'a>(
             let Some(error) = last else { return Ok(found) };
             left.retain(|(place, _)| !found.contains_key(place));
             retries.pause(error).await?;
-            find_leaders(client, &left, retries.left()).await?;
+            find_leaders(client, &left, retries.left()).await.map_err(|error| retries.as_own(error))?;
         }
     })
 }

@@ -122,6 +122,14 @@ impl Retries {
         })
     }
 
+    /// Reports the timeout of a step between attempts, which only had the time that was [left](Self::left), as that of the call. If the
+    /// step has no error of its own, the cause is that of the last attempt.
+    pub fn as_own(&self, error: Error) -> Error {
+        let Error::TimedOut { last, .. } = error else { return error };
+        let is_silence = matches!(*last, Error::Refused { code: ErrorCode::RequestTimedOut, .. });
+        self.late(self.last.clone().filter(|_| is_silence).unwrap_or(*last))
+    }
+
     fn late(&self, last: Error) -> Error {
         let after = self.deadline - self.began;
         Error::TimedOut { what: self.what.clone(), after, last: Box::new(last) }
@@ -164,5 +172,17 @@ mod tests {
         let error = retries.attempt(std::future::pending::<Result<(), Error>>()).await.unwrap_err();
         let error = retries.pause(error).await.unwrap_err();
         assert!(error.to_string().starts_with("waiting did not succeed within"), "{error}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_step_that_has_no_time_left_does_not_hide_the_cause() {
+        let mut retries = Retries::new("looking up offsets", Duration::from_secs(1));
+        retries.pause(Error::partition("t", 1, ErrorCode::LeaderNotAvailable)).await.unwrap();
+        let step = Retries::new("asking for metadata", Duration::ZERO);
+        let error = step.attempt(std::future::pending::<Result<(), Error>>()).await.unwrap_err();
+        assert!(error.to_string().starts_with("asking for metadata did not succeed in time;"), "{error}");
+        let error = retries.as_own(error).to_string();
+        assert!(error.starts_with("looking up offsets did not succeed within 1.0s"), "{error}");
+        assert!(error.contains("t-1") && error.contains("has no leader"), "{error}");
     }
 }

@@ -37,7 +37,7 @@ impl Throttle {
         }
     }
 
-    fn end(&self) -> Option<Instant> {
+    pub fn end(&self) -> Option<Instant> {
         *self.0.lock().expect("no panic under this lock")
     }
 }

@@ -150,7 +150,10 @@ impl Admin {
                             false => retries.pause(error).await?,
                         }
                         if !is_throttled {
-                            self.client.refresh(&[], false, retries.left()).await?;
+                            self.client
+                                .refresh(&[], false, retries.left())
+                                .await
+                                .map_err(|error| retries.as_own(error))?;
                         }
                     }
                 }
@@ -206,7 +209,10 @@ impl Admin {
                 Err(error) => {
                     retries.pause(error).await?;
                     // The broker may restart at another address.
-                    self.client.refresh(&[], false, retries.left()).await?;
+                    self.client
+                        .refresh(&[], false, retries.left())
+                        .await
+                        .map_err(|error| retries.as_own(error))?;
                 }
             }
         }

@@ -496,7 +496,10 @@ impl Admin {
                 Ok(answers) => return Ok(answers),
                 Err(error) => retries.pause(error).await?,
             }
-            self.client.refresh(&topics, false, retries.left()).await?;
+            self.client
+                .refresh(&topics, false, retries.left())
+                .await
+                .map_err(|error| retries.as_own(error))?;
         }
     }
 }
