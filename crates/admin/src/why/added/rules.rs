@@ -276,9 +276,7 @@ impl Facts {
             return Beginning::Harmless;
         }
         let is_recent = self.first_record_ms.is_none_or(|ms| now_ms - ms <= FIRST_RECORD_AGE_MS_MAX);
-        match (is_assigned_later && is_recent) || (looks_added && self.past.empty_ms.is_none()) {
-            true => Beginning::Unknown,
-            false => Beginning::Harmless,
-        }
+        // A late first record alone is no evidence: any partition of a quiet topic may have one.
+        if is_assigned_later && is_recent { Beginning::Unknown } else { Beginning::Harmless }
     }
 }

@@ -146,13 +146,29 @@ fn a_consumer_that_resumes_at_the_end_has_skipped_nothing() {
 }
 
 #[test]
-fn without_evidence_the_check_is_incomplete_while_a_partition_looks_added() {
+fn a_late_first_record_alone_is_no_finding() {
     let mut partitions = forgotten(assigned(100, true));
     partitions[1].committed = Some(100);
-    assert!(check("Stable", &partitions, "incomplete").contains("Partition 1"));
-    partitions[1].first_record_ms = partitions[0].first_record_ms;
     check("Stable", &partitions, "");
+    (partitions[0].owner, partitions[1].owner) = (owner(1), owner(1));
+    check("Stable", &partitions, "");
+}
+
+#[test]
+fn an_unknown_start_makes_the_check_incomplete_for_a_day_if_the_partition_was_assigned_later() {
+    let mut partitions = assigned(100, true);
+    (partitions[1].committed, partitions[1].fetches) = (Some(100), Vec::new());
+    assert!(check("Stable", &partitions, "incomplete").contains("Partition 1"));
     (partitions[0].first_record_ms, partitions[1].first_record_ms) = (Some(1), Some(1_000_000));
+    check("Stable", &partitions, "");
+}
+
+#[test]
+fn a_reset_ends_the_finding_only_if_it_moves_the_offset_back() {
+    let mut partitions = assigned(100, true);
+    (partitions[1].committed, partitions[1].end) = (Some(120), 120);
+    check("Stable", &partitions, "new-partitions-skipped");
+    partitions[1].past.is_rewound = true;
     check("Stable", &partitions, "");
 }
 
