@@ -2,7 +2,8 @@
 //! only what the user is authorized to see.
 
 use futures_util::future::BoxFuture;
-use ottla_client_sdk::{Admin, Error, ErrorCode};
+use ottla_client_sdk::internals::UNKNOWN_CONFIG_NAME;
+use ottla_client_sdk::{Admin, Error, ErrorCode, Resource};
 use ottla_protocol::settings::typed::{distance, letters};
 
 use crate::lookups::{PATIENCE, briefly};
@@ -37,45 +38,71 @@ pub fn nearest_topic<'a>(admin: &'a Admin, name: &'a str) -> BoxFuture<'a, Optio
     })
 }
 
+/// `None` if the group itself exists.
 pub fn nearest_group<'a>(admin: &'a Admin, id: &'a str) -> BoxFuture<'a, Option<String>> {
     Box::pin(async move {
-        nearest(id, briefly(PATIENCE, admin.list_groups()).await?.iter().map(|group| group.id.as_str()))
+        let groups = briefly(PATIENCE, admin.list_groups()).await?;
+        nearest_unless_known(id, &Vec::from_iter(groups.into_iter().map(|group| group.id)))
     })
 }
 
+/// `None` if the subject itself exists.
 pub async fn nearest_subject(registry: &Registry, subject: &str) -> Option<String> {
     let subjects = tokio::time::timeout(PATIENCE, registry.subjects(false)).await.ok()?.ok()?;
-    nearest(subject, subjects.iter().map(String::as_str).filter(|_| !subjects.iter().any(|it| it == subject)))
+    nearest_unless_known(subject, &subjects)
 }
 
-/// The topic or group that was probably meant, if the error says that one does not exist. A cluster with ACLs says that the user is not
+fn nearest_unless_known(name: &str, known: &[String]) -> Option<String> {
+    if known.iter().any(|it| it == name) { None } else { nearest(name, known.iter().map(String::as_str)) }
+}
+
+/// The setting that was probably meant, if the error says that one is unknown.
+async fn nearest_setting(admin: &Admin, error: &Error) -> Option<String> {
+    let (Error::Topic { message, .. } | Error::Refused { message, .. }) = error else { return None };
+    let (_, key) = message.as_ref()?.split_once(UNKNOWN_CONFIG_NAME)?;
+    let resource = match error {
+        Error::Topic { topic, .. } => {
+            // A topic that could not be created has no settings to list, but all topics have the same ones.
+            let topics = briefly(PATIENCE, admin.list_topics()).await?;
+            let listed = topics.iter().find(|it| it.name.as_str() == topic).or(topics.first())?;
+            Resource::Topic(listed.name.to_string())
+        }
+        Error::Refused { what, .. } => match what.strip_prefix("group ") {
+            Some(group) => Resource::Group(group.to_owned()),
+            None => Resource::Broker(briefly(PATIENCE, admin.describe_cluster()).await?.brokers.first()?.id),
+        },
+        _ => return None,
+    };
+    let entries = briefly(PATIENCE, admin.describe_configs(&resource)).await?;
+    nearest_unless_known(key, &Vec::from_iter(entries.into_iter().map(|entry| entry.key)))
+}
+
+/// The topic, group or setting that was probably meant, if the error says that one does not exist. A cluster with ACLs says that the user is not
 /// authorized instead, so that counts too, unless the user can see that very name.
 pub fn meant_by<'a>(admin: &'a Admin, error: &'a Error) -> BoxFuture<'a, Option<String>> {
     Box::pin(async move {
-        let (name, known): (_, Vec<String>) = match error {
-            Error::TimedOut { last, .. } => return meant_by(admin, last).await,
+        match error {
+            Error::TimedOut { last, .. } => meant_by(admin, last).await,
             Error::Topic { topic, code, .. } | Error::Partition { topic, code, .. }
                 if matches!(
                     code,
                     ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed
                 ) =>
             {
-                (
-                    topic,
-                    briefly(PATIENCE, admin.list_topics())
-                        .await?
-                        .iter()
-                        .map(|it| it.name.to_string())
-                        .collect(),
-                )
+                let topics = briefly(PATIENCE, admin.list_topics()).await?;
+                nearest_unless_known(topic, &Vec::from_iter(topics.iter().map(|it| it.name.to_string())))
             }
             Error::Group {
                 group,
                 code: ErrorCode::GroupIdNotFound | ErrorCode::GroupAuthorizationFailed,
-            } => (group, briefly(PATIENCE, admin.list_groups()).await?.into_iter().map(|it| it.id).collect()),
-            _ => return None,
-        };
-        if known.contains(name) { None } else { nearest(name, known.iter().map(String::as_str)) }
+            } => nearest_group(admin, group).await,
+            // The form of a refusal that has a reason, or that concerns the group's settings.
+            Error::Refused { what, code: ErrorCode::GroupAuthorizationFailed, .. } => {
+                nearest_group(admin, what.strip_prefix("group ")?).await
+            }
+            _ if error.code() == Some(ErrorCode::InvalidConfig) => nearest_setting(admin, error).await,
+            _ => None,
+        }
     })
 }
 

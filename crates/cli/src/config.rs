@@ -8,11 +8,14 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
+use ottla_admin::brokers;
+use ottla_admin::lookups::{PATIENCE, briefly};
+use ottla_admin::names::nearest_group;
 use ottla_client_sdk::{Admin, ConfigEntry, Resource};
 use serde::Serialize;
 
 use crate::arguments;
-use crate::failure::NotFound;
+use crate::failure::{NotFound, Unavailable, did_you_mean};
 use crate::output::{Column, remark};
 use crate::session::Session;
 use change::alter;
@@ -100,7 +103,16 @@ impl ResourceArgs {
     async fn resource(&self, session: &Session) -> Result<Resource> {
         match self.kind {
             ResourceKind::Topic => Ok(Resource::Topic(self.name.clone())),
-            ResourceKind::Group => Ok(Resource::Group(self.name.clone())),
+            ResourceKind::Group => {
+                if let Some(meant) = nearest_group(&session.admin(), &self.name).await {
+                    remark(&format!(
+                        "warning: group {} was not found{}",
+                        self.name,
+                        did_you_mean(Some(&meant))
+                    ));
+                }
+                Ok(Resource::Group(self.name.clone()))
+            }
             ResourceKind::Broker if ["all", "<default>"].contains(&self.name.as_str()) => {
                 Ok(Resource::Brokers)
             }
@@ -109,11 +121,17 @@ impl ResourceArgs {
                     NotFound(format!("there is no broker {}: `ottla cluster` shows all brokers", self.name))
                 };
                 let id: i32 = self.name.parse().map_err(|_error| absent())?;
-                let cluster = session.admin().describe_cluster().await?;
-                match cluster.brokers.iter().any(|broker| broker.id == id) {
-                    true => Ok(Resource::Broker(id)),
-                    false => Err(absent().into()),
+                let admin = session.admin();
+                let cluster = admin.describe_cluster().await?;
+                if cluster.brokers.iter().any(|broker| broker.id == id) {
+                    return Ok(Resource::Broker(id));
                 }
+                let offline = briefly(PATIENCE, brokers::offline(&admin, &cluster)).await.unwrap_or_default();
+                if offline.iter().any(|broker| broker.id == id) {
+                    let why = format!("broker {id} is offline: start it to show or change its settings");
+                    return Err(Unavailable(why).into());
+                }
+                Err(absent().into())
             }
         }
     }

@@ -3,6 +3,7 @@
 mod decoding;
 mod fields;
 mod format;
+mod idle;
 mod latest;
 mod member;
 mod partitions;
@@ -10,6 +11,7 @@ mod pending;
 mod printer;
 mod ranges;
 mod share;
+mod tail;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -45,7 +47,7 @@ Examples:
   ottla consume orders                                # all existing records
   ottla consume orders --from end --follow            # new records only
   ottla consume orders --from 10m --to 5m             # from 10 to 5 minutes ago
-  ottla consume orders --from -3 --partitions 0       # the last three records of partition 0
+  ottla consume orders --tail 3                       # the last three records of each partition
   ottla consume orders --key order-17                 # all records with this key
   ottla consume orders --where 'total>100' --header tenant=acme
   ottla consume orders --filter \"status in ('PAID', 'SENT') and total > 100\"
@@ -69,6 +71,10 @@ pub struct ConsumeArgs {
     /// partitions without a committed offset
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = parse_offset_spec, long_help = format!("Where to start reading [default: beginning]. With --group, only beginning and end are allowed, and they apply to partitions without a committed offset. Accepts {OFFSET_SPEC_FORMS}"))]
     from: Option<OffsetSpec>,
+    /// Starts at the last COUNT records of each partition. Unlike --from -COUNT, it does not count transaction markers, aborted records or
+    /// records that compaction has removed
+    #[arg(long, value_name = "COUNT", value_parser = tail::parse_count, conflicts_with_all = ["from", "group", "share"])]
+    tail: Option<u64>,
     /// Where to stop reading, exclusive [default: the current end]
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = parse_offset_spec, conflicts_with_all = ["follow", "group"], long_help = format!("Where to stop reading, exclusive [default: the current end]. Accepts {OFFSET_SPEC_FORMS}"))]
     to: Option<OffsetSpec>,
@@ -91,7 +97,8 @@ pub struct ConsumeArgs {
     /// Exits after printing this many records
     #[arg(short = 'n', long, value_parser = units::parse_count)]
     count: Option<u64>,
-    /// Exits when no record has arrived for this long; in a group, the timer starts with the first assignment
+    /// Exits when no record has arrived for this long; in a group, the timer starts with the first assignment. Time in which a quota
+    /// throttles the command does not count
     #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
     idle_exit: Option<Duration>,
     /// Output template with the placeholders {topic}, {partition}, {offset}, {timestamp}, {key}, {value}, {headers}; {value} by

@@ -135,7 +135,7 @@ pub enum AcksArg {
     /// Only the leader.
     #[value(alias = "1")]
     Leader,
-    /// None: does not wait for acknowledgements.
+    /// None: does not wait for acknowledgements, so records that the broker refuses are lost without an error.
     #[value(alias = "0")]
     None,
 }
@@ -191,6 +191,8 @@ struct Deliveries {
     /// That refusal, until the principals that the leader tried have been printed.
     denial: Option<Error>,
     pending: VecDeque<Delivery>,
+    /// With `--acks none`, a record counts as sent although the broker may refuse it.
+    is_unconfirmed: bool,
     /// Whether the first record that fails ends the work.
     is_all_or_none: bool,
     /// The error of that record, which has not been printed.
@@ -233,7 +235,11 @@ pub async fn run(mut args: ProduceArgs, session: &mut Session) -> Result<ExitCod
     }
     let producer = session.start_producer(options, &args.topic).await?;
     let send_record = async |record: Record<'_>| producer.send(record).await;
-    let mut deliveries = Deliveries { denied: session.lacks_write(&args.topic), ..Deliveries::default() };
+    let mut deliveries = Deliveries {
+        denied: session.lacks_write(&args.topic),
+        is_unconfirmed: matches!(args.acks, AcksArg::None),
+        ..Deliveries::default()
+    };
     let mut stop = pin!(stopped());
     // Cancel-safe: a record is either sent or not, and sent ones are counted. A signal takes precedence, since it may
     // have ended the input, too.
@@ -434,6 +440,14 @@ async fn send(
     args.encoding.encode(&mut parsed)?;
     parsed.partition.take_if(|_| args.partitioner.is_some() || args.partition.is_some());
     checks.before_send().await?;
+    if deliveries.is_unconfirmed
+        && let Some(refusal) = checks.certain_refusal(&parsed).await
+    {
+        deliveries.sent += 1;
+        deliveries.add_failure(&refusal);
+        checks.report_creation().await;
+        return Ok(());
+    }
     let mut record = Record::to(&args.topic);
     if let Some(partition) = args.partition.or(parsed.partition) {
         record = record.partition(partition);
@@ -552,7 +566,8 @@ impl Deliveries {
             self.fatal.get_or_insert_with(|| error.clone());
         } else if self.reasons.len() < REASONS_TOLD_MAX {
             let reason = match error {
-                Error::Partition { code: ErrorCode::TopicAuthorizationFailed, .. } => self.denied.clone(),
+                Error::Partition { code: ErrorCode::TopicAuthorizationFailed, .. }
+                | Error::Topic { code: ErrorCode::TopicAuthorizationFailed, .. } => self.denied.clone(),
                 _ => error.to_string(),
             };
             if !self.reasons.contains(&reason) {
@@ -581,7 +596,10 @@ impl Deliveries {
         };
         let refused = counted(self.refused, "refused");
         let unknown = counted(self.unknown, "not acknowledged, may have been written");
-        format!("{} to {topic}{refused}{unknown}", records(self.sent - self.failed()))
+        let sent = self.sent - self.failed();
+        let how =
+            if self.is_unconfirmed && sent > 0 { " (sent, but not confirmed: --acks none)" } else { "" };
+        format!("{} to {topic}{how}{refused}{unknown}", records(sent))
     }
 }
 

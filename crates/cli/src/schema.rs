@@ -12,8 +12,8 @@ use ottla_admin::names::nearest_subject;
 use ottla_admin::schemas::{Compatibility, LEVELS, Registered, Registry, RegistryError, Verdict};
 use serde_json::json;
 
-use crate::failure::{Failures, UNHEALTHY, exit_code, is_broken_pipe, tell_with_name};
-use crate::output::OutputWriter;
+use crate::failure::{Failures, UNHEALTHY, did_you_mean, exit_code, is_broken_pipe, tell_with_name};
+use crate::output::{OutputWriter, remark};
 use crate::session::{confirm, connect};
 use crate::settings::Settings;
 use file::FileArgs;
@@ -191,6 +191,9 @@ async fn check(
 ) -> Result<ExitCode> {
     let subject = &file.subject;
     let verdict = registry.check(subject, &file.source(registry).await?, version, file.normalize).await?;
+    if matches!(verdict, Verdict::NewSubject) {
+        warn_if_misspelled(subject, registry).await;
+    }
     // The verdict stands without it: reading the level may need another right.
     let level = registry.compatibility(Some(subject)).await.ok().map(|found| found.level);
     let (result, sentence, reasons) = match &verdict {
@@ -207,6 +210,13 @@ async fn check(
     let told = told.and_then(|()| out.flush());
     out.close_on_error(told);
     Ok(if is_compatible { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
+}
+
+/// For commands that accept a subject that does not exist yet.
+async fn warn_if_misspelled(subject: &str, registry: &Registry) {
+    if let Some(meant) = nearest_subject(registry, subject).await {
+        remark(&format!("warning: subject {subject} does not exist{}", did_you_mean(Some(&meant))));
+    }
 }
 
 async fn delete(args: DeleteArgs, registry: &Registry, out: &mut OutputWriter) -> Result<()> {
@@ -246,6 +256,9 @@ async fn compatibility(
         }
         None => registry.compatibility(subject).await?,
     };
+    if let Some(subject) = subject {
+        warn_if_misspelled(subject, registry).await;
+    }
     let whose = subject.map_or("default".to_owned(), |subject| format!("subject {subject}"));
     let sentence = format!("{whose}: {level}{}", if is_inherited { " (the default)" } else { "" });
     Ok(out.done(&json!({"subject": subject, "level": level, "inherited": is_inherited}), &sentence)?)

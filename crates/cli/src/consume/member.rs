@@ -140,6 +140,7 @@ async fn read_as_member(
             },
             _ = look.tick() => {
                 if printer.on_idle(is_assigned.load(Ordering::Relaxed))? {
+                    printer.on_idle_exit(handle.assignment()).await;
                     break;
                 }
             }

@@ -232,6 +232,7 @@ async fn consume_partitions(
                     if !args.follow && !open.is_empty() {
                         remark("ottla: --idle-exit expired before the requested range was read to its end");
                     }
+                    printer.on_idle_exit(open.keys().cloned().collect()).await;
                     break;
                 }
             }

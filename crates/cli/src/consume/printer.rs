@@ -5,11 +5,13 @@ use ottla_admin::filter::{Filter, Search};
 use ottla_admin::record_json::JsonRecord;
 use ottla_admin::schemas::{Decoder, Part, Registry};
 use ottla_admin::time_range::{OrderCheck, TimeRange};
-use ottla_client_sdk::ConsumerRecord;
+use ottla_client_sdk::internals::throttled_until;
+use ottla_client_sdk::{Client, ConsumerRecord, TopicPartition};
 use tokio::time::Instant;
 
 use super::decoding::{self, Decoding};
 use super::fields::FieldWriter;
+use super::idle::{IdleTimer, warn_of_unavailable};
 use super::latest::Latest;
 use super::{ConsumeArgs, Format, LOOK_EVERY};
 use crate::output::{OutputWriter, remark};
@@ -35,7 +37,9 @@ pub(super) struct RecordPrinter<'a> {
     /// With `--latest`, `--key` is applied while reading, so that other keys take no memory.
     key_search: Option<Search>,
     has_records: bool,
-    last: Instant,
+    client: Client,
+    idle: IdleTimer,
+    has_reported_quota: bool,
 }
 
 impl<'a> RecordPrinter<'a> {
@@ -73,7 +77,9 @@ impl<'a> RecordPrinter<'a> {
             latest_notes: Vec::new(),
             key_search,
             has_records: false,
-            last: Instant::now(),
+            client: session.client.clone(),
+            idle: IdleTimer::new(Instant::now()),
+            has_reported_quota: false,
         })
     }
 
@@ -111,7 +117,7 @@ impl<'a> RecordPrinter<'a> {
             self.search.early_notes().iter().for_each(|note| remark(&format!("ottla: {note}")));
         }
         if self.args.idle_exit.is_some() {
-            self.last = Instant::now();
+            self.idle = IdleTimer::new(Instant::now());
         }
         Ok(self.remaining == Some(0))
     }
@@ -122,14 +128,15 @@ impl<'a> RecordPrinter<'a> {
         self.progress = Progress::of_offsets(0);
         let records;
         (records, self.latest_notes) = latest.finish(&self.decoder).await;
+        let mut yielded = Instant::now();
         for record in records {
             if self.add(&record).await? {
                 break;
             }
             // Nothing else in this loop waits, so a signal would go unnoticed.
-            if self.last.elapsed() >= LOOK_EVERY {
+            if yielded.elapsed() >= LOOK_EVERY {
                 tokio::task::yield_now().await;
-                self.last = Instant::now();
+                yielded = Instant::now();
             }
         }
         Ok(())
@@ -166,10 +173,20 @@ impl<'a> RecordPrinter<'a> {
         self.out.flush()?;
         self.out.check_reader()?;
         if !is_assigned {
-            self.last = Instant::now();
+            self.idle = IdleTimer::new(Instant::now());
             return Ok(false);
         }
-        Ok(self.args.idle_exit.is_some_and(|limit| self.last.elapsed() >= limit))
+        let Some(limit) = self.args.idle_exit else { return Ok(false) };
+        let (now, throttled_until) = (Instant::now(), throttled_until(&self.client));
+        if throttled_until > Some(now) && !std::mem::replace(&mut self.has_reported_quota, true) {
+            remark("note: a quota is throttling this command; that time does not count towards --idle-exit");
+        }
+        Ok(self.idle.advance(now, throttled_until) >= limit)
+    }
+
+    /// Called when `--idle-exit` has expired, with the partitions that were being read.
+    pub async fn on_idle_exit(&mut self, places: Vec<TopicPartition>) {
+        warn_of_unavailable(&self.client, places).await;
     }
 
     /// Completes the output and prints the notes after it. Returns true if the result is incomplete.

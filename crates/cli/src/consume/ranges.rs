@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use anyhow::Result;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_admin::lookups::{End, PATIENCE, briefly, ends};
 use ottla_admin::offset_spec::OffsetSpec;
 use ottla_admin::times;
@@ -12,9 +13,12 @@ use ottla_client_sdk::internals::{SingleFetcher, find_offsets_once};
 use ottla_client_sdk::{Client, ErrorCode, FoundOffset, Isolation, Position, Topic, TopicPartition};
 use ottla_protocol::text::counted;
 
-use super::ConsumeArgs;
+use super::{ConsumeArgs, tail};
 use crate::arguments::Partitions;
 use crate::output::remark;
+
+/// For how many partitions `--tail` searches at a time.
+const TAILS_AT_ONCE_MAX: usize = 16;
 
 /// The offsets of a partition to show. The end may be unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,7 +146,10 @@ pub(super) async fn ranges(
         let range = OffsetRange::between(from, to, beginning.offset, ends.get(&place)?.offset);
         Some((place, range))
     });
-    let ranges = ranges.collect();
+    let mut ranges = ranges.collect();
+    if let Some(count) = args.tail {
+        keep_tails(&mut ranges, count, &SingleFetcher::new(client, isolation)).await?;
+    }
     // An offset that is not there yet may be meant as the limit, or be waited for.
     let is_like_time =
         |spec| matches!(spec, OffsetSpec::Offset(offset) if times::likely_time(offset).is_some());
@@ -157,6 +164,20 @@ pub(super) async fn ranges(
         remark_on_open_transactions(&ranges, &ends);
     }
     Ok(ranges)
+}
+
+/// Shortens each range to its last `count` records.
+async fn keep_tails(
+    ranges: &mut BTreeMap<TopicPartition, OffsetRange>,
+    count: u64,
+    fetcher: &SingleFetcher,
+) -> Result<()> {
+    let searches = ranges.iter_mut().map(|(place, range)| async move {
+        let start = tail::start(fetcher, place, range.begin..range.to, count).await?;
+        (range.begin, range.from) = (start, start);
+        Ok(())
+    });
+    stream::iter(searches).buffer_unordered(TAILS_AT_ONCE_MAX).try_collect().await
 }
 
 /// The ends of the partitions whose leader is isolated, as its fetch responses have them. Such a leader serves reads, but refuses to look

@@ -60,6 +60,7 @@ async fn read(member: &mut ShareConsumer, printer: &mut RecordPrinter<'_>) -> Re
             },
             _ = look.tick() => {
                 if printer.on_idle(!member.assignment().is_empty())? {
+                    printer.on_idle_exit(member.assignment()).await;
                     break;
                 }
             }

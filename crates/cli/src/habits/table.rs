@@ -185,17 +185,7 @@ pub(super) const OPTIONS: &[(&str, &[&str], Meaning)] = &[
     // Reading.
     ("consume", &["--from-beginning"], Flag(&["--from=beginning"])),
     ("consume", &["--max-messages", "-c", "--limit", "--head"], Renamed("--count")),
-    (
-        "consume",
-        &["--tail", "--last"],
-        Value(|count, _| match count.parse::<u64>() {
-            Ok(0) => Ok(vec![flag("--from=end")]),
-            Ok(count) => Ok(vec![option("--from", &format!("-{count}"))]),
-            Err(_) => Err(
-                "use --from -10 for the last 10 records of each partition, --from 5m for a time, or --from end --follow",
-            ),
-        }),
-    ),
+    ("consume", &["--last"], Renamed("--tail")),
     ("tail", &["-n"], Differs("use --tail COUNT for the last records of each partition")),
     ("consume", &["--since"], Renamed("--from")),
     ("consume", &["--until"], Renamed("--to")),
@@ -444,7 +434,7 @@ pub(super) fn implied(line: &Line, ours: &[Word]) -> Words {
             return Err("use --offset POSITION, or `ottla topic purge TOPIC` to delete all records");
         }
         Some("version") => vec![flag("--version")],
-        Some("tail") if lacks(&["--from", "--tail", "--last", "--since"]) => vec![flag("--from=-10")],
+        Some("tail") if lacks(&["--from", "--tail", "--last", "--since"]) => vec![flag("--tail=10")],
         // Without -l, kcat sends each file as one record.
         Some("-P") if lacks(&["-l"]) && has_files => vec![flag("--whole")],
         _ => Vec::new(),

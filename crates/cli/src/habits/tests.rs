@@ -42,8 +42,8 @@ fn habits_become_valid_lines_that_mean_the_same() {
         -P -t t -X topic.partitioner=fnv1a_random => produce --partitioner=fnv1a_random t
         -P -t t a.jpg => produce --whole t a.jpg
         -P -t t -l a.txt => produce t a.txt
-        consume t --tail 3 --json => consume --from=-3 --output=json t
-        tail t -f => consume --follow --from=-10 t
+        consume t --last 3 --json => consume --tail=3 --output=json t
+        tail t -f => consume --follow --tail=10 t
         -b h:1 status => health --bootstrap=h:1
         group describe --group g --members => group describe g
         group reset g --topic t --to-earliest => group reset --topic=t --to=beginning g
@@ -90,7 +90,6 @@ fn what_would_mean_something_else_points_to_ours() {
         health -X pass=hush => --command-config
         -L => ottla cluster
         create topic orders => ottla topic create TOPIC
-        consume t --tail 5m => --from 5m
         consume t --max-messages => --max-messages needs a value
     ";
     each(cases, |theirs, expected| {

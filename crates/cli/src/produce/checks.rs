@@ -1,20 +1,21 @@
 //! Warnings about input that `produce` sends as it is, although the result is probably not intended. Each
-//! warning is printed once.
+//! warning is printed once. Also predicts the refusals that a producer without acknowledgements would not learn of.
 
 use std::collections::BTreeSet;
 
+use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::names::nearest_topic;
 use ottla_admin::record_json::ParsedRecord;
 use ottla_admin::times::now_ms;
 use ottla_admin::units::duration_text;
 use ottla_client_sdk::internals::{cached_topic, partition_with, refresh};
-use ottla_client_sdk::{Client, Error, Partitioner, Str};
+use ottla_client_sdk::{Client, Error, ErrorCode, Operation, Partitioner, Str};
 use ottla_protocol::text::counted;
 use tokio::sync::OnceCell;
 
 use super::json::LIKELY_SECONDS;
 use super::lines::Lines;
-use super::{ProduceArgs, TopicSettings};
+use super::{CompressionArg, ProduceArgs, TopicSettings};
 use crate::failure::did_you_mean;
 use crate::output::remark;
 
@@ -24,6 +25,8 @@ const RETENTION_MS_DEFAULT: i64 = 7 * 86_400_000;
 const CHECKED_AGE_MS_MIN: i64 = 1000;
 /// Fewer distinct keys than this may agree with a partitioner by chance.
 const CONVINCING_KEYS_MIN: usize = 8;
+/// The size of a batch with one empty record.
+const BATCH_BYTES_MIN: usize = 68;
 
 pub struct Checks<'a> {
     args: &'a ProduceArgs,
@@ -33,6 +36,7 @@ pub struct Checks<'a> {
     /// Known once the first record has been sent.
     partitions_count: Option<i32>,
     settings: OnceCell<Option<TopicSettings>>,
+    is_denied: OnceCell<bool>,
     /// The partitioners that agree with all lines so far. An export of a topic that librdkafka or Sarama has
     /// written is no reason for a warning.
     partitioners: Vec<Partitioner>,
@@ -49,6 +53,7 @@ impl<'a> Checks<'a> {
             was_missing: false,
             partitions_count: None,
             settings: OnceCell::new(),
+            is_denied: OnceCell::new(),
             partitioners: vec![
                 Partitioner::Murmur2Random,
                 Partitioner::ConsistentRandom,
@@ -98,6 +103,42 @@ impl<'a> Checks<'a> {
             self.was_missing = cached_topic(&self.client, &self.args.topic).is_none();
         }
         Ok(())
+    }
+
+    /// The error with which the broker would refuse this record, if the topic's settings and the user's permissions show that.
+    pub async fn certain_refusal(&self, record: &ParsedRecord) -> Option<Error> {
+        if self.was_missing && self.partitions_count.is_none() {
+            return None;
+        }
+        let topic = &self.args.topic;
+        let refusal = |code, message| Some(Error::Topic { topic: topic.clone(), code, message });
+        let is_denied = async || {
+            let allowed = briefly(PATIENCE, self.client.admin().topic_authorized_operations(topic)).await;
+            // A broker that reports no operation at all does not know them.
+            allowed.is_some_and(|it| !it.is_empty() && !it.contains(&Operation::Write))
+        };
+        if *self.is_denied.get_or_init(is_denied).await {
+            return refusal(ErrorCode::TopicAuthorizationFailed, None);
+        }
+        let settings = self.settings().await?;
+        if settings.is_compacted && record.key.is_none() {
+            let why = "a compacted topic requires keys: use --key-separator, --key or --json";
+            return refusal(ErrorCode::InvalidRecord, Some(why.to_owned()));
+        }
+        let length = |part: &Option<Vec<u8>>| part.as_ref().map_or(0, Vec::len);
+        let headers = record.headers.iter().map(|(name, value)| name.len() + length(value));
+        let bytes = BATCH_BYTES_MIN + length(&record.key) + length(&record.value) + headers.sum::<usize>();
+        // The limit applies to the compressed size.
+        if matches!(self.args.compression, CompressionArg::None) && bytes > settings.batch_bytes_max {
+            let why = format!("a record exceeds max.message.bytes={}", settings.batch_bytes_max);
+            return refusal(ErrorCode::MessageTooLarge, Some(why));
+        }
+        None
+    }
+
+    async fn settings(&self) -> Option<TopicSettings> {
+        let load = async || TopicSettings::of(&self.client.admin(), &self.args.topic).await;
+        *self.settings.get_or_init(load).await
     }
 
     pub async fn after_send(&mut self, record: &ParsedRecord) {
@@ -159,8 +200,7 @@ impl<'a> Checks<'a> {
             return;
         }
         let topic = &self.args.topic;
-        let load = async || TopicSettings::of(&self.client.admin(), topic).await;
-        let consequence = match self.settings.get_or_init(load).await.map(|it| it.retention_ms) {
+        let consequence = match self.settings().await.map(|it| it.retention_ms) {
             Some(Some(ms)) if age_ms > ms => format!("is {}", duration_text(ms)),
             None if age_ms > RETENTION_MS_DEFAULT => "cannot be read".to_owned(),
             _ => return,

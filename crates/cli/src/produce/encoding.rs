@@ -2,11 +2,13 @@
 
 use std::borrow::Cow;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, value_parser};
+use ottla_admin::names::nearest_subject;
 use ottla_admin::record_json::ParsedRecord;
 use ottla_admin::schemas::{Encoder, Part};
 
+use crate::failure::{NOT_FOUND, NotFound, did_you_mean, exit_code};
 use crate::output::remark;
 use crate::session::Session;
 
@@ -54,7 +56,14 @@ impl EncodingArgs {
             (Part::Value, &self.schema, self.schema_version, &self.message),
         ] {
             let Some(subject) = subject else { continue };
-            let encoder = Encoder::new(&registry, subject, version, message.as_deref()).await?;
+            let encoder = Encoder::new(&registry, subject, version, message.as_deref()).await;
+            let encoder = encoder.map_err(anyhow::Error::from);
+            if encoder.as_ref().is_err_and(|error| exit_code(error) == NOT_FOUND)
+                && let Some(meant) = nearest_subject(&registry, subject).await
+            {
+                bail!(NotFound(format!("subject {subject} does not exist{}", did_you_mean(Some(&meant)))));
+            }
+            let encoder = encoder?;
             if encoder.skips_rules {
                 remark(&format!(
                     "warning: the schema of the {} has rules, which ottla does not run: no field is masked or encrypted",

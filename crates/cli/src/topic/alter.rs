@@ -2,6 +2,7 @@
 
 use anyhow::{Result, bail};
 use clap::Args;
+use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::placement::place_new_partitions;
 use ottla_admin::topic_change::{AddedPartitions, TopicChange};
 use ottla_admin::{growth, losses};
@@ -61,6 +62,8 @@ pub async fn run(args: AlterArgs, session: &mut Session) -> Result<()> {
         false => growth::warnings(&admin, &grown).await.remove(topic).unwrap_or_default(),
     };
     warnings.iter().for_each(|warning| remark(&format!("warning: {warning}")));
+    // The request is sent in any case, since the broker that describes the settings may lag behind.
+    let is_unchanged = change.added.is_none() && has_settings(&admin, &resource, &change.settings).await;
     if !args.dry_run {
         if !args.yes && can_ask() {
             let losses = losses::warnings(&admin, &resource, &change.settings).await?;
@@ -70,13 +73,27 @@ pub async fn run(args: AlterArgs, session: &mut Session) -> Result<()> {
         }
         change.carry_out(&admin).await?;
     }
-    let word = match (change.is_empty(), args.dry_run) {
+    let word = match (is_unchanged, args.dry_run) {
         (true, _) => "unchanged",
         (false, true) => "could be altered",
         (false, false) => "altered",
     };
     let row = json!({"topic": topic, "result": word, "warnings": warnings});
     Ok(session.out.done(&row, &format!("topic {topic}: {word}"))?)
+}
+
+/// Whether the changes have been made already; false if the settings cannot be read.
+async fn has_settings(admin: &Admin, resource: &Resource, changes: &[ConfigChange]) -> bool {
+    if changes.is_empty() {
+        return true;
+    }
+    let Some(entries) = briefly(PATIENCE, admin.describe_configs(resource)).await else { return false };
+    let own = |key: &str| entries.iter().find(|entry| entry.key == key && entry.is_set_here);
+    changes.iter().all(|change| match change {
+        ConfigChange::Set(key, value) => own(key).is_some_and(|entry| entry.value.as_ref() == Some(value)),
+        ConfigChange::Reset(key) => own(key).is_none(),
+        ConfigChange::Append(..) | ConfigChange::Subtract(..) => false,
+    })
 }
 
 async fn plan(args: &AlterArgs, admin: &Admin) -> Result<TopicChange> {

@@ -1,8 +1,8 @@
 //! Commands with everyday mistakes: they change nothing, and say what would work.
 
 use ottla_integration_tests::broker::free_port;
-use ottla_integration_tests::cli::{rows, run, run_with, said, said_with, text};
-use ottla_integration_tests::{Broker, BrokerOptions};
+use ottla_integration_tests::cli::{TIMEOUT, quick_groups, rows, run, run_with, said, said_with, text};
+use ottla_integration_tests::{Broker, BrokerOptions, Cluster, wait_until};
 use tempfile::NamedTempFile;
 
 fn words(line: &str) -> Vec<&str> {
@@ -57,6 +57,22 @@ fn altering_a_topic_changes_nothing_unless_every_step_is_valid() {
     assert_eq!(said(&broker, &words("topic alter orders -p 6")), "topic orders: unchanged\n");
     said(&broker, &words("topic alter orders -p 6 -c retention.ms=1w"));
     assert_eq!(state(), "6 \"604800000\"");
+    for (change, result) in [
+        ("-c retention.ms=7d", "unchanged"),
+        ("--unset segment.ms", "unchanged"),
+        ("-c retention.ms=7d -c segment.ms=1d", "altered"),
+        ("--unset segment.ms", "altered"),
+    ] {
+        let output = run(&broker, &words(&format!("topic alter orders {change}")));
+        assert_eq!(text(&output.stdout), format!("topic orders: {result}\n"), "{change}");
+    }
+    for command in ["alter orders", "create refunds"] {
+        let refusal = errors(&broker.bootstrap(), &format!("topic {command} -c retension.ms=1h"), 5);
+        assert!(
+            refusal.contains("correct the name") && refusal.contains("did you mean retention.ms?"),
+            "{refusal}"
+        );
+    }
 }
 
 #[test]
@@ -69,6 +85,8 @@ fn a_misspelled_name_gets_the_nearest_one_that_the_user_may_see() {
     let open = broker.bootstrap();
     assert!(errors(&open, "consume shop.order", 3).contains("did you mean shop.orders?"));
     assert!(errors(&open, "group why analitics", 3).contains("did you mean analytics?"));
+    assert!(errors(&open, "config describe group analitics", 0).contains("did you mean analytics?"));
+    assert!(!errors(&open, "config describe group analytics", 0).contains("did you mean"));
     let both = errors(&open, "topic describe shop.ordres shop.refund", 3);
     assert!(
         both.contains("did you mean shop.orders?") && both.contains("did you mean shop.refunds?"),
@@ -79,6 +97,11 @@ fn a_misspelled_name_gets_the_nearest_one_that_the_user_may_see() {
     let as_app = |topic| errors(&secured, &format!("topic describe {topic} {}", login(&password)), 5);
     assert!(as_app("shop.order").contains("did you mean shop.orders?"));
     assert!(!as_app("shop.refund").contains("shop.refunds"));
+
+    let describe = format!("group describe analitics {}", login(&password));
+    assert!(!errors(&secured, &describe, 5).contains("analytics"));
+    said(&broker, &words("acl add app --allow read --group analytics"));
+    assert!(errors(&secured, &describe, 5).contains("did you mean analytics?"));
 }
 
 #[test]
@@ -125,4 +148,97 @@ fn a_record_above_the_limit_for_requests_is_not_retried_if_the_limit_can_be_read
         timeout.contains("probably exceeds its socket.request.max.bytes") && !timeout.contains("TLS"),
         "{timeout}"
     );
+}
+
+#[test]
+fn a_misspelled_subject_gets_the_nearest_one() {
+    let listener = format!("127.0.0.1:{}", free_port());
+    let broker = BrokerOptions::default().set("ottla.registry.listener", listener).start();
+    let file = NamedTempFile::with_suffix(".avsc").expect("a file");
+    std::fs::write(&file, r#""string""#).expect("a file");
+    let path = file.path().display();
+    said(&broker, &words(&format!("schema register orders-value {path}")));
+    for (line, code) in [
+        (format!("schema check order-value {path}").as_str(), 0),
+        ("schema compatibility order-value --set none", 0),
+        ("produce orders --schema order-value", 3),
+    ] {
+        assert!(errors(&broker.bootstrap(), line, code).contains("did you mean orders-value?"), "{line}");
+    }
+    assert_eq!(errors(&broker.bootstrap(), &format!("schema check orders-value {path}"), 0), "");
+}
+
+#[test]
+fn the_tail_of_a_partition_is_counted_in_records() {
+    let broker = Broker::start_default();
+    said(&broker, &words("topic create t -p 1"));
+    for input in ["1\n2\n3\n", "4\n", "5\n"] {
+        said_with(&broker, &words("produce t --transaction"), input.as_bytes());
+    }
+    for (options, expected) in [
+        ("0", ""),
+        ("1", "5"),
+        ("2", "45"),
+        ("4", "2345"),
+        ("7", "12345"),
+        ("99", "12345"),
+        ("2 --to 5", "34"),
+    ] {
+        let records = said(&broker, &words(&format!("consume t --tail {options}")));
+        assert_eq!(records.replace('\n', ""), expected, "{options}");
+    }
+    assert!(errors(&broker.bootstrap(), "consume t --tail 5m", 2).contains("--from 5m"));
+}
+
+#[test]
+fn without_acknowledgements_records_are_unconfirmed_and_certain_refusals_are_reported() {
+    let (broker, secured, password) = with_user(BrokerOptions::default());
+    said(&broker, &words("topic create users -c cleanup.policy=compact"));
+    said(&broker, &words("topic create tiny -c max.message.bytes=80"));
+    said(&broker, &words("acl add app --allow describe --topic users"));
+    let open = broker.bootstrap();
+    let sent = errors(&open, "produce users --acks 0 --key anna", 0);
+    assert!(sent.contains("1 record to users (sent, but not confirmed"), "{sent}");
+    for (address, options, reason) in [
+        (&open, "users", "requires keys"),
+        (&open, "tiny", "max.message.bytes=80"),
+        (&secured, &format!("users --key anna {}", login(&password)), "lacks the Write permission"),
+    ] {
+        let refusal = errors(address, &format!("produce --acks 0 {options}"), 1);
+        assert!(refusal.contains(reason) && refusal.contains("0 records to"), "{refusal}");
+    }
+}
+
+#[test]
+fn a_throttled_consumer_is_not_idle() {
+    let broker = quick_groups();
+    said(&broker, &words("topic create t -p 1"));
+    let input = format!("{}\n", "x".repeat(999)).repeat(3000);
+    said_with(&broker, &words("produce t"), input.as_bytes());
+    said(&broker, &words("quota set --default-client-id --fetch 200KiB"));
+    let output = run(&broker, &words("consume t --group g --idle-exit 2s"));
+    assert!(text(&output.stderr).contains("a quota is throttling"), "{}", text(&output.stderr));
+    assert_eq!((output.status.code(), output.stdout.len()), (Some(0), input.len()));
+}
+
+#[test]
+fn an_offline_partition_and_its_broker_are_named() {
+    let mut cluster = Cluster::start(&[("group.initial.rebalance.delay.ms", "0")]);
+    said(&cluster, &words("topic create solo -p 3 --replicas 1"));
+    said(&cluster, &words("group reset g -t solo --to beginning"));
+    cluster.brokers[2].stop();
+    let offline = wait_until(TIMEOUT, "a partition without a leader", || {
+        let partitions = text(&run(&cluster, &words("topic describe solo --output json")).stdout);
+        let mut rows =
+            partitions.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
+        rows.find(|row| row["leader"].is_null())
+    });
+    let (address, place) = (cluster.bootstrap(), format!("solo-{}", offline["partition"]));
+    let warning = errors(&address, "consume solo --group g --idle-exit 1s", 0);
+    assert!(warning.contains(&format!("{place} could not be read")), "{warning}");
+    let refusal = errors(&address, "group reset g -t solo --to end --timeout 5s", 4);
+    assert!(refusal.contains(&place) && refusal.contains("has no leader"), "{refusal}");
+    let id = &offline["replicas"][0];
+    let refusal = errors(&address, &format!("config set broker {id} log.cleaner.threads=2"), 4);
+    assert!(refusal.contains(&format!("broker {id} is offline")), "{refusal}");
 }
