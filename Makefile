@@ -143,7 +143,7 @@ test-deployment: programs ## power cuts, clusters of containers, Kubernetes, Tes
 	$(TIMED) "lints" 5 cargo clippy --locked --quiet -p ottla-integration-tests --all-targets --features containers -- -D warnings
 	$(TIMED) "power cuts" 2 integration-tests/power-cuts.sh
 	$(TIMED) "containers" 15 scripts/test/containers containers:: --skip containers::soak
-	$(TIMED) "Kubernetes" 4 integration-tests/kubernetes/run
+	$(TIMED) "Kubernetes" 7 integration-tests/kubernetes/run
 	$(TIMED) "examples with the image" 2 scripts/examples/run junit compose
 	$(TIMED) "Testcontainers for Go, Python and Node" 3 scripts/examples/run go python node
 

@@ -2,6 +2,7 @@
 
 import json
 import unittest
+from typing import Any
 
 import yaml
 from namespace import CHART, DEPLOY, EXAMPLES, CommandError, run
@@ -10,6 +11,10 @@ DEDICATED = {"coordinators": {"dedicated": True}}
 EVERYTHING = yaml.safe_load((EXAMPLES / "dedicated.yaml").read_text())
 APPLIED = yaml.safe_load((EXAMPLES / "apply.yaml").read_text())
 AUTH = {"auth": {"secretName": "users", "superUsers": ["admin"]}}
+SIGN_ON = yaml.safe_load((EXAMPLES / "console.yaml").read_text())
+TLS = {"tls": {"secretName": "tls"}}
+INGRESS = {"url": "https://tools.example.com/", "ingress": {"enabled": True}}
+PROXY = {"brokers": {"extraContainers": [{"name": "proxy", "image": "proxy"}]}}
 USER = {"name": "a", "passwordEnv": "A"}
 DIGEST = "sha256:" + "a" * 64
 
@@ -28,6 +33,18 @@ def tables(**more):
 
 def apply(**more):
     return {"apply": {"enabled": True, **more}}
+
+
+def console(**more: object) -> dict[str, Any]:
+    return {"console": {"enabled": True, **more}}
+
+
+def sign_on(url: str = SIGN_ON["console"]["url"], **oidc: object) -> dict[str, Any]:
+    return SIGN_ON | console(url=url, oidc=SIGN_ON["console"]["oidc"] | oidc)
+
+
+def policy(**more: object) -> dict[str, Any]:
+    return {"networkPolicy": {"enabled": True, **more}}
 
 
 REFUSED = [
@@ -105,6 +122,30 @@ REFUSED = [
     ({"auth": {"nodeUsers": []}}, "auth/nodeUsers"),
     ({"tls": {"nodeSubjects": ["User:CN=a"]}}, "tls/nodeSubjects"),
     ({"monitoring": {"manualUrl": "example.com/manual"}}, "monitoring/manualUrl"),
+    (console(url="tools.example.com"), "console/url"),
+    (console(trustedProxies=["10.0.0.1:80"]), "console/trustedProxies"),
+    (console() | {"tls": {"secretName": "tls", "clientCertificates": True}}, "contradicts tls.clientCertificates"),
+    (console() | {"settings": {"ottla.console.enable": False}}, "contradicts ottla.console.enable"),
+    (console() | {"settings": {"ottla.console.listener": "EXTERNAL"}}, "leave out ottla.console.listener"),
+    (console(ingress={"enabled": True}), "console.url is missing"),
+    (console(**INGRESS | {"url": "https://192.0.2.1/"}), "not an IP address"),
+    (console(**INGRESS | {"url": "http://localhost.example.com/"}) | AUTH, "no passwords over plain HTTP"),
+    (console(**INGRESS) | AUTH, "console.trustedProxies is missing"),
+    (console(proxyPort=4180), "requires a proxy in brokers.extraContainers"),
+    (console(proxyPort=8080) | PROXY, "one of the broker's own ports"),
+    (console(proxyPort=4180, **TLS) | PROXY, "configure TLS there"),
+    (sign_on(issuerUrl=""), "console.oidc.issuerUrl is missing"),
+    (sign_on(clientId=""), "console.oidc.clientId is missing"),
+    (sign_on(clientSecret="secret"), "'clientSecret' not allowed"),
+    (sign_on(url=""), "console.url is missing"),
+    (sign_on(url="http://tools.example.com/"), "https:// for sign-on"),
+    (sign_on() | {"auth": {}, "settings": {}}, "auth.secretName is missing"),
+    (sign_on() | {"settings": {}}, "requires OAUTHBEARER"),
+    (sign_on() | {"settings": {"sasl.enabled.mechanisms": "OAUTHBEARER"}}, "requires sasl.oauthbearer.jwks"),
+    (policy(clients=[{"podSelector": {"app": "shop"}}]), "'app' not allowed"),
+    ({"brokers": {"extraContainers": [{"name": "broker", "image": "a"}]}}, "a container named broker"),
+    ({"brokers": {"initContainers": [{"name": "a"}]}}, "missing property 'image'"),
+    ({"extraObjects": [{"apiVersion": "v1", "metadata": {}}]}, "missing property 'kind'"),
 ]
 
 WARNED = [
@@ -121,6 +162,14 @@ WARNED = [
     ({"monitoring": {"labels": {"a": "b"}}}, "monitoring.labels has no effect"),
     ({"monitoring": {"enabled": True, "alerts": False, "manualUrl": "https://a"}}, "without monitoring.alerts"),
     ({"monitoring": {"dashboard": {"namespace": "a"}}}, "without monitoring.dashboard.enabled"),
+    ({"console": {"readOnly": True}}, "console.readOnly has no effect without console.enabled"),
+    ({"console": {"ingress": {"enabled": True}}}, "console.ingress.enabled has no effect without console.enabled"),
+    (console(ingress={"className": "a"}), "without console.ingress.enabled"),
+    (console(**INGRESS), "gives everybody who reaches it access"),
+    (policy(enabled=False, clients=[{"podSelector": {}}]), "without networkPolicy.enabled"),
+    (policy(external=[{"podSelector": {}}]), "networkPolicy.external has no effect"),
+    (SIGN_ON | policy(), "networkPolicy.console is empty"),
+    (policy() | {"monitoring": {"enabled": True}}, "networkPolicy.metrics is empty"),
     ({"disruptionBudget": {"enabled": False, "maxUnavailable": 2}}, "maxUnavailable has no effect"),
     ({"disruptionBudget": {"maxUnavailable": 0}}, "can be drained"),
     ({"coordinators": {"storage": {"size": "1Gi"}}}, "coordinators.storage has no effect"),
@@ -161,6 +210,11 @@ def setting(values, key):
     return settings(values, key)[0]
 
 
+def console_settings(values: dict[str, Any]) -> dict[str, str]:
+    prefix, variables = "KAFKA_OTTLA_CONSOLE_", pods(values)[0]["containers"][0]["env"]
+    return {it["name"].removeprefix(prefix): it["value"] for it in variables if it["name"].startswith(prefix)}
+
+
 def hook(values, *arguments):
     text = helm(values, "template", "--show-only=templates/apply.yaml", *arguments)
     files, job = yaml.safe_load_all(text)
@@ -182,7 +236,11 @@ class Chart(unittest.TestCase):
 
     def test_sound_values_get_no_warning(self):
         resources = {"requests": {"memory": 2**32, "cpu": "700m"}, "limits": {"cpu": 0.7}}
-        for values in EVERYTHING, {"disruptionBudget": {"enabled": False}, "brokers": {"resources": resources}}:
+        for values in (
+            EVERYTHING,
+            SIGN_ON,
+            {"disruptionBudget": {"enabled": False}, "brokers": {"resources": resources}},
+        ):
             self.assertNotIn("annotations", render(values)[0]["metadata"])
 
     def test_ipv6_addresses_are_advertised_in_brackets(self):
@@ -245,7 +303,7 @@ class Chart(unittest.TestCase):
             self.assertEqual([pod["containers"][0]["image"] for pod in pods(DEDICATED | {"image": image})], names)
 
     def test_fullname_override_reaches_every_name_and_address(self):
-        for values in {}, EVERYTHING:
+        for values in {}, EVERYTHING, SIGN_ON:
             renamed = helm(values | {"fullnameOverride": "events"}, "template")
             self.assertEqual(renamed, helm(values, "template").replace("shop-", "events-"))
 
@@ -412,6 +470,113 @@ class Chart(unittest.TestCase):
         metadata, _ = installed(namespace="grafana", labels={"grafana_dashboard": "true"})
         self.assertEqual((metadata["namespace"], metadata["labels"]["grafana_dashboard"]), ("grafana", "true"))
 
+    def test_the_console_trusts_the_ca_of_the_brokers_however_it_is_enabled(self) -> None:
+        listener = {"name": "KAFKA_OTTLA_CONSOLE_LISTENER", "value": "CLIENTS"}
+        own = {"name": "KAFKA_OTTLA_CONSOLE_SSL_TRUSTSTORE_LOCATION", "value": "/own"}
+        for values, location in [
+            (TLS, None),
+            (console(), None),
+            (TLS | console(), "/etc/ottla/tls/ca.crt"),
+            (TLS | {"settings": {"ottla.console.listener": "CLIENTS"}}, "/etc/ottla/tls/ca.crt"),
+            (TLS | {"brokers": {"env": [listener]}}, "/etc/ottla/tls/ca.crt"),
+            (TLS | {"brokers": {"env": [listener, own]}}, "/own"),
+            (TLS | console() | {"settings": {"ottla.console.ssl.truststore.location": "/own"}}, "/own"),
+        ]:
+            self.assertEqual(setting(values, "ottla.console.ssl.truststore.location"), location)
+
+    def test_the_console_gets_its_settings_and_secrets_and_the_coordinators_do_not(self) -> None:
+        values = DEDICATED | sign_on(scopes=["openid", "groups"], audience="a$(b)", caSecretName="ca")
+        values["console"] |= TLS | {"readOnly": True, "trustedProxies": ["10.0.0.0/8", "fd00::1"]}
+        self.assertEqual(
+            console_settings(values),
+            {
+                "HOSTS": "shop-console.$(POD_NAMESPACE).svc",
+                "HTTP_LISTENER": "https://0.0.0.0:8080",
+                "LISTENER": "CLIENTS",
+                "OIDC_AUDIENCE": "a$$(b)",
+                "OIDC_CLIENT_ID": "console",
+                "OIDC_CLIENT_SECRET": "${dir:/etc/ottla/oidc:client-secret}",
+                "OIDC_ISSUER_URL": "https://idp.example.com",
+                "OIDC_SCOPES": "openid,groups",
+                "OIDC_SSL_TRUSTSTORE_LOCATION": "/etc/ottla/oidc-ca/ca.crt",
+                "READ_ONLY": "true",
+                "SSL_TRUSTSTORE_LOCATION": "/etc/ottla/tls/ca.crt",
+                "TRUSTED_PROXIES": "10.0.0.0/8,fd00::1",
+                "URL": "https://tools.example.com/kafka/",
+            },
+        )
+        self.assertEqual(setting(values, "ottla.http.ssl.keystore.location"), "/etc/ottla/console-tls")
+        self.assertIn(
+            "/etc/ottla/oidc-ca/ca.crt", setting(values, "listener.name.clients.oauthbearer.sasl.jaas.config")
+        )
+        brokers, coordinators = pods(values)
+        secrets = {it["name"]: it["secret"]["secretName"] for it in brokers["volumes"][2:]}
+        self.assertEqual(secrets, {"console-tls": "tls", "oidc": "ottla-oidc", "oidc-ca": "ca"})
+        self.assertEqual(coordinators, pods(values | {"console": {}})[1])
+
+    def test_settings_for_https_and_the_provider_need_no_tls_of_the_nodes(self) -> None:
+        for key in "ottla.http.ssl.keystore.location", "ottla.console.oidc.ssl.truststore.location":
+            self.assertEqual(setting({"settings": {key: "/own"}}, key), "/own")
+
+    def test_the_ingress_has_the_host_and_path_of_the_url(self) -> None:
+        for url, path in ("https://A.example", "/"), ("https://a.example:8443/b/c/", "/b/c"):
+            [ingress] = render(console(url=url, ingress={"enabled": True, "tlsSecretName": "s"}), "Ingress")
+            [rule] = ingress["spec"]["rules"]
+            self.assertEqual((rule["host"], rule["http"]["paths"][0]["path"]), ("a.example", path))
+            self.assertEqual(ingress["spec"]["tls"], [{"hosts": ["a.example"], "secretName": "s"}])
+
+    def test_a_visitor_stays_with_one_ready_broker(self) -> None:
+        nginx = "nginx.ingress.kubernetes.io/"
+        own = {nginx + "session-cookie-name": "own", "haproxy-ingress.github.io/affinity": ""}
+        values = console(url=INGRESS["url"], ingress={"enabled": True, "annotations": own})
+        [_, service], [ingress] = render(values, "Service"), render(values, "Ingress")
+        self.assertEqual(service["spec"]["sessionAffinity"], "ClientIP")
+        self.assertNotIn("publishNotReadyAddresses", service["spec"])
+        self.assertIn("traefik.ingress.kubernetes.io/service.sticky.cookie", service["metadata"]["annotations"])
+        annotations = ingress["metadata"]["annotations"]
+        self.assertEqual([annotations.get(key) for key in (nginx + "affinity", *own)], ["cookie", "own", None])
+        self.assertIn("haproxy.org/cookie-persistence", annotations)
+
+    def test_a_proxy_in_the_pod_cannot_be_bypassed(self) -> None:
+        values = console(proxyPort=4180) | PROXY | policy()
+        given = console_settings(values)
+        self.assertEqual((given["HTTP_LISTENER"], given["TRUSTED_PROXIES"]), ("127.0.0.1:8080", "127.0.0.1"))
+        self.assertEqual(render(values, "Service")[1]["spec"]["ports"][0]["targetPort"], 4180)
+        self.assertEqual(render(values, "NetworkPolicy")[0]["spec"]["ingress"][-1]["ports"], [{"port": 4180}])
+
+    def test_the_network_policy_opens_each_port_to_its_peers(self) -> None:
+        def peers(values: dict[str, Any]) -> dict[int, object]:
+            [item] = render(EVERYTHING | console() | values, "NetworkPolicy")
+            release, *rules = item["spec"]["ingress"]
+            self.assertEqual(release, {"from": [{"podSelector": {"matchLabels": item["metadata"]["labels"]}}]})
+            return {port["port"]: rule.get("from") for rule in rules for port in rule["ports"]}
+
+        self.assertEqual(peers(policy()), {it: [{"podSelector": {}}] for it in (8080, 8081, 9092, 9095)} | {9096: None})
+        ports = {8080: "console", 8081: "clients", 9092: "clients", 9095: "metrics", 9096: "external"}
+        lists = {name: [{"podSelector": {"matchLabels": {"app": name}}}] for name in ports.values()}
+        self.assertEqual(peers(policy(**lists)), {port: lists[name] for port, name in ports.items()})
+
+    def test_the_ingress_and_the_network_policy_restart_no_pod(self) -> None:
+        self.assertEqual(pods(SIGN_ON), pods(sign_on() | policy(enabled=False)))
+
+    def test_extra_containers_follow_that_of_the_node(self) -> None:
+        first = [{"name": "first", "image": "a"}]
+        brokers, coordinators = pods(PROXY | {"coordinators": {"dedicated": True, "initContainers": first}})
+        self.assertEqual([it["name"] for it in brokers["containers"]], ["broker", "proxy"])
+        self.assertEqual((len(coordinators["containers"]), coordinators["initContainers"]), (1, first))
+
+    def test_only_extra_objects_in_strings_are_templates(self) -> None:
+        def account(name: str) -> dict[str, Any]:
+            return {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name}}
+
+        values = {"extraObjects": [account("{{ $value }}"), json.dumps(account("{{ .Release.Name }}"))]}
+        self.assertEqual(render(values, "ServiceAccount"), [account("{{ $value }}"), account("shop")])
+
+    def test_reused_values_may_have_only_the_switches_of_newer_sections(self) -> None:
+        defaults = yaml.safe_load((CHART / "values.yaml").read_text())
+        bare = {key: dict.fromkeys(defaults[key]) | {"enabled": True} for key in ("console", "networkPolicy")}
+        self.assertEqual(helm(bare, "template"), helm(console() | policy(), "template"))
+
     def test_reused_values_of_the_release_lack_the_newer_keys(self):
         without = {
             "image": dict.fromkeys(["repository", "digest", "coordinator", "apply", "mirror", "tables"]),
@@ -421,6 +586,10 @@ class Chart(unittest.TestCase):
             "mirror": None,
             "tables": None,
             "monitoring": {"manualUrl": None, "dashboard": None},
+            "brokers": {"initContainers": None, "extraContainers": None},
+            "console": None,
+            "networkPolicy": None,
+            "extraObjects": None,
             "openshift": None,
             "fullnameOverride": None,
         }

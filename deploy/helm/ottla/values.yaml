@@ -39,6 +39,9 @@ brokers:
   env: []
   volumes: []
   volumeMounts: []
+  initContainers: []
+  # Further containers, such as a proxy. A pod is ready only while all its containers are.
+  extraContainers: []
 
 # The nodes of the metadata quorum: Kafka's controllers.
 coordinators:
@@ -148,6 +151,59 @@ auth:
 schemaRegistry:
   # On port 8081 of the Service RELEASE-registry, with the same TLS and users.
   enabled: false
+
+# The web console, on port 8080 of the Service RELEASE-console. See docs/operate/kubernetes-console.md.
+console:
+  enabled: false
+  # What visitors open, such as https://tools.example.com/kafka/. The Ingress and sign-on require it.
+  url: ""
+  # Whether the console refuses all changes.
+  readOnly: false
+  # Addresses or networks of proxies, such as the Ingress controller's pods, through which the console accepts passwords and tokens.
+  trustedProxies: []
+  # Sign-on with OpenID Connect. It requires auth, and OAUTHBEARER in settings: see examples/console.yaml.
+  oidc:
+    issuerUrl: ""
+    clientId: ""
+    # A Secret with the key client-secret. Empty for a public client.
+    secretName: ""
+    # Empty: openid and profile.
+    scopes: []
+    # Only if the provider must be asked for the audience that the brokers expect.
+    audience: ""
+    # A Secret with ca.crt, if the provider has a private CA. The listeners then also use it to fetch the provider's keys.
+    caSecretName: ""
+  tls:
+    # A Secret with tls.key and tls.crt, which may be that of the nodes. With it, the console's port uses HTTPS.
+    secretName: ""
+  # The port of a proxy in brokers.extraContainers, such as oauth2-proxy. The Service then leads to that port, and the console listens
+  # only on 127.0.0.1:8080 and trusts the proxy.
+  proxyPort: 0
+  # These annotations and those of the Ingress override the chart's own for session affinity. An empty value removes one.
+  service:
+    annotations: {}
+  ingress:
+    enabled: false
+    # Empty: the cluster's default.
+    className: ""
+    # A Secret with the certificate for the host in url. Empty: the controller's default, or that of a load balancer before it.
+    tlsSecretName: ""
+    annotations: {}
+
+# Restricts who may connect to the nodes, besides the pods of this release. See docs/secure/kubernetes.md.
+networkPolicy:
+  enabled: false
+  # Each list is like `from` in a NetworkPolicy. Empty: the pods of this namespace. For Kafka clients and the schema registry:
+  clients: []
+  # For the console, such as the Ingress controller:
+  console: []
+  # For port 9095, such as Prometheus:
+  metrics: []
+  # For the listener of `external`. Empty: every address, also those of pods.
+  external: []
+
+# Further objects to install with the release. An entry that is a string is rendered as a template.
+extraObjects: []
 
 tieredStorage:
   # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX

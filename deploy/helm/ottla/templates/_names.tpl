@@ -1,4 +1,4 @@
-{{/* Templates that differ by component take the root context with `component`: broker, coordinator, apply, mirror or tables. */}}
+{{/* Templates that differ by component take the root context with `component`: broker, coordinator, apply, mirror, tables or console. */}}
 
 {{/* Those that are nodes. */}}
 {{- define "ottla.components" -}}

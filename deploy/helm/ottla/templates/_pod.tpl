@@ -34,6 +34,9 @@ spec:
   {{- with concat $volumes (.own.volumes | default list) }}
   volumes: {{- toYaml . | nindent 4 }}
   {{- end }}
+  {{- with .own.initContainers }}
+  initContainers: {{- toYaml . | nindent 4 }}
+  {{- end }}
   containers:
     - name: {{ .component }}
       image: {{ include "ottla.image" . | quote }}
@@ -60,6 +63,9 @@ spec:
         {{- if and $broker .Values.schemaRegistry.enabled }}
         - {name: registry, containerPort: 8081}
         {{- end }}
+        {{- if and $broker (include "ottla.hasConsole" .) }}
+        - {name: console, containerPort: 8080}
+        {{- end }}
       startupProbe:
         httpGet: {path: /healthz, port: http}
         periodSeconds: 1
@@ -83,6 +89,7 @@ spec:
         - {name: {{ .name }}, mountPath: /etc/ottla/{{ .name }}, readOnly: true}
         {{- end }}
         {{- with .own.volumeMounts }}{{ toYaml . | nindent 8 }}{{ end }}
+    {{- with .own.extraContainers }}{{ toYaml . | nindent 4 }}{{ end }}
 {{- end }}
 
 {{/* What the pods of nodes and of clients have in common. */}}
@@ -165,4 +172,5 @@ capabilities: {drop: [ALL]}
       - {key: {{ quote . }}, path: {{ quote . }}}
       {{- end }}
 {{- end }}
+{{- if and $broker (include "ottla.hasConsole" .) }}{{ include "ottla.consoleVolumes" . }}{{ end }}
 {{- end }}

@@ -48,6 +48,7 @@ sasl.enabled.mechanisms: PLAIN,SCRAM-SHA-256,SCRAM-SHA-512
 {{- if and .Values.zones.enabled (eq .component "broker") }}
 replica.selector.class: org.apache.kafka.common.replica.RackAwareReplicaSelector
 {{- end }}
+{{- if eq .component "broker" }}{{ include "ottla.consoleDefaults" . }}{{ end }}
 {{- end }}
 
 {{- define "ottla.brokerSettings" -}}
@@ -86,6 +87,7 @@ broker.rack: ${file:/etc/ottla/pod/labels:topology.kubernetes.io/zone}
 ottla.registry.listener: 0.0.0.0:8081
 ottla.registry.security.listener: {{ $clients }}
 {{- end }}
+{{- if include "ottla.hasConsole" . }}{{ include "ottla.consoleSettings" . }}{{ end }}
 {{- with .Values.tieredStorage.url }}
 remote.log.storage.system.enable: true
 ottla.remote.storage: {{ replace "$" "$$" . | quote }}

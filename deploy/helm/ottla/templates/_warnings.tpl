@@ -47,6 +47,34 @@ tls.nodeSubjects has no effect, since nodes are identified by their certificates
 {{- include "ottla.unused" (list "auth" (pick .Values.auth "nodeUsers") (dict "nodeUsers" (list "ottla-node")) "auth.secretName") }}
 {{- end }}
 
+{{- $console := include "ottla.console" . | fromJson }}
+{{- if not $console.enabled }}
+{{- include "ottla.unused" (list "console" (omit $console "oidc" "tls" "service" "ingress") dict "console.enabled") }}
+{{- range list "oidc" "tls" "service" "ingress" }}
+{{- include "ottla.unused" (list (print "console." .) (get $console .) dict "console.enabled") }}
+{{- end }}
+{{- else if not $console.ingress.enabled }}
+{{- include "ottla.unused" (list "console.ingress" $console.ingress dict "console.ingress.enabled") }}
+{{- else if not (or .Values.auth.secretName $console.proxyPort) }}
+console.ingress without auth.secretName gives everybody who reaches it access to all records, unless the Ingress authenticates them.
+{{- end }}
+{{- $policy := .Values.networkPolicy | default dict }}
+{{- if not $policy.enabled }}
+{{- include "ottla.unused" (list "networkPolicy" $policy dict "networkPolicy.enabled") }}
+{{- else }}
+{{- if not $console.enabled }}
+{{- include "ottla.unused" (list "networkPolicy" (pick $policy "console") dict "console.enabled") }}
+{{- else if and $console.ingress.enabled (not $policy.console) }}
+networkPolicy.console is empty, so that an Ingress controller in another namespace cannot reach the console.
+{{- end }}
+{{- if not $external.enabled }}
+{{- include "ottla.unused" (list "networkPolicy" (pick $policy "external") dict "external.enabled") }}
+{{- end }}
+{{- if and .Values.monitoring.enabled (not $policy.metrics) }}
+networkPolicy.metrics is empty, so that a Prometheus in another namespace cannot scrape the nodes.
+{{- end }}
+{{- end }}
+
 {{- if and .Values.zones.enabled (semverCompare "<1.35.0-0" .Capabilities.KubeVersion.Version) }}
 zones.enabled needs the pod label topology.kubernetes.io/zone, which Kubernetes sets by default only from 1.35 on.
 {{- end }}

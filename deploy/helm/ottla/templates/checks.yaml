@@ -39,6 +39,11 @@
 {{- range $own.volumeMounts }}
 {{- if has .mountPath $paths }}{{ fail (printf "%ss.volumeMounts: the chart mounts a volume at %s already" $component .mountPath) }}{{ end }}
 {{- end }}
+{{- $containers := list $component }}
+{{- range concat ($own.initContainers | default list) ($own.extraContainers | default list) }}
+{{- if has .name $containers }}{{ fail (printf "%ss: the pod has a container named %s already" $component .name) }}{{ end }}
+{{- $containers = append $containers .name }}
+{{- end }}
 {{- end }}
 
 {{- with .Values.auth }}
@@ -171,10 +176,12 @@
 {{- fail "tls.clientCertificates needs tls.secretName" }}
 {{- end }}
 
+{{- if include "ottla.hasConsole" . }}{{ include "ottla.checkConsole" . }}{{ end }}
+
 {{- range $key, $value := .Values.settings }}
 {{- if hasSuffix "ssl.client.auth" $key }}
 {{- fail (printf "settings: use tls.clientCertificates instead of %s" $key) }}
-{{- else if and (regexMatch `(^|\.)ssl\.` $key) (not $.Values.tls.secretName) }}
+{{- else if and (regexMatch `(^|\.)ssl\.` $key) (not (regexMatch `^ottla\.(http|console\.oidc)\.` $key)) (not $.Values.tls.secretName) }}
 {{- fail (printf "settings: %s has no effect without tls.secretName" $key) }}
 {{- else if and (regexMatch `(^|\.)sasl\.` $key) (not $.Values.auth.secretName) }}
 {{- fail (printf "settings: %s has no effect without auth.secretName" $key) }}
