@@ -149,8 +149,8 @@ pub async fn apply(args: ApplyArgs, settings: &Settings, out: OutputWriter) -> R
         }
         let confirmed = plan;
         (snapshot, plan) = reviewed_plan(&contents, &session).await?;
-        let essence = |it: &PlannedStep| (it.step.clone(), it.is_destructive);
-        let is_same = plan.steps.iter().map(essence).eq(confirmed.steps.iter().map(essence));
+        let is_same = plan.steps.len() == confirmed.steps.len()
+            && plan.steps.iter().zip(&confirmed.steps).all(|(step, earlier)| step.is_equivalent_to(earlier));
         if is_same && plan.mistakes.is_empty() && !snapshot.gaps.iter().any(|gap| gap.prevents_apply) {
             break;
         }
@@ -178,9 +178,11 @@ pub async fn export(args: ExportArgs, settings: &Settings, mut out: OutputWriter
     let registry = session.registry()?;
     let target = Target { client: &session.client, options: &session.options, registry: &registry };
     let snapshot = Snapshot::read_all(target).await.map_err(plain)?;
-    let exported = export::render(&apply::export(&snapshot));
+    let (wanted, lacks) = apply::export(&snapshot);
+    let exported = export::render(&wanted);
     let omitted = exported.omitted.iter().map(|what| format!("{what} cannot be written in this format"));
-    let lacks: Vec<String> = snapshot.gaps.iter().map(|gap| gap.text.clone()).chain(omitted).collect();
+    let lacks: Vec<String> =
+        snapshot.gaps.iter().map(|gap| gap.text.clone()).chain(lacks).chain(omitted).collect();
     for lack in &lacks {
         remark(&format!("ottla: the export is incomplete: {lack}"));
         session.out.raw(format!("# Incomplete: {}\n", ottla_protocol::text::printable(lack)).as_bytes())?;
@@ -261,7 +263,8 @@ async fn carry_out(
         Some(Err(error)) => {
             let code = session.tell(plain(error)).await;
             remark(&format!("ottla: {progress}"));
-            Ok(Some(code))
+            // The code of invalid input promises that nothing was changed.
+            Ok(Some(if made > 0 && code == ExitCode::from(MISUSED) { ExitCode::FAILURE } else { code }))
         }
         Some(Ok(())) => {
             if made > 0 {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::ops::Bound;
 
 use ottla_client_sdk::{Acl, PatternType, Permission, QuotaEntity, QuotaName, ResourceType, ScramMechanism};
 use ottla_protocol::text::counted;
@@ -9,6 +10,7 @@ use ottla_protocol::text::counted;
 use super::plan::{Plan, Step};
 use super::snapshot::Snapshot;
 use super::wanted::{Mistake, Password, Scope, Wanted};
+use crate::acls;
 
 /// Whether the ACL is for the caller, or may be because the caller's principal is unknown.
 pub(super) fn names_caller(acl: &Acl, snapshot: &Snapshot) -> bool {
@@ -16,7 +18,19 @@ pub(super) fn names_caller(acl: &Acl, snapshot: &Snapshot) -> bool {
     snapshot.caller.as_deref().is_none_or(|caller| name == Some(caller) || name == Some("*"))
 }
 
-/// `spared` are the topics that are not pruned, and keep their own ACLs.
+/// Returns a topic that is not pruned, although the files do not manage it, and to which the ACL applies.
+fn spared_topic_of<'a>(acl: &Acl, spared: &BTreeSet<&'a str>) -> Option<&'a str> {
+    let is_wildcard = acl.pattern_type == PatternType::Literal && acl.resource == "*";
+    let is_own = |name: &str| acl.pattern_type == PatternType::Literal && acl.resource == name;
+    let from = if is_wildcard { "" } else { acl.resource.as_str() };
+    let candidates = spared.range::<str, _>((Bound::Included(from), Bound::Unbounded)).copied();
+    // Every cluster has internal topics, so they would keep all broad patterns.
+    candidates
+        .take_while(|name| acls::applies_to(acl, name))
+        .find(|name| is_own(name) || !name.starts_with('_'))
+}
+
+/// `spared` are the topics that are not pruned, and keep their ACLs.
 pub(super) fn plan_acls(wanted: &Wanted, snapshot: &Snapshot, spared: &BTreeSet<&str>, plan: &mut Plan) {
     if snapshot.lacks_authorizer
         && let Some(entry) =
@@ -27,12 +41,23 @@ pub(super) fn plan_acls(wanted: &Wanted, snapshot: &Snapshot, spared: &BTreeSet<
         plan.mistakes.push(Mistake::at(&entry.origin, text));
     }
     let Some(present) = &snapshot.acls else { return };
-    let is_pruned = |acl: &Acl| {
-        let is_spared = acl.pattern_type == PatternType::Literal && spared.contains(acl.resource.as_str());
-        !is_spared && wanted.prune.iter().any(|scope| is_within(acl, scope))
-    };
+    let mut pruned = BTreeSet::new();
+    for acl in present.iter().filter(|acl| !wanted.acls.contains_key(*acl)) {
+        let mut scopes = wanted.prune.iter().filter(|scope| is_within(acl, scope)).peekable();
+        // The ACLs of hidden topics must stay, and so must the denial that hides them.
+        if scopes.peek().is_none() || scopes.any(|scope| snapshot.partly_hidden_scopes.contains(scope)) {
+            continue;
+        }
+        match spared_topic_of(acl, spared) {
+            None => _ = pruned.insert(acl),
+            Some(topic) if topic == acl.resource && acl.pattern_type == PatternType::Literal => {}
+            Some(topic) => plan.notes.push(format!(
+                "the ACL \"{acl}\" is not pruned, since it applies to topic {topic}: an entry with `absent: true` removes it"
+            )),
+        }
+    }
     let is_removed =
-        |acl: &&Acl| wanted.acls.get(*acl).map_or_else(|| is_pruned(acl), |entry| entry.is_absent);
+        |acl: &&Acl| wanted.acls.get(*acl).map_or_else(|| pruned.contains(*acl), |entry| entry.is_absent);
     let added = wanted.acls.iter().filter(|(acl, entry)| !entry.is_absent && !present.contains(acl));
     for (acl, entry) in added.clone() {
         let step = plan.add(Step::AddAcl(acl.clone()), Some(&entry.origin), snapshot);

@@ -111,7 +111,7 @@ impl Run<'_> {
                 Step::RegisterSchema { subject, .. } => {
                     let schema = &self.wanted.schemas[subject];
                     let register = async {
-                        let source = resolve(registry, self.wanted, schema, &versions).await?;
+                        let source = resolve(registry, self.wanted, subject, &versions).await?;
                         registry
                             .register(
                                 subject,
@@ -233,6 +233,8 @@ impl Run<'_> {
             for partition in &topic.partitions {
                 let place = TopicPartition { topic: topic.name.clone(), partition: partition.index };
                 let staying = || Move::new(&place, partition.replicas.clone(), partition.replicas.clone());
+                // A move in progress has to be changed even if that returns the partition to where it was.
+                let is_moving = ongoing.contains_key(&place);
                 let mut one = ongoing.remove(&place).unwrap_or_else(staying);
                 resizer.grow(&mut one.to, *wanted);
                 resizer.shrink(&mut one.to, &partition.in_sync_replicas, *wanted);
@@ -241,7 +243,7 @@ impl Run<'_> {
                         "{place} needs {wanted} replicas, but too few brokers are online"
                     )));
                 }
-                all.extend(one.changes_anything().then_some(one));
+                all.extend((is_moving || one.changes_anything()).then_some(one));
             }
         }
         if let Some(place) =

@@ -9,6 +9,9 @@ use super::wanted::{Mistake, Origin, Wanted};
 use super::{access, topics};
 use crate::topic_change::{AddedPartitions, TopicChange};
 
+/// The warning of a deletion that loses no record.
+pub(super) const EMPTY_TOPIC: &str = "The topic is empty.";
+
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     SetCompatibility {
@@ -99,6 +102,14 @@ impl PlannedStep {
     pub fn concerns_caller(&self) -> bool {
         matches!(self.stage, Stage::RemoveOwnGrants | Stage::OwnUser)
     }
+
+    /// Whether a user who has confirmed the other step has also confirmed this one. The numbers of records may have changed.
+    pub fn is_equivalent_to(&self, other: &PlannedStep) -> bool {
+        let is_empty = |it: &PlannedStep| it.warnings.iter().any(|warning| warning == EMPTY_TOPIC);
+        self.step == other.step
+            && self.is_destructive == other.is_destructive
+            && is_empty(self) == is_empty(other)
+    }
 }
 
 /// The order of steps. Steps of one stage do not depend on each other, except schemas.
@@ -177,8 +188,18 @@ pub fn plan(wanted: &Wanted, snapshot: &Snapshot) -> Plan {
     access::plan_acls(wanted, snapshot, &spared, &mut plan);
     access::plan_users(wanted, snapshot, &mut plan);
     access::plan_quotas(wanted, snapshot, &mut plan);
-    plan.steps.sort_by_key(|step| step.stage);
+    // A grant that is removed last must not outlive a denial that restricts it. Both are removed by one request.
+    if plan.steps.iter().any(|step| step.stage == Stage::RemoveOwnGrants) {
+        for planned in plan.steps.iter_mut().filter(|planned| removes_cluster_denial(&planned.step)) {
+            planned.stage = Stage::RemoveOwnGrants;
+        }
+    }
+    plan.steps.sort_by_key(|planned| (planned.stage, removes_cluster_denial(&planned.step)));
     plan
+}
+
+fn removes_cluster_denial(step: &Step) -> bool {
+    matches!(step, Step::RemoveAcl(acl) if acl.permission == Permission::Deny && acl.resource_type == ResourceType::Cluster)
 }
 
 /// The wanted subjects, each after those that it refers to; and those that cannot be ordered, because they refer to each other.
@@ -209,6 +230,20 @@ fn plan_schemas(wanted: &Wanted, snapshot: &Snapshot, plan: &mut Plan) {
     }
     for subject in ordered {
         let (schema, Some(state)) = (&wanted.schemas[subject], subjects.get(subject)) else { continue };
+        for reference in &schema.source.references {
+            let Some(other) = subjects.get(&reference.subject).filter(|it| it.wanted_version.is_none())
+            else {
+                continue;
+            };
+            let next = other.latest.as_ref().map_or(1, |(version, _)| version + 1);
+            if reference.version > next {
+                let text = format!(
+                    "subject {subject} refers to version {} of {}, which does not exist; without `version`, it refers to the schema in the files",
+                    reference.version, reference.subject
+                );
+                plan.mistakes.push(Mistake::at(&schema.origin, text));
+            }
+        }
         let (subject, origin) = (subject.to_owned(), Some(&schema.origin));
         let from = state.compatibility.as_ref().map(|it| it.level.clone());
         if let Some(to) = schema.compatibility.clone().filter(|to| from.as_ref() != Some(to)) {

@@ -16,7 +16,7 @@ use super::access::canonical;
 use super::plan::subjects_in_order;
 use super::snapshot::{Gap, Snapshot, SubjectState, THROTTLE_KEYS, TopicState, UserState};
 use super::topics::is_of_brokers;
-use super::wanted::{Password, Scope, Wanted, WantedSchema};
+use super::wanted::{Password, Scope, Wanted};
 use super::{ApplyError, Target};
 use crate::lookups::{PATIENCE, briefly};
 use crate::moves::{self, Move};
@@ -283,9 +283,11 @@ impl<'a> Reader<'a> {
             hidden.extend(refused.filter_map(|topic| topic.name.as_ref().map(ToString::to_string)));
         }
         for scope in self.scopes.iter().filter(|scope| hidden.iter().any(|name| scope.contains(name))) {
+            self.snapshot.partly_hidden_scopes.push(scope.clone());
+            let acls = if self.wanted.prune.is_empty() { "" } else { ", so no ACLs are pruned there" };
             self.add_gap(
                 format!(
-                    "there may be more topics in '{scope}', on which this user lacks the Describe permission"
+                    "there may be more topics in '{scope}', on which this user lacks the Describe permission{acls}"
                 ),
                 false,
             );
@@ -316,7 +318,7 @@ impl<'a> Reader<'a> {
             );
         }
         // All topics inherit the same values, so a topic without its own value shows the default.
-        if !self.unknown_defaults().is_empty() {
+        if self.snapshot.defaults.is_empty() || !self.unknown_defaults().is_empty() {
             let others = self
                 .snapshot
                 .topics
@@ -491,16 +493,13 @@ fn found<T>(result: Result<T, RegistryError>) -> Result<Option<T>, RegistryError
 pub(super) async fn resolve(
     registry: &Registry,
     wanted: &Wanted,
-    schema: &WantedSchema,
+    subject: &str,
     versions: &BTreeMap<String, i32>,
 ) -> Result<Option<Source>, RegistryError> {
-    let mut source = schema.source.clone();
+    let mut source = wanted.schemas[subject].source.clone();
     for reference in &mut source.references {
         reference.version = match (versions.get(&reference.subject), reference.version) {
-            (None, _)
-                if wanted.schemas.contains_key(&reference.subject)
-                    && !std::ptr::eq(&wanted.schemas[&reference.subject], schema) =>
-            {
+            (None, _) if wanted.schemas.contains_key(&reference.subject) && reference.subject != subject => {
                 return Ok(None);
             }
             (_, version @ 1..) => version,
@@ -520,7 +519,7 @@ async fn wanted_subjects(
         let schema = &wanted.schemas[subject];
         let latest = found(registry.version(subject, None, false).await)?.map(|it| (it.version, it.source));
         let source = if latest.is_some() {
-            found(resolve(registry, wanted, schema, &versions).await)?.flatten()
+            found(resolve(registry, wanted, subject, &versions).await)?.flatten()
         } else {
             None
         };

@@ -1,14 +1,14 @@
 //! Asks the cluster whether it would accept the steps of a plan, and what they would do. Changes nothing.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use ottla_client_sdk::{Admin, ConfigEntry, ConfigSynonym, Error, ErrorCode, Operation, Resource};
 
 use super::execute::new_topic;
-use super::plan::{Plan, PlannedStep, Step};
+use super::plan::{EMPTY_TOPIC, Plan, PlannedStep, Step};
 use super::read::{REQUESTS_AT_ONCE, resolve};
 use super::snapshot::Snapshot;
 use super::wanted::{Mistake, Origin, Wanted};
@@ -17,7 +17,7 @@ use crate::error::is_unreachable;
 use crate::refusals::is_denial;
 use crate::schemas::{RegistryError, Verdict};
 use crate::units::count_text;
-use crate::{growth, losses};
+use crate::{growth, losses, names};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
@@ -60,6 +60,7 @@ pub fn review<'a>(
             stream::iter(reviews).buffered(REQUESTS_AT_ONCE).try_collect().await?;
         plan.mistakes.extend(refusals.into_iter().flatten());
         if reviewer.is_read_only.get() {
+            plan.mistakes.extend(misspelled_settings(wanted, snapshot));
             plan.notes.push(
                 "the cluster has not validated all steps, since this user is not authorized to make them"
                     .to_owned(),
@@ -75,6 +76,25 @@ pub fn review<'a>(
         }
         Ok(())
     })
+}
+
+/// For a user whose steps the cluster does not validate. Brokers do not describe every key, so an unknown one counts only if it
+/// resembles a known one.
+fn misspelled_settings(wanted: &Wanted, snapshot: &Snapshot) -> Vec<Mistake> {
+    let own = snapshot.topics.values().filter_map(|state| state.settings.as_ref()).flat_map(BTreeMap::keys);
+    let known: BTreeSet<&str> = snapshot.defaults.keys().chain(own).map(String::as_str).collect();
+    let mut mistakes = Vec::new();
+    for (name, topic) in &wanted.topics {
+        for (key, (_, line)) in topic.settings.iter().filter(|(key, _)| !known.contains(key.as_str())) {
+            let Some(meant) = names::nearest(key, known.iter().copied()) else { continue };
+            let origin = Origin { line: *line, ..topic.origin.clone() };
+            mistakes.push(Mistake::at(
+                &origin,
+                format!("topic {name}: unknown setting {key}; did you mean {meant}?"),
+            ));
+        }
+    }
+    mistakes
 }
 
 /// These requests cannot be validated without being made.
@@ -145,7 +165,7 @@ impl Reviewer<'_> {
         match &planned.step {
             Step::DeleteTopic(name) => {
                 planned.warnings.push(match losses::records_in(self.admin, name).await {
-                    Some(0) => "The topic is empty.".to_owned(),
+                    Some(0) => EMPTY_TOPIC.to_owned(),
                     Some(count) => format!(
                         "This deletes up to {} record{}.",
                         count_text(count),
@@ -244,7 +264,7 @@ impl Reviewer<'_> {
         let subjects = self.snapshot.subjects.iter().flatten();
         let versions =
             subjects.filter_map(|(subject, state)| Some((subject.clone(), state.wanted_version?))).collect();
-        let verdict = match resolve(registry, self.wanted, schema, &versions).await {
+        let verdict = match resolve(registry, self.wanted, subject, &versions).await {
             Ok(Some(source)) => registry.check(subject, &source, None, schema.normalize).await,
             // It cannot be parsed before the schemas that it refers to are registered.
             Ok(None) => return Ok(None),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client_sdk::{Acl, QuotaEntity, QuotaKey, ScramMechanism};
 
+use super::wanted::Scope;
 use crate::schemas::{Compatibility, Source};
 
 /// The lists of replicas that a move throttles. They change by themselves.
@@ -17,6 +18,8 @@ pub struct Snapshot {
     pub(super) topics: BTreeMap<String, TopicState>,
     /// Wanted topics that the user is not authorized to describe. They may or may not exist.
     pub(super) hidden_topics: BTreeSet<String>,
+    /// The scopes in which the user may not see all topics.
+    pub(super) partly_hidden_scopes: Vec<Scope>,
     /// The values that topics inherit, as far as they are known.
     pub(super) defaults: BTreeMap<String, String>,
     /// How many brokers can get new replicas.

@@ -10,7 +10,7 @@ use proptest::sample::select;
 
 use super::snapshot::{SubjectState, TopicState, UserState};
 use super::*;
-use crate::schemas::{Compatibility, SchemaType, Source};
+use crate::schemas::{Compatibility, Reference, SchemaType, Source};
 
 const TOPICS: &[&str] =
     &["shop.a", "shop.b", "shop.app-store-changelog", "shopping", "other", "__consumer_offsets"];
@@ -288,7 +288,7 @@ proptest! {
 
     #[test]
     fn an_export_has_no_difference(cluster in cluster()) {
-        let wanted = export(&cluster.snapshot(&Wanted::default()));
+        let wanted = export(&cluster.snapshot(&Wanted::default())).0;
         let plan = plan(&wanted, &cluster.snapshot(&wanted));
         prop_assert_eq!((plan.steps, plan.mistakes), (Vec::new(), Vec::new()));
         prop_assert!(cluster.acls.iter().eq(wanted.acls.keys()) && cluster.quotas.keys().eq(wanted.quotas.keys()));
@@ -306,7 +306,7 @@ fn topics(texts: &[&str]) -> (Cluster, Wanted) {
             .map(|(key, value)| (key.to_owned(), value.to_owned()));
         cluster.topics.insert(text.split(' ').next().unwrap().to_owned(), topic(3, 1, settings));
     }
-    let wanted = export(&cluster.snapshot(&Wanted::default()));
+    let wanted = export(&cluster.snapshot(&Wanted::default())).0;
     (cluster, wanted)
 }
 
@@ -407,4 +407,74 @@ fn a_plan_warns_of_wider_access_and_removes_the_callers_permission_last() {
         steps[0].warnings[0].contains("widens access") && steps[0].warnings[1].contains("No ACL remains")
     );
     assert!(steps[1].warnings[0].contains("admin, the user who runs this command"));
+}
+
+#[test]
+fn a_denial_on_the_cluster_outlives_the_grant_that_it_restricts() {
+    let grant = Acl::allow("User:*", Operation::Alter, ResourceType::Cluster, "");
+    let denial = Acl::deny("User:billing", Operation::Alter, ResourceType::Cluster, "");
+    let cluster = Cluster { acls: [grant.clone(), denial.clone()].into(), ..Cluster::default() };
+    let absent = |acl: &Acl| (acl.clone(), WantedAcl { is_absent: true, origin: Origin::default() });
+    let wanted = Wanted { acls: cluster.acls.iter().map(absent).collect(), ..Wanted::default() };
+    let steps = plan(&wanted, &cluster.snapshot(&wanted)).steps;
+    assert_eq!([&steps[0].step, &steps[1].step], [&Step::RemoveAcl(grant), &Step::RemoveAcl(denial)]);
+    assert_eq!(steps[0].stage, steps[1].stage, "the caller may lose its permission with the first");
+}
+
+#[test]
+fn pruning_keeps_the_acls_of_spared_unmanaged_and_hidden_topics() {
+    let (mut cluster, mut wanted) =
+        (topics(&["a.kept", "a.app-x-changelog", "a.manual", "a.old"]).0, topics(&["a.kept"]).1);
+    let read = |name| Acl::allow("User:app", Operation::Read, ResourceType::Topic, name);
+    cluster.acls = [read("a.app-").prefixed(), read("a.manual"), read("a.old")].into();
+    wanted.unmanaged_topics.insert("a.manual".to_owned());
+    wanted.prune = vec![Scope::parse("a.*").unwrap()];
+    let removed = |plan: &Plan| {
+        Vec::from_iter(
+            plan.steps
+                .iter()
+                .filter_map(|it| if let Step::RemoveAcl(acl) = &it.step { Some(acl.clone()) } else { None }),
+        )
+    };
+    let mut snapshot = cluster.snapshot(&wanted);
+    let planned = plan(&wanted, &snapshot);
+    assert_eq!(removed(&planned), [read("a.old")]);
+    assert!(
+        planned.notes.iter().any(|note| note.contains("applies to topic a.app-x-changelog")),
+        "{planned:?}"
+    );
+    snapshot.partly_hidden_scopes.clone_from(&wanted.prune);
+    assert_eq!(removed(&plan(&wanted, &snapshot)), []);
+}
+
+#[test]
+fn confirming_the_deletion_of_an_empty_topic_does_not_cover_records() {
+    let deletion = |warning: &str| {
+        let mut plan = planned(&["a", "b"], &["a"], |it| it.prune = vec![Scope::parse("b").unwrap()]);
+        plan.steps[0].warnings.push(warning.to_owned());
+        plan.steps.remove(0)
+    };
+    assert!(!deletion("This deletes up to 5 records.").is_equivalent_to(&deletion(plan::EMPTY_TOPIC)));
+    assert!(
+        deletion("This deletes up to 6 records.")
+            .is_equivalent_to(&deletion("This deletes up to 5 records."))
+    );
+}
+
+#[test]
+fn an_export_says_what_another_cluster_would_lack() {
+    let mut cluster = topics(&["t"]).0;
+    cluster.subjects.insert("money".to_owned(), (None, vec!["a".to_owned(), "b".to_owned(), "c".to_owned()]));
+    cluster.subjects.insert("order".to_owned(), (None, vec!["d".to_owned()]));
+    let exported = |version| {
+        let mut snapshot = cluster.snapshot(&Wanted::default());
+        let (_, source) =
+            snapshot.subjects.as_mut().unwrap().get_mut("order").unwrap().latest.as_mut().unwrap();
+        source.references.push(Reference { name: "Money".to_owned(), subject: "money".to_owned(), version });
+        let (wanted, lacks) = export(&snapshot);
+        (lacks.len(), plan(&wanted, &Cluster::default().snapshot(&wanted)).mistakes.len())
+    };
+    assert_eq!([exported(3), exported(2)], [(0, 0), (1, 1)]);
+    cluster.topics.get_mut("t").unwrap().replicas = (1, 2);
+    assert!(export(&cluster.snapshot(&Wanted::default())).1[0].contains("1 to 2 replicas"));
 }

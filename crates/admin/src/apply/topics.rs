@@ -14,8 +14,8 @@ use crate::topic_settings::is_same;
 const POLICY: &str = "cleanup.policy";
 const MIN_INSYNC: &str = "min.insync.replicas";
 
-/// Returns the topics in the scopes of `prune` that are kept although the files do not have them.
-pub(super) fn plan<'a>(wanted: &Wanted, snapshot: &'a Snapshot, plan: &mut Plan) -> BTreeSet<&'a str> {
+/// Returns the topics that `prune` keeps although the files do not manage them.
+pub(super) fn plan<'a>(wanted: &'a Wanted, snapshot: &'a Snapshot, plan: &mut Plan) -> BTreeSet<&'a str> {
     for (name, topic) in wanted.topics.iter().filter(|(name, _)| !snapshot.hidden_topics.contains(*name)) {
         match snapshot.topics.get(name) {
             Some(state) if state.is_internal => {
@@ -34,11 +34,22 @@ pub(super) fn plan<'a>(wanted: &Wanted, snapshot: &'a Snapshot, plan: &mut Plan)
                     replicas: topic.replicas,
                     settings,
                 };
-                plan.add(step, Some(&topic.origin), snapshot);
+                let warnings = &mut plan.add(step, Some(&topic.origin), snapshot).warnings;
+                if name.starts_with("__") {
+                    warnings.push(
+                        "Brokers use names that begin with two underscores for internal topics.".to_owned(),
+                    );
+                }
+                let minimum = number(topic.settings.get(MIN_INSYNC).map(|(value, _)| value.as_str()));
+                if topic.replicas.is_some_and(|replicas| minimum > Some(replicas.into())) {
+                    warnings.push(format!("It has fewer replicas than {MIN_INSYNC} requires."));
+                }
             }
         }
     }
-    prune(wanted, snapshot, plan)
+    let mut spared = prune(wanted, snapshot, plan);
+    spared.extend(wanted.unmanaged_topics.iter().map(String::as_str));
+    spared
 }
 
 fn alter(name: &str, topic: &WantedTopic, state: &TopicState, snapshot: &Snapshot, plan: &mut Plan) {

@@ -185,12 +185,8 @@ fn schema(subject: &str, schema: &WantedSchema) -> String {
     lines.extend(schema.compatibility.as_ref().map(|level| format!("compatibility: {}", scalar(level))));
     lines.extend((!schema.source.references.is_empty()).then(|| "references:".to_owned()));
     for it in &schema.source.references {
-        lines.push(format!(
-            "  - {{name: {}, subject: {}, version: {}}}",
-            scalar(&it.name),
-            scalar(&it.subject),
-            it.version
-        ));
+        let version = if it.version > 0 { format!(", version: {}", it.version) } else { String::new() };
+        lines.push(format!("  - {{name: {}, subject: {}{version}}}", scalar(&it.name), scalar(&it.subject)));
     }
     let (head, text) = (lines.join("\n    "), &schema.source.text);
     let block: String = text

@@ -125,6 +125,7 @@ fn name_of(path: &Path) -> String {
 }
 
 /// Adds the file, or the YAML files below the directory. Hidden names are skipped, such as `.github` and the `..data` of a ConfigMap.
+/// So is the index of Kustomize, which often lies beside Strimzi's resources.
 fn find(path: &Path, depth: usize, files: &mut Vec<PathBuf>) -> io::Result<()> {
     if files.len() >= FILES_MAX || depth > DIRECTORY_DEPTH_MAX {
         return Err(io::Error::other(format!(
@@ -141,6 +142,7 @@ fn find(path: &Path, depth: usize, files: &mut Vec<PathBuf>) -> io::Result<()> {
     for entry in entries
         .iter()
         .filter(|entry| entry.file_name().is_some_and(|name| !name.as_encoded_bytes().starts_with(b".")))
+        .filter(|entry| entry.file_stem().is_none_or(|stem| stem != "kustomization"))
     {
         if entry.is_dir()
             || entry

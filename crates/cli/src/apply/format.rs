@@ -180,15 +180,18 @@ pub(super) fn topic_settings(node: Option<&Node>, what: &str) -> Parsed<BTreeMap
         }
         let items: Vec<&str> =
             field.value.one_or_more().iter().map(|item| item.text(key)).collect::<Parsed<_>>()?;
+        // Before joining them, since aliases can repeat a long text many times.
+        if key.len().max(items.iter().map(|item| item.len() + 1).sum::<usize>().saturating_sub(1))
+            > TEXT_BYTES_MAX
+        {
+            return Err(Problem { line, text: format!("a setting can have at most {TEXT_BYTES_MAX} bytes") });
+        }
         let value = plain_number(items.join(",").trim());
         let value = if ["true", "false"].iter().any(|it| value.eq_ignore_ascii_case(it)) {
             value.to_lowercase()
         } else {
             value
         };
-        if key.len().max(value.len()) > TEXT_BYTES_MAX {
-            return Err(Problem { line, text: format!("a setting can have at most {TEXT_BYTES_MAX} bytes") });
-        }
         settings
             .insert(key.to_owned(), (in_unit_of(key, &value).map_err(|text| Problem { line, text })?, line));
     }

@@ -21,6 +21,8 @@ const QUOTAS: [(&str, QuotaKey); 4] = [
 pub(super) fn read(document: &Node, source: &Source<'_>, contents: &mut Contents) -> Parsed<()> {
     let (kind, version) = (document.required("kind", name)?, document.required("apiVersion", name)?);
     if ["List", "KafkaTopicList", "KafkaUserList"].contains(&kind.as_str()) {
+        // The topics of a list that seems empty would be pruned.
+        document.check_keys(&kind, &["apiVersion", "kind", "metadata", "items"])?;
         for item in document.get("items").map_or(Ok(&[][..]), |items| items.list("items"))? {
             let read = read(item, source, contents);
             contents.keep(read, source);

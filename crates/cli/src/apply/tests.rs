@@ -136,6 +136,7 @@ fn mistakes_have_their_lines_and_never_show_a_password() {
         ("users:\n- {name: a, passwordEnv: 'hush}", "invalid YAML"),
         ("acls:\n- {user: a, allow: read, topic: *}", "2: invalid YAML"),
         ("acls:\n- {user: a, allow: [raed], topic: t}", "2: allow: unknown operation \"raed\""),
+        ("apiVersion: v1\nkind: List\nitem: []", "3: unknown key item"),
         ("acls:\n- {user: a, allow: read}", "2: an ACL needs operations"),
         (
             "acls:\n- {user: a, allow: read, topic: t}\n- {user: a, allow: read, topic: t, absent: true}",

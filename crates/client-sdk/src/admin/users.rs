@@ -44,7 +44,8 @@ impl Admin {
     /// # Errors
     /// [`Error::Refused`], such as with `ClusterAuthorizationFailed`.
     pub async fn list_users(&self) -> Result<Vec<User>, Error> {
-        let request = DescribeUserScramCredentialsRequest { users: None, ..Default::default() };
+        // An empty list means all users, as null does. But with null, Kafka sends no response if it denies the request.
+        let request = DescribeUserScramCredentialsRequest { users: Some(Vec::new()), ..Default::default() };
         let judge = |response: &DescribeUserScramCredentialsResponse| {
             refused("list", response.error_code, response.error_message.as_ref())
         };

@@ -1,10 +1,12 @@
 //! `ottla diff`, `apply` and `export` on real brokers.
 
 use std::path::Path;
+use std::time::Duration;
 
 use ottla_integration_tests::broker::free_port;
-use ottla_integration_tests::cli::{run_with, text};
+use ottla_integration_tests::cli::{end_of, interrupt, rows, run_with, spawn, text};
 use ottla_integration_tests::cluster::Cluster;
+use ottla_integration_tests::wait::wait_until;
 use ottla_integration_tests::{Broker, BrokerOptions};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -152,6 +154,12 @@ acls: [{user: app, allow: [describe, describe-configs], topic: shop.a}]",
         project.run_with(&format!("{line} {}", login("app")), "topics: [{name: shop.a}]", code)
     };
     limited("diff -", 0);
+    let misspelled = "topics: [{name: shop.a, settings: {retention.mss: 1}}]";
+    assert!(
+        project
+            .run_with(&format!("diff - {}", login("app")), misspelled, 2)
+            .contains("did you mean retention.ms?")
+    );
     assert!(limited("diff - --prune shop.*", 1).contains("incomplete: there may be more topics in 'shop.*'"));
     assert!(limited("apply DIR --yes", 5).contains("lacks the Describe permission on 1 topic (shop.b)"));
 }
@@ -173,4 +181,24 @@ fn replicas_are_added_and_removed_together_with_new_partitions() {
     assert!(
         project.run_with("apply - --yes", "topics: [{name: t, replicas: 4}]", 2).contains("only 3 brokers")
     );
+}
+
+#[test]
+fn an_unfinished_move_is_cancelled_when_the_file_is_reverted() {
+    let cluster = Cluster::combined(&[]);
+    let project = Project::new(cluster.bootstrap());
+    let with_replicas = |count| format!("topics: [{{name: t, partitions: 1, replicas: {count}}}]");
+    project.run_with("apply - --yes", &with_replicas(1), 0);
+    project.run_with("produce t --compression none", &format!("{}\n", "x".repeat(100_000)).repeat(160), 0);
+    project.write("c.yaml", &with_replicas(2));
+    let directory = project.directory.path().to_str().expect("a path");
+    let mut slow = spawn(&cluster, &["apply", directory, "--yes", "--throttle", "1KiB"]);
+    wait_until(Duration::from_secs(60), "the move", || rows(&cluster, &["topic", "move"]).pop());
+    interrupt(slow.id());
+    assert_eq!(end_of(&mut slow), Some(130));
+    assert!(project.run("export", 1).contains("# Incomplete: topic t has no `replicas`"));
+
+    project.run_with("apply - --yes", &with_replicas(1), 0);
+    assert_eq!(rows(&cluster, &["topic", "move"]), Vec::<Value>::new());
+    assert!(project.run("export", 0).contains("replicas: 1\n"));
 }
