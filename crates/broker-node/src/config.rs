@@ -204,6 +204,7 @@ impl BrokerConfig {
             read => read?,
         };
         let tls = tls::read(&r, &listeners)?;
+        let console = console::read(&r, &listeners.clients, &tls, &sasl)?;
         Ok(BrokerConfig {
             node_id,
             roles,
@@ -213,7 +214,7 @@ impl BrokerConfig {
             first_users: first_users::read(&r)?,
             create_topics: create_topics::read(&r)?,
             sasl,
-            console: console::read(&r, &listeners.clients, &tls)?,
+            console,
             registry: registry::read(&r, &listeners, &tls)?,
             tls,
             nodes: nodes::read(&r, &listeners)?,

@@ -29,9 +29,6 @@ pub(crate) const JWKS_PAUSE_MIN: Duration = Duration::from_secs(2);
 /// How long a login waits for such a request. Then its connection is closed, and the client tries again.
 pub(crate) const JWKS_WAIT_MAX: Duration = Duration::from_secs(4);
 
-/// Keys with which the signature of a token is tried, if it has no key id.
-pub(crate) const TOKEN_KEYS_TRIED_MAX: usize = 16;
-
 /// Least lifetime of a login with a token that is about to expire, or is only accepted for the clock skew. To clients 0 means forever, and
 /// they may not renew a login within a second.
 pub(crate) const TOKEN_SESSION_MIN: Duration = Duration::from_secs(2);

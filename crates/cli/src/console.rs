@@ -67,10 +67,11 @@ pub async fn run(args: ConsoleArgs, session: &mut Session) -> Result<ExitCode> {
     let (client, admission) = (session.options.clone(), Admission::Token(token));
     let (hosts, is_trusted) = (Vec::new(), Box::new(|_| false));
     let (name, read_only) = (session.profile.clone(), args.read_only);
-    let console = Console { client, name, admission, base: "", hosts, is_trusted, read_only, registry };
+    let console =
+        Console { client, name, admission, roots: Vec::new(), hosts, is_trusted, read_only, registry };
     // The branch that loses is not resumed.
     tokio::select! {
-        served = console.serve(listener) => served.context("serving the console")?,
+        () = console.serve(listener) => {}
         () = stop => {}
     }
     Ok(ExitCode::SUCCESS)

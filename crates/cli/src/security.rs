@@ -1,5 +1,6 @@
 //! `ottla security`: finds what a cluster leaves open.
 
+mod console;
 pub mod findings;
 mod unchecked;
 

@@ -3,16 +3,14 @@
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use ottla_protocol::sasl::bearer_message;
-use ottla_transport::http::{Endpoint, FetchError, Form};
+use ottla_transport::http::{Endpoint, FetchError};
+use ottla_transport::oauth::{GrantedTokens, OAuthClient, SecretMethod, time_left};
 use ottla_transport::tls::{Secret, Store};
-use serde_json::Value;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -61,8 +59,7 @@ enum Source {
     /// An endpoint that is invalid is reported when the client connects.
     Provider {
         endpoint: Result<Endpoint, &'static str>,
-        client_id: String,
-        secret: Secret,
+        client: OAuthClient,
     },
     File(Endpoint),
     Function(Arc<Function>),
@@ -71,8 +68,8 @@ enum Source {
 impl fmt::Debug for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Source::Provider { endpoint: Ok(endpoint), client_id, .. } => {
-                write!(f, "{endpoint} for {client_id}")
+            Source::Provider { endpoint: Ok(endpoint), client } => {
+                write!(f, "{endpoint} for {}", client.id)
             }
             Source::Provider { .. } => f.write_str("the token endpoint"),
             Source::File(file) => write!(f, "{file}"),
@@ -92,7 +89,11 @@ impl OAuthLogin {
     ) -> Self {
         let endpoint = Endpoint::parse(endpoint).ok().filter(|it| !it.is_file());
         let endpoint = endpoint.ok_or("it is not an https: or http: URL");
-        Self::of(Source::Provider { endpoint, client_id: client_id.into(), secret: Secret(secret.into()) })
+        let (id, secret) = (client_id.into(), Some(Secret(secret.into())));
+        Self::of(Source::Provider {
+            endpoint,
+            client: OAuthClient { id, secret, method: SecretMethod::UnencodedBasic },
+        })
     }
 
     /// Always uses this token. When it has expired, logins fail.
@@ -148,14 +149,12 @@ impl OAuthLogin {
     async fn request(&self) -> Result<Token, FetchError> {
         let requested = Instant::now();
         let (token, lifetime) = match &self.source {
-            Source::Provider { endpoint, client_id, secret } => {
+            Source::Provider { endpoint, client } => {
                 let mut endpoint = endpoint.clone().map_err(FetchError::lasting)?;
                 endpoint.trust.clone_from(&self.trust);
-                let basic = STANDARD.encode(format!("{client_id}:{}", secret.0));
-                let mut fields = vec![("grant_type", "client_credentials".to_owned())];
-                fields.extend(self.scope.clone().map(|scope| ("scope", scope)));
-                let form = Form { authorization: Secret(format!("Basic {basic}")), fields };
-                granted(&endpoint.fetch(Some(form)).await?)?
+                let form = client.client_credentials(self.scope.as_deref());
+                let granted = GrantedTokens::request(&endpoint, form).await?;
+                (granted.access_token.0, granted.lifetime)
             }
             Source::File(file) => {
                 (ottla_protocol::text::decode(&file.fetch(None).await?).map_err(FetchError::lasting)?, None)
@@ -166,24 +165,6 @@ impl OAuthLogin {
         let lifetime = lifetime.or_else(|| time_left(token.trim())).map(|it| it.min(TIMEOUT_MAX));
         Ok(Token { message, requested, lifetime })
     }
-}
-
-/// The token in a provider's response, and its lifetime.
-fn granted(body: &[u8]) -> Result<(String, Option<Duration>), FetchError> {
-    let body: Value = serde_json::from_slice(body).unwrap_or_default();
-    let token = body["access_token"].as_str().or(body["id_token"].as_str());
-    let token = token.ok_or_else(|| FetchError::passing("its response has no access_token"))?;
-    // Some providers write the number as a string.
-    let seconds = body["expires_in"].as_u64().or_else(|| body["expires_in"].as_str()?.parse().ok());
-    Ok((token.to_owned(), seconds.map(Duration::from_secs)))
-}
-
-/// The time until the claim `exp` of a JWT, which is not verified.
-fn time_left(token: &str) -> Option<Duration> {
-    let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
-    let expires = serde_json::from_slice::<Value>(&claims).ok()?["exp"].as_f64()?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
-    Some(Duration::try_from_secs_f64(expires).ok()?.saturating_sub(now))
 }
 
 struct Token {
@@ -285,7 +266,10 @@ impl State {
 #[cfg(test)]
 mod tests {
     use std::sync::Mutex;
+    use std::time::{SystemTime, UNIX_EPOCH};
 
+    use base64::Engine as _;
+    use base64::engine::general_purpose::URL_SAFE_NO_PAD;
     use tokio::time::advance;
 
     use super::*;
@@ -356,14 +340,5 @@ mod tests {
         assert_eq!(after(1, &tokens, Some(&first)).await, "1");
         assert_eq!(after(5, &tokens, Some(&first)).await, "2");
         assert_eq!(after(10, &tokens, Some(&first)).await, "2", "another connection had the old one, too");
-    }
-
-    #[test]
-    fn a_providers_response_has_a_token_and_perhaps_its_lifetime() {
-        let minute = Some(Duration::from_secs(60));
-        assert_eq!(granted(br#"{"access_token":"t","expires_in":60}"#).unwrap(), ("t".into(), minute));
-        assert_eq!(granted(br#"{"access_token":"t","expires_in":"60"}"#).unwrap().1, minute);
-        assert_eq!(granted(br#"{"access_token":"t"}"#).unwrap().1, None);
-        assert!(granted(b"<html>").is_err());
     }
 }

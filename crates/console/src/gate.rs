@@ -1,9 +1,14 @@
 //! The one way of every request: where it comes from, whose it is, whether it may change something, its limits; then the page, and the
 //! layout around it; last, users' text is made legible. Pages do none of this.
 //!
-//! No link, redirect or cookie names the console's own path, which a proxy may have changed without saying so.
+//! A proxy may have changed the console's path without saying so. So links, redirects and cookies do not name it, except those of
+//! sign-on, which has the URL from its settings.
+
+mod sign_on;
+mod visitors;
 
 use std::net::{IpAddr, SocketAddr};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,21 +19,22 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use ottla_admin::schemas::Registry;
 use ottla_client_sdk::Error;
+use ottla_transport::http_server::Encrypted;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower_service::Service as _;
 
 use crate::guard::{self, Policy, Rejection, Route};
 use crate::layout::{self, Frame};
+use crate::oidc::Provider;
 use crate::page::{Failure, Page};
-use crate::sessions::{AUTHENTICATION_AGE_MAX, Connected, Session, Sessions, is_same_secret, lock};
+use crate::sessions::{AUTHENTICATION_AGE_MAX, Connected, Origin, Session, Sessions, is_same_secret, lock};
 use crate::visit::{Fields, Visit};
-use crate::{Admission, Console, legible, login, refusal};
+use crate::{Admission, Console, legible, refusal};
 
 pub(crate) const CLIENT_ID: &str = "ottla-console";
 /// Room for a record of 1 MiB of which every byte is escaped.
 pub(crate) const BODY_BYTES_MAX: usize = 4 << 20;
-const LOGIN_BYTES_MAX: usize = 128 << 10;
 /// Most fields of a form, each of which takes more memory than its text.
 const FIELDS_MAX: usize = 10_000;
 /// Below the time after which a broker closes a silent HTTP connection.
@@ -44,6 +50,7 @@ pub(crate) struct Gate {
     console: Console,
     pages: Router,
     sessions: Sessions,
+    provider: Option<Arc<Provider>>,
     working: Semaphore,
     logins: Semaphore,
 }
@@ -62,7 +69,12 @@ impl Gate {
                 )
             });
         let (working, logins) = (Semaphore::new(WORKING_MAX), Semaphore::new(LOGINS_MAX));
-        Gate { console, pages, sessions: Sessions::default(), working, logins }
+        let sign_on = match &console.admission {
+            Admission::Login { tokens: Some(listener), .. } => listener.sign_on.clone(),
+            _ => None,
+        };
+        let provider = sign_on.map(|settings| Arc::new(Provider::new(settings)));
+        Gate { sessions: Sessions::new(&console.admission), console, pages, provider, working, logins }
     }
 }
 
@@ -70,7 +82,43 @@ impl Gate {
 #[derive(Default)]
 struct Progress {
     session: Option<Arc<Session>>,
-    cookie: Option<String>,
+    /// The values of `Set-Cookie`.
+    cookies: Vec<String>,
+}
+
+/// A request that has passed the checks of its origin.
+struct Arrival<'a> {
+    headers: &'a HeaderMap,
+    peer: IpAddr,
+    route: Route,
+    /// The way from this page to the console's root.
+    base: &'a str,
+    /// Without the console's own path.
+    path: &'a str,
+    query: Fields,
+    changes: bool,
+}
+
+impl Arrival<'_> {
+    fn redirect(&self, path: &str) -> Response {
+        Redirect::to(&format!("{}{path}", self.base)).into_response()
+    }
+
+    /// The path with the query.
+    fn address(&self) -> String {
+        crate::visit::address(self.path, &Vec::from_iter(self.query.pairs()))
+    }
+
+    /// The script marks those of its requests that the visitor has caused.
+    fn is_activity(&self) -> bool {
+        self.headers.get("x-requested-with").is_none_or(|cause| cause == "visitor")
+    }
+
+    /// Whether the browser will show the response as a page.
+    fn is_navigation(&self) -> bool {
+        !self.headers.contains_key("x-requested-with")
+            && self.headers.get("sec-fetch-dest").is_none_or(|kind| kind == "document")
+    }
 }
 
 pub(crate) async fn answer(
@@ -80,8 +128,9 @@ pub(crate) async fn answer(
 ) -> Response {
     let is_of_script = request.headers().contains_key("x-requested-with");
     let mut progress = Progress::default();
-    let (peer, base) = (peer.ip().to_canonical(), relative_base(gate.console.base, request.uri().path()));
-    let answered = timeout(REQUEST_MAX, gate.admit(peer, &base, request, &mut progress)).await;
+    let root = root_of(&gate.console.roots, request.uri().path());
+    let (peer, base) = (peer.ip().to_canonical(), relative_base(root, request.uri().path()));
+    let answered = timeout(REQUEST_MAX, gate.admit(peer, root, &base, request, &mut progress)).await;
     let answered = answered.unwrap_or_else(|_elapsed| {
         let text = "The cluster or the console is too busy. If you submitted a change, it may still have been applied.";
         Err(Failure::new(StatusCode::GATEWAY_TIMEOUT, "Request timed out", text))
@@ -102,8 +151,8 @@ pub(crate) async fn answer(
         let html = to_bytes(body, usize::MAX).await.expect("pages are in memory");
         response = Response::from_parts(head, legible::html(&String::from_utf8_lossy(&html)).into());
     }
-    if let Some(cookie) = progress.cookie.and_then(|cookie| HeaderValue::try_from(cookie).ok()) {
-        response.headers_mut().insert(header::SET_COOKIE, cookie);
+    for cookie in progress.cookies.into_iter().filter_map(|cookie| HeaderValue::try_from(cookie).ok()) {
+        response.headers_mut().append(header::SET_COOKIE, cookie);
     }
     guard::restrict(response.headers_mut());
     response
@@ -113,63 +162,32 @@ impl Gate {
     async fn admit(
         &self,
         peer: IpAddr,
+        root: &str,
         base: &str,
         request: Request,
         progress: &mut Progress,
     ) -> Result<Response, Failure> {
-        let Console { admission, hosts, is_trusted, read_only, client, .. } = &self.console;
-        let (head, body) = request.into_parts();
+        let Console { admission, hosts, is_trusted, read_only, .. } = &self.console;
+        let (head, mut body) = request.into_parts();
         let changes = !matches!(head.method, Method::GET | Method::HEAD);
-        let policy =
-            Policy { hosts, is_trusted: is_trusted(peer), is_open: matches!(admission, Admission::Open) };
+        let policy = Policy {
+            hosts,
+            is_trusted: is_trusted(peer),
+            is_open: matches!(admission, Admission::Open),
+            is_encrypted: head.extensions.get::<Encrypted>().is_some(),
+        };
         let route = guard::check(&head.headers, peer, changes, &policy)?;
-        let go_to = |path: &str| Ok(Redirect::to(&format!("{base}{path}")).into_response());
-        let Some(path) = below(self.console.base, head.uri.path()) else {
-            return go_to("/");
+        let Some(path) = below(root, head.uri.path()) else {
+            return Ok(Redirect::to(&format!("{base}/")).into_response());
         };
         if let Some(asset) = layout::asset(path).filter(|_| !changes) {
             return Ok(asset);
         }
         let query = Fields::parse(head.uri.query().unwrap_or_default().as_bytes());
-
-        // The script marks those of its requests that the visitor has caused.
-        let is_activity = head.headers.get("x-requested-with").is_none_or(|cause| cause == "visitor");
-        let known = cookies(&head.headers, route).find_map(|id| self.sessions.find(id, is_activity));
-        let session = match (admission, known) {
-            (Admission::Token(token), known) if !changes && query.get("token").is_some() => {
-                if !is_same_secret(token, query.text("token")) {
-                    return Err(login::needs_token());
-                }
-                if known.is_none() {
-                    self.begin(Session::new(client.clone(), None), route, path, progress);
-                }
-                // So that the token does not stay in the address bar.
-                return go_to("/");
-            }
-            (_, Some(_)) if path == "/login" => return go_to("/"),
-            (_, Some(session)) => session,
-            (Admission::Token(_), None) => return Err(login::needs_token()),
-            (Admission::Open, None) if changes => return Err(stale_form()),
-            (Admission::Open, None) => self.begin(Session::new(client.clone(), None), route, path, progress),
-            (Admission::Login { .. }, None) if path != "/login" => return go_to("/login"),
-            (Admission::Login { .. }, None) if !route.is_private => {
-                return Err(Rejection::not_private(peer).into());
-            }
-            (Admission::Login { passwords, takes_bearer }, None) => {
-                let login = login::Form { base, passwords, takes_bearer: *takes_bearer };
-                if !changes {
-                    return Ok(login.page(&Fields::default(), None).into_response());
-                }
-                let form = read_form(body, LOGIN_BYTES_MAX).await?;
-                let _turn = self.logins.acquire().await.expect("it is never closed");
-                return match login.log_in(&self.console, &form).await {
-                    Ok(session) => {
-                        self.begin(session, route, path, progress);
-                        go_to("/")
-                    }
-                    Err(failure) => Ok(login.page(&form, Some(&failure)).into_response()),
-                };
-            }
+        let arrival = Arrival { headers: &head.headers, peer, route, base, path, query, changes };
+        let session = match self.identify(&arrival, &mut body, progress).await? {
+            ControlFlow::Continue(session) => session,
+            ControlFlow::Break(response) => return Ok(response),
         };
         progress.session = Some(session.clone());
 
@@ -177,7 +195,14 @@ impl Gate {
         if changes && *read_only && !logs_out {
             return Err(Failure::forbidden("This console is read-only."));
         }
-        let _turn = self.working.acquire().await.expect("it is never closed");
+        // Before the turn, so that a slow identity provider does not delay other visitors.
+        if let Origin::SignOn(grant) = &session.origin
+            && !logs_out
+            && grant.access_token().await?.is_none()
+        {
+            return self.expel(&session, &arrival, progress);
+        }
+        let turn = self.working.acquire().await.expect("it is never closed");
         let form = if changes { read_form(body, BODY_BYTES_MAX).await? } else { Fields::default() };
         if changes && !is_same_secret(&session.form_token, form.text("csrf")) {
             return Err(stale_form());
@@ -186,8 +211,8 @@ impl Gate {
             return Err(Rejection::not_private(peer).into());
         }
         if logs_out {
-            self.end(&session, route, path, progress);
-            return go_to("/");
+            drop(turn);
+            return Ok(self.log_out(&session, &arrival, progress).await);
         }
 
         // Every change authenticates again: otherwise a deleted user would have time to recreate the account.
@@ -197,8 +222,7 @@ impl Gate {
             Err(Error::Login { .. } | Error::Token { .. })
                 if matches!(admission, Admission::Login { .. }) =>
             {
-                self.end(&session, route, path, progress);
-                return if changes { Err(login::session_ended()) } else { go_to("/login") };
+                return self.expel(&session, &arrival, progress);
             }
             connected => connected?,
         };
@@ -207,7 +231,7 @@ impl Gate {
             client,
             registry,
             decoder,
-            query,
+            query: arrival.query,
             form,
             read_only: *read_only,
             is_private: route.is_private,
@@ -216,7 +240,7 @@ impl Gate {
             session,
             refusal: None,
         };
-        let mut response = self.page(head.method, visit.clone()).await?;
+        let mut response = self.page(head.method.clone(), visit.clone()).await?;
         let Some(failure) = response.extensions_mut().remove::<Failure>() else { return Ok(response) };
         let failure = failure.with_reason(&visit).await;
         if changes && let Some(form) = self.form_again(visit, &failure).await {
@@ -238,16 +262,11 @@ impl Gate {
         let refused = visit.refusal.clone()?;
         refusal::answer(self.page(Method::GET, visit).await.ok()?, &refused, failure)
     }
+}
 
-    fn begin(&self, session: Session, route: Route, path: &str, progress: &mut Progress) -> Arc<Session> {
-        progress.cookie = Some(cookie(route, path, &session.id));
-        self.sessions.add(session)
-    }
-
-    fn end(&self, session: &Arc<Session>, route: Route, path: &str, progress: &mut Progress) {
-        self.sessions.remove(session);
-        *progress = Progress { session: None, cookie: Some(cookie(route, path, "") + "; Max-Age=0") };
-    }
+/// The first of the console's paths that contains `path`.
+fn root_of<'a>(roots: &'a [String], path: &str) -> &'a str {
+    roots.iter().find(|root| path == *root || below(root, path).is_some()).map_or("", String::as_str)
 }
 
 /// The rest of a path that is below `base`.
@@ -258,7 +277,8 @@ fn below<'a>(base: &str, path: &'a str) -> Option<&'a str> {
 /// The way from the page at `path` to `base`, such as `..`.
 fn relative_base(base: &str, path: &str) -> String {
     match below(base, path).map(depth) {
-        None => format!(".{base}"),
+        // The path is the base without its trailing slash.
+        None => format!("./{}", base.rsplit('/').next().unwrap_or_default()),
         Some(0) => ".".to_owned(),
         Some(depth) => vec![".."; depth].join("/"),
     }
@@ -267,27 +287,6 @@ fn relative_base(base: &str, path: &str) -> String {
 /// How many directories of the console a page is in.
 fn depth(path: &str) -> usize {
     path.matches('/').count() - 1
-}
-
-/// Without `Path`, a browser takes the directory of the page. For a login that is the console's; but a console without logins begins
-/// sessions on deeper pages, too. `Lax`, so that a link from elsewhere leads to the page: requests for pages change nothing.
-fn cookie(route: Route, path: &str, id: &str) -> String {
-    let scope = if depth(path) == 0 { "" } else { "; Path=/" };
-    let secure = if route.is_https { "; Secure" } else { "" };
-    format!("{}{id}{scope}; HttpOnly; SameSite=Lax{secure}", cookie_prefix(route))
-}
-
-/// All ports of a host share their cookies, so each console has a name of its own.
-fn cookie_prefix(route: Route) -> String {
-    format!("ottla-console-{}=", route.port)
-}
-
-fn cookies(headers: &HeaderMap, route: Route) -> impl Iterator<Item = &str> {
-    let prefix = cookie_prefix(route);
-    // As bytes, since the cookies of other programs on this host may be any text.
-    let all =
-        headers.get_all(header::COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-    all.filter_map(move |cookie| str::from_utf8(cookie).ok()?.trim().strip_prefix(&prefix))
 }
 
 async fn read_form(body: Body, bytes_max: usize) -> Result<Fields, Failure> {

@@ -28,7 +28,7 @@ impl Rejection {
     /// For a password from `peer` on a route that is not private.
     pub fn not_private(peer: IpAddr) -> Rejection {
         Rejection::forbidden(format!(
-            "Passwords are not accepted over plain HTTP from another machine. Use an SSH tunnel to localhost, a proxy with TLS that sends X-Forwarded-Proto, or \"ottla console\" on your own machine. This request comes from {peer}. If that is a proxy or a container gateway, add it to ottla.console.trusted.proxies."
+            "Passwords are not accepted over plain HTTP from another machine. Use TLS (ottla.console.http.listener), an SSH tunnel to localhost, a proxy with TLS that sends X-Forwarded-Proto, or \"ottla console\" on your own machine. This request comes from {peer}. If that is a proxy or a container gateway, add it to ottla.console.trusted.proxies."
         ))
     }
 }
@@ -42,6 +42,8 @@ pub struct Policy<'a> {
     pub is_trusted: bool,
     /// Whether requests need no login.
     pub is_open: bool,
+    /// Whether the connection itself has TLS.
+    pub is_encrypted: bool,
 }
 
 /// How a request has come.
@@ -49,7 +51,7 @@ pub struct Policy<'a> {
 pub struct Route {
     /// The port in `Host`, or 0.
     pub port: u16,
-    /// Through a proxy that ends TLS, on this machine or trusted.
+    /// Over TLS, or through a proxy that ends TLS and is on this machine or trusted.
     pub is_https: bool,
     /// Whether nobody on the network can have read it.
     pub is_private: bool,
@@ -102,7 +104,12 @@ pub fn check(
     let first = |name| header(name).and_then(|list| list.split(',').next());
     let standard = || first("forwarded")?.split(';').find_map(|pair| pair.trim().strip_prefix("proto="));
     let scheme = first("x-forwarded-proto").or_else(standard).unwrap_or_default();
-    let is_https = (is_near || is_trusted) && scheme.trim_matches([' ', '"']).eq_ignore_ascii_case("https");
+    let scheme = scheme.trim_matches([' ', '"']);
+    // A proxy may use TLS to the console, although the browser does not use it to the proxy.
+    let is_https = match scheme.eq_ignore_ascii_case("https") {
+        true => is_near || is_trusted || policy.is_encrypted,
+        false => policy.is_encrypted && scheme.is_empty(),
+    };
     let is_proxied =
         ["forwarded", "x-forwarded-for", "x-forwarded-proto"].iter().any(|name| headers.contains_key(*name));
     // A proxy that was set up for the metrics of a broker on loopback must not open its records to the network.

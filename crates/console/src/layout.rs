@@ -9,7 +9,7 @@ use maud::{DOCTYPE, Markup, html};
 
 use crate::icons::Icon;
 use crate::page::{self, Page, Section, Tone};
-use crate::sessions::{Session, lock};
+use crate::sessions::{Origin, Session, lock};
 use crate::{Admission, Console};
 
 /// Path, type and text.
@@ -129,7 +129,8 @@ fn navigation(page: &Page, frame: &Frame<'_>, session: &Session) -> Markup {
             @if console.read_only { (page::badge(Tone::Info, "Read-only")) }
             @if let Some(user) = &session.user { span.user { (Icon::User) span.clip { (user) } } }
             button type="button" data-theme-toggle { (Icon::Theme) span { "Switch theme" } }
-            @if !matches!(console.admission, Admission::Open) {
+            // Behind a sign-on proxy, the next request would begin a session again.
+            @if !matches!(console.admission, Admission::Open) && !matches!(session.origin, Origin::Proxy) {
                 form method="post" action={ (base) "/logout" } {
                     input type="hidden" name="csrf" value=(session.form_token);
                     button { (Icon::Leave) span { "Log out" } }

@@ -7,6 +7,7 @@ mod access;
 mod brokers;
 mod chart;
 mod clients;
+mod cookies;
 mod curves;
 mod errors;
 mod format;
@@ -18,6 +19,7 @@ mod layout;
 mod legible;
 mod listing;
 mod login;
+mod oidc;
 mod overview;
 mod page;
 mod records;
@@ -27,6 +29,7 @@ mod schemas;
 mod sessions;
 mod settings;
 mod table;
+mod tokens;
 mod topics;
 mod transactions;
 mod visit;
@@ -35,20 +38,29 @@ mod why;
 #[cfg(test)]
 mod tests;
 
-use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use ottla_admin::schemas::Remote;
 use ottla_client_sdk::SaslMechanism;
+use ottla_transport::http_server::{HttpAcceptor, HttpLimits};
 use tokio::net::TcpListener;
 
+pub use oidc::SignOn;
 pub use ottla_client_sdk::{Client, ClientOptions, Tls};
 pub use sessions::random_token;
+pub use tokens::TokenLogin;
+
+/// Limits of a port that serves only the console. Idle connections outlast those of common load balancers, which would otherwise send
+/// requests on connections that are being closed. A request's head has room for a token with a thousand groups.
+pub const HTTP_LIMITS: HttpLimits =
+    HttpLimits { connections_max: 1024, idle_max: Duration::from_secs(120), head_bytes_max: 128 << 10 };
 
 /// Who is let in, and as whom.
 #[derive(Clone)]
+#[expect(clippy::large_enum_variant, reason = "a process has only one")]
 pub enum Admission {
     /// Whoever reaches the console.
     Open,
@@ -58,8 +70,8 @@ pub enum Admission {
     Login {
         /// The mechanisms for passwords that the listener offers.
         passwords: Vec<SaslMechanism>,
-        /// Whether it offers OAUTHBEARER.
-        takes_bearer: bool,
+        /// `None` unless it offers OAUTHBEARER.
+        tokens: Option<TokenLogin>,
     },
 }
 
@@ -73,8 +85,9 @@ pub struct Console {
     pub name: Option<String>,
     /// Who is let in.
     pub admission: Admission,
-    /// The path below which it is served, such as `/console`; empty for the root. A proxy may show it under any other.
-    pub base: &'static str,
+    /// The paths below which it is served, such as `/console`. Any other path is relative to the server's root. A proxy may show it
+    /// under yet another one.
+    pub roots: Vec<String>,
     /// Host names by which browsers may reach it, besides `localhost` and IP addresses.
     pub hosts: Vec<String>,
     /// Whether a peer is a proxy, or the forwarder of a published port, to which the operator entrusts passwords.
@@ -104,11 +117,8 @@ impl Console {
         Router::new().fallback(gate::answer).with_state(Arc::new(gate::Gate::new(self, pages)))
     }
 
-    /// Serves until the future is dropped.
-    ///
-    /// # Errors
-    /// The listener has failed.
-    pub async fn serve(self, listener: TcpListener) -> io::Result<()> {
-        axum::serve(listener, self.routes().into_make_service_with_connect_info::<SocketAddr>()).await
+    /// Serves plain HTTP until the future is dropped.
+    pub async fn serve(self, listener: TcpListener) {
+        HttpAcceptor::new(listener, HTTP_LIMITS).serve(self.routes()).await;
     }
 }

@@ -13,13 +13,18 @@ pub(crate) struct Form<'a> {
     pub base: &'a str,
     pub passwords: &'a [SaslMechanism],
     pub takes_bearer: bool,
+    /// Whether the page may ask for a password or a token.
+    pub is_private: bool,
+    /// The URL that begins a sign-on.
+    pub sign_on: Option<String>,
+    /// The URL at which a visitor who has logged out can also sign out of the provider.
+    pub end_session: Option<String>,
 }
 
 impl Form<'_> {
     /// Shows again what was `entered`, except secrets.
     pub(crate) fn page(&self, entered: &Fields, failure: Option<&Failure>) -> Page {
-        let body = html! {
-            @if let Some(failure) = failure { (failure.notice()) }
+        let form = html! {
             form.form method="post" action={ (self.base) "/login" } {
                 @if !self.passwords.is_empty() {
                     (page::field("User", "", html! {
@@ -40,11 +45,23 @@ impl Form<'_> {
                     @let hint = if self.passwords.is_empty() { "" } else { "An alternative to user and password." };
                     (page::field("OAuth access token", hint, html! { input name="bearer" type="password" autocomplete="off"; }))
                 }
-                button.primary { "Log in" }
+                button.primary[self.sign_on.is_none()] { "Log in" }
             }
         };
-        let subtitle =
-            html! { "Use your cluster credentials. Your ACLs determine what you can see and change." };
+        let body = html! {
+            @if let Some(failure) = failure { (failure.notice()) }
+            @if let Some(url) = &self.sign_on { a.button.primary.sign-on href=(url) { "Sign in with single sign-on" } }
+            @if let Some(url) = &self.end_session {
+                p { "You have logged out of the console. On a shared computer, also " a href=(url) { "sign out of the identity provider" } "." }
+            }
+            @match (self.is_private, &self.sign_on) {
+                (true, Some(_)) => details open[!entered.text("user").is_empty()] { summary { "Use other credentials" } (form) },
+                (true, None) => (form),
+                (false, _) => {},
+            }
+        };
+        let credentials = if self.sign_on.is_some() { "" } else { "Use your cluster credentials. " };
+        let subtitle = html! { (credentials) "Your ACLs determine what you can see and change." };
         Page::outside("Log in", body)
             .subtitle(subtitle)
             .status(failure.map_or(StatusCode::OK, Failure::status))

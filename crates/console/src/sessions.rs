@@ -1,6 +1,7 @@
 //! Visitors' sessions: each has a client of its own, and is known to the browser by a cookie.
 
 use std::any::Any;
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
@@ -13,7 +14,12 @@ use subtle::ConstantTimeEq as _;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-pub(crate) const SESSIONS_MAX: usize = 64;
+use crate::Admission;
+use crate::oidc::Grant;
+
+const SESSIONS_MAX: usize = 1000;
+/// Without logins, every request without a cookie begins a session.
+const ANONYMOUS_SESSIONS_MAX: usize = 64;
 pub(crate) const IDLE_MAX: Duration = Duration::from_secs(30 * 60);
 /// How long a client with credentials is given to new requests. Brokers check credentials only when a
 /// connection is opened, so it takes a new client to notice a deleted user or a changed password.
@@ -29,6 +35,11 @@ pub fn random_token() -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
+/// The SHA-256 hash of a text, in the same encoding.
+pub(crate) fn digest(text: &str) -> String {
+    URL_SAFE_NO_PAD.encode(aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, text.as_bytes()))
+}
+
 /// Compares in a time that does not tell how much of a guess is right.
 pub(crate) fn is_same_secret(secret: &str, guess: &str) -> bool {
     secret.as_bytes().ct_eq(guess.as_bytes()).into()
@@ -39,12 +50,22 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Where a session's credentials come from.
+pub(crate) enum Origin {
+    /// From the login form, or from the console's own settings.
+    Entered,
+    SignOn(Arc<Grant>),
+    /// From a header that a trusted proxy sends with every request.
+    Proxy,
+}
+
 pub(crate) struct Session {
-    /// The value of the cookie.
+    /// The value of the cookie, or the hash of a proxy's token.
     pub id: String,
+    pub origin: Origin,
     /// What forms have to send back.
     pub form_token: String,
-    /// Who has logged in with a password.
+    /// Unknown for a token that was entered.
     pub user: Option<String>,
     /// What the next page says about the last change.
     pub message: Mutex<Option<String>>,
@@ -71,7 +92,27 @@ impl Session {
     pub(crate) fn new(options: ClientOptions, user: Option<String>) -> Session {
         let (id, form_token) = (random_token(), random_token());
         let (message, memory, cluster_id, connected, known_brokers) = Default::default();
-        Session { id, form_token, user, message, memory, cluster_id, options, connected, known_brokers }
+        Session {
+            id,
+            origin: Origin::Entered,
+            form_token,
+            user,
+            message,
+            memory,
+            cluster_id,
+            options,
+            connected,
+            known_brokers,
+        }
+    }
+
+    /// Closes the connections of a client that no further request would get.
+    fn release_outdated_client(&self) {
+        if let Ok(mut current) = self.connected.try_lock() {
+            current.take_if(|it| {
+                self.options.mechanism().is_some() && it.since.elapsed() >= AUTHENTICATION_AGE_MAX
+            });
+        }
     }
 
     /// Returns a client whose credentials, if it has any, the cluster has accepted within `age_max`.
@@ -101,14 +142,20 @@ impl Session {
 /// The sessions with the time of their last activity, least recently used first.
 type Table = Vec<(Arc<Session>, Instant)>;
 
-#[derive(Default)]
 pub(crate) struct Sessions {
+    count_max: usize,
     table: Arc<Mutex<Table>>,
     /// One task from the first session on.
     sweeper: Mutex<JoinSet<()>>,
 }
 
 impl Sessions {
+    pub(crate) fn new(admission: &Admission) -> Sessions {
+        let count_max =
+            if matches!(admission, Admission::Login { .. }) { SESSIONS_MAX } else { ANONYMOUS_SESSIONS_MAX };
+        Sessions { count_max, table: Arc::default(), sweeper: Mutex::default() }
+    }
+
     /// The session with this id. Only activity of the visitor postpones its expiry.
     pub(crate) fn find(&self, id: &str, is_activity: bool) -> Option<Arc<Session>> {
         let mut table = lock(&self.table);
@@ -132,10 +179,13 @@ impl Sessions {
         let session = Arc::new(session);
         let mut table = lock(&self.table);
         table.push((session.clone(), Instant::now()));
-        if table.len() > SESSIONS_MAX {
-            let count =
-                |index: usize| table.iter().filter(|other| other.0.user == table[index].0.user).count();
-            let oldest = (0..table.len()).rev().max_by_key(|index| count(*index)).unwrap_or(0);
+        if table.len() > self.count_max {
+            let mut counts = HashMap::<_, usize>::new();
+            for (session, _) in table.iter() {
+                *counts.entry(&session.user).or_default() += 1;
+            }
+            let oldest =
+                (0..table.len()).rev().max_by_key(|index| counts[&table[*index].0.user]).unwrap_or(0);
             table.remove(oldest);
         }
         session
@@ -154,7 +204,11 @@ async fn sweep(table: Weak<Mutex<Table>>) {
     loop {
         tokio::time::sleep(SWEEP_INTERVAL).await;
         let Some(table) = table.upgrade() else { return };
-        expire(&mut lock(&table));
+        let mut table = lock(&table);
+        expire(&mut table);
+        for (session, _) in table.iter() {
+            session.release_outdated_client();
+        }
     }
 }
 
@@ -162,13 +216,17 @@ async fn sweep(table: Weak<Mutex<Table>>) {
 mod tests {
     use super::*;
 
+    fn sessions() -> Sessions {
+        Sessions::new(&Admission::Login { passwords: Vec::new(), tokens: None })
+    }
+
     fn of(user: &str) -> Session {
         Session::new(Client::options(""), Some(user.to_owned()))
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_idle_session_ends_without_a_further_request() {
-        let sessions = Sessions::default();
+        let sessions = sessions();
         let (idle, busy) = (Arc::downgrade(&sessions.add(of("a"))), sessions.add(of("b")));
         tokio::time::advance(IDLE_MAX / 2).await;
         assert!(sessions.find(&busy.id, true).is_some());
@@ -179,7 +237,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_user_with_too_many_sessions_loses_only_their_own() {
-        let sessions = Sessions::default();
+        let sessions = sessions();
         let other = sessions.add(of("alice"));
         let many: Vec<_> = (0..2 * SESSIONS_MAX).map(|_| sessions.add(of("bob"))).collect();
         assert_eq!(lock(&sessions.table).len(), SESSIONS_MAX);

@@ -1,8 +1,10 @@
 //! The protections, through the gate. The cluster is a script that lets clients connect and log in.
 
 mod pages;
+mod provider;
 mod schemas;
 mod sessions;
+mod sign_on;
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -95,9 +97,17 @@ impl Browser {
         let name = Some("<b>shop".to_owned());
         let hosts = vec!["kafka.example".to_owned()];
         let is_trusted = Box::new(|peer| peer == IpAddr::from(TRUSTED));
-        let routes =
-            Console { client, registry, name, admission, base: "/console", hosts, is_trusted, read_only }
-                .around(pages);
+        let routes = Console {
+            client,
+            registry,
+            name,
+            admission,
+            roots: vec!["/console".to_owned()],
+            hosts,
+            is_trusted,
+            read_only,
+        }
+        .around(pages);
         Browser { routes, peer: [127, 0, 0, 1], cookie: String::new(), entered, accepts_logins }
     }
 
@@ -253,7 +263,7 @@ async fn a_console_without_a_login_answers_no_proxy_unless_hosts_are_named() {
         registry: None,
         name: None,
         admission,
-        base: "/console",
+        roots: vec!["/console".to_owned()],
         hosts,
         is_trusted,
         read_only: false,
@@ -281,7 +291,7 @@ async fn a_read_only_console_refuses_all_but_logging_out() {
 
 #[tokio::test]
 async fn no_password_is_asked_for_or_taken_where_the_network_can_read_it() {
-    let login = Admission::Login { passwords: vec![SaslMechanism::Plain], takes_bearer: false };
+    let login = Admission::Login { passwords: vec![SaslMechanism::Plain], tokens: None };
     let mut browser = Browser::of(login, false).await;
     assert_eq!(browser.get("/hang").await.headers["location"], "./login");
     let (near, far) = ([127, 0, 0, 1], [192, 0, 2, 1]);

@@ -179,7 +179,7 @@ impl Visit {
     }
 }
 
-fn address(path: &str, query: &[(&str, &str)]) -> String {
+pub(crate) fn address(path: &str, query: &[(&str, &str)]) -> String {
     let query = serde_urlencoded::to_string(query).expect("pairs of text can be encoded");
     format!("{path}{}{query}", if query.is_empty() { "" } else { "?" })
 }

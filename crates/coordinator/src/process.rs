@@ -152,9 +152,13 @@ async fn run(config: CoordinatorConfig, started: Instant) -> anyhow::Result<()> 
             Arc::new(move || exposition::text(&metrics))
         },
     };
-    let http = http::start(config.http_listener, content)?;
+    let http = http::start(config.http_listener.clone(), content)?;
     if let Some(http) = &http {
-        tracing::info!("http on http://{} (/healthz, /readyz, /in-sync, /metrics)", http.address());
+        tracing::info!(
+            "http on {}://{} (/healthz, /readyz, /in-sync, /metrics)",
+            http.scheme(),
+            http.address()
+        );
     }
     let done = match start(&config, &metrics) {
         Ok((coordinator, handle, locked)) => {

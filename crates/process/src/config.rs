@@ -30,7 +30,9 @@ mod tests_of_sources;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 
+use ottla_cluster::config::Key;
 use ottla_cluster::config::keys::broker;
+use ottla_transport::tls::TlsOptions;
 
 pub use error::ConfigError;
 pub use kerberos::{KerberosConfig, KerberosEnvironment};
@@ -44,12 +46,14 @@ pub use sources::{Setting, Source, StaticSettings};
 pub use tls::{ListenerTls, TlsConfig};
 
 /// `ottla.http.listener`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpListener {
     /// Address of `/healthz`, `/readyz` and `/metrics`; `None` if an empty value has switched it off.
     pub address: Option<SocketAddr>,
     /// Whether it was configured: then a port in use is an error, otherwise a warning.
     pub explicit: bool,
+    /// `None` for plain HTTP.
+    pub tls: Option<TlsOptions>,
 }
 
 /// `ottla.log.format`.
@@ -118,20 +122,31 @@ pub fn metadata_log_dir(r: &Reader<'_>, log_dirs: &[PathBuf]) -> Result<PathBuf,
 /// `ottla.http.listener`.
 ///
 /// # Errors
-/// It is not an address.
+/// It is not an address, or it needs a certificate and none is configured.
 pub fn http_listener(r: &Reader<'_>) -> Result<HttpListener, ConfigError> {
-    let key = broker::OTTLA_HTTP_LISTENER;
+    http_listener_of(r, broker::OTTLA_HTTP_LISTENER)
+}
+
+/// A setting of the form `host:port`, `https://host:port`, or empty.
+///
+/// # Errors
+/// As [`http_listener`].
+pub fn http_listener_of(r: &Reader<'_>, key: Key<String>) -> Result<HttpListener, ConfigError> {
     let text = r.get(key);
     let explicit = r.settings().get(key.name).is_some_and(|setting| setting.source != Source::Default);
     if text.is_empty() {
-        return Ok(HttpListener { address: None, explicit });
+        return Ok(HttpListener { address: None, explicit, tls: None });
     }
-    match http_address(r, text.strip_prefix("http://").unwrap_or(&text)) {
-        Some(address) => Ok(HttpListener { address: Some(address), explicit }),
+    let secured = text.strip_prefix("https://");
+    match http_address(r, secured.or(text.strip_prefix("http://")).unwrap_or(&text)) {
+        Some(address) => {
+            let tls = secured.map(|_| tls::of_http(r, key.name)).transpose()?;
+            Ok(HttpListener { address: Some(address), explicit, tls })
+        }
         None => Err(r.bad(
             key.name,
             "not a valid address to listen on",
-            "write host:port, for example 127.0.0.1:9095 or 0.0.0.0:9095, or leave it empty to switch HTTP off",
+            "write host:port, for example 127.0.0.1:9095 or https://0.0.0.0:9095, or leave it empty to switch the listener off",
         )),
     }
 }

@@ -1,7 +1,6 @@
 //! The HTTP listener for operators: `/healthz` (the process is alive), `/readyz` (it serves), `/in-sync` (another process may be stopped),
 //! `/metrics`. Runs on the control runtime, so that it responds while disks hang.
 
-mod limits;
 mod mount;
 mod scrapes;
 
@@ -13,29 +12,30 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::{ConnectInfo, State};
-use axum::http::{HeaderMap, Request, StatusCode, header};
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::map_response;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
-use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
+use ottla_transport::http_server::{HttpAcceptor, HttpLimits, HttpTls};
 use ottla_transport::server::{self, Listener, ListenerOptions};
+use ottla_transport::tls::{ServerTls, TlsError, TlsOptions};
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::io::ReaderStream;
-use tower_service::Service as _;
 
 use crate::config::HttpListener;
 use crate::health::{Health, SERVER, SLOW_AFTER, STUCK_AFTER};
 use crate::metrics::Format;
-pub use limits::{LimitedListener, LimitedStream};
 use mount::Mounts;
+pub use mount::on_own_thread;
 use scrapes::ScrapeResponses;
+
+/// Clients that hold connections cannot keep a supervisor's probes out, since the oldest connection makes room for a new one.
+const LIMITS: HttpLimits =
+    HttpLimits { connections_max: 64, idle_max: Duration::from_secs(30), head_bytes_max: 400 << 10 };
 
 /// How long a scrape waits for the previous one: less than Prometheus waits for a response.
 const SCRAPE_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -47,18 +47,27 @@ const STALL_CHECK: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub struct HttpServer {
     address: SocketAddr,
+    scheme: &'static str,
     task: JoinHandle<()>,
     mounts: Arc<Mounts>,
 }
 
-/// The listener's address cannot be bound.
+/// Why the listener cannot start.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "cannot listen on {address} for HTTP (ottla.http.listener): {error}; choose another address, or leave it empty to run without HTTP"
-)]
-pub struct BindError {
-    address: SocketAddr,
-    error: io::Error,
+pub enum StartError {
+    /// Its address cannot be bound.
+    #[error(
+        "cannot listen on {address} for HTTP (ottla.http.listener): {error}; choose another address, or leave it empty to run without HTTP"
+    )]
+    Bind {
+        /// The configured address.
+        address: SocketAddr,
+        /// The system's error.
+        error: io::Error,
+    },
+    /// Its certificate cannot be used.
+    #[error("cannot use TLS on ottla.http.listener: {0}")]
+    Tls(TlsError),
 }
 
 /// What the listener serves.
@@ -90,25 +99,37 @@ struct Shared {
 /// Starts the listener on the current runtime. Returns `None` if it is switched off, or if the default address is in use (with a warning).
 ///
 /// # Errors
-/// The configured address cannot be bound.
-pub fn start(listener: HttpListener, content: Content) -> Result<Option<HttpServer>, BindError> {
+/// The configured address cannot be bound, or the certificate cannot be used.
+pub fn start(listener: HttpListener, content: Content) -> Result<Option<HttpServer>, StartError> {
     let Some(address) = listener.address else {
         return Ok(None);
     };
+    let tls = listener.tls.map(tls).transpose().map_err(StartError::Tls)?;
     let bound = match bind(address) {
         Ok(bound) => bound,
-        Err(error) if listener.explicit => return Err(BindError { address, error }),
+        Err(error) if listener.explicit => return Err(StartError::Bind { address, error }),
         Err(error) => {
             tracing::warn!(%address, %error, "no HTTP listener: the default address is in use; set ottla.http.listener to another address");
             return Ok(None);
         }
     };
-    let address = bound.local_addr().map_err(|error| BindError { address, error })?;
+    let address = bound.local_addr().map_err(|error| StartError::Bind { address, error })?;
     let shared = Shared { content, scraping: Arc::default() };
     let mounts = Arc::new(Mounts::default());
     let routes = routes(shared).fallback_service(any(mount::answer).with_state::<()>(mounts.clone()));
-    let task = tokio::spawn(serve(limits::LimitedListener::new(bound), routes));
-    Ok(Some(HttpServer { address, task, mounts }))
+    let scheme = if tls.is_some() { "https" } else { "http" };
+    let task = tokio::spawn(
+        HttpAcceptor::new(bound, LIMITS).tls(tls.map(HttpTls::allow_local_plaintext)).serve(routes),
+    );
+    Ok(Some(HttpServer { address, scheme, task, mounts }))
+}
+
+/// Reads the certificate of an HTTP listener.
+///
+/// # Errors
+/// It cannot be used.
+pub fn tls(options: TlsOptions) -> Result<HttpTls, TlsError> {
+    Ok(HttpTls::new(ServerTls::new(options, None)?))
 }
 
 /// Binds a socket on the current runtime, as for Kafka's protocol: `[::]` accepts IPv4 as well, and only that on a system without IPv6.
@@ -123,26 +144,15 @@ pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     }
 }
 
-/// Serves HTTP/1 only. `axum::serve` adds HTTP/2 whenever another program of the same build uses it, and then the limit of connections
-/// would not limit requests.
-async fn serve(mut listener: limits::LimitedListener, routes: Router) {
-    let mut connections = JoinSet::new();
-    loop {
-        let (stream, peer) = listener.accept().await;
-        while connections.try_join_next().is_some() {}
-        let routes = routes.clone();
-        let service = service_fn(move |mut request: Request<Incoming>| {
-            request.extensions_mut().insert(ConnectInfo(peer));
-            routes.clone().call(request)
-        });
-        connections.spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
-    }
-}
-
 impl HttpServer {
     /// The bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// `http` or `https`.
+    pub fn scheme(&self) -> &'static str {
+        self.scheme
     }
 
     /// From now on `routes` answer for `path` and everything below it, on a thread of their own. They see whole paths, and the peer as
@@ -263,7 +273,7 @@ mod tests {
     }
 
     fn anywhere(explicit: bool) -> HttpListener {
-        HttpListener { address: Some(([127, 0, 0, 1], 0).into()), explicit }
+        HttpListener { address: Some(([127, 0, 0, 1], 0).into()), explicit, tls: None }
     }
 
     async fn get(server: &HttpServer, path: &str) -> (String, String) {
@@ -434,13 +444,19 @@ mod tests {
         let has_ipv6 = TcpListener::bind("[::1]:0").await.is_ok();
         for all in ["0.0.0.0:0", ":0", "[::]:0"] {
             let settings = StaticSettings::gather(None, [], &[format!("ottla.http.listener={all}")]).unwrap();
-            let address = http_listener(&Reader::new(&settings).unwrap()).unwrap().address.unwrap();
-            let bound = bind(address).unwrap();
-            let port = bound.local_addr().unwrap().port();
-            let mut listener = LimitedListener::new(bound);
+            let listener = http_listener(&Reader::new(&settings).unwrap()).unwrap();
+            let server = start(listener, content(String::new)).unwrap().unwrap();
+            let peer = async |peer: axum::extract::ConnectInfo<SocketAddr>| peer.to_string();
+            server.mount("/peer", Router::new().fallback(peer));
             for host in std::iter::once("127.0.0.1").chain(has_ipv6.then_some("::1")) {
-                let client = TcpStream::connect((host, port)).await.unwrap();
-                assert_eq!(listener.accept().await.1, client.local_addr().unwrap(), "{all}");
+                let mut client = TcpStream::connect((host, server.address().port())).await.unwrap();
+                client.write_all(b"GET /peer HTTP/1.0\r\n\r\n").await.unwrap();
+                let mut answer = String::new();
+                client.read_to_string(&mut answer).await.unwrap();
+                assert!(
+                    answer.ends_with(&format!("\r\n{}", client.local_addr().unwrap())),
+                    "{all}: {answer}"
+                );
             }
         }
     }
@@ -450,9 +466,12 @@ mod tests {
         let content = || content(String::new);
         let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = Some(taken.local_addr().unwrap());
-        assert!(start(HttpListener { address, explicit: false }, content()).unwrap().is_none());
-        let error = start(HttpListener { address, explicit: true }, content()).unwrap_err().to_string();
+        assert!(start(HttpListener { address, explicit: false, tls: None }, content()).unwrap().is_none());
+        let error =
+            start(HttpListener { address, explicit: true, tls: None }, content()).unwrap_err().to_string();
         assert!(error.contains("ottla.http.listener") && error.contains("in use"), "{error}");
-        assert!(start(HttpListener { address: None, explicit: true }, content()).unwrap().is_none());
+        assert!(
+            start(HttpListener { address: None, explicit: true, tls: None }, content()).unwrap().is_none()
+        );
     }
 }

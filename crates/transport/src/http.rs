@@ -42,7 +42,7 @@ enum Place {
 #[derive(Debug)]
 pub struct Form {
     /// The value of the header `Authorization`.
-    pub authorization: Secret,
+    pub authorization: Option<Secret>,
     /// Names and values, not encoded yet.
     pub fields: Vec<(&'static str, String)>,
 }
@@ -200,8 +200,9 @@ impl Endpoint {
         let agent = self.agent(uri, if form.is_some() { 0 } else { REDIRECTS_MAX }, proxies);
         let response = match form {
             None => agent.get(uri).call(),
-            Some(form) => {
-                agent.post(uri).header("Authorization", form.authorization.0).send_form(form.fields)
+            Some(Form { authorization: None, fields }) => agent.post(uri).send_form(fields),
+            Some(Form { authorization: Some(secret), fields }) => {
+                agent.post(uri).header("Authorization", secret.0).send_form(fields)
             }
         };
         let mut response = response.map_err(unanswered)?;

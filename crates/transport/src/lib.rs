@@ -13,8 +13,13 @@ compile_error!(
 
 pub mod client;
 pub mod http;
+#[cfg(feature = "http-server")]
+pub mod http_server;
+#[cfg(feature = "jwt")]
+pub mod jwt;
 pub mod limits;
 pub mod network;
+pub mod oauth;
 #[cfg(feature = "server")]
 mod pool;
 pub mod proxy;

@@ -17,6 +17,7 @@ mod hostile_clients;
 mod hostile_frames;
 mod hostile_handshakes;
 mod hostile_records;
+mod https;
 mod releases;
 mod replay_memory;
 mod sdk;

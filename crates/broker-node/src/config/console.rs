@@ -1,14 +1,18 @@
 //! The settings of the web console.
 
+mod sign_on;
+
 use std::net::IpAddr;
 use std::path::PathBuf;
 
 use ottla_cluster::config::Key;
 use ottla_cluster::config::keys::broker::{self, OTTLA_CONSOLE_LISTENER, OTTLA_CONSOLE_TRUSTED_PROXIES};
+use ottla_process::config::{HttpListener, http_listener_of};
 use ottla_protocol::acl::Hosts;
 use ottla_transport::tls::ClientAuth;
 
-use super::{ConfigError, Listener, Reader, TlsConfig};
+use super::{ConfigError, Listener, Reader, SaslConfig, TlsConfig};
+pub use sign_on::{ConsoleUrl, OidcConfig};
 
 /// `ottla.console.*`.
 #[derive(Clone, Debug)]
@@ -20,6 +24,10 @@ pub struct ConsoleConfig {
     pub trusted_proxies: Vec<Hosts>,
     pub read_only: bool,
     pub authorities: Option<PathBuf>,
+    /// The console's own port. Without an address, `ottla.http.listener` serves it.
+    pub http_listener: HttpListener,
+    pub url: Option<ConsoleUrl>,
+    pub oidc: Option<OidcConfig>,
 }
 
 impl ConsoleConfig {
@@ -34,11 +42,18 @@ pub(super) fn read(
     r: &Reader<'_>,
     listeners: &[Listener],
     tls: &TlsConfig,
+    sasl: &SaslConfig,
 ) -> Result<ConsoleConfig, ConfigError> {
     let given = |key: Key<Option<String>>| r.get(key).filter(|text| !text.is_empty());
     let enable = r.get(broker::OTTLA_CONSOLE_ENABLE);
     let name = given(OTTLA_CONSOLE_LISTENER).filter(|_| enable);
-    let hosts = host_names(r, broker::OTTLA_CONSOLE_HOSTS)?;
+    let listener_index =
+        name.map(|name| listener_index(r, &name.to_uppercase(), listeners, tls)).transpose()?;
+    let url = sign_on::url(r)?;
+    let oauth = listener_index.and_then(|index| sasl.listeners.get(&listeners[index].name)?.oauth.as_ref());
+    let oidc = if enable { sign_on::oidc(r, url.as_ref(), oauth)? } else { None };
+    let mut hosts = host_names(r, broker::OTTLA_CONSOLE_HOSTS)?;
+    hosts.extend(url.iter().map(|url| url.host.clone()));
     let proxy = |text: &String| {
         let advice = "write for example 172.17.0.1 or 10.0.0.0/24, without host names and ports";
         let network = Hosts::parse(text).filter(|hosts| *hosts != Hosts::All);
@@ -52,9 +67,10 @@ pub(super) fn read(
     };
     Ok(ConsoleConfig {
         enable,
-        listener_index: name
-            .map(|name| listener_index(r, &name.to_uppercase(), listeners, tls))
-            .transpose()?,
+        listener_index,
+        http_listener: http_listener_of(r, broker::OTTLA_CONSOLE_HTTP_LISTENER)?,
+        url,
+        oidc,
         hosts,
         trusted_proxies: r.get(OTTLA_CONSOLE_TRUSTED_PROXIES).iter().map(proxy).collect::<Result<_, _>>()?,
         read_only: r.get(broker::OTTLA_CONSOLE_READ_ONLY),

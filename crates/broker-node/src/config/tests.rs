@@ -305,7 +305,7 @@ fn values_that_only_make_sense_together() {
 #[test]
 fn http_listener_and_log_format() {
     let off = config(&["ottla.http.listener="]).http_listener;
-    assert_eq!(off, HttpListener { address: None, explicit: true });
+    assert_eq!(off, HttpListener { address: None, explicit: true, tls: None });
     let on = config(&["ottla.http.listener=0.0.0.0:80"]).http_listener;
     assert_eq!((on.address.unwrap().to_string().as_str(), on.explicit), ("[::]:80", true));
     assert!(error(&["ottla.http.listener=9095"]).contains("write host:port"));

@@ -1,6 +1,5 @@
 //! The registry's listener: HTTP/1 with the TLS and logins of a listener for clients.
 
-use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,24 +11,18 @@ use axum::http::header::{
 };
 use axum::http::{self, HeaderValue, StatusCode};
 use bytes::Bytes;
-use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use ottla_broker_clients::admission::budget::{Budget, Reservation};
 use ottla_broker_clients::metrics::budgets::Limit;
 use ottla_broker_clients::observations::recent::cut;
 use ottla_broker_node::config::BrokerConfig;
 use ottla_broker_node::limits::REGISTRY_BODIES_BYTES_MAX;
 use ottla_process::audit::ClientIdentity;
-use ottla_process::http::{LimitedListener, LimitedStream};
 use ottla_process::runner::descriptors_max;
 use ottla_registry::{BODY_BYTES_MAX, Response};
+use ottla_transport::http_server::{HttpAcceptor, HttpConnection, HttpLimits, HttpService, HttpTls};
 use ottla_transport::server::{ClientKey, ConnectionInfo, Failure, Listener};
-use ottla_transport::tls::{ServerTls, explain, is_certificate_rejection};
-use tokio::io::{AsyncRead, AsyncWrite};
+use ottla_transport::tls::ServerTls;
 use tokio::net::TcpListener;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::{Request, SchemaRegistry, browsers, key_of};
@@ -49,8 +42,8 @@ pub struct BoundRegistry {
 struct Server {
     registry: Arc<SchemaRegistry>,
     authentication: Arc<Authentication>,
-    tls: Option<Arc<ServerTls>>,
     bodies: Arc<Budget>,
+    connections_max: usize,
 }
 
 /// A response that counts as memory until it is sent.
@@ -78,7 +71,6 @@ impl BoundRegistry {
                 format!("cannot listen on {address} for the schema registry (ottla.registry.listener)")
             })?,
         };
-        socket2::SockRef::from(&listener).set_tcp_nodelay(true)?;
         let secured = clients.iter().find(|it| **it.name() == *config.registry.security.name);
         Ok(Some(Self {
             address: listener.local_addr()?,
@@ -92,83 +84,54 @@ impl BoundRegistry {
         let (config, address) = (&registry.partitions.config, self.address);
         let budgets = &registry.partitions.metrics.budgets;
         let bodies = Budget::new(budgets, Limit::REGISTRY_BODIES, config.budget(REGISTRY_BODIES_BYTES_MAX));
-        let server = Arc::new(Server { registry: registry.clone(), authentication, tls: self.tls, bodies });
-        if !server.needs_login() && server.tls.is_none() && !address.ip().to_canonical().is_loopback() {
+        let connections_max = (descriptors_max() / REGISTRY_CONNECTIONS_SHARE).min(REGISTRY_CONNECTIONS_MAX);
+        let server = Server { registry: registry.clone(), authentication, bodies, connections_max };
+        if !server.needs_login() && self.tls.is_none() && !address.ip().to_canonical().is_loopback() {
             tracing::warn!(%address, "the schema registry has no logins: whoever reaches it may change schemas");
         }
         tracing::info!(
             "the schema registry is at http{}://{address}",
-            if server.tls.is_some() { "s" } else { "" }
+            if self.tls.is_some() { "s" } else { "" }
         );
-        let connections_max = (descriptors_max() / REGISTRY_CONNECTIONS_SHARE).min(REGISTRY_CONNECTIONS_MAX);
-        let mut listener = LimitedListener::with(self.listener, connections_max, REGISTRY_IDLE_MAX);
-        let name: Arc<str> = config.registry.security.name.as_str().into();
+        let limits = HttpLimits {
+            connections_max,
+            idle_max: REGISTRY_IDLE_MAX,
+            head_bytes_max: REGISTRY_HEAD_BYTES_MAX,
+        };
+        let acceptor = HttpAcceptor::new(self.listener, limits).name(&config.registry.security.name);
         registry.follow();
-        registry.peers.spawn(async move {
-            let mut connections = JoinSet::new();
-            loop {
-                let (stream, peer) = listener.accept().await;
-                while connections.try_join_next().is_some() {}
-                if connections.len() >= connections_max {
-                    let why = format!("it has {connections_max} connections: the oldest is closed");
-                    server.registry.partitions.metrics.registry.refused("connections", &peer.ip(), &why);
-                }
-                // The id is that of no connection of Kafka's protocol.
-                connections
-                    .spawn(server.clone().admit(stream, ConnectionInfo::new(0, peer, address, name.clone())));
-            }
-        });
+        registry.peers.spawn(acceptor.tls(self.tls.map(HttpTls::new)).serve(server));
         address
     }
 }
 
-impl Server {
-    fn needs_login(&self) -> bool {
-        let config = &self.registry.partitions.config;
-        config.authorizer.is_some() || config.registry.security.protocol.has_logins()
+impl HttpService for Server {
+    type Session = HttpSession;
+
+    fn evicted_for(&self, peer: SocketAddr) {
+        let why = format!("it has {} connections: the oldest is closed", self.connections_max);
+        self.registry.partitions.metrics.registry.refused("connections", &peer.ip(), &why);
     }
 
-    async fn admit(self: Arc<Self>, stream: LimitedStream, connection: ConnectionInfo) {
-        let Some(tls) = &self.tls else { return self.converse(stream, &connection).await };
-        let (failure, why) = match timeout(REGISTRY_RECEIVE_MAX, tls.accept(stream, &connection)).await {
-            Ok(Ok(stream)) => match self.authentication.identified(&connection) {
-                Ok(()) => return self.converse(stream, &connection).await,
-                Err(why) => (Failure::Certificate, why),
-            },
-            // A probe of the port.
-            Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => return,
-            Ok(Err(error)) if is_certificate_rejection(&error) => (Failure::Certificate, explain(&error)),
-            Ok(Err(error)) => (Failure::Handshake, error.to_string()),
-            Err(_) => (Failure::Handshake, "it took too long".to_owned()),
-        };
-        self.registry.audit.connection_failed(&connection, failure, &why);
+    fn check_certificate(&self, connection: &ConnectionInfo) -> Result<(), String> {
+        self.authentication.identified(connection)
+    }
+
+    fn handshake_failed(&self, connection: &ConnectionInfo, failure: Failure, why: &str) {
+        self.registry.audit.connection_failed(connection, failure, &why);
         let why = format!("{}: {why}", connection.peer().ip());
         self.registry.warn("a TLS handshake with the schema registry has failed", &why);
     }
 
-    async fn converse(&self, stream: impl AsyncRead + AsyncWrite + Unpin, connection: &ConnectionInfo) {
-        let session = &HttpSession::default();
-        let service = service_fn(move |request| async move {
-            Ok::<_, Infallible>(self.respond(connection, session, request).await)
-        });
-        let mut builder = http1::Builder::new();
-        builder
-            .timer(TokioTimer::new())
-            .header_read_timeout(REGISTRY_IDLE_MAX)
-            .max_buf_size(REGISTRY_HEAD_BYTES_MAX);
-        // Clients that leave or send nonsense are not worth a line.
-        builder.serve_connection(TokioIo::new(stream), service).await.ok();
-    }
-
     async fn respond(
         &self,
-        connection: &ConnectionInfo,
+        connection: &HttpConnection,
         session: &HttpSession,
-        request: http::Request<Incoming>,
+        request: http::Request<Body>,
     ) -> http::Response<Body> {
         let began = std::time::Instant::now();
         let answered = async {
-            let (request, _reservation) = self.receive(connection, session, request).await?;
+            let (request, _reservation) = self.receive(&connection.info, session, request).await?;
             let client = key_of(&request.client);
             let response = self.registry.call(request).await;
             let reservation = self.reserve(&client, response.body.len());
@@ -196,13 +159,20 @@ impl Server {
         }
         response
     }
+}
+
+impl Server {
+    fn needs_login(&self) -> bool {
+        let config = &self.registry.partitions.config;
+        config.authorizer.is_some() || config.registry.security.protocol.has_logins()
+    }
 
     /// Nothing of the body is read before the login.
     async fn receive(
         &self,
         connection: &ConnectionInfo,
         session: &HttpSession,
-        request: http::Request<Incoming>,
+        request: http::Request<Body>,
     ) -> Result<(Request, Option<Reservation>), Response> {
         let (head, body) = request.into_parts();
         // Browsers send it with every change, also after DNS rebinding, and no page is ours.
@@ -247,7 +217,7 @@ impl Server {
         let announced = body.size_hint().exact().map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
         // What is too large is read up to the limit, too, since most clients read no answer before they have sent all.
         let reservation = self.reserve(&key, announced.unwrap_or(usize::MAX).min(BODY_BYTES_MAX))?;
-        let body = timeout(REGISTRY_RECEIVE_MAX, to_bytes(Body::new(body), BODY_BYTES_MAX)).await;
+        let body = timeout(REGISTRY_RECEIVE_MAX, to_bytes(body, BODY_BYTES_MAX)).await;
         let body = body
             .map_err(|_| self.refuse("time", &key, 408, "the body of the request has not arrived in time"))?
             .map_err(|_| too_large())?;

@@ -37,6 +37,7 @@ use ottla_protocol::wire::Str;
 use ottla_transport::server::ConnectionInfo;
 
 use crate::limits::LOGIN_MAX;
+pub use group_claim::has_groups;
 use http::ProvenPasswords;
 pub use http::{HttpRefusal, HttpSession};
 use jwks::Jwks;
@@ -664,7 +665,7 @@ impl Authentication {
     ) -> Result<StepResult, LoginFailure> {
         let credentials = BearerCredentials::parse(message)?;
         let Bearer { user, subject, groups, lifetime } =
-            match self.provider(oauth).keys().verify(credentials.token, oauth) {
+            match tokens::verify(&self.provider(oauth).keys(), credentials.token, oauth) {
                 Ok(bearer) => bearer,
                 Err(why) => return Ok(StepResult::InvalidToken { why, user: None }),
             };

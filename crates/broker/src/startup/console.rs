@@ -1,16 +1,24 @@
-//! Decides whether the HTTP listener serves the web console, and how the console reaches this broker: as a client like any other. It gets
+//! Decides whether and on which port the web console is served, and how the console reaches this broker: as a client like any other. It gets
 //! nothing of the node's logins, keys or certificates.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use ottla_broker_node::config::{BrokerConfig, SecurityProtocol};
+use ottla_broker_services::security::authentication::has_groups;
 use ottla_cluster::config::keys::broker;
-use ottla_console::{Admission, Client, Console, Tls};
-use ottla_process::config::Mechanism;
-use ottla_process::http::HttpServer;
+use ottla_console::{Admission, Client, Console, HTTP_LIMITS, SignOn, Tls, TokenLogin};
+use ottla_process::config::{Mechanism, OAuthConfig};
+use ottla_process::http::{self, HttpServer};
+use ottla_process::runner::descriptors_max;
+use ottla_transport::http_server::{HttpAcceptor, HttpLimits};
+use ottla_transport::tls::https_config;
+use tokio_util::task::AbortOnDropHandle;
 
 const PATH: &str = "/console";
+/// The connections to the console's own port use at most this fraction of the process's file descriptors.
+const DESCRIPTORS_SHARE: usize = 8;
 
 /// Finds a listener or a trust store that cannot be used before a visitor does.
 pub(super) fn check(config: &BrokerConfig) -> anyhow::Result<()> {
@@ -23,6 +31,9 @@ pub(super) fn check(config: &BrokerConfig) -> anyhow::Result<()> {
         "ottla.console.listener offers only GSSAPI, which the console does not support; add SCRAM-SHA-512 to its \
          sasl.enabled.mechanisms, or name another listener"
     );
+    if let Some(trust) = config.console.oidc.as_ref().and_then(|oidc| oidc.trust.clone()) {
+        https_config(Some(trust)).context(broker::OTTLA_CONSOLE_OIDC_SSL_TRUSTSTORE_LOCATION.name)?;
+    }
     match (&config.console.authorities, config.console.listener_index) {
         (Some(file), Some(_)) => {
             Tls::new().authorities(file).check().context(broker::OTTLA_CONSOLE_SSL_TRUSTSTORE_LOCATION.name)
@@ -40,23 +51,109 @@ pub(super) fn mount(config: &BrokerConfig, http: Option<&HttpServer>, bound: &[S
         return;
     };
     let Some(console) = console(config, http.address(), bound) else { return };
-    if matches!(console.admission, Admission::Open) && !is_loopback(http.address()) {
+    announce(
+        config,
+        &console,
+        http.address(),
+        &format!("{}://{}{PATH}/", http.scheme(), reachable(http.address())),
+    );
+    http.mount(PATH, console.routes());
+}
+
+/// `ottla.console.http.listener`. It is bound before the broker starts, so that a mistake in it is reported immediately.
+pub(super) struct OwnPort {
+    acceptor: HttpAcceptor,
+    address: SocketAddr,
+}
+
+impl OwnPort {
+    pub(super) fn bind(config: &BrokerConfig) -> anyhow::Result<Option<OwnPort>> {
+        let (key, listener) = (broker::OTTLA_CONSOLE_HTTP_LISTENER.name, &config.console.http_listener);
+        let Some(address) = listener.address.filter(|_| config.console.enable) else { return Ok(None) };
+        let bound: Vec<_> = config.listeners.iter().filter_map(|listener| listener.address().ok()).collect();
+        anyhow::ensure!(
+            config.console.listener_index.is_some() || protects_nothing(config, address, &bound),
+            "{key} is set, but ottla.console.listener is not; name the listener for clients at which visitors log in"
+        );
+        let tls = listener
+            .tls
+            .clone()
+            .map(http::tls)
+            .transpose()
+            .with_context(|| format!("cannot use TLS on {key}"))?;
+        let socket = http::bind(address)
+            .with_context(|| format!("cannot listen on {address} for the console ({key})"))?;
+        let connections_max = HTTP_LIMITS.connections_max.min(descriptors_max() / DESCRIPTORS_SHARE);
+        let address = socket.local_addr()?;
+        Ok(Some(OwnPort {
+            acceptor: HttpAcceptor::new(socket, HttpLimits { connections_max, ..HTTP_LIMITS }).tls(tls),
+            address,
+        }))
+    }
+
+    /// Serves until the result is dropped. `bound` has the addresses of the listeners for clients.
+    pub(super) fn serve(self, config: &BrokerConfig, bound: &[SocketAddr]) -> Option<AbortOnDropHandle<()>> {
+        let mut console = console(config, self.address, bound)?;
+        // So that a proxy does not have to rewrite the path.
+        let public_path =
+            config.console.url.as_ref().map(|url| url.path.clone()).filter(|path| !path.is_empty());
+        console.roots.splice(..0, public_path);
+        let scheme = if config.console.http_listener.tls.is_some() { "https" } else { "http" };
+        announce(config, &console, self.address, &format!("{scheme}://{}/", reachable(self.address)));
+        Some(AbortOnDropHandle::new(tokio::spawn(self.acceptor.serve(http::on_own_thread(console.routes())))))
+    }
+}
+
+fn announce(config: &BrokerConfig, console: &Console, address: SocketAddr, url: &str) {
+    if matches!(console.admission, Admission::Open) && !is_loopback(address) {
         tracing::warn!(
             "the console is OPEN TO EVERYBODY who reaches the HTTP listener: ottla.console.listener has no logins"
         );
     }
-    http.mount(PATH, console.routes());
-    tracing::info!("the console is at http://{}{PATH}/", reachable(http.address()));
+    tracing::info!("the console is at {url}");
+    if let Some((oidc, url)) = config.console.oidc.as_ref().zip(config.console.url.as_ref()) {
+        tracing::info!(
+            issuer = oidc.issuer,
+            "the console's redirect URI for sign-on is {}auth/callback",
+            url.text
+        );
+    }
+}
+
+/// Whoever reaches the console of such a broker can do everything without it, too.
+fn protects_nothing(config: &BrokerConfig, http: SocketAddr, bound: &[SocketAddr]) -> bool {
+    is_loopback(http)
+        && bound.iter().copied().all(is_loopback)
+        && config.listeners.iter().all(|listener| listener.protocol == SecurityProtocol::Plaintext)
+        && config.authorizer.is_none()
+}
+
+fn token_login(config: &BrokerConfig, oauth: &OAuthConfig) -> TokenLogin {
+    let groups_claim = oauth.groups_claim.clone();
+    let sign_on = config.console.oidc.clone().zip(config.console.url.as_ref()).map(|(oidc, url)| SignOn {
+        url: url.text.clone(),
+        issuer: oidc.issuer,
+        client_id: oidc.client_id,
+        client_secret: oidc.client_secret,
+        scopes: oidc.scopes,
+        audience: oidc.audience,
+        trust: oidc.trust,
+    });
+    TokenLogin {
+        issuer: oauth.issuer.clone(),
+        audiences: oauth.audiences.clone(),
+        user_claim: oauth.user_claim.clone(),
+        has_groups: Arc::new(move |claims| {
+            groups_claim.as_ref().is_some_and(|name| has_groups(claims, name))
+        }),
+        sign_on,
+    }
 }
 
 fn console(config: &BrokerConfig, http: SocketAddr, bound: &[SocketAddr]) -> Option<Console> {
-    // Whoever reaches the console of such a broker can do everything without it, too.
-    let protects_nothing = is_loopback(http)
-        && bound.iter().copied().all(is_loopback)
-        && config.listeners.iter().all(|listener| listener.protocol == SecurityProtocol::Plaintext)
-        && config.authorizer.is_none();
     let settings = &config.console;
-    let index = settings.listener_index.or((settings.enable && protects_nothing).then_some(0))?;
+    let index =
+        settings.listener_index.or((settings.enable && protects_nothing(config, http, bound)).then_some(0))?;
     let (listener, own) = (&config.listeners[index], reachable(bound[index]));
 
     let advertised = config.advertised(&listener.name).map(|told| {
@@ -78,8 +175,8 @@ fn console(config: &BrokerConfig, http: SocketAddr, bound: &[SocketAddr]) -> Opt
             Mechanism::Password(mechanism) => Some(*mechanism),
             Mechanism::OAuthBearer | Mechanism::Gssapi => None,
         });
-        let takes_bearer = sasl.mechanisms.contains(&Mechanism::OAuthBearer);
-        Admission::Login { passwords: passwords.collect(), takes_bearer }
+        let tokens = sasl.oauth.as_ref().map(|oauth| token_login(config, oauth));
+        Admission::Login { passwords: passwords.collect(), tokens }
     });
     let trusting = settings.clone();
     Some(Console {
@@ -87,7 +184,7 @@ fn console(config: &BrokerConfig, http: SocketAddr, bound: &[SocketAddr]) -> Opt
         registry: None,
         name: Some(advertised.unwrap_or_else(|| own.to_string())),
         admission,
-        base: PATH,
+        roots: vec![PATH.to_owned()],
         hosts: settings.hosts.clone(),
         is_trusted: Box::new(move |address| trusting.trusts(address)),
         read_only: settings.read_only,
@@ -143,7 +240,7 @@ mod tests {
         let console = decided(&settings).unwrap().unwrap();
         assert!(console.read_only && format!("{:?}", console.client).contains("127.0.0.1:2"));
         assert!(
-            matches!(console.admission, Admission::Login { passwords, takes_bearer: false } if passwords.len() == 1)
+            matches!(console.admission, Admission::Login { passwords, tokens: None } if passwords.len() == 1)
         );
         let console = decided(&format!("{TLS} ottla.console.listener=SSL")).unwrap().unwrap();
         let client = format!("{:?}", console.client);
@@ -172,6 +269,43 @@ mod tests {
         let named = "ottla.console.trusted.proxies=192.0.2.1,2001:db8::/64";
         assert!(trusts(named, "192.0.2.1") && trusts(named, "2001:db8::7"));
         assert!(!trusts(named, "192.0.2.2") && !trusts("", "192.0.2.1"));
+    }
+
+    #[test]
+    fn sign_on_needs_all_of_its_settings() {
+        let complete = "listeners=PLAINTEXT://127.0.0.1:1,SASL_PLAINTEXT://127.0.0.1:2 sasl.enabled.mechanisms=OAUTHBEARER \
+            sasl.oauthbearer.jwks.endpoint.url=https://idp.example/keys sasl.oauthbearer.expected.audience=kafka \
+            sasl.oauthbearer.expected.issuer=https://idp.example ottla.console.listener=SASL_PLAINTEXT \
+            ottla.console.url=HTTPS://Tools.example:8443/kafka ottla.console.oidc.issuer.url=https://idp.example \
+            ottla.console.oidc.client.id=console";
+        let console = decided(complete).unwrap().unwrap();
+        let Admission::Login { tokens: Some(TokenLogin { sign_on: Some(sign_on), .. }), .. } =
+            console.admission
+        else {
+            panic!("there is no sign-on");
+        };
+        assert_eq!(
+            (sign_on.url.as_str(), console.hosts),
+            ("https://Tools.example:8443/kafka/", vec!["tools.example".to_owned()])
+        );
+        for (change, expected) in [
+            ("ottla.console.url=", "ottla.console.url"),
+            ("ottla.console.url=http://tools.example/", "requires https"),
+            ("ottla.console.url=tools.example", "not a URL"),
+            ("ottla.console.url=https://tools.example/?a=b", "not a URL"),
+            ("ottla.console.oidc.client.id=", "ottla.console.oidc.client.id"),
+            ("ottla.console.oidc.issuer.url=", "ottla.console.oidc.issuer.url"),
+            ("ottla.console.oidc.issuer.url=http://idp.example", "not an https URL"),
+            (
+                "ottla.console.oidc.issuer.url=https://idp.example/.well-known/openid-configuration",
+                "discovery document",
+            ),
+            ("ottla.console.listener=PLAINTEXT", "OAUTHBEARER"),
+            ("ottla.console.http.listener=https://127.0.0.1:3", "no key store"),
+        ] {
+            let error = decided(&format!("{complete} {change}")).err().expect(change);
+            assert!(error.contains(expected), "{change}: {error}");
+        }
     }
 
     #[test]

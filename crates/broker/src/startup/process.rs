@@ -127,6 +127,8 @@ pub(super) fn main_runtime(workers: usize) -> anyhow::Result<Runtime> {
 
 async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::Result<()> {
     console::check(&config)?;
+    let console_port = console::OwnPort::bind(&config)?;
+    let mut console_server = None;
     let shell = Shell::new(tokio::runtime::Handle::current());
     let signals = listen_for_signals(shell.shutdown.clone()).context("installing the signal handlers")?;
     shell.health.set_workers(main.handle().clone());
@@ -137,12 +139,19 @@ async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::
         is_disk_stalled: shell.is_disk_stalled.clone(),
         metrics: Arc::new(move || exposition::text(&metrics)),
     };
-    let http = http::start(config.http_listener, content)?;
+    let http = http::start(config.http_listener.clone(), content)?;
     if let Some(http) = &http {
-        tracing::info!("http on http://{} (/healthz, /readyz, /in-sync, /metrics)", http.address());
+        tracing::info!(
+            "http on {}://{} (/healthz, /readyz, /in-sync, /metrics)",
+            http.scheme(),
+            http.address()
+        );
     }
     let ready = |broker: &Broker| {
-        console::mount(&config, http.as_ref(), broker.addresses());
+        match console_port {
+            Some(port) => console_server = port.serve(&config, broker.addresses()),
+            None => console::mount(&config, http.as_ref(), broker.addresses()),
+        }
         if let Some(http) = &http {
             faults::http::mount(http, broker.fault_control(main.handle()));
         }
@@ -150,6 +159,7 @@ async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::
     };
     let done = run_broker(config.clone(), Arc::new(RealFiles), main, &shell, ready).await;
     shell.health.set(State::Stopping);
+    drop(console_server);
     if let Some(http) = http {
         http.stop().await;
     }

@@ -52,6 +52,7 @@ pub fn of_broker(id: i32, settings: &Settings) -> Vec<Finding> {
     let listeners = listeners(id, settings).into_iter().chain(coordinators(settings));
     let mut found: Vec<Finding> = listeners.flat_map(|listener| of_listener(&listener, settings)).collect();
     found.extend(of_registry(id, settings));
+    found.extend(super::console::findings(id, settings));
     let mut say = |severity, place: String, what: &str, advice: &str| {
         found.push(Finding { severity, place, what: what.to_owned(), advice: advice.to_owned() });
     };
@@ -324,13 +325,13 @@ pub fn of_acls(acls: &[Acl], may_have_groups: bool) -> Vec<Finding> {
 }
 
 /// Only Ottla's brokers have this key.
-const HTTP: &str = "ottla.http.listener";
+pub(super) const HTTP: &str = "ottla.http.listener";
 const GROUPS_CLAIM: &str = "ottla.oauthbearer.groups.claim.name";
 const REAUTHENTICATION: &str = "connections.max.reauth.ms";
 const CONTROLLERS: &str = "controller.listener.names";
 const HOST_CHECK: &str = "ssl.endpoint.identification.algorithm";
 
-fn value<'a>(settings: &'a Settings, key: &str) -> &'a str {
+pub(super) fn value<'a>(settings: &'a Settings, key: &str) -> &'a str {
     settings.get(key).map_or("", String::as_str)
 }
 
@@ -341,12 +342,12 @@ fn of_listener_or_all<'a>(settings: &'a Settings, listener: &str, key: &str) -> 
 }
 
 /// The parts of a list.
-fn items<'a>(settings: &'a Settings, key: &str) -> impl Iterator<Item = &'a str> {
+pub(super) fn items<'a>(settings: &'a Settings, key: &str) -> impl Iterator<Item = &'a str> {
     value(settings, key).split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
 /// The security protocol of a listener, in capitals.
-fn protocol_of<'a>(settings: &'a Settings, listener: &'a str) -> &'a str {
+pub(super) fn protocol_of<'a>(settings: &'a Settings, listener: &'a str) -> &'a str {
     let mut pairs = items(settings, "listener.security.protocol.map").filter_map(|pair| pair.split_once(':'));
     let mapped = pairs.find(|(name, _)| name.trim().eq_ignore_ascii_case(listener));
     let protocol = mapped.map_or(listener, |(_, protocol)| protocol.trim());
@@ -387,7 +388,7 @@ fn coordinators(settings: &Settings) -> Option<Listener<'_>> {
 }
 
 /// Whether an address can only be reached from this machine.
-fn is_local(address: &str) -> bool {
+pub(super) fn is_local(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host =
         host.split_once("://").map_or(host, |(_, host)| host).trim_start_matches('[').trim_end_matches(']');

@@ -4,7 +4,7 @@ use super::*;
 use crate::sessions::{AUTHENTICATION_AGE_MAX, IDLE_MAX};
 
 async fn logged_in() -> Browser {
-    let login = Admission::Login { passwords: vec![SaslMechanism::Plain], takes_bearer: false };
+    let login = Admission::Login { passwords: vec![SaslMechanism::Plain], tokens: None };
     let mut browser = Browser::of(login, false).await;
     browser.accepts_logins.store(true, Ordering::Relaxed);
     let answer = browser.send("POST", "/login", &[], "user=alice&password=x").await;
@@ -12,7 +12,7 @@ async fn logged_in() -> Browser {
     browser
 }
 
-async fn skip(time: Duration) {
+pub(super) async fn skip(time: Duration) {
     tokio::time::pause();
     tokio::time::advance(time).await;
     tokio::time::resume();

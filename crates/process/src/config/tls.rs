@@ -115,6 +115,24 @@ fn listener_tls(
     Ok(ListenerTls { options, principals })
 }
 
+/// TLS of the HTTP listener in the setting `listener`. It never asks for client certificates.
+pub(super) fn of_http(r: &Reader<'_>, listener: &str) -> Result<TlsOptions, ConfigError> {
+    let given = |key: &str| r.settings().get(key).map(|setting| setting.value.clone());
+    let location = broker::OTTLA_HTTP_SSL_KEYSTORE_LOCATION.name;
+    let has_own_keys = given(location).is_some_and(|path| !path.trim().is_empty());
+    let setting = |key: &str| match key {
+        _ if key == CLIENT_AUTH || key.starts_with("ssl.truststore.") => None,
+        _ if has_own_keys && key.starts_with("ssl.key") => given(&format!("ottla.http.{key}")),
+        _ => given(key),
+    };
+    let options = TlsOptions::from_keys(&setting).map_err(|bad| r.bad(bad.key, bad.reason, bad.advice))?;
+    if options.keys.is_none() {
+        let advice = format!("name a file with a private key and its certificates in {location}");
+        return Err(r.bad(listener, "it uses TLS, but no key store is configured", advice));
+    }
+    Ok(options)
+}
+
 /// The trust store for connections of this name; `None` if there is none, or the settings are invalid.
 #[must_use]
 pub fn trust(r: &Reader<'_>, name: &str) -> Option<Store> {

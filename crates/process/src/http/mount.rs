@@ -54,6 +54,13 @@ impl Drop for Mounts {
     }
 }
 
+/// Wraps the routes of a listener of their own, so that they also work on a thread of their own.
+pub fn on_own_thread(routes: Router) -> Router {
+    let mounts = Mounts::default();
+    mounts.add("", routes);
+    Router::new().fallback(answer).with_state(Arc::new(mounts))
+}
+
 /// Answers a request that none of the listener's own routes is for.
 pub(super) async fn answer(State(mounts): State<Arc<Mounts>>, request: Request) -> Response {
     let Some(mut routes) = mounts.routes_for(request.uri().path()) else {

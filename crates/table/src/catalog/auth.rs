@@ -7,9 +7,10 @@ use object_store::aws::AwsAuthorizer;
 use object_store::client::HttpRequest;
 use ottla_bucket::AwsIdentity;
 use ottla_transport::http::Endpoint;
+use ottla_transport::oauth::{GrantedTokens, OAuthClient, SecretMethod};
+use ottla_transport::tls::Secret;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::{Client, Method};
-use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use url::{Url, form_urlencoded};
@@ -18,7 +19,7 @@ use super::store::{Variables, variable};
 use super::{TableError, http};
 
 /// The lifetime that is assumed for a token if it is unknown or longer.
-const TOKEN_SECONDS_MAX: u64 = 3600;
+const TOKEN_LIFETIME_MAX: Duration = Duration::from_secs(3600);
 
 pub enum CatalogAuth {
     None,
@@ -66,12 +67,13 @@ impl Authenticator {
             CatalogAuth::OAuth { client_id, secret, token_url, scope } => {
                 let url = token_url.unwrap_or_else(|| format!("{catalog_url}/v1/oauth/tokens"));
                 // Iceberg's own clients send the secret in the form, and some catalogs accept nothing else.
-                let form = form_urlencoded::Serializer::new(String::new())
-                    .append_pair("grant_type", "client_credentials")
-                    .append_pair("client_id", &client_id)
-                    .append_pair("client_secret", &secret)
-                    .append_pair("scope", scope.as_deref().unwrap_or("catalog"))
-                    .finish();
+                let client = OAuthClient {
+                    id: client_id,
+                    secret: Some(Secret(secret.clone())),
+                    method: SecretMethod::Form,
+                };
+                let fields = client.client_credentials(Some(scope.as_deref().unwrap_or("catalog"))).fields;
+                let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
                 Self::OAuth(OAuth {
                     url: http::parse_url("the OAuth endpoint", &url)?,
                     form,
@@ -151,6 +153,7 @@ impl OAuth {
         Ok(token)
     }
 
+    /// Uses the catalog's HTTP client, so that its CA and proxy apply.
     async fn request(&self, client: &Client) -> Result<(String, Duration), TableError> {
         let request = client
             .post(self.url.clone())
@@ -161,12 +164,9 @@ impl OAuth {
         let response = http::send("the OAuth endpoint", request, &secrets).await?;
         let body = response
             .success("check --catalog-oauth-endpoint, --catalog-scope, the client id and the secret")?;
-        let json: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let token = json["access_token"]
-            .as_str()
+        let granted = GrantedTokens::parse(&body)
             .ok_or_else(|| TableError::retry("the OAuth endpoint returned no access_token"))?;
-        let seconds = json["expires_in"].as_u64().unwrap_or(u64::MAX).min(TOKEN_SECONDS_MAX);
-        Ok((token.trim().to_owned(), Duration::from_secs(seconds)))
+        Ok((granted.access_token.0, granted.lifetime.unwrap_or(Duration::MAX).min(TOKEN_LIFETIME_MAX)))
     }
 }
 

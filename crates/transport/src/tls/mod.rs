@@ -37,6 +37,8 @@ pub use principal::{PrincipalRules, RuleError};
 pub use rejection::is_certificate_rejection;
 #[cfg(feature = "server")]
 pub(crate) use rejection::with_rejected_subject;
+#[cfg(all(feature = "server", feature = "http-server"))]
+pub(crate) use server::ActiveListener;
 #[cfg(feature = "server")]
 pub use server::{ServerTls, expiries, unusable_stores};
 pub use store::{Secret, Store, StoreFormat};

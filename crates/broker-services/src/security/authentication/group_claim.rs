@@ -32,6 +32,12 @@ pub(super) fn principals(claims: &Value, name: &str) -> Result<Arc<[String]>, &'
         .collect())
 }
 
+/// Whether the claims name a group, or have groups that cannot be read.
+#[must_use]
+pub fn has_groups(claims: &Value, name: &str) -> bool {
+    !principals(claims, name).is_ok_and(|groups| groups.is_empty())
+}
+
 /// Whether the token says that the claim, or an object around it, has to be fetched from the provider.
 fn is_omitted(claims: &Value, path: &str) -> bool {
     let is_linked = |name: &str| claims["_claim_names"].get(name).is_some();

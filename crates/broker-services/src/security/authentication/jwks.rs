@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use ottla_process::config::{JwksConfig, SaslConfig};
+use ottla_transport::jwt::{KeySet, NO_KEY};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::tokens::{KeySet, NO_KEY};
 use crate::limits::{JWKS_PAUSE_MIN, JWKS_WAIT_MAX};
 
 /// The keys of one provider.
@@ -91,12 +91,12 @@ async fn follow(config: JwksConfig, fetched: watch::Sender<Fetched>, wanted: Arc
         let began = Instant::now();
         let document = config.endpoint.fetch(None).await.map_err(|error| error.reason);
         let keys = document.and_then(|document| Ok(KeySet::parse(&document)?));
-        let outcome = Some(keys.as_ref().map(KeySet::len).map_err(String::clone));
+        let outcome = Some(keys.as_ref().map(KeySet::count).map_err(String::clone));
         match &keys {
             _ if outcome == told => {}
-            Ok(keys) => tracing::info!(url, count = keys.len(), "fetched the keys that sign tokens"),
+            Ok(keys) => tracing::info!(url, count = keys.count(), "fetched the keys that sign tokens"),
             Err(why) => {
-                let kept = fetched.borrow().keys.len();
+                let kept = fetched.borrow().keys.count();
                 tracing::warn!(url, why, kept, "cannot fetch the keys that sign tokens; trying again");
             }
         }

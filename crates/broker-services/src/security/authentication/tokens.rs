@@ -1,39 +1,16 @@
-//! Verifies the signed tokens (JWT) of OAUTHBEARER with the public keys of an identity provider. The key decides which algorithms it may be
-//! used with, never the token, and nothing in a token says where keys come from.
+//! Verifies the signed tokens (JWT) of OAUTHBEARER, and reads the user and the groups from their claims.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Header, Validation};
 use ottla_broker_clients::clock::now_ms;
 use ottla_process::config::OAuthConfig;
 use ottla_protocol::sasl::NAME_BYTES_MAX;
+use ottla_transport::jwt::{KeySet, TokenFlaw};
 use serde_json::Value;
 
 use super::group_claim;
-use crate::limits::{TOKEN_KEYS_TRIED_MAX, TOKEN_SESSION_MAX, TOKEN_SESSION_MIN};
-
-/// Why a well-formed key set is of no use.
-pub(super) const NO_KEY: &str =
-    "it has no public key for signatures: RSA of 2048 bits or more, P-256, P-384 or Ed25519";
-
-const NO_JWT: &str = "it is not a JWT that is signed with RSA, ECDSA or EdDSA";
-
-/// Shorter RSA keys are refused by the library.
-const MODULUS_BYTES_MIN: usize = 256;
-
-/// The keys in a JSON Web Key Set (RFC 7517) that can verify tokens.
-#[derive(Default)]
-pub(super) struct KeySet(Vec<Key>);
-
-struct Key {
-    id: Option<String>,
-    algorithms: Vec<Algorithm>,
-    public: DecodingKey,
-}
+use crate::limits::{TOKEN_SESSION_MAX, TOKEN_SESSION_MIN};
 
 /// What a valid token says.
 #[derive(Debug)]
@@ -46,115 +23,21 @@ pub(super) struct Bearer {
     pub lifetime: Duration,
 }
 
-impl KeySet {
-    /// Reads a key set, leaving out keys that are for encryption, secret, weak, broken or of an unknown kind.
-    ///
-    /// # Errors
-    /// No key is left.
-    pub(super) fn parse(document: &[u8]) -> Result<Self, &'static str> {
-        let text = ottla_protocol::text::decode(document).unwrap_or_default();
-        let set: Value = serde_json::from_slice(text.as_bytes()).unwrap_or_default();
-        let listed = set["keys"].as_array().ok_or("it is not a JSON Web Key Set: {\"keys\":[...]}")?;
-        let keys: Vec<Key> = listed.iter().filter_map(Key::parse).collect();
-        match keys.is_empty() {
-            true => Err(NO_KEY),
-            false => Ok(Self(keys)),
-        }
-    }
-
-    pub(super) fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    /// Whether the token needs a key that is not in this set.
-    pub(super) fn lacks_key_of(&self, token: &str) -> bool {
-        header(token).is_ok_and(|header| self.keys_for(&header).next().is_none())
-    }
-
-    /// Verifies the signature, and then the claims.
-    ///
-    /// # Errors
-    /// Why the token is refused. It quotes nothing of the token.
-    pub(super) fn verify(&self, token: &str, config: &OAuthConfig) -> Result<Bearer, &'static str> {
-        self.verify_at(token, config, u64::try_from(now_ms()).unwrap_or(0))
-    }
-
-    fn verify_at(&self, token: &str, config: &OAuthConfig, now_ms: u64) -> Result<Bearer, &'static str> {
-        let header = header(token)?;
-        let mut validation = Validation::new(header.alg);
-        // The library would use the system clock, even if most brokers contradict it. It still requires the claim.
-        (validation.validate_exp, validation.validate_nbf) = (false, false);
-        validation.validate_aud = !config.audiences.is_empty();
-        if validation.validate_aud {
-            validation.set_audience(&config.audiences);
-            validation.required_spec_claims.insert("aud".to_owned());
-        }
-        if let Some(issuer) = &config.issuer {
-            validation.set_issuer(std::slice::from_ref(issuer));
-            validation.required_spec_claims.insert("iss".to_owned());
-        }
-        let mut why = "the provider has no key with its key id and algorithm";
-        for key in self.keys_for(&header).take(TOKEN_KEYS_TRIED_MAX) {
-            match jsonwebtoken::decode::<Value>(token, &key.public, &validation) {
-                Ok(verified) => return bearer(&verified.claims, config, now_ms),
-                Err(error) if matches!(error.kind(), ErrorKind::InvalidSignature) => {
-                    why = "its signature is wrong";
-                }
-                Err(error) => return Err(reason(error.kind())),
-            }
-        }
-        Err(why)
-    }
-
-    /// A token without a key id may be signed by any key.
-    fn keys_for(&self, header: &Header) -> impl Iterator<Item = &Key> {
-        let is_named = |key: &&Key| header.kid.is_none() || key.id == header.kid;
-        self.0.iter().filter(is_named).filter(|key| key.algorithms.contains(&header.alg))
-    }
+/// Verifies the signature, and then the claims.
+///
+/// # Errors
+/// Why the token is refused. It quotes nothing of the token.
+pub(super) fn verify(keys: &KeySet, token: &str, config: &OAuthConfig) -> Result<Bearer, &'static str> {
+    verify_at(keys, token, config, u64::try_from(now_ms()).unwrap_or(0))
 }
 
-impl Key {
-    fn parse(jwk: &Value) -> Option<Self> {
-        let verifies = |operations: &Vec<Value>| operations.iter().any(|operation| operation == "verify");
-        if jwk["use"].as_str().is_some_and(|it| it != "sig")
-            || !jwk["key_ops"].as_array().is_none_or(verifies)
-        {
-            return None;
-        }
-        let curve = || DecodingKey::from_ec_components(jwk["x"].as_str()?, jwk["y"].as_str()?).ok();
-        let (public, algorithms) = match (jwk["kty"].as_str()?, jwk["crv"].as_str()) {
-            ("RSA", _) => {
-                let modulus = integer(&jwk["n"]).filter(|bytes| bytes.len() >= MODULUS_BYTES_MIN)?;
-                let public = DecodingKey::from_rsa_raw_components(&modulus, &integer(&jwk["e"])?);
-                (public, AlgorithmFamily::Rsa.algorithms())
-            }
-            ("EC", Some("P-256")) => (curve()?, &[Algorithm::ES256][..]),
-            ("EC", Some("P-384")) => (curve()?, &[Algorithm::ES384][..]),
-            ("OKP", Some("Ed25519")) => {
-                (DecodingKey::from_ed_components(jwk["x"].as_str()?).ok()?, &[Algorithm::EdDSA][..])
-            }
-            _ => return None,
-        };
-        let is_meant = |it: &Algorithm| jwk["alg"].as_str().is_none_or(|name| name.parse().ok() == Some(*it));
-        let algorithms: Vec<Algorithm> = algorithms.iter().copied().filter(is_meant).collect();
-        (!algorithms.is_empty()).then(|| Self {
-            id: jwk["kid"].as_str().map(str::to_owned),
-            algorithms,
-            public,
-        })
+fn verify_at(keys: &KeySet, token: &str, config: &OAuthConfig, now_ms: u64) -> Result<Bearer, &'static str> {
+    match keys.verified_claims(token, config.issuer.as_deref(), &config.audiences) {
+        Ok(claims) => bearer(&claims, config, now_ms),
+        Err(TokenFlaw::Issuer) => Err("its issuer is not sasl.oauthbearer.expected.issuer"),
+        Err(TokenFlaw::Audience) => Err("its audience is not in sasl.oauthbearer.expected.audience"),
+        Err(TokenFlaw::Other(why)) => Err(why),
     }
-}
-
-/// A large number. Providers in Java often write a zero for its sign, and some use the other kind of base64.
-fn integer(text: &Value) -> Option<Vec<u8>> {
-    let text = text.as_str()?.trim_end_matches('=').replace('+', "-").replace('/', "_");
-    Some(URL_SAFE_NO_PAD.decode(text).ok()?.into_iter().skip_while(|byte| *byte == 0).collect())
-}
-
-/// The library knows no algorithm `none`.
-fn header(token: &str) -> Result<Header, &'static str> {
-    let header = jsonwebtoken::decode_header(token).ok();
-    header.filter(|header| header.alg.family() != AlgorithmFamily::Hmac).ok_or(NO_JWT)
 }
 
 fn bearer(claims: &Value, config: &OAuthConfig, now_ms: u64) -> Result<Bearer, &'static str> {
@@ -192,27 +75,13 @@ fn bearer(claims: &Value, config: &OAuthConfig, now_ms: u64) -> Result<Bearer, &
     })
 }
 
-fn reason(error: &ErrorKind) -> &'static str {
-    match error {
-        ErrorKind::InvalidIssuer => "its issuer is not sasl.oauthbearer.expected.issuer",
-        ErrorKind::InvalidAudience => "its audience is not in sasl.oauthbearer.expected.audience",
-        ErrorKind::MissingRequiredClaim(claim) | ErrorKind::InvalidClaimFormat(claim) => match claim.as_str()
-        {
-            "exp" => "it has no valid claim exp",
-            "iss" => "it has no valid claim iss",
-            "aud" => "it has no valid claim aud",
-            _ => "it has a malformed claim",
-        },
-        _ => NO_JWT,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use crate::security::signer::{Signer, claims, encoded, merged, now_s, unsigned};
     use aws_lc_rs::hmac;
     use ottla_process::config::JwksConfig;
     use ottla_transport::http::Endpoint;
+    use ottla_transport::jwt::NO_JWT;
     use serde_json::json;
 
     use super::*;
@@ -234,7 +103,8 @@ mod tests {
     }
 
     fn check(keys: &KeySet, token: &str, config: &OAuthConfig, expected: &str) {
-        let outcome = keys.verify(token, config).map_or_else(str::to_owned, |it| format!("user {}", it.user));
+        let outcome =
+            verify(keys, token, config).map_or_else(str::to_owned, |it| format!("user {}", it.user));
         assert!(outcome.contains(expected), "{outcome:?} instead of {expected:?}");
     }
 
@@ -268,7 +138,7 @@ mod tests {
         check(&keys, &signer.token(json!({"exp": 1000})), &timeless, "user alice");
 
         let lifetime =
-            |exp: u64| keys.verify(&signer.token(json!({"exp": exp})), &config()).unwrap().lifetime;
+            |exp: u64| verify(&keys, &signer.token(json!({"exp": exp})), &config()).unwrap().lifetime;
         assert!((800..=1000).contains(&lifetime(now + 1000).as_secs()));
         assert_eq!((lifetime(now - 100), lifetime(u64::MAX)), (TOKEN_SESSION_MIN, TOKEN_SESSION_MAX));
     }
@@ -277,7 +147,7 @@ mod tests {
     fn a_token_is_valid_by_the_brokers_time_and_not_by_the_system_clock() {
         let signer = Signer::new("one");
         let (keys, token) = (set(&[signer.jwk()]).unwrap(), signer.token(json!({"nbf": 1000, "exp": 2000})));
-        let refusal = |now_s: u64| keys.verify_at(&token, &config(), now_s * 1000).err();
+        let refusal = |now_s: u64| verify_at(&keys, &token, &config(), now_s * 1000).err();
         let expected = [Some("it is not valid yet"), None, None, Some("it has expired")];
         assert_eq!([699, 700, 2300, 2301].map(refusal), expected);
     }
@@ -329,8 +199,7 @@ mod tests {
         odd.extend(changes.into_iter().chain(more).map(|change| merged(good.clone(), change)));
         assert!(set(&odd).is_err_and(|why| why.contains("no public key")));
         odd.extend([good.clone(), rsa(&[0xff; 256])]);
-        assert_eq!(set(&odd).unwrap().len(), 2);
-        assert_eq!(integer(&json!("AP/+/w==")), Some(vec![0xff, 0xfe, 0xff]));
+        assert_eq!(set(&odd).unwrap().count(), 2);
         for rubbish in ["", "<html>", "[]", "{\"keys\":7}"] {
             assert!(KeySet::parse(rubbish.as_bytes()).is_err(), "{rubbish}");
         }

@@ -9,6 +9,7 @@ use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::{self, ConnectInfo, Request};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT, WWW_AUTHENTICATE};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
@@ -21,6 +22,7 @@ use ottla_process::audit::ClientIdentity;
 use ottla_process::http::HttpServer;
 use ottla_protocol::generated::manage_faults::ManageFaultsResponse;
 use ottla_protocol::generated::{ApiKey, ErrorCode};
+use ottla_transport::http_server::Encrypted;
 use ottla_transport::server::ConnectionInfo;
 use serde_json::{Value, json};
 
@@ -68,7 +70,7 @@ async fn answer(
 ) -> Response {
     let (head, body) = request.into_parts();
     let answered = async {
-        let client = server.admit(peer, &head.method, &head.headers).await?;
+        let client = server.admit(peer, &head).await?;
         server.serve(client, &head.method, head.uri.path(), &head.headers, body).await
     };
     let (status, value) = match answered.await {
@@ -85,12 +87,8 @@ async fn answer(
 }
 
 impl Server {
-    async fn admit(
-        &self,
-        peer: SocketAddr,
-        method: &Method,
-        headers: &HeaderMap,
-    ) -> Result<ClientIdentity, Refusal> {
+    async fn admit(&self, peer: SocketAddr, head: &Parts) -> Result<ClientIdentity, Refusal> {
+        let Parts { method, headers, extensions, .. } = head;
         let state = self.control.state.upgrade().ok_or_else(Refusal::stopping)?;
         // Before the login, so that nobody can try passwords at a broker that has no use for them here.
         if !state.config.faults_enable {
@@ -103,6 +101,7 @@ impl Server {
             hosts: &console.hosts,
             is_trusted: console.trusts(address),
             is_open: listener.is_none(),
+            is_encrypted: extensions.get::<Encrypted>().is_some(),
         };
         let route = guard::check(headers, address, !method.is_safe(), &policy)?;
         // The id is that of no connection of Kafka's protocol.

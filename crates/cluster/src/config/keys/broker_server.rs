@@ -111,9 +111,37 @@ keys! {
         "ottla.console.hosts", List, Some(""), ReadOnly, Any,
         Honoured("Host names under which browsers may reach the console, besides localhost and IP addresses. Others are refused, which prevents DNS rebinding."),
     );
+    pub const OTTLA_CONSOLE_HTTP_LISTENER: Key<String> = KeyDef::new(
+        "ottla.console.http.listener", Text, Some(""), ReadOnly, Any,
+        Honoured("Address (host:port, or https://host:port for TLS) of a separate port for the console. If it is set, ottla.http.listener does not serve the console."),
+    );
     pub const OTTLA_CONSOLE_LISTENER: Key<Option<String>> = KeyDef::new(
         "ottla.console.listener", Text, None, ReadOnly, Any,
         Honoured("Name of the listener for clients through which the console works, with each visitor's own login. Rules by host see the broker's address. If unset, the console is on only if the HTTP listener and all listeners for clients are on loopback, without TLS, logins and authorizer."),
+    );
+    pub const OTTLA_CONSOLE_OIDC_AUDIENCE: Key<Option<String>> = KeyDef::new(
+        "ottla.console.oidc.audience", Text, None, ReadOnly, Any,
+        Honoured("Audience that the console requests for access tokens. It is sent as the parameter audience, and also as resource (RFC 8707) if it is a URI."),
+    );
+    pub const OTTLA_CONSOLE_OIDC_CLIENT_ID: Key<Option<String>> = KeyDef::new(
+        "ottla.console.oidc.client.id", Text, None, ReadOnly, Any,
+        Honoured("Client id of the console at the OpenID provider."),
+    );
+    pub const OTTLA_CONSOLE_OIDC_CLIENT_SECRET: Key<Option<String>> = KeyDef::new(
+        "ottla.console.oidc.client.secret", Password, None, ReadOnly, Any,
+        Honoured("Client secret of the console at the OpenID provider. If unset, the console is a public client."),
+    ).sensitive();
+    pub const OTTLA_CONSOLE_OIDC_ISSUER_URL: Key<Option<String>> = KeyDef::new(
+        "ottla.console.oidc.issuer.url", Text, None, ReadOnly, Any,
+        Honoured("Issuer URL of the OpenID provider at which visitors of the console sign in. It requires ottla.console.oidc.client.id, ottla.console.url, and an ottla.console.listener with OAUTHBEARER."),
+    );
+    pub const OTTLA_CONSOLE_OIDC_SCOPES: Key<Vec<String>> = KeyDef::new(
+        "ottla.console.oidc.scopes", List, Some("openid,profile"), ReadOnly, Any,
+        Honoured("Scopes that the console requests. It always requests openid. Many providers issue refresh tokens only with offline_access."),
+    );
+    pub const OTTLA_CONSOLE_OIDC_SSL_TRUSTSTORE_LOCATION: Key<Option<String>> = KeyDef::new(
+        "ottla.console.oidc.ssl.truststore.location", Text, None, ReadOnly, Any,
+        Honoured("PEM file with the certificate authorities that the console trusts for the OpenID provider. If unset, those that its listener trusts for sasl.oauthbearer.jwks.endpoint.url."),
     );
     pub const OTTLA_CONSOLE_READ_ONLY: Key<bool> = KeyDef::new(
         "ottla.console.read.only", Boolean, Some("false"), ReadOnly, Any,
@@ -125,7 +153,11 @@ keys! {
     );
     pub const OTTLA_CONSOLE_TRUSTED_PROXIES: Key<Vec<String>> = KeyDef::new(
         "ottla.console.trusted.proxies", List, Some(""), ReadOnly, Any,
-        Honoured("Addresses or networks (172.17.0.1, 10.0.0.0/24) of proxies, or from which a container's published port is forwarded. The console takes passwords through them if they send X-Forwarded-Proto: https, or if the browser has opened localhost."),
+        Honoured("Addresses or networks (172.17.0.1, 10.0.0.0/24) of proxies, or from which a container's published port is forwarded. The console takes passwords through them if they send X-Forwarded-Proto: https, or if the browser has opened localhost. It also accepts a visitor's access token from them, in X-Forwarded-Access-Token or Authorization."),
+    );
+    pub const OTTLA_CONSOLE_URL: Key<Option<String>> = KeyDef::new(
+        "ottla.console.url", Text, None, ReadOnly, Any,
+        Honoured("URL at which browsers open the console, such as https://tools.example.com/kafka/. Its host does not have to be in ottla.console.hosts. The redirect URI for sign-on is this URL followed by auth/callback."),
     );
     pub const OTTLA_CREATE_TOPICS: Key<Option<String>> = KeyDef::new(
         "ottla.create.topics", Text, None, ReadOnly, Any,
@@ -153,8 +185,16 @@ keys! {
     );
     pub const OTTLA_HTTP_LISTENER: Key<String> = KeyDef::new(
         "ottla.http.listener", Text, Some("127.0.0.1:9095"), ReadOnly, Any,
-        Honoured("Address (host:port) of the HTTP listener with /healthz, /readyz, /in-sync and /metrics. Empty: no HTTP listener. If unset, it moves to port 9195 when one of listeners has 9095."),
+        Honoured("Address (host:port) of the HTTP listener with /healthz, /readyz, /in-sync and /metrics. With https://host:port, clients on other machines must use TLS. Empty: no HTTP listener. If unset, it moves to port 9195 when one of listeners has 9095."),
     );
+    pub const OTTLA_HTTP_SSL_KEYSTORE_LOCATION: Key<Option<String>> = KeyDef::new(
+        "ottla.http.ssl.keystore.location", Text, None, ReadOnly, Any,
+        Honoured("Private key and certificates for ottla.http.listener and ottla.console.http.listener if they use https: a PEM, PKCS12 or JKS file, or a directory with tls.key and tls.crt. It is reloaded when it changes. If unset, the key store in ssl.keystore.* is used."),
+    );
+    pub const OTTLA_HTTP_SSL_KEYSTORE_PASSWORD: Key<Option<String>> = KeyDef::new(
+        "ottla.http.ssl.keystore.password", Password, None, ReadOnly, Any,
+        Honoured("Password of the file in ottla.http.ssl.keystore.location."),
+    ).sensitive();
     pub const OTTLA_LOG_FORMAT: Key<String> = KeyDef::new(
         "ottla.log.format", Text, Some("human"), ReadOnly, OneOf(&["human", "json"]),
         Honoured("Format of the process's log. human: text for people. json: one JSON object per line."),

@@ -24,6 +24,7 @@ pub(super) fn translate(image: &Image, settings: &mut StaticSettings) {
     };
     let addresses: Vec<&str> = list.split(',').map(str::trim).collect();
     let (first, listeners) = (addresses[0], value(settings, broker::LISTENERS.name));
+    let is_encrypted = set.as_ref().is_some_and(|set| set.value.trim().starts_with("https://"));
     let is_asked_for = set.is_some_and(|set| port(&set.value) == port(first));
     let mut free = addresses.iter().copied().filter(|address| holder(&listeners, address).is_none());
     let address = if is_asked_for { first } else { free.next().unwrap_or(first) };
@@ -32,7 +33,9 @@ pub(super) fn translate(image: &Image, settings: &mut StaticSettings) {
     } else if of_image.is_none() {
         return;
     }
-    settings.set(KEY, address, source);
+    // The image chooses the address, but never turns TLS off.
+    let scheme = if is_encrypted { "https://" } else { "" };
+    settings.set(KEY, &format!("{scheme}{address}"), source);
     if of_image.is_some() {
         settings.spare_http_listeners = free.filter(|spare| *spare != address).map(str::to_owned).collect();
     }

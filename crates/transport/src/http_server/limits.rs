@@ -1,4 +1,4 @@
-//! Limits of the HTTP listener: if there are too many connections, the oldest is closed for a new one, and idle connections are closed. So
+//! Limits of an HTTP listener: if there are too many connections, the oldest is closed for a new one, and idle connections are closed. So
 //! nobody can keep a supervisor's probes out by holding connections.
 
 use std::collections::BTreeMap;
@@ -14,14 +14,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::time::Sleep;
 
-/// Most connections that are open simultaneously.
-pub(super) const CONNECTIONS_MAX: usize = 64;
-/// A connection on which nothing arrives for this long is closed.
-pub(super) const IDLE_MAX: Duration = Duration::from_secs(30);
-
 /// A TCP listener with both limits.
 #[derive(Debug)]
-pub struct LimitedListener {
+pub(super) struct LimitedListener {
     listener: TcpListener,
     connections: Arc<OpenConnections>,
     last: u64,
@@ -40,21 +35,18 @@ impl OpenConnections {
 }
 
 impl LimitedListener {
-    pub(super) fn new(listener: TcpListener) -> LimitedListener {
-        LimitedListener::with(listener, CONNECTIONS_MAX, IDLE_MAX)
-    }
-
-    /// With other limits than those of the listener for operators.
-    pub fn with(listener: TcpListener, connections_max: usize, idle_max: Duration) -> LimitedListener {
+    pub(super) fn new(listener: TcpListener, connections_max: usize, idle_max: Duration) -> LimitedListener {
         LimitedListener { listener, connections: Arc::default(), last: 0, connections_max, idle_max }
     }
 
     /// The next connection. Cancel-safe.
-    pub async fn accept(&mut self) -> (LimitedStream, SocketAddr) {
+    pub(super) async fn accept(&mut self) -> (LimitedStream, SocketAddr) {
         // axum's `accept` logs errors, and pauses briefly if descriptors run out.
         let (stream, mut address) = axum::serve::Listener::accept(&mut self.listener).await;
         // A listener on `[::]` sees 10.0.0.1 as ::ffff:10.0.0.1.
         address.set_ip(address.ip().to_canonical());
+        // Responses are written in several parts. Without the option they are only slower.
+        stream.set_nodelay(true).ok();
         self.last += 1;
         let (place, evicted) = oneshot::channel();
         let mut connections = self.connections.lock();
@@ -71,7 +63,7 @@ impl LimitedListener {
 
 /// One connection.
 #[derive(Debug)]
-pub struct LimitedStream {
+pub(super) struct LimitedStream {
     stream: TcpStream,
     idle: Pin<Box<Sleep>>,
     idle_max: Duration,
@@ -82,6 +74,22 @@ pub struct LimitedStream {
 }
 
 impl LimitedStream {
+    #[cfg(feature = "server")]
+    pub(super) fn local_address(&self) -> io::Result<SocketAddr> {
+        self.stream.local_addr()
+    }
+
+    /// Waits for the first byte, without consuming it.
+    #[cfg(feature = "server")]
+    pub(super) async fn peek(&mut self) -> io::Result<u8> {
+        let mut first = [0];
+        let count = std::future::poll_fn(|cx| match self.poll_evicted(cx) {
+            Poll::Ready(error) => Poll::Ready(Err(error)),
+            Poll::Pending => self.stream.poll_peek(cx, &mut ReadBuf::new(&mut first)),
+        });
+        if count.await? == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(first[0]) }
+    }
+
     /// Ready with an error when the connection has to be closed.
     fn poll_evicted(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
         // A server may still write after a read has failed, and the receiver must not be polled again.
@@ -166,7 +174,7 @@ mod tests {
     #[tokio::test]
     async fn a_silent_connection_ends() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut limited = LimitedListener::with(listener, 1, Duration::from_millis(20));
+        let mut limited = LimitedListener::new(listener, 1, Duration::from_millis(20));
         let (mut stream, _client) = connected(&mut limited).await;
         assert_eq!(stream.read_u8().await.unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
@@ -174,7 +182,7 @@ mod tests {
     #[tokio::test]
     async fn the_oldest_makes_room_for_a_new_one() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut limited = LimitedListener::with(listener, 2, Duration::from_secs(60));
+        let mut limited = LimitedListener::new(listener, 2, Duration::from_secs(60));
         let (mut first, _a) = connected(&mut limited).await;
         let (second, _b) = connected(&mut limited).await;
         drop(second);

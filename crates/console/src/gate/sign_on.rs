@@ -1,0 +1,198 @@
+//! The routes of sign-on, and the decision when a visitor without a session is sent to the provider. A failure always ends on a page
+//! that explains it, and never in another redirect.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use axum::http::uri::Authority;
+use axum::response::{IntoResponse as _, Redirect, Response};
+use ottla_client_sdk::{OAuthLogin, SaslMechanism};
+
+use super::{Arrival, Gate, Progress};
+use crate::cookies::Kind;
+use crate::oidc::{self, Attempt, Provider};
+use crate::page::Failure;
+use crate::sessions::{Origin, Session};
+use crate::tokens::TokenLogin;
+use crate::visit::Fields;
+use crate::{Admission, login};
+
+/// The ids of sessions from sign-on begin with this, so that a broker recognizes them after a restart.
+const ID_PREFIX: &str = "oidc.";
+/// The value of the session cookie after a logout. Otherwise the provider's own session would sign the visitor in again at once.
+const LOGGED_OUT: &str = "logged-out";
+/// A session that is missing within this time after its sign-on would be missing again after the next one.
+const JUST_SIGNED_IN_SECONDS: u32 = 5;
+
+impl Gate {
+    fn sign_on(&self) -> Option<(&Arc<Provider>, &TokenLogin, &[SaslMechanism])> {
+        match (&self.provider, &self.console.admission) {
+            (Some(provider), Admission::Login { passwords, tokens: Some(listener) }) => {
+                Some((provider, listener, passwords))
+            }
+            _ => None,
+        }
+    }
+
+    /// Answers `auth/login` and `auth/callback`.
+    pub(super) async fn sign_on_route(
+        &self,
+        request: &Arrival<'_>,
+        progress: &mut Progress,
+    ) -> Option<Response> {
+        let (provider, listener, passwords) = self.sign_on().filter(|_| !request.changes)?;
+        let mut next = request.query.text("next").to_owned();
+        let target = match request.path {
+            "/auth/login" => begin(provider, request, progress).await,
+            "/auth/callback" => self.finish(provider, listener, request, &mut next, progress).await,
+            _ => return None,
+        };
+        Some(match target {
+            Ok(url) => Redirect::to(&url).into_response(),
+            Err(failure) => {
+                let form = login::Form {
+                    sign_on: Some(provider.settings.login_url(&next)),
+                    ..self.login_form(passwords, request)
+                };
+                form.page(&Fields::default(), Some(&failure)).into_response()
+            }
+        })
+    }
+
+    /// Returns the URL of the page that the visitor had asked for, and also stores that page in `next`.
+    async fn finish(
+        &self,
+        provider: &Arc<Provider>,
+        listener: &TokenLogin,
+        request: &Arrival<'_>,
+        next: &mut String,
+        progress: &mut Progress,
+    ) -> Result<String, Failure> {
+        let settings = &provider.settings;
+        let attempt = Attempt::find(request.headers, request.query.text("state")).ok_or_else(|| {
+            oidc::refused(
+                "This sign-on has expired, is already complete, or began in another browser. Sign in again. If this persists, allow \
+                 cookies for this site.",
+            )
+        })?;
+        progress.cookies.push(attempt.delete(settings));
+        next.clone_from(&attempt.next);
+        let grant = Arc::new(oidc::finish(provider, listener, &attempt, &request.query).await?);
+        let token = grant.access_token().await?.ok_or_else(|| {
+            oidc::refused("The access token has already expired. The operator has to check its lifetime, and the clocks of provider and broker.")
+        })?;
+        let source = grant.clone();
+        let login = OAuthLogin::from_fn(move || {
+            let grant = source.clone();
+            async move { grant.access_token().await?.ok_or_else(login::session_ended) }
+        });
+        let mut session = Session::new(self.console.client.clone().oauth(login), listener.user(&token));
+        (session.id, session.origin) = (format!("{ID_PREFIX}{}", session.id), Origin::SignOn(grant));
+        listener.connect(&self.console, &session, &token).await?;
+
+        for earlier in Kind::Session
+            .values(request.headers, request.route)
+            .filter_map(|id| self.sessions.find(id, false))
+        {
+            self.sessions.remove(&earlier);
+        }
+        let scope = settings.cookie_scope();
+        progress.cookies.push(scope.set(&Kind::Session.name(request.route), &session.id));
+        progress.cookies.push(scope.set_for(
+            &Kind::JustSignedIn.name(request.route),
+            "1",
+            JUST_SIGNED_IN_SECONDS,
+        ));
+        self.sessions.add(session);
+        Ok(format!("{}{}", settings.url, &attempt.next[1..]))
+    }
+
+    /// The response to a request that needs a session and has none.
+    pub(super) fn to_login(
+        &self,
+        request: &Arrival<'_>,
+        progress: &mut Progress,
+    ) -> Result<Response, Failure> {
+        let Some((provider, _, passwords)) = self.sign_on() else { return Ok(request.redirect("/login")) };
+        if request.changes && request.path == "/logout" {
+            self.remember_logout(request, progress);
+            return Ok(request.redirect("/login"));
+        }
+        if request.changes {
+            let text = "Your session has ended, and nothing was changed. Reload the page to sign in again.";
+            return Err(Failure::new(StatusCode::UNAUTHORIZED, "Session ended", text));
+        }
+        if !request.is_navigation() {
+            return Ok(request.redirect("/login"));
+        }
+        let (next, form) = (request.address(), self.login_form(passwords, request));
+        let had_session =
+            Kind::Session.values(request.headers, request.route).any(|id| id.starts_with(ID_PREFIX));
+        let is_looping = Kind::JustSignedIn.values(request.headers, request.route).next().is_some();
+        let url = provider.settings.login_url(&next);
+        if has_logged_out(request) || !had_session && !is_looping && !passwords.is_empty() {
+            return Ok(request.redirect(&crate::visit::address("/login", &[("next", &next)])));
+        }
+        if is_looping {
+            let failure = oidc::refused(
+                "You have just signed in, but this broker has no valid session for you. If a load balancer distributes requests over \
+                 several brokers, the operator has to turn on its session affinity (sticky sessions).",
+            );
+            return Ok(login::Form { sign_on: Some(url), ..form }
+                .page(&Fields::default(), Some(&failure))
+                .into_response());
+        }
+        Ok(Redirect::to(&url).into_response())
+    }
+
+    pub(super) fn remember_logout(&self, request: &Arrival<'_>, progress: &mut Progress) {
+        if let Some(provider) = &self.provider {
+            progress
+                .cookies
+                .push(provider.settings.cookie_scope().set(&Kind::Session.name(request.route), LOGGED_OUT));
+        }
+    }
+
+    pub(super) fn login_form<'a>(
+        &self,
+        passwords: &'a [SaslMechanism],
+        request: &Arrival<'a>,
+    ) -> login::Form<'a> {
+        let provider = self.provider.as_deref();
+        login::Form {
+            base: request.base,
+            passwords,
+            takes_bearer: matches!(self.console.admission, Admission::Login { tokens: Some(_), .. }),
+            is_private: request.route.is_private,
+            sign_on: provider
+                .map(|provider| provider.settings.login_url(request.query.get("next").unwrap_or("/"))),
+            end_session: provider.filter(|_| has_logged_out(request)).and_then(Provider::end_session_url),
+        }
+    }
+}
+
+/// Returns the URL at the provider.
+async fn begin(
+    provider: &Provider,
+    request: &Arrival<'_>,
+    progress: &mut Progress,
+) -> Result<String, Failure> {
+    let settings = &provider.settings;
+    let host = |authority: &str| authority.parse::<Authority>().ok().map(|it| it.host().to_ascii_lowercase());
+    // The provider returns the visitor to the configured host, which would not get this host's cookies.
+    if request.headers.get("host").and_then(|value| host(value.to_str().ok()?)) != host(settings.authority())
+    {
+        return Err(oidc::refused(format!(
+            "Sign-on works only at {}. If you have opened that address, the operator has to make the proxy keep the Host header.",
+            settings.url
+        )));
+    }
+    let attempt = Attempt::new(request.query.text("next"));
+    let url = oidc::authorization_url(provider, &attempt).await?;
+    progress.cookies.extend(attempt.store(settings, request.headers));
+    Ok(url)
+}
+
+fn has_logged_out(request: &Arrival<'_>) -> bool {
+    Kind::Session.values(request.headers, request.route).any(|value| value == LOGGED_OUT)
+}
