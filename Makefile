@@ -108,7 +108,7 @@ test-all: ## every tier of tests, on the programs of `make dist`, with a summary
 	scripts/test/all $(TIERS)
 
 test-clients: programs ## librdkafka, Kafka's Java client and tools, Python, Go, kcat, S3, Azurite and a browser; ARGS=WORD selects
-	$(SETUP) librdkafka kcat kdc openssl chromium python java franz nextest seaweedfs azurite
+	$(SETUP) librdkafka kcat kdc openssl chromium python java franz nextest seaweedfs azurite oidc
 	$(TIMED) "real clients" 20 scripts/test/runner clients $(ARGS)
 	$(if $(ARGS),,$(TIMED) "optional features of the client crate" 2 scripts/test/runner client-features)
 	$(if $(ARGS),,$(TIMED) "tour" 2 integration-tests/tour.sh)

@@ -40,6 +40,7 @@ mod schemas;
 mod sdk;
 mod secrets;
 mod share_groups;
+mod sign_on;
 mod tiering;
 #[allow(clippy::unwrap_used, reason = "a helper that fails is a test that fails")]
 mod tls;
