@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -180,6 +180,7 @@ impl ClientOptions {
             coordinators: Mutex::new(HashMap::new()),
             failures: Mutex::new(HashMap::new()),
             patience: Mutex::new(HashMap::new()),
+            lacks_cluster_describe: AtomicBool::new(false),
         };
         Client { shared: Arc::new(shared) }
     }
@@ -235,6 +236,8 @@ struct ExpectedCluster {
 
 struct Shared {
     options: ClientOptions,
+    /// See [`internals::avoid_cluster_denials`](crate::internals::avoid_cluster_denials).
+    lacks_cluster_describe: AtomicBool,
     /// Cached metadata, replaced as a whole.
     cluster: Mutex<Arc<ClusterMetadata>>,
     /// `None` unless the broker that last sent metadata supports KIP-1242, so that the check never costs a round trip.
@@ -369,7 +372,21 @@ impl Client {
         let requests = self.shared.metadata_requests.load(Ordering::Relaxed);
         client.shared.metadata_requests.store(requests, Ordering::Relaxed);
         *client.expected() = self.expected().clone();
+        client.set_lacks_cluster_describe(self.shared.lacks_cluster_describe.load(Ordering::Relaxed));
         client
+    }
+
+    pub(crate) fn set_lacks_cluster_describe(&self, lacks: bool) {
+        self.shared.lacks_cluster_describe.store(lacks, Ordering::Relaxed);
+    }
+
+    /// Returns the cluster's denial of the request `what` if that is known in advance.
+    pub(crate) fn check_cluster_describe(&self, what: &str) -> Result<(), Error> {
+        if !self.shared.lacks_cluster_describe.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let message = Some("this requires the Describe permission on the cluster".to_owned());
+        Err(Error::Refused { what: what.to_owned(), code: ErrorCode::ClusterAuthorizationFailed, message })
     }
 
     /// A client that sends every request to one address, over this client's connection to it.

@@ -54,6 +54,16 @@ pub fn time_limits(client: &Client) -> TimeLimits {
     }
 }
 
+/// Asks once whether the user may describe the cluster. If not, this client no longer asks for log directories, the quorum or the
+/// brokers' health, but fails as the cluster would. A program that asks for those on its own initiative would otherwise fill the audit
+/// trail with denials.
+pub async fn avoid_cluster_denials(client: &Client) {
+    let granted = client.admin().cluster_authorized_operations().await;
+    client.set_lacks_cluster_describe(
+        granted.is_ok_and(|granted| !granted.contains(&crate::Operation::Describe)),
+    );
+}
+
 /// The end of the last pause that a quota has demanded of any connection of this client.
 #[must_use]
 pub fn throttled_until(client: &Client) -> Option<tokio::time::Instant> {

@@ -4,6 +4,8 @@
 const THEME_KEY = "ottla-theme";
 const TYPING_PAUSE_MS = 150;
 const TAIL_PAUSE_MS = 250;
+// The script waits, and not the server, where a waiting request would take the turn of another.
+const QUIET_TAIL_PAUSE_MS = 500;
 const RETRY_PAUSE_MS = 3000;
 
 /** @param {number} ms */
@@ -26,16 +28,26 @@ function failureOf(page) {
 }
 
 /**
+ * Sends a request to the console. A redirect leads to a login, which may be at another origin, and is not followed.
+ * @param {string} address
+ * @param {"visitor" | "timer"} cause
+ */
+async function request(address, cause) {
+  const response = await fetch(address, { headers: { "X-Requested-With": cause }, redirect: "manual" }).catch(() => {
+    throw new Error("The console is not responding.");
+  });
+  if (response.type === "opaqueredirect") throw new Error("The session has expired. Reload the page.");
+  return response;
+}
+
+/**
  * Fetches HTML of the console. It is parsed into an inert document, in which nothing runs or loads.
  * @param {string} address
  * @param {"visitor" | "timer"} cause Only the visitor's requests keep the session alive.
  * @returns {Promise<Document>}
  */
 async function load(address, cause = "visitor") {
-  const response = await fetch(address, { headers: { "X-Requested-With": cause } }).catch(() => {
-    throw new Error("The console is not responding.");
-  });
-  if (response.redirected) throw new Error("The session has expired. Reload the page.");
+  const response = await request(address, cause);
   const loaded = new DOMParser().parseFromString(await response.text(), "text/html");
   if (!response.ok) throw new Error(failureOf(loaded) ?? response.statusText);
   // Otherwise whatever has a time would differ from what is shown.
@@ -111,6 +123,7 @@ async function tail(list) {
       // After a pause the same records are fetched again.
       if (isPaused || !answer) continue;
       address = answer.dataset["next"] ?? address;
+      const isQuiet = answer.content.childElementCount === 0;
       list.prepend(answer.content);
       // Only another warning replaces a warning about incomplete results.
       const [shown, notes] = [document, loaded].map((page) => page.querySelector("[data-tail-notes]"));
@@ -120,6 +133,7 @@ async function tail(list) {
         hint.toggleAttribute("hidden", list.childElementCount > 0);
       }
       tell("Live");
+      if (isQuiet) await pause(QUIET_TAIL_PAUSE_MS);
     } catch (error) {
       tell(textOf(error));
       await pause(RETRY_PAUSE_MS);

@@ -13,10 +13,7 @@ async function exportRecords(address, status) {
   status.textContent = "Exporting…";
   status.removeAttribute("hidden");
   try {
-    const response = await fetch(address, { headers: { "X-Requested-With": "visitor" } }).catch(() => {
-      throw new Error("The console is not responding.");
-    });
-    if (response.redirected) throw new Error("The session has expired. Reload the page.");
+    const response = await request(address, "visitor");
     if (!response.ok) {
       const page = new DOMParser().parseFromString(await response.text(), "text/html");
       throw new Error(failureOf(page) ?? response.statusText);

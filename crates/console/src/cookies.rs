@@ -9,7 +9,7 @@ use crate::guard::Route;
 pub(crate) enum Kind {
     /// The id of the session.
     Session,
-    /// The form token of a visitor whose proxy passes on an access token.
+    /// The source of the form token of a visitor whose proxy passes on an access token.
     Form,
     /// Exists for a few seconds after a sign-on, to recognize a redirect loop.
     JustSignedIn,

@@ -130,7 +130,7 @@ fn navigation(page: &Page, frame: &Frame<'_>, session: &Session) -> Markup {
             @if let Some(user) = &session.user { span.user { (Icon::User) span.clip { (user) } } }
             button type="button" data-theme-toggle { (Icon::Theme) span { "Switch theme" } }
             // Behind a sign-on proxy, the next request would begin a session again.
-            @if !matches!(console.admission, Admission::Open) && !matches!(session.origin, Origin::Proxy) {
+            @if !matches!(console.admission, Admission::Open) && !matches!(session.origin, Origin::Proxy { .. }) {
                 form method="post" action={ (base) "/logout" } {
                     input type="hidden" name="csrf" value=(session.form_token);
                     button { (Icon::Leave) span { "Log out" } }

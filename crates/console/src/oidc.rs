@@ -12,6 +12,7 @@ mod id_token;
 mod provider;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use axum::http::StatusCode;
 use ottla_transport::oauth::unverified_claims;
@@ -79,7 +80,10 @@ impl SignOn {
 }
 
 /// The address at the provider where the visitor signs in.
-pub(crate) async fn authorization_url(provider: &Provider, attempt: &Attempt) -> Result<String, Failure> {
+pub(crate) async fn authorization_url(
+    provider: &Arc<Provider>,
+    attempt: &Attempt,
+) -> Result<String, Failure> {
     let (settings, metadata) = (&provider.settings, provider.metadata().await?);
     let others = settings.scopes.iter().map(String::as_str).filter(|scope| *scope != "openid");
     let mut query = vec![
@@ -94,6 +98,12 @@ pub(crate) async fn authorization_url(provider: &Provider, attempt: &Attempt) ->
     ];
     query.extend(settings.audience.clone().map(|audience| ("audience", audience)));
     query.extend(settings.resource());
+    // OpenID Connect Core requires this for offline_access (section 11). Many providers do not, and would ask for consent every time.
+    if settings.scopes.iter().any(|scope| scope == "offline_access")
+        && provider.withholds_refresh_tokens.load(Ordering::Relaxed)
+    {
+        query.push(("prompt", "consent".to_owned()));
+    }
     Ok(with_query(&metadata.authorization_url, &query))
 }
 
@@ -138,7 +148,7 @@ pub(crate) async fn finish(
         if error.is_retriable {
             return provider::unavailable(&metadata.token, &error.reason);
         }
-        let remedy = match error.reason.contains("invalid_grant") {
+        let remedy = match error.oauth_code() == Some("invalid_grant") {
             true => "The code has expired or was already used. Sign in again.",
             false => "The operator has to check ottla.console.oidc.client.id, ottla.console.oidc.client.secret and the client's registration.",
         };
@@ -155,6 +165,12 @@ pub(crate) async fn finish(
             "Your groups are in the ID token, but not in the access token, from which brokers read them. The operator has to add the \
              claim in ottla.oauthbearer.groups.claim.name to access tokens at the provider.",
         ));
+    }
+    if granted.refresh_token.is_none() && !provider.withholds_refresh_tokens.swap(true, Ordering::Relaxed) {
+        tracing::info!(
+            "the identity provider has issued no refresh token, so that console session ends with its access token; the provider may \
+             need offline_access in ottla.console.oidc.scopes"
+        );
     }
     Ok(Grant::new(provider.clone(), metadata, requested, granted))
 }

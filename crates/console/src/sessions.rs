@@ -9,10 +9,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::schemas::{Decoder, Registry, Remote};
+use ottla_client_sdk::internals::avoid_cluster_denials;
 use ottla_client_sdk::{Broker, Client, ClientOptions, Error};
 use subtle::ConstantTimeEq as _;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::Admission;
 use crate::oidc::Grant;
@@ -55,8 +56,10 @@ pub(crate) enum Origin {
     /// From the login form, or from the console's own settings.
     Entered,
     SignOn(Arc<Grant>),
-    /// From a header that a trusted proxy sends with every request.
-    Proxy,
+    /// From a header that a trusted proxy sends with every request. The form token is derived from the value of a cookie.
+    Proxy {
+        cookie: String,
+    },
 }
 
 pub(crate) struct Session {
@@ -133,6 +136,9 @@ impl Session {
         if let Some(cluster) = briefly(PATIENCE, client.admin().describe_cluster()).await {
             *lock(&self.known_brokers) = cluster.brokers.iter().map(Broker::address).collect();
             *lock(&self.cluster_id) = cluster.id;
+        }
+        if self.user.is_some() {
+            timeout(PATIENCE, avoid_cluster_denials(&client)).await.ok();
         }
         let decoder = Arc::new(Decoder::new(Registry::new(&client, remote)));
         Ok(current.insert(Connected { client, decoder, since }).clone())

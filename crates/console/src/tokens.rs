@@ -2,15 +2,20 @@
 //! Their claims are read here only to show the user's name, and to explain a refusal.
 
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 use axum::http::{HeaderMap, StatusCode};
 use ottla_client_sdk::Error;
-use ottla_transport::oauth::{time_left, unverified_claims};
+use ottla_protocol::sasl::TOKEN_BYTES_MAX;
+use ottla_transport::oauth::unverified_claims;
 use serde_json::Value;
 
 use crate::oidc::SignOn;
 use crate::page::Failure;
 use crate::sessions::{AUTHENTICATION_AGE_MAX, Session};
+
+const FEWER_GROUPS: &str =
+    "The operator has to limit the token to the groups that are assigned to this application.";
 
 /// How the console's listener treats tokens.
 #[derive(Clone)]
@@ -50,7 +55,13 @@ impl TokenLogin {
                 });
                 Err(Failure::new(StatusCode::UNAUTHORIZED, "The cluster has refused your access token", text))
             }
-            Err(error) => Err(error.into()),
+            Err(error) => {
+                let text = format!(
+                    "{error}. If the cluster is running, the operator has to check in the broker's log whether it can fetch the keys from \
+                     sasl.oauthbearer.jwks.endpoint.url, and set ottla.console.ssl.truststore.location if the listener has a private CA."
+                );
+                Err(Failure::new(StatusCode::BAD_GATEWAY, "Cluster unavailable", text))
+            }
         }
     }
 
@@ -61,6 +72,9 @@ impl TokenLogin {
             }
             None => "in the settings of the proxy or the provider",
         };
+        if token.len() > TOKEN_BYTES_MAX {
+            return Some(format!("The token exceeds {} KiB. {FEWER_GROUPS}", TOKEN_BYTES_MAX >> 10));
+        }
         let Some(claims) = unverified_claims(token) else {
             return Some(format!(
                 "The token is opaque, but brokers can verify only a signed JWT. The operator has to request JWT access tokens for the \
@@ -89,12 +103,15 @@ impl TokenLogin {
             ));
         }
         if claims.get("hasgroups").or(claims.get("_claim_names")).is_some() {
-            let text = "The provider has omitted claims, usually because you are in too many groups. The operator has to limit the token to \
-                        the groups that are assigned to this application.";
-            return Some(text.to_owned());
+            return Some(format!(
+                "The provider has omitted claims, usually because you are in too many groups. {FEWER_GROUPS}"
+            ));
         }
-        time_left(token).filter(std::time::Duration::is_zero).map(|_| {
-            "The token has expired. A proxy has to refresh it in time, and the clocks of provider and broker have to agree.".to_owned()
+        let now_seconds = UNIX_EPOCH.elapsed().ok()?.as_secs_f64();
+        let is_early = claims["nbf"].as_f64().is_some_and(|time| time > now_seconds);
+        (is_early || claims["exp"].as_f64().is_some_and(|time| time < now_seconds)).then(|| {
+            "The token has expired, or is not valid yet. The clocks of provider and broker have to agree, and a proxy has to renew it in time."
+                .to_owned()
         })
     }
 }

@@ -20,6 +20,9 @@ use crate::limits::{DOCUMENT_BYTES_MAX, PROVIDER_WAIT_MAX, REDIRECTS_MAX};
 use crate::proxy::Proxies;
 use crate::tls::{Secret, Store, explain};
 
+/// The beginning of the reason for a response with an error status.
+const ANSWERS: &str = "it answers";
+
 /// A URL, and how it is reached. It is displayed without user and query, which may be secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Endpoint {
@@ -81,6 +84,12 @@ impl FetchError {
     /// An error that a retry may fix.
     pub fn passing(reason: impl ToString) -> FetchError {
         FetchError { reason: reason.to_string(), is_retriable: true }
+    }
+
+    /// The error code of OAuth, such as `invalid_grant`, if the provider has answered with one.
+    #[must_use]
+    pub fn oauth_code(&self) -> Option<&str> {
+        self.reason.strip_prefix(ANSWERS)?.strip_suffix(')')?.rsplit_once('(').map(|(_, code)| code)
     }
 }
 
@@ -207,7 +216,7 @@ impl Endpoint {
         };
         let mut response = response.map_err(unanswered)?;
         let (status, body) = (response.status(), read(&mut response.body_mut().as_reader()));
-        let reason = || format!("it answers {status}{}", error_code(body.as_deref().unwrap_or_default()));
+        let reason = || format!("{ANSWERS} {status}{}", error_code(body.as_deref().unwrap_or_default()));
         match status.as_u16() {
             200 => body,
             408 | 429 | 500.. => Err(FetchError::passing(reason())),

@@ -98,4 +98,6 @@ fn a_visitor_signs_on_and_follows_a_topic_beyond_the_expiry_of_the_token() {
     }
     assert_eq!(steps.last().map(String::as_str), Some("all checks hold"), "{steps:#?}");
     logs_no_secret(&broker, &events);
+    let errors = cli::said(&broker, &["errors"]);
+    assert!(!errors.contains("CLUSTER_AUTHORIZATION_FAILED"), "the console has caused denials:\n{errors}");
 }

@@ -218,7 +218,7 @@ const TABLE: &[Row] = &[
     },
     Row {
         package: "ottla-console",
-        imports: &["ottla-admin", "ottla-client-sdk"],
+        imports: &["ottla-admin", "ottla-client-sdk", "ottla-protocol", "ottla-transport"],
         never: &["rustix", "socket2"],
         words: &["std::fs::"],
     },

@@ -64,7 +64,7 @@ impl Contents {
         let mut contents = Contents::new(purpose);
         let whole = |path: &Path| Origin { file: name_of(path).into(), line: 0 };
         let mut files = Vec::new();
-        for path in paths.iter().map(|path| typed::path(path)) {
+        for path in paths.iter().map(typed::path) {
             let before = files.len();
             match find(&path, 0, &mut files) {
                 Err(error) => contents.mistakes.push(Mistake::at(&whole(&path), error.to_string())),

@@ -240,6 +240,7 @@ pub async fn explain_health(
     broker: &Broker,
     topic: Option<&str>,
 ) -> Result<BrokerHealth, Error> {
+    admin.client.check_cluster_describe("ExplainBroker")?;
     let request = ExplainBrokerRequest {
         include_budgets: true,
         include_problems: true,

@@ -97,6 +97,7 @@ impl Admin {
     /// # Errors
     /// [`Error::Unsupported`] where the broker does not tell; [`Error::Refused`].
     pub async fn describe_quorum(&self) -> Result<Quorum, Error> {
+        self.client.check_cluster_describe("DescribeQuorum")?;
         let topic = RequestTopicData {
             topic_name: Str::from(METADATA_TOPIC),
             partitions: vec![RequestPartitionData::default()],

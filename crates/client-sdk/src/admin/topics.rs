@@ -386,6 +386,7 @@ impl Admin {
     /// # Errors
     /// Errors that keep a broker from answering.
     pub async fn describe_log_directories(&self) -> Result<Vec<LogDirectory>, Error> {
+        self.client.check_cluster_describe("DescribeLogDirs")?;
         let request = DescribeLogDirsRequest { topics: None, ..DescribeLogDirsRequest::default() };
         let judge = |broker: i32, response: &DescribeLogDirsResponse| {
             let what = format!("broker {broker}: DescribeLogDirs");

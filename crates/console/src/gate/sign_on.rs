@@ -6,12 +6,13 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use axum::http::uri::Authority;
 use axum::response::{IntoResponse as _, Redirect, Response};
+use maud::html;
 use ottla_client_sdk::{OAuthLogin, SaslMechanism};
 
 use super::{Arrival, Gate, Progress};
 use crate::cookies::Kind;
 use crate::oidc::{self, Attempt, Provider};
-use crate::page::Failure;
+use crate::page::{Failure, Page};
 use crate::sessions::{Origin, Session};
 use crate::tokens::TokenLogin;
 use crate::visit::Fields;
@@ -44,40 +45,60 @@ impl Gate {
         let mut next = request.query.text("next").to_owned();
         let target = match request.path {
             "/auth/login" => begin(provider, request, progress).await,
-            "/auth/callback" => self.finish(provider, listener, request, &mut next, progress).await,
+            "/auth/callback" => match Attempt::find(request.headers, request.query.text("state")) {
+                Some(attempt) => {
+                    progress.cookies.push(attempt.delete(&provider.settings));
+                    next.clone_from(&attempt.next);
+                    self.finish(provider, listener, &attempt, request, progress)
+                        .await
+                        .inspect_err(|failure| provider.warn(failure))
+                }
+                // The visitor has gone back in the browser's history.
+                None if self.sessions_of(request).next().is_some() => Ok(provider.settings.url.clone()),
+                None => Err(oidc::refused(
+                    "This sign-on has expired, is already complete, or began in another browser. Sign in again. If this persists, allow \
+                     cookies for this site.",
+                )),
+            },
+            path if path.ends_with("/auth/login") => Err(oidc::refused(format!(
+                "The proxy passes on {}auth/login with the additional path {}. The operator has to make it use /console/.",
+                provider.settings.url,
+                path.trim_end_matches("auth/login")
+            ))),
             _ => return None,
         };
         Some(match target {
             Ok(url) => Redirect::to(&url).into_response(),
-            Err(failure) => {
-                let form = login::Form {
-                    sign_on: Some(provider.settings.login_url(&next)),
-                    ..self.login_form(passwords, request)
-                };
-                form.page(&Fields::default(), Some(&failure)).into_response()
-            }
+            Err(failure) => self.explain(&failure, provider.settings.login_url(&next), passwords, request),
         })
     }
 
-    /// Returns the URL of the page that the visitor had asked for, and also stores that page in `next`.
+    fn explain(
+        &self,
+        failure: &Failure,
+        login_url: String,
+        passwords: &[SaslMechanism],
+        request: &Arrival<'_>,
+    ) -> Response {
+        let form = login::Form { sign_on: Some(login_url), ..self.login_form(passwords, request) };
+        form.page(&Fields::default(), Some(failure)).into_response()
+    }
+
+    fn sessions_of<'a>(&'a self, request: &'a Arrival<'_>) -> impl Iterator<Item = Arc<Session>> + 'a {
+        Kind::Session.values(request.headers, request.route).filter_map(|id| self.sessions.find(id, false))
+    }
+
+    /// Returns the URL of the page that the visitor had asked for.
     async fn finish(
         &self,
         provider: &Arc<Provider>,
         listener: &TokenLogin,
+        attempt: &Attempt,
         request: &Arrival<'_>,
-        next: &mut String,
         progress: &mut Progress,
     ) -> Result<String, Failure> {
         let settings = &provider.settings;
-        let attempt = Attempt::find(request.headers, request.query.text("state")).ok_or_else(|| {
-            oidc::refused(
-                "This sign-on has expired, is already complete, or began in another browser. Sign in again. If this persists, allow \
-                 cookies for this site.",
-            )
-        })?;
-        progress.cookies.push(attempt.delete(settings));
-        next.clone_from(&attempt.next);
-        let grant = Arc::new(oidc::finish(provider, listener, &attempt, &request.query).await?);
+        let grant = Arc::new(oidc::finish(provider, listener, attempt, &request.query).await?);
         let token = grant.access_token().await?.ok_or_else(|| {
             oidc::refused("The access token has already expired. The operator has to check its lifetime, and the clocks of provider and broker.")
         })?;
@@ -90,12 +111,7 @@ impl Gate {
         (session.id, session.origin) = (format!("{ID_PREFIX}{}", session.id), Origin::SignOn(grant));
         listener.connect(&self.console, &session, &token).await?;
 
-        for earlier in Kind::Session
-            .values(request.headers, request.route)
-            .filter_map(|id| self.sessions.find(id, false))
-        {
-            self.sessions.remove(&earlier);
-        }
+        self.sessions_of(request).for_each(|earlier| self.sessions.remove(&earlier));
         let scope = settings.cookie_scope();
         progress.cookies.push(scope.set(&Kind::Session.name(request.route), &session.id));
         progress.cookies.push(scope.set_for(
@@ -125,7 +141,7 @@ impl Gate {
         if !request.is_navigation() {
             return Ok(request.redirect("/login"));
         }
-        let (next, form) = (request.address(), self.login_form(passwords, request));
+        let next = request.address();
         let had_session =
             Kind::Session.values(request.headers, request.route).any(|id| id.starts_with(ID_PREFIX));
         let is_looping = Kind::JustSignedIn.values(request.headers, request.route).next().is_some();
@@ -135,12 +151,16 @@ impl Gate {
         }
         if is_looping {
             let failure = oidc::refused(
-                "You have just signed in, but this broker has no valid session for you. If a load balancer distributes requests over \
-                 several brokers, the operator has to turn on its session affinity (sticky sessions).",
+                "You have just signed in, but this broker has no valid session for you. It may have restarted. If this persists, a load \
+                 balancer distributes requests over several brokers, and the operator has to turn on its session affinity (sticky sessions).",
             );
-            return Ok(login::Form { sign_on: Some(url), ..form }
-                .page(&Fields::default(), Some(&failure))
-                .into_response());
+            return Ok(self.explain(&failure, url, passwords, request));
+        }
+        // The request may come from a search form, and the content security policy keeps its redirects from reaching the provider.
+        if request.headers.get("sec-fetch-site").is_some_and(|site| site == "same-origin") {
+            let page =
+                Page::outside("Signing in", html! { a.button.primary.sign-on href=(url) { "Continue" } });
+            return Ok(([("refresh", format!("0; url={url}"))], page).into_response());
         }
         Ok(Redirect::to(&url).into_response())
     }
@@ -173,7 +193,7 @@ impl Gate {
 
 /// Returns the URL at the provider.
 async fn begin(
-    provider: &Provider,
+    provider: &Arc<Provider>,
     request: &Arrival<'_>,
     progress: &mut Progress,
 ) -> Result<String, Failure> {

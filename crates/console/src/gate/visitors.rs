@@ -37,7 +37,7 @@ impl Gate {
         let known = Kind::Session
             .values(headers, *route)
             .find_map(|id| self.sessions.find(id, request.is_activity()));
-        let known = known.filter(|session| !matches!(session.origin, Origin::Proxy));
+        let known = known.filter(|session| !matches!(session.origin, Origin::Proxy { .. }));
         let anonymous = || Session::new(self.console.client.clone(), None);
         match (&self.console.admission, known) {
             (Admission::Token(token), known) if !changes && query.get("token").is_some() => {
@@ -105,7 +105,7 @@ impl Gate {
     }
 
     /// The proxy sends the token with every request, so the session belongs to the token, and any broker can create it. The form token
-    /// is in a cookie, so that a form outlives its session.
+    /// comes from a cookie, so that a form outlives its session.
     async fn session_of_proxy(
         &self,
         listener: &TokenLogin,
@@ -129,16 +129,21 @@ impl Gate {
             None => {
                 let options = self.console.client.clone().oauth(OAuthLogin::token(token));
                 let mut session = Session::new(options, listener.user(token));
-                (session.id, session.origin) = (id, Origin::Proxy);
-                session.form_token = in_cookie.map_or(session.form_token, str::to_owned);
+                let cookie = in_cookie.map_or_else(random_token, str::to_owned);
+                // A form of another user of this browser must not be accepted.
+                session.form_token =
+                    digest(&format!("{cookie} {}", session.user.as_deref().unwrap_or_default()));
+                (session.id, session.origin) = (id, Origin::Proxy { cookie });
                 let _turn = self.logins.acquire().await.expect("it is never closed");
                 listener.connect(&self.console, &session, token).await?;
                 self.sessions.add(session)
             }
         };
-        if in_cookie != Some(&session.form_token) {
+        if let Origin::Proxy { cookie } = &session.origin
+            && in_cookie != Some(cookie)
+        {
             let scope = Scope { path: Some("/"), is_secure: request.route.is_https };
-            progress.cookies.push(scope.set(&Kind::Form.name(request.route), &session.form_token));
+            progress.cookies.push(scope.set(&Kind::Form.name(request.route), cookie));
         }
         Ok(session)
     }
@@ -164,7 +169,7 @@ impl Gate {
         match session.origin {
             _ if request.changes => Err(login::session_ended()),
             Origin::SignOn(_) => self.to_login(request, progress),
-            Origin::Entered | Origin::Proxy => Ok(request.redirect("/login")),
+            Origin::Entered | Origin::Proxy { .. } => Ok(request.redirect("/login")),
         }
     }
 
@@ -177,7 +182,7 @@ impl Gate {
         self.sessions.remove(session);
         progress.session = None;
         if let Origin::SignOn(grant) = &session.origin {
-            grant.revoke().await;
+            grant.clone().revoke().await;
         }
         progress.cookies.push(cookie_scope(request).delete(&Kind::Session.name(request.route)));
         self.remember_logout(request, progress);

@@ -11,7 +11,7 @@ use tokio::sync::Mutex;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::provider::{Metadata, Provider, unavailable};
+use super::provider::{Metadata, Provider, to_completion, unavailable};
 use crate::page::Failure;
 
 /// A token is renewed after half of its lifetime, and at the latest after this time. That is how a disabled user is noticed.
@@ -90,32 +90,40 @@ impl Grant {
         }
         match &state.access {
             Some(token) if Instant::now() < state.expires => Ok(Some(token.0.clone())),
-            Some(_) if state.refresh.is_some() => Err(unavailable(&self.metadata.token, &state.failure)),
+            Some(_) if state.refresh.is_some() => {
+                let failure = unavailable(&self.metadata.token, &state.failure);
+                self.provider.warn(&failure);
+                Err(failure)
+            }
             _ => Ok(None),
         }
     }
 
-    /// Forgets the tokens, and asks the provider to revoke the refresh token (RFC 7009).
-    pub(crate) async fn revoke(&self) {
-        let revoke = async {
+    /// Forgets the tokens, and asks the provider to revoke the refresh token (RFC 7009). That continues if it takes too long to wait for.
+    pub(crate) async fn revoke(self: Arc<Self>) {
+        let revoke = to_completion(async move {
             let mut state = self.state.lock().await;
             if let Some(finished) = state.renewal.join_next().await {
                 state.keep(finished);
             }
             state.access = None;
             let (Some(endpoint), Some(token)) = (&self.metadata.revocation, state.refresh.take()) else {
-                return Ok(());
+                return;
             };
             let fields = vec![("token", token.0), ("token_type_hint", "refresh_token".to_owned())];
-            endpoint.fetch(Some(self.metadata.client.form(fields))).await.map(drop)
-        };
-        if let Err(error) = timeout(REVOCATION_WAIT_MAX, revoke)
-            .await
-            .unwrap_or_else(|elapsed| Err(FetchError::passing(elapsed)))
-        {
-            tracing::warn!(%error, "cannot revoke the refresh token of a visitor who has logged out of the console");
-        }
+            if let Err(error) = endpoint.fetch(Some(self.metadata.client.form(fields))).await {
+                tracing::warn!(%error, "cannot revoke the refresh token of a visitor who has logged out of the console");
+            }
+        });
+        timeout(REVOCATION_WAIT_MAX, revoke).await.ok();
     }
+}
+
+/// Whether the provider itself has refused this grant. Any other error, such as the 404 of a load balancer, an expired certificate or a
+/// wrong client secret, concerns all sessions, and they continue when it is fixed.
+fn ends_grant(error: &FetchError) -> bool {
+    let is_general = |code| ["invalid_client", "server_error", "temporarily_unavailable"].contains(&code);
+    !error.is_retriable && error.oauth_code().is_some_and(|code| !is_general(code))
 }
 
 impl State {
@@ -129,9 +137,10 @@ impl State {
                 self.access = Some(granted.access_token);
                 // A provider that does not rotate refresh tokens sends none.
                 self.refresh = granted.refresh_token.or(self.refresh.take());
-                "it has issued a token that has already expired".clone_into(&mut self.failure);
+                "it has issued a token that has already expired, so its clock or the broker's may be wrong"
+                    .clone_into(&mut self.failure);
             }
-            Err(error) if error.is_retriable => {
+            Err(error) if !ends_grant(&error) => {
                 (self.failure, self.next) = (error.reason, Instant::now() + RETRY_PAUSE)
             }
             Err(error) => {

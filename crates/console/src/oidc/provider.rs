@@ -1,6 +1,7 @@
 //! Requests to the OpenID provider: its metadata, its keys and its token endpoint. Nothing is requested before the first sign-on, so a
 //! provider that is down does not affect the broker's start.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -27,14 +28,22 @@ const READ_MAX: Duration = Duration::from_secs(6);
 /// limit of their own, and cannot delay the renewals for existing sessions.
 const EXCHANGES_MAX: usize = 8;
 const RENEWALS_MAX: usize = 16;
+/// The least time between two log lines about failures, which anybody can cause.
+const LOG_PAUSE: Duration = Duration::from_secs(60);
+
+/// The result of the last discovery, and until when it is used.
+type Discovered = Option<(Result<Arc<Metadata>, Failure>, Instant)>;
 
 pub(crate) struct Provider {
     pub settings: SignOn,
-    /// The result of the last discovery, and until when it is used. Held during a request, so that all visitors share one.
-    discovered: tokio::sync::Mutex<Option<(Result<Arc<Metadata>, Failure>, Instant)>>,
+    /// Set when the provider has issued no refresh token.
+    pub(super) withholds_refresh_tokens: AtomicBool,
+    /// Held during a request, so that all visitors share one.
+    discovered: Arc<tokio::sync::Mutex<Discovered>>,
     keys: Mutex<Option<(Arc<KeySet>, Instant)>>,
-    exchanges: Semaphore,
-    renewals: Semaphore,
+    exchanges: Arc<Semaphore>,
+    renewals: Arc<Semaphore>,
+    logged: Mutex<Option<Instant>>,
 }
 
 /// The provider's discovery document.
@@ -52,32 +61,44 @@ pub(super) struct Metadata {
 
 impl Provider {
     pub(crate) fn new(settings: SignOn) -> Provider {
-        let (exchanges, renewals) = (Semaphore::new(EXCHANGES_MAX), Semaphore::new(RENEWALS_MAX));
-        Provider {
-            settings,
-            discovered: tokio::sync::Mutex::default(),
-            keys: Mutex::default(),
-            exchanges,
-            renewals,
+        let (exchanges, renewals) =
+            (Arc::new(Semaphore::new(EXCHANGES_MAX)), Arc::new(Semaphore::new(RENEWALS_MAX)));
+        let (withholds_refresh_tokens, discovered, keys, logged) = Default::default();
+        Provider { settings, withholds_refresh_tokens, discovered, keys, exchanges, renewals, logged }
+    }
+
+    /// Tells the operator about a failure, unless another one was just logged.
+    pub(crate) fn warn(&self, why: &dyn std::fmt::Display) {
+        let mut logged = lock(&self.logged);
+        if logged.is_none_or(|at| at.elapsed() >= LOG_PAUSE) {
+            *logged = Some(Instant::now());
+            tracing::warn!(
+                why = why.to_string(),
+                "a sign-on to the console has failed; further failures within a minute are not logged"
+            );
         }
     }
 
     /// While the provider is down, the last metadata stays in use.
-    pub(super) async fn metadata(&self) -> Result<Arc<Metadata>, Failure> {
-        let mut discovered = self.discovered.lock().await;
+    pub(super) async fn metadata(self: &Arc<Self>) -> Result<Arc<Metadata>, Failure> {
+        let mut discovered = self.discovered.clone().lock_owned().await;
         if let Some((result, _)) = discovered.as_ref().filter(|(_, until)| Instant::now() < *until) {
             return result.clone();
         }
-        let (result, pause) = match (self.discover().await, &*discovered) {
-            (Ok(metadata), _) => (Ok(Arc::new(metadata)), CACHE_MAX),
-            (Err(_), Some((Ok(earlier), _))) => (Ok(earlier.clone()), CACHE_MAX),
-            (Err(failure), _) => {
-                tracing::warn!(why = failure.to_string(), "sign-on to the console does not work");
-                (Err(failure), FAILURE_CACHE_MAX)
-            }
-        };
-        *discovered = Some((result.clone(), Instant::now() + pause));
-        result
+        let provider = self.clone();
+        to_completion(async move {
+            let (result, pause) = match (provider.discover().await, &*discovered) {
+                (Ok(metadata), _) => (Ok(Arc::new(metadata)), CACHE_MAX),
+                (Err(_), Some((Ok(earlier), _))) => (Ok(earlier.clone()), CACHE_MAX),
+                (Err(failure), _) => {
+                    provider.warn(&failure);
+                    (Err(failure), FAILURE_CACHE_MAX)
+                }
+            };
+            *discovered = Some((result.clone(), Instant::now() + pause));
+            result
+        })
+        .await
     }
 
     /// Where visitors can also end their session at the provider, if that is known without a request.
@@ -151,9 +172,9 @@ impl Provider {
     }
 
     pub(super) async fn fetch_keys(&self, metadata: &Metadata) -> Result<Arc<KeySet>, Failure> {
-        let _turn = self.exchanges.acquire().await.expect("it is never closed");
-        let document =
-            metadata.jwks.fetch(None).await.map_err(|error| unavailable(&metadata.jwks, &error.reason))?;
+        let endpoint = metadata.jwks.clone();
+        let document = in_turn(&self.exchanges, async move { endpoint.fetch(None).await }).await;
+        let document = document.map_err(|error| unavailable(&metadata.jwks, &error.reason))?;
         let keys = Arc::new(KeySet::parse(&document).map_err(|why| unavailable(&metadata.jwks, why))?);
         *lock(&self.keys) = Some((keys.clone(), Instant::now()));
         Ok(keys)
@@ -166,17 +187,55 @@ impl Provider {
         mut fields: Vec<(&'static str, String)>,
     ) -> Result<(Instant, GrantedTokens), FetchError> {
         let is_renewal = fields.iter().any(|(name, _)| *name == "refresh_token");
-        let turns = if is_renewal { &self.renewals } else { &self.exchanges };
-        let _turn = turns.acquire().await.expect("it is never closed");
         fields.extend(self.settings.resource());
-        Ok((Instant::now(), GrantedTokens::request(&metadata.token, metadata.client.form(fields)).await?))
+        let (endpoint, form) = (metadata.token.clone(), metadata.client.form(fields));
+        let request = async move { Ok((Instant::now(), GrantedTokens::request(&endpoint, form).await?)) };
+        in_turn(if is_renewal { &self.renewals } else { &self.exchanges }, request).await
+    }
+}
+
+/// A request's thread continues if the browser disconnects, so the request has to keep its turn, too.
+async fn in_turn<T: Send + 'static>(
+    turns: &Arc<Semaphore>,
+    request: impl Future<Output = T> + Send + 'static,
+) -> T {
+    let turn = turns.clone().acquire_owned().await.expect("it is never closed");
+    to_completion(async move { (request.await, turn).0 }).await
+}
+
+/// Runs work with a time limit of its own, which continues if the caller is cancelled.
+pub(super) async fn to_completion<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
+    match tokio::spawn(work).await {
+        Ok(result) => result,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // The runtime is shutting down, and will drop the caller, too.
+        Err(_) => std::future::pending().await,
     }
 }
 
 pub(super) fn unavailable(endpoint: &Endpoint, why: &str) -> Failure {
     let text = format!(
         "The broker cannot use {endpoint}: {why}. Try again later. If this persists, the operator has to check \
-         ottla.console.oidc.issuer.url, ottla.console.oidc.ssl.truststore.location for a private CA, and HTTPS_PROXY."
+         ottla.console.oidc.issuer.url and HTTPS_PROXY. A private CA belongs in the option ssl.truststore.location of the listener's \
+         sasl.jaas.config for OAUTHBEARER, or in ottla.console.oidc.ssl.truststore.location."
     );
     Failure::new(StatusCode::BAD_GATEWAY, "Identity provider unavailable", text)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_request_keeps_its_turn_when_its_caller_is_cancelled() {
+        let (turns, (finish, finished)) =
+            (Arc::new(Semaphore::new(1)), tokio::sync::oneshot::channel::<()>());
+        assert!(in_turn(&turns, finished).now_or_never().is_none());
+        tokio::task::yield_now().await;
+        assert_eq!(turns.available_permits(), 0);
+        finish.send(()).unwrap();
+        assert_eq!(in_turn(&turns, async { 7 }).await, 7);
+    }
 }

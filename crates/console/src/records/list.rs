@@ -1,7 +1,6 @@
 //! Lists of records: a page of them, and the live tail.
 
 use std::sync::Mutex;
-use std::time::Duration;
 
 use maud::{Markup, html};
 use ottla_admin::times::now_ms;
@@ -23,8 +22,6 @@ use crate::visit::Visit;
 
 /// Rows keep only the beginning of a record.
 const LIMITS: Limits = Limits { rows: 50, kept_bytes: usize::MAX };
-/// How long a live tail waits before it answers that there is nothing new.
-const TAIL_PAUSE: Duration = Duration::from_millis(500);
 const TAIL_ROWS_MAX: usize = 200;
 
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
@@ -63,9 +60,6 @@ pub(super) async fn news(visit: Visit) -> Result<Markup, Failure> {
         if let Some(seen) = cursor.insert(*index, range.end).filter(|seen| *seen <= range.end) {
             range.start = range.start.max(seen);
         }
-    }
-    if offsets_count(&ranges) == 0 {
-        tokio::time::sleep(TAIL_PAUSE).await;
     }
     let reading = read(&visit, &selection, ranges, Direction::Backward, None).await;
     if let Some(error) = reading.error {

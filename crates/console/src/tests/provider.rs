@@ -26,7 +26,10 @@ pub(super) struct Behaviour {
     pub id_claims: Value,
     pub access_claims: Value,
     pub is_opaque: bool,
-    pub is_down: bool,
+    /// The status of all responses during an outage.
+    pub outage: Option<StatusCode>,
+    /// Whether it issues refresh tokens only with `prompt=consent`.
+    pub needs_consent: bool,
     /// Each can be used once.
     pub refresh_tokens: Vec<String>,
     pub renewals: usize,
@@ -51,7 +54,8 @@ impl MockProvider {
             id_claims: json!({}),
             access_claims: json!({}),
             is_opaque: false,
-            is_down: false,
+            outage: None,
+            needs_consent: false,
             refresh_tokens: Vec::new(),
             renewals: 0,
             codes: HashMap::new(),
@@ -100,7 +104,7 @@ impl Behaviour {
     fn respond(&mut self, path: &str, form: &Fields) -> (StatusCode, Value) {
         let issuer = &self.issuer;
         let body = match path {
-            _ if self.is_down => return (StatusCode::SERVICE_UNAVAILABLE, json!({})),
+            _ if let Some(status) = self.outage => return (status, json!({})),
             "/.well-known/openid-configuration" => json!({
                 "issuer": issuer,
                 "authorization_endpoint": format!("{issuer}/authorize"),
@@ -127,7 +131,7 @@ impl Behaviour {
     }
 
     fn grant(&mut self, form: &Fields) -> Option<Value> {
-        let mut id_claims = json!({"aud": "console"});
+        let (mut id_claims, mut is_offline) = (json!({"aud": "console"}), true);
         if let Some(used) = form.get("refresh_token") {
             self.renewals += 1;
             let position = self.refresh_tokens.iter().position(|token| token == used)?;
@@ -136,12 +140,13 @@ impl Behaviour {
             let request = self.codes.remove(form.text("code"))?;
             (digest(form.text("code_verifier")) == request.text("code_challenge")).then_some(())?;
             id_claims["nonce"] = request.text("nonce").into();
+            is_offline = !self.needs_consent || request.text("prompt") == "consent";
         }
-        self.refresh_tokens.push(random_token());
+        self.refresh_tokens.extend(is_offline.then(random_token));
         Some(json!({
             "access_token": if self.is_opaque { random_token() } else { self.token(&self.key, &[&self.access_claims]) },
             "id_token": self.token(self.foreign_key.as_ref().unwrap_or(&self.key), &[&id_claims, &self.id_claims]),
-            "refresh_token": self.refresh_tokens.last(),
+            "refresh_token": self.refresh_tokens.last().filter(|_| is_offline),
             "expires_in": LIFETIME.as_secs(),
         }))
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use axum::http::StatusCode;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
@@ -27,7 +28,7 @@ async fn broker(provider: &MockProvider) -> Browser {
         issuer: issuer.clone(),
         client_id: "console".to_owned(),
         client_secret: None,
-        scopes: Vec::new(),
+        scopes: vec!["offline_access".to_owned()],
         audience: None,
         trust: None,
     };
@@ -154,6 +155,7 @@ async fn a_callback_works_once_and_only_in_its_browser() {
     }
     let mut copy = visitor.clone();
     assert_eq!(visitor.get(&callback).await.status, 303);
+    assert_eq!(visitor.get(&callback).await.location(), format!("{URL}/"), "going back does no harm");
     copy.get(&callback).await.assert_refusal(401, "already used");
     // A stolen code does not fit the verifier of another attempt.
     let stolen = visitor.clone().begin("/auth/login").await;
@@ -208,6 +210,8 @@ async fn a_page_explains_why_the_cluster_cannot_use_an_access_token() {
         visitor.provider.state().access_claims = claims;
         visitor.sign_in().await.assert_refusal(401, reason);
     }
+    visitor.provider.state().access_claims = json!({"groups": "x".repeat(64 << 10)});
+    visitor.sign_in().await.assert_refusal(401, "exceeds 64 KiB");
     visitor.provider.state().is_opaque = true;
     visitor.sign_in().await.assert_refusal(401, "is opaque");
 }
@@ -225,12 +229,12 @@ async fn concurrent_requests_use_a_rotating_refresh_token_once() {
 #[tokio::test]
 async fn a_session_outlasts_an_outage_of_the_provider_but_not_a_disabled_user() {
     let mut visitor = Visitor::signed_in().await;
-    visitor.provider.state().is_down = true;
+    visitor.provider.state().outage = Some(StatusCode::NOT_FOUND);
     skip(LIFETIME / 2).await;
     assert!(visitor.is_admitted().await, "the first token is still valid");
     skip(LIFETIME / 2).await;
     visitor.get("/").await.assert_refusal(502, "Identity provider unavailable");
-    visitor.provider.state().is_down = false;
+    visitor.provider.state().outage = None;
     skip(LIFETIME).await;
     let form = visitor.form().await;
 
@@ -249,6 +253,13 @@ async fn a_broker_that_lacks_a_new_session_explains_instead_of_redirecting() {
     visitor.get("/").await.assert_refusal(401, "session affinity");
     visitor.let_short_cookies_expire();
     assert!(visitor.get("/").await.location().starts_with(&format!("{URL}/auth/login")));
+    visitor.headers.push(("sec-fetch-site", "same-origin".to_owned()));
+    let answer = visitor.get("/?name=a").await;
+    assert_eq!(
+        answer.headers["refresh"],
+        format!("0; url={URL}/auth/login?next=%2F%3Fname%3Da"),
+        "a form may not be redirected"
+    );
     visitor.headers.push(("x-requested-with", "timer".to_owned()));
     assert_eq!(
         visitor.get("/").await.location(),
@@ -278,10 +289,11 @@ async fn unfinished_attempts_do_not_fill_the_browsers_cookies() {
 }
 
 #[tokio::test]
-async fn a_provider_that_is_down_and_another_host_are_explained() {
+async fn a_provider_that_is_down_and_a_wrong_path_or_host_are_explained() {
     let mut visitor = Visitor::new().await;
-    visitor.provider.state().is_down = true;
+    visitor.provider.state().outage = Some(StatusCode::NOT_FOUND);
     visitor.get("/auth/login").await.assert_refusal(502, "openid-configuration");
+    visitor.get("/ui/auth/login").await.assert_refusal(401, "additional path /ui/");
     visitor.headers.push(("host", "localhost".to_owned()));
     visitor.get("/auth/login").await.assert_refusal(401, "works only at");
 }
@@ -302,6 +314,9 @@ async fn a_token_in_a_header_counts_only_from_a_trusted_proxy() {
     visitor.broker = Browser { peer: TRUSTED, ..broker(&provider).await };
     assert_eq!(visitor.send("POST", "/change", &form).await.status, 303);
     assert_eq!(visitor.send("POST", "/change", "csrf=wrong").await.status, 403);
+    let mut other_user = visitor.clone();
+    other_user.headers[0].1 = provider.state().token(&new_key(), &[&json!({"sub": "ben"})]);
+    assert_eq!(other_user.send("POST", "/change", &form).await.status, 403);
     assert_eq!(visitor.broker.entered(), 1);
 
     let session_id = crate::sessions::digest(&visitor.headers.remove(0).1);
@@ -310,4 +325,16 @@ async fn a_token_in_a_header_counts_only_from_a_trusted_proxy() {
     visitor.headers = vec![("x-forwarded-access-token", "opaque".to_owned())];
     visitor.broker.accepts_logins.store(false, Ordering::Relaxed);
     visitor.get("/login").await.assert_refusal(401, "is opaque");
+}
+
+#[tokio::test]
+async fn consent_is_requested_only_from_a_provider_that_needs_it_for_refresh_tokens() {
+    let mut visitor = Visitor::signed_in().await;
+    assert!(!visitor.get("/auth/login").await.location().contains("prompt="));
+    visitor.provider.state().needs_consent = true;
+    for outlives_first_token in [false, true] {
+        visitor.sign_in().await;
+        skip(LIFETIME).await;
+        assert_eq!(visitor.is_admitted().await, outlives_first_token);
+    }
 }
