@@ -140,7 +140,8 @@ pub(crate) async fn answer(
         let session = progress.session.as_deref();
         let message = session.filter(|_| !is_of_script).and_then(|session| lock(&session.message).take());
         let frame = Frame { console: &gate.console, base: &base, session, message };
-        response = (response.status(), layout::around(&page, &frame)).into_response();
+        let headers = std::mem::take(response.headers_mut());
+        response = (response.status(), headers, layout::around(&page, &frame)).into_response();
     }
     if response
         .headers()

@@ -67,9 +67,9 @@ impl OAuthClient {
     /// The request of the client credentials grant.
     #[must_use]
     pub fn client_credentials(&self, scope: Option<&str>) -> Form {
-        let mut fields = vec![("grant_type", "client_credentials".to_owned())];
-        fields.extend(scope.map(|scope| ("scope", scope.to_owned())));
-        self.form(fields)
+        let mut form = self.form(vec![("grant_type", "client_credentials".to_owned())]);
+        form.fields.extend(scope.map(|scope| ("scope", scope.to_owned())));
+        form
     }
 }
 

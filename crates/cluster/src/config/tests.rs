@@ -63,8 +63,8 @@ fn every_key_of_kafka_is_there_once() {
 }
 
 /// Kafka's keys, an internal one, one key from before 4.0, three that can only be set at run time, two of its authorizer, two of its validator of tokens
-/// and 33 of Ottla's own.
-const BROKER_COUNT: usize = 399;
+/// and 43 of Ottla's own.
+const BROKER_COUNT: usize = 409;
 
 #[test]
 fn values_are_refused_with_kafkas_words() {
