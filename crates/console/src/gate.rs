@@ -140,7 +140,9 @@ pub(crate) async fn answer(
         let session = progress.session.as_deref();
         let message = session.filter(|_| !is_of_script).and_then(|session| lock(&session.message).take());
         let frame = Frame { console: &gate.console, base: &base, session, message };
-        let headers = std::mem::take(response.headers_mut());
+        let mut headers = std::mem::take(response.headers_mut());
+        // The router has set it for the empty body.
+        headers.remove(header::CONTENT_LENGTH);
         response = (response.status(), headers, layout::around(&page, &frame)).into_response();
     }
     if response

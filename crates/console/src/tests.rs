@@ -124,6 +124,10 @@ impl Browser {
             self.cookie = cookie.to_str().unwrap().split(';').next().unwrap().to_owned();
         }
         let body = String::from_utf8(to_bytes(body, usize::MAX).await.unwrap().to_vec()).unwrap();
+        assert!(
+            head.headers.get("content-length").is_none_or(|bytes| *bytes == body.len().to_string()),
+            "{path}"
+        );
         Answer { status: head.status.as_u16(), headers: head.headers, body }
     }
 
