@@ -140,9 +140,7 @@ pub(crate) async fn answer(
         let session = progress.session.as_deref();
         let message = session.filter(|_| !is_of_script).and_then(|session| lock(&session.message).take());
         let frame = Frame { console: &gate.console, base: &base, session, message };
-        let mut headers = std::mem::take(response.headers_mut());
-        // The router has set it for the empty body.
-        headers.remove(header::CONTENT_LENGTH);
+        let headers = std::mem::take(response.headers_mut());
         response = (response.status(), headers, layout::around(&page, &frame)).into_response();
     }
     if response
@@ -150,7 +148,9 @@ pub(crate) async fn answer(
         .get(header::CONTENT_TYPE)
         .is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"))
     {
-        let (head, body) = response.into_parts();
+        let (mut head, body) = response.into_parts();
+        // The router of the pages has set it, but the layout and the next step change the body.
+        head.headers.remove(header::CONTENT_LENGTH);
         let html = to_bytes(body, usize::MAX).await.expect("pages are in memory");
         response = Response::from_parts(head, legible::html(&String::from_utf8_lossy(&html)).into());
     }

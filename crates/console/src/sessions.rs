@@ -136,9 +136,9 @@ impl Session {
         if let Some(cluster) = briefly(PATIENCE, client.admin().describe_cluster()).await {
             *lock(&self.known_brokers) = cluster.brokers.iter().map(Broker::address).collect();
             *lock(&self.cluster_id) = cluster.id;
-        }
-        if self.user.is_some() {
-            timeout(PATIENCE, avoid_cluster_denials(&client)).await.ok();
+            if self.user.is_some() && !cluster.brokers.is_empty() {
+                timeout(PATIENCE, avoid_cluster_denials(&client)).await.ok();
+            }
         }
         let decoder = Arc::new(Decoder::new(Registry::new(&client, remote)));
         Ok(current.insert(Connected { client, decoder, since }).clone())
