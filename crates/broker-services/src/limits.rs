@@ -103,7 +103,7 @@ pub(crate) const REGISTRY_CONNECTIONS_MAX: usize = 10_000;
 /// A connection to the registry without a complete request for this long is closed.
 pub(crate) const REGISTRY_IDLE_MAX: Duration = Duration::from_secs(600);
 
-/// How long a TLS handshake with the registry may take, and the body of a request.
+/// How long the registry waits for the body of a request.
 pub(crate) const REGISTRY_RECEIVE_MAX: Duration = Duration::from_secs(30);
 
 /// The head of a request to the registry, with its token. Bodies up to this size are not counted in `REGISTRY_BODIES_BYTES_MAX`.

@@ -56,12 +56,13 @@ impl Gate {
             (Admission::Open, None) if *changes => Err(stale_form()),
             (Admission::Open, None) => Ok(Continue(self.begin(anonymous(), request, progress))),
             (Admission::Login { passwords, tokens }, None) => {
-                self.identify_without_cookie(passwords, tokens.as_ref(), request, body, progress).await
+                self.identify_without_session(passwords, tokens.as_ref(), request, body, progress).await
             }
         }
     }
 
-    async fn identify_without_cookie(
+    /// For a console with logins, if no cookie names a session.
+    async fn identify_without_session(
         &self,
         passwords: &[SaslMechanism],
         tokens: Option<&TokenLogin>,
