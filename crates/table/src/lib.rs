@@ -1,7 +1,7 @@
 //! Writes topics to Apache Iceberg tables, so that every committed record becomes exactly one row. This crate
 //! is only a client, and its source may be Kafka.
 //!
-//! A table stores its own position in the topic, in the same atomic commit as the rows. [`sync`] runs one
+//! A table stores its own `position` in the topic, in the same atomic commit as the rows. [`sync`] runs one
 //! task per table, which repeats these steps:
 //!
 //! 1. `continuity` checks that the topic still continues from the position.
@@ -21,7 +21,7 @@ mod decoding;
 mod iceberg;
 mod lag_group;
 mod maintenance;
-mod notes;
+mod position;
 mod source;
 pub mod status;
 pub mod sync;

@@ -123,7 +123,7 @@ async fn add_table(status: &mut Status, tables: &Tables, topic: &SourceTopic) ->
     };
     let (source, state) = (&tables.source, table.state());
     let survey = Survey::take(source, topic, &state, source.bounds(&topic.metadata).await, true).await;
-    let notes = &survey.position.notes;
+    let notes = survey.position.notes();
     (status.rows, status.files, status.bytes) = (state.rows, state.files, state.bytes);
     (status.location, status.committed_ms) = (Some(state.location.clone()), state.committed_ms);
     (status.bad_rows, status.skipped_offsets) = (Some(notes.bad_rows), Some(notes.skipped_offsets));
@@ -152,7 +152,7 @@ async fn measure_lag(
     survey.error.clone().map_or(Ok(()), Err)?;
     let (mut lag, mut age_ms) = (0, Some(0));
     for (index, bounds) in &survey.bounds {
-        let mut cursor = Cursor::new(survey.position.partitions[index].next_offset..bounds.stable);
+        let mut cursor = Cursor::new(survey.position.partitions()[index].next_offset..bounds.stable);
         let first_ms = tables.source.search(topic.log(*index), &mut cursor, None).await?;
         // Offsets that the search has not reached count as records.
         let unread = (cursor.end - cursor.next).max(0) + i64::from(first_ms.is_some());

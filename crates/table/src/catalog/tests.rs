@@ -14,8 +14,9 @@ use tokio_rustls::{TlsAcceptor, rustls};
 use super::store::{Location, Variables};
 use super::*;
 use crate::columns::{INITIAL_TIMESTAMP_ID, Schema};
-use crate::commit::{Append, Outcome, Position, Table};
+use crate::commit::{Append, Outcome, Table};
 use crate::data::{Content, PlainValues, Record, Writer};
+use crate::position::Position;
 
 #[derive(Default)]
 struct Script {
@@ -339,7 +340,8 @@ async fn parquet_files_in_a_directory_are_merged() {
             .unwrap();
         let files = vec![table.write(&writer.take_file().unwrap().unwrap()).await.unwrap()];
         let mut position = Position::default();
-        position.partitions.entry(5).or_default().next_offset = offset + 1;
+        position.observe(5, crate::source::Bounds { start: 0, stable: 0, end: 0 });
+        position.advance(5, crate::position::Advance { next_offset: offset + 1, ..Default::default() });
         let append = Append { base: table.state(), files, position, columns: writer.columns().change() };
         assert_eq!(table.commit(&append).await.unwrap(), Outcome::Committed);
     }

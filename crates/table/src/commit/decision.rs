@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use super::planted::Bug;
-use super::{DAY_MS, Position, State};
+use super::{DAY_MS, State};
 use crate::columns::Change;
 use crate::iceberg::manifest::ContentFile;
+use crate::position::Position;
 
 /// Older files are never committed. The deletion of unreferenced files relies on that.
 pub const FILE_AGE_MS_MAX: i64 = DAY_MS;

@@ -1,13 +1,12 @@
 //! Exactly-once commits to one table.
 //!
-//! A snapshot stores its data files together with the `position` in the topic, and is accepted only on top of
+//! A snapshot stores its data files together with the position in the topic, and is accepted only on top of
 //! the snapshot that its writer has seen. So the rows of every snapshot match its position, whichever writer
 //! wins and whichever response is lost. The `state` of a table and the `decision` about an append do no I/O.
 
 mod decision;
 mod format;
 pub(crate) mod planted;
-mod position;
 mod recovery;
 mod scan;
 mod snapshot;
@@ -19,8 +18,6 @@ mod tests;
 pub(crate) use self::decision::FILE_AGE_MS_MAX;
 pub use self::decision::{Append, Outcome, StagedFile};
 pub(crate) use self::format::{Format, Parquet};
-pub(crate) use self::position::POSITION;
-pub use self::position::{PartitionPosition, Position};
 pub use self::recovery::Recovery;
 pub use self::scan::LiveFile;
 pub(crate) use self::snapshot::{Draft, MANIFEST_FILES_MAX};

@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use super::planted::Bug;
 use super::state::ANOTHER_TABLE;
-use super::{Draft, LiveFile, PartitionPosition, Position, State, Table};
+use super::{Draft, LiveFile, State, Table};
 use crate::catalog::TableError;
+use crate::position::Position;
 
 /// What the user trusts if the rows and the table property disagree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,11 +28,12 @@ impl Table {
         let unchecked =
             state.position.as_ref().filter(|_| !state.has_summary && !Bug::TrustedProperty.is_planted());
         let Some(position) = unchecked else { return Ok(None) };
-        if position.reuses_offsets {
+        if position.reuses_offsets() {
             return Ok(Some(ambiguous_rows()));
         }
-        let expected =
-            BTreeMap::from_iter(position.partitions.iter().filter_map(|(id, it)| Some((*id, it.last_row?))));
+        let expected = BTreeMap::from_iter(
+            position.partitions().iter().filter_map(|(id, it)| Some((*id, it.last_row?))),
+        );
         // If a rollback is undone, the rows can be ahead of the property. Finding that requires a full search.
         let found = self.last_rows(state, position, !state.was_rolled_back).await?;
         let differing = expected.keys().chain(found.keys()).find(|id| expected.get(id) != found.get(id));
@@ -52,27 +54,10 @@ impl Table {
     pub(super) async fn recover(&mut self, recovery: Recovery) -> Result<(), TableError> {
         let mut position = self.state.position.clone().expect("only a position can be in doubt");
         if recovery == Recovery::Rows {
-            if position.reuses_offsets {
+            if position.reuses_offsets() {
                 return Err(ambiguous_rows());
             }
-            let found = self.last_rows(&self.state, &position, false).await?;
-            for id in found.keys() {
-                position.partitions.entry(*id).or_default();
-            }
-            for (id, partition) in &mut position.partitions {
-                let last_row = found.get(id).copied();
-                if last_row != partition.last_row {
-                    let next_offset = last_row.map_or(partition.first_offset, |offset| offset + 1);
-                    let first_offset = partition.first_offset.min(next_offset);
-                    *partition = PartitionPosition {
-                        first_offset,
-                        next_offset,
-                        last_row,
-                        leader_epoch: None,
-                        checksum: None,
-                    };
-                }
-            }
+            position.recover_from_rows(&self.last_rows(&self.state, &position, false).await?);
             Arc::make_mut(&mut self.state).was_rolled_back = true;
         }
         let update = Draft::new(self, None).await?.finish("append", &position).await?;
@@ -97,7 +82,7 @@ impl Table {
                 let Ok(id) = i32::try_from(id) else { return false };
                 let last_row = found.get(&id).copied();
                 last_row >= Some(highest(file))
-                    || stops_early && position.partitions.get(&id).is_some_and(|it| it.last_row == last_row)
+                    || stops_early && position.partitions().get(&id).is_some_and(|it| it.last_row == last_row)
             };
             if file.partitions.clone().is_some_and(|mut ids| ids.all(is_settled)) {
                 continue;

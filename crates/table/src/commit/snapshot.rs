@@ -3,13 +3,14 @@
 use serde_json::Value;
 
 use super::state::ROLLED_BACK;
-use super::{POSITION, Position, StagedFile, Table};
+use super::{StagedFile, Table};
 use crate::catalog::TableError;
 use crate::columns::{Change, MAPPING_PROPERTY};
 use crate::iceberg::manifest::{self, Context, Entry, Status};
 use crate::iceberg::manifest_list::{self, Manifest};
 use crate::iceberg::metadata::{MAIN, Properties, Snapshot};
 use crate::iceberg::update::{Action, Addition, Update};
+use crate::position::{POSITION, Position};
 
 /// Maximum number of entries in a manifest that we write. It bounds the cost of rewriting one.
 pub const MANIFEST_FILES_MAX: usize = 1000;

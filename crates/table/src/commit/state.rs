@@ -2,11 +2,11 @@
 
 use serde_json::{Map, Value};
 
-use super::{POSITION, Position};
 use crate::catalog::TableError;
 use crate::columns::{Columns, MAPPING_PROPERTY, Schema};
 use crate::iceberg::file_name;
 use crate::iceberg::metadata::{DAY_FIELD_ID, MAIN, METADATA_PATH, Metadata, Snapshot};
+use crate::position::{POSITION, Position};
 
 /// The table property that names the topic.
 pub const TOPIC: &str = "ottla.topic";

@@ -8,8 +8,8 @@ use ottla_client_sdk::Error;
 
 use self::partition::{Evidence, Finding, LastRecord, examine, judge};
 use crate::catalog::TableError;
-use crate::commit::{PartitionPosition, Position, State};
-use crate::notes::Notes;
+use crate::commit::State;
+use crate::position::Position;
 use crate::source::{Bounds, Source, SourceTopic, checksum};
 
 /// Maximum number of partitions listed in a message.
@@ -60,7 +60,7 @@ pub(crate) struct Survey {
 }
 
 pub(crate) fn is_same_topic(position: &Position, topic: &SourceTopic) -> bool {
-    position.cluster_id == topic.cluster_id && position.topic_id == topic.metadata.id.to_string()
+    position.cluster_id() == topic.cluster_id && position.topic_id() == topic.metadata.id.to_string()
 }
 
 /// Fails for a topic whose offsets may still jump.
@@ -87,30 +87,12 @@ impl Survey {
         let is_same = is_same_topic(&position, topic);
         let mut survey = Survey { position, bounds: BTreeMap::new(), error: None, broken: None };
         let (mut unconfirmed, mut gaps) = (BTreeMap::new(), BTreeMap::new());
-        let notes = &mut survey.position.notes;
         for (index, bounds) in bounds {
             let log = topic.log(index);
             let Ok(bounds) = bounds.map_err(|error| survey.error = Some(error.into())) else { continue };
-            let at = survey.position.partitions.entry(index).or_insert_with(|| {
-                notes
-                    .initial_ends
-                    .extend((index < notes.initial_partitions).then_some((index, bounds.stable)));
-                PartitionPosition::default()
-            });
-            if let Some(&end) = notes.initial_ends.get(&index)
-                && at.last_row.is_none()
-                && at.next_offset < bounds.start.min(end)
-            {
-                let first = bounds.start.min(end);
-                *at = PartitionPosition { first_offset: first, next_offset: first, ..Default::default() };
-            }
-            if let (Some(row), None) = (at.last_row, at.checksum) {
-                // The position was recovered from the rows, whose timestamps are unknown.
-                notes.resume_at(index, row + 1);
-                notes.replaced_ms.insert(index, i64::MAX);
-            }
+            let at = &survey.position.observe(index, bounds);
             let evidence = match is_thorough || !is_same || bounds.stable != at.next_offset {
-                true => examine(source, log, at, notes, bounds, is_same).await,
+                true => examine(source, log, at, survey.position.notes(), bounds, is_same).await,
                 false => Ok(Evidence::default()),
             };
             let Ok(evidence) = evidence.map_err(|error| survey.error = Some(error)) else {
@@ -131,8 +113,7 @@ impl Survey {
             }
             match finding {
                 Finding::ContinuesAt(next) if is_same && next != at.next_offset => {
-                    (at.first_offset, at.next_offset, at.leader_epoch) =
-                        (at.first_offset.min(next), next, None);
+                    survey.position.reread_from(index, next);
                 }
                 Finding::Gap => {
                     gaps.insert(index, format!("{} to {} of {log}", at.next_offset, bounds.start - 1));
@@ -156,14 +137,15 @@ impl Survey {
     }
 
     fn describe_other_topic(&self, topic: &SourceTopic, unconfirmed: &BTreeMap<i32, String>) -> String {
-        let change = match self.position.cluster_id == topic.cluster_id {
+        let change = match self.position.cluster_id() == topic.cluster_id {
             true => "the topic was recreated or restored".to_owned(),
             false => format!(
                 "the table was written from cluster {}, but this is cluster {}",
-                self.position.cluster_id, topic.cluster_id
+                self.position.cluster_id(),
+                topic.cluster_id
             ),
         };
-        let is_compared = self.position.partitions.keys().all(|index| self.bounds.contains_key(index));
+        let is_compared = self.position.partitions().keys().all(|index| self.bounds.contains_key(index));
         match (unconfirmed.is_empty(), is_compared) {
             (true, true) => format!("{change}; the table's last rows match the topic's records"),
             (true, false) => format!("{change}; some partitions are missing or unavailable"),
@@ -175,15 +157,17 @@ impl Survey {
 }
 
 fn initial_position(topic: &SourceTopic) -> Position {
-    let (cluster_id, topic_id) = (topic.cluster_id.clone(), topic.metadata.id.to_string());
-    let notes = Notes { initial_partitions: topic.metadata.partitions_count(), ..Notes::default() };
-    Position { cluster_id, topic_id, notes, ..Position::default() }
+    Position::initial(
+        topic.cluster_id.clone(),
+        topic.metadata.id.to_string(),
+        topic.metadata.partitions_count(),
+    )
 }
 
 /// The log start is not part of the id, because retention keeps moving it while the user reads the message.
 fn consent_id(kind: BreakKind, state: &State, topic: &SourceTopic) -> String {
-    let text =
-        format!("{kind:?} {} {:?} {} {}", state.uuid, state.position, topic.cluster_id, topic.metadata.id);
+    let position = state.position.as_ref().map_or("None".to_owned(), Position::consent_text);
+    let text = format!("{kind:?} {} {position} {} {}", state.uuid, topic.cluster_id, topic.metadata.id);
     format!("{:08x}", checksum(text.as_bytes()))
 }
 

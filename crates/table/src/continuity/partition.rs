@@ -6,8 +6,7 @@
 use ottla_client_sdk::Position as LogPosition;
 
 use crate::catalog::TableError;
-use crate::commit::PartitionPosition;
-use crate::notes::Notes;
+use crate::position::{Notes, PartitionPosition};
 use crate::source::{Bounds, Cursor, FirstRecord, Log, Source};
 
 /// What the log has at the offset of the table's last row.

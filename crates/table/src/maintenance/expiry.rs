@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use crate::catalog::TableError;
-use crate::commit::{ATTEMPTS_MAX, DAY_MS, POSITION, Table};
+use crate::commit::{ATTEMPTS_MAX, DAY_MS, Table};
 use crate::iceberg::metadata::{MAIN, Metadata};
 use crate::iceberg::update::{Action, Update};
+use crate::position::POSITION;
 
 /// Every commit and query reads all snapshots. Unless the user has set a retention, `main` keeps less than a day
 /// of them if they exceed this count or size, as with a short commit interval or very many partitions.

@@ -77,7 +77,7 @@ impl fmt::Display for Log<'_> {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Bounds {
+pub struct Bounds {
     pub start: i64,
     /// The last stable offset: no transaction below it is open.
     pub stable: i64,

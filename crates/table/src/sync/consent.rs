@@ -6,8 +6,9 @@ use ottla_protocol::text::counted;
 
 use super::Shared;
 use crate::catalog::TableError;
-use crate::commit::{Position, Table};
+use crate::commit::Table;
 use crate::continuity::{Break, BreakKind, Survey};
+use crate::position::{Position, Successor};
 use crate::source::{Bounds, SourceTopic};
 use crate::verify::comparison::Comparison;
 
@@ -35,47 +36,25 @@ pub(super) async fn position_after(
     }
     let Survey { mut position, bounds, error, .. } = survey;
     if broken.kind == BreakKind::Gap {
-        for (index, at) in
-            position.partitions.iter_mut().filter(|(index, _)| broken.partitions.contains(index))
-        {
-            position.notes.skipped_offsets += bounds[index].start - at.next_offset;
-            (at.next_offset, at.leader_epoch) = (bounds[index].start, None);
-        }
+        broken.partitions.iter().for_each(|index| position.skip_gap(*index, bounds[index].start));
         return Ok(position);
     }
     error.map_or(Ok(()), Err)?;
 
     // The log may share a prefix with the table, as after the promotion of a standby that was behind. Only a
     // comparison of rows with records shows where that prefix ends.
-    let (mut last_shared, mut diverged) = (BTreeMap::new(), BTreeMap::new());
-    let (mut scope, mut compared) = (position.clone(), BTreeMap::new());
-    let mut unconfirmed = broken.partitions.clone();
-    let notes = &mut position.notes;
-    for (index, at) in &mut scope.partitions {
-        let Some(bounds) = bounds.get(index) else { continue };
-        let mut may_lack_rows = false;
-        // A restore can bring back records whose rows are from before an earlier break.
-        let replaced_end = notes.replaced_end(*index);
-        if replaced_end > at.next_offset
-            && (broken.kind == BreakKind::OtherTopic || unconfirmed.contains(index))
-        {
-            at.next_offset = replaced_end;
-            unconfirmed.insert(*index);
-        }
-        if broken.kind == BreakKind::OtherTopic {
-            // Even if its last records match, the topic may have corrected ones, or some that were never read.
-            may_lack_rows = position.cluster_id == topic.cluster_id
-                || bounds.start < at.first_offset
-                || notes.skipped_offsets > 0;
-            at.first_offset = 0;
-        }
-        if unconfirmed.contains(index) || (may_lack_rows && !allows_partial) {
-            compared.insert(*index, *bounds);
-        }
-    }
+    let topic_id = topic.metadata.id.to_string();
+    let successor = Successor { cluster_id: &topic.cluster_id, topic_id: &topic_id, bounds: &bounds };
+    let scope = position.scope(&successor, broken.partitions.clone());
+    let mut compared = bounds.clone();
+    compared.retain(|index, _| {
+        scope.unconfirmed.contains(index) || (scope.incomplete.contains(index) && !allows_partial)
+    });
+    let (mut matches, mut diverged) = (BTreeMap::new(), BTreeMap::new());
     if !compared.is_empty() {
         let _slot = shared.comparisons.acquire().await;
-        let mut comparison = Comparison::new(&shared.tables.source, &shared.decoding, topic, table, &scope);
+        let mut comparison =
+            Comparison::new(&shared.tables.source, &shared.decoding, topic, table, &scope.position);
         comparison.run(table, &compared).await?;
         // Adding these records could restore data that a user has deleted from the table on purpose.
         if comparison.unmatched_earlier > 0 && !allows_partial {
@@ -93,32 +72,14 @@ pub(super) async fn position_after(
             *refusal = Some((broken.id.clone(), error.clone()));
             return Err(error);
         }
-        (last_shared, diverged) = (comparison.last_shared, comparison.diverged);
+        (matches, diverged) = (comparison.last_shared, comparison.diverged);
     }
-    for (index, at) in &mut position.partitions {
-        let old = *at;
-        if let Some(last_row) = old.last_row.filter(|_| !diverged.contains_key(index)) {
+    for (index, at) in position.partitions() {
+        if let Some(last_row) = at.last_row.filter(|_| !diverged.contains_key(index)) {
             check_settled(topic, *index, last_row, bounds.get(index))?;
         }
-        if unconfirmed.contains(index) || !bounds.contains_key(index) {
-            (at.last_row, at.checksum) = last_shared.get(index).copied().unzip();
-        }
-        // A gap before the log start remains, and needs its own consent.
-        let start = bounds.get(index).map_or(0, |bounds| bounds.start);
-        at.next_offset = at.last_row.map_or(0, |row| row + 1).max(start.min(at.next_offset));
-        (at.first_offset, at.leader_epoch) = (at.first_offset.min(at.next_offset), None);
-        match old.last_row {
-            Some(row) if row >= at.next_offset => notes.replace(*index, at.next_offset, row),
-            _ if at.last_row >= old.last_row => {}
-            _ => (at.last_row, at.checksum) = (old.last_row, old.checksum),
-        }
-        notes.resume_at(*index, at.next_offset);
     }
-    position.partitions.retain(|index, _| bounds.contains_key(index));
-    position.reuses_offsets |= !notes.replaced.is_empty();
-    (position.cluster_id, position.topic_id) = (topic.cluster_id.clone(), topic.metadata.id.to_string());
-    notes.initial_ends.clear();
-    notes.initial_partitions = notes.initial_partitions.min(topic.metadata.partitions_count());
+    position.continue_in(&successor, &scope.unconfirmed, &matches);
     Ok(position)
 }
 

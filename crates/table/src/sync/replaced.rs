@@ -8,8 +8,9 @@ use std::ops::Range;
 
 use super::Shared;
 use crate::catalog::TableError;
-use crate::commit::{LiveFile, Position, Table};
+use crate::commit::{LiveFile, Table};
 use crate::data::{DataError, Identity, Record, Row, Verifier};
+use crate::position::Position;
 use crate::source::{SourceRecord, SourceTopic, checksum};
 use crate::verify::window::Window;
 
@@ -40,7 +41,7 @@ impl<'a> ReplacedRows<'a> {
     /// `remaining` has the partitions to read, each with the offset at which to stop.
     pub fn new(table: &'a Table, position: &Position, remaining: &VecDeque<(i32, i64)>) -> ReplacedRows<'a> {
         let unread = remaining.iter().map(|&(index, end)| {
-            (index, position.partitions[&index].next_offset..end.min(position.notes.replaced_end(index)))
+            (index, position.partitions()[&index].next_offset..end.min(position.notes().replaced_end(index)))
         });
         ReplacedRows {
             table,
@@ -117,7 +118,7 @@ impl<'a> ReplacedRows<'a> {
         record: &SourceRecord<'_>,
     ) -> Result<bool, TableError> {
         let incident =
-            format!("{} {} {:?}", self.table.state().uuid, position.topic_id, position.notes.replaced);
+            format!("{} {} {:?}", self.table.state().uuid, position.topic_id(), position.notes().replaced);
         let id = checksum(incident.as_bytes());
         let [same, new] = ["same", "new"].map(|answer| format!("{id:08x}-{answer}"));
         let is_same = shared.options.accepted.contains(&same);

@@ -14,9 +14,10 @@ use super::Shared;
 use super::budget::Slot;
 use super::replaced::ReplacedRows;
 use crate::catalog::TableError;
-use crate::commit::{Append, Position, Table};
+use crate::commit::{Append, Table};
 use crate::data::{Identity, Writer};
 use crate::decoding::Resolver;
+use crate::position::{Advance, Position, ReadRecords};
 use crate::source::{Cursor, Flow, SourceRecord, SourceTopic, Visitor, checksum};
 
 /// Limits of the rows that one slot buffers.
@@ -89,12 +90,7 @@ impl Round {
                 break;
             }
         }
-        let notes = &mut self.append.position.notes;
-        notes.bad_rows += self.bad_rows;
-        notes.initial_ends.retain(|index, end| {
-            let at = self.append.position.partitions.get(index);
-            at.is_some_and(|at| at.last_row.is_none() && at.next_offset < *end)
-        });
+        self.append.position.end_round(self.bad_rows);
     }
 }
 
@@ -175,7 +171,7 @@ impl<'a> Turn<'a> {
             && !shared.is_out_of_time()
         {
             let Some((partition, end)) = remaining.pop_front() else { break };
-            let (log, mut at) = (topic.log(partition), self.position.partitions[&partition]);
+            let (log, at) = (topic.log(partition), self.position.partitions()[&partition]);
             let mut cursor = Cursor::new(at.next_offset..end);
             let fetch = Box::pin(shared.tables.source.fetch(log, cursor.next, FETCH_BYTES));
             let visited = match self.slot.wait(self.writer.memory() + FETCH_BYTES, fetch).await {
@@ -187,17 +183,11 @@ impl<'a> Turn<'a> {
                     Err(cause.into())
                 }
             };
-            if let Some(offset) = self.last_row.take() {
-                (at.last_row, at.checksum) = (Some(offset), Some(checksum(&self.last_contents)));
-            }
-            if let Some(newest_ms) = self.newest_ms.take() {
-                self.position.notes.add_rows(partition, at.next_offset, newest_ms);
-            }
-            if cursor.next > at.next_offset {
-                shared.progress.read.fetch_add(cursor.next.abs_diff(at.next_offset), Ordering::Relaxed);
-                (at.next_offset, at.leader_epoch) = (cursor.next, cursor.leader_epoch);
-                self.position.partitions.insert(partition, at);
-            }
+            let records = self.last_row.take().zip(self.newest_ms.take()).map(|(last_offset, newest_ms)| {
+                ReadRecords { last_offset, last_checksum: checksum(&self.last_contents), newest_ms }
+            });
+            let advance = Advance { next_offset: cursor.next, leader_epoch: cursor.leader_epoch, records };
+            shared.progress.read.fetch_add(self.position.advance(partition, advance), Ordering::Relaxed);
             match visited {
                 Ok(()) if cursor.is_at_end() => {}
                 Ok(()) => remaining.push_back((partition, end)),
@@ -249,8 +239,10 @@ impl<'a> Turn<'a> {
 
     /// Error rows are permanent, so a source of schemas that is new to the table must know at least one value.
     fn check_schema_source(&mut self) -> Result<(), TableError> {
-        let source = Some(checksum(self.shared.decoding.schema_source.as_bytes()));
-        if self.position.notes.schema_source == source || !(self.has_known_value || self.has_unknown_schema) {
+        let source = checksum(self.shared.decoding.schema_source.as_bytes());
+        if self.position.notes().schema_source == Some(source)
+            || !(self.has_known_value || self.has_unknown_schema)
+        {
             return Ok(());
         }
         if !self.has_known_value && !self.shared.options.accepted.iter().any(|id| id == UNKNOWN_SCHEMAS) {
@@ -263,7 +255,7 @@ impl<'a> Turn<'a> {
                 ),
             ));
         }
-        self.position.notes.schema_source = source;
+        self.position.confirm_schema_source(source);
         Ok(())
     }
 
@@ -300,7 +292,7 @@ impl<'a> Turn<'a> {
 impl Visitor for Turn<'_> {
     async fn record(&mut self, record: &SourceRecord<'_>) -> Result<Flow, TableError> {
         let may_have_row =
-            self.position.notes.may_have_row(record.partition, record.offset, record.timestamp_ms);
+            self.position.notes().may_have_row(record.partition, record.offset, record.timestamp_ms);
         if may_have_row && Box::pin(self.has_row(record)).await? {
             self.skipped += 1;
         } else {

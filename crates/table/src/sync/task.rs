@@ -193,7 +193,7 @@ impl Task {
             entry.heartbeat.state = state.unwrap_or(entry.heartbeat.state);
             entry.offsets = match table.as_ref().and_then(|table| table.position.as_ref()) {
                 Some(position) if is_same_topic(position, &topic) => {
-                    position.partitions.iter().map(|(index, at)| (*index, at.next_offset)).collect()
+                    position.partitions().iter().map(|(index, at)| (*index, at.next_offset)).collect()
                 }
                 // Nothing of a recreated topic has been read, and the lag must show that.
                 Some(_) => (0..topic.metadata.partitions_count()).map(|index| (index, 0)).collect(),

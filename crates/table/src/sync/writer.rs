@@ -83,7 +83,7 @@ impl TableWriter {
         let position = state.position.as_ref().filter(|position| is_same_topic(position, topic))?;
         let mut lag = 0;
         for (index, stable) in self.shared.tables.source.stable_offsets(&topic.metadata).await {
-            lag += u64::try_from(stable.ok()? - position.partitions.get(&index)?.next_offset).ok()?;
+            lag += u64::try_from(stable.ok()? - position.partitions().get(&index)?.next_offset).ok()?;
         }
         Some(lag)
     }
@@ -176,7 +176,7 @@ impl TableWriter {
     fn unread(&mut self, topic: &SourceTopic, survey: &Survey) -> VecDeque<(i32, i64)> {
         let (shared, mut unread) = (&self.shared, VecDeque::new());
         for (&index, bounds) in &survey.bounds {
-            let next = survey.position.partitions[&index].next_offset;
+            let next = survey.position.partitions()[&index].next_offset;
             let first_end = *self.ends.entry(index).or_insert_with(|| {
                 shared
                     .progress

@@ -9,9 +9,10 @@ use serde::Serialize;
 
 use super::window::Window;
 use crate::catalog::TableError;
-use crate::commit::{LiveFile, Position, Table};
+use crate::commit::{LiveFile, Table};
 use crate::data::{Identity, Row, Verdict, Verifier};
 use crate::decoding::{Decoding, Resolver};
+use crate::position::{Matches, Position};
 use crate::source::{Bounds, Cursor, Flow, Log, Source, SourceRecord, SourceTopic, Visitor};
 
 /// 96 MiB of row digests.
@@ -51,8 +52,7 @@ pub(crate) struct Comparison<'a> {
     counted: usize,
     partition: i32,
     pub counts: Counts,
-    /// By partition, the offset and checksum of the last record that has its row.
-    pub last_shared: BTreeMap<i32, (i64, u32)>,
+    pub last_shared: Matches,
     /// By partition, the number of records after `last_shared`, if there are any.
     pub diverged: BTreeMap<i32, u64>,
     /// The number of records before `last_shared` that have no matching row.
@@ -120,7 +120,7 @@ impl<'a> Comparison<'a> {
             (self.rows, self.counted) = (window.rows, 0);
             self.rows.sort_unstable_by_key(|row| (row.partition, row.offset));
             for (&partition, bounds) in bounds {
-                let at = self.position.partitions[&partition];
+                let at = self.position.partitions()[&partition];
                 let end = at.next_offset.min(bounds.stable).min(next.unwrap_or(i64::MAX));
                 self.partition = partition;
                 self.read_records(first.max(bounds.start).max(at.first_offset)..end).await?;
@@ -136,7 +136,7 @@ impl<'a> Comparison<'a> {
         let (Some(partitions), Some(offsets)) = (&file.partitions, &file.offsets) else { return false };
         *partitions.end() < i64::from(self.topic.metadata.partitions_count())
             && bounds.iter().all(|(index, bounds)| {
-                let at = self.position.partitions[index];
+                let at = self.position.partitions()[index];
                 !partitions.contains(&i64::from(*index)) || *offsets.end() < bounds.start.min(at.next_offset)
             })
     }
@@ -186,8 +186,8 @@ impl<'a> Comparison<'a> {
                 break;
             }
             let count = self.take_rows((partition, offset)).len() as u64;
-            let at = self.position.partitions.get(&partition);
-            if self.position.notes.is_replaced(partition, offset) {
+            let at = self.position.partitions().get(&partition);
+            if self.position.notes().is_replaced(partition, offset) {
                 self.counts.not_retained += count;
             } else if is_hidden || at.is_none_or(|at| !(at.first_offset..at.next_offset).contains(&offset)) {
                 self.counts.unexpected += count;
@@ -238,7 +238,7 @@ impl Visitor for Comparison<'_> {
         } else {
             *self.diverged.entry(record.partition).or_default() += 1;
         }
-        if self.position.notes.is_replaced(record.partition, record.offset) {
+        if self.position.notes().is_replaced(record.partition, record.offset) {
             self.counts.not_retained += std::mem::take(&mut others);
             if same > 0 {
                 self.counts.not_retained += std::mem::take(&mut undecodable);

@@ -92,7 +92,7 @@ async fn compare(
     let mut earlier_offsets = 0;
     if survey.broken.as_ref().is_none_or(|broken| broken.kind == BreakKind::Gap) {
         for (index, bounds) in &survey.bounds {
-            let at = survey.position.partitions[index];
+            let at = survey.position.partitions()[index];
             result.pending_offsets += (bounds.stable - at.next_offset.max(bounds.start)).max(0);
             earlier_offsets += (at.first_offset - bounds.start).max(0).unsigned_abs();
         }
@@ -107,7 +107,7 @@ async fn compare(
         (table.state().columns.dropped_count(), "column", "dropped from the table"),
         (earlier_offsets, "offset", "before the table's first row"),
         (result.pending_offsets.unsigned_abs(), "offset", "after the table's last commit"),
-        (survey.position.notes.skipped_offsets.unsigned_abs(), "offset", "skipped with --accept"),
+        (survey.position.notes().skipped_offsets.unsigned_abs(), "offset", "skipped with --accept"),
     ] {
         result.notes.extend((count > 0).then(|| format!("not compared: {} {reason}", counted(count, noun))));
     }

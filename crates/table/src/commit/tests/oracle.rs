@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use super::world::{Contents, Row, decode};
 use super::writer::column_name;
-use crate::commit::{DAY_MS, POSITION, Position};
+use crate::commit::DAY_MS;
 use crate::iceberg::manifest::{self, Content, Entry, Status};
 use crate::iceberg::manifest_list;
 use crate::iceberg::metadata::Snapshot;
+use crate::position::{POSITION, Position};
 
 #[derive(Clone, Default)]
 pub struct Oracle {
@@ -67,7 +68,7 @@ impl Contents {
         let summary = snapshot.summary();
         checked.ends = summary[POSITION].as_str().map_or(parent.ends, |text| {
             let position = Position::decode(text).unwrap();
-            [0, 1].map(|id| position.partitions.get(&id).map_or(0, |it| it.next_offset))
+            [0, 1].map(|id| position.partitions().get(&id).map_or(0, |it| it.next_offset))
         });
         checked
             .deleted

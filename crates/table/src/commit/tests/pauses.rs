@@ -5,7 +5,8 @@ use super::world::Contents;
 use super::writer::{append_one, finish, heal, open};
 use super::{run_all, table_with};
 use crate::catalog::TableError;
-use crate::commit::{DAY_MS, Outcome, Position, Recovery};
+use crate::commit::{DAY_MS, Outcome, Recovery};
+use crate::position::Position;
 
 #[track_caller]
 fn assert_paused<T>(result: Result<T, TableError>, words: &str) {
@@ -124,7 +125,7 @@ fn the_stored_position_is_stable() {
         r#""skipped_offsets":2,"replaced":[[7,3,20]],"replaced_ms":{"7":100},"newest":{"7":[3,200]}}}"#,
     );
     let position = Position::decode(text).unwrap();
-    assert_eq!((position.partitions[&7].next_offset, position.partitions[&7].last_row), (9, Some(8)));
+    assert_eq!((position.partitions()[&7].next_offset, position.partitions()[&7].last_row), (9, Some(8)));
     assert_eq!(position.encode(), text);
     assert_paused(Position::decode(&text.replacen('1', "2", 1)), "upgrade Ottla");
     assert_paused(Position::decode(&text.replace("[[7,3,20]]", "7")), "cannot be read");

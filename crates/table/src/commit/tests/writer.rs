@@ -9,6 +9,8 @@ use super::world::{START_DAY, World, encode};
 use crate::catalog::TableError;
 use crate::columns::{Change, Field, Primitive, Type};
 use crate::commit::{Append, Outcome, Recovery, Table};
+use crate::position::{Advance, ReadRecords};
+use crate::source::Bounds;
 
 pub type Process = Pin<Box<dyn Future<Output = ()>>>;
 
@@ -41,9 +43,9 @@ pub async fn stage(world: &World, table: &Table) -> Result<Option<Append>, Table
     let (base, first, topic) = (table.state(), world.below(2) as i32, world.get().topic);
     let mut position = base.position.clone().unwrap_or_default();
     let is_behind =
-        |id: &i32| position.partitions.get(id).map_or(0, |it| it.next_offset) < topic[*id as usize];
+        |id: &i32| position.partitions().get(id).map_or(0, |it| it.next_offset) < topic[*id as usize];
     let Some(id) = [first, 1 - first].into_iter().find(is_behind) else { return Ok(None) };
-    let partition = position.partitions.entry(id).or_default();
+    let partition = position.observe(id, Bounds { start: 0, stable: 0, end: 0 });
     let end = topic[id as usize].min(partition.next_offset + 1 + world.below(2) as i64);
     let (mut days, mut columns) = (BTreeMap::<_, Vec<_>>::new(), None);
     for offset in partition.next_offset..end {
@@ -63,7 +65,8 @@ pub async fn stage(world: &World, table: &Table) -> Result<Option<Append>, Table
         let day = (offset != 4).then_some(START_DAY + (offset / 1440) as i32);
         days.entry(day).or_default().push([id.into(), offset, column.into()]);
     }
-    (partition.next_offset, partition.last_row) = (end, Some(end - 1));
+    let records = Some(ReadRecords { last_offset: end - 1, last_checksum: 0, newest_ms: 0 });
+    position.advance(id, Advance { next_offset: end, leader_epoch: None, records });
     let mut files = Vec::new();
     for (day, rows) in days {
         files.push(table.write(&encode(&rows, day)).await?);

@@ -31,7 +31,7 @@ pub struct Notes {
 
 impl Notes {
     /// Records that the offsets `first..=last` will be read again, although they may have rows.
-    pub fn replace(&mut self, partition: i32, first: i64, last: i64) {
+    pub(super) fn replace(&mut self, partition: i32, first: i64, last: i64) {
         self.replaced.push((partition, first, last));
         let newest_ms = self.newest.get(&partition).map_or(i64::MAX, |(_, newest_ms)| *newest_ms);
         let bound_ms = self.replaced_ms.entry(partition).or_insert(newest_ms);
@@ -51,13 +51,13 @@ impl Notes {
     }
 
     /// Records that rows were made from `first_offset` on, with timestamps up to `newest_ms`.
-    pub fn add_rows(&mut self, partition: i32, first_offset: i64, newest_ms: i64) {
+    pub(super) fn add_rows(&mut self, partition: i32, first_offset: i64, newest_ms: i64) {
         let (_, known_ms) = self.newest.entry(partition).or_insert((first_offset, newest_ms));
         *known_ms = newest_ms.max(*known_ms);
     }
 
     /// Records that the log below `offset` may have records that this table's writers have not seen.
-    pub fn resume_at(&mut self, partition: i32, offset: i64) {
+    pub(super) fn resume_at(&mut self, partition: i32, offset: i64) {
         self.newest.entry(partition).and_modify(|(first, _)| *first = offset);
     }
 
