@@ -10,6 +10,7 @@ pub mod apply;
 pub mod audit;
 pub mod balance;
 pub mod brokers;
+pub mod changes;
 pub mod configs;
 pub mod copies;
 pub mod csv;
