@@ -3,6 +3,7 @@
 mod inspect;
 mod sync;
 mod target;
+mod values;
 
 use std::process::ExitCode;
 
@@ -10,7 +11,8 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 
 use self::sync::SyncArgs;
-use self::target::{GroupArgs, TargetArgs, ValueArgs};
+use self::target::{GroupArgs, TargetArgs};
+use self::values::ValueArgs;
 use crate::session::Session;
 
 #[derive(Debug, Args)]
@@ -21,9 +23,10 @@ pub struct TableArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum TableCommand {
-    /// Writes each committed record as exactly one row, and keeps the tables up to date
+    /// Writes each committed record as exactly one row, or with --upsert the latest of each key, and keeps the tables up to date
     #[command(after_help = "Examples:
   ottla table sync orders --to ./lake --once
+  ottla table sync shop.public.customers --to ./lake --upsert
   ottla table sync 'orders.*' --catalog https://catalog.example.com --namespace shop")]
     Sync(SyncArgs),
     /// Shows each table's lag, undecodable records, last error and time until retention

@@ -1,8 +1,11 @@
 //! Looks up the schemas of a record, and decodes it for the `data` module.
 
+use ottla_admin::changes::{self, Effect};
 use ottla_admin::schemas::{Decoder, Part, RecentSchema, RegistryError, View};
 
 use crate::catalog::TableError;
+use crate::columns::ColumnError;
+use crate::commit::State;
 use crate::data::{Content, DataError, PlainValues, Record};
 use crate::source::SourceRecord;
 
@@ -17,6 +20,7 @@ pub struct Decoding {
 pub(crate) struct Resolver<'a> {
     decoding: &'a Decoding,
     topic: &'a str,
+    is_upsert: bool,
     keys: RecentSchema,
     values: RecentSchema,
 }
@@ -24,20 +28,31 @@ pub(crate) struct Resolver<'a> {
 /// A record with its schemas.
 pub(crate) struct Resolved<'a> {
     record: &'a SourceRecord<'a>,
-    key: View<'a>,
+    pub key: View<'a>,
     value: View<'a>,
+    /// The value's bytes, or those of the row in a change event without a schema.
+    bytes: Option<&'a [u8]>,
+    /// In an upsert table, the effect of a value without a schema.
+    pub plain_effect: Option<Effect>,
 }
 
 impl Decoding {
-    pub(crate) fn resolver<'a>(&'a self, topic: &'a str) -> Resolver<'a> {
-        Resolver { decoding: self, topic, keys: RecentSchema::default(), values: RecentSchema::default() }
+    pub(crate) fn resolver<'a>(&'a self, topic: &'a str, table: &State) -> Resolver<'a> {
+        Resolver {
+            decoding: self,
+            topic,
+            is_upsert: table.is_upsert,
+            keys: RecentSchema::default(),
+            values: RecentSchema::default(),
+        }
     }
 }
 
 impl Resolver<'_> {
     /// Fails while the registry is unavailable: an outage must not turn valid records into error rows.
     pub async fn resolve<'a>(&mut self, record: &'a SourceRecord<'a>) -> Result<Resolved<'a>, TableError> {
-        let Resolver { decoding: Decoding { decoder, plain_values, .. }, topic, keys, values } = self;
+        let Resolver { decoding: Decoding { decoder, plain_values, .. }, topic, is_upsert, keys, values } =
+            self;
         let key = decoder.view_next(keys, topic, Part::Key, header(record, Part::Key), record.key).await;
         // Binary data may begin like a schema id by chance, which is common for numeric keys.
         check(&key, true)?;
@@ -50,7 +65,14 @@ impl Resolver<'_> {
             (View::Typed(typed), Some(bytes)) if is_binary && typed.value().is_err() => View::Plain(bytes),
             (value, _) => value,
         };
-        Ok(Resolved { record, key, value })
+        let (value, bytes, plain_effect) = match value {
+            View::Plain(bytes) if *is_upsert => match changes::of_plain(bytes) {
+                Ok((effect, row)) => (View::Plain(row), Some(row), Some(effect)),
+                Err(reason) => (View::Undecodable(reason), Some(bytes), None),
+            },
+            value => (value, record.value, None),
+        };
+        Ok(Resolved { record, key, value, bytes, plain_effect })
     }
 }
 
@@ -62,22 +84,23 @@ impl Resolved<'_> {
     pub fn decode<T>(&self, take: impl FnOnce(&Record<'_>) -> T) -> T {
         let decoded_key = if let View::Typed(typed) = &self.key { typed.value().ok() } else { None };
         let key_text = decoded_key.as_ref().map(|key| key.to_text());
+        take(&self.record(key_text.as_deref()))
+    }
+
+    pub fn record<'a>(&'a self, key_json: Option<&'a str>) -> Record<'a> {
         let content = match &self.value {
             View::Null | View::Plain(_) | View::Unavailable(_) => Content::Plain,
             View::Undecodable(reason) => Content::Undecodable(reason),
             View::Typed(typed) => Content::Typed { reader: &typed.reader, body: typed.body },
         };
-        let SourceRecord { partition, offset, timestamp_ms, key, value, ref headers } = *self.record;
-        take(&Record {
-            partition,
-            offset,
-            timestamp_ms,
-            key,
-            key_json: key_text.as_deref(),
-            headers,
-            value,
-            content,
-        })
+        let SourceRecord { partition, offset, timestamp_ms, key, ref headers, .. } = *self.record;
+        Record { partition, offset, timestamp_ms, key, key_json, headers, value: self.bytes, content }
+    }
+}
+
+impl From<ColumnError> for TableError {
+    fn from(error: ColumnError) -> TableError {
+        DataError::from(error).into()
     }
 }
 

@@ -10,6 +10,8 @@
 //! 4. `commit` adds the files and the new position, using `iceberg` for the format and `catalog` for I/O.
 //! 5. `maintenance` merges files and expires snapshots in the background.
 //!
+//! A table with one row for each key also uses `upsert` in step 3.
+//!
 //! [`status`] and [`verify`] only read.
 
 mod catalog;
@@ -26,7 +28,9 @@ mod source;
 pub mod status;
 pub mod sync;
 mod tables;
+mod upsert;
 pub mod verify;
+mod warnings;
 
 pub use catalog::{CatalogAuth, RestOptions, Warehouse};
 pub use columns::sql_name;
@@ -36,3 +40,4 @@ pub use decoding::Decoding;
 pub use lag_group::default_group;
 pub use source::{Listing, SourceTopic};
 pub use tables::{Selection, Tables};
+pub use upsert::{IndexMemory, RowChanges};

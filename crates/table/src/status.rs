@@ -14,6 +14,7 @@ pub use crate::lag_group::TableState;
 use crate::lag_group::{Heartbeat, SILENCE_MS_MAX};
 use crate::source::{Cursor, Listing, SourceTopic};
 use crate::tables::Tables;
+use crate::warnings;
 
 const CONCURRENT_TABLES: usize = 16;
 
@@ -54,6 +55,10 @@ pub struct Status {
     pub last_error: Option<String>,
     pub last_error_ms: Option<i64>,
     pub group: String,
+    /// Whether the table has one row for each key.
+    pub upsert: Option<bool>,
+    /// Why a query may give a wrong answer, although the writer continues.
+    pub warnings: Vec<String>,
 }
 
 impl Status {
@@ -127,6 +132,8 @@ async fn add_table(status: &mut Status, tables: &Tables, topic: &SourceTopic) ->
     (status.rows, status.files, status.bytes) = (state.rows, state.files, state.bytes);
     (status.location, status.committed_ms) = (Some(state.location.clone()), state.committed_ms);
     (status.bad_rows, status.skipped_offsets) = (Some(notes.bad_rows), Some(notes.skipped_offsets));
+    status.upsert = Some(state.is_upsert);
+    status.warnings = warnings::of(&state).into_iter().map(|warning| warning.text).collect();
     if let Some(broken) = survey.broken {
         status.retention_left_ms = (broken.kind == BreakKind::Gap).then_some(0);
         return Err(broken.pause());

@@ -8,7 +8,8 @@ use ottla_protocol::text::counted;
 use ottla_table::status::{Status, TableState};
 use ottla_table::verify::{Counts, Verification};
 
-use super::target::{GroupArgs, TargetArgs, ValueArgs, exit_code};
+use super::target::{GroupArgs, TargetArgs, exit_code};
+use super::values::ValueArgs;
 use crate::output::{Column, Highlight};
 use crate::session::Session;
 
@@ -77,6 +78,7 @@ fn details(status: &Status) -> Vec<String> {
             count.filter(|count| *count > 0).map(|count| format!("{} {text}", counted(count, "offset"))),
         );
     }
+    lines.extend(status.warnings.iter().cloned());
     lines
 }
 
@@ -100,7 +102,7 @@ fn summary(result: &Verification) -> String {
     if result.error.is_some() && matched + missing + duplicate + altered + unexpected == 0 {
         return format!("{}: FAILED", result.topic);
     }
-    let verdict = match (result.is_success(), result.counts.undecodable) {
+    let verdict = match (result.is_success(), result.counts.undecodable + result.counts.incomplete) {
         (true, 0) => "ok",
         (true, _) => "ok (incomplete)",
         (false, _) => "FAILED",

@@ -13,12 +13,13 @@ use futures_util::FutureExt as _;
 use ottla_admin::units::{self, duration_text};
 use ottla_client_sdk::internals::time_limits;
 use ottla_protocol::text::counted;
-use ottla_table::Recovery;
 use ottla_table::sync::{self, Event, EventKind, Options};
+use ottla_table::{IndexMemory, Recovery, RowChanges};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::target::{GroupArgs, TargetArgs, ValueArgs, exit_code};
+use super::target::{GroupArgs, TargetArgs, exit_code};
+use super::values::ValueArgs;
 use crate::output::{OutputWriter, remark};
 use crate::progress::Progress;
 use crate::session::{self, Session};
@@ -33,6 +34,13 @@ pub struct SyncArgs {
     /// How often new records are committed; a large backlog is committed sooner
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = units::parse_duration)]
     commit_interval: Duration,
+    /// Creates tables with one row for each key, which is updated and deleted with the key's records; Debezium's
+    /// events become the rows of the source table; later runs do not need this option
+    #[arg(long)]
+    upsert: bool,
+    /// Memory limit for the keys of all upsert tables, which need up to 48 bytes each; a table that exceeds it is paused
+    #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = units::parse_bytes)]
+    upsert_memory: usize,
     /// Does not merge files, expire snapshots or delete files, for catalogs that do this themselves
     #[arg(long)]
     no_maintenance: bool,
@@ -70,6 +78,8 @@ pub async fn run(args: SyncArgs, session: &mut Session) -> Result<ExitCode> {
             RecoveryArg::Rows => Recovery::Rows,
             RecoveryArg::Property => Recovery::Property,
         }),
+        is_upsert: args.upsert,
+        index_memory: IndexMemory::new(args.upsert_memory),
         group: args.group.group.unwrap_or(target.default_group),
     };
     let stop = session::stopped().shared();
@@ -131,18 +141,21 @@ impl Printer<'_> {
             return self.out.flush();
         }
         let about = event.topic.as_ref().map(|topic| format!("{topic}: ")).unwrap_or_default();
-        let written = |rows: &u64, bad_rows: &u64| {
+        let written = |rows: &u64, bad_rows: &u64, changes: &Option<RowChanges>| {
             let bad = if *bad_rows > 0 { format!(" ({bad_rows} undecodable)") } else { String::new() };
-            format!(
-                "{about}added {}{bad} to table {}",
-                counted(rows, "row"),
-                event.table.as_deref().unwrap_or_default()
-            )
+            let table = event.table.as_deref().unwrap_or_default();
+            match changes {
+                Some(RowChanges { inserted, updated, deleted }) => format!(
+                    "{about}inserted {inserted}, updated {updated} and deleted {}{bad} in table {table}",
+                    counted(deleted, "row")
+                ),
+                None => format!("{about}added {}{bad} to table {table}", counted(rows, "row")),
+            }
         };
         match &event.kind {
-            EventKind::Commit { rows, bad_rows } => {
+            EventKind::Commit { rows, bad_rows, changes } => {
                 if !self.is_once && (self.out.is_terminal() || self.started.insert(about.clone())) {
-                    self.out.line(&written(rows, bad_rows))?;
+                    self.out.line(&written(rows, bad_rows, changes))?;
                 }
             }
             EventKind::Problem { paused, message } => {
@@ -151,10 +164,14 @@ impl Printer<'_> {
             EventKind::Resumed { message } | EventKind::Note { message } => {
                 remark(&format!("ottla: {about}{message}"))
             }
-            EventKind::Result { rows, bad_rows, complete, error } => {
-                if *rows > 0 || (self.is_once && *complete) {
-                    self.out
-                        .line(&(written(rows, bad_rows) + if self.is_once { "" } else { " in this run" }))?;
+            EventKind::Result { rows, bad_rows, changes, complete, error } => {
+                if *rows > 0
+                    || changes.is_some_and(|changes| changes.deleted > 0)
+                    || (self.is_once && *complete)
+                {
+                    self.out.line(
+                        &(written(rows, bad_rows, changes) + if self.is_once { "" } else { " in this run" }),
+                    )?;
                 }
                 if let Some(error) = error {
                     remark(&format!("ottla: {about}{}{error}", if *complete { "" } else { "incomplete: " }));

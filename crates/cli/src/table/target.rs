@@ -1,24 +1,19 @@
-//! The arguments that select topics, locate their tables, and say how values are decoded.
+//! The arguments that select topics and locate their tables.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use clap::{Args, ValueEnum};
-use ottla_admin::schemas::{Decoder, Registry};
 use ottla_client_sdk::Topic;
 use ottla_protocol::settings::typed;
-use ottla_table::{
-    CatalogAuth, Decoding, Listing, PlainValues, RestOptions, Selection, Tables, Warehouse, default_group,
-    sql_name,
-};
+use ottla_table::{CatalogAuth, Listing, RestOptions, Selection, Tables, Warehouse, default_group, sql_name};
 
 use crate::failure::{NOT_FOUND, UNHEALTHY};
 use crate::login;
 use crate::output::remark;
 use crate::patterns::{Patterns, is_internal};
-use crate::schema::local::SchemaFileArgs;
 use crate::session::Session;
 use crate::settings::read_text;
 use crate::settings::variable;
@@ -88,21 +83,6 @@ pub struct GroupArgs {
     /// from the destination]
     #[arg(short, long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     pub group: Option<String>,
-}
-
-#[derive(Debug, Args)]
-pub struct ValueArgs {
-    /// The type of a new `value` column, for values without a schema
-    #[arg(long, value_name = "TYPE", value_enum, default_value_t = ValueType::Text)]
-    value_type: ValueType,
-    #[command(flatten)]
-    file: SchemaFileArgs,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum ValueType {
-    Text,
-    Binary,
 }
 
 pub struct Target {
@@ -180,24 +160,6 @@ impl CatalogArgs {
         let (url, ca_file) =
             (self.catalog.clone().unwrap_or_default(), self.catalog_ca.as_ref().map(typed::path));
         Ok(RestOptions { url, warehouse: self.warehouse.clone(), auth, ca_file })
-    }
-}
-
-impl ValueArgs {
-    pub fn decoding(&self, session: &Session) -> Result<Decoding> {
-        let plain_values = match self.value_type {
-            ValueType::Text => PlainValues::Text,
-            ValueType::Binary => PlainValues::Binary,
-        };
-        let (remote, file) = (session.remote()?, self.file.load()?);
-        let url = remote.as_ref().map(ToString::to_string).unwrap_or_default();
-        let schema_source = format!("{url} {}", file.is_some());
-        let decoder = Decoder::new(Registry::new(&session.client, remote.as_ref())).with_file(file);
-        Ok(Decoding {
-            decoder: decoder.exhaustive(plain_values == PlainValues::Text),
-            plain_values,
-            schema_source,
-        })
     }
 }
 

@@ -14,7 +14,7 @@ use tokio_rustls::{TlsAcceptor, rustls};
 use super::store::{Location, Variables};
 use super::*;
 use crate::columns::{INITIAL_TIMESTAMP_ID, Schema};
-use crate::commit::{Append, Outcome, Table};
+use crate::commit::{Append, Opening, Outcome, Table};
 use crate::data::{Content, PlainValues, Record, Writer};
 use crate::position::Position;
 
@@ -111,7 +111,7 @@ fn empty_table(location: &str) -> (u16, Value) {
     let definition = Definition {
         schema: Schema::initial().to_json(),
         last_column_id: 13,
-        timestamp_id: INITIAL_TIMESTAMP_ID,
+        timestamp_id: Some(INITIAL_TIMESTAMP_ID),
         properties: [("ottla.topic".to_owned(), "t".to_owned())].into(),
     };
     let metadata = Metadata::new(&definition, "ab".to_owned(), location.to_owned(), 0);
@@ -127,7 +127,8 @@ async fn a_table_is_created_and_committed_below_the_prefix() {
     let script =
         [(200, config), error(404), error(409), error(403), ok(), loaded(), error(409), loaded(), error(500)];
     let server = Server::start(None, &script).await;
-    let mut table = Table::open(&server.warehouse(CatalogAuth::None), "t", "t", None).await.unwrap();
+    let mut table =
+        Table::open(&server.warehouse(CatalogAuth::None), "t", "t", Opening::default()).await.unwrap();
     let append =
         Append { base: table.state(), files: Vec::new(), position: Position::default(), columns: None };
     assert!(matches!(table.commit(&append).await, Err(TableError::Retry(_))));
@@ -284,7 +285,8 @@ async fn own_credentials_stay_at_the_own_endpoint() {
 async fn a_new_table_is_not_written_to_a_server_without_its_metadata() {
     let (table, missing) = (empty_table("s3://b/t"), (404, json!("<Error><Code>NoSuchKey</Code></Error>")));
     let server = Server::start(None, &[ok(), table.clone(), table, missing]).await;
-    let error = Table::open(&server.warehouse(CatalogAuth::None), "t", "t", None).await.err().unwrap();
+    let error =
+        Table::open(&server.warehouse(CatalogAuth::None), "t", "t", Opening::default()).await.err().unwrap();
     assert!(error.to_string().contains("the same storage server as the catalog"), "{error}");
     server.expect(&["config", "tables/t", "vended-credentials", "GET /b/t/metadata/0.json"]);
 }
@@ -322,7 +324,7 @@ fn locations_have_several_spellings() {
 async fn parquet_files_in_a_directory_are_merged() {
     let root = tempfile::tempdir().unwrap();
     let warehouse = Warehouse::at(root.path().to_str().unwrap(), None, Vec::new()).unwrap();
-    let mut table = Table::open(&warehouse, "t", "t", None).await.unwrap();
+    let mut table = Table::open(&warehouse, "t", "t", Opening::default()).await.unwrap();
     for offset in 0..3 {
         let mut writer = Writer::new(table.state.columns.clone(), PlainValues::Text);
         let (value, content) = (Some(&b"text"[..]), Content::Plain);
@@ -354,6 +356,6 @@ async fn parquet_files_in_a_directory_are_merged() {
     );
 
     std::fs::rename(root.path().join("t"), root.path().join("moved")).unwrap();
-    let error = Table::open(&warehouse, "moved", "t", None).await.err().unwrap();
+    let error = Table::open(&warehouse, "moved", "t", Opening::default()).await.err().unwrap();
     assert!(error.to_string().contains("moved or copied"), "{error}");
 }

@@ -115,6 +115,21 @@ impl Columns {
         self.needed(Fixed::Timestamp).id
     }
 
+    /// The ids of `kafka_partition`, `kafka_offset`, `kafka_key` and `kafka_key_raw`, which an upsert table needs.
+    pub fn key_ids(&self) -> Result<[i32; 4], ColumnError> {
+        let id = |column: Fixed| {
+            let original = self.current.mapping.fixed.get(column.name());
+            let id = self.position(column).map(|position| self.schema().fields[position].id);
+            id.filter(|id| Some(id) == original).ok_or_else(|| {
+                ColumnError(format!(
+                    "column {} was dropped, so the rows no longer have their keys",
+                    column.name()
+                ))
+            })
+        };
+        Ok([self.partition_id(), self.offset_id(), id(Fixed::Key)?, id(Fixed::KeyRaw)?])
+    }
+
     /// Returns `None` if the table already has these columns and this mapping.
     pub fn change(&self) -> Option<Change> {
         (!self.has_stored_mapping || self.current != self.committed).then(|| Change {

@@ -64,7 +64,7 @@ impl Format for Parquet {
         file: &LiveFile,
         columns: &Columns,
     ) -> Result<BTreeMap<i32, i64>, TableError> {
-        let contents = read_columns(store, file, [columns.partition_id(), columns.offset_id()]).await?;
+        let contents = read_columns(store, file, &[columns.partition_id(), columns.offset_id()]).await?;
         let columns = columns.clone();
         let read = spawn_blocking(move || {
             let mut last_rows = BTreeMap::new();
@@ -80,7 +80,11 @@ impl Format for Parquet {
 
 /// Downloads only the footer and two columns of a file. The rest of the buffer is never touched, so it takes no
 /// physical memory, even for the large files of another engine's compaction.
-async fn read_columns(store: &dyn Store, file: &LiveFile, ids: [i32; 2]) -> Result<Bytes, TableError> {
+pub(super) async fn read_columns(
+    store: &dyn Store,
+    file: &LiveFile,
+    ids: &[i32],
+) -> Result<Bytes, TableError> {
     let invalid = || TableError::unreadable(&file.path, "it is not a Parquet file of at most 2 GiB");
     let footer_end =
         file.bytes.checked_sub(8).filter(|_| file.bytes <= FILE_BYTES_MAX).ok_or_else(invalid)?;

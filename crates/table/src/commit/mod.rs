@@ -5,6 +5,7 @@
 //! wins and whichever response is lost. The `state` of a table and the `decision` about an append do no I/O.
 
 mod decision;
+mod deletes;
 mod format;
 pub(crate) mod planted;
 mod recovery;
@@ -17,12 +18,13 @@ mod tests;
 
 pub(crate) use self::decision::FILE_AGE_MS_MAX;
 pub use self::decision::{Append, Outcome, StagedFile};
+pub(crate) use self::deletes::{deletion_hash, row_fingerprint};
 pub(crate) use self::format::{Format, Parquet};
 pub use self::recovery::Recovery;
 pub use self::scan::LiveFile;
 pub(crate) use self::snapshot::{Draft, MANIFEST_FILES_MAX};
 pub use self::state::State;
 pub(crate) use self::table::ATTEMPTS_MAX;
-pub use self::table::Table;
+pub use self::table::{Opening, Table};
 
 pub(crate) const DAY_MS: i64 = 24 * 60 * 60 * 1000;

@@ -9,9 +9,10 @@ use std::sync::Arc;
 
 use super::planted::Bug;
 use super::state::ANOTHER_TABLE;
-use super::{Draft, LiveFile, State, Table};
+use super::{Draft, LiveFile, State, Table, row_fingerprint};
 use crate::catalog::TableError;
-use crate::position::Position;
+use crate::data::read_keys;
+use crate::position::{Position, UpsertNotes};
 
 /// What the user trusts if the rows and the table property disagree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +29,10 @@ impl Table {
         let unchecked =
             state.position.as_ref().filter(|_| !state.has_summary && !Bug::TrustedProperty.is_planted());
         let Some(position) = unchecked else { return Ok(None) };
+        if let Some(notes) = &position.notes().upsert {
+            let is_same = self.fingerprints(state).await? == (notes.rows, notes.fingerprints);
+            return Ok((!is_same).then(changed_upsert_rows));
+        }
         if position.reuses_offsets() {
             return Ok(Some(ambiguous_rows()));
         }
@@ -53,7 +58,13 @@ impl Table {
     /// Commits a snapshot with the chosen position.
     pub(super) async fn recover(&mut self, recovery: Recovery) -> Result<(), TableError> {
         let mut position = self.state.position.clone().expect("only a position can be in doubt");
-        if recovery == Recovery::Rows {
+        if let Some(notes) = position.notes().upsert.clone() {
+            if recovery == Recovery::Rows {
+                return Err(changed_upsert_rows());
+            }
+            let (rows, fingerprints) = self.fingerprints(&self.state).await?;
+            position.set_upsert_notes(UpsertNotes { rows, fingerprints, ..notes });
+        } else if recovery == Recovery::Rows {
             if position.reuses_offsets() {
                 return Err(ambiguous_rows());
             }
@@ -62,6 +73,25 @@ impl Table {
         }
         let update = Draft::new(self, None).await?.finish("append", &position).await?;
         if self.send(&update).await? { Ok(()) } else { Err(TableError::contended()) }
+    }
+
+    /// The number of an upsert table's rows that have a key and are not deleted, and the sum of their fingerprints.
+    async fn fingerprints(&self, state: &State) -> Result<(u64, u64), TableError> {
+        let _permit = self.warehouse.position_checks.acquire().await;
+        let (mut rows, mut sum) = (0, 0);
+        for file in self.live_files(state).await? {
+            let contents = self.read_columns(&file, &state.columns.key_ids()?).await?;
+            let (mut deleted, mut position) = (self.deleted_rows(&file).await?.into_iter().peekable(), 0);
+            let read = read_keys(contents, &state.columns, &mut |partition, offset, key| {
+                if deleted.next_if_eq(&position).is_none() && key.is_some() {
+                    rows += 1;
+                    sum += u64::from(row_fingerprint(partition, offset));
+                }
+                position += 1;
+            });
+            read.map_err(|error| TableError::unreadable(&file.path, error))?;
+        }
+        Ok((rows, sum))
     }
 
     /// The highest offset of each partition, including rows that delete files hide. With `stops_early`, the
@@ -94,6 +124,16 @@ impl Table {
         }
         Ok(found)
     }
+}
+
+fn changed_upsert_rows() -> TableError {
+    TableError::paused(
+        "another engine has changed the table's history, and the rows do not match the stored position",
+        &format!(
+            "run sync once with --recover-position property if rows were deleted or inserted on purpose; if the \
+             table was rolled back, {ANOTHER_TABLE}"
+        ),
+    )
 }
 
 fn ambiguous_rows() -> TableError {

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::format::read_columns;
 use super::{State, Table};
 use crate::catalog::TableError;
-use crate::data::{Row, Verifier, read_position_deletes};
+use crate::data::{Row, Verifier};
 use crate::iceberg::manifest::{self, Content, Entry};
 use crate::iceberg::manifest_list::{self, Manifest};
 
@@ -19,12 +20,14 @@ pub struct LiveFile {
     pub partitions: Option<RangeInclusive<i64>>,
     /// The bounds of `kafka_offset`.
     pub offsets: Option<RangeInclusive<i64>>,
-    rows: u64,
-    deletes: Vec<Arc<DeleteFile>>,
+    /// Including deleted rows.
+    pub rows: u64,
+    pub spec_id: i64,
+    pub(super) deletes: Vec<Arc<DeleteFile>>,
 }
 
 pub struct DeleteFile {
-    entry: Entry,
+    pub entry: Entry,
     spec_id: i64,
     paths: Option<(Vec<u8>, Vec<u8>)>,
 }
@@ -57,6 +60,11 @@ impl Table {
         self.store.require(&file.path, None).await
     }
 
+    /// The file's contents, of which only these columns can be read.
+    pub async fn read_columns(&self, file: &LiveFile, ids: &[i32]) -> Result<Bytes, TableError> {
+        read_columns(&*self.store, file, ids).await
+    }
+
     /// Calls `each` with the digest of every row of a file that has not been deleted.
     pub async fn read_rows(
         &self,
@@ -87,33 +95,10 @@ impl Table {
         Ok(file.rows.saturating_sub(self.deleted_rows(file).await?.len() as u64))
     }
 
-    /// The sorted numbers of the rows that other engines have deleted from a file.
-    pub async fn deleted_rows(&self, file: &LiveFile) -> Result<Vec<u64>, TableError> {
-        let mut rows = Vec::new();
-        for delete in &file.deletes {
-            let delete = &delete.entry.file;
-            if delete.content == Content::EqualityDeletes {
-                let remedy =
-                    "apply them by compacting the table, for example with Spark's rewrite_data_files";
-                return Err(TableError::paused(
-                    "the table has equality deletes, which Ottla cannot read",
-                    remedy,
-                ));
-            }
-            let contents = self.store.require(&delete.path, None).await?;
-            read_position_deletes(contents, &mut |path, row| {
-                rows.extend(u64::try_from(row).ok().filter(|_| path == file.path))
-            })
-            .map_err(|error| TableError::unreadable(&delete.path, error))?;
-        }
-        rows.sort_unstable();
-        rows.dedup();
-        Ok(rows)
-    }
-
     pub(super) async fn live_files(&self, state: &State) -> Result<Vec<LiveFile>, TableError> {
         let mut manifests = self.manifests(state).await?;
         let deletes = self.delete_files(&manifests).await?;
+        self.delete_cache.retain(deletes.iter().map(|delete| delete.entry.file.path.as_str()));
         manifests.retain(|manifest| !manifest.has_deletes);
         let mut files = Vec::new();
         for manifest in &manifests {
@@ -128,6 +113,7 @@ impl Table {
                     offsets: entry.file.integer_bounds(state.columns.offset_id()),
                     bytes: entry.file.bytes,
                     rows: entry.file.rows,
+                    spec_id: manifest.spec_id,
                     path: entry.file.path,
                 });
             }

@@ -6,7 +6,7 @@ use super::state::ROLLED_BACK;
 use super::{StagedFile, Table};
 use crate::catalog::TableError;
 use crate::columns::{Change, MAPPING_PROPERTY};
-use crate::iceberg::manifest::{self, Context, Entry, Status};
+use crate::iceberg::manifest::{self, Content, ContentFile, Context, Entry, Status};
 use crate::iceberg::manifest_list::{self, Manifest};
 use crate::iceberg::metadata::{MAIN, Properties, Snapshot};
 use crate::iceberg::update::{Action, Addition, Update};
@@ -14,11 +14,14 @@ use crate::position::{POSITION, Position};
 
 /// Maximum number of entries in a manifest that we write. It bounds the cost of rewriting one.
 pub const MANIFEST_FILES_MAX: usize = 1000;
-/// The summary's keys for the files, rows and bytes that were added, that were removed, and that remain.
-const COUNTERS: [[&str; 3]; 3] = [
+/// The summary's keys for what was added, what was removed, and what remains. See [`amounts`] for their order.
+const COUNTERS: [[&str; 3]; 6] = [
     ["added-data-files", "deleted-data-files", "total-data-files"],
     ["added-records", "deleted-records", "total-records"],
     ["added-files-size", "removed-files-size", "total-files-size"],
+    ["added-delete-files", "removed-delete-files", "total-delete-files"],
+    ["added-position-deletes", "removed-position-deletes", "total-position-deletes"],
+    ["added-equality-deletes", "removed-equality-deletes", "total-equality-deletes"],
 ];
 
 /// One attempt at a snapshot on top of the table's state.
@@ -29,8 +32,8 @@ pub struct Draft<'a> {
     table: &'a Table,
     change: Option<&'a Change>,
     new_schema: Option<Value>,
-    added: [u64; 3],
-    removed: [u64; 3],
+    added: [u64; COUNTERS.len()],
+    removed: [u64; COUNTERS.len()],
 }
 
 impl<'a> Draft<'a> {
@@ -50,33 +53,45 @@ impl<'a> Draft<'a> {
         };
         let new_schema = changed.map(|_| schema);
         let manifests = table.manifests(state).await?;
-        Ok(Draft { manifests, context, table, change, new_schema, added: [0; 3], removed: [0; 3] })
+        Ok(Draft {
+            manifests,
+            context,
+            table,
+            change,
+            new_schema,
+            added: Default::default(),
+            removed: Default::default(),
+        })
     }
 
     pub async fn add(&mut self, files: &[StagedFile]) -> Result<(), TableError> {
-        let entries = files.iter().map(|staged| Entry {
+        self.write_manifests(files.iter().map(|staged| self.entry(staged)).collect()).await
+    }
+
+    pub fn entry(&self, staged: &StagedFile) -> Entry {
+        Entry {
             status: Status::Added,
             snapshot_id: self.context.snapshot_id,
             sequence_number: self.context.sequence_number,
             file_sequence_number: Some(self.context.sequence_number),
             file: staged.file.clone(),
-        });
-        let entries = Vec::from_iter(entries);
-        self.write_manifests(entries).await
+        }
     }
 
     pub async fn write_manifests(&mut self, mut entries: Vec<Entry>) -> Result<(), TableError> {
         // Readers skip manifests by their range of days.
-        entries.sort_by_key(|entry| entry.file.day);
+        let is_data = |entry: &Entry| entry.file.content == Content::Data;
+        entries.sort_by_key(|entry| (is_data(entry), entry.file.day));
         for Entry { status, file, .. } in &entries {
             let sums = match status {
                 Status::Added => &mut self.added,
                 Status::Deleted => &mut self.removed,
                 Status::Existing => continue,
             };
-            *sums = [sums[0] + 1, sums[1] + file.rows, sums[2] + file.bytes];
+            sums.iter_mut().zip(amounts(file)).for_each(|(sum, amount)| *sum += amount);
         }
-        for entries in entries.chunks(MANIFEST_FILES_MAX) {
+        let (deletes, data) = entries.split_at(entries.partition_point(|entry| !is_data(entry)));
+        for entries in deletes.chunks(MANIFEST_FILES_MAX).chain(data.chunks(MANIFEST_FILES_MAX)) {
             let path = self.table.new_path(&self.table.state.manifest_directory, "-manifest.avro");
             let (contents, manifest) = manifest::write(path, entries, &self.context);
             self.table.store.write(&manifest.path, contents).await?;
@@ -128,10 +143,7 @@ impl<'a> Draft<'a> {
         let parent = self.table.state.current.as_ref().map(Snapshot::summary);
         let before =
             |key: &str| parent.as_ref().map_or(Some(0_u64), |summary| summary[key].as_str()?.parse().ok());
-        let mut counters = Vec::from(
-            ["total-delete-files", "total-position-deletes", "total-equality-deletes"]
-                .map(|key| (key, before(key))),
-        );
+        let mut counters = Vec::new();
         for (index, [added_key, removed_key, total_key]) in COUNTERS.into_iter().enumerate() {
             let (added, removed) = (self.added[index], self.removed[index]);
             counters.push((added_key, (added > 0).then_some(added)));
@@ -142,5 +154,14 @@ impl<'a> Draft<'a> {
             ));
         }
         counters.into_iter().filter_map(|(key, count)| Some((key.to_owned(), count?.to_string()))).collect()
+    }
+}
+
+/// What a file contributes to each of the [`COUNTERS`].
+fn amounts(file: &ContentFile) -> [u64; COUNTERS.len()] {
+    match file.content {
+        Content::Data => [1, file.rows, file.bytes, 0, 0, 0],
+        Content::PositionDeletes => [0, 0, file.bytes, 1, file.rows, 0],
+        Content::EqualityDeletes => [0, 0, file.bytes, 1, 0, file.rows],
     }
 }

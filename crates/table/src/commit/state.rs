@@ -12,6 +12,9 @@ use crate::position::{POSITION, Position};
 pub const TOPIC: &str = "ottla.topic";
 /// The table property that is set by the first commit after a rollback.
 pub const ROLLED_BACK: &str = "ottla.rolled-back";
+/// The table property that is [`UPSERT`] if the table has one row for each key.
+pub const MODE: &str = "ottla.mode";
+pub const UPSERT: &str = "upsert";
 pub const ANOTHER_TABLE: &str = "sync to another table with --table or --namespace";
 
 #[derive(Clone)]
@@ -20,6 +23,7 @@ pub struct State {
     /// `None` until the first commit.
     pub position: Option<Position>,
     pub columns: Columns,
+    pub is_upsert: bool,
     pub location: String,
     /// The time and the totals of the current snapshot.
     pub committed_ms: Option<i64>,
@@ -67,6 +71,13 @@ impl State {
             let remedy = format!("restore the property if it was removed, or {ANOTHER_TABLE}");
             return Err(TableError::paused(format!("the table has data, but no {POSITION}"), &remedy));
         }
+        if let Some(mode) = property(MODE).filter(|mode| *mode != UPSERT) {
+            let remedy = "upgrade Ottla if a newer version wrote it, and otherwise restore the property";
+            return Err(TableError::paused(format!("the table has the unknown {MODE} \"{mode}\""), remedy));
+        }
+        let upsert = position.as_ref().and_then(|position| position.notes().upsert.clone());
+        // Once there is a position, a change of the property must not change the mode.
+        let is_upsert = if position.is_some() { upsert.is_some() } else { property(MODE).is_some() };
         let mapping = property(MAPPING_PROPERTY);
         let columns = match earlier {
             Some(it)
@@ -93,9 +104,10 @@ impl State {
             uuid: metadata.table_uuid.clone(),
             position,
             columns,
+            is_upsert,
             location: metadata.location.clone(),
             committed_ms: ancestry.first().map(|snapshot| snapshot.timestamp_ms),
-            rows: total("total-records"),
+            rows: upsert.map(|notes| notes.rows).or(total("total-records")),
             files: total("total-data-files"),
             bytes: total("total-files-size"),
             snapshots: metadata.snapshots.len(),
@@ -122,6 +134,8 @@ impl State {
         self.uuid == base.uuid
             && self.position == base.position
             && self.column_version() == base.column_version()
+            // Deletes refer to the files and the rows of one snapshot.
+            && (!self.is_upsert || self.snapshot_id() == base.snapshot_id())
     }
 
     pub(crate) fn snapshot_id(&self) -> Option<i64> {
@@ -133,8 +147,17 @@ impl State {
         file_name(path).strip_prefix("ottla-").is_some_and(|rest| rest.starts_with(&self.uuid))
     }
 
+    pub(crate) fn is_partitioned(&self) -> bool {
+        self.spec_fields.as_array().is_some_and(|fields| !fields.is_empty())
+    }
+
     pub(super) fn check_partitioning(&self) -> Result<(), TableError> {
         match self.spec_fields.as_array().map(Vec::as_slice) {
+            Some([]) if self.spec_id == 0 => Ok(()),
+            _ if self.is_upsert => Err(TableError::paused(
+                "the table has been partitioned, which an upsert table must not be",
+                &format!("remove its partition fields, or {ANOTHER_TABLE}"),
+            )),
             Some([field])
                 if field["transform"] == "day"
                     && field["source-id"] == self.columns.timestamp_id()

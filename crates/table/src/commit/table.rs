@@ -2,7 +2,8 @@
 
 use std::sync::{Arc, Mutex};
 
-use super::state::TOPIC;
+use super::deletes::DeleteCache;
+use super::state::{ANOTHER_TABLE, MODE, TOPIC, UPSERT};
 use super::{Append, Draft, Outcome, Recovery, StagedFile, State};
 use crate::catalog::{Store, TableError, Warehouse};
 use crate::columns::{INITIAL_TIMESTAMP_ID, Schema};
@@ -15,6 +16,14 @@ use crate::maintenance::Schedule;
 /// Maximum number of conflicts in one call. After that, the caller backs off.
 pub const ATTEMPTS_MAX: usize = 5;
 
+/// What a writer asks of a table.
+#[derive(Clone, Copy, Default)]
+pub struct Opening {
+    pub recovery: Option<Recovery>,
+    /// An existing upsert table does not need this.
+    pub is_upsert: bool,
+}
+
 /// A handle to a table. A writer calls `open`, reads its topic from the position in `state`, calls `write` for
 /// each data file, and then `commit`. A clone can run `maintain` meanwhile. All calls are cancel-safe.
 #[derive(Clone)]
@@ -25,6 +34,9 @@ pub struct Table {
     /// Clones commit in turns, so that frequent appends cannot starve maintenance. It holds the highest sequence
     /// number that they have committed. Correctness does not depend on it.
     pub(crate) turn: Arc<tokio::sync::Mutex<i64>>,
+    /// Held while an upsert table is rewritten, and while a commit to it is prepared.
+    pub(crate) rewriting: Arc<tokio::sync::Mutex<()>>,
+    pub(super) delete_cache: Arc<DeleteCache>,
     pub(crate) schedule: Arc<Mutex<Schedule>>,
     name: String,
     topic: String,
@@ -41,12 +53,12 @@ impl Table {
         warehouse: &Warehouse,
         name: &str,
         topic: &str,
-        recovery: Option<Recovery>,
+        Opening { recovery, is_upsert }: Opening,
     ) -> Result<Table, TableError> {
         let mut metadata = warehouse.load(name, true).await?;
         if metadata.is_none() {
             let _permit = warehouse.requests.acquire().await;
-            warehouse.catalog.create(name, &definition(topic)).await?;
+            warehouse.catalog.create(name, &definition(topic, is_upsert)).await?;
             metadata = warehouse.catalog.load(name, true).await?;
         }
         let taken =
@@ -54,6 +66,12 @@ impl Table {
         let mut metadata = metadata.ok_or_else(taken)?;
         let bucket_file = metadata.bucket_file.take();
         let mut table = Table::new(warehouse, name, topic, metadata, true)?;
+        if is_upsert && !table.state.is_upsert {
+            return Err(TableError::paused(
+                "the table has a row for each record, and its mode cannot be changed",
+                &format!("leave out --upsert, or {ANOTHER_TABLE}"),
+            ));
+        }
         table.state.check_partitioning()?;
         // Later commits read the previous manifest list, so only the first could succeed on another server.
         if table.state.snapshot_id().is_none()
@@ -91,6 +109,8 @@ impl Table {
             store: warehouse.catalog.clone().store(name),
             warehouse: warehouse.clone(),
             turn: Arc::default(),
+            rewriting: Arc::default(),
+            delete_cache: Arc::default(),
             schedule: Arc::default(),
             name: name.to_owned(),
             topic: topic.to_owned(),
@@ -113,9 +133,26 @@ impl Table {
 
     /// Stores a data file durably. If it is never committed, maintenance deletes it.
     pub async fn write(&self, file: &DataFile) -> Result<StagedFile, TableError> {
-        let (path, written_ms) = (self.new_path(&self.state.data_directory, ".parquet"), self.now_ms());
+        self.stage(Content::Data, ".parquet", file).await
+    }
+
+    pub async fn write_deletes(&self, file: &DataFile) -> Result<StagedFile, TableError> {
+        self.stage(Content::PositionDeletes, "-deletes.parquet", file).await
+    }
+
+    async fn stage(&self, content: Content, suffix: &str, file: &DataFile) -> Result<StagedFile, TableError> {
+        let (path, written_ms) = (self.new_path(&self.state.data_directory, suffix), self.now_ms());
         self.store.write(&path, file.bytes.clone()).await?;
-        Ok(StagedFile { file: ContentFile::new(Content::Data, path, file), written_ms })
+        Ok(StagedFile { file: ContentFile::new(content, path, file), written_ms })
+    }
+
+    /// Waits until this process does not rewrite the table, and keeps it from doing so until the guard is dropped.
+    pub async fn exclude_rewrites(&mut self) -> Result<tokio::sync::OwnedMutexGuard<()>, TableError> {
+        let guard = self.rewriting.clone().lock_owned().await;
+        if self.is_stale || *self.turn.lock().await > self.state.last_sequence_number {
+            self.refresh().await?;
+        }
+        Ok(guard)
     }
 
     /// After an error, the same append can be passed again; see [`Table::can_repeat`].
@@ -155,7 +192,9 @@ impl Table {
         self.is_stale = true;
         let mut draft = Draft::new(self, append.columns.as_ref()).await?;
         draft.add(&append.files).await?;
-        let update = draft.finish("append", &append.position).await?;
+        // Other engines look for deletes that conflict with their compaction only in snapshots of this kind.
+        let has_deletes = append.files.iter().any(|staged| staged.file.content != Content::Data);
+        let update = draft.finish(if has_deletes { "overwrite" } else { "append" }, &append.position).await?;
         let uncertain_before = self.uncertain_since;
         self.uncertain_since.get_or_insert(self.state.last_sequence_number + 1);
         if self.send(&update).await? {
@@ -232,7 +271,7 @@ impl Table {
 }
 
 /// It has no `history.expire.*` properties, which would disable the snapshot expiry of S3 Tables.
-fn definition(topic: &str) -> Definition {
+fn definition(topic: &str, is_upsert: bool) -> Definition {
     let schema = Schema::initial();
     let properties = [
         (TOPIC, topic),
@@ -240,10 +279,11 @@ fn definition(topic: &str) -> Definition {
         ("write.metadata.delete-after-commit.enabled", "true"),
         ("write.metadata.previous-versions-max", &PREVIOUS_VERSIONS_MAX.to_string()),
     ];
+    let properties = properties.into_iter().chain(is_upsert.then_some((MODE, UPSERT)));
     Definition {
         schema: schema.to_json(),
         last_column_id: schema.highest_id(),
-        timestamp_id: INITIAL_TIMESTAMP_ID,
-        properties: properties.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+        timestamp_id: (!is_upsert).then_some(INITIAL_TIMESTAMP_ID),
+        properties: properties.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
     }
 }

@@ -11,6 +11,7 @@ use crate::catalog::TableError;
 use crate::commit::State;
 use crate::position::Position;
 use crate::source::{Bounds, Source, SourceTopic, checksum};
+use crate::upsert::NEW_TABLE;
 
 /// Maximum number of partitions listed in a message.
 const LISTED_MAX: usize = 8;
@@ -30,10 +31,16 @@ pub(crate) struct Break {
     pub id: String,
     /// The partitions with a gap, or else those whose rows must be compared with the log.
     pub partitions: BTreeSet<i32>,
+    /// False for an upsert table whose last records differ: its rows cannot show what the two logs share.
+    pub is_acceptable: bool,
 }
 
 impl Break {
     pub fn pause(&self) -> TableError {
+        if !self.is_acceptable {
+            let remedy = format!("the table may have changes that the topic lacks, so {NEW_TABLE}");
+            return TableError::Paused { problem: self.problem.clone(), remedy };
+        }
         let effect = match self.kind {
             BreakKind::Gap => "continue without these records",
             BreakKind::OtherTopic | BreakKind::Truncation => {
@@ -132,8 +139,16 @@ impl Survey {
             return survey;
         };
         let id = consent_id(kind, state, topic);
-        survey.broken = Some(Break { kind, problem, id, partitions: partitions.into_keys().collect() });
+        let is_acceptable = !state.is_upsert
+            || kind == BreakKind::Gap
+            || partitions.is_empty() && (survey.error.is_some() || survey.is_complete());
+        survey.broken =
+            Some(Break { kind, problem, id, partitions: partitions.into_keys().collect(), is_acceptable });
         survey
+    }
+
+    fn is_complete(&self) -> bool {
+        self.position.partitions().keys().all(|index| self.bounds.contains_key(index))
     }
 
     fn describe_other_topic(&self, topic: &SourceTopic, unconfirmed: &BTreeMap<i32, String>) -> String {
@@ -145,8 +160,7 @@ impl Survey {
                 topic.cluster_id
             ),
         };
-        let is_compared = self.position.partitions().keys().all(|index| self.bounds.contains_key(index));
-        match (unconfirmed.is_empty(), is_compared) {
+        match (unconfirmed.is_empty(), self.is_complete()) {
             (true, true) => format!("{change}; the table's last rows match the topic's records"),
             (true, false) => format!("{change}; some partitions are missing or unavailable"),
             (false, _) => {

@@ -55,6 +55,30 @@ impl Batch {
         }
     }
 
+    /// Appends the rows of a batch with the same layout for which `keep` is true.
+    pub fn append_selected(&mut self, layout: &Layout, source: &Batch, keep: &[bool]) {
+        for ((column, source), leaf) in self.columns.iter_mut().zip(&source.columns).zip(&layout.leaves) {
+            let has_bytes = matches!(
+                leaf.kind,
+                Primitive::String
+                    | Primitive::Binary
+                    | Primitive::Decimal { .. }
+                    | Primitive::Uuid
+                    | Primitive::Fixed(_)
+            );
+            for (row, _) in source.spans(leaf, 1).zip(keep).filter(|(_, is_kept)| **is_kept) {
+                column.definitions.extend_from_slice(&source.definitions[row.levels.clone()]);
+                column.repetitions.extend_from_slice(source.repetitions.get(row.levels).unwrap_or_default());
+                if has_bytes {
+                    row.values.for_each(|index| column.push_bytes(source.byte_value(index)));
+                } else {
+                    column.numbers.extend_from_slice(&source.numbers[row.values]);
+                }
+            }
+        }
+        self.end_rows(keep.iter().filter(|is_kept| **is_kept).count());
+    }
+
     /// Removes what was appended after the last complete row.
     pub fn roll_back(&mut self) {
         for column in &mut self.columns {

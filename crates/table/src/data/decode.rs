@@ -17,9 +17,6 @@ use crate::columns::{Columns, Field, Primitive, Type};
 const BATCH_BYTES: i64 = 12 << 20;
 /// The number of rows that are converted from the Parquet library's types at a time.
 const SPAN_ROWS: usize = 1024;
-/// The specification reserves these field ids for position delete files.
-const DELETE_PATH_ID: i32 = 2_147_483_546;
-const DELETE_POSITION_ID: i32 = 2_147_483_545;
 
 /// Calls `each` with the partition and offset of every row, in the order of the file. A row that another
 /// engine has inserted without them has -1.
@@ -34,19 +31,6 @@ pub fn read_offsets(file: Bytes, columns: &Columns, each: &mut dyn FnMut(i32, i6
             partitions.spans(&layout.leaves[0], 1).zip(offsets.spans(&layout.leaves[1], 1))
         {
             each(partitions.number(partition).unwrap_or(-1) as i32, offsets.number(offset).unwrap_or(-1));
-        }
-    })
-}
-
-/// Calls `each` with the data file's path and the row's position for every row of a position delete file.
-pub fn read_position_deletes(file: Bytes, each: &mut dyn FnMut(&str, i64)) -> Result<(), DataError> {
-    let layout = Layout::new(&[
-        Field::required(DELETE_PATH_ID, "file_path", Type::Primitive(Primitive::String)),
-        Field::required(DELETE_POSITION_ID, "pos", Type::Primitive(Primitive::Long)),
-    ])?;
-    Decoder::new(file, &layout)?.for_each(&mut |batch| {
-        for (row, position) in batch.columns[1].numbers.iter().enumerate() {
-            each(&String::from_utf8_lossy(batch.columns[0].byte_value(row)), *position);
         }
     })
 }

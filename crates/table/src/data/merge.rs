@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::batch::Batch;
 use super::decode::Decoder;
 use super::encode::OpenFile;
 use super::layout::Layout;
@@ -29,6 +30,25 @@ impl Merger {
         let layout = self.output.layout.clone();
         let mut decoder = Decoder::new(file, &layout)?;
         while decoder.append_to(&mut self.output.batch)? {
+            if self.output.batch.memory >= ROW_GROUP_BYTES {
+                self.output.end_row_group()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Leaves out the rows at the sorted positions in `deleted`.
+    pub fn add_except(&mut self, file: Bytes, deleted: &[u64]) -> Result<(), DataError> {
+        if deleted.is_empty() {
+            return self.add(file);
+        }
+        let layout = self.output.layout.clone();
+        let (mut decoder, mut batch) = (Decoder::new(file, &layout)?, Batch::new(&layout));
+        let (mut deleted, mut positions) = (deleted.iter().copied().peekable(), 0..);
+        while decoder.append_to(&mut batch)? {
+            let keep = positions.by_ref().take(batch.rows).map(|row| deleted.next_if_eq(&row).is_none());
+            self.output.batch.append_selected(&layout, &batch, &Vec::from_iter(keep));
+            batch.clear();
             if self.output.batch.memory >= ROW_GROUP_BYTES {
                 self.output.end_row_group()?;
             }

@@ -6,7 +6,9 @@
 mod batch;
 mod bounds;
 mod decode;
+mod deletes;
 mod encode;
+mod keys;
 mod layout;
 mod merge;
 mod row;
@@ -21,8 +23,11 @@ use ottla_schema::typed::Reader;
 use parquet::errors::ParquetError;
 
 use crate::columns::ColumnError;
-pub use decode::{read_offsets, read_position_deletes};
+pub use decode::read_offsets;
+pub use deletes::{read_position_deletes, write_position_deletes};
+pub use keys::{Key, read_keys};
 pub use merge::Merger;
+pub(crate) use row::Body;
 pub use verify::{Identity, Row, Verdict, Verifier};
 pub use writer::Writer;
 

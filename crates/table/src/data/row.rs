@@ -19,21 +19,32 @@ const DAY_MS: i64 = 86_400_000;
 const PLANS_MAX: usize = 256;
 
 /// A record's value after decoding.
-pub(super) enum Body<'a> {
+pub(crate) enum Body<'a> {
     Tombstone,
     Plain(&'a [u8]),
-    Typed { reader: &'a Reader, value: Value<'a>, has_unknown_fields: bool },
+    Typed {
+        reader: &'a Reader,
+        /// The type of `value`: that of the reader, or of the row in a change event. A table always uses the same
+        /// one for a reader.
+        root: &'a typed::Type,
+        value: Value<'a>,
+        has_unknown_fields: bool,
+        /// The row's `kafka_error`, although its other columns have values.
+        flaw: Option<String>,
+    },
     Undecodable(String),
 }
 
 impl<'a> Record<'a> {
-    pub(super) fn decode(&self) -> Body<'a> {
+    pub(crate) fn decode(&self) -> Body<'a> {
         match (self.value, self.content) {
             (None, _) => Body::Tombstone,
             (Some(value), Content::Plain) => Body::Plain(value),
             (_, Content::Undecodable(reason)) => Body::Undecodable(reason.to_owned()),
             (_, Content::Typed { reader, body }) => match reader.read_noting_skips(body) {
-                Ok((value, has_unknown_fields)) => Body::Typed { reader, value, has_unknown_fields },
+                Ok((value, has_unknown_fields)) => {
+                    Body::Typed { reader, root: reader.root(), value, has_unknown_fields, flaw: None }
+                }
                 Err(error) => Body::Undecodable(format!("the value does not match its schema: {error}")),
             },
         }
@@ -74,7 +85,7 @@ impl RowBuilder {
     }
 
     /// Evolves the columns for a record type. Returns whether the schema has changed.
-    pub fn prepare(&mut self, reader: &Reader) -> Result<bool, DataError> {
+    pub fn prepare(&mut self, reader: &Reader, root: &typed::Type) -> Result<bool, DataError> {
         if self.plans.contains_key(&reader.id()) {
             return Ok(false);
         }
@@ -82,7 +93,7 @@ impl RowBuilder {
             self.plans.clear();
         }
         let before = self.columns.clone();
-        self.plans.insert(reader.id(), self.columns.plan(reader.root())?);
+        self.plans.insert(reader.id(), self.columns.plan(root)?);
         Ok(before.schema() != self.columns.schema())
     }
 
@@ -182,10 +193,10 @@ impl RowBuilder {
             .filter(|(position, _)| self.is_fixed.get(*position) != Some(&true));
         let mut filled = None;
         let error = match body {
-            Body::Typed { reader, value, has_unknown_fields } => {
+            Body::Typed { reader, root, value, has_unknown_fields, flaw } => {
                 shredder.is_lossy = *has_unknown_fields;
                 let plan = &self.plans[&reader.id()];
-                let fields = if matches!(reader.root(), typed::Type::Record(_) | typed::Type::Union(_)) {
+                let fields = if matches!(root, typed::Type::Record(_) | typed::Type::Union(_)) {
                     shredder.fields(plan, value)
                 } else {
                     shredder.is_lossy |= !plan.unstored.is_empty();
@@ -193,7 +204,7 @@ impl RowBuilder {
                 };
                 if let Some(fields) = fields {
                     nodes.try_for_each(|(position, node)| shredder.field(node, position, plan, fields, 0))?;
-                    return Ok(None);
+                    return Ok(flaw.as_deref());
                 }
                 shredder.is_lossy = true;
                 (!value.is_null()).then_some("the value is not an object, which its schema requires")

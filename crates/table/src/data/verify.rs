@@ -78,9 +78,17 @@ impl Verifier {
     }
 
     pub fn compare(&mut self, row: &Row, record: &Record<'_>) -> Result<Verdict, DataError> {
-        let mut body = record.decode();
+        self.compare_decoded(row, record, record.decode())
+    }
+
+    pub(crate) fn compare_decoded(
+        &mut self,
+        row: &Row,
+        record: &Record<'_>,
+        mut body: Body<'_>,
+    ) -> Result<Verdict, DataError> {
         let lacks_columns = match &body {
-            Body::Typed { reader, .. } => self.rows.prepare(reader)?,
+            Body::Typed { reader, root, .. } => self.rows.prepare(reader, root)?,
             Body::Tombstone | Body::Plain(_) | Body::Undecodable(_) => false,
         };
         if lacks_columns {

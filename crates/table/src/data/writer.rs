@@ -20,6 +20,7 @@ const ROW_GROUP_BYTES: usize = 8 << 20;
 pub struct Writer {
     rows: RowBuilder,
     plain: PlainValues,
+    is_partitioned: bool,
     /// The layout of the current schema. It is built when a row needs it.
     layout: Option<Arc<Layout>>,
     days: BTreeMap<Option<i32>, Day>,
@@ -34,14 +35,33 @@ struct Day {
 
 impl Writer {
     pub fn new(columns: Columns, plain: PlainValues) -> Writer {
-        Writer { rows: RowBuilder::new(columns), plain, layout: None, days: BTreeMap::new(), memory: 0 }
+        Writer {
+            rows: RowBuilder::new(columns),
+            plain,
+            is_partitioned: true,
+            layout: None,
+            days: BTreeMap::new(),
+            memory: 0,
+        }
+    }
+
+    /// Unless the table is partitioned by day, all rows go to one file, in the order in which they are pushed.
+    pub fn partitioned(self, is_partitioned: bool) -> Writer {
+        Writer { is_partitioned, ..self }
     }
 
     /// Adds exactly one row, and returns its `kafka_error`.
     pub fn push(&mut self, record: &Record<'_>) -> Result<Option<String>, DataError> {
-        let body = record.decode();
-        let has_evolved = match &body {
-            Body::Typed { reader, .. } => self.rows.prepare(reader)?,
+        self.push_decoded(record, &record.decode())
+    }
+
+    pub(crate) fn push_decoded(
+        &mut self,
+        record: &Record<'_>,
+        body: &Body<'_>,
+    ) -> Result<Option<String>, DataError> {
+        let has_evolved = match body {
+            Body::Typed { reader, root, .. } => self.rows.prepare(reader, root)?,
             Body::Plain(_) => self.rows.columns.add_plain_column(match self.plain {
                 PlainValues::Text => Primitive::String,
                 PlainValues::Binary => Primitive::Binary,
@@ -52,13 +72,16 @@ impl Writer {
             self.layout = Some(Arc::new(Layout::new(&self.columns().schema().fields)?));
         }
         let layout = self.layout.as_ref().expect("the layout has just been built");
-        let day = self.days.entry(record.day()).and_modify(|day| self.memory -= day.memory());
+        let day = self
+            .days
+            .entry(record.day().filter(|_| self.is_partitioned))
+            .and_modify(|day| self.memory -= day.memory());
         let day = day.or_insert_with(|| Day { earlier: Vec::new(), file: OpenFile::new(layout.clone()) });
         if !Arc::ptr_eq(&day.file.layout, layout) {
             let outdated = mem::replace(&mut day.file, OpenFile::new(layout.clone()));
             day.earlier.push(outdated.finish(None)?.bytes);
         }
-        let error = self.rows.append(layout, &mut day.file.batch, record, &body)?;
+        let error = self.rows.append(layout, &mut day.file.batch, record, body)?;
         if day.file.batch.memory >= ROW_GROUP_BYTES {
             day.file.end_row_group()?;
         }

@@ -15,7 +15,11 @@ use crate::data::{ColumnMetrics, DataFile};
 /// The column `file_path` of a position delete file.
 pub const DELETED_PATH_ID: i32 = 2_147_483_546;
 
-static LAYOUT: LazyLock<Layout> = LazyLock::new(|| {
+/// Entries are held in this layout, whether or not the table is partitioned.
+static LAYOUT: LazyLock<Layout> = LazyLock::new(|| layout(true));
+static UNPARTITIONED_LAYOUT: LazyLock<Layout> = LazyLock::new(|| layout(false));
+
+fn layout(is_partitioned: bool) -> Layout {
     let by_column = |key: i64, kind: &str| {
         let pair = [required(key, "key", "int"), required(key + 1, "value", kind)];
         let pair = record(&format!("k{key}_v{}", key + 1), &pair);
@@ -26,7 +30,7 @@ static LAYOUT: LazyLock<Layout> = LazyLock::new(|| {
         required(134, "content", "int"),
         required(100, "file_path", "string"),
         required(101, "file_format", "string"),
-        required(102, "partition", &record("r102", &[day])),
+        required(102, "partition", &record("r102", is_partitioned.then_some(day).as_slice())),
         required(103, "record_count", "long"),
         required(104, "file_size_in_bytes", "long"),
         optional(108, "column_sizes", &by_column(117, "long")),
@@ -49,10 +53,10 @@ static LAYOUT: LazyLock<Layout> = LazyLock::new(|| {
         required(2, "data_file", &record("r2", &file)),
     ];
     Layout::new(record("manifest_entry", &entry))
-});
+}
 
-fn file_type() -> &'static Type {
-    let Type::Record(fields) = &LAYOUT.kind else { unreachable!("an entry is a record") };
+fn file_type(layout: &Layout) -> &Type {
+    let Type::Record(fields) = &layout.kind else { unreachable!("an entry is a record") };
     &fields[4].1
 }
 
@@ -121,7 +125,7 @@ impl ContentFile {
         out.null(); // key_metadata
         out.some().array(&file.split_offsets, |out, offset| out.long(*offset));
         out.null(); // equality_ids
-        out.some().long(0); // sort_order_id: unsorted
+        out.optional_long((content == Content::Data).then_some(0)); // sort_order_id: unsorted
         out.null(); // referenced_data_file
         let (rows, bytes) = (file.rows.unsigned_abs(), file.bytes.len() as u64);
         ContentFile { content, path, day: file.day, rows, bytes, encoded: out.0 }
@@ -129,7 +133,7 @@ impl ContentFile {
 
     fn parse(datum: Datum<'_>) -> Result<ContentFile, Malformed> {
         let (file, mut encoded) = (datum.record()?, Writer::default());
-        datum.convert(file_type(), &mut encoded)?;
+        datum.convert(file_type(&LAYOUT), &mut encoded)?;
         let day = file.field(102).record()?.field(DAY_FIELD_ID).optional().map(Datum::long).transpose()?;
         Ok(ContentFile {
             content: match file.field(134).long()? {
@@ -168,7 +172,7 @@ impl ContentFile {
     }
 
     fn fields(&self) -> Option<Record<'_>> {
-        Reader(&self.encoded).record(file_type()).ok()
+        Reader(&self.encoded).record(file_type(&LAYOUT)).ok()
     }
 }
 
@@ -217,8 +221,15 @@ pub struct Context {
     pub spec_fields_json: String,
 }
 
+impl Context {
+    pub(super) fn is_partitioned(&self) -> bool {
+        self.spec_fields_json != "[]"
+    }
+}
+
 /// Returns the file, and its record for the manifest list.
 pub fn write(path: String, entries: &[Entry], context: &Context) -> (Bytes, Manifest) {
+    let layout = if context.is_partitioned() { &*LAYOUT } else { &*UNPARTITIONED_LAYOUT };
     let mut out = Writer::default();
     for entry in entries {
         let is_explicit = entry.status != Status::Added;
@@ -226,7 +237,9 @@ pub fn write(path: String, entries: &[Entry], context: &Context) -> (Bytes, Mani
         out.some().long(entry.snapshot_id);
         out.optional_long(is_explicit.then_some(entry.sequence_number));
         out.optional_long(entry.file_sequence_number.filter(|_| is_explicit));
-        out.0.extend_from_slice(&entry.file.encoded);
+        let file = Reader(&entry.file.encoded).datum(file_type(&LAYOUT));
+        file.and_then(|file| file.convert(file_type(layout), &mut out))
+            .expect("the entry follows our schema");
     }
     let has_deletes = entries.iter().any(|entry| entry.file.content != Content::Data);
     let properties = [
@@ -237,7 +250,7 @@ pub fn write(path: String, entries: &[Entry], context: &Context) -> (Bytes, Mani
         ("format-version", "2"),
         ("content", if has_deletes { "deletes" } else { "data" }),
     ];
-    let file = LAYOUT.write(&properties, entries.len(), &out.0);
+    let file = layout.write(&properties, entries.len(), &out.0);
     let manifest = Manifest::new(&path, file.len(), has_deletes, entries, context);
     (file, manifest)
 }

@@ -78,7 +78,8 @@ impl Manifest {
             out.long(group.map(|entry| entry.file.rows as i64).sum());
         }
         let days = entries.iter().filter_map(|entry| entry.file.day);
-        out.some().array(&[[days.clone().min(), days.max()]], |out, bounds| {
+        let summary = context.is_partitioned().then(|| [days.clone().min(), days.max()]);
+        out.some().array(summary.as_slice(), |out, bounds| {
             out.0.push(entries.iter().any(|entry| entry.file.day.is_none()).into());
             out.some().0.push(0); // contains_nan
             for bound in bounds {

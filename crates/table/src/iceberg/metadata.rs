@@ -72,14 +72,15 @@ pub struct LogEntry {
 pub struct Definition {
     pub schema: Value,
     pub last_column_id: i32,
-    pub timestamp_id: i32,
+    /// The column whose day partitions the table, unless the table is not partitioned.
+    pub timestamp_id: Option<i32>,
     pub properties: Properties,
 }
 
 impl Definition {
     pub fn partition_spec(&self) -> Value {
-        let day = json!({"name": DAY_FIELD_NAME, "transform": "day", "source-id": self.timestamp_id, "field-id": DAY_FIELD_ID});
-        json!({"spec-id": 0, "fields": [day]})
+        let day = |id| json!({"name": DAY_FIELD_NAME, "transform": "day", "source-id": id, "field-id": DAY_FIELD_ID});
+        json!({"spec-id": 0, "fields": Vec::from_iter(self.timestamp_id.map(day))})
     }
 }
 
@@ -104,7 +105,7 @@ impl Metadata {
             last_column_id: definition.last_column_id,
             schemas: vec![definition.schema.clone()],
             partition_specs: vec![definition.partition_spec()],
-            last_partition_id: DAY_FIELD_ID,
+            last_partition_id: DAY_FIELD_ID - i64::from(definition.timestamp_id.is_none()),
             sort_orders: vec![json!({"order-id": 0, "fields": []})],
             properties: definition.properties.clone(),
             current_snapshot_id: Some(-1),

@@ -6,15 +6,16 @@ use super::size_classes::{self, Size};
 use crate::catalog::TableError;
 use crate::commit::planted::Bug;
 use crate::commit::{ATTEMPTS_MAX, Draft, MANIFEST_FILES_MAX, StagedFile, Table};
+use crate::data::DataFile;
 use crate::iceberg::manifest::Status;
 use crate::iceberg::manifest_list::Manifest;
 use crate::iceberg::update::Update;
 
 /// A merged file is built in memory, and can be half as large again.
-const FILE_TARGET: Size = Size { count: u64::MAX, bytes: 48 << 20 };
+pub(super) const FILE_TARGET: Size = Size { count: u64::MAX, bytes: 48 << 20 };
 const MANIFEST_TARGET: Size = Size { count: MANIFEST_FILES_MAX as u64, bytes: 2 << 20 };
 /// A pass begins no further merge after this much input.
-const PASS_BYTES_MAX: u64 = 128 << 20;
+pub(super) const PASS_BYTES_MAX: u64 = 128 << 20;
 const PASS_FILES_MAX: usize = 2000;
 
 /// Small files of one day, by path.
@@ -142,15 +143,24 @@ impl Table {
         let paths = Vec::from_iter(group.files.iter().map(|(path, _)| path.as_str()));
         let merged =
             self.warehouse.format.merge(&*self.store, &paths, group.day, &self.state.columns).await?;
-        let rows: u64 = group.files.iter().map(|(_, size)| size.count).sum();
+        self.write_merged(&merged, group.files.iter().map(|(_, size)| size.count).sum(), paths[0]).await
+    }
+
+    /// `rows` is what the manifests say that the inputs have.
+    pub(super) async fn write_merged(
+        &self,
+        merged: &DataFile,
+        rows: u64,
+        first_input: &str,
+    ) -> Result<StagedFile, TableError> {
         if merged.rows.unsigned_abs() != rows {
             let problem = format!(
-                "{} and the files to merge with it have {} rows instead of {rows}",
-                paths[0], merged.rows
+                "{first_input} and the files to merge with it have {} rows instead of {rows}",
+                merged.rows
             );
             return Err(TableError::paused(problem, "find the affected records with `ottla table verify`"));
         }
-        self.write(&merged).await
+        self.write(merged).await
     }
 
     /// Writes the manifests on top of the current state. Returns `None` if nothing would change, or if an input

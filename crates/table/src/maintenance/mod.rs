@@ -1,9 +1,10 @@
 //! Keeps a table fast and small: the `expiry` of snapshots, the `merge` of files and manifests by their
-//! `size_classes`, and the deletion of `orphans`.
+//! `size_classes`, and the deletion of `orphans`. An upsert table gets a `rewrite` instead of a merge.
 
 mod expiry;
 mod merge;
 mod orphans;
+mod rewrite;
 mod size_classes;
 
 use std::sync::{MutexGuard, PoisonError};
@@ -52,7 +53,10 @@ impl Table {
         let examined = self.state.last_sequence_number;
         let is_daily = before.has_failed || now_ms >= before.daily_pass_ms + DAY_MS;
         let since = if is_daily || before.has_backlog { None } else { Some(before.examined) };
-        let merged = self.merge(since, is_daily.then_some(now_ms / DAY_MS)).await;
+        let merged = match self.state.is_upsert {
+            true => self.rewrite().await,
+            false => self.merge(since, is_daily.then_some(now_ms / DAY_MS)).await,
+        };
         let mut deleted = Ok(());
         if before.has_failed || now_ms >= before.orphans_ms + DAY_MS {
             deleted = self.delete_orphans(now_ms).await;

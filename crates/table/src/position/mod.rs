@@ -15,7 +15,7 @@ mod stored;
 use std::collections::BTreeMap;
 
 pub use self::breaks::{Matches, Successor};
-pub use self::notes::Notes;
+pub use self::notes::{KeyKind, Notes, UpsertNotes};
 pub use self::stored::POSITION;
 use crate::source::Bounds;
 
@@ -134,6 +134,11 @@ impl Position {
     /// Records that a source of schemas has worked for this table.
     pub fn confirm_schema_source(&mut self, checksum: u32) {
         self.notes.schema_source = Some(checksum);
+    }
+
+    /// Records the state of an upsert table at this position.
+    pub fn set_upsert_notes(&mut self, notes: UpsertNotes) {
+        self.notes.upsert = Some(notes);
     }
 
     pub fn end_round(&mut self, bad_rows: u64) {

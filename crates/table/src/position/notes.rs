@@ -27,6 +27,42 @@ pub struct Notes {
     /// By partition, the offset from which the log was read without a break, and the highest timestamp of all
     /// records that became rows.
     pub newest: BTreeMap<i32, (i64, i64)>,
+    /// Only an upsert table has these. Ottla 0.1.3 pauses at them, because it refuses unknown notes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub upsert: Option<UpsertNotes>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct UpsertNotes {
+    /// The number of rows that are not deleted, and the sum of their fingerprints. They show whether the rows
+    /// still belong to the position after another engine has changed the table's history.
+    pub rows: u64,
+    pub fingerprints: u64,
+    /// Every unread tombstone that deletes one of the rows was written after this time.
+    pub complete_ms: i64,
+    /// Whether any record had a key.
+    pub has_keys: bool,
+    /// The first key that is not text decides.
+    pub keys: Option<KeyKind>,
+    pub keyless_records: u64,
+    /// The number of rows that were written without a value for which Debezium had sent its placeholder.
+    pub partial_rows: u64,
+    /// Whether a record has replaced or deleted a row from another partition.
+    pub has_moved_keys: bool,
+    /// Whether a row of one of Debezium's snapshots has replaced a row.
+    pub has_second_snapshot: bool,
+    /// The partition and timestamp of the last truncation of the source table.
+    pub truncated: Option<(i32, i64)>,
+}
+
+/// How an upsert table compares the keys that are not text.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum KeyKind {
+    /// By their values, which are decoded with a registered schema.
+    Decoded,
+    Bytes,
 }
 
 impl Notes {

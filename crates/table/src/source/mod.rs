@@ -5,6 +5,7 @@
 //! so it fails if either has changed. Failed requests are not repeated: the caller checks again first.
 
 mod fetch;
+mod interleaver;
 mod records;
 mod search;
 
@@ -14,10 +15,11 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::join_all;
 use ottla_client_sdk::internals::{self, CollectMap as _};
-use ottla_client_sdk::{Client, Error, ErrorCode, Isolation, Position, Topic, TopicPartition};
+use ottla_client_sdk::{Client, Error, ErrorCode, Isolation, Position, Resource, Topic, TopicPartition};
 use tokio::time::timeout;
 
 use self::fetch::Connections;
+pub(crate) use self::interleaver::{Gap, Interleaver, Queue};
 pub(crate) use self::records::{Cursor, FirstRecord, Flow, SourceRecord, Visitor, checksum};
 use crate::catalog::TableError;
 
@@ -146,6 +148,29 @@ impl Source {
     pub async fn offset(&self, log: Log<'_>, position: Position) -> Result<i64, Error> {
         self.offsets(log.topic, &[log.partition], position, Isolation::Uncommitted).await[&log.partition]
             .clone()
+    }
+
+    /// The topic's `delete.retention.ms`.
+    pub async fn tombstone_retention_ms(&self, topic: &Topic) -> Result<i64, TableError> {
+        let settings = match self
+            .client
+            .admin()
+            .describe_configs(&Resource::Topic(topic.name.to_string()))
+            .await
+        {
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+                return Err(TableError::paused(
+                    "this user may not read the topic's delete.retention.ms, which shows whether compaction \
+                     has removed unread tombstones",
+                    "grant it the DescribeConfigs permission with `ottla acl add`",
+                ));
+            }
+            settings => settings?,
+        };
+        let setting = settings.iter().find(|entry| entry.key == "delete.retention.ms");
+        let retention_ms = setting.and_then(|entry| entry.value.as_deref()?.parse().ok());
+        retention_ms
+            .ok_or_else(|| TableError::retry("the cluster does not report the topic's delete.retention.ms"))
     }
 
     /// Has an entry for each of `partitions`. Each leader has its own timeout, which includes the time that

@@ -15,6 +15,7 @@ pub(crate) struct SourceRecord<'a> {
     pub partition: i32,
     pub offset: i64,
     pub timestamp_ms: i64,
+    pub leader_epoch: Option<i32>,
     pub key: Option<&'a [u8]>,
     pub value: Option<&'a [u8]>,
     pub headers: Vec<(&'a [u8], Option<&'a [u8]>)>,
@@ -157,6 +158,7 @@ impl Fetched {
                         partition: log.partition,
                         offset,
                         timestamp_ms: header.timestamp_of_delta(record.timestamp_delta),
+                        leader_epoch: epoch,
                         key: record.key,
                         value: record.value,
                         headers: record.headers().map(|header| (header.key, header.value)).collect(),
@@ -189,8 +191,15 @@ mod tests {
     #[test]
     fn checksum_input_is_stable() {
         let headers = vec![(&b"h"[..], Some(&b""[..]))];
-        let record =
-            SourceRecord { partition: 3, offset: 4, timestamp_ms: 5, key: None, value: Some(b"v"), headers };
+        let record = SourceRecord {
+            partition: 3,
+            offset: 4,
+            timestamp_ms: 5,
+            leader_epoch: None,
+            key: None,
+            value: Some(b"v"),
+            headers,
+        };
         let mut contents = vec![9];
         record.write_contents(&mut contents);
         assert_eq!(contents, b"\0\0\0\0\0\0\0\x05\xff\xff\xff\xff\0\0\0\x01v\0\0\0\x01h\0\0\0\0");

@@ -28,7 +28,7 @@ pub(super) async fn position_after(
 ) -> Result<Position, TableError> {
     let partial_id = format!("{}{PARTIAL}", broken.id);
     let allows_partial = shared.options.accepted.contains(&partial_id);
-    if !allows_partial && !shared.options.accepted.contains(&broken.id) {
+    if !broken.is_acceptable || !allows_partial && !shared.options.accepted.contains(&broken.id) {
         return Err(broken.pause());
     }
     if let Some((_, error)) = refusal.as_ref().filter(|(id, _)| *id == broken.id) {
@@ -51,7 +51,8 @@ pub(super) async fn position_after(
         scope.unconfirmed.contains(index) || (scope.incomplete.contains(index) && !allows_partial)
     });
     let (mut matches, mut diverged) = (BTreeMap::new(), BTreeMap::new());
-    if !compared.is_empty() {
+    // The last records of an upsert table match, and most of the earlier ones have no row anyway.
+    if !compared.is_empty() && !table.state.is_upsert {
         let _slot = shared.comparisons.acquire().await;
         let mut comparison =
             Comparison::new(&shared.tables.source, &shared.decoding, topic, table, &scope.position);

@@ -9,6 +9,9 @@ mod consent;
 mod replaced;
 mod round;
 mod task;
+mod tombstones;
+mod turn;
+mod upserting;
 mod writer;
 
 use std::collections::{HashMap, HashSet};
@@ -29,6 +32,7 @@ use crate::decoding::Decoding;
 use crate::lag_group::{LagGroup, PUBLISH_INTERVAL};
 use crate::source::{Listing, SourceTopic};
 use crate::tables::Tables;
+use crate::upsert::{IndexMemory, RowChanges};
 
 /// Bounds of the time between two listings of topics, and between two polls of an idle topic.
 const POLL_MIN: Duration = Duration::from_millis(100);
@@ -52,6 +56,9 @@ pub struct Options {
     /// The ids of the breaks that the user has accepted.
     pub accepted: Vec<String>,
     pub recovery: Option<Recovery>,
+    /// Whether tables must have one row for each key.
+    pub is_upsert: bool,
+    pub index_memory: IndexMemory,
     pub group: String,
 }
 
@@ -71,6 +78,9 @@ pub enum EventKind {
     Commit {
         rows: u64,
         bad_rows: u64,
+        /// Only for an upsert table.
+        #[serde(flatten)]
+        changes: Option<RowChanges>,
     },
     Problem {
         paused: bool,
@@ -86,6 +96,8 @@ pub enum EventKind {
     Result {
         rows: u64,
         bad_rows: u64,
+        #[serde(flatten)]
+        changes: Option<RowChanges>,
         complete: bool,
         error: Option<String>,
     },

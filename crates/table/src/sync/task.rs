@@ -82,7 +82,10 @@ impl Task {
         } else {
             !matches!(result, Err(TableError::Retry(_)))
         };
-        shared.emit(Some(&task.topic), EventKind::Result { rows, bad_rows, complete, error });
+        shared.emit(
+            Some(&task.topic),
+            EventKind::Result { rows, bad_rows, changes: task.writer.changes, complete, error },
+        );
         (task.topic, is_success)
     }
 

@@ -1,6 +1,6 @@
 //! Advances one table by one commit at a time. The caller decides when.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,11 +11,16 @@ use tokio::time::Instant;
 
 use super::round::{FETCH_BYTES, Round};
 use super::task::pause_on_panic;
+use super::tombstones::IDLE_COMMIT_MS;
+use super::upserting::Upserting;
 use super::{EventKind, Shared, consent};
 use crate::catalog::TableError;
-use crate::commit::{Outcome, Table};
+use crate::commit::{Opening, Outcome, Table};
 use crate::continuity::{Survey, check_complete, is_same_topic};
+use crate::position::{Position, UpsertNotes};
 use crate::source::SourceTopic;
+use crate::upsert::RowChanges;
+use crate::warnings;
 
 /// An idle table is reloaded this often, to notice a rollback or another writer.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
@@ -45,6 +50,15 @@ pub(super) struct TableWriter {
     ends: BTreeMap<i32, i64>,
     /// The partition with which the next round begins, so that a backlog starves none.
     next_partition: i32,
+    /// When the first of those ends was requested.
+    started_ms: i64,
+    /// Only for an upsert table.
+    upserting: Option<Box<Upserting>>,
+    /// The position that this writer has last seen or committed.
+    known: Option<Position>,
+    /// The subjects of the warnings that were printed.
+    warned: BTreeSet<String>,
+    pub changes: Option<RowChanges>,
     pub rows: u64,
     pub bad_rows: u64,
     /// The average size of the records in the last commit.
@@ -54,6 +68,11 @@ pub(super) struct TableWriter {
 impl TableWriter {
     pub fn new(shared: Arc<Shared>) -> TableWriter {
         TableWriter {
+            started_ms: shared.tables.warehouse.host.now_ms(),
+            upserting: None,
+            known: None,
+            warned: BTreeSet::new(),
+            changes: None,
             shared,
             table: None,
             loaded_at: None,
@@ -107,9 +126,18 @@ impl TableWriter {
         if self.loaded_at.is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL) {
             self.load(name).boxed().await?;
         }
-        if self.is_checked && !shared.options.is_once && self.lag(&topic).await == Some(0) {
+        let surveyed_ms = if shared.options.is_once { self.started_ms } else { self.now_ms() };
+        if self.is_checked
+            && !shared.options.is_once
+            && self.lag(&topic).await == Some(0)
+            && self.rests(surveyed_ms)
+        {
             return Ok(Step::default());
         }
+        let _no_rewrites = match self.upserting {
+            Some(_) => Some(self.table().exclude_rewrites().boxed().await?),
+            None => None,
+        };
         let state = self.table().state();
         let source = &shared.tables.source;
         let bounds = source.bounds(&topic.metadata).await;
@@ -133,7 +161,11 @@ impl TableWriter {
         let unread = self.unread(&topic, &survey);
         let mut round = Round::new(self.table(), survey.position, unread);
         round.error = survey.error;
-        round.read(&shared, &topic, self.table()).boxed().await;
+        if self.upserting.is_some() {
+            self.read_changes(&topic, &mut round, surveyed_ms).boxed().await?;
+        } else {
+            round.read(&shared, &topic, self.table(), None).boxed().await;
+        }
         self.next_partition = round.remaining.front().map_or(0, |(partition, _)| *partition);
         if state.position.as_ref() == Some(&round.append.position) {
             if round.error.is_some() {
@@ -146,6 +178,59 @@ impl TableWriter {
             });
         }
         self.commit(name, round).await
+    }
+
+    async fn read_changes(
+        &mut self,
+        topic: &SourceTopic,
+        round: &mut Round,
+        surveyed_ms: i64,
+    ) -> Result<(), TableError> {
+        // The latest record of any key may be in a partition that is unavailable.
+        round.error.clone().map_or(Ok(()), Err)?;
+        self.notice_other_writers();
+        let (Some(upserting), Some(table)) = (&mut self.upserting, &self.table) else {
+            unreachable!("the table has been loaded, and is an upsert table")
+        };
+        let stored = round.append.position.notes().upsert.clone().unwrap_or_default();
+        upserting.tombstones.begin_round(stored.complete_ms, stored.rows > 0, surveyed_ms);
+        if !round.remaining.is_empty() {
+            upserting.upserter.load(table).await?;
+            round.read(&self.shared, topic, table, Some(upserting)).await;
+        }
+        if round.remaining.is_empty() && round.error.is_none() {
+            upserting.tombstones.caught_up(surveyed_ms);
+        }
+        let (position, complete_ms) = (&mut round.append.position, upserting.tombstones.complete_ms());
+        if round.append.base.position.as_ref() != Some(position)
+            || complete_ms - stored.complete_ms >= IDLE_COMMIT_MS
+        {
+            let notes = position.notes().upsert.clone().unwrap_or_default();
+            position.set_upsert_notes(UpsertNotes { complete_ms, ..notes });
+        }
+        Ok(())
+    }
+
+    /// Notes that the table has no lag. Returns false if it must commit nevertheless.
+    fn rests(&mut self, surveyed_ms: i64) -> bool {
+        self.notice_other_writers();
+        let (Some(upserting), Some(position)) = (&mut self.upserting, &self.known) else { return true };
+        upserting.tombstones.caught_up(surveyed_ms);
+        position.notes().upsert.as_ref().is_none_or(|notes| surveyed_ms - notes.complete_ms < IDLE_COMMIT_MS)
+    }
+
+    /// What this writer knows about tombstones applies only to its own position, and not after a rollback.
+    fn notice_other_writers(&mut self) {
+        if let (Some(upserting), Some(table)) = (&mut self.upserting, &self.table)
+            && self.known != table.state.position
+        {
+            upserting.tombstones.forget();
+            self.known.clone_from(&table.state.position);
+        }
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.shared.tables.warehouse.host.now_ms()
     }
 
     fn table(&mut self) -> &mut Table {
@@ -166,7 +251,13 @@ impl TableWriter {
                         .to_owned(),
                 });
             }
-            self.table = Some(Table::open(warehouse, &name, topic, self.shared.options.recovery).await?);
+            let options = &self.shared.options;
+            let opening = Opening { recovery: options.recovery, is_upsert: options.is_upsert };
+            let table = self.table.insert(Table::open(warehouse, &name, topic, opening).await?);
+            if table.state.is_upsert {
+                self.upserting = Some(Box::new(Upserting::new(options.index_memory.clone())));
+                self.changes = Some(RowChanges::default());
+            }
         }
         self.loaded_at = Some(Instant::now());
         Ok(())
@@ -203,6 +294,8 @@ impl TableWriter {
         let has_more = match outcome {
             Ok(Outcome::Committed) => {
                 self.count(topic, &round);
+                self.warn(topic, &round);
+                self.known = self.upserting.as_ref().map(|_| round.append.position.clone());
                 !round.remaining.is_empty()
             }
             Ok(Outcome::Superseded) => true,
@@ -231,9 +324,23 @@ impl TableWriter {
         }
         self.rows += rows;
         self.bad_rows += bad_rows;
-        if let Some(average) = (round.record_bytes as u64).checked_div(rows) {
-            self.record_bytes = average;
-            self.shared.emit(Some(topic), EventKind::Commit { rows, bad_rows });
+        self.record_bytes = (round.record_bytes as u64).checked_div(rows).unwrap_or(self.record_bytes);
+        let changes = self.changes.as_mut().map(|total| {
+            *total += round.changes;
+            round.changes
+        });
+        if rows > 0 || round.changes.deleted > 0 {
+            self.shared.emit(Some(topic), EventKind::Commit { rows, bad_rows, changes });
+        }
+    }
+
+    /// Prints the warnings that a commit has caused, each once in a run.
+    fn warn(&mut self, topic: &str, round: &Round) {
+        let before = warnings::of(&round.append.base);
+        for warning in warnings::of(&self.table().state) {
+            if !before.contains(&warning) && self.warned.insert(warning.subject) {
+                self.shared.note(topic, warning.text);
+            }
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::source::{Bounds, Cursor, Flow, Log, Source, SourceRecord, SourceTopic
 /// 96 MiB of row digests.
 const WINDOW_ROWS: usize = 2 << 20;
 const FETCH_BYTES: usize = 2 << 20;
-const EXAMPLES_MAX: usize = 10;
+pub(super) const EXAMPLES_MAX: usize = 10;
 
 #[derive(Debug, Default, Serialize)]
 pub struct Counts {
@@ -37,8 +37,18 @@ pub struct Counts {
     pub not_retained: u64,
     /// Rows whose value could not be compared.
     pub undecodable: u64,
+    /// The matching rows of an upsert table that have a `kafka_error`, and so differ from the source's.
+    pub incomplete: u64,
     /// The first differences.
     pub examples: Vec<String>,
+}
+
+impl Counts {
+    pub(super) fn example(&mut self, topic: &SourceTopic, (partition, offset): (i32, i64), text: &str) {
+        if self.examples.len() < EXAMPLES_MAX {
+            self.examples.push(format!("offset {offset} of {}: {text}", topic.log(partition)));
+        }
+    }
 }
 
 pub(crate) struct Comparison<'a> {
@@ -69,7 +79,7 @@ impl<'a> Comparison<'a> {
     ) -> Comparison<'a> {
         Comparison {
             source,
-            resolver: decoding.resolver(topic.name()),
+            resolver: decoding.resolver(topic.name(), &table.state),
             topic,
             position,
             verifier: Verifier::new(table.state().columns.clone()),
@@ -141,32 +151,10 @@ impl<'a> Comparison<'a> {
             })
     }
 
-    /// Follows leader changes and retention, because a comparison may take hours.
     async fn read_records(&mut self, offsets: Range<i64>) -> Result<(), TableError> {
-        let (source, topic, mut cursor) = (self.source, self.topic, Cursor::new(offsets));
-        let mut attempts = None;
+        let mut cursor = Cursor::new(offsets);
         while !cursor.is_at_end() {
-            let current = internals::cached_topic(&source.client, topic.name());
-            let current = current.filter(|current| current.id == topic.metadata.id);
-            let log = Log { topic: current.as_deref().unwrap_or(&topic.metadata), partition: self.partition };
-            match source.fetch(log, cursor.next, FETCH_BYTES).await {
-                Ok(fetched) => {
-                    attempts = None;
-                    fetched.visit(log, &mut cursor, self).await?;
-                }
-                Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
-                    let start = source.offset(log, LogPosition::Beginning).await?;
-                    cursor.next = Some(start).filter(|start| *start > cursor.next).ok_or(error)?;
-                }
-                Err(error) => {
-                    let limit = internals::time_limits(&source.client).call_max;
-                    attempts
-                        .get_or_insert_with(|| Attempts::new(format!("reading {log}"), limit))
-                        .pause(error)
-                        .await?;
-                    internals::refresh(&source.client, std::slice::from_ref(&topic.metadata.name)).await?;
-                }
-            }
+            fetch_patiently(self.source, self.topic, self.partition, &mut cursor, FETCH_BYTES, self).await?;
         }
         Ok(())
     }
@@ -191,7 +179,11 @@ impl<'a> Comparison<'a> {
                 self.counts.not_retained += count;
             } else if is_hidden || at.is_none_or(|at| !(at.first_offset..at.next_offset).contains(&offset)) {
                 self.counts.unexpected += count;
-                self.example((partition, offset), "the row belongs to no committed record that was read");
+                self.counts.example(
+                    self.topic,
+                    (partition, offset),
+                    "the row belongs to no committed record that was read",
+                );
             } else {
                 self.counts.not_retained += 1;
                 self.count_duplicates((partition, offset), count);
@@ -202,13 +194,7 @@ impl<'a> Comparison<'a> {
     fn count_duplicates(&mut self, place: (i32, i64), rows: u64) {
         if rows > 1 {
             self.counts.duplicate += rows - 1;
-            self.example(place, &format!("the record has {rows} rows"));
-        }
-    }
-
-    fn example(&mut self, (partition, offset): (i32, i64), text: &str) {
-        if self.counts.examples.len() < EXAMPLES_MAX {
-            self.counts.examples.push(format!("offset {offset} of {}: {text}", self.topic.log(partition)));
+            self.counts.example(self.topic, place, &format!("the record has {rows} rows"));
         }
     }
 }
@@ -251,10 +237,10 @@ impl Visitor for Comparison<'_> {
             self.counts.undecodable += 1;
         } else if others > 0 {
             self.counts.altered += 1;
-            self.example(place, &format!("the row differs in {difference}"));
+            self.counts.example(self.topic, place, &format!("the row differs in {difference}"));
         } else {
             self.counts.missing += 1;
-            self.example(place, "the record has no row");
+            self.counts.example(self.topic, place, "the record has no row");
         }
         self.count_duplicates(place, same + undecodable + others);
         Ok(Flow::Continue)
@@ -263,5 +249,38 @@ impl Visitor for Comparison<'_> {
     fn hidden(&mut self, offsets: Range<i64>) {
         self.count_rows_without_record(Some(offsets.start), false);
         self.count_rows_without_record(Some(offsets.end), true);
+    }
+}
+
+/// Advances the cursor by one fetch. It follows leader changes and retention, because a comparison may take hours.
+pub(super) async fn fetch_patiently(
+    source: &Source,
+    topic: &SourceTopic,
+    partition: i32,
+    cursor: &mut Cursor,
+    bytes: usize,
+    visitor: &mut impl Visitor,
+) -> Result<(), TableError> {
+    let mut attempts = None;
+    loop {
+        let current = internals::cached_topic(&source.client, topic.name());
+        let current = current.filter(|current| current.id == topic.metadata.id);
+        let log = Log { topic: current.as_deref().unwrap_or(&topic.metadata), partition };
+        match source.fetch(log, cursor.next, bytes).await {
+            Ok(fetched) => return fetched.visit(log, cursor, visitor).await,
+            Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
+                let start = source.offset(log, LogPosition::Beginning).await?;
+                cursor.next = Some(start).filter(|start| *start > cursor.next).ok_or(error)?;
+                return Ok(());
+            }
+            Err(error) => {
+                let limit = internals::time_limits(&source.client).call_max;
+                attempts
+                    .get_or_insert_with(|| Attempts::new(format!("reading {log}"), limit))
+                    .pause(error)
+                    .await?;
+                internals::refresh(&source.client, std::slice::from_ref(&topic.metadata.name)).await?;
+            }
+        }
     }
 }

@@ -2,6 +2,7 @@
 //! running writer does not affect the result.
 
 pub(crate) mod comparison;
+mod current;
 pub(crate) mod window;
 
 use futures_util::future::BoxFuture;
@@ -10,12 +11,14 @@ use serde::Serialize;
 
 use self::comparison::Comparison;
 pub use self::comparison::Counts;
+use self::current::CurrentRows;
 use crate::catalog::TableError;
 use crate::commit::Table;
 use crate::continuity::{BreakKind, Survey, check_complete};
 use crate::decoding::Decoding;
 use crate::source::SourceTopic;
 use crate::tables::Tables;
+use crate::warnings;
 
 /// The field names are those of the command's JSON output.
 #[derive(Debug, Default, Serialize)]
@@ -86,9 +89,20 @@ async fn compare(
     })?;
     let bounds = tables.source.bounds(&topic.metadata).await;
     let survey = Survey::take(&tables.source, topic, &table.state(), bounds, true).await;
-    let mut comparison = Comparison::new(&tables.source, decoding, topic, &table, &survey.position);
-    let compared = comparison.run(&table, &survey.bounds).await;
-    result.counts = comparison.counts;
+    let (source, position, bounds) = (&tables.source, &survey.position, &survey.bounds);
+    let compared = if !table.state.is_upsert {
+        let mut comparison = Comparison::new(source, decoding, topic, &table, position);
+        let compared = comparison.run(&table, bounds).await;
+        result.counts = comparison.counts;
+        compared
+    } else if survey.error.is_none() {
+        CurrentRows { source, decoding, topic, table: &table, position, bounds }
+            .compare(&mut result.counts)
+            .await
+    } else {
+        // The latest record of any key may be in the partition that is unavailable.
+        Ok(())
+    };
     let mut earlier_offsets = 0;
     if survey.broken.as_ref().is_none_or(|broken| broken.kind == BreakKind::Gap) {
         for (index, bounds) in &survey.bounds {
@@ -111,6 +125,13 @@ async fn compare(
     ] {
         result.notes.extend((count > 0).then(|| format!("not compared: {} {reason}", counted(count, noun))));
     }
+    if result.counts.incomplete > 0 {
+        let rows = counted(result.counts.incomplete, "row");
+        result
+            .notes
+            .push(format!("incomplete: {rows} with a kafka_error, which lack some or all of their values"));
+    }
+    result.notes.extend(warnings::of(&table.state).into_iter().map(|warning| warning.text));
     compared?;
     survey.error.or(survey.broken.map(|broken| broken.pause())).map_or(Ok(()), Err)
 }

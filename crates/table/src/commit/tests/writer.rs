@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker};
 use super::world::{START_DAY, World, encode};
 use crate::catalog::TableError;
 use crate::columns::{Change, Field, Primitive, Type};
-use crate::commit::{Append, Outcome, Recovery, Table};
+use crate::commit::{Append, Opening, Outcome, Recovery, Table};
 use crate::position::{Advance, ReadRecords};
 use crate::source::Bounds;
 
@@ -35,7 +35,7 @@ pub fn column_name(partition: i64, offset: i64) -> Option<String> {
 }
 
 pub async fn open(world: &Arc<World>, recovery: Option<Recovery>) -> Result<Table, TableError> {
-    Table::open(&world.warehouse(), "orders", "orders", recovery).await
+    Table::open(&world.warehouse(), "orders", "orders", Opening { recovery, is_upsert: false }).await
 }
 
 /// Writes the next records of one partition. Returns `None` if the table has all records.

@@ -166,7 +166,7 @@ fn position_deletes_are_read_by_their_reserved_ids() {
     file.batch.columns[1].push_bytes(b"a.parquet");
     file.batch.end_rows(1);
     let (bytes, mut found) = (file.finish(None).unwrap().bytes, Vec::new());
-    let mut collect = |path: &str, position: i64| found.push(format!("{path}:{position}"));
+    let mut collect = |path: &[u8], position: i64| found.push(format!("{}:{position}", path.escape_ascii()));
     assert!(read_position_deletes(bytes.slice(..bytes.len() - 1), &mut collect).is_err());
     read_position_deletes(bytes, &mut collect).unwrap();
     assert_eq!(found, ["a.parquet:7"]);

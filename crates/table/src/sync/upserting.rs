@@ -1,0 +1,132 @@
+//! The part of a turn that differs for an upsert table: the order in which it reads, and what a record does.
+
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
+
+use tokio::time::Instant;
+
+use super::round::FETCH_BYTES;
+use super::tombstones::TombstoneWatch;
+use super::turn::{TURN_MAX, Turn};
+use crate::catalog::TableError;
+use crate::position::{Advance, ReadRecords};
+use crate::source::{Interleaver, Queue, SourceRecord, checksum};
+use crate::upsert::{Change, IndexMemory, Upserter};
+
+/// What the writer of an upsert table keeps between commits.
+pub(super) struct Upserting {
+    pub upserter: Upserter,
+    pub tombstones: TombstoneWatch,
+}
+
+impl Upserting {
+    pub fn new(memory: IndexMemory) -> Upserting {
+        Upserting { upserter: Upserter::new(memory), tombstones: TombstoneWatch::default() }
+    }
+}
+
+impl Turn<'_> {
+    /// Reads all partitions in the order of their timestamps. If one fails, the others must wait for it.
+    pub async fn read_changes(
+        &mut self,
+        upserting: &mut Upserting,
+        remaining: &mut VecDeque<(i32, i64)>,
+        error: &mut Option<TableError>,
+    ) {
+        upserting.upserter.begin_file(self.position.notes().upsert.clone().unwrap_or_default());
+        let next_offset = |turn: &Turn<'_>, index: i32| turn.position.partitions()[&index].next_offset;
+        let mut records =
+            Interleaver::new(remaining.iter().map(|&(index, end)| (index, next_offset(self, index)..end)));
+        let read = self.apply_all(upserting, &mut records).await;
+        for (index, cursor) in records.drained() {
+            self.pass(
+                index,
+                Advance { next_offset: cursor.next, leader_epoch: cursor.leader_epoch, records: None },
+            );
+        }
+        remaining.retain(|&(index, end)| read.is_ok() && next_offset(self, index) < end);
+        *error = read.err().or(error.take());
+        self.failure = self.failure.take().or(upserting.upserter.check_memory().err());
+
+        // Debezium writes no keys for a source table without a primary key. The table would simply stay empty.
+        let notes = upserting.upserter.notes();
+        if notes.keyless_records > 0 && !notes.has_keys {
+            let remedy = "--upsert requires keys; without it, start a new table with --table NAME";
+            self.failure.get_or_insert(TableError::paused("none of the records has a key", remedy));
+        }
+    }
+
+    async fn apply_all(
+        &mut self,
+        upserting: &mut Upserting,
+        records: &mut Interleaver,
+    ) -> Result<(), TableError> {
+        let (fetch_bytes, mut has_begun) = (records.fetch_bytes(), false);
+        self.other_bytes = records.memory();
+        while !self.is_over() {
+            while let Some(queue) = records.starving() {
+                self.fill(upserting, queue, fetch_bytes).await?;
+            }
+            // The first fetches of many partitions must leave time to use them.
+            if !std::mem::replace(&mut has_begun, true) {
+                self.deadline = Instant::now() + TURN_MAX;
+            }
+            let Some(record) = records.peek() else { break };
+            self.apply(&mut upserting.upserter, &record, records).await?;
+            self.count(&record, upserting.upserter.memory()).await;
+            let SourceRecord { partition, offset, timestamp_ms, leader_epoch, .. } = record;
+            let last_checksum = checksum(&self.last_contents);
+            let read = Some(ReadRecords { last_offset: offset, last_checksum, newest_ms: timestamp_ms });
+            self.pass(partition, Advance { next_offset: offset + 1, leader_epoch, records: read });
+            records.pop();
+        }
+        Ok(())
+    }
+
+    async fn fill(
+        &mut self,
+        upserting: &mut Upserting,
+        queue: &mut Queue,
+        bytes: usize,
+    ) -> Result<(), TableError> {
+        upserting.upserter.check_memory().map_err(|error| self.failure.insert(error).clone())?;
+        let (source, log, held) =
+            (&self.shared.tables.source, self.topic.log(queue.partition), self.held_bytes());
+        let fetch = Box::pin(source.fetch(log, queue.cursor.next, bytes.min(FETCH_BYTES)));
+        let visited =
+            self.slot.wait(held, fetch).await?.visit(log, &mut queue.cursor, &mut queue.buffer).await;
+        if let Some(gap) = queue.gap() {
+            let newest_ms =
+                self.position.notes().newest.get(&queue.partition).map(|(_, newest_ms)| *newest_ms);
+            let now_ms = self.shared.tables.warehouse.host.now_ms();
+            let check = Box::pin(upserting.tombstones.check(source, log, gap, newest_ms, now_ms));
+            self.slot.wait(held, check).await?;
+            queue.accept_gap();
+        }
+        visited
+    }
+
+    async fn apply(
+        &mut self,
+        upserter: &mut Upserter,
+        record: &SourceRecord<'_>,
+        records: &Interleaver,
+    ) -> Result<(), TableError> {
+        let held = self.held_bytes();
+        let resolved = self.slot.wait(held, self.resolver.resolve(record)).await?;
+        let is_concurrent = || {
+            let mut others =
+                self.position.notes().newest.iter().filter(|(index, _)| **index != record.partition);
+            records.is_tied() || others.any(|(_, (_, newest_ms))| *newest_ms >= record.timestamp_ms)
+        };
+        let pushed = Change::with(&resolved, upserter.notes().keys, |change| {
+            let has_row = upserter.apply(&change, is_concurrent)?;
+            Ok::<_, TableError>(has_row.then(|| self.writer.push_decoded(&change.record, &change.body)))
+        })?;
+        pushed.map_or(Ok(()), |pushed| self.count_row(record, &resolved, pushed))
+    }
+
+    fn pass(&mut self, partition: i32, advance: Advance) {
+        self.shared.progress.read.fetch_add(self.position.advance(partition, advance), Ordering::Relaxed);
+    }
+}

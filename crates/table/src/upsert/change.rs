@@ -1,0 +1,83 @@
+//! A record as a change of its key's row.
+
+use ottla_admin::changes::{self, Effect};
+use ottla_admin::schemas::View;
+use ottla_schema::typed::Value;
+
+use crate::data::{Body, Key, Record};
+use crate::decoding::Resolved;
+use crate::position::KeyKind;
+
+pub(crate) struct Change<'a> {
+    pub effect: Effect,
+    pub record: Record<'a>,
+    /// The row, without Debezium's envelope.
+    pub body: Body<'a>,
+    /// `None` if the key is text, which suits tables of either kind.
+    pub key_kind: Option<KeyKind>,
+    /// Whether the row lacks a value for which Debezium has sent its placeholder.
+    pub is_partial: bool,
+}
+
+impl Change<'_> {
+    /// `keys` is the kind of the table's keys.
+    pub fn with<T>(resolved: &Resolved<'_>, keys: Option<KeyKind>, take: impl FnOnce(Change<'_>) -> T) -> T {
+        let is_envelope = resolved.key.is_connect();
+        let decoded_key = match &resolved.key {
+            // A binary number can look like a key with a schema id, and even match that schema.
+            View::Typed(typed) if is_envelope || keys != Some(KeyKind::Bytes) => typed.value().ok(),
+            _ => None,
+        };
+        let key_text = decoded_key.as_ref().map(changes::key_text);
+        let mut record = resolved.record(key_text.as_deref());
+        if decoded_key.as_ref().is_some_and(Value::is_null) {
+            (record.key, record.key_json) = (None, None);
+        }
+        let key_kind = match (record.stored_key(), &resolved.key) {
+            (Some(Key::Binary(_)), _) | (Some(_), View::Undecodable(_)) => Some(KeyKind::Bytes),
+            _ => (record.key_json.is_some() && !is_envelope).then_some(KeyKind::Decoded),
+        };
+        let (effect, mut body) = unwrap(record.decode());
+        let effect = resolved.plain_effect.filter(|it| *it != Effect::Write).unwrap_or(effect);
+        let is_partial = remove_placeholders(&mut body);
+        take(Change { effect, record, body, key_kind, is_partial })
+    }
+}
+
+fn unwrap(body: Body<'_>) -> (Effect, Body<'_>) {
+    match body {
+        Body::Tombstone => (Effect::Delete, body),
+        Body::Plain(_) | Body::Undecodable(_) => (Effect::Write, body),
+        Body::Typed { reader, root, value, has_unknown_fields, flaw } => match changes::of_value(root, value)
+        {
+            Ok((effect, value)) => {
+                let root = changes::row_type(root).unwrap_or(root);
+                (effect, Body::Typed { reader, root, value, has_unknown_fields, flaw })
+            }
+            Err(reason) => (Effect::Write, Body::Undecodable(reason)),
+        },
+    }
+}
+
+/// Returns whether the row has a placeholder. In a typed column, a query would take it for the value.
+fn remove_placeholders(body: &mut Body<'_>) -> bool {
+    match body {
+        Body::Typed { value: Value::Record(row), flaw, .. } => {
+            let mut names = Vec::new();
+            for (field, value) in row.kind.fields.iter().zip(&mut row.values) {
+                if changes::is_unavailable(value) {
+                    *value = Value::Null;
+                    names.push(field.name.as_str());
+                }
+            }
+            if !names.is_empty() {
+                *flaw = Some(format!("Debezium has not sent the unchanged value of {}", names.join(", ")));
+            }
+            !names.is_empty()
+        }
+        Body::Plain(value) => {
+            str::from_utf8(value).is_ok_and(|text| text.contains(changes::UNAVAILABLE_VALUE))
+        }
+        Body::Typed { .. } | Body::Tombstone | Body::Undecodable(_) => false,
+    }
+}

@@ -1,0 +1,167 @@
+//! Applies changes to the index, and collects the rows to delete.
+
+use std::ops::AddAssign;
+
+use ottla_admin::changes::Effect;
+use serde::Serialize;
+
+use super::index::{Entry, Index};
+use super::{Change, IndexMemory, NEW_TABLE, loading};
+use crate::catalog::TableError;
+use crate::commit::Table;
+use crate::data::{DataError, DataFile, write_position_deletes};
+use crate::position::{KeyKind, UpsertNotes};
+
+/// The field names are those of the command's JSON output.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+pub struct RowChanges {
+    pub inserted: u64,
+    pub updated: u64,
+    pub deleted: u64,
+}
+
+impl AddAssign for RowChanges {
+    fn add_assign(&mut self, other: RowChanges) {
+        self.inserted += other.inserted;
+        self.updated += other.updated;
+        self.deleted += other.deleted;
+    }
+}
+
+/// A writer calls `load` before each round. For each data file, it then calls `begin_file`, `apply` for the
+/// records, and `end_file`. The index is ahead of the table from then on. If the commit fails, the next `load`
+/// finds the difference.
+pub(crate) struct Upserter {
+    index: Index,
+    /// The rows that were deleted since `begin_file`.
+    deleted: Vec<Entry>,
+    notes: UpsertNotes,
+    changes: RowChanges,
+    /// Loading the index again would only exceed the limit again.
+    out_of_memory: Option<TableError>,
+}
+
+/// What must be committed together with a data file.
+pub(crate) struct Deletions {
+    pub file: Option<DataFile>,
+    pub notes: UpsertNotes,
+    pub changes: RowChanges,
+}
+
+impl Upserter {
+    pub fn new(memory: IndexMemory) -> Upserter {
+        Upserter {
+            index: Index::new(memory),
+            deleted: Vec::new(),
+            notes: UpsertNotes::default(),
+            changes: RowChanges::default(),
+            out_of_memory: None,
+        }
+    }
+
+    pub async fn load(&mut self, table: &Table) -> Result<(), TableError> {
+        self.out_of_memory.clone().map_or(Ok(()), Err)?;
+        let loaded = loading::load(&mut self.index, table).await;
+        if self.index.is_over_limit() {
+            self.out_of_memory = loaded.clone().err();
+            self.index.clear();
+        }
+        loaded
+    }
+
+    pub fn begin_file(&mut self, notes: UpsertNotes) {
+        self.index.begin_file();
+        (self.deleted, self.notes, self.changes) = (Vec::new(), notes, RowChanges::default());
+    }
+
+    pub fn notes(&self) -> &UpsertNotes {
+        &self.notes
+    }
+
+    /// The bytes that the deleted rows occupy until `end_file`.
+    pub fn memory(&self) -> usize {
+        self.deleted.capacity() * size_of::<Entry>()
+    }
+
+    /// Fails if the index has outgrown its limit. The changes since `begin_file` must then be discarded.
+    pub fn check_memory(&mut self) -> Result<(), TableError> {
+        self.index.charge_memory().inspect_err(|error| {
+            self.out_of_memory = Some(error.clone());
+            self.index.clear();
+        })
+    }
+
+    /// Returns whether the caller must append the change's row to the file. After an error, nothing has changed.
+    ///
+    /// `is_concurrent` tells whether another partition has a record that is neither clearly earlier nor later.
+    pub fn apply(
+        &mut self,
+        change: &Change<'_>,
+        is_concurrent: impl Fn() -> bool,
+    ) -> Result<bool, TableError> {
+        let (record, notes) = (&change.record, &mut self.notes);
+        let place = || format!("the record at offset {} of partition {}", record.offset, record.partition);
+        let is_truncate = change.effect == Effect::Truncate;
+        let precedes_truncate = notes.truncated.is_some_and(|(partition, timestamp_ms)| {
+            partition != record.partition && record.timestamp_ms <= timestamp_ms
+        });
+        if precedes_truncate || (is_truncate && is_concurrent()) {
+            return Err(TableError::paused(
+                format!(
+                    "the source table was truncated, and the timestamps do not show whether {} came before \
+                     or after {}",
+                    place(),
+                    if is_truncate { "the records in other partitions" } else { "that" }
+                ),
+                &format!(
+                    "take a snapshot of the source into an empty topic with one partition, and {NEW_TABLE}"
+                ),
+            ));
+        }
+        if is_truncate {
+            notes.truncated = Some((record.partition, record.timestamp_ms));
+            let before = self.deleted.len();
+            self.deleted.extend(self.index.remove_all());
+            self.changes.deleted += (self.deleted.len() - before) as u64;
+            return Ok(false);
+        }
+        let Some(key) = record.stored_key() else {
+            notes.keyless_records += 1;
+            return Ok(false);
+        };
+        if (notes.keys, change.key_kind) == (Some(KeyKind::Decoded), Some(KeyKind::Bytes)) {
+            return Err(TableError::paused(
+                format!("the key of {} cannot be decoded, unlike the earlier keys", place()),
+                &format!("restore its schema or correct --registry; if the keys have changed, {NEW_TABLE}"),
+            ));
+        }
+        (notes.keys, notes.has_keys) = (notes.keys.or(change.key_kind), true);
+        let has_row = change.effect != Effect::Delete;
+        let previous = match has_row {
+            true => self.index.add_row(key, record.partition, record.offset),
+            false => self.index.remove(key),
+        };
+        match (has_row, previous) {
+            (true, None) => self.changes.inserted += 1,
+            (true, Some(_)) => self.changes.updated += 1,
+            (false, Some(_)) => self.changes.deleted += 1,
+            (false, None) => {}
+        }
+        notes.partial_rows += u64::from(has_row && change.is_partial);
+        notes.has_moved_keys |= previous.is_some_and(|row| !row.is_from(record.partition));
+        notes.has_second_snapshot |= previous.is_some() && change.effect == Effect::Snapshot;
+        self.deleted.extend(previous);
+        Ok(has_row)
+    }
+
+    /// `written` has the path and the number of rows of the data file, unless it would be empty.
+    pub fn end_file(&mut self, written: Option<(&str, u64)>) -> Result<Deletions, DataError> {
+        let ((path, rows), file) = (written.unwrap_or_default(), self.index.last_file());
+        assert_eq!(u64::from(file.rows), rows, "the index has counted each row of the file");
+        path.clone_into(&mut file.path);
+        let positions = self.index.locate(std::mem::take(&mut self.deleted));
+        let file = (!positions.is_empty()).then(|| write_position_deletes(&positions)).transpose()?;
+        (self.notes.rows, self.notes.fingerprints) = (self.index.keys() as u64, self.index.fingerprints());
+        Ok(Deletions { file, notes: self.notes.clone(), changes: self.changes })
+    }
+}

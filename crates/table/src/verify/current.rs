@@ -1,0 +1,211 @@
+//! Compares an upsert table with the latest record of each key.
+//!
+//! The keys are divided into groups that fit into memory. For each group, the rows are loaded, and then all
+//! records are read in the writer's order.
+
+use std::collections::{BTreeMap, HashMap};
+
+use ottla_admin::changes::Effect;
+
+use super::comparison::{Counts, EXAMPLES_MAX, fetch_patiently};
+use crate::catalog::TableError;
+use crate::commit::{LiveFile, Table};
+use crate::data::{Row, Verdict, Verifier, read_keys};
+use crate::decoding::Decoding;
+use crate::position::Position;
+use crate::source::{Bounds, Interleaver, Source, SourceTopic};
+use crate::upsert::{Change, KeyHash, KeyHasher};
+
+/// The number of rows in a group. Its hash table needs about 200 MiB.
+const GROUP_ROWS: u64 = 1_700_000;
+
+type Place = (i32, i64);
+
+struct KeyState {
+    row: Option<Row>,
+    finding: Finding,
+}
+
+/// What the records so far say about a key.
+#[derive(Clone, Copy)]
+enum Finding {
+    /// The row's record has not been read.
+    Unread,
+    Same,
+    Unverifiable,
+    Altered,
+    /// The latest record is not the row's.
+    Written(Place),
+    Deleted(Place),
+}
+
+pub(super) struct CurrentRows<'a> {
+    pub source: &'a Source,
+    pub decoding: &'a Decoding,
+    pub topic: &'a SourceTopic,
+    pub table: &'a Table,
+    pub position: &'a Position,
+    pub bounds: &'a BTreeMap<i32, Bounds>,
+}
+
+struct Group {
+    number: usize,
+    count: usize,
+    hasher: KeyHasher,
+    keys: HashMap<KeyHash, KeyState>,
+    verifier: Verifier,
+}
+
+impl CurrentRows<'_> {
+    pub async fn compare(&self, counts: &mut Counts) -> Result<(), TableError> {
+        let (files, mut rows) = (self.table.scan().await?, 0);
+        for file in &files {
+            rows += self.table.count_rows(file).await?;
+        }
+        let (count, verifier) =
+            (rows.div_ceil(GROUP_ROWS).max(1), Verifier::new(self.table.state.columns.clone()));
+        let (hasher, keys) = (KeyHasher::default(), HashMap::new());
+        let mut group = Group { number: 0, count: count as usize, hasher, keys, verifier };
+        while group.number < group.count {
+            for file in &files {
+                self.add_rows(&mut group, file, counts).await?;
+            }
+            self.read_records(&mut group).await?;
+            let mut differences = Vec::new();
+            for (_, state) in group.keys.drain() {
+                match state.count(counts) {
+                    Some(text) if differences.len() < EXAMPLES_MAX => differences.push((state.place(), text)),
+                    _ => {}
+                }
+            }
+            differences.sort_unstable();
+            differences.into_iter().for_each(|(place, text)| counts.example(self.topic, place, text));
+            group.number += 1;
+        }
+        Ok(())
+    }
+
+    async fn add_rows(
+        &self,
+        group: &mut Group,
+        file: &LiveFile,
+        counts: &mut Counts,
+    ) -> Result<(), TableError> {
+        let (deleted, contents) = (self.table.deleted_rows(file).await?, self.table.read(file).await?);
+        let unreadable = |error| TableError::Retry(format!("cannot read {}: {error}", file.path));
+        let mut hashes = Vec::new();
+        read_keys(contents.clone(), &self.table.state.columns, &mut |_, _, key| {
+            hashes.push(key.map(|key| group.hasher.hash(key)));
+        })
+        .map_err(unreadable)?;
+        let read = group.verifier.read(contents, &mut |position, row| {
+            let (hash, place) = (hashes[position as usize], (row.partition, row.offset));
+            if deleted.binary_search(&position.unsigned_abs()).is_ok()
+                || hash.map_or(0, |hash| hash.group(group.count)) != group.number
+            {
+                return;
+            }
+            let Some(hash) = hash else {
+                counts.unexpected += 1;
+                return counts.example(self.topic, place, "the row has no key");
+            };
+            if group.keys.insert(hash, KeyState { row: Some(row), finding: Finding::Unread }).is_some() {
+                counts.duplicate += 1;
+                counts.example(self.topic, place, "the key has another row");
+            }
+        });
+        read.map_err(unreadable)
+    }
+
+    async fn read_records(&self, group: &mut Group) -> Result<(), TableError> {
+        let mut records = Interleaver::new(self.bounds.iter().map(|(index, bounds)| {
+            let at = self.position.partitions()[index];
+            (*index, bounds.start.max(at.first_offset)..at.next_offset.min(bounds.stable))
+        }));
+        let (mut resolver, bytes) =
+            (self.decoding.resolver(self.topic.name(), &self.table.state), records.fetch_bytes());
+        let keys = self.position.notes().upsert.as_ref().and_then(|notes| notes.keys);
+        loop {
+            while let Some(queue) = records.starving() {
+                let (cursor, buffer) = (&mut queue.cursor, &mut queue.buffer);
+                fetch_patiently(self.source, self.topic, queue.partition, cursor, bytes, buffer).await?;
+            }
+            let Some(record) = records.peek() else { return Ok(()) };
+            Change::with(&resolver.resolve(&record).await?, keys, |change| group.apply(change))?;
+            records.pop();
+        }
+    }
+}
+
+impl Group {
+    fn apply(&mut self, change: Change<'_>) -> Result<(), TableError> {
+        let Change { effect, record, body, .. } = change;
+        let place = (record.partition, record.offset);
+        if effect == Effect::Truncate {
+            self.keys.retain(|_, state| state.supersede(place, Finding::Deleted(place)));
+            return Ok(());
+        }
+        let hash = record.stored_key().map(|key| self.hasher.hash(key));
+        let Some(hash) = hash.filter(|hash| hash.group(self.count) == self.number) else { return Ok(()) };
+        let state = self.keys.entry(hash).or_insert(KeyState { row: None, finding: Finding::Written(place) });
+        match state.row {
+            _ if effect == Effect::Delete => {
+                if !state.supersede(place, Finding::Deleted(place)) {
+                    self.keys.remove(&hash);
+                }
+            }
+            Some(row) if (row.partition, row.offset) == place => {
+                state.finding = match self.verifier.compare_decoded(&row, &record, body)? {
+                    Verdict::Same => Finding::Same,
+                    Verdict::Unverifiable(_) => Finding::Unverifiable,
+                    Verdict::Differs(_) => Finding::Altered,
+                };
+            }
+            _ => _ = state.supersede(place, Finding::Written(place)),
+        }
+        Ok(())
+    }
+}
+
+impl KeyState {
+    /// Notes a record that is not the row's. Returns whether the state still has to be kept.
+    fn supersede(&mut self, (partition, offset): Place, finding: Finding) -> bool {
+        // If the row's record is gone, a record in another partition may be older or newer.
+        let may_be_older = matches!(self.finding, Finding::Unread)
+            && self.row.is_some_and(|row| row.partition != partition || offset < row.offset);
+        if !may_be_older {
+            self.finding = finding;
+        }
+        self.row.is_some() || matches!(finding, Finding::Written(_))
+    }
+
+    /// Returns the difference, if there is one.
+    fn count(&self, counts: &mut Counts) -> Option<&'static str> {
+        let (count, difference) = match (self.finding, self.row) {
+            (Finding::Same, row) => {
+                counts.matched_values += 1;
+                counts.incomplete += u64::from(row.is_some_and(|row| row.has_error));
+                (&mut counts.matched, None)
+            }
+            (Finding::Unread, _) => (&mut counts.not_retained, None),
+            (Finding::Unverifiable, _) => (&mut counts.undecodable, None),
+            (Finding::Altered, _) => (&mut counts.altered, Some("the row differs from its record")),
+            (Finding::Written(_), Some(_)) => {
+                (&mut counts.altered, Some("the key's row is from an earlier record"))
+            }
+            (Finding::Written(_), None) => (&mut counts.missing, Some("the key's latest record has no row")),
+            (Finding::Deleted(_), _) => {
+                (&mut counts.unexpected, Some("the key was deleted, but still has a row"))
+            }
+        };
+        *count += 1;
+        difference
+    }
+
+    fn place(&self) -> Place {
+        match (self.finding, self.row) {
+            (Finding::Written(place) | Finding::Deleted(place), _) => place,
+            (_, row) => row.map_or((-1, -1), |row| (row.partition, row.offset)),
+        }
+    }
+}
