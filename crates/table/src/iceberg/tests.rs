@@ -7,7 +7,7 @@ use super::manifest::{self, Context, Status};
 use super::manifest_list::{self, Manifest};
 
 fn context(sequence_number: i64) -> Context {
-    let (schema_json, spec_fields_json) = ("{}".to_owned(), "[]".to_owned());
+    let (schema_json, spec_fields_json) = ("{}".to_owned(), r#"[{"transform":"day"}]"#.to_owned());
     Context {
         snapshot_id: 100 + sequence_number,
         sequence_number,
