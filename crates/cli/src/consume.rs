@@ -123,6 +123,10 @@ pub struct ConsumeArgs {
     /// Prints only the last committed record of each key, and omits deleted keys. Filters apply to that record
     #[arg(long, conflicts_with_all = NOT_WITH_LATEST)]
     latest: bool,
+    /// Makes --latest follow the rules of `table sync --upsert`: keys with a schema are compared by their values, and
+    /// Debezium's deletions and truncations remove keys
+    #[arg(long, requires = "latest", conflicts_with_all = NOT_WITH_LATEST)]
+    changes: bool,
     /// Memory limit for the records that --latest keeps; if they need more, the command fails and prints none
     #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = units::parse_bytes, requires = "latest", conflicts_with_all = NOT_WITH_LATEST)]
     latest_memory: usize,

@@ -4,11 +4,15 @@
 //! occurs in several, the timestamps of their last records decide. Tombstones are kept until then, because
 //! they may delete a value in another partition.
 
+mod equal_keys;
+
 use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
 
-use anyhow::{Result, bail};
-use ottla_admin::schemas::{Decoder, Part};
+use anyhow::{Result, anyhow, bail};
+use ottla_admin::changes::{self, Effect};
+use ottla_admin::schemas::typed::Envelopes;
+use ottla_admin::schemas::{Decoder, Part, RegistryError, View};
 use ottla_admin::units::{bytes_text, count_text};
 use ottla_client_sdk::ConsumerRecord;
 use ottla_protocol::text::counted;
@@ -16,33 +20,57 @@ use ottla_protocol::text::counted;
 /// Memory for a record's allocations and its share of the hash table, also while that grows.
 const RECORD_OVERHEAD_BYTES: usize = 450;
 const HEADER_OVERHEAD_BYTES: usize = 48;
-/// The magic byte and the schema id.
-const SCHEMA_PREFIX_BYTES: usize = 5;
 
 pub(super) struct Latest {
-    records: HashSet<ByKey>,
+    records: HashSet<Kept>,
+    /// Whether the records are a change stream, as `--changes` says.
+    has_changes: bool,
+    /// The last truncation of each topic's source table.
+    truncations: HashMap<String, ConsumerRecord>,
+    envelopes: Envelopes,
     bytes: usize,
     bytes_max: usize,
     without_key: i64,
 }
 
+/// It is compared by topic, partition and key.
+struct Kept {
+    record: ConsumerRecord,
+    /// What is compared instead of the key's bytes.
+    decoded_key: Option<Box<str>>,
+    is_deletion: bool,
+}
+
 impl Latest {
-    pub fn new(bytes_max: usize) -> Latest {
-        Latest { records: HashSet::new(), bytes: 0, bytes_max, without_key: 0 }
+    pub fn new(bytes_max: usize, has_changes: bool) -> Latest {
+        let (records, truncations, envelopes) = Default::default();
+        Latest { records, has_changes, truncations, envelopes, bytes: 0, bytes_max, without_key: 0 }
     }
 
     /// Takes the records of each partition in order.
     ///
     /// # Errors
-    /// The memory limit is exceeded.
-    pub fn add(&mut self, record: &ConsumerRecord) -> Result<()> {
+    /// The memory limit is exceeded, or a change cannot be decoded.
+    pub async fn add(&mut self, record: &ConsumerRecord, decoder: &Decoder) -> Result<()> {
+        let (decoded_key, effect) = match record.value() {
+            _ if self.has_changes => decode(record, decoder).await?,
+            Some(value) if !self.is_empty_envelope(value) => (None, Effect::Write),
+            _ => (None, Effect::Delete),
+        };
+        if effect == Effect::Truncate {
+            if self.truncations.get(record.topic()).is_none_or(|last| !precedes(record, last)) {
+                self.truncations.insert(record.topic().to_owned(), record.detached());
+            }
+            return Ok(());
+        }
         if record.key().is_none() {
             self.without_key += 1;
             return Ok(());
         }
-        self.bytes += memory_bytes(record);
-        if let Some(ByKey(previous)) = self.records.replace(ByKey(record.detached())) {
-            self.bytes -= memory_bytes(&previous);
+        let kept = Kept { record: record.detached(), decoded_key, is_deletion: effect == Effect::Delete };
+        self.bytes += kept.memory_bytes();
+        if let Some(previous) = self.records.replace(kept) {
+            self.bytes -= previous.memory_bytes();
         }
         if self.bytes > self.bytes_max {
             bail!(
@@ -55,11 +83,16 @@ impl Latest {
         Ok(())
     }
 
+    /// Whether a value is Kafka Connect's JSON envelope with a null payload.
+    fn is_empty_envelope(&self, value: &[u8]) -> bool {
+        self.envelopes.open(value).is_some_and(|(_, payload)| payload.trim_ascii() == b"null")
+    }
+
     /// The current records, ordered by topic, partition and offset, and notes about them.
     pub async fn finish(self, decoder: &Decoder) -> (Vec<ConsumerRecord>, Vec<String>) {
-        let mut records: Vec<ConsumerRecord> = self.records.into_iter().map(|entry| entry.0).collect();
-        let recency = |record: &ConsumerRecord| (record.timestamp_ms(), record.partition());
-        records.sort_unstable_by(|a, b| key_of(a).cmp(&key_of(b)).then_with(|| recency(b).cmp(&recency(a))));
+        let mut records = Vec::from_iter(self.records);
+        let recency = |kept: &Kept| (kept.record.timestamp_ms(), kept.record.partition());
+        records.sort_unstable_by(|a, b| a.key().cmp(&b.key()).then_with(|| recency(b).cmp(&recency(a))));
         let mut notes = Vec::new();
         if self.without_key > 0 {
             notes.push(format!(
@@ -67,18 +100,36 @@ impl Latest {
                 counted(count_text(self.without_key), "record")
             ));
         }
-        let mut spread = records.chunk_by(|a, b| key_of(a) == key_of(b)).filter(|same| same.len() > 1);
+        let mut spread = records.chunk_by(|a, b| a.key() == b.key()).filter(|same| same.len() > 1);
         if let Some([newer, older, ..]) = spread.next() {
             notes.push(format!(
                 "--latest found {} in more than one partition and chose by timestamp, for example {} over {}",
                 counted(count_text(1 + spread.count() as i64), "key"),
-                place(newer),
-                place(older)
+                place(&newer.record),
+                place(&older.record)
             ));
         }
-        records.dedup_by(|a, b| key_of(a) == key_of(b));
-        notes.extend(schema_ids_note(&records, decoder).await);
-        records.retain(|record| record.value().is_some());
+        records.dedup_by(|a, b| a.key() == b.key());
+        if !self.has_changes {
+            notes.extend(equal_keys::note(&records, decoder).await);
+        }
+        let mut records =
+            Vec::from_iter(records.into_iter().filter(|kept| !kept.is_deletion).map(|kept| kept.record));
+        for truncation in self.truncations.values() {
+            let is_concurrent = |record: &&ConsumerRecord| {
+                (record.topic(), record.timestamp_ms()) == (truncation.topic(), truncation.timestamp_ms())
+                    && record.partition() != truncation.partition()
+            };
+            notes.extend(records.iter().find(is_concurrent).map(|record| {
+                format!(
+                    "--latest may print deleted values: {} has the same timestamp as the truncation at {}",
+                    place(record),
+                    place(truncation)
+                )
+            }));
+        }
+        records
+            .retain(|record| self.truncations.get(record.topic()).is_none_or(|last| !precedes(record, last)));
         records.sort_unstable_by(|a, b| {
             (a.topic(), a.partition(), a.offset()).cmp(&(b.topic(), b.partition(), b.offset()))
         });
@@ -86,57 +137,67 @@ impl Latest {
     }
 }
 
-/// Reports a key that was written with two schema ids. The records must have distinct keys.
-async fn schema_ids_note(records: &[ConsumerRecord], decoder: &Decoder) -> Option<String> {
-    let mut by_body = HashMap::new();
-    let mut encoded =
-        records.iter().filter(|it| Part::Key.header_of(it).is_none() && Part::Key.seems_encoded(it));
-    let (one, other) = encoded.find_map(|it| {
-        let earlier = by_body.insert((it.topic(), it.key()?.get(SCHEMA_PREFIX_BYTES..)?), it)?;
-        (earlier.value().is_some() || it.value().is_some()).then_some((earlier, it))
-    })?;
-    // Binary numbers can look like keys with a schema id.
-    let (key, other_key) =
-        (decoder.decode_part(one, Part::Key).await, decoder.decode_part(other, Part::Key).await);
-    (key.json()? == other_key.json()?).then(|| {
-        format!(
-            "--latest may print outdated or deleted values: as in compaction, keys with different schema ids \
-             are different keys, for example at {} and {}",
-            place(one),
-            place(other)
-        )
-    })
+/// The value of a key that has a schema, and what the record does to its key.
+async fn decode(record: &ConsumerRecord, decoder: &Decoder) -> Result<(Option<Box<str>>, Effect)> {
+    let undecodable =
+        |reason| anyhow!("--changes cannot decode {}, so nothing was printed: {reason}", place(record));
+    let key = match decoder.view(record, Part::Key).await {
+        View::Typed(typed) => typed.value().ok().map(|key| changes::key_text(&key).into()),
+        // A binary number can look as if it had a schema id.
+        View::Null | View::Plain(_) | View::Undecodable(_) | View::Unavailable(RegistryError::Absent(_)) => {
+            None
+        }
+        View::Unavailable(error) => return Err(undecodable(error.to_string())),
+    };
+    let effect = match decoder.view(record, Part::Value).await {
+        View::Null => Ok(Effect::Delete),
+        View::Plain(value) => changes::of_plain(value).map(|(effect, _)| effect),
+        View::Typed(typed) => typed
+            .value()
+            .and_then(|value| changes::of_value(typed.reader.root(), value))
+            .map(|(effect, _)| effect),
+        View::Undecodable(reason) => Err(reason),
+        View::Unavailable(error) => Err(error.to_string()),
+    };
+    Ok((key, effect.map_err(undecodable)?))
+}
+
+fn precedes(record: &ConsumerRecord, other: &ConsumerRecord) -> bool {
+    match record.partition() == other.partition() {
+        true => record.offset() < other.offset(),
+        false => record.timestamp_ms() < other.timestamp_ms(),
+    }
 }
 
 fn place(record: &ConsumerRecord) -> String {
     format!("{}-{} offset {}", record.topic(), record.partition(), record.offset())
 }
 
-/// Each topic has its own keys.
-fn key_of(record: &ConsumerRecord) -> (Option<&[u8]>, &str) {
-    (record.key(), record.topic())
-}
+impl Kept {
+    /// Each topic has its own keys.
+    fn key(&self) -> (Option<&[u8]>, &str) {
+        (self.decoded_key.as_deref().map(str::as_bytes).or(self.record.key()), self.record.topic())
+    }
 
-fn memory_bytes(record: &ConsumerRecord) -> usize {
-    let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
-    let headers: usize =
-        record.headers().map(|(name, value)| HEADER_OVERHEAD_BYTES + name.len() + length(value)).sum();
-    RECORD_OVERHEAD_BYTES + record.topic().len() + length(record.key()) + length(record.value()) + headers
-}
-
-/// Compares records by topic, partition and key.
-struct ByKey(ConsumerRecord);
-
-impl PartialEq for ByKey {
-    fn eq(&self, other: &ByKey) -> bool {
-        self.0.partition() == other.0.partition() && key_of(&self.0) == key_of(&other.0)
+    fn memory_bytes(&self) -> usize {
+        let (record, length) = (&self.record, |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len));
+        let headers: usize =
+            record.headers().map(|(name, value)| HEADER_OVERHEAD_BYTES + name.len() + length(value)).sum();
+        let keys = length(record.key()) + self.decoded_key.as_deref().map_or(0, str::len);
+        RECORD_OVERHEAD_BYTES + record.topic().len() + keys + length(record.value()) + headers
     }
 }
 
-impl Eq for ByKey {}
+impl PartialEq for Kept {
+    fn eq(&self, other: &Kept) -> bool {
+        self.record.partition() == other.record.partition() && self.key() == other.key()
+    }
+}
 
-impl Hash for ByKey {
+impl Eq for Kept {}
+
+impl Hash for Kept {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.0.partition(), key_of(&self.0)).hash(state);
+        (self.record.partition(), self.key()).hash(state);
     }
 }

@@ -73,7 +73,7 @@ impl<'a> RecordPrinter<'a> {
             decoding,
             search: Search::new(&filter, columns),
             has_filter: !filter.is_empty(),
-            latest: args.latest.then(|| Latest::new(args.latest_memory)),
+            latest: args.latest.then(|| Latest::new(args.latest_memory, args.changes)),
             latest_notes: Vec::new(),
             key_search,
             has_records: false,
@@ -100,12 +100,14 @@ impl<'a> RecordPrinter<'a> {
         self.has_records = true;
         if let Some(latest) = &mut self.latest {
             self.order.observe(record, false);
+            // A truncation has no key, but affects all keys.
             if let Some(keys) = &self.key_search
+                && (record.key().is_some() || !self.args.changes)
                 && !keys.matches(&self.decoder, record).await
             {
                 return Ok(false);
             }
-            return latest.add(record).map(|()| false);
+            return latest.add(record, &self.decoder).await.map(|()| false);
         }
         let is_match = !self.has_filter || self.search.matches(&self.decoder, record).await;
         self.order.observe(record, is_match);

@@ -256,4 +256,32 @@ fn latest_reports_a_key_with_two_schema_ids() {
         );
     }
     assert_has(&run(&broker, "consume t --latest", 0).1, "different schema ids");
+    assert_eq!(quiet(&broker, "consume t --latest --changes"), "");
+}
+
+#[test]
+fn latest_follows_the_deletions_of_a_change_stream() {
+    let broker = broker();
+    let envelope = |kind: &str, payload: Value| {
+        let schema = json!({"type": "struct", "fields": [{"type": kind, "field": "id"}]});
+        json!({"schema": schema, "payload": payload}).to_string()
+    };
+    let record =
+        |kind, id: i32, value: String| json!({"key": envelope(kind, json!({"id": id})), "value": value});
+    let event = |op: &str| json!({"op": op, "before": null, "after": {}}).to_string();
+    let offsets = |options: &str| run(&broker, &format!("consume t --latest --kcat-format %o, {options}"), 0);
+    let inserts = (1..=3).map(|id| record("int32", id, event("c")));
+    send(&broker, "t", inserts.chain([record("int32", 1, envelope("int32", Value::Null))]));
+    assert_eq!(offsets(""), ("1,2,".to_owned(), String::new()));
+
+    send(&broker, "t", [record("int32", 2, event("d")), record("int64", 3, event("u"))]);
+    let (printed, notes) = offsets("");
+    assert_eq!(printed, "2,4,5,");
+    assert_has(&notes, "equal but differ in their bytes");
+    assert_eq!(offsets("--changes"), ("5,".to_owned(), String::new()));
+
+    send(&broker, "t", [json!({"value": event("t")}), record("int64", 4, event("c"))]);
+    assert_eq!(offsets("--changes").0, "7,");
+    send(&broker, "t", [record("int64", 4, event("?"))]);
+    assert_has(&run(&broker, "consume t --latest --changes", 2).1, "t-0 offset 8");
 }
