@@ -8,6 +8,7 @@ mod memory;
 mod registry;
 mod rollback;
 mod storage;
+mod upserts;
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};

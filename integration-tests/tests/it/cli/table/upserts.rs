@@ -1,0 +1,226 @@
+//! Tables with one row for each key. `verify` compares their rows with the latest records.
+
+use super::*;
+
+/// The JSON that Kafka Connect writes for a key with an `id` of this type.
+fn key(kind: &str, id: i64) -> String {
+    json!({"schema": {"type": "struct", "fields": [{"type": kind, "field": "id"}]}, "payload": {"id": id}})
+        .to_string()
+}
+
+/// One of Debezium's events, as a line for `produce --json`.
+fn event(op: &str, key: Option<String>, note: &str) -> Value {
+    let row =
+        |name| json!({"type": "struct", "field": name, "fields": [{"type": "string", "field": "note"}]});
+    let schema =
+        json!({"type": "struct", "fields": [row("before"), row("after"), {"type": "string", "field": "op"}]});
+    let after = if matches!(op, "d" | "t") { Value::Null } else { json!({"note": note}) };
+    let value = json!({"schema": schema, "payload": {"before": null, "after": after, "op": op}});
+    json!({"key": key, "value": value.to_string()})
+}
+
+fn change(op: &str, id: i64) -> Value {
+    event(op, Some(key("int32", id)), op)
+}
+
+fn at(mut record: Value, partition: i32, timestamp_ms: i64) -> Value {
+    (record["partition"], record["timestamp"]) = (partition.into(), timestamp_ms.into());
+    record
+}
+
+impl Lake {
+    fn send(&self, records: impl IntoIterator<Item = Value>) {
+        let lines: String = records.into_iter().map(|record| format!("{record}\n")).collect();
+        self.produce("t --json", &lines);
+    }
+
+    /// The numbers of inserted, updated and deleted rows.
+    #[track_caller]
+    fn upsert(&self, records: impl IntoIterator<Item = Value>) -> Value {
+        self.send(records);
+        fields(&self.table("sync t --once --upsert", 0), "inserted updated deleted")
+    }
+
+    #[track_caller]
+    fn assert_paused(&self, options: &str, part: &str) {
+        let error = self.table(&format!("sync t --once {options}"), 1)["error"].to_string();
+        assert!(error.contains(part), "{error}");
+    }
+
+    fn warnings(&self) -> String {
+        self.table("status t", 0)["warnings"].to_string()
+    }
+}
+
+fn lake_with_topic(broker: &Broker, options: &str) -> Lake {
+    let lake = Lake::new(broker);
+    lake.ottla(&format!("topic create t -c retention.ms=-1 {options}"));
+    lake
+}
+
+#[test]
+fn each_kind_of_deletion_removes_the_row_of_an_equal_key() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    assert_eq!(lake.upsert((1..=6).map(|id| change("r", id))), json!([6, 0, 0]));
+    let with_value = |id, value: Value| json!({"key": key("int64", id), "value": value});
+    let empty_envelope = json!({"schema": {"type": "struct", "fields": []}, "payload": null});
+    let records = [
+        event("d", Some(key("int64", 1)), ""),
+        with_value(2, Value::Null),
+        with_value(3, empty_envelope.to_string().into()),
+        with_value(4, r#"{"__deleted":"true"}"#.into()),
+        change("u", 5),
+        change("d", 5),
+        change("c", 5),
+        change("d", 99),
+    ];
+    assert_eq!(lake.upsert(records), json!([1, 1, 5]));
+    lake.assert_exact("t", 2, 0);
+    assert_eq!(fields(&lake.table("status t", 0), "upsert rows warnings"), json!([true, 2, []]));
+}
+
+#[test]
+fn the_mode_is_remembered_and_cannot_be_changed() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    lake.upsert([change("c", 1)]);
+    lake.send([change("u", 1)]);
+    assert_eq!(lake.table("sync t --once", 0)["updated"], 1);
+    assert_eq!(fields(&lake.table("sync t --once --table history", 0), "rows updated"), json!([2, null]));
+    lake.assert_paused("--upsert --table history", "its mode cannot be changed");
+}
+
+#[test]
+fn a_key_that_has_moved_to_another_partition_keeps_its_latest_record() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "-p 3");
+    // Key 1 moves up and is deleted, key 2 moves down and is deleted, and key 3 is inserted again elsewhere.
+    let history = [("c", 1, 0), ("c", 2, 2), ("c", 3, 2), ("d", 3, 2), ("d", 1, 2), ("d", 2, 0), ("c", 3, 1)];
+    let records =
+        history.into_iter().zip(1..).map(|((op, id, partition), ms)| at(change(op, id), partition, ms));
+    assert_eq!(lake.upsert(records), json!([4, 0, 3]));
+    lake.assert_exact("t", 1, 0);
+    assert!(lake.warnings().contains("several partitions"));
+}
+
+#[test]
+fn a_truncation_is_applied_unless_its_order_is_unknown() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "-p 2");
+    lake.upsert([at(change("c", 1), 0, 1), at(change("c", 2), 1, 1)]);
+    let truncation = |ms| at(event("t", None, ""), 0, ms);
+    let records =
+        [at(change("c", 3), 1, 2), truncation(3), at(change("c", 1), 0, 3), at(change("c", 4), 1, 4)];
+    assert_eq!(lake.upsert(records), json!([3, 0, 3]));
+    lake.assert_exact("t", 2, 0);
+    lake.send([truncation(5), at(change("c", 5), 1, 5)]);
+    lake.assert_paused("", "the source table was truncated");
+    assert_eq!(lake.table("verify t", 0)["matched"], 2);
+}
+
+#[test]
+fn records_that_cannot_give_the_row_of_the_source_are_reported() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    lake.send([event("c", None, "no key")]);
+    lake.assert_paused("--upsert", "none of the records has a key");
+    lake.upsert((1..=3).map(|id| change("r", id)));
+    let damaged = json!({"key": key("int32", 2), "value": "damaged"});
+    let placeholder = event("u", Some(key("int32", 1)), "__debezium_unavailable_value");
+    assert_eq!(lake.upsert([placeholder, damaged, change("r", 3)]), json!([0, 3, 0]));
+    let warnings = lake.warnings();
+    for part in ["1 record without a key", "REPLICA IDENTITY FULL", "another snapshot"] {
+        assert!(warnings.contains(part), "{warnings}");
+    }
+    assert_eq!(fields(&lake.table("verify t", 0), "matched incomplete"), json!([3, 2]));
+}
+
+#[test]
+fn a_key_that_loses_its_schema_pauses_the_table() {
+    let broker = options().set("ottla.registry.listener", "127.0.0.1:0").start();
+    let lake = lake_with_topic(&broker, "");
+    for kind in ["int", "long"] {
+        said_with(&broker, &words("schema register t-key -"), json!({"type": kind}).to_string().as_bytes());
+    }
+    let record = |id: char| json!({"key": format!("\0\0\0\0{id}\x02"), "value": "text"});
+    assert_eq!(lake.upsert([record('\x01'), record('\x02')]), json!([1, 1, 0]));
+    lake.send([record('\x03')]);
+    lake.assert_paused("", "cannot be decoded, unlike the earlier keys");
+}
+
+#[test]
+fn compaction_pauses_a_table_only_if_a_tombstone_may_have_expired() {
+    let broker = options().set("log.cleaner.backoff.ms", 20).start();
+    let lake = lake_with_topic(
+        &broker,
+        "-c cleanup.policy=compact -c segment.bytes=1MiB -c min.cleanable.dirty.ratio=0",
+    );
+    let compact_up_to = |offset: &str| {
+        lake.produce("t --key k", &format!("{}\n", "x".repeat(600_000)).repeat(3));
+        wait_until(TIMEOUT, "compaction", || {
+            (said_with(&broker, &words("consume t -n 1 --format {offset}"), b"").trim() == offset)
+                .then_some(())
+        });
+    };
+    lake.upsert([json!({"key": "k", "value": "first"})]);
+    compact_up_to("2");
+    lake.table("sync t --once", 0);
+    lake.ottla("topic alter t -c delete.retention.ms=1 --yes");
+    compact_up_to("5");
+    lake.assert_paused("", "may have been a tombstone");
+    lake.table("sync t --once --upsert --table new", 0);
+    lake.assert_exact("t --table new", 1, 0);
+}
+
+#[test]
+fn a_recreated_topic_requires_a_new_table() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    lake.upsert([change("c", 1)]);
+    lake.ottla("topic delete t --yes");
+    lake.ottla("topic create t");
+    lake.send([change("c", 2)]);
+    let error = lake.table("sync t --once", 1)["error"].to_string();
+    assert!(error.contains("start a new table") && !error.contains("--accept"), "{error}");
+}
+
+#[test]
+fn the_memory_limit_pauses_a_table_until_it_is_raised() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    let records =
+        |first: i64| (first..first + 2000).map(|id| json!({"key": id.to_string(), "value": "text"}));
+    lake.send(records(0));
+    lake.assert_paused("--upsert --upsert-memory 20KiB", "higher --upsert-memory");
+    lake.table("sync t --once --upsert-memory 200KiB", 0);
+    lake.send(records(1000));
+    lake.assert_paused("--upsert-memory 20KiB", "higher --upsert-memory");
+    assert_eq!(fields(&lake.table("sync t --once", 0), "inserted updated"), json!([1000, 1000]));
+    lake.assert_exact("t", 3000, 0);
+}
+
+#[test]
+fn verify_finds_outdated_missing_and_undeleted_rows() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    let mut files = Vec::new();
+    for records in
+        [[change("c", 1), change("c", 2), change("c", 3)], [change("u", 1), change("d", 2), change("c", 4)]]
+    {
+        lake.send(records);
+        lake.table("sync t --once --upsert --no-maintenance", 0);
+        let mut added = data_files(lake.directory.path());
+        added.retain(|path| !files.contains(path) && !path.to_string_lossy().contains("deletes"));
+        files.extend(added);
+    }
+    lake.assert_exact("t", 3, 0);
+    // The table now has the first versions of keys 1 and 2, and key 3 twice.
+    std::fs::copy(&files[0], &files[1]).expect("a data file");
+    let result = lake.table("verify t", 1);
+    assert_eq!(
+        fields(&result, "matched missing duplicate altered unexpected"),
+        json!([1, 1, 1, 1, 1]),
+        "{result}"
+    );
+}
