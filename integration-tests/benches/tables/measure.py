@@ -20,7 +20,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from decimal import Decimal
 from pathlib import Path
@@ -37,6 +37,8 @@ BACKLOG, TOPICS, RECORDS_PER_TOPIC, COMMITS = 500_000, 1000, 1000, 10_000
 DISTINCT_RECORDS = 100_003
 # The cost of a commit is the mean of this many, which includes their share of maintenance.
 WINDOW = 100
+# The number of keys in the larger upsert table, and how many of them one commit updates.
+KEYS, UPDATES_PER_COMMIT = 10_000_000, 1000
 # The number of snapshots that a table keeps by default.
 SNAPSHOTS_MAX = 2000
 RETENTION = "history.expire.max-snapshot-age-ms"
@@ -102,20 +104,40 @@ class Bench:
                 self.producer.produce(topic, value, key)
             assert self.producer.flush(TIMEOUT_S) == 0
 
-    def sync(self, pattern: str, rows: int) -> tuple[float, float]:
+    def write_keys(self, topic: str, numbers: Iterable[int]) -> None:
+        for count, (number, (value, _)) in enumerate(zip(numbers, self.records), 1):
+            self.producer.produce(topic, value, b"order-%d" % number)
+            if count % 50_000 == 0:
+                self.producer.flush(TIMEOUT_S)
+        assert self.producer.flush(TIMEOUT_S) == 0
+
+    def sync(self, pattern: str, rows: int, *options: str) -> tuple[float, float]:
         """The CPU seconds and the peak resident MiB of a run that fills new tables."""
-        before, peak_kib = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]), 0
-        with tempfile.TemporaryDirectory(dir=self.home) as lake, tempfile.TemporaryFile("w+") as log:
-            with running([*self.command, "table", "sync", pattern, "--to", lake, "--once"], log) as writer:
-                # A child's ru_maxrss would include the memory of this process.
+        with tempfile.TemporaryDirectory(dir=self.home) as lake:
+            return self.sync_to(lake, pattern, rows, *options)
+
+    def sync_to(self, lake: str, pattern: str, rows: int, *options: str) -> tuple[float, float]:
+        before, peak_mib = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]), 0.0
+        with tempfile.TemporaryFile("w+") as log:
+            with running([*self.command, "table", "sync", pattern, "--to", lake, "--once", *options], log) as writer:
                 while writer.poll() is None:
-                    if peak := re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{writer.pid}/status").read_text()):
-                        peak_kib = int(peak[1])
+                    peak_mib = peak_memory(writer.pid) or peak_mib
                     time.sleep(0.01)
             log.seek(0)
             assert writer.returncode == 0, log.read()[-2000:]
             assert sum(event["rows"] for event in commit_events(log)) == rows
-        return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before, peak_kib / 1024
+        return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before, peak_mib
+
+
+def peak_memory(pid: int) -> float:
+    """In MiB, or 0 if the process has ended. A child's ru_maxrss would include the memory of this process."""
+    peak = re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())
+    return int(peak[1]) / 1024 if peak else 0
+
+
+def cpu_ms(pid: int) -> float:
+    # Linux's clock for the CPU time of a process, as clock_getcpuclockid(3) returns it.
+    return time.clock_gettime(~pid << 3 | 2) * 1000
 
 
 def commit_events(output: IO[str]) -> Iterator[dict[str, Any]]:
@@ -186,9 +208,7 @@ def commit_costs(bench: Bench, count: int) -> tuple[float, float]:
     try:
         with running(command, subprocess.PIPE) as writer:
             assert writer.stdout
-            # Linux's clock for the CPU time of a process, as clock_getcpuclockid(3) returns it.
-            clock = ~writer.pid << 3 | 2
-            ms = [time.clock_gettime(clock) * 1000 for _ in itertools.islice(commit_events(writer.stdout), count)]
+            ms = [cpu_ms(writer.pid) for _ in itertools.islice(commit_events(writer.stdout), count)]
             writer.terminate()
             writer.communicate()
             assert (len(ms), writer.returncode) == (count, 0), "the writer has failed"
@@ -229,11 +249,52 @@ def commits(bench: Bench) -> None:
         report(f"a commit after {count:,} commits{state}, CPU ms", shown(cost, digits=2), other)
 
 
+def upsert_rate(bench: Bench) -> None:
+    rows = BACKLOG // bench.divisor
+    for topic, what, keys in ("inserts", "new keys", rows), ("updates", "five records per key", rows // 5):
+        bench.ottla("topic", "create", topic, "--partitions=8")
+        bench.write_keys(topic, (number % keys for number in range(rows)))
+        turns = [(bench.sync(topic, rows, "--upsert")[0], bench.sync(topic, rows)[0]) for _ in range(bench.turns)]
+        upserts, appends = ([rows / seconds for seconds in column] for column in zip(*turns))
+        ratio = shown(*(a / b for a, b in zip(upserts, appends)), digits=2)
+        report(f"upserts of {what}, rows per CPU second", shown(*upserts), f"{shown(*appends)}: appends; ratio {ratio}")
+
+
+def update_costs(bench: Bench, keys: int) -> tuple[float, float, float]:
+    """Starts a writer on a table with so many keys. Returns its CPU ms up to the first commit and for each later
+    one, and its peak MiB."""
+    dice, ms = random.Random(2), []
+    command = [*bench.command, "table", "sync", "keys", f"--to={bench.home}", "--commit-interval=100ms"]
+    with running(command, subprocess.PIPE) as writer:
+        assert writer.stdout
+        events, updated = commit_events(writer.stdout), 0
+        for number in range(1, WINDOW + 2):
+            bench.write_keys("keys", dice.sample(range(keys), UPDATES_PER_COMMIT))
+            while updated < number * UPDATES_PER_COMMIT:
+                updated += next(events)["updated"]
+            ms.append(cpu_ms(writer.pid))
+        return ms[0], (ms[-1] - ms[0]) / WINDOW, peak_memory(writer.pid)
+
+
+def upsert_keys(bench: Bench) -> None:
+    small, large, results = KEYS // bench.divisor // 10, KEYS // bench.divisor, []
+    bench.ottla("topic", "create", "keys", "--partitions=8")
+    for first, end in (0, small), (small, large):
+        bench.write_keys("keys", range(first, end))
+        _, filling_peak = bench.sync_to(str(bench.home), "keys", end - first, "--upsert")
+        start, commit, peak = update_costs(bench, end)
+        results.append((max(filling_peak, peak), start / 1000, commit))
+    figures = ("peak memory, MiB", 0), ("a start, CPU seconds", 2), (f"a commit of {UPDATES_PER_COMMIT:,} updates, CPU ms", 1)
+    for (what, digits), of_small, of_large in zip(figures, *results):
+        other = f"{shown(of_small, digits=digits)}: with a tenth; ratio {of_large / of_small:.2f}"
+        report(f"upsert table with {large:,} keys, {what}", shown(of_large, digits=digits), other)
+
+
 def main() -> None:
-    loads = {load.__name__: load for load in (rate, backlog, topics, commits)}
+    loads = {load.__name__: load for load in (rate, backlog, topics, commits, upsert_rate, upsert_keys)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--quick", action="store_true", help="one turn at a twentieth of the size")
-    parser.add_argument("--directory", type=Path, default=tempfile.gettempdir(), help="for about 3 GB of data")
+    parser.add_argument("--directory", type=Path, default=tempfile.gettempdir(), help="for about 6 GB of data")
     parser.add_argument("loads", nargs="*", default=list(loads), help=", ".join(loads))
     options = parser.parse_args()
     if "OTTLA_BIN" not in os.environ or set(options.loads) - set(loads):
