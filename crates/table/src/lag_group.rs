@@ -7,12 +7,12 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use ottla_admin::times::now_ms;
-use ottla_client_sdk::{Admin, CommittedOffset, Error, ErrorCode, TopicPartition};
+use ottla_client_sdk::{CommittedOffset, Error, ErrorCode, TopicPartition};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::columns::sql_name;
-use crate::source::checksum;
+use crate::source::{Source, checksum};
 
 /// An unchanged state is repeated this often.
 const HEARTBEAT_MS: i64 = 15_000;
@@ -114,7 +114,7 @@ impl LagGroup {
     }
 
     /// Commits the entries that are due. After an error, the next heartbeat repeats them.
-    pub async fn publish(&self, admin: &Admin) -> Result<(), Error> {
+    pub async fn publish(&self, source: &Source) -> Result<(), Error> {
         let (now, mut due) = (now_ms(), Vec::new());
         for (topic, entry) in self.entries.lock().expect("no panic under this lock").iter_mut() {
             if (now - entry.heartbeat.seen_ms).abs() >= HEARTBEAT_MS {
@@ -126,7 +126,7 @@ impl LagGroup {
         let lacks_first = |entry: &Entry| entry.offsets.first().is_none_or(|(partition, _)| *partition != 0);
         let mut previous = BTreeMap::new();
         if due.iter().any(|(_, entry)| lacks_first(entry)) {
-            previous = admin.describe_committed_offsets(&self.name).await?;
+            previous = source.group_offsets(&self.name).await?;
         }
         let mut offsets = Vec::new();
         for (topic, mut entry) in due {
@@ -143,7 +143,7 @@ impl LagGroup {
             }
         }
         for offsets in offsets.chunks(OFFSETS_PER_REQUEST) {
-            match admin.alter_committed_offsets(&self.name, offsets).await {
+            match source.commit_group_offsets(&self.name, offsets).await {
                 // The other offsets were stored, and that topic's table reports the problem.
                 Err(Error::Partition {
                     code: ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed,

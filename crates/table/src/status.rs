@@ -4,7 +4,7 @@
 use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt as _, stream};
 use ottla_admin::times::now_ms;
-use ottla_client_sdk::{ConfigEntry, Resource};
+use ottla_client_sdk::ConfigEntry;
 use serde::Serialize;
 
 use crate::catalog::TableError;
@@ -73,7 +73,7 @@ pub fn status<'a>(
     group: &'a str,
 ) -> LocalBoxFuture<'a, Vec<Status>> {
     Box::pin(async move {
-        let offsets = tables.source.client.admin().describe_committed_offsets(group).await;
+        let offsets = tables.source.group_offsets(group).await;
         let now = now_ms();
         let each = listing.iter().map(|(name, topic)| {
             let mut status = Status {
@@ -143,8 +143,7 @@ async fn add_table(status: &mut Status, tables: &Tables, topic: &SourceTopic) ->
     let (lag, age_ms) = measure_lag(tables, topic, &survey).await.map_err(unknown)?;
     status.lag = Some(lag);
     status.unstable_offsets = Some(survey.bounds.values().map(|bounds| bounds.end - bounds.stable).sum());
-    if let Ok(settings) = source.client.admin().describe_configs(&Resource::Topic(status.topic.clone())).await
-    {
+    if let Ok(settings) = source.settings(&status.topic).await {
         (status.retention, status.retention_left_ms) = retention(&settings, age_ms);
     }
     table.check_manifests().await

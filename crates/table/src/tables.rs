@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ottla_client_sdk::internals::time_limits;
 use ottla_client_sdk::{Client, Error, Topic};
 use tokio::time::{sleep, timeout};
 
@@ -30,7 +29,11 @@ pub struct Tables {
 
 impl Tables {
     pub fn new(client: &Client, warehouse: Warehouse, selection: Selection) -> Tables {
-        Tables { source: Source::new(client), warehouse, selection, has_timed_out: AtomicBool::new(false) }
+        Tables::of(Source::new(client), warehouse, selection)
+    }
+
+    pub(crate) fn of(source: Source, warehouse: Warehouse, selection: Selection) -> Tables {
+        Tables { source, warehouse, selection, has_timed_out: AtomicBool::new(false) }
     }
 
     /// The selected topics that exist now.
@@ -55,7 +58,7 @@ impl Tables {
             }
             None
         };
-        let result = timeout(time_limits(&self.source.client).call_max, wait).await;
+        let result = timeout(self.source.call_max(), wait).await;
         self.has_timed_out.fetch_or(result.is_err(), Ordering::Relaxed);
         result.ok()?
     }

@@ -4,23 +4,26 @@
 //! by name. Here a fetch names the topic id and the leader epoch for which the table's position was checked,
 //! so it fails if either has changed. Failed requests are not repeated: the caller checks again first.
 
-mod fetch;
+mod brokers;
 mod interleaver;
 mod records;
 mod search;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
 
-use futures_util::future::join_all;
-use ottla_client_sdk::internals::{self, CollectMap as _};
-use ottla_client_sdk::{Client, Error, ErrorCode, Isolation, Position, Resource, Topic, TopicPartition};
-use tokio::time::timeout;
+use async_trait::async_trait;
+use ottla_client_sdk::internals::CollectMap as _;
+use ottla_client_sdk::{
+    Client, CommittedOffset, ConfigEntry, Error, ErrorCode, Isolation, Position, Topic, TopicPartition,
+};
 
-use self::fetch::Connections;
+use self::brokers::Brokers;
 pub(crate) use self::interleaver::{Gap, Interleaver, Queue};
-pub(crate) use self::records::{Cursor, FirstRecord, Flow, SourceRecord, Visitor, checksum};
+pub(crate) use self::records::{Cursor, Fetched, FirstRecord, Flow, SourceRecord, Visitor, checksum};
 use crate::catalog::TableError;
 
 /// Topics by name.
@@ -62,7 +65,7 @@ impl Log<'_> {
         self.topic.partition(self.partition).map_or(-1, |partition| partition.leader_epoch)
     }
 
-    fn error(self, code: ErrorCode) -> Error {
+    pub fn error(self, code: ErrorCode) -> Error {
         Error::Partition {
             topic: self.topic.name.to_string(),
             partition: self.partition,
@@ -87,37 +90,62 @@ pub struct Bounds {
     pub end: i64,
 }
 
-type Offsets = BTreeMap<i32, Result<i64, Error>>;
+pub(crate) type Filter = dyn Fn(&Topic) -> bool + Send + Sync;
+pub(crate) type Offsets = BTreeMap<i32, Result<i64, Error>>;
 
-pub(crate) struct Source {
-    pub client: Client,
-    /// By broker id.
-    connections: Mutex<HashMap<i32, Arc<Connections>>>,
+/// The requests to the brokers. Tests simulate them.
+#[async_trait]
+pub(crate) trait Cluster: Send + Sync {
+    async fn list(&self, includes: &Filter) -> Result<Listing, Error>;
+
+    /// The newest metadata of a topic that any request has returned.
+    fn cached_topic(&self, name: &str) -> Option<Arc<Topic>>;
+
+    async fn refresh_topic(&self, topic: &Topic) -> Result<(), Error>;
+
+    async fn settings(&self, topic: &str) -> Result<Vec<ConfigEntry>, Error>;
+
+    /// Has an entry for each of `partitions`.
+    async fn offsets(
+        &self,
+        topic: &Topic,
+        partitions: &[i32],
+        position: Position,
+        isolation: Isolation,
+    ) -> Offsets;
+
+    /// Up to `bytes_max`, or one larger batch. `offset` must be below the last stable offset.
+    async fn fetch(&self, log: Log<'_>, offset: i64, bytes_max: usize) -> Result<Fetched, Error>;
+
+    /// The offset at which a leader epoch ends in the leader's log (KIP-320), if the leader knows it.
+    async fn epoch_end(&self, log: Log<'_>, leader_epoch: i32) -> Result<Option<i64>, Error>;
+
+    async fn group_offsets(&self, group: &str) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error>;
+
+    async fn commit_group_offsets(
+        &self,
+        group: &str,
+        offsets: &[(TopicPartition, CommittedOffset)],
+    ) -> Result<(), Error>;
+
+    /// How long a caller may repeat a request.
+    fn call_max(&self) -> Duration;
+}
+
+/// A [`Cluster`], with the queries that take several requests or interpret a response.
+pub(crate) struct Source(pub Arc<dyn Cluster>);
+
+impl Deref for Source {
+    type Target = dyn Cluster;
+
+    fn deref(&self) -> &Self::Target {
+        &*self.0
+    }
 }
 
 impl Source {
     pub fn new(client: &Client) -> Source {
-        Source { client: client.clone(), connections: Mutex::default() }
-    }
-
-    pub async fn list(&self, includes: &(dyn Fn(&Topic) -> bool + Send + Sync)) -> Result<Listing, Error> {
-        let admin = self.client.admin();
-        let topics = admin.list_topics().await?;
-        let cluster_id = internals::cached_cluster_id(&self.client).unwrap_or_default();
-        // Requested second, so that it covers every listed topic.
-        let mut copied = match admin.list_closed_topics().await {
-            Err(Error::Unsupported { .. }) => Vec::new(),
-            closed => closed?,
-        };
-        copied.retain(|topic| !topic.is_sealed);
-        let described = topics.into_iter().filter(|topic| includes(topic)).map(|metadata| {
-            let name = metadata.name.to_string();
-            let copy = copied.iter().find(|topic| topic.name == name);
-            let is_being_copied = copy.is_some_and(|copy| copy.round_time_ms.is_none());
-            let (cluster_id, is_copy) = (cluster_id.clone(), copy.is_some());
-            (name, Arc::new(SourceTopic { cluster_id, metadata, is_being_copied, is_copy }))
-        });
-        Ok(described.collect_map())
+        Source(Arc::new(Brokers::new(client)))
     }
 
     /// The last stable offset of each partition.
@@ -152,12 +180,7 @@ impl Source {
 
     /// The topic's `delete.retention.ms`.
     pub async fn tombstone_retention_ms(&self, topic: &Topic) -> Result<i64, TableError> {
-        let settings = match self
-            .client
-            .admin()
-            .describe_configs(&Resource::Topic(topic.name.to_string()))
-            .await
-        {
+        let settings = match self.settings(&topic.name).await {
             Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
                 return Err(TableError::paused(
                     "this user may not read the topic's delete.retention.ms, which shows whether compaction \
@@ -171,33 +194,6 @@ impl Source {
         let retention_ms = setting.and_then(|entry| entry.value.as_deref()?.parse().ok());
         retention_ms
             .ok_or_else(|| TableError::retry("the cluster does not report the topic's delete.retention.ms"))
-    }
-
-    /// Has an entry for each of `partitions`. Each leader has its own timeout, which includes the time that
-    /// the request waits behind those of other tables.
-    async fn offsets(
-        &self,
-        topic: &Topic,
-        partitions: &[i32],
-        position: Position,
-        isolation: Isolation,
-    ) -> Offsets {
-        let (mut offsets, mut by_leader) = (Offsets::new(), BTreeMap::<_, Vec<_>>::new());
-        for &partition in partitions {
-            let log = Log { topic, partition };
-            offsets.insert(partition, Err(log.error(ErrorCode::RequestTimedOut)));
-            let place = TopicPartition { topic: topic.name.clone(), partition };
-            by_leader.entry(log.leader()).or_default().push((place, position));
-        }
-        let limit = internals::time_limits(&self.client).request_max;
-        let mut requests = Vec::new();
-        for wanted in by_leader.values() {
-            requests.push(timeout(limit, internals::find_offsets_once(&self.client, wanted, isolation)));
-        }
-        for (place, found) in join_all(requests).await.into_iter().flatten().flatten() {
-            offsets.insert(place.partition, found.map(|found| found.offset));
-        }
-        offsets
     }
 }
 

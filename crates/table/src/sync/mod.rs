@@ -158,22 +158,7 @@ pub fn run(
     progress: Arc<Progress>,
     stop: BoxFuture<'static, ()>,
 ) -> BoxFuture<'static, bool> {
-    let shared = Arc::new(Shared {
-        topics: watch::Sender::new(Topics::new(&tables, listing)),
-        group: LagGroup::new(options.group.clone()),
-        tables,
-        decoding,
-        options,
-        observer,
-        progress,
-        listing_wanted: Notify::new(),
-        stop: watch::Sender::new(None),
-        // About 90 MiB for small turns and 200 for large ones. `Warehouse` limits metadata and merges.
-        small: Pool::new(8, 48 << 20),
-        large: Pool::new(3, 100 << 20),
-        maintenance: Pool::new(4, 0),
-        comparisons: Pool::new(1, 0),
-    });
+    let shared = Shared::new(tables, listing, decoding, options, observer, progress);
     Box::pin(async move {
         // The two loops never end, and can be cancelled at any point.
         let is_success = tokio::select! {
@@ -222,16 +207,46 @@ async fn supervise(shared: &Arc<Shared>, mut stop: BoxFuture<'static, ()>) -> bo
 }
 
 impl Shared {
+    fn new(
+        tables: Tables,
+        listing: Listing,
+        decoding: Decoding,
+        options: Options,
+        observer: Observer,
+        progress: Arc<Progress>,
+    ) -> Arc<Shared> {
+        Arc::new(Shared {
+            topics: watch::Sender::new(Topics::new(&tables, listing)),
+            group: LagGroup::new(options.group.clone()),
+            tables,
+            decoding,
+            options,
+            observer,
+            progress,
+            listing_wanted: Notify::new(),
+            stop: watch::Sender::new(None),
+            // About 90 MiB for small turns and 200 for large ones. `Warehouse` limits metadata and merges.
+            small: Pool::new(8, 48 << 20),
+            large: Pool::new(3, 100 << 20),
+            maintenance: Pool::new(4, 0),
+            comparisons: Pool::new(1, 0),
+        })
+    }
+
     async fn keep_listing(&self) {
         let mut noted_at = None;
         loop {
             sleep(LISTING_MIN).await;
             let _elapsed = timeout(self.poll_interval().min(POLL_MAX), self.listing_wanted.notified()).await;
-            match self.tables.list().await {
-                Ok(listing) => drop(self.topics.send_replace(Topics::new(&self.tables, listing))),
-                Err(error) => self.note_rarely(&mut noted_at, format!("cannot list the topics: {error}")),
+            if let Err(error) = self.list().await {
+                self.note_rarely(&mut noted_at, format!("cannot list the topics: {error}"));
             }
         }
+    }
+
+    async fn list(&self) -> Result<(), ottla_client_sdk::Error> {
+        self.topics.send_replace(Topics::new(&self.tables, self.tables.list().await?));
+        Ok(())
     }
 
     async fn keep_publishing(&self) {
@@ -245,7 +260,7 @@ impl Shared {
     }
 
     async fn publish(&self) -> Result<(), String> {
-        let published = self.group.publish(&self.tables.source.client.admin()).await;
+        let published = self.group.publish(&self.tables.source).await;
         published.map_err(|error| self.group_failure(&error.to_string()))
     }
 

@@ -119,7 +119,7 @@ impl<'a> Turn<'a> {
             let Some((partition, end)) = remaining.pop_front() else { break };
             let (log, at) = (topic.log(partition), self.position.partitions()[&partition]);
             let mut cursor = Cursor::new(at.next_offset..end);
-            let fetch = Box::pin(shared.tables.source.fetch(log, cursor.next, FETCH_BYTES));
+            let fetch = shared.tables.source.fetch(log, cursor.next, FETCH_BYTES);
             let visited = match self.slot.wait(self.held_bytes(), fetch).await {
                 Ok(fetched) => fetched.visit(log, &mut cursor, self).await,
                 Err(cause) => {

@@ -92,7 +92,7 @@ impl Turn<'_> {
         upserting.upserter.check_memory().map_err(|error| self.failure.insert(error).clone())?;
         let (source, log, held) =
             (&self.shared.tables.source, self.topic.log(queue.partition), self.held_bytes());
-        let fetch = Box::pin(source.fetch(log, queue.cursor.next, bytes.min(FETCH_BYTES)));
+        let fetch = source.fetch(log, queue.cursor.next, bytes.min(FETCH_BYTES));
         let visited =
             self.slot.wait(held, fetch).await?.visit(log, &mut queue.cursor, &mut queue.buffer).await;
         if let Some(gap) = queue.gap() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use ottla_client_sdk::internals::{self, Attempts};
+use ottla_client_sdk::internals::Attempts;
 use ottla_client_sdk::{ErrorCode, Position as LogPosition};
 use serde::Serialize;
 
@@ -263,7 +263,7 @@ pub(super) async fn fetch_patiently(
 ) -> Result<(), TableError> {
     let mut attempts = None;
     loop {
-        let current = internals::cached_topic(&source.client, topic.name());
+        let current = source.cached_topic(topic.name());
         let current = current.filter(|current| current.id == topic.metadata.id);
         let log = Log { topic: current.as_deref().unwrap_or(&topic.metadata), partition };
         match source.fetch(log, cursor.next, bytes).await {
@@ -274,12 +274,12 @@ pub(super) async fn fetch_patiently(
                 return Ok(());
             }
             Err(error) => {
-                let limit = internals::time_limits(&source.client).call_max;
+                let limit = source.call_max();
                 attempts
                     .get_or_insert_with(|| Attempts::new(format!("reading {log}"), limit))
                     .pause(error)
                     .await?;
-                internals::refresh(&source.client, std::slice::from_ref(&topic.metadata.name)).await?;
+                source.refresh_topic(&topic.metadata).await?;
             }
         }
     }
