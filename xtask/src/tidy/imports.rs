@@ -162,7 +162,7 @@ const TABLE: &[Row] = &[
     },
     Row {
         package: "ottla-dump",
-        imports: &["ottla-protocol", "ottla-tier", "ottla-transport"],
+        imports: &["ottla-protocol", "ottla-tier"],
         never: &[],
         words: &[],
     },
