@@ -11,6 +11,7 @@ from flow import KEYS, Flow, Output
 from postgresql import PostgreSQL
 from trial import WAIT_S, Trial
 
+JSON_CONVERTER = "org.apache.kafka.connect.json.JsonConverter"
 SNAPSHOT_STEPS = 100
 # By Debezium's letters for operations.
 STATEMENTS = {
@@ -32,7 +33,8 @@ def decode(value: bytes) -> tuple[int, int]:
     return row["key"], step
 
 
-def start_connect(trial: Trial, cluster: Cluster, connector: dict[str, str]) -> None:
+def start_connect(trial: Trial, cluster: Cluster, database: PostgreSQL, **connectors: dict[str, str]) -> None:
+    """Starts a worker, and a Debezium connector for each name with its further settings."""
     port, properties = next(trial.ports), trial.home / "connect.properties"
     worker = {
         "bootstrap.servers": cluster.bootstrap,
@@ -41,11 +43,10 @@ def start_connect(trial: Trial, cluster: Cluster, connector: dict[str, str]) -> 
         "exactly.once.source.support": "enabled",
         "plugin.discovery": "service_load",
         **{f"{kind}.storage.topic": f"connect-{kind}" for kind in ("config", "offset", "status")},
-        **{f"{part}.converter": "org.apache.kafka.connect.json.JsonConverter" for part in ("key", "value")},
-        "value.converter.schemas.enable": "false",
+        **{f"{part}.converter": JSON_CONVERTER for part in ("key", "value")},
     }
     properties.write_text("".join(f"{key}={value}\n" for key, value in worker.items()))
-    trial.start_java("connect", "org.apache.kafka.connect.cli.ConnectDistributed", properties)
+    trial.start_java("connect", "org.apache.kafka.connect.cli.ConnectDistributed", properties, system="debezium")
 
     def request(method: str, path: str, body: Optional[str] = None) -> tuple[int, bytes]:
         with closing(HTTPConnection("127.0.0.1", port, timeout=WAIT_S)) as connection:
@@ -60,8 +61,20 @@ def start_connect(trial: Trial, cluster: Cluster, connector: dict[str, str]) -> 
             return False
 
     trial.until("Connect's start", is_healthy)
-    status, answer = request("PUT", "/connectors/steps/config", json.dumps(connector))
-    assert status == HTTPStatus.CREATED, answer
+    common = {
+        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
+        "database.hostname": "127.0.0.1",
+        "database.port": str(database.port),
+        "database.user": "postgres",
+        "database.password": database.password,
+        "database.dbname": "postgres",
+        "plugin.name": "pgoutput",
+        "exactly.once.support": "required",
+    }
+    for name, settings in connectors.items():
+        names = {"slot.name": name, "publication.name": name}
+        status, answer = request("PUT", f"/connectors/{name}/config", json.dumps(common | names | settings))
+        assert status == HTTPStatus.CREATED, answer
 
 
 def debezium(trial: Trial, cluster: Cluster) -> str:
@@ -72,19 +85,13 @@ def debezium(trial: Trial, cluster: Cluster) -> str:
         INSERT INTO steps SELECT n % {KEYS}, n / {KEYS} FROM generate_series(0, {SNAPSHOT_STEPS * KEYS - 1}) n
     """)
     connector = {
-        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
-        "database.hostname": "127.0.0.1",
-        "database.port": str(database.port),
-        "database.user": "postgres",
-        "database.password": database.password,
-        "database.dbname": "postgres",
-        "plugin.name": "pgoutput",
         "topic.prefix": "db",
         "message.key.columns": "public.steps:key",
         "tombstones.on.delete": "false",
-        "exactly.once.support": "required",
+        "value.converter": JSON_CONVERTER,
+        "value.converter.schemas.enable": "false",
     }
-    start_connect(trial, cluster, connector)
+    start_connect(trial, cluster, database, steps=connector)
     trial.until("the snapshot", lambda: output.has(SNAPSHOT_STEPS))
 
     def write(key: int, step: int) -> None:

@@ -16,7 +16,7 @@ from pyiceberg.table import Table
 
 from table_records import Row
 from table_rows import exact
-from trial import ROOT, WAIT_S, Trial
+from trial import INSTALLED, ROOT, WAIT_S, Trial
 
 KEY, SECRET, REGION = "tests", "the-secret-of-the-tests", "us-east-1"
 
@@ -71,7 +71,8 @@ class Lake:
     def start_catalog(self) -> None:
         settings = {"port": self.port, "uri": "jdbc:sqlite:catalog.db", "clients": 1, "jdbc.schema-version": "V1"}
         settings |= {"warehouse": "s3://lake/tables", **self.storage}
-        self.trial.start_java("catalog", "Catalog", *(f"{key}={it}" for key, it in settings.items()), part="catalog")
+        arguments = [f"{key}={value}" for key, value in settings.items()]
+        self.trial.start_java("catalog", "Catalog", *arguments, system="iceberg/catalog")
         self.trial.until("the catalog", lambda: http_status(self.port, "/v1/config") == 200)
 
 
@@ -108,7 +109,7 @@ class Spark:
         options = [f"--add-opens=java.base/{name}=ALL-UNNAMED" for name in packages]
         options += ["-Dio.netty.tryReflectionSetAccessible=true"]
         options += [f"-Dspark.{key}={value}" for key, value in settings.items()]
-        self.trial.start_java("spark", *options, "Sql", part="spark", stdin=subprocess.PIPE)
+        self.trial.start_java("spark", *options, "Sql", system="iceberg/spark", stdin=subprocess.PIPE)
 
     def source(self, table: Table) -> str:
         return ".".join(table.name())
@@ -145,7 +146,7 @@ class ClickHouse:
     def query(self, statement: str) -> list[Row]:
         script = "import chdb, sys; sys.stdout.buffer.write(chdb.query(sys.argv[1], 'Parquet').bytes())"
         statement = f"SELECT * FROM ({statement}) SETTINGS output_format_parquet_string_as_string = 0"
-        command = [f"{self.trial.installed}/bin/python", "-c", script, statement]
+        command = [f"{INSTALLED}/iceberg/bin/python", "-c", script, statement]
         with open(self.trial.home / "clickhouse.parquet", "wb") as result:
             status = subprocess.call(command, stdout=result, env={**os.environ, "TZ": "UTC"}, timeout=WAIT_S)
         assert status == 0, f"ClickHouse fails on {statement[:200]}"

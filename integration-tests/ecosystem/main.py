@@ -12,6 +12,7 @@ from pathlib import Path
 import changes
 import copies
 import tables
+import upserts
 from cluster import Cluster
 from trial import Trial
 
@@ -23,6 +24,7 @@ TRIALS: dict[str, Callable[[Trial, Cluster], str]] = {
     "sarama": copies.sarama,
     "kafkajs": copies.kafkajs,
     "iceberg": tables.iceberg,
+    "upsert": upserts.upsert,
 }
 
 

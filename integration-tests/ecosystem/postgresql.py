@@ -1,19 +1,21 @@
 """A PostgreSQL server for one trial."""
 
+import json
 import os
 import pwd
 import secrets
 import signal
 import subprocess
+from decimal import Decimal
 from typing import Any
 
-from trial import WAIT_S, Trial
+from trial import INSTALLED, WAIT_S, Trial
 
 
 class PostgreSQL:
     def __init__(self, trial: Trial) -> None:
         self.port, self.password = next(trial.ports), secrets.token_hex()
-        programs, home = (trial.installed / "postgresql/bin").resolve(), trial.home / "postgresql"
+        programs, home = (INSTALLED / "debezium/postgresql/bin").resolve(), trial.home / "postgresql"
         home.mkdir(0o700)
         (home / "password").write_text(self.password)
         owner: dict[str, Any] = {}
@@ -42,6 +44,13 @@ class PostgreSQL:
 
     def execute(self, statement: str) -> None:
         subprocess.run([*self.psql, "--command", statement], env=self.variables, check=True, timeout=WAIT_S)
+
+    def query(self, statement: str) -> list[dict[str, Any]]:
+        """Dates and times are returned as text."""
+        select = f"SELECT to_json(result) FROM ({statement}) result"
+        command = [*self.psql, "--tuples-only", "--no-align", "--command", select]
+        lines = subprocess.check_output(command, env=self.variables, timeout=WAIT_S).splitlines()
+        return [json.loads(line, parse_float=Decimal) for line in lines]
 
     def send(self, statement: str) -> None:
         """Does not wait. An error ends psql, and with it the trial."""

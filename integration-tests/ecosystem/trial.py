@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parents[2]
+INSTALLED = ROOT / ".venv/ecosystem"
 WAIT_S = 240
 # As many as scripts/cluster takes for a broker.
 PORTS_PER_RANGE = 5
@@ -28,7 +29,7 @@ class Trial(ExitStack):
 
     def __init__(self, name: str, home: Path) -> None:
         super().__init__()
-        self.home, self.installed = home, ROOT / ".venv/ecosystem" / name
+        self.home, self.installed = home, INSTALLED / name
         self.programs: dict[str, subprocess.Popen[bytes]] = {}
         # Below the ephemeral ports, or a client could take that of a killed broker.
         starts = random.sample(range(30_000, 32_700, PORTS_PER_RANGE), 100)
@@ -41,8 +42,10 @@ class Trial(ExitStack):
         self.callback(self.kill, name)
         return program
 
-    def start_java(self, name: str, *words: object, part: str = "", stdin: int = subprocess.DEVNULL) -> None:
-        path = f"{self.installed / part}/classes:{self.installed / part}/lib/*"
+    def start_java(self, name: str, *words: object, system: str = "", stdin: int = subprocess.DEVNULL) -> None:
+        """`system` is the name that `setup` has installed, if it is not the trial's."""
+        installed = INSTALLED / system if system else self.installed
+        path = f"{installed}/classes:{installed}/lib/*"
         options = ["-Xmx1g", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.showDateTime=true"]
         self.start(name, "java", *options, f"-Djava.io.tmpdir={self.home}", "-cp", path, *words, stdin=stdin)
 
