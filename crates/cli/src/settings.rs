@@ -77,7 +77,7 @@ struct Profile {
 }
 
 /// The variables of this command.
-const VARIABLES: [&str; 19] = [
+const VARIABLES: [&str; 20] = [
     "OTTLA_BOOTSTRAP",
     "OTTLA_PROFILE",
     "OTTLA_CONFIG",
@@ -97,6 +97,7 @@ const VARIABLES: [&str; 19] = [
     "OTTLA_REGISTRY_TOKEN",
     "OTTLA_CATALOG_TOKEN",
     "OTTLA_CATALOG_SECRET",
+    "OTTLA_CATALOG_HEADERS",
 ];
 
 /// A variable, without the carriage return of a script from Windows. An empty one counts as unset.

@@ -66,7 +66,7 @@ struct CatalogArgs {
     /// The OAuth token endpoint [default: the catalog's own]
     #[arg(long, value_name = "URL", requires = "catalog_client_id")]
     catalog_oauth_endpoint: Option<String>,
-    /// The OAuth scope to request [default: catalog]
+    /// The OAuth scope to request [default: catalog, or PRINCIPAL_ROLE:ALL if that is invalid]
     #[arg(long, value_name = "SCOPE", requires = "catalog_client_id")]
     catalog_scope: Option<String>,
     /// Signs requests with AWS credentials for this service, such as glue or s3tables
@@ -75,6 +75,17 @@ struct CatalogArgs {
     /// Trusts only the certificate authorities in this file for the catalog, instead of the system's
     #[arg(long, value_name = "FILE")]
     catalog_ca: Option<PathBuf>,
+    /// Sends this header with each request to the catalog; may be repeated; put headers with secrets into
+    /// OTTLA_CATALOG_HEADERS instead, one on each line
+    #[arg(long, value_name = "NAME=VALUE")]
+    catalog_header: Vec<String>,
+    /// Creates new tables in URL/NAMESPACE/TABLE [default: where the catalog chooses, or else in the namespace's
+    /// location]
+    #[arg(long, value_name = "URL")]
+    location: Option<String>,
+    /// Creates new tables without partitioning by day, for a catalog that rejects it
+    #[arg(long)]
+    unpartitioned: bool,
 }
 
 #[derive(Debug, Args)]
@@ -159,7 +170,18 @@ impl CatalogArgs {
         };
         let (url, ca_file) =
             (self.catalog.clone().unwrap_or_default(), self.catalog_ca.as_ref().map(typed::path));
-        Ok(RestOptions { url, warehouse: self.warehouse.clone(), auth, ca_file })
+        let secret_headers = variable("OTTLA_CATALOG_HEADERS").unwrap_or_default();
+        let mut headers = self.catalog_header.clone();
+        headers.extend(secret_headers.lines().filter(|line| !line.trim().is_empty()).map(str::to_owned));
+        Ok(RestOptions {
+            url,
+            warehouse: self.warehouse.clone(),
+            auth,
+            ca_file,
+            headers,
+            location: self.location.clone(),
+            is_unpartitioned: self.unpartitioned,
+        })
     }
 }
 

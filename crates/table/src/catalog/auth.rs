@@ -16,17 +16,19 @@ use tokio::time::Instant;
 use url::{Url, form_urlencoded};
 
 use super::store::{Variables, variable};
-use super::{TableError, http};
+use super::{TableError, headers, http};
 
 /// The lifetime that is assumed for a token if it is unknown or longer.
 const TOKEN_LIFETIME_MAX: Duration = Duration::from_secs(3600);
+/// Without a scope from the user, the second is requested if the first is invalid, as it is for Polaris.
+const DEFAULT_SCOPES: [&str; 2] = ["catalog", "PRINCIPAL_ROLE:ALL"];
 
 pub enum CatalogAuth {
     None,
     Token(String),
     /// The file is read for each request, so another program can renew the token.
     TokenFile(PathBuf),
-    /// The client credentials grant. The defaults are the catalog's own endpoint and the scope `catalog`.
+    /// The client credentials grant. The default endpoint is the catalog's own.
     OAuth {
         client_id: String,
         secret: String,
@@ -49,34 +51,48 @@ pub(super) enum Authenticator {
 
 pub(super) struct OAuth {
     url: Url,
-    form: String,
+    /// One for each scope to try.
+    forms: Vec<String>,
+    headers: HeaderMap,
     secret: String,
     /// The token, and when to renew it. Held during a request, so that all tables share one.
     token: Mutex<Option<(String, Instant)>>,
 }
 
-/// The headers that authenticate one request, and the secrets in them.
+/// The headers of an authenticated request, and the secrets of its authentication.
 pub(super) type Credentials = (HeaderMap, Vec<String>);
 
 impl Authenticator {
-    pub(super) fn new(auth: CatalogAuth, catalog_url: &str, variables: &Variables) -> Result<Self, String> {
+    pub(super) fn new(
+        auth: CatalogAuth,
+        catalog_url: &Url,
+        headers: &HeaderMap,
+        variables: &Variables,
+    ) -> Result<Self, String> {
         Ok(match auth {
             CatalogAuth::None => Self::None,
             CatalogAuth::Token(token) => Self::Token(token),
             CatalogAuth::TokenFile(path) => Self::TokenFile(Endpoint::file(path)),
             CatalogAuth::OAuth { client_id, secret, token_url, scope } => {
-                let url = token_url.unwrap_or_else(|| format!("{catalog_url}/v1/oauth/tokens"));
+                let own = || format!("{}/v1/oauth/tokens", catalog_url.as_str().trim_end_matches('/'));
+                let url = http::parse_url("the OAuth endpoint", &token_url.unwrap_or_else(own))?;
                 // Iceberg's own clients send the secret in the form, and some catalogs accept nothing else.
                 let client = OAuthClient {
                     id: client_id,
                     secret: Some(Secret(secret.clone())),
                     method: SecretMethod::Form,
                 };
-                let fields = client.client_credentials(Some(scope.as_deref().unwrap_or("catalog"))).fields;
-                let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
+                let scopes = scope.as_deref().map_or(DEFAULT_SCOPES.to_vec(), |scope| vec![scope]);
+                let forms = scopes.into_iter().map(|scope| {
+                    let fields = client.client_credentials(Some(scope)).fields;
+                    form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish()
+                });
+                // A header may select the realm, but its secrets are not meant for another server.
+                let is_catalog = url.origin() == catalog_url.origin();
                 Self::OAuth(OAuth {
-                    url: http::parse_url("the OAuth endpoint", &url)?,
-                    form,
+                    url,
+                    forms: forms.collect(),
+                    headers: if is_catalog { headers.clone() } else { HeaderMap::new() },
                     secret,
                     token: Mutex::default(),
                 })
@@ -97,11 +113,12 @@ impl Authenticator {
         client: &Client,
         method: &Method,
         url: &str,
+        headers: HeaderMap,
         body: &str,
     ) -> Result<Credentials, TableError> {
         match self {
-            Self::None => Ok(Credentials::default()),
-            Self::Token(token) => bearer(token),
+            Self::None => Ok((headers, Vec::new())),
+            Self::Token(token) => bearer(headers, token),
             Self::TokenFile(file) => {
                 let unreadable = |why: String| {
                     TableError::paused(
@@ -110,13 +127,17 @@ impl Authenticator {
                     )
                 };
                 let bytes = file.fetch(None).await.map_err(|error| unreadable(error.reason))?;
-                bearer(&ottla_protocol::text::decode(&bytes).map_err(|error| unreadable(error.to_string()))?)
+                bearer(
+                    headers,
+                    &ottla_protocol::text::decode(&bytes).map_err(|error| unreadable(error.to_string()))?,
+                )
             }
-            Self::OAuth(oauth) => bearer(&oauth.token(client).await?),
+            Self::OAuth(oauth) => bearer(headers, &oauth.token(client).await?),
             Self::SigV4 { identity, service, region } => {
                 let credential = identity.credential().await.map_err(TableError::retry)?;
                 let mut request = HttpRequest::new(body.to_owned().into());
                 *request.method_mut() = method.clone();
+                *request.headers_mut() = headers;
                 *request.uri_mut() = url.parse().map_err(TableError::retry)?;
                 AwsAuthorizer::new(&credential, service, region)
                     .try_authorize(&mut request, None)
@@ -155,13 +176,21 @@ impl OAuth {
 
     /// Uses the catalog's HTTP client, so that its CA and proxy apply.
     async fn request(&self, client: &Client) -> Result<(String, Duration), TableError> {
-        let request = client
-            .post(self.url.clone())
-            .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-            .body(self.form.clone());
-        let secrets =
-            [self.secret.clone(), form_urlencoded::byte_serialize(self.secret.as_bytes()).collect()];
-        let response = http::send("the OAuth endpoint", request, &secrets).await?;
+        let mut secrets =
+            vec![self.secret.clone(), form_urlencoded::byte_serialize(self.secret.as_bytes()).collect()];
+        secrets.extend(headers::secrets(&self.headers));
+        let mut forms = self.forms.iter().peekable();
+        let response = loop {
+            let request = client
+                .post(self.url.clone())
+                .headers(self.headers.clone())
+                .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+                .body(forms.next().expect("there is a scope left").clone());
+            let response = http::send("the OAuth endpoint", request, &secrets).await?;
+            if !(response.is_invalid() && response.mentions(&["scope"])) || forms.peek().is_none() {
+                break response;
+            }
+        };
         let body = response
             .success("check --catalog-oauth-endpoint, --catalog-scope, the client id and the secret")?;
         let granted = GrantedTokens::parse(&body)
@@ -170,7 +199,7 @@ impl OAuth {
     }
 }
 
-fn bearer(token: &str) -> Result<Credentials, TableError> {
+fn bearer(mut headers: HeaderMap, token: &str) -> Result<Credentials, TableError> {
     let token = token.trim();
     let is_valid = !token.is_empty() && token.chars().all(|c| c.is_ascii_graphic());
     let mut value =
@@ -181,5 +210,6 @@ fn bearer(token: &str) -> Result<Credentials, TableError> {
             )
         })?;
     value.set_sensitive(true);
-    Ok((HeaderMap::from_iter([(AUTHORIZATION, value)]), vec![token.to_owned()]))
+    headers.insert(AUTHORIZATION, value);
+    Ok((headers, vec![token.to_owned()]))
 }

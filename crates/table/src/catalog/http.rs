@@ -1,6 +1,7 @@
 //! HTTP requests to a catalog and its token endpoint. Redirects are not followed, so credentials go only to the
 //! hosts that the user has named.
 
+use std::cmp::Reverse;
 use std::error::Error;
 use std::io;
 use std::path::Path;
@@ -73,7 +74,7 @@ pub(super) struct Response {
     /// Whether the body is an error in the format of the REST protocol, and not a page of a proxy.
     pub is_protocol_error: bool,
     /// The status and the server's error message, without secrets.
-    summary: String,
+    pub summary: String,
 }
 
 /// `server` names the recipient in messages. `secrets` are removed from its error message.
@@ -97,8 +98,12 @@ pub(super) async fn send(
     let mut summary = format!("{server} returned {status}");
     for message in [&json["error"]["message"], &json["error"], &json["error_description"], &json["message"]] {
         let Some(message) = message.as_str() else { continue };
-        let secrets = secrets.iter().filter(|secret| !secret.is_empty());
-        let message = secrets.fold(message.to_owned(), |message, secret| message.replace(secret, "[hidden]"));
+        // One secret may be a part of another.
+        let mut secrets = Vec::from_iter(secrets.iter().filter(|secret| !secret.is_empty()));
+        secrets.sort_by_key(|secret| Reverse(secret.len()));
+        let message = secrets
+            .into_iter()
+            .fold(message.to_owned(), |message, secret| message.replace(secret, "[hidden]"));
         summary.push_str(": ");
         summary.extend(message.chars().take_while(|c| *c != '\n').take(MESSAGE_CHARS_MAX));
     }
@@ -111,6 +116,17 @@ pub(super) async fn send(
 }
 
 impl Response {
+    /// Whether the server considers the request invalid. It has then not applied it.
+    pub(super) fn is_invalid(&self) -> bool {
+        matches!(self.status.as_u16(), 400 | 422)
+    }
+
+    /// Whether the error message has one of these lower-case texts. The protocol has no codes for most causes.
+    pub(super) fn mentions(&self, texts: &[&str]) -> bool {
+        let summary = self.summary.to_ascii_lowercase();
+        texts.iter().any(|text| summary.contains(text))
+    }
+
     /// The body of a successful response. `remedy` is for a request that the server considers invalid.
     pub(super) fn success(self, remedy: &str) -> Result<Vec<u8>, TableError> {
         let remedy = match self.status.as_u16() {

@@ -3,8 +3,10 @@
 mod auth;
 mod directory;
 mod error;
+mod headers;
 mod http;
 mod rest;
+mod security;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -21,8 +23,10 @@ use tokio::sync::Semaphore;
 
 pub use self::auth::CatalogAuth;
 pub(crate) use self::directory::Directory;
+pub(crate) use self::error::Rejection;
 pub use self::error::TableError;
 pub use self::rest::RestOptions;
+pub(crate) use self::security::check_table as check_encryption;
 pub(crate) use self::store::Store;
 use self::store::{Files, Places};
 use crate::commit::{Format, Parquet};

@@ -3,21 +3,25 @@
 //! The settings `uri` and `oauth2-server-uri` from the catalog are ignored: they would send the user's
 //! credentials to another host.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::header::{HeaderMap, HeaderValue};
 use reqwest::{Client, Method};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tokio::sync::OnceCell;
 
 use super::auth::{Authenticator, CatalogAuth};
+use super::headers::{self, DELEGATION};
 use super::http::{self, Response};
 use super::store::{Files, Location, Places, Variables};
-use super::vended::{Grant, Vendor};
-use super::{Catalog, Store, TableError, levels};
+use super::vended::{Grant, Vendor, texts};
+use super::{Catalog, Rejection, Store, TableError, check_encryption, levels, security};
 use crate::iceberg::metadata::{Definition, Metadata};
 use crate::iceberg::update::Update;
 
@@ -30,6 +34,12 @@ pub struct RestOptions {
     pub auth: CatalogAuth,
     /// The CAs to trust instead of the system's, for the catalog and the OAuth endpoint.
     pub ca_file: Option<PathBuf>,
+    /// Sent with each request to the catalog. Each is `NAME=VALUE`.
+    pub headers: Vec<String>,
+    /// New tables are created in `LOCATION/NAMESPACE/TABLE`, and not where the catalog chooses.
+    pub location: Option<String>,
+    /// New tables have no partition field.
+    pub is_unpartitioned: bool,
 }
 
 pub(super) struct Rest {
@@ -37,15 +47,23 @@ pub(super) struct Rest {
     pub places: Arc<Places>,
     warehouse: Option<String>,
     namespace: Vec<String>,
+    /// The directory of new tables, if the user has chosen one.
+    location: Option<String>,
+    is_unpartitioned: bool,
     client: Client,
+    headers: HeaderMap,
+    /// Whether the catalog has demanded [`DELEGATION`], as BigLake does. Otherwise only requests for credentials
+    /// have that header, because Polaris requires more privileges with it.
+    always_delegates: AtomicBool,
     authenticator: Authenticator,
     config: OnceCell<Config>,
 }
 
 struct Config {
     settings: Map<String, Value>,
+    headers: HeaderMap,
     namespaces_url: String,
-    tables_url: String,
+    namespace_url: String,
 }
 
 #[derive(Deserialize)]
@@ -67,18 +85,25 @@ enum Call<'a> {
 impl Rest {
     pub(super) fn new(options: RestOptions, namespace: &str, variables: Variables) -> Result<Rest, String> {
         let url = http::parse_url("the catalog's URL", &options.url)?;
-        if url.scheme() == "http" && !http::is_loopback(&url) && !matches!(options.auth, CatalogAuth::None) {
+        let has_authentication = !matches!(options.auth, CatalogAuth::None);
+        let headers = headers::parse(&options.headers, has_authentication)?;
+        let has_secrets = has_authentication || headers::secrets(&headers).next().is_some();
+        if url.scheme() == "http" && !http::is_loopback(&url) && has_secrets {
             tracing::warn!("the catalog's credentials are sent unencrypted; use an https URL");
         }
-        let url = url.as_str().trim_end_matches('/').to_owned();
+        let namespace = levels(namespace)?;
         Ok(Rest {
+            location: options.location.map(|root| directory(&root, &namespace)).transpose()?,
+            is_unpartitioned: options.is_unpartitioned,
             warehouse: options.warehouse,
-            namespace: levels(namespace)?,
+            namespace,
             client: http::client(options.ca_file.as_deref(), &variables)?,
-            authenticator: Authenticator::new(options.auth, &url, &variables)?,
+            authenticator: Authenticator::new(options.auth, &url, &headers, &variables)?,
+            headers,
+            always_delegates: AtomicBool::new(false),
             config: OnceCell::new(),
             places: Arc::new(Places::new(variables)),
-            url,
+            url: url.as_str().trim_end_matches('/').to_owned(),
         })
     }
 
@@ -87,12 +112,19 @@ impl Rest {
         let url = format!("{}?snapshots=refs", self.table_url(name).await?);
         let mut response = self.call(&url, Call::GetCredentials).await?;
         // A catalog that cannot issue credentials may reject the whole request.
-        if matches!(response.status.as_u16(), 400 | 403 | 406 | 422 | 501) {
+        if matches!(response.status.as_u16(), 400 | 403 | 406 | 422 | 501)
+            && !self.headers(Call::Get).contains_key(DELEGATION)
+        {
             response = self.call(&url, Call::Get).await?;
         }
         let general = self.config().await?.settings.clone();
         let loaded = parse(&response.success(CHECK_ADDRESS)?)?;
-        let mut grant = vec![(String::new(), general), (String::new(), loaded.config.unwrap_or_default())];
+        // Some clients also read these from the table's properties, which must not redirect any request.
+        let properties = loaded.metadata.properties.into_iter();
+        let encryption = properties.filter(|(name, _)| security::is_storage_encryption(name));
+        let encryption = encryption.map(|(name, value)| (name, value.into())).collect();
+        let layers = [encryption, general, loaded.config.unwrap_or_default()];
+        let mut grant = Vec::from(layers.map(|settings| (String::new(), settings)));
         for credential in loaded.storage_credentials.unwrap_or_default() {
             grant.extend(
                 credential["prefix"]
@@ -126,11 +158,16 @@ impl Rest {
         let namespace = Vec::from_iter(self.namespace.iter().map(|level| escape(level)))
             .join(setting("namespace-separator").unwrap_or("%1F"));
         let namespaces_url = format!("{}/v1{prefix}/namespaces", self.url);
-        Ok(Config { tables_url: format!("{namespaces_url}/{namespace}/tables"), namespaces_url, settings })
+        Ok(Config {
+            namespace_url: format!("{namespaces_url}/{namespace}"),
+            namespaces_url,
+            headers: headers::requested(&settings),
+            settings,
+        })
     }
 
     async fn table_url(&self, name: &str) -> Result<String, TableError> {
-        Ok(format!("{}/{}", self.config().await?.tables_url, escape(name)))
+        Ok(format!("{}/tables/{}", self.config().await?.namespace_url, escape(name)))
     }
 
     async fn call(&self, url: &str, call: Call<'_>) -> Result<Response, TableError> {
@@ -138,36 +175,91 @@ impl Rest {
             Call::Get | Call::GetCredentials => (Method::GET, String::new()),
             Call::Post(json) => (Method::POST, json.to_string()),
         };
-        let mut is_repeated = false;
+        let mut is_renewed = false;
         loop {
-            let (headers, secrets) =
-                self.authenticator.credentials(&self.client, &method, url, &body).await?;
+            let headers = self.headers(call);
+            let (delegates, mut secrets) =
+                (headers.contains_key(DELEGATION), Vec::from_iter(headers::secrets(&headers)));
+            let (headers, tokens) =
+                self.authenticator.credentials(&self.client, &method, url, headers, &body).await?;
+            secrets.extend(tokens.iter().cloned());
             let request = self.client.request(method.clone(), url).headers(headers);
             let request = match call {
-                Call::Get => request,
-                Call::GetCredentials => request.header("X-Iceberg-Access-Delegation", "vended-credentials"),
+                Call::Get | Call::GetCredentials => request,
                 Call::Post(_) => request.header("Content-Type", "application/json").body(body.clone()),
             };
             let response = http::send("the catalog", request, &secrets).await?;
-            if is_repeated
-                || !matches!(response.status.as_u16(), 401 | 419)
-                || !self.authenticator.discard(&secrets).await
+            if !delegates && response.is_invalid() && response.mentions(&[DELEGATION]) {
+                self.always_delegates.store(true, Ordering::Relaxed);
+            } else if !is_renewed
+                && matches!(response.status.as_u16(), 401 | 419)
+                && self.authenticator.discard(&tokens).await
             {
+                is_renewed = true;
+            } else {
                 return Ok(response);
             }
-            is_repeated = true;
         }
+    }
+
+    fn headers(&self, call: Call<'_>) -> HeaderMap {
+        let mut headers = self.config.get().map(|config| config.headers.clone()).unwrap_or_default();
+        if matches!(call, Call::GetCredentials) || self.always_delegates.load(Ordering::Relaxed) {
+            headers.insert(DELEGATION, HeaderValue::from_static("vended-credentials"));
+        }
+        headers.extend(self.headers.clone());
+        headers
+    }
+
+    /// The protocol's `CreateTableRequest`.
+    fn creation(&self, config: &Config, name: &str, definition: &Definition) -> Result<Value, TableError> {
+        let of_catalog = |prefix: &'static str| {
+            texts(&config.settings)
+                .filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value)))
+                .filter(|(name, _)| !name.starts_with("ottla."))
+        };
+        let own = definition.properties.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let layers = of_catalog("table-default.").chain(own).chain(of_catalog("table-override."));
+        let properties = BTreeMap::from_iter(layers.chain([("format-version", "2")]));
+        check_encryption(properties.clone())?;
+        let mut request = json!({
+            "name": name,
+            "schema": definition.schema,
+            "partition-spec": definition.partition_spec(),
+            "stage-create": false,
+            "properties": properties,
+        });
+        if self.is_unpartitioned {
+            request["partition-spec"]["fields"] = json!([]);
+        }
+        if let Some(directory) = &self.location {
+            request["location"] = format!("{directory}/{name}").into();
+        }
+        Ok(request)
+    }
+
+    async fn namespace_location(&self, config: &Config) -> Result<Option<String>, TableError> {
+        let body = match self.call(&config.namespace_url, Call::Get).await?.success(CHECK_ADDRESS) {
+            Err(TableError::Paused { .. }) => return Ok(None),
+            body => body?,
+        };
+        let json: Value = serde_json::from_slice(&body).unwrap_or_default();
+        let location = json["properties"]["location"].as_str().map(|url| url.trim_end_matches('/'));
+        Ok(location.filter(|url| !url.is_empty()).map(str::to_owned))
     }
 }
 
 #[async_trait]
 impl Catalog for Rest {
-    async fn load(&self, name: &str, _: bool) -> Result<Option<Metadata>, TableError> {
+    async fn load(&self, name: &str, is_writer: bool) -> Result<Option<Metadata>, TableError> {
         let response = self.call(&self.table_url(name).await?, Call::Get).await?;
         if response.status == 404 && response.is_protocol_error {
             return Ok(None);
         }
-        let Loaded { metadata, metadata_location, .. } = parse(&response.success(CHECK_ADDRESS)?)?;
+        let Loaded { metadata, metadata_location, config, .. } = parse(&response.success(CHECK_ADDRESS)?)?;
+        if is_writer {
+            check_encryption(texts(&self.config().await?.settings).chain(config.iter().flat_map(texts)))?;
+        }
         // Writers need no access to files outside of the table, or to the catalog's own disk.
         let bucket_file = metadata_location.filter(|url| {
             url.starts_with(&metadata.location) && matches!(Location::parse(url), Ok(Location::Bucket { .. }))
@@ -177,6 +269,7 @@ impl Catalog for Rest {
 
     async fn create(&self, name: &str, definition: &Definition) -> Result<(), TableError> {
         let config = self.config().await?;
+        let mut request = self.creation(config, name, definition)?;
         // Some catalogs accept a table in a missing namespace, so this comes first. A refusal matters only if
         // the table cannot be created either: the user may lack just this permission.
         let mut namespace = Ok(Vec::new());
@@ -187,19 +280,30 @@ impl Catalog for Rest {
                 namespace = response.success("create the namespace in the catalog");
             }
         }
-        let mut request = json!({
-            "name": name,
-            "schema": definition.schema,
-            "partition-spec": definition.partition_spec(),
-            "stage-create": false,
-            "properties": definition.properties,
-        });
-        request["properties"]["format-version"] = "2".into();
-        let response = self.call(&config.tables_url, Call::Post(&request)).await?;
+        let url = format!("{}/tables", config.namespace_url);
+        let mut response = self.call(&url, Call::Post(&request)).await?;
+        // Glue chooses no location. Other catalogs reject or relocate one, so it is not sent at first.
+        if response.is_invalid()
+            && self.location.is_none()
+            && let Some(directory) = self.namespace_location(config).await?
+        {
+            request["location"] = format!("{directory}/{name}").into();
+            let second = self.call(&url, Call::Post(&request)).await?;
+            if !second.is_invalid() || response.mentions(&["location"]) {
+                response = second;
+            }
+        }
+        let remedy = if response.mentions(&["partition", "transform"]) && !self.is_unpartitioned {
+            "if the catalog does not support partitioning by day, add --unpartitioned"
+        } else if self.location.is_some() {
+            "check that the catalog permits the location of --location"
+        } else {
+            "if the catalog chooses no location for new tables, set the namespace's property location, or add --location"
+        };
         match response.status.as_u16() {
             409 => Ok(()),
             404 => namespace.and(response.success(CHECK_ADDRESS)).map(drop),
-            _ => response.success("check that the namespace has a default location for new tables").map(drop),
+            _ => response.success(remedy).map(drop),
         }
     }
 
@@ -210,12 +314,31 @@ impl Catalog for Rest {
         if response.status == 409 {
             return Ok(None);
         }
-        Ok(Some(parse(&response.success("check the catalog's log, and this machine's clock")?)?.metadata))
+        if matches!(response.status.as_u16(), 400 | 413 | 422 | 500)
+            && response.mentions(&["metadata", "snapshots"])
+            && response.mentions(&["size", "too large", "too big", "too many", "exceeds"])
+        {
+            return Err(TableError::paused(response.summary, Rejection::MetadataTooLarge.remedy()));
+        }
+        Ok(Some(parse(&response.success(Rejection::Other.remedy())?)?.metadata))
     }
 
     fn store(self: Arc<Self>, name: &str) -> Arc<dyn Store> {
         Arc::new(Files { places: self.places.clone(), vendor: Some(Vendor::new(self, name)) })
     }
+}
+
+/// The directory of a namespace below the user's `root`. The error does not quote a URL with a signature.
+fn directory(root: &str, namespace: &[String]) -> Result<String, String> {
+    let is_complete = match Location::parse(root) {
+        Ok(Location::Local(_)) => true,
+        Ok(Location::Bucket { name, .. }) => !name.is_empty(),
+        Err(_) => false,
+    };
+    if !is_complete || root.contains(['#', '?']) || root.contains(char::is_control) {
+        return Err("--location must be a URL such as s3://BUCKET/PREFIX, without # or ?".to_owned());
+    }
+    Ok(format!("{}/{}", root.trim_end_matches('/'), namespace.join("/")))
 }
 
 /// The parser's own message could quote credentials.

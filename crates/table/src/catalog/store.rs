@@ -16,6 +16,7 @@ use super::vended::Vendor;
 const FILE_BYTES_MAX: u64 = 2 << 30;
 /// Maximum number of cached bucket clients. With vended credentials, each table needs its own.
 const CLIENTS_MAX: usize = 64;
+const LIST_DELETABLE: &str = "look for unused files in";
 
 pub(super) type Variables = Vec<(String, String)>;
 
@@ -28,6 +29,11 @@ pub(crate) trait Store: Send + Sync {
     async fn create(&self, url: &str, contents: Bytes) -> Result<bool, TableError>;
     async fn list(&self, directory: &str) -> Result<Vec<Entry>, TableError>;
     async fn delete(&self, directory: &str, names: &[String]) -> Result<(), TableError>;
+
+    /// Returns `None` if it is not for clients to delete files there.
+    async fn list_deletable(&self, directory: &str) -> Result<Option<Vec<Entry>>, TableError> {
+        self.list(directory).await.map(Some)
+    }
 
     /// Reads a file of a snapshot. If it is missing, another engine has probably just expired the snapshot.
     async fn require(&self, url: &str, range: Option<Range<u64>>) -> Result<Bytes, TableError> {
@@ -157,7 +163,10 @@ impl Files {
             vendor.forget().await;
         }
         opened.map_err(|why| {
-            TableError::paused(why, "correct the storage settings of this command or of the catalog")
+            TableError::paused(
+                why,
+                "correct the storage settings of this command or of the catalog, and restart the command",
+            )
         })
     }
 }
@@ -166,6 +175,9 @@ fn classify(verb: &str, url: &str, error: &BucketError) -> TableError {
     let problem = format!("cannot {verb} {url}: {error}");
     let remedy = match error {
         BucketError::NoBucket => "create the bucket, or correct the endpoint",
+        BucketError::Refused(_) if verb == LIST_DELETABLE => {
+            "grant the permission to list the bucket, or use --no-maintenance if the catalog maintains the table"
+        }
         BucketError::Refused(_) => "check the credentials and their permissions",
         BucketError::Archived => "restore it from the archive",
         BucketError::TooLarge(_) => "rewrite it as smaller files",
@@ -204,6 +216,25 @@ impl Store for Files {
 
     async fn list(&self, directory: &str) -> Result<Vec<Entry>, TableError> {
         self.request("list", directory, |place, path| async move { place.entries(path).await }).await
+    }
+
+    async fn list_deletable(&self, directory: &str) -> Result<Option<Vec<Entry>>, TableError> {
+        let Some(vendor) = &self.vendor else { return self.list(directory).await.map(Some) };
+        if !vendor.allows_deletion(directory).await? {
+            return Ok(None);
+        }
+        self.request(LIST_DELETABLE, directory, |place, path| async move {
+            match place.entries(path).await {
+                // The buckets of S3 Tables have no listings, and that service deletes unused files itself.
+                Err(PlaceError::Bucket(BucketError::Refused(why) | BucketError::Failed(why)))
+                    if why.starts_with("MethodNotAllowed") || why.contains("405 Method Not Allowed") =>
+                {
+                    Ok(None)
+                }
+                entries => entries.map(Some),
+            }
+        })
+        .await
     }
 
     async fn delete(&self, directory: &str, names: &[String]) -> Result<(), TableError> {

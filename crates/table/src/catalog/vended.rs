@@ -10,6 +10,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::rest::Rest;
+use super::security::{self, Settings};
 use super::store::{Location, Variables, variable};
 use super::{Host as _, System, TableError};
 
@@ -17,6 +18,9 @@ use super::{Host as _, System, TableError};
 const RENEWAL_MIN: Duration = Duration::from_secs(1);
 const RENEWAL_MAX: Duration = Duration::from_secs(30 * 60);
 const S3_ENDPOINTS: [&str; 3] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
+/// One of these is overridden if the catalog has issued credentials.
+const CREDENTIALS: [&str; 3] =
+    ["AWS_ACCESS_KEY_ID", "GOOGLE_OAUTH_ACCESS_TOKEN", "AZURE_STORAGE_CONNECTION_STRING"];
 
 /// Settings by the prefix of the URLs that they apply to. A later entry overrides an earlier one.
 pub(super) type Grant = Vec<(String, Map<String, Value>)>;
@@ -39,9 +43,41 @@ impl Vendor {
 
     /// The variables that override the environment for a URL. The inner error is about the settings.
     pub(super) async fn variables(&self, url: &str) -> Result<Result<Variables, String>, TableError> {
-        let Ok(Location::Bucket { scheme, azure_host, .. }) = Location::parse(url) else {
+        let Ok(Location::Bucket { scheme, name, azure_host, .. }) = Location::parse(url) else {
             return Ok(Ok(Vec::new()));
         };
+        let environment = &self.catalog.places.environment;
+        self.with_settings(url, |settings| {
+            let setting = |name: &str| settings.get(name).copied();
+            let mut overrides = match (scheme, azure_host) {
+                ("s3", _) => amazon(&setting, environment),
+                ("gs", _) => Ok(google(&setting)),
+                (_, Some(host)) => azure(host, &setting, environment),
+                (_, None) => Ok(Vec::new()),
+            };
+            // A refused setting is reported first, since the remedy of the other error would not help.
+            let has_credentials = overrides.iter().flatten().any(|(name, _)| CREDENTIALS.contains(name));
+            security::check_bucket(scheme, name, settings, has_credentials)?;
+            if let ("s3", Ok(overrides)) = (scheme, &mut overrides) {
+                overrides.extend(security::s3_encryption(settings)?);
+            }
+            Ok(overrides?.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
+        })
+        .await
+    }
+
+    pub(super) async fn allows_deletion(&self, url: &str) -> Result<bool, TableError> {
+        if !matches!(Location::parse(url), Ok(Location::Bucket { scheme: "s3", .. })) {
+            return Ok(true);
+        }
+        self.with_settings(url, |all| all.get("s3.delete-enabled").is_none_or(|it| security::is_on(it))).await
+    }
+
+    async fn with_settings<T>(
+        &self,
+        url: &str,
+        read: impl FnOnce(&Settings<'_>) -> T,
+    ) -> Result<T, TableError> {
         let mut cached = self.grant.lock().await;
         let (grant, _) = match &mut *cached {
             Some(valid) if Instant::now() < valid.1 => valid,
@@ -51,19 +87,19 @@ impl Vendor {
                 expired.insert((grant, renewal))
             }
         };
-        let setting = |name: &str| {
-            let mut applicable = grant.iter().rev().filter(|(prefix, _)| url.starts_with(prefix));
-            applicable.find_map(|(_, settings)| settings.get(name)?.as_str())
-        };
-        let environment = &self.catalog.places.environment;
-        let overrides = match (scheme, azure_host) {
-            ("s3", _) => amazon(&setting, environment),
-            ("gs", _) => Ok(google(&setting)),
-            (_, Some(host)) => azure(host, &setting, environment),
-            (_, None) => Ok(Vec::new()),
-        };
-        Ok(overrides.map(|all| all.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()))
+        let applicable = grant.iter().filter(|(prefix, _)| url.starts_with(prefix));
+        let mut settings = Settings::new();
+        settings.extend(applicable.flat_map(|(_, layer)| texts(layer)));
+        Ok(read(&settings))
     }
+}
+
+/// The protocol has only strings, but a switch must not be overlooked because it was sent as a boolean.
+pub(super) fn texts(settings: &Map<String, Value>) -> impl Iterator<Item = (&str, &str)> {
+    settings.iter().filter_map(|(name, value)| {
+        let switch = value.as_bool().map(|is_on| if is_on { "true" } else { "false" });
+        Some((name.as_str(), value.as_str().or(switch)?))
+    })
 }
 
 type Setting<'a, 'b> = &'b dyn Fn(&str) -> Option<&'a str>;

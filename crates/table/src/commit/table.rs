@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use super::deletes::DeleteCache;
 use super::state::{ANOTHER_TABLE, MODE, TOPIC, UPSERT};
 use super::{Append, Draft, Outcome, Recovery, StagedFile, State};
-use crate::catalog::{Store, TableError, Warehouse};
+use crate::catalog::{Store, TableError, Warehouse, check_encryption};
 use crate::columns::{INITIAL_TIMESTAMP_ID, Schema};
 use crate::data::DataFile;
 use crate::iceberg::manifest::{Content, ContentFile};
@@ -64,6 +64,7 @@ impl Table {
         let taken =
             || TableError::retry("the table cannot be created or loaded; a view may have the same name");
         let mut metadata = metadata.ok_or_else(taken)?;
+        check_properties(&metadata)?;
         let bucket_file = metadata.bucket_file.take();
         let mut table = Table::new(warehouse, name, topic, metadata, true)?;
         if is_upsert && !table.state.is_upsert {
@@ -245,10 +246,11 @@ impl Table {
 
     pub(crate) async fn adopt(&mut self, metadata: Metadata) -> Result<(), TableError> {
         let state = State::new(&metadata, &self.topic, Some(&self.state))?;
-        drop(metadata);
         if self.is_writer {
+            check_properties(&metadata)?;
             state.check_partitioning()?;
         }
+        drop(metadata);
         let is_checked =
             state.snapshot_id() == self.state.snapshot_id() && state.position == self.state.position;
         if !is_checked && let Some(doubt) = self.doubt_about_position(&state).await? {
@@ -268,6 +270,10 @@ impl Table {
         let host = &self.warehouse.host;
         format!("{directory}/ottla-{}-{}-{:016x}{suffix}", self.state.uuid, host.now_ms(), host.random())
     }
+}
+
+fn check_properties(metadata: &Metadata) -> Result<(), TableError> {
+    check_encryption(metadata.properties.iter().map(|(name, value)| (name.as_str(), value.as_str())))
 }
 
 /// It has no `history.expire.*` properties, which would disable the snapshot expiry of S3 Tables.

@@ -134,8 +134,10 @@ impl Metadata {
         ancestry
     }
 
-    /// Owners set `gc.enabled=false` if another table shares the files.
+    /// Owners set `gc.enabled=false` if another table shares the files. Nessie's branches share them whatever
+    /// that property says, and the metadata shows only one of them.
     pub fn allows_deletion(&self) -> bool {
         self.properties.get("gc.enabled").is_none_or(|value| value.eq_ignore_ascii_case("true"))
+            && !self.properties.keys().any(|name| name.starts_with("nessie."))
     }
 }

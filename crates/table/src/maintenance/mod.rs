@@ -49,13 +49,17 @@ impl Table {
             return Ok(false);
         }
         let (before, now_ms) = (*self.schedule(), self.warehouse.host.now_ms());
-        let expired = self.expire_snapshots(now_ms).await;
+        let expired = self.expire_snapshots(now_ms, false).await;
         let examined = self.state.last_sequence_number;
         let is_daily = before.has_failed || now_ms >= before.daily_pass_ms + DAY_MS;
         let since = if is_daily || before.has_backlog { None } else { Some(before.examined) };
         let merged = match self.state.is_upsert {
             true => self.rewrite().await,
             false => self.merge(since, is_daily.then_some(now_ms / DAY_MS)).await,
+        };
+        let merged = match merged {
+            Err(error) if self.make_room(&error).await => Ok(true),
+            merged => merged,
         };
         let mut deleted = Ok(());
         if before.has_failed || now_ms >= before.orphans_ms + DAY_MS {

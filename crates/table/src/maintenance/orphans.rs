@@ -61,14 +61,16 @@ impl Table {
     /// The name and directory of each of our files that no future commit can add.
     async fn old_files(&self, now_ms: i64) -> Result<BTreeMap<String, &str>, TableError> {
         let (state, mut old) = (&self.state, BTreeMap::new());
-        let manifests = self.store.list(&state.manifest_directory).await?;
+        let Some(manifests) = self.store.list_deletable(&state.manifest_directory).await? else {
+            return Ok(old);
+        };
         let list = state.current.as_ref().map(|snapshot| file_name(&snapshot.manifest_list));
         let Some(list) = manifests.iter().find(|file| Some(file.name.as_str()) == list) else {
             return Ok(old);
         };
         let committed_ms = if Bug::PendingFilesDeleted.is_planted() { now_ms } else { list.modified_ms };
         let limit_ms = (now_ms - AGE_MS_MIN).min(committed_ms - 2 * FILE_AGE_MS_MAX);
-        let data = self.store.list(&state.data_directory).await?;
+        let data = self.store.list_deletable(&state.data_directory).await?.unwrap_or_default();
         for (directory, files) in [(&state.manifest_directory, manifests), (&state.data_directory, data)] {
             // Zero stands for an unknown time.
             let files = files

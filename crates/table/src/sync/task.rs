@@ -98,6 +98,12 @@ impl Task {
             let (began, is_stopping) = (Instant::now(), shared.is_stopping());
             let is_ending = is_stopping || shared.options.is_once;
             let step = self.writer.step(&self.topic).await;
+            if let (Some(error), Some(table)) = (&step.error, &mut self.writer.table)
+                && shared.options.has_maintenance
+                && table.make_room(error).boxed().await
+            {
+                continue;
+            }
             self.report(step.error.as_ref());
             if step.has_advanced || step.error.is_none() {
                 (stuck_since, backoff) = (None, BACKOFF_MIN);

@@ -1,5 +1,7 @@
 //! The REST client against scripted servers on loopback, and a table with real files in a directory.
 
+mod hosted;
+
 use std::collections::VecDeque;
 use std::sync::Mutex;
 
@@ -54,7 +56,15 @@ impl Server {
     }
 
     fn options(&self, auth: CatalogAuth) -> RestOptions {
-        RestOptions { url: self.url.clone(), warehouse: Some("a b".to_owned()), auth, ca_file: None }
+        RestOptions {
+            url: self.url.clone(),
+            warehouse: Some("a b".to_owned()),
+            auth,
+            ca_file: None,
+            headers: Vec::new(),
+            location: None,
+            is_unpartitioned: false,
+        }
     }
 
     fn warehouse(&self, auth: CatalogAuth) -> Warehouse {
@@ -93,6 +103,8 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, script: &Mutex<Scrip
     script.lock().unwrap().requests.push(request);
     let response = script.lock().unwrap().responses.pop_front();
     let Some((status, body)) = response else { return std::future::pending().await };
+    let body =
+        body.as_str().filter(|xml| xml.starts_with('<')).map_or_else(|| body.to_string(), str::to_owned);
     let response =
         format!("HTTP/1.1 {status} X\r\nconnection: close\r\netag: 1\r\nlocation: /elsewhere\r\n\r\n{body}");
     stream.write_all(response.as_bytes()).await.unwrap();
