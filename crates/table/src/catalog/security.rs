@@ -47,7 +47,8 @@ pub(crate) fn check_table<'a>(
     }
 }
 
-/// Refuses what cannot be honoured in a bucket. `has_credentials` tells whether the catalog has issued some.
+/// Refuses what cannot be honoured in a bucket. `has_credentials` tells whether the catalog has issued some, or
+/// the user has provided an access key.
 pub(super) fn check_bucket(
     scheme: &str,
     bucket: &str,
@@ -73,7 +74,7 @@ pub(super) fn check_bucket(
             _ if has(&["role"]) && has(&["arn"]) => "an assumed role",
             _ if name.contains("impersonat") && has(&["account"]) => "impersonation",
             "s3.acl" if value.starts_with("bucket-owner") => "an object ACL",
-            // The others only say how to get credentials. Those of the environment would bypass that.
+            // The others only say how to get credentials. Otherwise the machine's own role would be used instead.
             _ if has_credentials => continue,
             REMOTE_SIGNING => "remote signing without issuing credentials",
             "s3.signer" if !settings.contains_key(REMOTE_SIGNING) => {

@@ -56,7 +56,8 @@ impl Vendor {
                 (_, None) => Ok(Vec::new()),
             };
             // A refused setting is reported first, since the remedy of the other error would not help.
-            let has_credentials = overrides.iter().flatten().any(|(name, _)| CREDENTIALS.contains(name));
+            let has_credentials = overrides.iter().flatten().any(|(name, _)| CREDENTIALS.contains(name))
+                || (scheme == "s3" && variable(environment, "AWS_ACCESS_KEY_ID").is_some());
             security::check_bucket(scheme, name, settings, has_credentials)?;
             if let ("s3", Ok(overrides)) = (scheme, &mut overrides) {
                 overrides.extend(security::s3_encryption(settings)?);

@@ -228,7 +228,7 @@ async fn nothing_is_uploaded_despite_a_refused_setting() {
         (json!({"s3.sse.type": "custom", "s3.sse.key": "hunter2"}), "s3.sse.type"),
         (json!({"s3.sse.key": "hunter2"}), "s3.sse.key"),
         (json!({"s3.sse.type": "kms", "s3.sse.key": "hunter2\nx"}), "s3.sse.key"),
-        (json!({"s3.remote-signing-enabled": true}), "s3.remote-signing-enabled"),
+        (json!({"s3.cse.enabled": true}), "s3.cse.enabled"),
     ] {
         for (general, config) in [(&settings, &json!({})), (&json!({}), &settings)] {
             let error = upload(general, config, &json!({})).await.unwrap_err();
@@ -238,11 +238,13 @@ async fn nothing_is_uploaded_despite_a_refused_setting() {
     let issued =
         json!({"s3.remote-signing-enabled": "true", "s3.access-key-id": "id", "s3.secret-access-key": "s"});
     assert!(upload(&json!({}), &issued, &json!({})).await.unwrap().contains("Credential=id/"));
+    // The user has provided an access key.
+    assert!(upload(&json!({}), &json!({"s3.remote-signing-enabled": "true"}), &json!({})).await.is_ok());
 }
 
 #[test]
 fn settings_are_refused_only_if_they_protect_the_bucket() {
-    // Whether a setting is refused without, and with, credentials from the catalog.
+    // Whether a setting is refused without, and with, credentials from the catalog or the user.
     let (always, without_credentials, never) = ([true, true], [true, false], [false, false]);
     for (scheme, setting, expected) in [
         ("s3", "s3.cse.kms-key-id=k", always),
@@ -256,6 +258,7 @@ fn settings_are_refused_only_if_they_protect_the_bucket() {
         ("gs", "gcs.kms-key-name=k", always),
         ("gs", "gcs.impersonate.service-account=a", always),
         ("az", "adls.encryption-scope=s", always),
+        ("s3", "s3.remote-signing-enabled=true", without_credentials),
         ("s3", "s3.signer=S3V4RestSigner", without_credentials),
         ("s3", "s3.access-grants.enabled=true", without_credentials),
         ("s3", "client.credentials-provider=Class", without_credentials),
