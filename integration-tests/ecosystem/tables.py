@@ -13,7 +13,7 @@ from table_rows import check_pyiceberg, check_rows, filters, position, write_and
 from trial import ROOT, WAIT_S, Trial
 
 PROGRAMS = ROOT / os.environ["OTTLA_BIN"]
-MANUAL = ROOT / "docs/data/tables.md"
+GUIDE, CHANGE_STREAMS = ROOT / "docs/data/tables.md", ROOT / "docs/data/change-streams.md"
 WITHOUT_CATALOG = "s3://lake/direct"
 
 
@@ -95,11 +95,11 @@ def bucket_without_catalog(tables: Tables) -> None:
 
 
 def examples_of_the_manual(tables: Tables) -> None:
-    command = [sys.executable, f"{ROOT}/scripts/test/transcripts.py", str(PROGRAMS), str(MANUAL)]
+    command = [sys.executable, f"{ROOT}/scripts/test/transcripts.py", str(PROGRAMS), str(GUIDE), str(CHANGE_STREAMS)]
     path = f"{tables.trial.installed}/bin:{os.environ['PATH']}"
     subprocess.run(command, cwd=tables.trial.home, env={"PATH": path}, check=True)
     tables.append()
-    view = MANUAL.read_text().split("CREATE VIEW latest_orders AS")[1].split("```")[0]
+    view = CHANGE_STREAMS.read_text().split("CREATE VIEW latest_orders AS")[1].split("```")[0]
     rows = sorted(tables.rows(), key=position)
     latest = {(row["kafka_partition"], row.get("kafka_key"), row.get("kafka_key_raw")): row for row in rows}
     expected = [row | {"recency": 1} for row in latest.values() if not row["kafka_tombstone"]]
