@@ -2,11 +2,12 @@
 //! fetched, and all work is bounded by [`limits`].
 //!
 //! [`Schema`] is the same for all three formats: its canonical text, what breaks between two of them, and records as JSON. [`wire`] is how
-//! a record names its schema, and [`typed`] decodes records to typed values.
+//! a record names its schema, [`typed`] decodes records to typed values, and [`infer`] derives a schema from plain JSON.
 
 mod avro;
 mod fault;
 mod flaw;
+pub mod infer;
 mod json;
 mod json_schema;
 pub mod limits;
