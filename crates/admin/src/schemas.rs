@@ -15,7 +15,7 @@ mod view;
 pub use decoder::{Decoded, Decoder, RecentSchema};
 pub use difference::{Line, difference};
 pub use encoder::Encoder;
-pub use file::SchemaFile;
+pub use file::{FileSource, SchemaFile};
 pub use layout::layout;
 pub use ottla_client_sdk::registry::references::context;
 pub use ottla_client_sdk::registry::{

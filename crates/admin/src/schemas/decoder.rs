@@ -65,11 +65,12 @@ impl Decoded {
     }
 }
 
-/// It keeps what its registry's user may read, so users must not share one.
+/// It keeps what its registry's user may read, so users must not share one. Clones share their caches.
+#[derive(Clone)]
 pub struct Decoder {
-    registry: Registry,
-    cache: Mutex<Cache>,
-    envelopes: Envelopes,
+    registry: Arc<Registry>,
+    cache: Arc<Mutex<Cache>>,
+    envelopes: Arc<Envelopes>,
     file: Option<SchemaFile>,
     is_exhaustive: bool,
 }
@@ -107,9 +108,9 @@ struct Cache {
 impl Decoder {
     pub fn new(registry: Registry) -> Decoder {
         Decoder {
-            registry,
-            cache: Mutex::default(),
-            envelopes: Envelopes::default(),
+            registry: Arc::new(registry),
+            cache: Arc::default(),
+            envelopes: Arc::default(),
             file: None,
             is_exhaustive: false,
         }

@@ -2,8 +2,33 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::typed::Reader;
-use super::{Decoded, Schema, SchemaType};
+use super::{Decoded, Import, Schema, SchemaType};
+
+/// Everything that is needed to load a [`SchemaFile`] again without its files. Tables store it.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct FileSource {
+    /// The name of its [`SchemaType`].
+    pub format: String,
+    pub text: String,
+    /// Their names and texts.
+    pub imports: Vec<(String, String)>,
+    pub message: Option<String>,
+}
+
+impl FileSource {
+    /// # Errors
+    /// The schema is invalid, or has no such message.
+    pub fn open(&self) -> Result<SchemaFile, String> {
+        let kind = SchemaType::from_name(&self.format).ok_or("the schema has an unknown format")?;
+        let imports = Vec::from_iter(self.imports.iter().map(|(name, text)| Import { name, text }));
+        let schema = Schema::parse(kind, &self.text, &imports).map_err(|error| error.to_string())?;
+        SchemaFile::new(schema, self.message.as_deref())
+    }
+}
 
 #[derive(Clone, Debug)]
 pub struct SchemaFile {

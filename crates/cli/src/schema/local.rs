@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
-use ottla_admin::schemas::{Import, Schema, SchemaFile, SchemaType, without_comments};
+use ottla_admin::schemas::{FileSource, Import, Schema, SchemaFile, SchemaType, without_comments};
 use ottla_protocol::settings::typed;
 
 use super::file::{read, text, type_of};
@@ -36,26 +36,36 @@ impl SchemaFileArgs {
     /// # Errors
     /// A file is unreadable or invalid, a type is not defined, or the message is ambiguous.
     pub fn load(&self) -> Result<Option<SchemaFile>> {
+        Ok(self.read()?.map(|(_, file)| file))
+    }
+
+    /// Like [`Self::load`], but returns the texts, which are known to be valid.
+    pub fn source(&self) -> Result<Option<FileSource>> {
+        Ok(self.read()?.map(|(source, _)| source))
+    }
+
+    fn read(&self) -> Result<Option<(FileSource, SchemaFile)>> {
         let Some(path) = self.schema_file.as_ref().map(typed::path) else { return Ok(None) };
         let text = read_text(&path)?;
         self.parse(&path, &text).map(Some).with_context(|| path.display().to_string())
     }
 
-    fn parse(&self, path: &Path, text: &str) -> Result<SchemaFile> {
+    fn parse(&self, path: &Path, text: &str) -> Result<(FileSource, SchemaFile)> {
         let kind = type_of(path, text)?.context(
             "cannot infer the schema type: use the extension .avsc or .proto, or add \"$schema\" to a JSON Schema",
         )?;
         let text = source(kind, text);
         let alone = Schema::parse(kind, &text, &[])?;
+        let open = |text, imports, message| {
+            let source = FileSource { format: kind.name().to_owned(), text, imports, message };
+            source.open().map(|file| (source, file)).map_err(anyhow::Error::msg)
+        };
         if kind == SchemaType::Avro {
-            let schema = match &self.message {
-                Some(name) => {
-                    Schema::parse(kind, &serde_json::to_string(name)?, &[Import { name, text: &text }])
-                        .context("--message needs the full name of a record, with its namespace")?
-                }
-                None => alone,
+            return match &self.message {
+                Some(name) => open(serde_json::to_string(name)?, vec![(name.clone(), text)], None)
+                    .context("--message needs the full name of a record, with its namespace"),
+                None => open(text, Vec::new(), None),
             };
-            return SchemaFile::new(schema, None).map_err(anyhow::Error::msg);
         }
         let Imports { found, missing } = self.imports(path, &alone)?;
         let imports: Vec<_> = found.iter().map(|(name, text)| Import { name, text }).collect();
@@ -74,7 +84,7 @@ impl SchemaFileArgs {
                 bail!("the file has several messages; choose one with --message: {}", names.join(", "))
             }
         };
-        SchemaFile::new(schema, message.as_deref()).map_err(anyhow::Error::msg)
+        open(text, found, message)
     }
 
     fn imports(&self, path: &Path, schema: &Schema) -> Result<Imports> {
