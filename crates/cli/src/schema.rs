@@ -1,6 +1,7 @@
-//! `ottla schema`: lists, shows, registers, checks and deletes schemas, and sets how they may change.
+//! `ottla schema`: lists, shows, registers, checks, infers and deletes schemas, and sets how they may change.
 
 pub mod file;
+mod infer;
 pub mod local;
 mod show;
 
@@ -17,6 +18,7 @@ use crate::output::{OutputWriter, remark};
 use crate::session::{confirm, connect};
 use crate::settings::Settings;
 use file::FileArgs;
+use infer::InferArgs;
 use show::GetArgs;
 
 /// The registry's error code.
@@ -67,6 +69,11 @@ A valid schema for a subject that does not exist yet passes. An invalid schema h
         #[arg(long, value_name = "NUMBER", value_parser = version)]
         version: Option<i32>,
     },
+    /// Prints a JSON Schema for a topic's JSON values, the one with which `table sync --infer-schema` would begin
+    #[command(after_help = "Examples:
+  ottla schema infer clicks > click.json
+  ottla schema infer clicks | ottla schema register clicks-value -")]
+    Infer(InferArgs),
     /// Deletes subjects or a version; their records can still be decoded, unless --permanent is given
     Delete(DeleteArgs),
     /// Shows or sets the compatibility level of a subject, or the default of the registry
@@ -121,6 +128,9 @@ pub fn level(text: &str) -> Result<&'static str, &'static str> {
 /// # Errors
 /// There is no registry, or it refuses; a file that cannot be read.
 pub async fn run(command: SchemaCommand, settings: &Settings, out: &mut OutputWriter) -> Result<ExitCode> {
+    if let SchemaCommand::Infer(args) = &command {
+        return infer::run(args, settings, out).await;
+    }
     let registry = match &settings.registry {
         Some(remote) => Registry::remote(&remote.complete()?),
         None => Registry::new(&connect(settings.client()?).await?, None),
@@ -134,6 +144,7 @@ pub async fn run(command: SchemaCommand, settings: &Settings, out: &mut OutputWr
         SchemaCommand::Get(args) => show::schema(args, &registry, out).await,
         SchemaCommand::Register(file) => register(&file, &registry, out).await,
         SchemaCommand::Check { file, version } => return check(&file, version, &registry, out).await,
+        SchemaCommand::Infer(_) => unreachable!("it has been handled"),
         SchemaCommand::Delete(args) => delete(args, &registry, out).await,
         SchemaCommand::Compatibility { subject, set, unset } => {
             compatibility(subject.as_deref(), set, unset, &registry, out).await
@@ -170,7 +181,7 @@ impl SchemaCommand {
             }
             SchemaCommand::Get(args) => Vec::from_iter(args.subject.clone()),
             SchemaCommand::Delete(args) => args.subjects.clone(),
-            SchemaCommand::Register(_) | SchemaCommand::Check { .. } => Vec::new(),
+            SchemaCommand::Register(_) | SchemaCommand::Check { .. } | SchemaCommand::Infer(_) => Vec::new(),
         }
     }
 }

@@ -26,6 +26,7 @@ pub enum TableCommand {
     /// Writes each committed record as exactly one row, or with --upsert the latest of each key, and keeps the tables up to date
     #[command(after_help = "Examples:
   ottla table sync orders --to ./lake --once
+  ottla table sync clicks --to ./lake --infer-schema
   ottla table sync shop.public.customers --to ./lake --upsert
   ottla table sync 'orders.*' --catalog https://catalog.example.com --namespace shop")]
     Sync(SyncArgs),

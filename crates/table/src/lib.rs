@@ -36,7 +36,7 @@ pub use catalog::{CatalogAuth, RestOptions, Warehouse};
 pub use columns::sql_name;
 pub use commit::Recovery;
 pub use data::PlainValues;
-pub use decoding::Decoding;
+pub use decoding::{Decoding, InferError, Inference, infer_schema};
 pub use lag_group::default_group;
 pub use source::{Listing, SourceTopic};
 pub use tables::{Selection, Tables};

@@ -57,6 +57,8 @@ pub struct Status {
     pub group: String,
     /// Whether the table has one row for each key.
     pub upsert: Option<bool>,
+    /// The options with which the table decodes values that have no schema id.
+    pub decoding: Option<String>,
     /// Why a query may give a wrong answer, although the writer continues.
     pub warnings: Vec<String>,
 }
@@ -133,6 +135,7 @@ async fn add_table(status: &mut Status, tables: &Tables, topic: &SourceTopic) ->
     (status.location, status.committed_ms) = (Some(state.location.clone()), state.committed_ms);
     (status.bad_rows, status.skipped_offsets) = (Some(notes.bad_rows), Some(notes.skipped_offsets));
     status.upsert = Some(state.is_upsert);
+    status.decoding = Some(state.decoding.current.to_string());
     status.warnings = warnings::of(&state).into_iter().map(|warning| warning.text).collect();
     if let Some(broken) = survey.broken {
         status.retention_left_ms = (broken.kind == BreakKind::Gap).then_some(0);

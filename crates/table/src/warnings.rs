@@ -2,19 +2,112 @@
 //! and `sync` prints those that a commit has caused.
 
 use ottla_protocol::text::counted;
+use ottla_schema::infer::{COLUMNS_MAX, Inferred};
 
+use crate::columns::{Columns, Type};
 use crate::commit::State;
+use crate::decoding::Findings;
 use crate::position::Position;
+
+/// The number of names that one warning lists.
+const NAMES_MAX: usize = 5;
 
 #[derive(PartialEq)]
 pub(crate) struct Warning {
     /// It stays the same when only a number in the text changes.
     pub subject: String,
     pub text: String,
+    /// Whether each run that adds rows prints it.
+    pub is_repeated: bool,
+}
+
+impl Warning {
+    fn new(subject: &str, text: String) -> Warning {
+        Warning { subject: subject.to_owned(), text, is_repeated: false }
+    }
+
+    fn constant(text: String) -> Warning {
+        Warning { subject: text.clone(), text, is_repeated: false }
+    }
 }
 
 pub(crate) fn of(state: &State) -> Vec<Warning> {
-    state.position.as_ref().map(of_upserts).unwrap_or_default()
+    let mut warnings = of_columns(&state.columns);
+    warnings.extend(of_inference(&state.decoding.inferred));
+    warnings.extend(state.findings.iter().flat_map(of_findings));
+    warnings.extend(state.position.iter().flat_map(of_upserts));
+    warnings
+}
+
+pub(crate) fn of_columns(columns: &Columns) -> Vec<Warning> {
+    let mut warnings = Vec::from_iter(columns.split_fields().into_iter().map(|(field, columns)| {
+        let described = columns.iter().map(|(name, kind)| match kind {
+            Type::Struct(_) => format!("{name} (struct)"),
+            kind => format!("{name} ({kind})"),
+        });
+        Warning::constant(format!(
+            "the type or name of field {field} has changed, so its values are in several columns, which a query \
+             must combine: {}",
+            Vec::from_iter(described).join(", ")
+        ))
+    }));
+    if let Some((plain, typed)) = columns.plain_and_typed() {
+        let text = format!(
+            "rows that were written without a schema have their values only in column {plain}, and the others \
+             only in {}; to decode all records alike, start a new table with --table NAME",
+            listed(&typed)
+        );
+        warnings.push(Warning { is_repeated: true, ..Warning::new("plain", text) });
+    }
+    let unstored = Vec::from_iter(columns.unstored_fields());
+    if !unstored.is_empty() {
+        let names = listed(&unstored);
+        let text = format!(
+            "the table has reached its limit of columns, so these fields are only in kafka_raw: {names}"
+        );
+        warnings.push(Warning::new("unstored", text));
+    }
+    warnings
+}
+
+pub(crate) fn of_inference(inferred: &Inferred) -> Vec<Warning> {
+    let full = inferred.is_full().then(|| {
+        format!("the inferred schema has reached its limit of {COLUMNS_MAX} columns, so further fields are only in kafka_raw")
+    });
+    let omitted = inferred.has_omitted_keys().then(|| {
+        "an object has both ordinary fields and many keys that are data, such as numbers or dates; some of these \
+         keys have no column, and are only in kafka_raw"
+            .to_owned()
+    });
+    full.into_iter().chain(omitted).map(Warning::constant).collect()
+}
+
+fn of_findings(findings: &Findings) -> Vec<Warning> {
+    let misfits = findings.misfit_columns.iter().map(|name| {
+        format!("column {name} is null where a value did not fit its type; those rows have kafka_error and kafka_raw")
+    });
+    let merged = findings.merged_branches.iter().map(|names| {
+        format!("equal values of a union now share a column, so new values have moved from {names}")
+    });
+    let keys = findings.has_mixed_keys.then(|| {
+        "equal keys may differ in their bytes, because their schema id, Connect schema or JSON format has changed; \
+         a query that compares kafka_key_raw or kafka_key can take one key for two"
+            .to_owned()
+    });
+    let unfit = (findings.unfit_values > 0).then(|| {
+        let text = format!(
+            "the schema fits none of {}, whose values are only in kafka_raw; check --schema-file, --registry and \
+             the format that the producers write",
+            counted(findings.unfit_values, "record")
+        );
+        Warning::new("unfit", text)
+    });
+    misfits.chain(merged).chain(keys).map(Warning::constant).chain(unfit).collect()
+}
+
+fn listed(names: &[&str]) -> String {
+    let shown = names[..names.len().min(NAMES_MAX)].join(", ");
+    if names.len() > NAMES_MAX { format!("{shown} and {} more", names.len() - NAMES_MAX) } else { shown }
 }
 
 fn of_upserts(position: &Position) -> Vec<Warning> {
@@ -57,5 +150,5 @@ fn of_upserts(position: &Position) -> Vec<Warning> {
         ),
     ];
     let current = all.into_iter().filter(|(_, applies, _)| *applies);
-    current.map(|(subject, _, text)| Warning { subject: subject.to_owned(), text }).collect()
+    current.map(|(subject, _, text)| Warning::new(subject, text)).collect()
 }

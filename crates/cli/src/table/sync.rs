@@ -41,6 +41,10 @@ pub struct SyncArgs {
     /// Memory limit for the keys of all upsert tables, which need up to 48 bytes each; a table that exceeds it is paused
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = units::parse_bytes)]
     upsert_memory: usize,
+    /// Gives JSON values without a schema typed columns, whose types are inferred from the records; later runs do
+    /// not need this option
+    #[arg(long, conflicts_with_all = ["schema_file", "value_type"])]
+    infer_schema: bool,
     /// Does not merge files, expire snapshots or delete files, for catalogs that do this themselves
     #[arg(long)]
     no_maintenance: bool,
@@ -67,6 +71,7 @@ enum RecoveryArg {
 
 pub async fn run(args: SyncArgs, session: &mut Session) -> Result<ExitCode> {
     let decoding = args.values.decoding(session)?;
+    let decoding = if args.infer_schema { decoding.with_inference() } else { decoding };
     let target = args.target.open(session).await?;
     let options = Options {
         is_once: args.once,

@@ -10,9 +10,9 @@ use crate::session::Session;
 
 #[derive(Debug, Args)]
 pub struct ValueArgs {
-    /// The type of a new `value` column, for values without a schema
-    #[arg(long, value_name = "TYPE", value_enum, default_value_t = ValueType::Text)]
-    value_type: ValueType,
+    /// The type of a new `value` column, for values without a schema; the default is the table's, or text
+    #[arg(long, value_name = "TYPE", value_enum)]
+    value_type: Option<ValueType>,
     #[command(flatten)]
     file: SchemaFileArgs,
 }
@@ -25,18 +25,17 @@ enum ValueType {
 
 impl ValueArgs {
     pub fn decoding(&self, session: &Session) -> Result<Decoding> {
-        let plain_values = match self.value_type {
+        let plain_values = self.value_type.map(|kind| match kind {
             ValueType::Text => PlainValues::Text,
             ValueType::Binary => PlainValues::Binary,
-        };
-        let (remote, file) = (session.remote()?, self.file.load()?);
+        });
+        let (remote, file) = (session.remote()?, self.file.source()?);
         let url = remote.as_ref().map(ToString::to_string).unwrap_or_default();
-        let schema_source = format!("{url} {}", file.is_some());
-        let decoder = Decoder::new(Registry::new(&session.client, remote.as_ref())).with_file(file);
-        Ok(Decoding {
-            decoder: decoder.exhaustive(plain_values == PlainValues::Text),
-            plain_values,
-            schema_source,
+        let decoder = Decoder::new(Registry::new(&session.client, remote.as_ref()));
+        let decoding = Decoding::new(decoder, url).with_plain_values(plain_values);
+        Ok(match file {
+            Some(file) => decoding.with_file(&file),
+            None => decoding,
         })
     }
 }

@@ -2,6 +2,7 @@
 
 use ottla_schema::typed;
 
+use super::branches::{self, Preferred};
 use super::mapping::{Mapping, Slot, Source, TOP_LEVEL, Version};
 use super::shape::{Shape, needs_column};
 use super::{ColumnError, Field, Primitive, Type, names};
@@ -24,6 +25,8 @@ pub(crate) struct StructPlan {
     pub columns: Vec<Option<(usize, Plan)>>,
     /// Indexes of the fields that were given no column. If one has a value, the row gets `kafka_raw`.
     pub unstored: Vec<usize>,
+    /// Only for a union: by branch, those that take its values if they can hold them.
+    pub preferred: Vec<Vec<Preferred>>,
 }
 
 pub(super) struct Evolution<'a> {
@@ -45,7 +48,7 @@ impl Evolution<'_> {
         let stored = self.mapping.stored(parent, record, &sources);
         let adds_version = stored.is_none() && (columns.is_empty() || !self.mapping.is_full());
         let found = stored.unwrap_or_else(|| self.mapping.resolve(parent, record, &sources));
-        let (mut plan, mut slots) = (StructPlan { columns: Vec::new(), unstored }, Vec::new());
+        let (mut plan, mut slots) = (StructPlan { unstored, ..StructPlan::default() }, Vec::new());
         for ((index, source), known) in indexes.into_iter().zip(sources).zip(found) {
             let field = &fields[index];
             let shape = Shape::of(&field.kind);
@@ -166,7 +169,11 @@ impl Evolution<'_> {
             (Shape::Json, _) => Ok(Plan::Json),
             (Shape::Struct(fields), Type::Struct(columns)) => {
                 let record = if let typed::Type::Record(record) = kind { record.name.as_str() } else { "" };
-                self.plan_struct(column.id, columns, record, fields).map(Plan::Struct)
+                let mut plan = self.plan_struct(column.id, columns, record, fields)?;
+                if let typed::Type::Union(_) = kind {
+                    plan.preferred = branches::preferred(&format!("{}.", column.name), fields, &plan);
+                }
+                Ok(Plan::Struct(plan))
             }
             (Shape::List(kind), Type::List(element)) => self.plan_column(element, kind),
             (Shape::Map(kind), Type::Map(entry)) => self.plan_column(&mut entry[1], kind),

@@ -85,6 +85,10 @@ impl Source {
         }
     }
 
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
     /// What identifies the field within its record type.
     pub fn key(&self) -> &str {
         self.number.as_deref().unwrap_or(&self.name)

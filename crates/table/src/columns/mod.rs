@@ -3,6 +3,7 @@
 //! Columns are identified by id, so users can rename and reorder them. The writer adds and widens columns, but
 //! never drops one, and never adds again one that a user has dropped. This module does no I/O.
 
+mod branches;
 mod evolution;
 mod fixed;
 mod identity;
@@ -10,6 +11,7 @@ mod mapping;
 mod names;
 mod schema;
 mod shape;
+mod splits;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -51,6 +53,8 @@ pub struct Change {
     pub schema: Option<Schema>,
     pub last_column_id: i32,
     pub mapping: String,
+    /// Other properties that describe the rows.
+    pub properties: Vec<(&'static str, String)>,
 }
 
 #[derive(Clone)]
@@ -130,12 +134,21 @@ impl Columns {
         Ok([self.partition_id(), self.offset_id(), id(Fixed::Key)?, id(Fixed::KeyRaw)?])
     }
 
-    /// Returns `None` if the table already has these columns and this mapping.
+    #[cfg(test)]
     pub fn change(&self) -> Option<Change> {
-        (!self.has_stored_mapping || self.current != self.committed).then(|| Change {
-            schema: (self.schema().fields != self.committed.schema.fields).then(|| self.schema().clone()),
-            last_column_id: self.current.last_id,
-            mapping: serde_json::to_string(&self.current.mapping).expect("the mapping's keys are strings"),
+        self.change_with(Vec::new())
+    }
+
+    /// Returns `None` if there are no properties to set, and the table already has these columns and this mapping.
+    pub fn change_with(&self, properties: Vec<(&'static str, String)>) -> Option<Change> {
+        (!self.has_stored_mapping || self.current != self.committed || !properties.is_empty()).then(|| {
+            Change {
+                properties,
+                schema: (self.schema().fields != self.committed.schema.fields).then(|| self.schema().clone()),
+                last_column_id: self.current.last_id,
+                mapping: serde_json::to_string(&self.current.mapping)
+                    .expect("the mapping's keys are strings"),
+            }
         })
     }
 
@@ -149,7 +162,10 @@ impl Columns {
             typed::Type::Union(branches) => ("", &branches[..]),
             _ => ("", &single[..]),
         };
-        let plan = evolution.plan_struct(TOP_LEVEL, &mut state.schema.fields, record, fields)?;
+        let mut plan = evolution.plan_struct(TOP_LEVEL, &mut state.schema.fields, record, fields)?;
+        if let typed::Type::Union(_) = root {
+            plan.preferred = branches::preferred("", fields, &plan);
+        }
         if state != *self.current {
             self.current = Arc::new(state);
         }
@@ -168,6 +184,11 @@ impl Columns {
             evolution.add_column(TOP_LEVEL, &mut state.schema.fields, VALUE_COLUMN, Shape::Primitive(kind));
         state.mapping.plain = Some(id);
         true
+    }
+
+    pub(crate) fn has_binary_values(&self) -> bool {
+        let PlainColumn::At(position) = self.plain_column() else { return false };
+        self.schema().fields[position].kind == Type::Primitive(Primitive::Binary)
     }
 
     pub(crate) fn has_typed_fields(&self) -> bool {

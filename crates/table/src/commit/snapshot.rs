@@ -111,6 +111,8 @@ impl<'a> Draft<'a> {
         summary.extend(properties.clone());
         summary.insert("operation".to_owned(), operation.to_owned());
         properties.extend(self.change.map(|change| (MAPPING_PROPERTY.to_owned(), change.mapping.clone())));
+        let others = self.change.into_iter().flat_map(|change| &change.properties);
+        properties.extend(others.map(|(name, value)| ((*name).to_owned(), value.clone())));
         if state.was_rolled_back {
             properties.insert(ROLLED_BACK.to_owned(), "true".to_owned());
         }

@@ -1,9 +1,12 @@
 //! What a writer keeps of a table's metadata. Its size does not depend on the number of snapshots.
 
+use std::sync::Arc;
+
 use serde_json::{Map, Value};
 
 use crate::catalog::TableError;
 use crate::columns::{Columns, MAPPING_PROPERTY, Schema};
+use crate::decoding::{DECODING_PROPERTY, FINDINGS_PROPERTY, Findings, TableDecoding};
 use crate::iceberg::file_name;
 use crate::iceberg::metadata::{DAY_FIELD_ID, MAIN, METADATA_PATH, Metadata, Snapshot};
 use crate::position::{POSITION, Position};
@@ -31,6 +34,9 @@ pub struct State {
     pub files: Option<u64>,
     pub bytes: Option<u64>,
     pub snapshots: usize,
+    pub(crate) decoding: Arc<TableDecoding>,
+    /// `None` until a version that keeps them has written rows.
+    pub(crate) findings: Option<Findings>,
     pub(crate) current: Option<Snapshot>,
     pub(crate) last_sequence_number: i64,
     pub(crate) spec_id: i64,
@@ -103,6 +109,8 @@ impl State {
         Ok(State {
             uuid: metadata.table_uuid.clone(),
             position,
+            decoding: Arc::new(TableDecoding::read(property(DECODING_PROPERTY), &columns)?),
+            findings: property(FINDINGS_PROPERTY).and_then(|text| serde_json::from_str(text).ok()),
             columns,
             is_upsert,
             location: metadata.location.clone(),
@@ -134,6 +142,7 @@ impl State {
         self.uuid == base.uuid
             && self.position == base.position
             && self.column_version() == base.column_version()
+            && self.decoding == base.decoding
             // Deletes refer to the files and the rows of one snapshot.
             && (!self.is_upsert || self.snapshot_id() == base.snapshot_id())
     }

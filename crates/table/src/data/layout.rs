@@ -1,5 +1,6 @@
 //! The Parquet form of an Iceberg schema (appendix A of the specification), with the levels of its columns.
 
+use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -37,6 +38,17 @@ pub(super) enum Kind {
     Struct,
     List,
     Map,
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Kind::Primitive(kind) => write!(out, "{kind}"),
+            Kind::Struct => out.write_str("struct"),
+            Kind::List => out.write_str("list"),
+            Kind::Map => out.write_str("map"),
+        }
+    }
 }
 
 pub(super) struct Leaf {

@@ -27,7 +27,7 @@ pub use decode::read_offsets;
 pub use deletes::{read_position_deletes, write_position_deletes};
 pub use keys::{Key, read_keys};
 pub use merge::Merger;
-pub(crate) use row::Body;
+pub(crate) use row::{Body, Observed, is_null_envelope};
 pub use verify::{Identity, Row, Verdict, Verifier};
 pub use writer::Writer;
 
@@ -65,6 +65,8 @@ pub struct Record<'a> {
 pub enum Content<'a> {
     /// The value has no schema.
     Plain,
+    /// Its schema is inferred, but no value has revealed a type yet.
+    Untyped,
     Typed {
         reader: &'a Reader,
         body: &'a [u8],

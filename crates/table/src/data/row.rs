@@ -1,8 +1,9 @@
 //! The row of a record: its value, its `kafka_*` columns, and the error if the value cannot be stored.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use ottla_schema::typed::{self, Reader, Value};
 
@@ -22,6 +23,8 @@ const PLANS_MAX: usize = 256;
 pub(crate) enum Body<'a> {
     Tombstone,
     Plain(&'a [u8]),
+    /// JSON that has only nulls, and empty lists and objects.
+    Untyped,
     Typed {
         reader: &'a Reader,
         /// The type of `value`: that of the reader, or of the row in a change event. A table always uses the same
@@ -35,11 +38,65 @@ pub(crate) enum Body<'a> {
     Undecodable(String),
 }
 
+/// What a writer's rows have shown besides their errors.
+#[derive(Default)]
+pub(crate) struct Observed {
+    pub misfit_columns: BTreeSet<String>,
+    pub merged_branches: BTreeSet<Arc<str>>,
+    /// Whether the last row has got anything from its schema. `None` if it has no value, or needs no schema.
+    pub last_fits: Option<bool>,
+}
+
+/// Whether it is what Connect's `JsonConverter` writes for a null without a schema.
+pub(crate) fn is_null_envelope(value: &[u8]) -> bool {
+    const BYTES_MAX: usize = 64;
+    let is = |text: &str| value.iter().copied().filter(|byte| !byte.is_ascii_whitespace()).eq(text.bytes());
+    value.len() <= BYTES_MAX
+        && (is(r#"{"schema":null,"payload":null}"#) || is(r#"{"payload":null,"schema":null}"#))
+}
+
+impl Body<'_> {
+    fn is_tombstone(&self) -> bool {
+        match self {
+            Body::Tombstone => true,
+            Body::Typed { reader, value, .. } => reader.is_connect() && value.is_null(),
+            Body::Plain(_) | Body::Untyped | Body::Undecodable(_) => false,
+        }
+    }
+
+    /// A value does not fit if it has fields, and its schema declares none of them.
+    fn fits(&self) -> Option<bool> {
+        match self {
+            Body::Tombstone | Body::Plain(_) | Body::Untyped => None,
+            Body::Undecodable(_) => Some(false),
+            Body::Typed { value: Value::Record(record), has_unknown_fields: true, .. } => {
+                // Protobuf gives a missing field its default value.
+                let is_default = |value: &Value<'_>| {
+                    matches!(&*value.to_text(), "null" | "" | "0" | "0.0" | "false" | "[]" | "{}")
+                };
+                Some(!record.values.iter().all(is_default))
+            }
+            Body::Typed { value: Value::Record(record), .. } => Some(
+                record.undeclared.iter().all(|(_, value)| value.is_null())
+                    || record.values.iter().any(|value| !matches!(value, Value::Absent)),
+            ),
+            Body::Typed { root, value, .. } => {
+                (!value.is_null()).then_some(!matches!(root, typed::Type::Record(_)))
+            }
+        }
+    }
+}
+
 impl<'a> Record<'a> {
     pub(crate) fn decode(&self) -> Body<'a> {
         match (self.value, self.content) {
             (None, _) => Body::Tombstone,
+            (Some(value), Content::Plain) if is_null_envelope(value) => Body::Tombstone,
             (Some(value), Content::Plain) => Body::Plain(value),
+            (Some(value), Content::Untyped) => match Value::parse_json(value) {
+                Ok(_) => Body::Untyped,
+                Err(error) => Body::Undecodable(format!("the value does not match its schema: {error}")),
+            },
             (_, Content::Undecodable(reason)) => Body::Undecodable(reason.to_owned()),
             (_, Content::Typed { reader, body }) => match reader.read_noting_skips(body) {
                 Ok((value, has_unknown_fields)) => {
@@ -75,13 +132,22 @@ pub(super) struct RowBuilder {
     plans: BTreeMap<u64, StructPlan>,
     /// By top-level position, whether a column is one of the `kafka_*` columns. Added columns are not.
     is_fixed: Vec<bool>,
+    /// Whether it builds the rows that 0.1.3 wrote, for a comparison.
+    pub is_legacy: bool,
+    pub observed: Observed,
 }
 
 impl RowBuilder {
     pub fn new(columns: Columns) -> RowBuilder {
         let is_fixed =
             (0..columns.schema().fields.len()).map(|position| columns.fixed_at(position).is_some()).collect();
-        RowBuilder { columns, plans: BTreeMap::new(), is_fixed }
+        RowBuilder {
+            columns,
+            plans: BTreeMap::new(),
+            is_fixed,
+            is_legacy: false,
+            observed: Observed::default(),
+        }
     }
 
     /// Evolves the columns for a record type. Returns whether the schema has changed.
@@ -99,14 +165,18 @@ impl RowBuilder {
 
     /// Appends exactly one row, and returns its `kafka_error`. A typed body must have been prepared.
     pub fn append(
-        &self,
+        &mut self,
         layout: &Layout,
         batch: &mut Batch,
         record: &Record<'_>,
         body: &Body<'_>,
     ) -> Result<Option<String>, DataError> {
-        let rejection = match self.try_append(layout, &mut Shredder::new(&mut batch.columns), record, body) {
+        let mut shredder = Shredder::new(&mut batch.columns, self.is_legacy);
+        let rejection = match self.try_append(layout, &mut shredder, record, body) {
             Ok(error) => {
+                self.observed.last_fits = body.fits();
+                self.observed.misfit_columns.extend(shredder.misfits.into_iter().map(|(name, _)| name));
+                self.observed.merged_branches.extend(shredder.merged_branches);
                 batch.end_rows(1);
                 return Ok(error);
             }
@@ -118,15 +188,7 @@ impl RowBuilder {
             Rejection::TooLarge => {
                 format!("the lists and maps of the record have more than {ROW_VALUES_MAX} values")
             }
-            Rejection::Unfit(node) => {
-                let kind = match node.kind {
-                    Kind::Primitive(kind) => &kind.to_string(),
-                    Kind::Struct => "struct",
-                    Kind::List => "list",
-                    Kind::Map => "map",
-                };
-                format!("the value for column {} does not fit the type {kind}", node.name)
-            }
+            Rejection::Unfit(node) => misfit_error(&node.name, node.kind),
         };
         self.append(layout, batch, record, &Body::Undecodable(reason))
     }
@@ -139,6 +201,10 @@ impl RowBuilder {
         body: &Body<'_>,
     ) -> Result<Option<String>, Rejection<'n>> {
         let mut error = self.append_value(layout, shredder, body)?.map(str::to_owned);
+        if !shredder.misfits.is_empty() {
+            let misfits = shredder.misfits.iter().map(|(name, kind)| misfit_error(name, *kind));
+            error = Some(Vec::from_iter(error.into_iter().chain(misfits)).join("; "));
+        }
         let timestamp_ms = record.valid_timestamp_ms();
         if timestamp_ms.is_none() && record.timestamp_ms != NO_TIMESTAMP {
             let other = error.map_or_else(String::new, |error| format!("; {error}"));
@@ -152,7 +218,7 @@ impl RowBuilder {
                 Value::Record(record) if !record.kind.name.is_empty() => Some(record.kind.name.as_bytes()),
                 _ => None,
             },
-            Body::Tombstone | Body::Plain(_) | Body::Undecodable(_) => None,
+            Body::Tombstone | Body::Plain(_) | Body::Untyped | Body::Undecodable(_) => None,
         };
         let (key, raw_key) = if record.has_text_key() {
             (record.key, None)
@@ -170,7 +236,7 @@ impl RowBuilder {
                 Fixed::Key => shredder.bytes(node, key, 0),
                 Fixed::KeyRaw => shredder.bytes(node, raw_key, 0),
                 Fixed::Headers => append_headers(shredder, node, record),
-                Fixed::Tombstone => shredder.number(node, Some(record.value.is_none().into())),
+                Fixed::Tombstone => shredder.number(node, Some(body.is_tombstone().into())),
                 Fixed::RecordType => shredder.bytes(node, record_type, 0),
                 Fixed::Error => shredder.bytes(node, error.as_deref().map(str::as_bytes), 0),
                 Fixed::Raw => shredder.bytes(node, raw, 0),
@@ -225,6 +291,10 @@ impl RowBuilder {
                 PlainColumn::Absent => Some("the value has no schema, unlike other records of the topic"),
             },
             Body::Undecodable(reason) => Some(reason.as_str()),
+            Body::Untyped => {
+                shredder.is_lossy = true;
+                None
+            }
             Body::Tombstone => None,
         };
         nodes
@@ -232,6 +302,10 @@ impl RowBuilder {
             .try_for_each(|(_, node)| shredder.null(node, 0))?;
         Ok(error)
     }
+}
+
+fn misfit_error(column: &str, kind: Kind) -> String {
+    format!("the value for column {column} does not fit the type {kind}")
 }
 
 fn append_headers<'n>(shredder: &mut Shredder<'_>, list: &'n Node, record: &Record<'_>) -> Shredded<'n> {

@@ -1,6 +1,7 @@
 //! Splits a typed value into the levels and values of its primitive columns.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use ottla_schema::typed::{Decimal, Value};
 
@@ -14,10 +15,12 @@ pub(super) const ROW_VALUES_MAX: usize = 4_000_000;
 /// The years 1 to 9999. Some engines cannot read a table that contains another date or timestamp.
 const DAYS: RangeInclusive<i32> = -719_162..=2_932_896;
 const DAY_MICROS: i64 = 86_400_000_000;
+/// The number of columns that the error of one row names.
+const MISFITS_MAX: usize = 10;
 
 /// Why a value was not stored. The columns then hold a partial row, which the caller must roll back.
 pub(super) enum Rejection<'a> {
-    /// The value has another type than its schema declares, or is outside of the column's range.
+    /// The column for values without a schema was changed to a type that cannot hold them.
     Unfit(&'a Node),
     TooLarge,
     Required(&'a Node),
@@ -43,12 +46,26 @@ pub(super) struct Shredder<'a> {
     columns: &'a mut [Column],
     /// The columns lack a part of the value, so the row must also keep the original bytes.
     pub is_lossy: bool,
+    /// The columns that got a null, because a value has another type than its schema declares or is out of range.
+    pub misfits: Vec<(String, Kind)>,
+    /// The branches of unions whose value was stored in another branch.
+    pub merged_branches: Vec<Arc<str>>,
+    /// Whether cells are what 0.1.3 wrote, which did not unify equal values.
+    is_legacy: bool,
     values_left: usize,
 }
 
 impl<'a> Shredder<'a> {
-    pub fn new(columns: &'a mut [Column]) -> Shredder<'a> {
-        Shredder { columns, is_lossy: false, values_left: ROW_VALUES_MAX }
+    pub fn new(columns: &'a mut [Column], is_legacy: bool) -> Shredder<'a> {
+        let (misfits, merged_branches) = (Vec::new(), Vec::new());
+        Shredder {
+            columns,
+            is_lossy: false,
+            misfits,
+            merged_branches,
+            is_legacy,
+            values_left: ROW_VALUES_MAX,
+        }
     }
 
     pub fn null<'n>(&mut self, node: &'n Node, repetition: i16) -> Shredded<'n> {
@@ -83,11 +100,11 @@ impl<'a> Shredder<'a> {
     pub fn fields<'v>(&mut self, plan: &StructPlan, value: &'v Value<'v>) -> Option<Fields<'v>> {
         let fields = match value {
             Value::Record(record) => {
-                self.is_lossy |= !record.undeclared.is_empty();
+                self.is_lossy |= record.undeclared.iter().any(|(_, value)| !value.is_null());
                 Fields { first: 0, values: &record.values }
             }
             Value::Union { index, value, .. } => {
-                Fields { first: *index, values: std::slice::from_ref(&**value) }
+                Fields { first: self.branch_for(plan, *index, value), values: std::slice::from_ref(&**value) }
             }
             _ => return None,
         };
@@ -123,15 +140,24 @@ impl<'a> Shredder<'a> {
         match (node.kind, plan, value) {
             (_, _, Value::Null | Value::Absent) => self.null(node, repetition)?,
             (Kind::Primitive(kind), Plan::Primitive, _) => {
-                let is_exact = push_primitive(self.begin_value(node, repetition), kind, value);
-                self.is_lossy |= !is_exact.ok_or(Rejection::Unfit(node))?;
+                let column = &mut self.columns[node.leaves.start];
+                let Some(is_exact) = push_primitive(column, kind, value) else {
+                    return self.misfit(node, repetition);
+                };
+                column.push_levels(node.levels.definition, repetition);
+                self.is_lossy |= !is_exact;
+            }
+            // JSON Schema's `integer` and `number` may spell one value as 5, 5.0 or 0.5e1.
+            (Kind::Primitive(_), Plan::Json, Value::Number(text)) if !self.is_legacy => {
+                let shortest = Decimal::parse(text).map(|number| number.to_string());
+                self.bytes(node, Some(shortest.as_deref().unwrap_or(text).as_bytes()), repetition)?;
             }
             (Kind::Primitive(_), Plan::Json, _)
             | (Kind::Primitive(_), Plan::NumberText, Value::Int(_) | Value::Decimal(_) | Value::Number(_)) => {
                 self.bytes(node, Some(value.to_json().as_bytes()), repetition)?;
             }
             (Kind::Struct, Plan::Struct(plan), _) => {
-                let fields = self.fields(plan, value).ok_or(Rejection::Unfit(node))?;
+                let Some(fields) = self.fields(plan, value) else { return self.misfit(node, repetition) };
                 for (position, child) in node.children.iter().enumerate() {
                     self.field(child, position, plan, fields, repetition)?;
                 }
@@ -151,9 +177,27 @@ impl<'a> Shredder<'a> {
                     repetition = node.levels.repetition + 1;
                 }
             }
-            _ => return Err(Rejection::Unfit(node)),
+            _ => self.misfit(node, repetition)?,
         }
         Ok(())
+    }
+
+    fn misfit<'n>(&mut self, node: &'n Node, repetition: i16) -> Shredded<'n> {
+        if self.misfits.len() < MISFITS_MAX && self.misfits.iter().all(|(name, _)| *name != node.name) {
+            self.misfits.push((node.name.clone(), node.kind));
+        }
+        self.null(node, repetition)
+    }
+
+    fn branch_for(&mut self, plan: &StructPlan, own: usize, value: &Value<'_>) -> usize {
+        let mut others = plan.preferred.get(own).into_iter().flatten();
+        let Some(other) = others.find(|other| !self.is_legacy && holds(other.kind, value)) else {
+            return own;
+        };
+        if !self.merged_branches.contains(&other.description) {
+            self.merged_branches.push(other.description.clone());
+        }
+        other.index
     }
 
     fn begin_value(&mut self, node: &Node, repetition: i16) -> &mut Column {
@@ -169,6 +213,23 @@ impl<'a> Shredder<'a> {
             self.levels(node, node.levels.definition, repetition);
         }
         Ok(())
+    }
+}
+
+/// Whether a branch of a union holds the value of a related branch without any loss.
+fn holds(kind: Primitive, value: &Value<'_>) -> bool {
+    match kind {
+        Primitive::Long => unscaled(value, 0).is_some_and(|number| i64::try_from(number).is_ok()),
+        Primitive::Int => unscaled(value, 0).is_some_and(|number| i32::try_from(number).is_ok()),
+        Primitive::Decimal { precision, scale } => {
+            unscaled(value, scale).is_some_and(|number| number.unsigned_abs() < 10_u128.pow(precision))
+        }
+        Primitive::Double | Primitive::Float => matches!(value, Value::Float(_)),
+        Primitive::String => matches!(value, Value::String(_)),
+        Primitive::Binary => matches!(value, Value::Bytes(_)),
+        Primitive::Date => matches!(value, Value::Date(_)),
+        Primitive::Timestamp | Primitive::Timestamptz => matches!(value, Value::Timestamp(_)),
+        Primitive::Boolean | Primitive::Time | Primitive::Uuid | Primitive::Fixed(_) => false,
     }
 }
 
@@ -217,6 +278,11 @@ fn unscaled(value: &Value<'_>, scale: u32) -> Option<i128> {
         Value::Int(number) => Decimal { unscaled: (*number).into(), scale: 0 },
         Value::Decimal(decimal) => *decimal,
         Value::Number(text) => Decimal::parse(text)?,
+        Value::Float(_) | Value::Double(_) => match value.as_f64()? {
+            // The shortest digits of a large whole number are not exact.
+            whole if whole.fract() == 0.0 => Decimal::parse(&format!("{whole:.0}"))?,
+            number => Decimal::parse(&format!("{number:e}"))?,
+        },
         _ => return None,
     };
     Some(if decimal.scale == scale { decimal.unscaled } else { decimal.rescale(scale)?.unscaled })

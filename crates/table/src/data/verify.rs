@@ -19,6 +19,7 @@ pub struct Row {
     pub partition: i32,
     pub offset: i64,
     pub has_error: bool,
+    is_tombstone: bool,
     metadata: u64,
     key: u64,
     value: u64,
@@ -81,15 +82,15 @@ impl Verifier {
         self.compare_decoded(row, record, record.decode())
     }
 
-    pub(crate) fn compare_decoded(
+    pub(crate) fn compare_decoded<'a>(
         &mut self,
         row: &Row,
-        record: &Record<'_>,
-        mut body: Body<'_>,
+        record: &Record<'a>,
+        mut body: Body<'a>,
     ) -> Result<Verdict, DataError> {
         let lacks_columns = match &body {
             Body::Typed { reader, root, .. } => self.rows.prepare(reader, root)?,
-            Body::Tombstone | Body::Plain(_) | Body::Undecodable(_) => false,
+            Body::Tombstone | Body::Plain(_) | Body::Untyped | Body::Undecodable(_) => false,
         };
         if lacks_columns {
             self.rows = RowBuilder::new(self.columns.clone());
@@ -99,7 +100,12 @@ impl Verifier {
         // The schema of a key may have been registered or deleted since. Its bytes are compared in any case.
         let is_key_decoded_once =
             record.key.is_some() && !record.has_text_key() && (row.key == 0 || expected.key == 0);
-        if row.metadata != expected.metadata || (row.key != expected.key && !is_key_decoded_once) {
+        // In 0.1.3, an envelope with a null payload was not a tombstone.
+        let is_old_envelope = record.value.is_some() && !row.is_tombstone;
+        if row.metadata != expected.metadata
+            || (row.is_tombstone != expected.is_tombstone && !is_old_envelope)
+            || (row.key != expected.key && !is_key_decoded_once)
+        {
             return Ok(Verdict::Differs("the key, timestamp or headers"));
         }
         if (row.value, row.raw) == (expected.value, expected.raw) {
@@ -108,6 +114,15 @@ impl Verifier {
         // A row may keep the original bytes for a reason that no longer applies, such as a missing schema.
         let has_original = row.raw == self.row_of(record, &Body::Undecodable(String::new()))?.0.raw;
         if has_original && (row.value == expected.value || (row.has_error && row.value == 0)) {
+            return Ok(Verdict::Same);
+        }
+        if let (Body::Tombstone, Some(envelope)) = (&body, record.value) {
+            body = Body::Plain(envelope);
+        }
+        self.rows.is_legacy = true;
+        let legacy = self.row_of(record, &body);
+        self.rows.is_legacy = false;
+        if row.value == legacy?.0.value && (row.raw == expected.raw || has_original) {
             return Ok(Verdict::Same);
         }
         Ok(match error {
@@ -129,7 +144,8 @@ impl Verifier {
         let original = self.row_of(record, &Body::Undecodable(String::new()))?.0;
         // The bytes of any other key are part of the metadata.
         let has_plain_key = record.key.is_none() || record.has_text_key();
-        if row.metadata != original.metadata || (has_plain_key && row.key != original.key) {
+        if row.is_tombstone || row.metadata != original.metadata || (has_plain_key && row.key != original.key)
+        {
             return Ok(Identity::Different);
         }
         Ok(if row.raw != 0 {
@@ -147,7 +163,7 @@ impl Verifier {
         match record.content {
             Content::Undecodable(_) => true,
             Content::Plain => self.columns.has_typed_fields(),
-            Content::Typed { .. } => false,
+            Content::Untyped | Content::Typed { .. } => false,
         }
     }
 
@@ -190,9 +206,10 @@ impl Comparison {
                     Some(Fixed::Partition) => row.partition = column.number(span).unwrap_or(-1) as i32,
                     Some(Fixed::Offset) => row.offset = column.number(span).unwrap_or(-1),
                     Some(Fixed::Error) => row.has_error = !span.values.is_empty(),
+                    Some(Fixed::Tombstone) => row.is_tombstone = column.number(span) == Some(1),
                     Some(Fixed::Key) => row.key = hash(leaf, column, span),
                     Some(Fixed::Raw) => row.raw = hash(leaf, column, span),
-                    Some(Fixed::Timestamp | Fixed::KeyRaw | Fixed::Headers | Fixed::Tombstone) => {
+                    Some(Fixed::Timestamp | Fixed::KeyRaw | Fixed::Headers) => {
                         row.metadata ^= hash(leaf, column, span);
                     }
                     Some(Fixed::RecordType) | None => row.value ^= hash(leaf, column, span),

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::encode::OpenFile;
 use super::layout::Layout;
-use super::row::{Body, RowBuilder};
+use super::row::{Body, Observed, RowBuilder};
 use super::{DataError, DataFile, Merger, PlainValues, Record};
 use crate::columns::{Columns, Primitive};
 
@@ -66,7 +66,7 @@ impl Writer {
                 PlainValues::Text => Primitive::String,
                 PlainValues::Binary => Primitive::Binary,
             }),
-            Body::Tombstone | Body::Undecodable(_) => false,
+            Body::Tombstone | Body::Untyped | Body::Undecodable(_) => false,
         };
         if has_evolved || self.layout.is_none() {
             self.layout = Some(Arc::new(Layout::new(&self.columns().schema().fields)?));
@@ -109,6 +109,10 @@ impl Writer {
         let mut merger = Merger::new(self.columns().schema(), number)?;
         day.earlier.into_iter().chain([file.bytes]).try_for_each(|part| merger.add(part))?;
         merger.finish().map(Some)
+    }
+
+    pub(crate) fn observed(&self) -> &Observed {
+        &self.rows.observed
     }
 
     pub fn columns(&self) -> &Columns {

@@ -136,6 +136,15 @@ impl Position {
         self.notes.schema_source = Some(checksum);
     }
 
+    /// Records that the schema of the values was replaced, so the source has to work again.
+    pub fn forget_schema_source(&mut self) {
+        self.notes.schema_source = None;
+    }
+
+    pub fn mark_inferred(&mut self) {
+        self.notes.is_inferred = true;
+    }
+
     /// Records the state of an upsert table at this position.
     pub fn set_upsert_notes(&mut self, notes: UpsertNotes) {
         self.notes.upsert = Some(notes);

@@ -30,6 +30,9 @@ pub struct Notes {
     /// Only an upsert table has these. Ottla 0.1.3 pauses at them, because it refuses unknown notes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upsert: Option<UpsertNotes>,
+    /// Whether a schema was inferred for the table. Ottla 0.1.3 pauses at this too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_inferred: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]

@@ -6,6 +6,7 @@
 
 mod budget;
 mod consent;
+mod remembered;
 mod replaced;
 mod round;
 mod task;

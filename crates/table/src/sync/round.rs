@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use tokio::time::Instant;
 
 use super::Shared;
+use super::remembered::Remembered;
 use super::turn::Turn;
 use super::upserting::Upserting;
 use crate::catalog::TableError;
@@ -23,6 +24,8 @@ const COMMIT_DELETES: u64 = 4 << 20;
 /// A commit that is being prepared. Its position always covers exactly the rows of its files.
 pub(super) struct Round {
     pub append: Append,
+    /// It becomes part of `append` with the first turn that succeeds.
+    pub remembered: Remembered,
     pub rows: u64,
     pub bad_rows: u64,
     /// The number of records that already had a row.
@@ -44,6 +47,7 @@ impl Round {
     pub fn new(table: &Table, position: Position, remaining: VecDeque<(i32, i64)>) -> Round {
         Round {
             append: Append { base: table.state(), files: Vec::new(), position, columns: None },
+            remembered: Remembered::of(&table.state),
             rows: 0,
             bad_rows: 0,
             skipped: 0,
@@ -56,6 +60,19 @@ impl Round {
         }
     }
 
+    pub fn changes_decoding(&self) -> bool {
+        self.append.columns.is_some() && self.remembered.decoding != self.append.base.decoding
+    }
+
+    /// Lets a round without records commit a change of how values are decoded.
+    pub fn store_method(&mut self) {
+        let Append { base, position, columns, .. } = &mut self.append;
+        if self.remembered.decoding != base.decoding {
+            self.remembered.mark(position);
+            *columns = self.remembered.change(base, &base.columns);
+        }
+    }
+
     pub async fn read(
         &mut self,
         shared: &Shared,
@@ -64,10 +81,11 @@ impl Round {
         mut upserting: Option<&mut Upserting>,
     ) {
         // All records of this round exist by now, so a schema that is missing from here on is not merely late.
-        shared.decoding.decoder.refresh(topic.name());
+        shared.decoding.refresh(topic.name());
         let (began, mut has_backlog) = (Instant::now(), false);
-        let mut writer = Writer::new(self.append.base.columns.clone(), shared.decoding.plain_values)
-            .partitioned(self.append.base.is_partitioned());
+        let mut writer =
+            Writer::new(self.append.base.columns.clone(), self.remembered.decoding.current.plain_values())
+                .partitioned(self.append.base.is_partitioned());
         while !self.remaining.is_empty() && !shared.is_out_of_time() {
             let mut turn = Turn::begin(shared, topic, table, &mut writer, self, has_backlog).await;
             match upserting.as_deref_mut() {

@@ -10,12 +10,13 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Shared;
 use super::budget::Slot;
+use super::remembered::Remembered;
 use super::replaced::ReplacedRows;
 use super::round::{FETCH_BYTES, Round};
 use crate::catalog::TableError;
 use crate::commit::{StagedFile, Table};
 use crate::data::{DataError, Identity, Writer};
-use crate::decoding::{Resolved, Resolver};
+use crate::decoding::{KeyWatch, Resolved, Resolver, Sample};
 use crate::position::{Advance, Position, ReadRecords};
 use crate::source::{Cursor, Flow, SourceRecord, SourceTopic, Visitor, checksum};
 use crate::upsert::Upserter;
@@ -34,7 +35,11 @@ pub(super) struct Turn<'a> {
     pub shared: &'a Shared,
     pub topic: &'a SourceTopic,
     pub writer: &'a mut Writer,
-    pub resolver: Resolver<'a>,
+    resolver: Resolver<'a>,
+    remembered: Remembered,
+    /// The partitions that were unread when the turn began, each with the offset at which to stop.
+    ends: VecDeque<(i32, i64)>,
+    keys: KeyWatch,
     pub slot: Slot<'a>,
     bytes_max: usize,
     /// What the turn holds besides its rows.
@@ -57,6 +62,8 @@ pub(super) struct Turn<'a> {
     /// Whether the schema of any value was found, or any value needs none.
     has_known_value: bool,
     has_unknown_schema: bool,
+    /// Whether any value has got something from its schema.
+    has_fitting_value: bool,
     /// An error of the writer, after which its rows cannot be used.
     pub failure: Option<TableError>,
 }
@@ -75,16 +82,26 @@ impl<'a> Turn<'a> {
             Some(slot) => (slot, LARGE_BYTES),
             None => (shared.small.acquire().await, SMALL_BYTES),
         };
+        let (mut remembered, mut position) = (round.remembered.clone(), round.append.position.clone());
+        remembered.mark(&mut position);
         Turn {
             shared,
             topic,
             writer,
-            resolver: shared.decoding.resolver(topic.name(), &round.append.base),
+            resolver: Resolver::new(
+                &shared.decoding,
+                topic.name(),
+                remembered.decoding.clone(),
+                table.state.is_upsert,
+            ),
+            remembered,
+            ends: round.remaining.clone(),
+            keys: KeyWatch::default(),
             slot,
             bytes_max,
             other_bytes: FETCH_BYTES,
             is_full: false,
-            position: round.append.position.clone(),
+            position,
             deadline: Instant::now() + TURN_MAX,
             replaced_rows: ReplacedRows::new(table, &round.append.position, &round.remaining),
             newest_ms: None,
@@ -97,6 +114,7 @@ impl<'a> Turn<'a> {
             first_bad_row: None,
             has_known_value: false,
             has_unknown_schema: false,
+            has_fitting_value: false,
             failure: None,
         }
     }
@@ -156,17 +174,53 @@ impl<'a> Turn<'a> {
             }
         }
         let resolved = self.slot.wait(held, self.resolver.resolve(record)).await?;
-        match resolved.decode(|decoded| self.replaced_rows.identify(decoded))? {
-            Identity::Unknown => self.replaced_rows.user_decision(shared, self.topic, &self.position, record),
-            identity => Ok(identity == Identity::Same),
+        let mut identify = |resolved: &Resolved<'_>| resolved.decode(|it| self.replaced_rows.identify(it));
+        let identity = identify(&resolved)?;
+        if identity != Identity::Unknown {
+            return Ok(identity == Identity::Same);
         }
+        let earlier = self.resolver.matches_earlier(record, |it| Ok(identify(it)? == Identity::Same));
+        Ok(self.slot.wait(held, earlier).await?
+            || self.replaced_rows.user_decision(shared, self.topic, &self.position, record)?)
     }
 
     async fn add_row(&mut self, record: &SourceRecord<'_>) -> Result<(), TableError> {
+        let resolved = self.resolve(record).await?;
+        let pushed = resolved.decode(|row| self.writer.push(row));
+        if let Some(key) = record.key {
+            self.keys.observe(key, &resolved.key, &mut self.remembered.findings);
+        }
+        self.count_row(record, &resolved, pushed)
+    }
+
+    /// Looks up the schemas of a record that is about to be written.
+    pub async fn resolve<'r>(&mut self, record: &'r SourceRecord<'r>) -> Result<Resolved<'r>, TableError> {
         let held = self.held_bytes() + record.value.map_or(0, <[u8]>::len);
         let resolved = self.slot.wait(held, self.resolver.resolve(record)).await?;
-        let pushed = resolved.decode(|row| self.writer.push(row));
-        self.count_row(record, &resolved, pushed)
+        if !self.resolver.needs_sample(&resolved) {
+            return Ok(resolved);
+        }
+        Box::pin(self.infer(record, &resolved, held)).await
+    }
+
+    /// Evolves the inferred schema. The following records take part, since one value says little about a type.
+    async fn infer<'r>(
+        &mut self,
+        record: &'r SourceRecord<'r>,
+        resolved: &Resolved<'_>,
+        held: usize,
+    ) -> Result<Resolved<'r>, TableError> {
+        let unread = self.ends.iter().map(|&(index, end)| {
+            let next = self.position.partitions()[&index].next_offset;
+            (index, if index == record.partition { record.offset } else { next }..end)
+        });
+        let sample =
+            Sample::take(&self.shared.tables.source, self.topic, &mut self.resolver, unread.collect());
+        let mut sample = self.slot.wait(held + Sample::BYTES_MAX, sample).await;
+        resolved.inferred_json().into_iter().for_each(|json| sample.add(json));
+        self.resolver.evolve(&sample);
+        drop(sample);
+        self.slot.wait(held, self.resolver.resolve(record)).await
     }
 
     /// `pushed` is the writer's result for the record.
@@ -176,8 +230,14 @@ impl<'a> Turn<'a> {
         resolved: &Resolved<'_>,
         pushed: Result<Option<String>, DataError>,
     ) -> Result<(), TableError> {
-        let is_unknown =
-            matches!(pushed, Ok(Some(_))) && resolved.lacks_schema(self.writer.columns().has_typed_fields());
+        let fits = self.writer.observed().last_fits;
+        let is_unknown = matches!(pushed, Ok(Some(_)))
+            && (resolved.lacks_schema(self.writer.columns().has_typed_fields())
+                || (resolved.is_from_file && fits == Some(false)));
+        if let Some(fits) = fits {
+            self.remembered.findings.count_value(fits);
+            self.has_fitting_value |= fits;
+        }
         self.has_known_value |= record.value.is_some() && !is_unknown;
         self.has_unknown_schema |= is_unknown;
         if let Some(error) = pushed.map_err(|error| self.failure.insert(error.into()).clone())? {
@@ -209,7 +269,7 @@ impl<'a> Turn<'a> {
 
     /// Error rows are permanent, so a source of schemas that is new to the table must know at least one value.
     fn check_schema_source(&mut self) -> Result<(), TableError> {
-        let source = checksum(self.shared.decoding.schema_source.as_bytes());
+        let source = self.shared.decoding.schema_source(&self.remembered.decoding.current);
         if self.position.notes().schema_source == Some(source)
             || !(self.has_known_value || self.has_unknown_schema)
         {
@@ -217,13 +277,20 @@ impl<'a> Turn<'a> {
         }
         if !self.has_known_value && !self.shared.options.accepted.iter().any(|id| id == UNKNOWN_SCHEMAS) {
             let first = self.first_bad_row.as_deref().unwrap_or_default();
+            let problem = match self.remembered.decoding.current.has_file() {
+                true => "the schema file fits none of the next records",
+                false => "no schema was found for any of the next records",
+            };
             return Err(TableError::paused(
-                format!("no schema was found for any of the next records ({first})"),
+                format!("{problem} ({first})"),
                 &format!(
                     "check --registry and --schema-file, or store the records as errors with \
                      --accept {UNKNOWN_SCHEMAS}"
                 ),
             ));
+        }
+        if !self.has_fitting_value && self.remembered.decoding.current.schema.is_some() {
+            self.remembered.findings.count_unfit_run();
         }
         self.position.confirm_schema_source(source);
         Ok(())
@@ -257,7 +324,10 @@ impl<'a> Turn<'a> {
         round.file_bytes += files.iter().map(|staged| staged.file.bytes as usize).sum::<usize>();
         round.append.files.append(&mut files);
         round.append.position = self.position;
-        round.append.columns = self.writer.columns().change();
+        self.remembered.decoding = self.resolver.table().clone();
+        self.remembered.findings.add(self.writer.observed());
+        round.append.columns = self.remembered.change(&round.append.base, self.writer.columns());
+        round.remembered = self.remembered;
         round.rows += self.rows;
         round.bad_rows += self.bad_rows;
         round.skipped += self.skipped;

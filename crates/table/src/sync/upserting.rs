@@ -112,8 +112,7 @@ impl Turn<'_> {
         record: &SourceRecord<'_>,
         records: &Interleaver,
     ) -> Result<(), TableError> {
-        let held = self.held_bytes();
-        let resolved = self.slot.wait(held, self.resolver.resolve(record)).await?;
+        let resolved = self.resolve(record).await?;
         let is_concurrent = || {
             let mut others =
                 self.position.notes().newest.iter().filter(|(index, _)| **index != record.partition);

@@ -9,6 +9,7 @@ use futures_util::FutureExt as _;
 use ottla_protocol::text::counted;
 use tokio::time::Instant;
 
+use super::remembered::MethodChoice;
 use super::round::{FETCH_BYTES, Round};
 use super::task::pause_on_panic;
 use super::tombstones::IDLE_COMMIT_MS;
@@ -56,6 +57,7 @@ pub(super) struct TableWriter {
     upserting: Option<Box<Upserting>>,
     /// The position that this writer has last seen or committed.
     known: Option<Position>,
+    method: MethodChoice,
     /// The subjects of the warnings that were printed.
     warned: BTreeSet<String>,
     pub changes: Option<RowChanges>,
@@ -71,6 +73,7 @@ impl TableWriter {
             started_ms: shared.tables.warehouse.host.now_ms(),
             upserting: None,
             known: None,
+            method: MethodChoice::default(),
             warned: BTreeSet::new(),
             changes: None,
             shared,
@@ -161,13 +164,17 @@ impl TableWriter {
         let unread = self.unread(&topic, &survey);
         let mut round = Round::new(self.table(), survey.position, unread);
         round.error = survey.error;
+        round.remembered = self.method.choose(&shared.decoding, &state)?;
+        if round.remaining.is_empty() && round.error.is_none() {
+            round.store_method();
+        }
         if self.upserting.is_some() {
             self.read_changes(&topic, &mut round, surveyed_ms).boxed().await?;
         } else {
             round.read(&shared, &topic, self.table(), None).boxed().await;
         }
         self.next_partition = round.remaining.front().map_or(0, |(partition, _)| *partition);
-        if state.position.as_ref() == Some(&round.append.position) {
+        if state.position.as_ref() == Some(&round.append.position) && !round.changes_decoding() {
             if round.error.is_some() {
                 self.loaded_at = None;
             }
@@ -336,9 +343,13 @@ impl TableWriter {
 
     /// Prints the warnings that a commit has caused, each once in a run.
     fn warn(&mut self, topic: &str, round: &Round) {
-        let before = warnings::of(&round.append.base);
-        for warning in warnings::of(&self.table().state) {
-            if !before.contains(&warning) && self.warned.insert(warning.subject) {
+        let (before, state) = (warnings::of(&round.append.base), self.table().state());
+        if let Some(note) = self.method.committed(&round.remembered, &state) {
+            self.shared.note(topic, note);
+        }
+        for warning in warnings::of(&state) {
+            let is_news = !before.contains(&warning) || (warning.is_repeated && round.rows > 0);
+            if is_news && self.warned.insert(warning.subject) {
                 self.shared.note(topic, warning.text);
             }
         }

@@ -47,7 +47,7 @@ impl Change<'_> {
 fn unwrap(body: Body<'_>) -> (Effect, Body<'_>) {
     match body {
         Body::Tombstone => (Effect::Delete, body),
-        Body::Plain(_) | Body::Undecodable(_) => (Effect::Write, body),
+        Body::Plain(_) | Body::Untyped | Body::Undecodable(_) => (Effect::Write, body),
         Body::Typed { reader, root, value, has_unknown_fields, flaw } => match changes::of_value(root, value)
         {
             Ok((effect, value)) => {
@@ -59,15 +59,23 @@ fn unwrap(body: Body<'_>) -> (Effect, Body<'_>) {
     }
 }
 
+/// Without a schema, the placeholder of a binary value stays in Base64.
+pub(crate) fn is_placeholder(value: &Value<'_>) -> bool {
+    changes::is_unavailable(value) || value.as_str() == Some("X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==")
+}
+
 /// Returns whether the row has a placeholder. In a typed column, a query would take it for the value.
 fn remove_placeholders(body: &mut Body<'_>) -> bool {
     match body {
         Body::Typed { value: Value::Record(row), flaw, .. } => {
             let mut names = Vec::new();
-            for (field, value) in row.kind.fields.iter().zip(&mut row.values) {
-                if changes::is_unavailable(value) {
+            let declared = row.kind.fields.iter().map(|field| field.name.as_str()).zip(&mut row.values);
+            for (name, value) in
+                declared.chain(row.undeclared.iter_mut().map(|(name, value)| (&**name, value)))
+            {
+                if is_placeholder(value) {
                     *value = Value::Null;
-                    names.push(field.name.as_str());
+                    names.push(name);
                 }
             }
             if !names.is_empty() {
@@ -78,6 +86,6 @@ fn remove_placeholders(body: &mut Body<'_>) -> bool {
         Body::Plain(value) => {
             str::from_utf8(value).is_ok_and(|text| text.contains(changes::UNAVAILABLE_VALUE))
         }
-        Body::Typed { .. } | Body::Tombstone | Body::Undecodable(_) => false,
+        Body::Typed { .. } | Body::Tombstone | Body::Untyped | Body::Undecodable(_) => false,
     }
 }

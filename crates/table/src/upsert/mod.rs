@@ -10,7 +10,7 @@ mod index;
 mod loading;
 mod upserter;
 
-pub(crate) use self::change::Change;
+pub(crate) use self::change::{Change, is_placeholder};
 pub use self::index::IndexMemory;
 pub(crate) use self::index::{KeyHash, KeyHasher};
 pub use self::upserter::RowChanges;

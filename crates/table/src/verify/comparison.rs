@@ -11,7 +11,7 @@ use super::window::Window;
 use crate::catalog::TableError;
 use crate::commit::{LiveFile, Table};
 use crate::data::{Identity, Row, Verdict, Verifier};
-use crate::decoding::{Decoding, Resolver};
+use crate::decoding::{Decoding, Resolved, Resolver};
 use crate::position::{Matches, Position};
 use crate::source::{Bounds, Cursor, Flow, Log, Source, SourceRecord, SourceTopic, Visitor};
 
@@ -207,7 +207,15 @@ impl Visitor for Comparison<'_> {
         let (mut same, mut undecodable, mut others, mut difference) = (0, 0, 0, "");
         let rows = self.take_rows(place);
         for index in rows.clone() {
-            match resolved.decode(|decoded| self.verifier.compare(&self.rows[index], decoded))? {
+            let mut compare =
+                |it: &Resolved<'_>| it.decode(|it| self.verifier.compare(&self.rows[index], it));
+            let mut verdict = compare(&resolved)?;
+            if verdict != Verdict::Same
+                && self.resolver.matches_earlier(record, |it| Ok(compare(it)? == Verdict::Same)).await?
+            {
+                verdict = Verdict::Same;
+            }
+            match verdict {
                 Verdict::Same => same += 1,
                 Verdict::Unverifiable(_) => undecodable += 1,
                 Verdict::Differs(part) => (others, difference) = (others + 1, part),

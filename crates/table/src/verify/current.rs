@@ -11,7 +11,7 @@ use super::comparison::{Counts, EXAMPLES_MAX, fetch_patiently};
 use crate::catalog::TableError;
 use crate::commit::{LiveFile, Table};
 use crate::data::{Row, Verdict, Verifier, read_keys};
-use crate::decoding::Decoding;
+use crate::decoding::{Decoding, Resolved};
 use crate::position::Position;
 use crate::source::{Bounds, Interleaver, Source, SourceTopic};
 use crate::upsert::{Change, KeyHash, KeyHasher};
@@ -131,22 +131,31 @@ impl CurrentRows<'_> {
                 fetch_patiently(self.source, self.topic, queue.partition, cursor, bytes, buffer).await?;
             }
             let Some(record) = records.peek() else { return Ok(()) };
-            Change::with(&resolver.resolve(&record).await?, keys, |change| group.apply(change))?;
+            if let Some((key, row)) =
+                Change::with(&resolver.resolve(&record).await?, keys, |it| group.apply(it))?
+            {
+                let mut compare = |it: Change<'_>| group.verifier.compare_decoded(&row, &it.record, it.body);
+                let is_same = |it: &Resolved<'_>| Ok(Change::with(it, keys, &mut compare)? == Verdict::Same);
+                if resolver.matches_earlier(&record, is_same).await? {
+                    group.keys.entry(key).and_modify(|state| state.finding = Finding::Same);
+                }
+            }
             records.pop();
         }
     }
 }
 
 impl Group {
-    fn apply(&mut self, change: Change<'_>) -> Result<(), TableError> {
+    /// Returns the key and the row if the row is from this record, but does not match it.
+    fn apply(&mut self, change: Change<'_>) -> Result<Option<(KeyHash, Row)>, TableError> {
         let Change { effect, record, body, .. } = change;
         let place = (record.partition, record.offset);
         if effect == Effect::Truncate {
             self.keys.retain(|_, state| state.supersede(place, Finding::Deleted(place)));
-            return Ok(());
+            return Ok(None);
         }
         let hash = record.stored_key().map(|key| self.hasher.hash(key));
-        let Some(hash) = hash.filter(|hash| hash.group(self.count) == self.number) else { return Ok(()) };
+        let Some(hash) = hash.filter(|hash| hash.group(self.count) == self.number) else { return Ok(None) };
         let state = self.keys.entry(hash).or_insert(KeyState { row: None, finding: Finding::Written(place) });
         match state.row {
             _ if effect == Effect::Delete => {
@@ -160,10 +169,11 @@ impl Group {
                     Verdict::Unverifiable(_) => Finding::Unverifiable,
                     Verdict::Differs(_) => Finding::Altered,
                 };
+                return Ok((!matches!(state.finding, Finding::Same)).then_some((hash, row)));
             }
             _ => _ = state.supersede(place, Finding::Written(place)),
         }
-        Ok(())
+        Ok(None)
     }
 }
 

@@ -31,7 +31,7 @@ fn values_that_are_not_records() {
 }
 
 #[test]
-fn a_value_that_fails_halfway_leaves_only_an_error_row() {
+fn a_value_that_does_not_fit_costs_only_its_cell() {
     let kind = json_schema(r#""a":{"type":"string"},"b":{"type":"array","items":{"type":"integer"}}"#);
     let mut table = Table::new();
     table.push(&kind, r#"{"a":"first","b":[1]}"#);
@@ -39,8 +39,60 @@ fn a_value_that_fails_halfway_leaves_only_an_error_row() {
     assert_eq!(error, "the value for column b.element does not fit the type long");
     assert!(table.push(&kind, "[]").is_some() && table.push(&kind, "{").is_some());
     table.push(&kind, r#"{"a":"last","b":[5.0]}"#);
-    assert_eq!(table.rows(), ["a=first b=[1]", "raw", "raw", "raw", "a=last b=[5]"]);
+    assert_eq!(table.rows(), ["a=first b=[1]", "raw a=second b=[2, 3, null]", "raw", "raw", "a=last b=[5]"]);
     assert_eq!(table.column("kafka_error")[1], error);
+}
+
+#[test]
+fn nested_values_that_do_not_fit_are_named() {
+    let item = r#"{"type":"object","properties":{"n":{"type":"integer"},"s":{"type":"string"}}}"#;
+    let kind = json_schema(&format!(r#""l":{{"type":"array","items":{item}}},"o":{item}"#));
+    let mut table = Table::new();
+    let error = table.push(&kind, r#"{"l":[{"n":"x","s":"a"},7,{"n":"y"},{"n":1}],"o":[]}"#).unwrap();
+    let names = Vec::from_iter(error.split("; ").map(|part| part.split(' ').nth(4).unwrap()));
+    assert_eq!(names, ["l.element.n", "l.element", "o"]);
+    assert_eq!(table.rows(), ["raw l=[{n: null, s: a}, null, {n: null, s: null}, {n: 1, s: null}]"]);
+}
+
+#[test]
+fn equal_values_give_equal_cells_in_any_branch() {
+    let kind = avro(&[(
+        "u",
+        r#"["int","long","float","double","string",{"type":"enum","name":"E","symbols":["A"]}]"#,
+    )]);
+    let groups: [&[&str]; 4] = [
+        &[r#""int":5"#, r#""long":5"#, r#""float":5.0"#, r#""double":5.0"#],
+        &[r#""float":1.5"#, r#""double":1.5"#],
+        &[r#""long":4611686018427387904"#, r#""double":4611686018427387904.0"#],
+        &[r#""E":"A""#, r#""string":"A""#],
+    ];
+    for (values, cell) in
+        groups.into_iter().zip(["long: 5", "double: 1.5", "long: 4611686018427387904", "string: A"])
+    {
+        let mut table = Table::new();
+        values
+            .iter()
+            .for_each(|value| assert_eq!(table.push(&kind, &format!(r#"{{"u":{{{value}}}}}"#)), None));
+        let rows = table.rows();
+        assert!(rows.iter().all(|row| *row == rows[0] && row.contains(cell)), "{rows:?}");
+    }
+    let (mut table, kind) =
+        (Table::new(), json_schema(r#""u":{"anyOf":[{"type":"integer"},{"type":"number"}]}"#));
+    ["5", "5.0", "0.5e1"]
+        .iter()
+        .for_each(|n| assert_eq!(table.push(&kind, &format!(r#"{{"u":{n}}}"#)), None));
+    assert_eq!(table.rows(), ["u=5"; 3]);
+}
+
+#[test]
+fn only_a_field_with_several_columns_causes_a_warning() {
+    let mut table = Table::new();
+    table.push(&avro(&[("n", "int"), ("aB", "int"), ("a_b", "int")]), r#"{"n":1,"aB":1,"a_b":1}"#);
+    table.push(&avro(&[("n", "long"), ("more", "int")]), r#"{"n":1,"more":1}"#);
+    assert!(crate::warnings::of_columns(table.writer.columns()).is_empty());
+    table.push(&avro(&[("n", "string")]), r#"{"n":"1"}"#);
+    let warnings = crate::warnings::of_columns(table.writer.columns());
+    assert!(matches!(&warnings[..], [only] if only.text.ends_with("n (long), n_2 (string)")));
 }
 
 #[test]

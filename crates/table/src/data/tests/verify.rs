@@ -54,3 +54,29 @@ fn a_schema_may_be_deleted_or_registered_later() {
     assert_eq!(verdict(unknown, known), Verdict::Same);
     assert_eq!(verdict(unknown, Record { value: Some(&[4]), ..unknown }), Verdict::Differs("the value"));
 }
+
+#[test]
+fn rows_with_the_rules_of_0_1_3_match() {
+    use crate::data::{encode::OpenFile, layout::Layout, row::RowBuilder};
+    let (union, integer) = (avro(&[("u", r#"["int","long"]"#)]), json_schema(r#""n":{"type":"integer"}"#));
+    let envelope = br#"{"schema":null,"payload":null}"#;
+    let (small, misfit) = (union.record(&[0, 2]), integer.record(br#"{"n":"x"}"#));
+    for (record, body) in [
+        (small, small.decode()),
+        (misfit, Body::Undecodable("the value does not fit".to_owned())),
+        (Record { value: Some(envelope), ..PLAIN }, Body::Plain(envelope)),
+    ] {
+        let mut table = Table::new();
+        [PLAIN, small, misfit].iter().for_each(|record| drop(table.writer.push(record).unwrap()));
+        table.commit();
+        let mut rows = RowBuilder::new(table.open().unwrap());
+        rows.is_legacy = true;
+        rows.prepare(&union.reader, union.reader.root()).unwrap();
+        let layout = Arc::new(Layout::new(&table.stored.0.fields).unwrap());
+        let mut file = OpenFile::new(layout.clone());
+        rows.append(&layout, &mut file.batch, &record, &body).unwrap();
+        let (mut verifier, mut found) = (Verifier::new(table.open().unwrap()), Vec::new());
+        verifier.read(file.finish(None).unwrap().bytes, &mut |_, row| found.push(row)).unwrap();
+        assert_eq!(verifier.compare(&found[0], &record).unwrap(), Verdict::Same);
+    }
+}

@@ -1,0 +1,52 @@
+//! `ottla schema infer`.
+
+use std::process::ExitCode;
+
+use anyhow::{Result, anyhow};
+use clap::Args;
+use ottla_admin::schemas::{Decoder, Registry, SchemaType, Source, layout};
+use ottla_protocol::text::counted;
+use ottla_table::{Decoding, Inference, infer_schema};
+use serde_json::value::RawValue;
+
+use crate::failure::{NotFound, UNHEALTHY, tell};
+use crate::output::{OutputWriter, remark};
+use crate::session::connect;
+use crate::settings::Settings;
+
+#[derive(Debug, Args)]
+pub struct InferArgs {
+    /// The topic, whose first and last records are sampled
+    topic: String,
+    /// Describes the rows in Debezium's change events, as for a table with --upsert
+    #[arg(long)]
+    upsert: bool,
+}
+
+pub async fn run(args: &InferArgs, settings: &Settings, out: &mut OutputWriter) -> Result<ExitCode> {
+    let (topic, client) = (&args.topic, connect(settings.client()?).await?);
+    let remote = settings.registry.as_ref().map(|remote| remote.complete()).transpose()?;
+    let decoding = Decoding::new(Decoder::new(Registry::new(&client, remote.as_ref())), String::new());
+    let inference = infer_schema(&client, decoding, topic, args.upsert).await?;
+    let Inference { json_schema, values, warnings } = inference
+        .ok_or_else(|| NotFound(format!("topic {topic} does not exist, or this user may not describe it")))?;
+    let Some(text) = json_schema else {
+        tell(&match values {
+            0 => anyhow!("the sample of topic {topic} has no JSON values without a schema"),
+            _ => anyhow!(
+                "the sample of topic {topic} has {}, but all are null or empty",
+                counted(values, "JSON value")
+            ),
+        });
+        return Ok(ExitCode::from(UNHEALTHY));
+    };
+    warnings.iter().for_each(|warning| remark(&format!("warning: {warning}")));
+    if out.is_json() {
+        out.json(&RawValue::from_string(text)?)?;
+    } else {
+        let text = layout(&Source { kind: SchemaType::Json, text, references: Vec::new() });
+        out.data(format!("{text}\n").as_bytes())?;
+    }
+    out.flush()?;
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,163 @@
+//! The records from which a schema is inferred: the first and the last unread ones of each partition.
+
+use std::ops::Range;
+
+use futures_util::future::BoxFuture;
+use ottla_client_sdk::{Client, Topic};
+use ottla_schema::typed::Value;
+
+use super::{Decoding, Resolver};
+use crate::catalog::TableError;
+use crate::source::{Cursor, Flow, Log, Source, SourceRecord, SourceTopic, Visitor};
+use crate::upsert::is_placeholder;
+
+/// Further partitions are not sampled.
+const PARTITIONS_MAX: usize = 256;
+const FETCH_BYTES: usize = 1 << 20;
+/// Limits the fetches for one end of a partition, whose offsets may all be aborted.
+const FETCHES_MAX: usize = 32;
+/// What a record costs besides its JSON.
+const RECORD_BYTES: usize = 32;
+
+#[derive(Default)]
+pub(crate) struct Sample {
+    texts: Vec<Vec<u8>>,
+    bytes: usize,
+    /// Why a partition could not be read.
+    error: Option<TableError>,
+}
+
+/// The result of [`infer_schema`].
+pub struct Inference {
+    /// `None` if no value has a type.
+    pub json_schema: Option<String>,
+    /// The number of sampled values that are JSON without a schema.
+    pub values: usize,
+    pub warnings: Vec<String>,
+}
+
+/// The schema with which a new table of the topic would begin. `None` if the topic does not exist.
+pub fn infer_schema<'a>(
+    client: &'a Client,
+    decoding: Decoding,
+    topic: &'a str,
+    is_upsert: bool,
+) -> BoxFuture<'a, Result<Option<Inference>, InferError>> {
+    Box::pin(async move {
+        let (source, name) = (Source::new(client), topic.to_owned());
+        let Some(topic) = source.list(&move |it: &Topic| *it.name == *name).await?.remove(topic) else {
+            return Ok(None);
+        };
+        let mut offsets = Vec::new();
+        for (index, bounds) in source.bounds(&topic.metadata).await {
+            offsets.push(bounds.map(|bounds| (index, bounds.start..bounds.stable))?);
+        }
+        let decoding = decoding.with_inference();
+        let table = decoding.applied_to(&Default::default());
+        let mut resolver = Resolver::new(&decoding, topic.name(), table, is_upsert);
+        let sample = Sample::take(&source, &topic, &mut resolver, offsets).await;
+        if let Some(error) = &sample.error {
+            return Err(InferError::Sample(error.to_string()));
+        }
+        resolver.evolve(&sample);
+        let inferred = &resolver.table().inferred;
+        Ok(Some(Inference {
+            json_schema: inferred.json_schema(inferred.version()),
+            values: sample.texts.iter().filter(|text| parse(text, is_upsert).is_some()).count(),
+            warnings: crate::warnings::of_inference(inferred).into_iter().map(|it| it.text).collect(),
+        }))
+    })
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum InferError {
+    #[error("cannot read the topic")]
+    Cluster(#[from] ottla_client_sdk::Error),
+    #[error("{0}")]
+    Sample(String),
+}
+
+impl Sample {
+    /// The last record of each partition may exceed this.
+    pub const BYTES_MAX: usize = 8 << 20;
+
+    /// `offsets` has the unread offsets of each partition. One that fails is left out.
+    pub async fn take(
+        source: &Source,
+        topic: &SourceTopic,
+        resolver: &mut Resolver<'_>,
+        mut offsets: Vec<(i32, Range<i64>)>,
+    ) -> Sample {
+        offsets.retain(|(_, offsets)| !offsets.is_empty());
+        offsets.sort_unstable_by_key(|(index, _)| *index);
+        offsets.truncate(PARTITIONS_MAX);
+        let quarter = Sample::BYTES_MAX / offsets.len().max(1) / 4;
+        let mut reader = SampleReader { sample: Sample::default(), resolver, bytes_max: 0 };
+        for (index, offsets) in offsets {
+            let (log, mut cursor) = (topic.log(index), Cursor::new(offsets.clone()));
+            let mut read = reader.read(source, log, &mut cursor, 3 * quarter).await;
+            if read.is_ok() {
+                // The newest records show the current fields. So many probably fit into the last quarter.
+                let count = (cursor.next - offsets.start) / 4 + 1;
+                let mut cursor = Cursor::new(cursor.next.max(offsets.end - count)..offsets.end);
+                read = reader.read(source, log, &mut cursor, quarter).await;
+            }
+            reader.sample.error = reader.sample.error.take().or(read.err());
+        }
+        reader.sample
+    }
+
+    pub fn add(&mut self, json: &[u8]) {
+        self.bytes += json.len();
+        self.texts.push(json.to_vec());
+    }
+
+    pub(super) fn values(&self, is_upsert: bool) -> Vec<Value<'_>> {
+        self.texts.iter().filter_map(|text| parse(text, is_upsert)).collect()
+    }
+}
+
+/// Debezium's placeholder says nothing about the type of its field.
+pub(super) fn parse(json: &[u8], is_upsert: bool) -> Option<Value<'_>> {
+    let mut value = Value::parse_json(json).ok()?;
+    if is_upsert && let Value::Map(members) = &mut value {
+        members.retain(|(_, value)| !is_placeholder(value));
+    }
+    Some(value)
+}
+
+struct SampleReader<'a, 'r> {
+    sample: Sample,
+    resolver: &'a mut Resolver<'r>,
+    /// The size of the sample at which the current read ends.
+    bytes_max: usize,
+}
+
+impl SampleReader<'_, '_> {
+    async fn read(
+        &mut self,
+        source: &Source,
+        log: Log<'_>,
+        cursor: &mut Cursor,
+        bytes: usize,
+    ) -> Result<(), TableError> {
+        self.bytes_max = (self.sample.bytes + bytes).min(Sample::BYTES_MAX);
+        for _ in 0..FETCHES_MAX {
+            if cursor.is_at_end() || self.sample.bytes >= self.bytes_max {
+                break;
+            }
+            source.fetch(log, cursor.next, bytes.min(FETCH_BYTES)).await?.visit(log, cursor, self).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Visitor for SampleReader<'_, '_> {
+    async fn record(&mut self, record: &SourceRecord<'_>) -> Result<Flow, TableError> {
+        if let Some(json) = self.resolver.resolve(record).await?.inferred_json() {
+            self.sample.add(json);
+        }
+        self.sample.bytes += RECORD_BYTES;
+        Ok(if self.sample.bytes >= self.bytes_max { Flow::Stop } else { Flow::Continue })
+    }
+}
