@@ -2,6 +2,7 @@
 
 mod commits;
 mod continuity;
+mod decoding;
 mod isolation;
 mod maintenance;
 mod memory;

@@ -59,7 +59,7 @@ pub async fn stage(world: &World, table: &Table) -> Result<Option<Append>, Table
                 .columns
                 .change()
                 .map_or_else(|| world.get().table().properties["ottla.columns"].clone(), |it| it.mapping);
-            columns = Some(Change { schema: Some(schema), last_column_id, mapping });
+            columns = Some(Change { schema: Some(schema), last_column_id, mapping, properties: Vec::new() });
             last_column_id
         });
         let day = (offset != 4).then_some(START_DAY + (offset / 1440) as i32);

@@ -195,16 +195,19 @@ fn records_are_recognized_after_the_schema_file_has_changed() {
     lake.table("sync t --once", 0);
     lake.produce("t --timestamp 1700000000000", &lines[1..].concat());
     lake.table(&with_field("a"), 0);
-    // The first answer remains in the command, and must not apply to the second incident.
+    // The third record returns unchanged, and then twice with another value. The first answer remains in the
+    // command, and must not apply to the second incident.
     let mut command = with_field("b");
-    for (answer, rows) in [("same", 0), ("new", 1)] {
+    for (answer, rows) in [(None, 0), (Some("same"), 0), (Some("new"), 1)] {
         lake.ottla("topic delete t");
         lake.ottla("topic create t -c retention.ms=-1");
         lake.table(&expect_pause(&lake, "sync t --once", "recreated"), 0);
-        lake.produce("t --timestamp 1700000000000", &lines.concat());
-        expect_pause(&lake, "sync t --once", "offset 2 of t-0 has the key");
-        let accept = expect_pause(&lake, &command, "offset 2 of t-0 has the key");
-        command += &format!("{}-{answer}", accept.trim_start_matches("sync t --once"));
+        let last = if answer.is_some() { "{\"a\":4}\n" } else { lines[2] };
+        lake.produce("t --timestamp 1700000000000", &[lines[0], lines[1], last].concat());
+        if let Some(answer) = answer {
+            let accept = expect_pause(&lake, &command, "offset 2 of t-0 has the key");
+            command += &format!("{}-{answer}", accept.trim_start_matches("sync t --once"));
+        }
         assert_eq!(lake.table(&command, 0)["rows"], rows);
     }
     assert_eq!(lake.table("status t", 0)["rows"], 4);

@@ -46,21 +46,6 @@ fn registry_without_any_of_the_schemas_pauses_a_new_table() {
 }
 
 #[test]
-fn forgotten_schema_file_makes_no_error_rows() {
-    let broker = options().start();
-    let lake = Lake::new(&broker);
-    let file = lake.directory.path().join("schema.json");
-    std::fs::write(&file, r#"{"type":"object","properties":{"n":{"type":"integer"}}}"#).expect("a file");
-    let command = format!("sync t --once --schema-file {}", file.display());
-    lake.ottla("topic create t");
-    lake.produce("t", r#"{"n":1}"#);
-    lake.table(&command, 0);
-    lake.produce("t", r#"{"n":2}"#);
-    assert!(lake.table("sync t --once", 1)["error"].to_string().contains("--schema-file"));
-    assert_eq!(fields(&lake.table(&command, 0), "rows bad_rows"), json!([1, 0]));
-}
-
-#[test]
 fn schema_file_decodes_values_that_begin_like_a_schema_id_without_a_registry() {
     let broker = options().start();
     let lake = Lake::new(&broker);
@@ -83,7 +68,7 @@ fn binary_values_may_begin_like_a_schema_id() {
     lake.ottla("topic create t");
     lake.produce("t --exact", FRAMED);
     assert_eq!(fields(&lake.table("sync t --once --value-type binary", 0), "rows bad_rows"), json!([1, 0]));
-    lake.assert_exact("t --value-type binary", 1, 0);
+    lake.assert_exact("t", 1, 0);
 }
 
 #[test]
