@@ -12,7 +12,12 @@ has_progressed = threading.Event()
 
 
 def restart_when_stalled() -> None:
-    """After a change of the group's coordinator, librdkafka may never return from `send_offsets_to_transaction`."""
+    """librdkafka 2.12.1 hangs in `send_offsets_to_transaction` after the group's coordinator dies, on Kafka 4.4.0 too.
+
+    Once Metadata omits the dead broker, the producer stops connecting to it, but keeps it cached as the coordinator.
+    It sends FindCoordinator again only when some connection comes up or goes down, and ignores the call's timeout:
+    https://github.com/confluentinc/librdkafka/issues/5511 and https://github.com/confluentinc/librdkafka/issues/5456.
+    """
     has_progressed.wait()
     while has_progressed.wait(STALL_S_MAX):
         has_progressed.clear()
