@@ -29,7 +29,6 @@ pub use self::rest::RestOptions;
 pub(crate) use self::security::check_table as check_encryption;
 pub(crate) use self::store::Store;
 use self::store::{Files, Places};
-use crate::commit::{Format, Parquet};
 use crate::iceberg::metadata::{Definition, Metadata};
 use crate::iceberg::update::Update;
 
@@ -51,10 +50,11 @@ pub(crate) trait Catalog: Send + Sync {
     fn store(self: Arc<Self>, name: &str) -> Arc<dyn Store>;
 }
 
-/// Time and randomness, which tests control.
+/// Time, randomness and threads, which tests control.
 pub(crate) trait Host: Send + Sync {
     fn now_ms(&self) -> i64;
     fn random(&self) -> u64;
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>);
 }
 
 struct System;
@@ -67,6 +67,10 @@ impl Host for System {
     fn random(&self) -> u64 {
         RandomState::new().hash_one(std::time::SystemTime::now())
     }
+
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
+        tokio::task::spawn_blocking(work);
+    }
 }
 
 /// The destination of a process's tables, with the limits that they share.
@@ -75,7 +79,6 @@ pub struct Warehouse {
     shown: Arc<str>,
     pub(crate) catalog: Arc<dyn Catalog>,
     pub(crate) host: Arc<dyn Host>,
-    pub(crate) format: Arc<dyn Format>,
     pub(crate) requests: Arc<Semaphore>,
     /// Held while data files are in memory for a merge.
     pub(crate) merges: Arc<Semaphore>,
@@ -91,7 +94,7 @@ impl Warehouse {
         variables: Vec<(String, String)>,
     ) -> Result<Self, String> {
         let catalog = rest::Rest::new(options, namespace, variables)?;
-        Ok(Self::new(&catalog.url.clone(), Arc::new(catalog), Arc::new(System), Arc::new(Parquet)))
+        Ok(Self::new(&catalog.url.clone(), Arc::new(catalog), Arc::new(System)))
     }
 
     /// A directory or a prefix in a bucket, without a catalog. Sends no request.
@@ -110,18 +113,13 @@ impl Warehouse {
         places.open(&root, Vec::new())?;
         let store = Arc::new(Files { places, vendor: None });
         let catalog = Directory { root: root.clone(), store, host: Arc::new(System) };
-        Ok(Self::new(&root, Arc::new(catalog), Arc::new(System), Arc::new(Parquet)))
+        Ok(Self::new(&root, Arc::new(catalog), Arc::new(System)))
     }
 
-    pub(crate) fn new(
-        shown: &str,
-        catalog: Arc<dyn Catalog>,
-        host: Arc<dyn Host>,
-        format: Arc<dyn Format>,
-    ) -> Self {
+    pub(crate) fn new(shown: &str, catalog: Arc<dyn Catalog>, host: Arc<dyn Host>) -> Self {
         let [requests, merges, position_checks] =
             [REQUESTS_MAX, 1, 1].map(|permits| Arc::new(Semaphore::new(permits)));
-        Self { shown: printable(shown).into(), catalog, host, format, requests, merges, position_checks }
+        Self { shown: printable(shown).into(), catalog, host, requests, merges, position_checks }
     }
 
     pub(crate) async fn load(&self, name: &str, is_writer: bool) -> Result<Option<Metadata>, TableError> {

@@ -1,14 +1,13 @@
-//! What commits and maintenance need from the contents of data files. The simulation has a cheaper format.
+//! What commits and maintenance need from the contents of data files.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use parquet::file::metadata::ParquetMetaDataReader;
-use tokio::task::spawn_blocking;
+use tokio::sync::oneshot;
 
-use super::LiveFile;
+use super::{LiveFile, Table};
 use crate::catalog::{Store, TableError};
 use crate::columns::Columns;
 use crate::data::{DataError, DataFile, Merger, read_offsets};
@@ -16,57 +15,35 @@ use crate::data::{DataError, DataFile, Merger, read_offsets};
 /// Maximum size of a data file whose offsets are read.
 const FILE_BYTES_MAX: u64 = 2 << 30;
 
-#[async_trait]
-pub(crate) trait Format: Send + Sync {
-    async fn merge(
+impl Table {
+    /// Adds the rows of a file, except those at the sorted positions in `deleted`.
+    pub(crate) async fn merge_file(
         &self,
-        store: &dyn Store,
-        paths: &[&str],
-        day: Option<i32>,
-        columns: &Columns,
-    ) -> Result<DataFile, TableError>;
-
-    /// The highest offset of each partition in a file.
-    async fn last_rows(
-        &self,
-        store: &dyn Store,
-        file: &LiveFile,
-        columns: &Columns,
-    ) -> Result<BTreeMap<i32, i64>, TableError>;
-}
-
-pub(crate) struct Parquet;
-
-#[async_trait]
-impl Format for Parquet {
-    async fn merge(
-        &self,
-        store: &dyn Store,
-        paths: &[&str],
-        day: Option<i32>,
-        columns: &Columns,
-    ) -> Result<DataFile, TableError> {
-        let mut merger = Merger::new(columns.schema(), day)?;
-        for path in paths {
-            let contents = store.require(path, None).await?;
-            let added = spawn_blocking(move || merger.add(contents).map(|()| merger)).await;
-            merger = match added.map_err(|error| TableError::unreadable(path, error))? {
-                Err(DataError::Parquet(why)) => return Err(TableError::unreadable(path, why)),
-                added => added?,
-            };
+        mut merger: Merger,
+        path: &str,
+        deleted: Vec<u64>,
+    ) -> Result<Merger, TableError> {
+        let contents = self.store.require(path, None).await?;
+        let added = self.compute(move || merger.add_except(contents, &deleted).map(|()| merger)).await;
+        match added.map_err(|why| TableError::unreadable(path, why))? {
+            Err(DataError::Parquet(why)) => Err(TableError::unreadable(path, why)),
+            added => Ok(added?),
         }
-        spawn_blocking(move || merger.finish()).await.map_err(TableError::retry)?.map_err(TableError::from)
     }
 
-    async fn last_rows(
+    pub(crate) async fn finish_merge(&self, merger: Merger) -> Result<DataFile, TableError> {
+        Ok(self.compute(move || merger.finish()).await.map_err(TableError::retry)??)
+    }
+
+    /// The highest offset of each partition in a file.
+    pub(crate) async fn last_rows_of(
         &self,
-        store: &dyn Store,
         file: &LiveFile,
         columns: &Columns,
     ) -> Result<BTreeMap<i32, i64>, TableError> {
-        let contents = read_columns(store, file, &[columns.partition_id(), columns.offset_id()]).await?;
+        let contents = self.read_columns(file, &[columns.partition_id(), columns.offset_id()]).await?;
         let columns = columns.clone();
-        let read = spawn_blocking(move || {
+        let read = self.compute(move || {
             let mut last_rows = BTreeMap::new();
             let read = read_offsets(contents, &columns, &mut |partition, offset| {
                 let last_row = last_rows.entry(partition).or_insert(offset);
@@ -75,6 +52,17 @@ impl Format for Parquet {
             read.map(|()| last_rows)
         });
         read.await.map_err(TableError::retry)?.map_err(|error| TableError::unreadable(&file.path, error))
+    }
+
+    /// Runs `work` on a thread that may block. Fails if it panics.
+    async fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, &'static str> {
+        let (sender, receiver) = oneshot::channel();
+        // Sending fails if the caller has been cancelled.
+        self.warehouse.host.spawn_blocking(Box::new(move || drop(sender.send(work()))));
+        receiver.await.map_err(|_| "an internal error occurred; see the panic message in the log")
     }
 }
 

@@ -13,13 +13,10 @@ mod scan;
 mod snapshot;
 mod state;
 mod table;
-#[cfg(test)]
-mod tests;
 
 pub(crate) use self::decision::FILE_AGE_MS_MAX;
 pub use self::decision::{Append, Outcome, StagedFile};
 pub(crate) use self::deletes::{deletion_hash, row_fingerprint};
-pub(crate) use self::format::{Format, Parquet};
 pub use self::recovery::Recovery;
 pub use self::scan::LiveFile;
 pub(crate) use self::snapshot::{Draft, MANIFEST_FILES_MAX};

@@ -11,6 +11,11 @@ pub enum Bug {
     RemovedFilesMerged,
     OnlyCurrentFilesKept,
     PendingFilesDeleted,
+    IgnoredTruncation,
+    IgnoredSnapshot,
+    StaleIndex,
+    UnorderedPartitions,
+    IgnoredTombstoneExpiry,
 }
 
 #[cfg(test)]

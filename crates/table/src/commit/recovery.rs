@@ -117,7 +117,7 @@ impl Table {
             if file.partitions.clone().is_some_and(|mut ids| ids.all(is_settled)) {
                 continue;
             }
-            for (id, offset) in self.warehouse.format.last_rows(&*self.store, file, &state.columns).await? {
+            for (id, offset) in self.last_rows_of(file, &state.columns).await? {
                 let last_row = found.entry(id).or_insert(offset);
                 *last_row = offset.max(*last_row);
             }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
+use super::planted::Bug;
 use crate::catalog::TableError;
 use crate::columns::{Columns, MAPPING_PROPERTY, Schema};
 use crate::decoding::{DECODING_PROPERTY, FINDINGS_PROPERTY, Findings, TableDecoding};
@@ -144,7 +145,7 @@ impl State {
             && self.column_version() == base.column_version()
             && self.decoding == base.decoding
             // Deletes refer to the files and the rows of one snapshot.
-            && (!self.is_upsert || self.snapshot_id() == base.snapshot_id())
+            && (!self.is_upsert || self.snapshot_id() == base.snapshot_id() || Bug::IgnoredSnapshot.is_planted())
     }
 
     pub(crate) fn snapshot_id(&self) -> Option<i64> {

@@ -6,6 +6,7 @@
 use ottla_client_sdk::Position as LogPosition;
 
 use crate::catalog::TableError;
+use crate::commit::planted::Bug;
 use crate::position::{Notes, PartitionPosition};
 use crate::source::{Bounds, Cursor, FirstRecord, Log, Source};
 
@@ -85,6 +86,9 @@ pub(super) async fn examine(
 
 pub(super) fn judge(at: &PartitionPosition, bounds: Bounds, evidence: Evidence) -> Finding {
     let Evidence { last, epoch_end, has_missed_record } = evidence;
+    if Bug::IgnoredTruncation.is_planted() && at.next_offset >= bounds.start {
+        return Finding::ContinuesAt(at.next_offset);
+    }
     let intact_end = epoch_end.map_or(bounds.end, |end| end.min(bounds.end));
     let is_last_row_in_doubt = at.last_row.is_some_and(|row| row >= intact_end || has_missed_record);
     if last == LastRecord::Different || (last == LastRecord::Unknown && is_last_row_in_doubt) {

@@ -6,7 +6,7 @@ use super::size_classes::{self, Size};
 use crate::catalog::TableError;
 use crate::commit::planted::Bug;
 use crate::commit::{ATTEMPTS_MAX, Draft, MANIFEST_FILES_MAX, StagedFile, Table};
-use crate::data::DataFile;
+use crate::data::Merger;
 use crate::iceberg::manifest::Status;
 use crate::iceberg::manifest_list::Manifest;
 use crate::iceberg::update::Update;
@@ -140,19 +140,22 @@ impl Table {
 
     async fn merge_files(&self, group: &Group) -> Result<StagedFile, TableError> {
         let _permit = self.warehouse.merges.acquire().await;
-        let paths = Vec::from_iter(group.files.iter().map(|(path, _)| path.as_str()));
-        let merged =
-            self.warehouse.format.merge(&*self.store, &paths, group.day, &self.state.columns).await?;
-        self.write_merged(&merged, group.files.iter().map(|(_, size)| size.count).sum(), paths[0]).await
+        let mut merger = Merger::new(self.state.columns.schema(), group.day)?;
+        for (path, _) in &group.files {
+            merger = self.merge_file(merger, path, Vec::new()).await?;
+        }
+        self.write_merged(merger, group.files.iter().map(|(_, size)| size.count).sum(), &group.files[0].0)
+            .await
     }
 
     /// `rows` is what the manifests say that the inputs have.
     pub(super) async fn write_merged(
         &self,
-        merged: &DataFile,
+        merger: Merger,
         rows: u64,
         first_input: &str,
     ) -> Result<StagedFile, TableError> {
+        let merged = self.finish_merge(merger).await?;
         if merged.rows.unsigned_abs() != rows {
             let problem = format!(
                 "{first_input} and the files to merge with it have {} rows instead of {rows}",
@@ -160,7 +163,7 @@ impl Table {
             );
             return Err(TableError::paused(problem, "find the affected records with `ottla table verify`"));
         }
-        self.write(merged).await
+        self.write(&merged).await
     }
 
     /// Writes the manifests on top of the current state. Returns `None` if nothing would change, or if an input

@@ -5,13 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tokio::task::spawn_blocking;
-
 use super::merge::{FILE_TARGET, PASS_BYTES_MAX};
 use super::size_classes::{self, Size};
 use crate::catalog::TableError;
 use crate::commit::{Draft, LiveFile, MANIFEST_FILES_MAX, StagedFile, Table};
-use crate::data::{DataError, Merger, write_position_deletes};
+use crate::data::{Merger, write_position_deletes};
 use crate::iceberg::manifest::{Content, Status};
 
 /// A data file is rewritten when one in this many rows is deleted. Each deletion then costs at most two rewritten rows.
@@ -85,18 +83,12 @@ impl Table {
                 continue;
             }
             rows += file.rows - deleted.len() as u64;
-            let contents = self.read(file).await?;
-            let added = spawn_blocking(move || merger.add_except(contents, &deleted).map(|()| merger)).await;
-            merger = match added.map_err(|error| TableError::unreadable(&file.path, error))? {
-                Err(DataError::Parquet(why)) => return Err(TableError::unreadable(&file.path, why)),
-                added => added?,
-            };
+            merger = self.merge_file(merger, &file.path, deleted).await?;
         }
         if rows == 0 {
             return Ok(None);
         }
-        let merged = spawn_blocking(move || merger.finish()).await.map_err(TableError::retry)??;
-        self.write_merged(&merged, rows, &group[0].path).await.map(Some)
+        self.write_merged(merger, rows, &group[0].path).await.map(Some)
     }
 
     /// Merges small delete files, and removes all entries for data files that are gone. Some engines would

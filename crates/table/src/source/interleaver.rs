@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use super::{Cursor, Flow, SourceRecord, Visitor};
 use crate::catalog::TableError;
+use crate::commit::planted::Bug;
 
 /// The bytes that all queues buffer together, and the bounds of one queue's share.
 const BYTES_MAX: usize = 16 << 20;
@@ -88,6 +89,9 @@ impl Interleaver {
         while let Some(&index) = self.empty.last() {
             let Queue { cursor, buffer, .. } = &mut self.queues[index];
             match buffer.records.front() {
+                Some(_) if Bug::UnorderedPartitions.is_planted() => {
+                    self.heads.push(Reverse((-(index as i64), index)))
+                }
                 Some(first) => self.heads.push(Reverse((first.timestamp_ms, index))),
                 None if cursor.is_at_end() => {}
                 None => {

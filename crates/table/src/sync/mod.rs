@@ -10,6 +10,8 @@ mod remembered;
 mod replaced;
 mod round;
 mod task;
+#[cfg(test)]
+mod tests;
 mod tombstones;
 mod turn;
 mod upserting;

@@ -7,6 +7,7 @@
 use ottla_admin::units::duration_text;
 
 use crate::catalog::TableError;
+use crate::commit::planted::Bug;
 use crate::source::{Gap, Log, Source};
 use crate::upsert::NEW_TABLE;
 
@@ -65,7 +66,7 @@ impl TombstoneWatch {
             Some(known) => known,
             None => *self.retention_ms.insert(source.tombstone_retention_ms(log.topic).await?),
         };
-        if age_ms < retention_ms {
+        if age_ms < retention_ms || Bug::IgnoredTombstoneExpiry.is_planted() {
             return Ok(());
         }
         Err(TableError::paused(

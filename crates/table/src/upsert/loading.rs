@@ -6,11 +6,15 @@ use std::collections::{HashMap, HashSet};
 use super::NEW_TABLE;
 use super::index::Index;
 use crate::catalog::TableError;
+use crate::commit::planted::Bug;
 use crate::commit::{LiveFile, Table};
 use crate::data::read_keys;
 
 /// It can be cancelled or fail at any point, but the index is only usable after it has succeeded.
 pub(super) async fn load(index: &mut Index, table: &Table) -> Result<(), TableError> {
+    if Bug::StaleIndex.is_planted() && index.keys() > 0 {
+        return Ok(());
+    }
     let (state, files) = (table.state(), table.scan().await?);
     let mut deletions = HashMap::new();
     for file in &files {

@@ -362,10 +362,7 @@ async fn parquet_files_in_a_directory_are_merged() {
     table.maintain().await.unwrap();
     let files = table.scan().await.unwrap();
     assert_eq!((files.len(), files[0].offsets.clone()), (1, Some(0..=2)));
-    assert_eq!(
-        Parquet.last_rows(&*table.store, &files[0], &table.state.columns).await.unwrap(),
-        [(5, 2)].into()
-    );
+    assert_eq!(table.last_rows_of(&files[0], &table.state.columns).await.unwrap(), [(5, 2)].into());
 
     std::fs::rename(root.path().join("t"), root.path().join("moved")).unwrap();
     let error = Table::open(&warehouse, "moved", "t", Opening::default()).await.err().unwrap();

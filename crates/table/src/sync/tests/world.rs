@@ -1,7 +1,10 @@
 //! A store, a catalog, a clock and a topic in memory. Each request is a step at which a test can interfere.
 
+use std::any::Any;
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 
@@ -10,45 +13,24 @@ use bytes::Bytes;
 use ottla_bucket::Entry;
 
 use super::oracle::Oracle;
+use super::topic::Topic;
+use super::user::User;
 use crate::catalog::{Catalog, Directory, Host, Store, TableError, Warehouse};
-use crate::columns::Columns;
-use crate::commit::{DAY_MS, Format, LiveFile};
-use crate::data::{ColumnMetrics, DataFile};
+use crate::commit::DAY_MS;
 use crate::iceberg::metadata::{Definition, Metadata};
 use crate::iceberg::update::Update;
 
-pub const START_DAY: i32 = 20_000;
+pub const START_MS: i64 = 20_000 * DAY_MS;
 
-/// The partition, the offset, and the id of the column that the record needs (0 for none).
-pub type Row = [i64; 3];
-
-pub fn encode(rows: &[Row], day: Option<i32>) -> DataFile {
-    let metrics = |index: usize| {
-        let values = rows.iter().map(|row| row[index]);
-        let [lower, upper] =
-            [values.clone().min(), values.max()].map(|bound| Some(bound?.to_le_bytes().to_vec()));
-        ColumnMetrics {
-            id: index as i32 + 1,
-            size: 1,
-            values: rows.len() as i64,
-            nulls: 0,
-            nans: None,
-            lower,
-            upper,
-        }
-    };
-    let bytes = rows.iter().flatten().flat_map(|number| number.to_le_bytes()).collect();
-    DataFile {
-        bytes,
-        day,
-        rows: rows.len() as i64,
-        columns: vec![metrics(0), metrics(1)],
-        split_offsets: vec![4],
-    }
+thread_local! {
+    /// A panic of the oracle during a request. The writer would catch it, and merely pause.
+    pub static VIOLATION: Cell<Option<Box<dyn Any + Send>>> = const { Cell::new(None) };
 }
 
-pub fn decode(file: &[u8]) -> Vec<Row> {
-    file.as_chunks::<8>().0.as_chunks::<3>().0.iter().map(|row| row.map(i64::from_le_bytes)).collect()
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Mode {
+    Append,
+    Upsert,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +45,14 @@ pub enum Fault {
 
 pub const FAULTS: [Fault; 3] = [Fault::Failed, Fault::Lost, Fault::Late];
 
+#[derive(Clone, Copy, Default, PartialEq)]
+pub enum Server {
+    /// Also the catalog.
+    #[default]
+    Store,
+    Broker,
+}
+
 type Request = Arc<dyn Fn(&mut Contents) + Send + Sync>;
 
 #[derive(Clone, Default)]
@@ -70,19 +60,23 @@ pub struct Contents {
     pub has_catalog: bool,
     pub now_ms: i64,
     pub seed: u64,
-    /// The end offset of each partition.
-    pub topic: [i64; 2],
+    pub is_upsert: bool,
+    pub topic: Topic,
+    pub user: User,
     pub files: BTreeMap<String, (Bytes, i64)>,
     /// Without a catalog, this is the newest metadata file, whose number is `version`.
     pub metadata: Option<Metadata>,
     pub version: u64,
+    /// The receiver of the latest request, which is waiting for its step.
+    pub addressed: Server,
     pub next_fault: Option<Fault>,
-    /// Whether waiting for a response is a step, too.
-    pub delays_responses: bool,
+    /// Whether waiting for a response is a step, too, and maintenance runs beside the writer.
+    pub is_concurrent: bool,
     pub late: Vec<Request>,
     pub oracle: Option<Oracle>,
     pub transferred_bytes: usize,
-    pub merged_rows: usize,
+    /// How many the oracle has checked, in all tables.
+    pub snapshots_count: u64,
 }
 
 impl Contents {
@@ -103,6 +97,12 @@ impl Contents {
         self.files.insert(url.to_owned(), (contents, self.now_ms));
     }
 
+    /// No writer may be running.
+    pub fn start_new_table(&mut self) {
+        (self.metadata, self.version, self.oracle) = (None, 0, Some(Oracle::default()));
+        (self.files, self.late, self.user) = Default::default();
+    }
+
     pub fn deliver_late_requests(&mut self) {
         std::mem::take(&mut self.late).iter().for_each(|request| request(self));
     }
@@ -111,9 +111,15 @@ impl Contents {
 pub struct World(Mutex<Contents>);
 
 impl World {
-    pub fn new(has_catalog: bool, seed: u64) -> Arc<World> {
-        let (now_ms, oracle) = (i64::from(START_DAY) * DAY_MS, Some(Oracle::default()));
-        Arc::new(World(Mutex::new(Contents { has_catalog, seed, now_ms, oracle, ..Contents::default() })))
+    pub fn new(mode: Mode, has_catalog: bool, seed: u64) -> Arc<World> {
+        Arc::new(World(Mutex::new(Contents {
+            has_catalog,
+            is_upsert: mode == Mode::Upsert,
+            seed,
+            now_ms: START_MS,
+            oracle: Some(Oracle::default()),
+            ..Contents::default()
+        })))
     }
 
     pub fn fork(&self) -> Arc<World> {
@@ -121,6 +127,7 @@ impl World {
     }
 
     pub fn get(&self) -> MutexGuard<'_, Contents> {
+        self.0.clear_poison();
         self.0.try_lock().unwrap()
     }
 
@@ -133,32 +140,45 @@ impl World {
         let directory = Directory { root: "/lake".to_owned(), store: self.clone(), host: self.clone() };
         let catalog: Arc<dyn Catalog> =
             if self.get().has_catalog { self.clone() } else { Arc::new(directory) };
-        Warehouse::new("/lake", catalog, self.clone(), self.clone())
+        Warehouse::new("/lake", catalog, self.clone())
+    }
+
+    pub async fn send_to(&self, server: Server) {
+        self.get().addressed = server;
+        step().await;
     }
 
     async fn request<T>(
         &self,
         effect: impl Fn(&mut Contents) -> T + Send + Sync + 'static,
     ) -> Result<T, TableError> {
-        step().await;
+        self.send_to(Server::Store).await;
         let fault = self.get().next_fault.take();
         match fault {
             None => {
-                let response = effect(&mut self.get());
-                if self.get().delays_responses {
+                let response = self.apply(&effect).await;
+                if self.get().is_concurrent {
                     step().await;
                 }
                 return Ok(response);
             }
             Some(Fault::Failed) => {}
-            Some(Fault::Lost) => drop(effect(&mut self.get())),
+            Some(Fault::Lost) => drop(self.apply(&effect).await),
             Some(Fault::Late) => self.get().late.push(Arc::new(move |contents| drop(effect(contents)))),
         }
         Err(TableError::retry("an injected fault"))
     }
+
+    async fn apply<T>(&self, effect: impl Fn(&mut Contents) -> T) -> T {
+        match catch_unwind(AssertUnwindSafe(|| effect(&mut self.get()))) {
+            Ok(response) => return response,
+            Err(panic) => VIOLATION.set(Some(panic)),
+        }
+        std::future::pending().await
+    }
 }
 
-async fn step() {
+pub async fn step() {
     let mut has_waited = false;
     std::future::poll_fn(|_| {
         if std::mem::replace(&mut has_waited, true) { Poll::Ready(()) } else { Poll::Pending }
@@ -174,16 +194,31 @@ impl Host for World {
     fn random(&self) -> u64 {
         self.below(usize::MAX) as u64
     }
+
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
+        work();
+    }
 }
 
 #[async_trait]
 impl Store for World {
-    async fn read(&self, url: &str, _: Option<Range<u64>>) -> Result<Option<Bytes>, TableError> {
+    async fn read(&self, url: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>, TableError> {
         let url = url.trim_start_matches("file:").to_owned();
-        self.request(move |it| {
-            it.files.get(&url).map(|file| file.0.clone()).inspect(|file| it.transferred_bytes += file.len())
-        })
-        .await
+        // The footer and the columns of a file. The read of its last eight bytes precedes them.
+        let is_inner_part =
+            range.as_ref().is_some_and(|range| range.start > 0 && range.end - range.start > 8);
+        let read = move |it: &mut Contents| {
+            let (file, _) = it.files.get(&url)?;
+            let range = range.clone().unwrap_or(0..u64::MAX);
+            let part = file.slice(range.start as usize..file.len().min(range.end as usize));
+            it.transferred_bytes += part.len();
+            Some(part)
+        };
+        // They would multiply the cases of the tests that interfere at each step.
+        if is_inner_part && !self.get().is_concurrent {
+            return Ok(read(&mut self.get()));
+        }
+        self.request(read).await
     }
 
     async fn write(&self, url: &str, contents: Bytes) -> Result<(), TableError> {
@@ -255,34 +290,5 @@ impl Catalog for World {
 
     fn store(self: Arc<Self>, _: &str) -> Arc<dyn Store> {
         self
-    }
-}
-
-#[async_trait]
-impl Format for World {
-    async fn merge(
-        &self,
-        store: &dyn Store,
-        paths: &[&str],
-        day: Option<i32>,
-        _: &Columns,
-    ) -> Result<DataFile, TableError> {
-        let mut rows = Vec::new();
-        for path in paths {
-            rows.extend(decode(&store.require(path, None).await?));
-        }
-        self.get().merged_rows += rows.len();
-        Ok(encode(&rows, day))
-    }
-
-    async fn last_rows(
-        &self,
-        store: &dyn Store,
-        file: &LiveFile,
-        _: &Columns,
-    ) -> Result<BTreeMap<i32, i64>, TableError> {
-        let mut rows = decode(&store.require(&file.path, None).await?);
-        rows.sort_unstable();
-        Ok(rows.into_iter().map(|[partition, offset, _]| (partition as i32, offset)).collect())
     }
 }

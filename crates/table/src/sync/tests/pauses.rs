@@ -1,11 +1,12 @@
 //! Changes by others that pause a table, and their remedies.
 
 use super::engine::Operation::*;
-use super::world::Contents;
-use super::writer::{append_one, finish, heal, open};
+use super::process::{Writer, finish, heal, open};
+use super::topic::{Event, TOMBSTONE_RETENTION_MS};
+use super::world::{Contents, Mode, World};
 use super::{run_all, table_with};
 use crate::catalog::TableError;
-use crate::commit::{DAY_MS, Outcome, Recovery};
+use crate::commit::{DAY_MS, Recovery};
 use crate::position::Position;
 
 #[track_caller]
@@ -17,12 +18,13 @@ fn assert_paused<T>(result: Result<T, TableError>, words: &str) {
 #[test]
 fn a_dropped_or_altered_table_pauses_until_it_is_restored() {
     let check = |change: fn(&mut Contents), words| {
-        let (world, mut table) = table_with(true, 1);
+        let (world, mut writer) = table_with(Mode::Append, true, 1);
         let original = world.get().metadata.clone();
         change(&mut world.get());
-        assert_paused(append_one(&world, &mut table), words);
+        assert_paused(writer.append_one(), words);
         world.get().metadata = original;
-        assert_eq!(append_one(&world, &mut table).unwrap(), Outcome::Committed);
+        writer.append_one().unwrap();
+        assert_eq!(world.get().current().unwrap().rows.len(), 3);
     };
     check(|it| it.metadata = None, "dropped or renamed");
     check(|it| it.table().table_uuid.push('0'), "replaced by another");
@@ -32,7 +34,7 @@ fn a_dropped_or_altered_table_pauses_until_it_is_restored() {
 
 #[test]
 fn a_table_of_another_topic_or_program_is_refused() {
-    let (world, _) = table_with(true, 1);
+    let (world, _) = table_with(Mode::Append, true, 1);
     world.get().table().properties.insert("ottla.topic".to_owned(), "payments".to_owned());
     assert_paused(finish(open(&world, None)), "belongs to topic payments");
     world.get().table().properties.clear();
@@ -43,7 +45,7 @@ fn a_table_of_another_topic_or_program_is_refused() {
 fn missing_last_rows_require_a_choice() {
     for (operation, recovery, rows) in [(RollBack, Recovery::Rows, 4), (DeleteLastRow, Recovery::Property, 3)]
     {
-        let (world, _) = table_with(true, 4);
+        let (world, _) = table_with(Mode::Append, true, 4);
         run_all(&world, &[operation, Compact, Expire]);
         assert_paused(finish(open(&world, None)), "expected offset 3, found offset 2");
         finish(open(&world, Some(recovery))).unwrap();
@@ -55,7 +57,8 @@ fn missing_last_rows_require_a_choice() {
 
 #[test]
 fn a_check_of_the_position_does_not_wait_for_a_merge() {
-    let (world, mut table) = table_with(true, 4);
+    let (world, writer) = table_with(Mode::Append, true, 4);
+    let mut table = writer.table();
     run_all(&world, &[Compact, Expire]);
     let _merge = table.warehouse.merges.clone().try_acquire_owned().unwrap();
     finish(table.refresh()).unwrap();
@@ -63,7 +66,8 @@ fn a_check_of_the_position_does_not_wait_for_a_merge() {
 
 #[test]
 fn a_missing_manifest_is_found() {
-    let (world, table) = table_with(true, 2);
+    let (world, writer) = table_with(Mode::Append, true, 2);
+    let table = writer.table();
     finish(table.check_manifests()).unwrap();
     let path = finish(table.manifests(&table.state)).unwrap().pop().unwrap().path;
     world.get().files.remove(&path);
@@ -72,7 +76,7 @@ fn a_missing_manifest_is_found() {
 
 #[test]
 fn a_cherry_picked_append_is_not_repeated() {
-    let (world, _) = table_with(true, 2);
+    let (world, _) = table_with(Mode::Append, true, 2);
     let summary = serde_json::value::RawValue::from_string(r#"{"source-snapshot-id":"7"}"#.to_owned());
     world.get().table().snapshots[1].summary = summary.ok();
     heal(&world);
@@ -80,9 +84,10 @@ fn a_cherry_picked_append_is_not_repeated() {
 
 #[test]
 fn a_damaged_manifest_stops_all_deletions() {
-    let (world, mut table) = table_with(true, 3);
+    let (world, mut writer) = table_with(Mode::Append, true, 3);
     world.get().now_ms += 4 * DAY_MS;
-    append_one(&world, &mut table).unwrap();
+    writer.append_one().unwrap();
+    let mut table = writer.table();
     let path = finish(table.manifests(&table.state)).unwrap().pop().unwrap().path;
     world.get().put(&path, "Obj".into());
     let count = world.get().files.len();
@@ -94,7 +99,8 @@ fn a_damaged_manifest_stops_all_deletions() {
 
 #[test]
 fn a_truncated_manifest_list_stops_all_deletions() {
-    let (world, mut table) = table_with(true, 1);
+    let (world, writer) = table_with(Mode::Append, true, 1);
+    let mut table = writer.table();
     world.get().now_ms += 4 * DAY_MS;
     let path = table.state.current.as_ref().unwrap().manifest_list.clone();
     let list = world.get().files[&path].0.clone();
@@ -108,7 +114,8 @@ fn a_truncated_manifest_list_stops_all_deletions() {
 
 #[test]
 fn an_idle_table_gets_no_new_snapshots() {
-    let (world, mut table) = table_with(true, 3);
+    let (world, writer) = table_with(Mode::Append, true, 3);
+    let mut table = writer.table();
     let states = [(); 3].map(|()| {
         world.get().now_ms += 2 * DAY_MS;
         while finish(table.maintain()).unwrap() {}
@@ -129,4 +136,18 @@ fn the_stored_position_is_stable() {
     assert_eq!(position.encode(), text);
     assert_paused(Position::decode(&text.replacen('1', "2", 1)), "upgrade Ottla");
     assert_paused(Position::decode(&text.replace("[[7,3,20]]", "7")), "cannot be read");
+}
+
+#[test]
+pub fn an_expired_tombstone_pauses_an_upsert_table() {
+    let world = World::new(Mode::Upsert, true, 0);
+    let mut writer = Writer::new(&world, None);
+    world.get().produce_keys(&[(0, false), (1, false)], false);
+    finish(writer.catch_up()).unwrap();
+    world.get().produce_keys(&[(0, true), (1, false)], false);
+    for _ in 0..2 {
+        world.get().happen(Event::Compaction);
+        world.get().now_ms += TOMBSTONE_RETENTION_MS;
+    }
+    assert_paused(finish(writer.catch_up()), "may have been a tombstone");
 }

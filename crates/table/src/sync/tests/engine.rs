@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::world::{Contents, encode};
-use crate::data::DataFile;
-use crate::iceberg::manifest::{self, Content, ContentFile, Context, DELETED_PATH_ID, Entry, Status};
+use super::world::Contents;
+use crate::columns::Schema;
+use crate::data::{DataFile, Merger, write_position_deletes};
+use crate::iceberg::manifest::{self, Content, ContentFile, Context, Entry, Status};
 use crate::iceberg::manifest_list;
 use crate::iceberg::metadata::{MAIN, Snapshot};
 
@@ -31,9 +32,18 @@ impl Contents {
         println!("{operation:?} on {head:?}");
         match operation {
             Operation::Compact => {
-                let mut days = BTreeMap::<_, Vec<_>>::new();
-                current.rows.iter().for_each(|(row, _, day)| days.entry(*day).or_default().push(*row));
-                self.commit(Content::Data, days.iter().map(|(day, rows)| encode(rows, *day)).collect());
+                let schema = Schema::from_json(self.table().schemas.last().unwrap()).unwrap();
+                let mut days = BTreeMap::new();
+                for file in current.data.iter().filter(|file| file.deleted.len() < file.rows) {
+                    let merger =
+                        days.entry(file.day).or_insert_with(|| Merger::new(&schema, file.day).unwrap());
+                    let contents = self.files[file.path.trim_start_matches("file:")].0.clone();
+                    merger.add_except(contents, &Vec::from_iter(file.deleted.iter().copied())).unwrap();
+                }
+                self.commit(
+                    Content::Data,
+                    days.into_values().map(|merger| merger.finish().unwrap()).collect(),
+                );
             }
             Operation::Expire => {
                 let heads = Vec::from_iter(self.table().heads().into_values().flatten());
@@ -54,23 +64,25 @@ impl Contents {
                 } else {
                     0
                 };
-                let Some((row, path, day)) = current.rows.iter().nth_back(skipped) else { return };
-                let mut file = encode(&[*row], *day);
-                file.columns[0].id = DELETED_PATH_ID;
-                (file.columns[0].lower, file.columns[0].upper) =
-                    (Some(path.clone().into()), Some(path.clone().into()));
-                self.oracle().allows_pause = true;
+                let Some((&serial, &(file, position))) = current.rows.iter().nth_back(skipped) else {
+                    return;
+                };
+                let data = &current.data[file];
+                let positions = [(data.path.as_str(), vec![position as u32])].into();
+                let file = DataFile { day: data.day, ..write_position_deletes(&positions).unwrap() };
+                self.oracle().deletions.push(serial);
                 self.commit(Content::PositionDeletes, vec![file]);
             }
+            Operation::RollBack | Operation::SetSnapshot if self.user.denies_rollback => {}
             Operation::RollBack => {
                 let Some(id) = self.table().ancestry(head).get(1).map(|it| it.snapshot_id) else { return };
-                self.oracle().allows_pause = true;
+                self.oracle().was_rolled_back = true;
                 self.set_current(id);
             }
             Operation::SetSnapshot => {
                 let snapshots = &self.table().snapshots;
                 let id = snapshots[choice % snapshots.len()].snapshot_id;
-                self.oracle().allows_pause = true;
+                self.oracle().was_rolled_back = true;
                 self.set_current(id);
             }
             Operation::Tag => {
@@ -110,7 +122,7 @@ impl Contents {
             schema_id: 0,
             schema_json: String::new(),
             spec_id: 0,
-            spec_fields_json: String::new(),
+            spec_fields_json: table.partition_specs[0]["fields"].to_string(),
         };
         let mut manifests =
             manifest_list::read(&self.files[parent.manifest_list.trim_start_matches("file:")].0).unwrap();
