@@ -72,10 +72,12 @@ impl Position {
             }
             // A gap before the log start remains, and needs its own consent.
             let start = bounds.get(index).map_or(0, |bounds| bounds.start);
-            at.next_offset = at.last_row.map_or(0, |row| row + 1).max(start.min(at.next_offset));
+            let unmatched = at.last_row.map_or(0, |row| row + 1);
+            at.next_offset = unmatched.max(start.min(at.next_offset));
             (at.first_offset, at.leader_epoch) = (at.first_offset.min(at.next_offset), None);
             match old.last_row {
-                Some(row) if row >= at.next_offset => notes.replace(*index, at.next_offset, row),
+                // This includes the rows before the log start, whose offsets a later break can reuse.
+                Some(row) if row >= at.next_offset => notes.replace(*index, unmatched, row),
                 _ if at.last_row >= old.last_row => {}
                 _ => (at.last_row, at.checksum) = (old.last_row, old.checksum),
             }
@@ -103,5 +105,23 @@ impl Position {
                 *at = PartitionPosition { first_offset, next_offset, last_row, ..Default::default() };
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_before_the_log_start_remain_replaced_after_a_second_break() {
+        let at = PartitionPosition { next_offset: 5, last_row: Some(4), ..Default::default() };
+        let mut position = Position { partitions: [(0, at)].into(), ..Position::default() };
+        for (topic_id, start) in [("second", 2), ("third", 0)] {
+            let bounds = [(0, Bounds { start, stable: 3, end: 3 })].into();
+            let successor = Successor { cluster_id: "", topic_id, bounds: &bounds };
+            position.continue_in(&successor, &[0].into(), &Matches::new());
+        }
+        assert_eq!(position.partitions[&0].next_offset, 0);
+        assert!((0..5).all(|offset| position.notes.is_replaced(0, offset)));
     }
 }
